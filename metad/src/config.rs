@@ -6,9 +6,11 @@ use crate::error::Error;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use tokio::sync::watch;
 use ullage_model::fat::lost_after::Timeouts;
 use ullage_model::limits::{INLINE_BYTES_DEFAULT, LOST_AFTER_MS_DEFAULT};
 use ullage_model::namespace::lifecycle::Day;
+use ullage_protocol::machine::MachineReport;
 use ullage_settings::format::{
     Bool, Count, Directory, File, HttpListener, Milliseconds, Place, Section, Size, Switch, Timestamp,
     TlsAddress, TlsAddresses, TlsListener,
@@ -23,6 +25,8 @@ pub struct Surroundings {
     pub high_water: Option<PathBuf>,
     /// A directory with data of an existing cluster. No new cluster may be founded beside it.
     pub cluster_data: Option<PathBuf>,
+    /// The node's `--disk` paths, which hold the metadata mirror. Every value lists all of them.
+    pub disks: Option<watch::Receiver<MachineReport>>,
 }
 
 /// Settings of one metadata node.
@@ -31,7 +35,7 @@ pub struct MetadConfig {
     /// The data directory. It holds the log, the state, snapshots and the key that signs this node's access
     /// tokens.
     pub data: PathBuf,
-    /// What a standalone store keeps outside `data`.
+    /// What a node or a standalone store keeps outside `data`.
     pub surroundings: Surroundings,
     /// The `host:port` at which gateways, vendor agents and other nodes reach this node. Empty in a
     /// standalone store.
@@ -219,6 +223,11 @@ settings! {
         /// See [metadata at scale](../operating/metadata-at-scale.md#sizing).
         #[setting(Size, standalone, shown_default = "1 GiB; a standalone store uses small caches")]
         pub metadata_memory: Option<u64>,
+        /// Whether an `ullage node` that is the only voter mirrors the metadata to its disks, and rebuilds its data directory from them.
+        ///
+        /// See [the metadata mirror](../operating/metadata-mirror.md).
+        #[setting(Bool, shown_default = true)]
+        pub metadata_mirror: Option<bool>,
         /// Timeouts and log sizes for Raft replication.
         #[setting(Section)]
         pub raft: RaftSection,

@@ -85,6 +85,18 @@ pub enum Error {
         path.display()
     )]
     MetadataMissing { path: PathBuf, data: String },
+    /// The replica is unusable, and no mirror is known to have every acknowledged write. Nothing was changed.
+    #[error(
+        "the metadata in {} is unusable ({reason}), and cannot be rebuilt from the mirror without risking acknowledged writes: \
+         {obstacle}. Mount the missing disks, and start the node again. If they are lost, run the same command with --recover-alone \
+         to see what is left, or restore a backup",
+        path.display()
+    )]
+    NoCurrentMirror {
+        path: PathBuf,
+        reason: String,
+        obstacle: String,
+    },
     /// A request to another member failed or was rejected.
     #[error("cannot {action} the metadata node at {address}: {reason}")]
     Peer {

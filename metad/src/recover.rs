@@ -1,5 +1,5 @@
 //! Recovers a cluster that has lost the majority of its metadata nodes from the data of one surviving node, and a
-//! store whose only replica is damaged from what is still readable.
+//! store whose only replica is damaged from what is still readable, there or in a metadata mirror.
 //!
 //! Recovery runs while the node is stopped. The node's whole log is applied and the state is written out as a
 //! backup, from which the node bootstraps a new group at its next start. The old data is moved to a
@@ -10,8 +10,8 @@ use crate::backup::{self, Header};
 use crate::clock::wall_time;
 use crate::config::Surroundings;
 use crate::error::Error;
-use crate::raft::{Survivor, SurvivorSummary, applied_position, is_recoverable};
-use crate::store::{RECOVERED, Salvage, ca_record, quarantine, sync_directory};
+use crate::raft::{FoundMirrors, Survivor, SurvivorSummary, applied_position, is_recoverable};
+use crate::store::{RECOVERED, Replacement, Salvage, ca_record, quarantine, sync_directory};
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::Path;
@@ -27,8 +27,9 @@ pub const OLD_DATA_DIRECTORY: &str = "before-recovery";
 /// # Errors
 /// Fails if the directory cannot be read, is in use or superseded, or belongs to no cluster.
 pub async fn inspect(data: &Path, surroundings: &Surroundings) -> Result<SurvivorSummary, Error> {
-    let salvage = open(data)?;
-    let survivor = Survivor::read(&salvage, surroundings).await?;
+    let mirror = Mirrored::load(data, surroundings)?;
+    let salvage = open(data, mirror.as_ref())?;
+    let survivor = furthest(&salvage, mirror.as_ref(), surroundings).await?;
     Ok(survivor.summary)
 }
 
@@ -45,7 +46,8 @@ pub async fn recover_alone(
     if let Some(ca) = ca {
         ca_record::load_into(data, ca)?;
     }
-    let salvage = open(data)?;
+    let mirror = Mirrored::load(data, surroundings)?;
+    let salvage = open(data, mirror.as_ref())?;
     let recovered = data.join(RECOVERED);
     let old_data = data.join(OLD_DATA_DIRECTORY);
     let mut summary = None;
@@ -56,7 +58,7 @@ pub async fn recover_alone(
                 "it holds data from an earlier recovery; delete it, or move it elsewhere to keep it",
             ));
         }
-        let survivor = Survivor::read(&salvage, surroundings).await?;
+        let survivor = furthest(&salvage, mirror.as_ref(), surroundings).await?;
         save(&survivor.state.snapshot(), &recovered, ca)?;
         summary = Some(survivor.summary);
     }
@@ -70,8 +72,48 @@ pub fn has_replica(data: &Path) -> bool {
     ["raft-log", "state"].iter().any(|name| data.join(name).exists())
 }
 
-fn open(data: &Path) -> Result<Salvage, Error> {
-    if !has_replica(data) && !data.join(RECOVERED).exists() {
+/// The replica in the best mirror.
+struct Mirrored {
+    salvage: Salvage,
+    _directory: Replacement,
+}
+
+impl Mirrored {
+    fn load(data: &Path, surroundings: &Surroundings) -> Result<Option<Self>, Error> {
+        let found = FoundMirrors::scan(data, surroundings);
+        let Some(directory) = found.map(|found| found.salvage()).transpose()?.flatten() else {
+            return Ok(None);
+        };
+        Ok(Some(Self {
+            salvage: Salvage::open(directory.path())?,
+            _directory: directory,
+        }))
+    }
+}
+
+/// Reads the node's own replica or the mirrored one, whichever has more of the log.
+async fn furthest(
+    own: &Salvage,
+    mirror: Option<&Mirrored>,
+    surroundings: &Surroundings,
+) -> Result<Survivor, Error> {
+    let own = Survivor::read(own, surroundings).await;
+    let Some(mirror) = mirror else { return own };
+    let mut mirrored = Survivor::read(&mirror.salvage, surroundings).await?;
+    // The high-water mark may be as old as the data directory, so it cannot show that nothing is missing.
+    mirrored.summary.lost = mirrored.summary.lost.filter(|lost| *lost > 0);
+    match own {
+        Ok(own) if own.summary.last_index >= mirrored.summary.last_index => Ok(own),
+        Ok(_)
+        | Err(Error::Database {
+            action: "recover", ..
+        }) => Ok(mirrored),
+        Err(error) => Err(error),
+    }
+}
+
+fn open(data: &Path, mirror: Option<&Mirrored>) -> Result<Salvage, Error> {
+    if mirror.is_none() && !has_replica(data) && !data.join(RECOVERED).exists() {
         return Err(rejected(
             data,
             "it contains no metadata node's data; check the path, or start from a backup with --restore-from",

@@ -1,6 +1,7 @@
 //! Runs a metadata node as a process. It opens the data directory, issues its own certificate, listens and
 //! joins the other nodes. On shutdown it transfers its leadership before it closes the databases.
 
+mod from_mirror;
 pub mod rebuild;
 
 use crate::backup::BackupSource;
@@ -76,14 +77,27 @@ pub fn run<'a>(
     stop: CancellationToken,
 ) -> BoxFuture<'a, Result<(), Error>> {
     Box::pin(async move {
+        let mut failure: Option<Error> = None;
+        let mut rebuilds = 0;
         while !stop.is_cancelled() {
-            let Err(error) = run_replica(file, environment()?, &stop).await else {
-                break;
-            };
-            let reason = rebuild::reason(file, error)?;
-            rebuild::run(file, environment()?, reason, &stop).await?;
+            let mut environment = environment()?;
+            let damage = failure.as_ref().and_then(|error| rebuild::damage(file, error));
+            if failure.is_none() || (damage.is_some() && rebuilds < from_mirror::REBUILDS_MAX) {
+                let rebuilding = Box::pin(from_mirror::run(file, &mut environment, damage));
+                let Some(is_rebuilt) = stop.run_until_cancelled(rebuilding).await else {
+                    break;
+                };
+                if is_rebuilt? {
+                    rebuilds += 1;
+                    failure = None;
+                }
+            }
+            match failure.take() {
+                Some(error) => rebuild::run(file, environment, rebuild::reason(file, error)?, &stop).await?,
+                None => failure = run_replica(file, environment, &stop).await.err(),
+            }
         }
-        Ok(())
+        failure.map_or(Ok(()), |error| rebuild::reason(file, error).map(drop))
     })
 }
 
@@ -183,6 +197,7 @@ impl Node {
                 })?,
             };
             let data = data.within(&surroundings)?;
+            config.surroundings = surroundings;
             if !data.blocks() {
                 // A simulated disk does not fill up.
                 (config.free_mark_bytes, config.ballast_bytes) = (0, 0);

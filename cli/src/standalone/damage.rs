@@ -1,6 +1,6 @@
 //! Explains damaged metadata to the operator. A standalone store has no other replica from which it could heal.
 
-use crate::data_directory::{HIGH_WATER_FILE, has_files};
+use crate::data_directory::{HIGH_WATER_FILE, may_have_files};
 use crate::escape;
 use crate::service::recover;
 use std::path::Path;
@@ -16,8 +16,9 @@ pub(super) fn surroundings(root: &Path) -> Surroundings {
     let has_started = high_water.exists();
     Surroundings {
         high_water: Some(high_water),
+        disks: None,
         cluster_data: Some(root.join("vendors"))
-            .filter(|vendors| has_files(vendors) || (has_started && vendors.exists())),
+            .filter(|vendors| (has_started && vendors.exists()) || may_have_files(vendors.clone())),
     }
 }
 

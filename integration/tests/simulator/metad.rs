@@ -168,6 +168,7 @@ fn settings(host: &MetadHost) -> MetadFile {
         restore_after_rotation: false,
         lifecycle_day_ms: None,
         metadata_memory: None,
+        metadata_mirror: None,
         raft: RaftSection {
             snapshot_after_bytes: Some(host.plan.log_bytes.0),
             keep_log_bytes: Some(host.plan.log_bytes.1),

@@ -286,6 +286,15 @@ impl Metad {
         self.check_own_disk()
     }
 
+    /// Fails with `error` while a rebuild from the mirror could lose a change. That state may begin while the change is being
+    /// committed, so callers check both before they propose it and before they acknowledge it.
+    pub(crate) fn check_mirror(&self, error: fn(String) -> MetadError) -> Result<(), MetadError> {
+        match self.group.mirror_status().is_ambiguous {
+            true => Err(error("too few disks are reachable for the metadata mirror; run `ullage admin status` for the next step".to_owned())),
+            false => Ok(()),
+        }
+    }
+
     /// Fails while this node's disk is nearly full.
     pub(crate) fn check_own_disk(&self) -> Result<(), MetadError> {
         if self.space.is_low() {

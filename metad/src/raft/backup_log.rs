@@ -107,7 +107,7 @@ fn advance(rows: &StateDatabase, state: &mut Header, segment: &LogSegment) -> Re
 }
 
 /// Applies the `entries` that follow `index`, and returns the new digest.
-fn apply(
+pub(super) fn apply(
     rows: &StateDatabase,
     mut index: u64,
     mut digest: Digest,

@@ -48,6 +48,8 @@ pub struct GroupConfig {
     pub auto_promotion: bool,
     /// Whether this node creates the group if it is the first peer and all peers are empty.
     pub bootstrap: bool,
+    /// Whether the only voter mirrors its metadata, if it has disks.
+    pub mirror: bool,
 }
 
 impl Default for GroupConfig {
@@ -66,6 +68,7 @@ impl Default for GroupConfig {
             idle_ms: 5_000,
             auto_promotion: AUTO_PROMOTION_DEFAULT,
             bootstrap: true,
+            mirror: true,
             restore_from: None,
         }
     }
@@ -163,6 +166,7 @@ impl From<&MetadFile> for GroupConfig {
             keep_log_bytes: raft.keep_log_bytes.unwrap_or(defaults.keep_log_bytes),
             auto_promotion: raft.auto_promotion.unwrap_or(defaults.auto_promotion),
             bootstrap: raft.bootstrap.unwrap_or(defaults.bootstrap),
+            mirror: file.metadata_mirror.unwrap_or(defaults.mirror),
             ..defaults
         }
     }

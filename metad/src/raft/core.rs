@@ -7,6 +7,7 @@ use super::digest::DigestPoints;
 use super::health::Health;
 use super::link::{Link, LocalNode};
 use super::metrics::Metrics;
+use super::mirror::Mirrors;
 use super::restore::RestoredState;
 use super::rounds::ReadIndexRounds;
 use super::snapshot_receiver::SnapshotReceiveSlot;
@@ -42,6 +43,7 @@ pub(super) struct Core {
     pub(super) conditions: Conditions,
     pub(super) known_clones: Arc<KnownClones>,
     pub(super) metrics: Metrics,
+    pub(super) mirrors: Option<Arc<Mirrors>>,
     pub(super) receiving: SnapshotReceiveSlot,
     /// The restored state with which the group will start.
     pub(super) restored: Mutex<Option<RestoredState>>,

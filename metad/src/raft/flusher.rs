@@ -4,6 +4,7 @@
 //! Appends that arrive during a sync are queued, and the next sync covers all of them.
 
 use super::metrics::Metrics;
+use super::mirror::Mirrors;
 use super::types::TypeConfig;
 use crate::error::Error;
 use crate::store::{HighWater, LogDatabase};
@@ -83,6 +84,7 @@ impl Flusher {
     pub(super) fn start(
         log: Arc<LogDatabase>,
         high_water: Arc<HighWater>,
+        mirrors: Option<Arc<Mirrors>>,
         metrics: Metrics,
         supervisor: &Supervisor,
     ) -> Result<Self, Error> {
@@ -97,7 +99,10 @@ impl Flusher {
             while let Some(waiting) = worker_shared.take() {
                 let started = Instant::now();
                 let appended = high_water.appended();
-                let synced = log.sync().and_then(|()| high_water.record_sync(appended));
+                let synced = mirrors
+                    .as_ref()
+                    .map_or_else(|| log.sync(), |mirrors| mirrors.sync(&log))
+                    .and_then(|()| high_water.record_sync(appended));
                 complete(&metrics, started.elapsed(), &synced, waiting);
             }
         };

@@ -9,6 +9,7 @@ use super::group::OpenGuard;
 use super::health::Health;
 use super::log_check::{StoredEnds, corrupt, log_mark, vote_mark};
 use super::metrics::Metrics;
+use super::mirror::Mirrors;
 use super::types::{
     EncodedEntry, Entry, LogId, TypeConfig, Vote, decode, decode_entry, decode_header, encode, encode_entry,
     fatal,
@@ -132,6 +133,7 @@ struct Shared {
     flusher: Flusher,
     log: Arc<LogDatabase>,
     high_water: Arc<HighWater>,
+    mirrors: Option<Arc<Mirrors>>,
     ends: Mutex<LogMetadata>,
     metrics: Metrics,
 }
@@ -181,9 +183,10 @@ impl LogStore {
     ///
     /// # Errors
     /// Fails if the log cannot be read or is corrupt.
-    pub fn new(
+    pub(super) fn new(
         log: LogDatabase,
         high_water: Arc<HighWater>,
+        mirrors: Option<Arc<Mirrors>>,
         metrics: Metrics,
         supervisor: &Supervisor,
     ) -> Result<Self, Error> {
@@ -213,6 +216,7 @@ impl LogStore {
         let flusher = Flusher::start(
             Arc::clone(&log),
             Arc::clone(&high_water),
+            mirrors.clone(),
             metrics.clone(),
             supervisor,
         )?;
@@ -220,6 +224,7 @@ impl LogStore {
             flusher,
             log,
             high_water,
+            mirrors,
             ends: Mutex::new(ends),
             metrics,
         };
@@ -245,11 +250,23 @@ impl LogStore {
 
     /// Moves the high-water mark to the end of the log, after a write that has synced all earlier ones too.
     fn record_durable(&self) -> io::Result<()> {
+        // The mirrors need the vote, and must never be behind the mark.
+        if let Some(mirrors) = &self.shared.mirrors {
+            mirrors.sync(&self.shared.log).map_err(fatal)?;
+        }
         let (vote, last) = {
             let ends = self.ends();
             (ends.vote.map(vote_mark), ends.last.map(log_mark))
         };
         self.shared.high_water.record_durable(vote, last).map_err(fatal)
+    }
+
+    fn invalidate_mirrors(&self) -> io::Result<()> {
+        self.shared
+            .mirrors
+            .as_deref()
+            .map_or(Ok(()), Mirrors::invalidate)
+            .map_err(fatal)
     }
 
     /// Makes the log hold `guard` while it is open.
@@ -581,6 +598,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 (Some(last), length)
             }
         };
+        self.invalidate_mirrors()?;
         self.shared
             .high_water
             .prepare_truncation(last.map(log_mark))
@@ -601,6 +619,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
         // After a snapshot was installed, the log may end before `log_id`.
+        if self.ends().last < Some(log_id) {
+            self.invalidate_mirrors()?;
+        }
         let length = self
             .length_at(log_id.index)
             .map_err(|error| self.fatal(error))?

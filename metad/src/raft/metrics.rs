@@ -43,6 +43,11 @@ pub struct Metrics {
     pub leader_changes: IntCounter,
     /// Heartbeat round-trip time from this node as the leader, by `member` address.
     pub peer_seconds: HistogramVec,
+    pub mirrors: IntGauge,
+    pub mirrors_wanted: IntGauge,
+    pub mirror_wait_seconds: Histogram,
+    pub mirror_failures: IntCounter,
+    pub mirror_written_bytes: IntCounter,
 }
 
 impl Metrics {
@@ -156,6 +161,32 @@ impl Metrics {
                     .buckets(seconds.clone()),
                     &["member"],
                 ),
+            )?,
+            mirrors: gauge(
+                registry,
+                "mirrors",
+                "Disks that hold a current mirror of the metadata.",
+            )?,
+            mirrors_wanted: gauge(
+                registry,
+                "mirrors_wanted",
+                "Disks that should hold a mirror of the metadata.",
+            )?,
+            mirror_wait_seconds: histogram(
+                registry,
+                "mirror_wait_seconds",
+                "Time that a log sync waits for the mirrors after the local sync.",
+                &seconds,
+            )?,
+            mirror_failures: counter(
+                registry,
+                "mirror_failures_total",
+                "Mirrors that were dropped or could not be written.",
+            )?,
+            mirror_written_bytes: counter(
+                registry,
+                "mirror_written_bytes_total",
+                "Bytes of log and full backups written to mirrors.",
             )?,
             read_rounds: counter(
                 registry,

@@ -16,8 +16,10 @@ use tokio_util::sync::CancellationToken;
 use ullage_model::address;
 use ullage_transport::client::{Client, ClientLimits};
 use ullage_transport::cluster_cas::ClusterCas;
+use ullage_transport::credentials::WallClock;
 use ullage_transport::health::{self, Health};
 use ullage_transport::identity::Identity;
+use ullage_transport::network::Network;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
@@ -27,17 +29,21 @@ const LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// # Errors
 /// Returns the error with which the process must exit, if a rebuild is no remedy for it.
 pub fn reason(file: &MetadFile, error: Error) -> Result<String, Error> {
-    let reason = match (&error, quarantine::reason(&file.data)) {
+    damage(file, &error)
+        .filter(|_| other_peers(file).next().is_some())
+        .ok_or(error)
+}
+
+/// Returns what is wrong with the replica, if an intact one is the remedy for `error`.
+pub(super) fn damage(file: &MetadFile, error: &Error) -> Option<String> {
+    let reason = match (error, quarantine::reason(&file.data)) {
         (Error::Damaged { .. } | Error::Quarantined { .. } | Error::Stopped { .. }, Ok(Some(reason))) => {
             reason
         }
         (Error::Damaged { .. }, _) => error.to_string(),
-        _ => return Err(error),
+        _ => return None,
     };
-    match is_repairable(&reason) && other_peers(file).next().is_some() {
-        true => Ok(reason),
-        false => Err(error),
-    }
+    is_repairable(&reason).then_some(reason)
 }
 
 /// Waits until the replica can be rebuilt, and moves it aside. Returns early if `stop` is cancelled.
@@ -67,14 +73,7 @@ pub(super) async fn run(
         let mut next_log = Instant::now();
         loop {
             // The wait may outlast a certificate.
-            let credentials = cas
-                .credentials(Identity::Metad(node), wall())
-                .map_err(secret_error)?;
-            let client = Client::new(
-                Arc::clone(&network),
-                credentials.with_wall_clock(Arc::clone(&wall)),
-                ClientLimits::default(),
-            );
+            let client = client(&cas, node, &network, &wall)?;
             let Err(obstacle) = try_replace(file, &client, node, &reason).await else {
                 return Ok(());
             };
@@ -126,7 +125,23 @@ pub async fn has_leader(file: &MetadFile, client: &Client, node: u64) -> bool {
         .any(|cluster| own == NO_CLUSTER || cluster == own)
 }
 
-fn other_peers(file: &MetadFile) -> impl Iterator<Item = &String> {
+pub(super) fn client(
+    cas: &ClusterCas,
+    node: u64,
+    network: &Arc<dyn Network>,
+    wall: &WallClock,
+) -> Result<Client, Error> {
+    let credentials = cas
+        .credentials(Identity::Metad(node), wall())
+        .map_err(secret_error)?;
+    Ok(Client::new(
+        Arc::clone(network),
+        credentials.with_wall_clock(Arc::clone(wall)),
+        ClientLimits::default(),
+    ))
+}
+
+pub(super) fn other_peers(file: &MetadFile) -> impl Iterator<Item = &String> {
     file.peers
         .iter()
         .filter(|peer| !address::is_same(peer, file.advertised()))

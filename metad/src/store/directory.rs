@@ -2,10 +2,12 @@
 //!
 //! ```text
 //! DATA/ullage-metad     marker (text): format level, cluster, group and node id
+//! DATA/before-rebuild-N/ replicas that a mirror has replaced (see `replacement`)
 //! DATA/cluster-ca       the cluster's CAs (see `ca_record`)
 //! DATA/high-water       how far the log was synced (see `high_water`)
 //! DATA/known-clones     the nodes of a cloned cluster (see `known_clones`)
 //! DATA/lock             held while a process uses the directory
+//! DATA/mirror-view      which disks hold a current mirror
 //! DATA/quarantine       why the directory must not be used (text); created when its content is found to be bad
 //! DATA/raft-log/        log database
 //! DATA/replaced-N/      earlier replicas (see `quarantine`)
@@ -31,6 +33,8 @@ use parking_lot::{Mutex, MutexGuard};
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use tokio::sync::watch;
+use ullage_protocol::machine::MachineReport;
 
 /// The backup file in the data directory that a recovered node starts from. It is deleted once the group is
 /// bootstrapped.
@@ -47,6 +51,7 @@ pub struct DataDirectory {
     memory: Option<MemoryDisk>,
     high_water: Arc<HighWater>,
     cluster_data: Option<PathBuf>,
+    disks: Option<watch::Receiver<MachineReport>>,
     _lock: Lock,
 }
 
@@ -141,6 +146,7 @@ impl DataDirectory {
                 &path.join(high_water::FILE),
             )?),
             cluster_data: quarantine::kept(path).pop(),
+            disks: None,
             _lock: lock,
         })
     }
@@ -155,6 +161,7 @@ impl DataDirectory {
                 .ok_or_else(in_use)?
                 .add_copy(copy)?;
         }
+        self.disks.clone_from(&surroundings.disks);
         self.cluster_data = surroundings.cluster_data.clone().or(self.cluster_data);
         Ok(self)
     }
@@ -168,6 +175,10 @@ impl DataDirectory {
     #[must_use]
     pub fn high_water(&self) -> &Arc<HighWater> {
         &self.high_water
+    }
+
+    pub(crate) fn disks(&self) -> Option<&watch::Receiver<MachineReport>> {
+        self.disks.as_ref()
     }
 
     /// Returns a directory which proves that this machine has been part of a cluster, even if this replica is empty.

@@ -13,7 +13,8 @@ const FILE: &str = "quarantine";
 /// A disk that has damaged this many replicas needs an operator rather than another one.
 pub const KEPT_MAX: usize = 3;
 /// The marker is moved first and the quarantine file last, so that no node starts on the rest after an interruption.
-const REPLICA_ENTRIES: [&str; 6] = [MARKER, high_water::FILE, "grant-key", "raft-log", "state", FILE];
+pub(super) const REPLICA_ENTRIES: [&str; 6] =
+    [MARKER, high_water::FILE, "grant-key", "raft-log", "state", FILE];
 
 /// Durably quarantines `data`, so that it cannot be opened again. Only the first reason is kept.
 pub fn begin(data: &Path, reason: &str) -> Result<(), Error> {

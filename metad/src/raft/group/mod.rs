@@ -7,6 +7,7 @@ use super::core::{Core, stopped};
 use super::digest::DigestPoints;
 use super::machine::Machine;
 use super::metrics::Metrics;
+use super::mirror::{MirrorStatus, Mirrors};
 use super::respond::{PermitResponder, ProposalPermit};
 use super::status::{Leadership, Status};
 use super::types::{CommandBytes, TypeConfig};
@@ -314,6 +315,15 @@ impl Group {
     #[must_use]
     pub fn status(&self) -> Status {
         self.core.status()
+    }
+
+    #[must_use]
+    pub fn mirror_status(&self) -> MirrorStatus {
+        self.core
+            .mirrors
+            .as_deref()
+            .map(Mirrors::status)
+            .unwrap_or_default()
     }
 
     pub(super) fn core(&self) -> Arc<Core> {

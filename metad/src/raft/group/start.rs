@@ -11,6 +11,7 @@ use crate::raft::link::{AddressBook, Link, LocalNode};
 use crate::raft::log_store::LogStore;
 use crate::raft::machine::Machine;
 use crate::raft::metrics::Metrics;
+use crate::raft::mirror::{self, Mirrors};
 use crate::raft::network::Network;
 use crate::raft::quorum::Quorum;
 use crate::raft::restore::{self, RestoredState};
@@ -103,11 +104,23 @@ impl Group {
         let raft_config = Arc::new(config.raft(identity, peers.is_none())?);
         let (log, states) = open_stores(&data, &budget, &steps).await?;
         let states = Arc::new(states);
+        let open_mirrors = {
+            let (data, metrics, health) = (Arc::clone(&data), metrics.clone(), health.clone());
+            let is_enabled = config.mirror;
+            move || Mirrors::open(&data, &log, is_enabled, metrics, health).map(|mirrors| (log, mirrors))
+        };
+        let (log, mirrors) = run_blocking(data.blocks(), open_mirrors).await??;
         let (open, closed) = mpsc::channel(1);
         let tasks = Supervisor::default();
-        let mut log = LogStore::new(log, Arc::clone(data.high_water()), metrics.clone(), &tasks)?
-            .with_health(health.clone())
-            .with_guard(open.clone());
+        let mut log = LogStore::new(
+            log,
+            Arc::clone(data.high_water()),
+            mirrors.clone(),
+            metrics.clone(),
+            &tasks,
+        )?
+        .with_health(health.clone())
+        .with_guard(open.clone());
         let log_database = log.database();
         let digests = Arc::new(DigestPoints::every(config.digest_every_entries));
         let (shared_states, shared_digests) = (Arc::clone(&states), Arc::clone(&digests));
@@ -156,6 +169,7 @@ impl Group {
             conditions: condition::Conditions::default(),
             known_clones: Arc::default(),
             metrics,
+            mirrors,
             receiving: SnapshotReceiveSlot::default(),
             alone: prepared.restored.as_ref().is_some_and(RestoredState::is_alone),
             restored: Mutex::new(prepared.restored),
@@ -311,6 +325,12 @@ fn start_tasks(
         "high-water mark",
         Box::pin(tasks::sync_high_water(Arc::clone(core))),
     );
+    if let Some(mirrors) = core.mirrors.clone() {
+        spawn(
+            "metadata mirror",
+            Box::pin(mirror::tasks::run(Arc::clone(core), mirrors, Weak::clone(&log))),
+        );
+    }
     spawn("metadata scrub", Box::pin(scrub::run(Arc::clone(core), log)));
     spawn("replica condition", Box::pin(condition::run(Arc::clone(core))));
     if let Some(peers) = peers {

@@ -71,7 +71,7 @@ pub(super) fn open(data_dir: &Path, steps: &Steps) -> Result<Stores, crate::Erro
     )?);
     let log = LogDatabase::open(&data_dir.join("raft-log"), &budget, steps.clone())?;
     let tasks = Supervisor::default();
-    let log = LogStore::new(log, Arc::default(), metrics.clone(), &tasks)?;
+    let log = LogStore::new(log, Arc::default(), None, metrics.clone(), &tasks)?;
     let digests = Arc::new(DigestPoints::default());
     let machine = StateMachine::new(
         Arc::clone(&states),

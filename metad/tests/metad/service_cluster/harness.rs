@@ -107,6 +107,7 @@ impl Cluster {
             restore_after_rotation: false,
             lifecycle_day_ms: None,
             metadata_memory: None,
+            metadata_mirror: None,
             // Tests rely on the leader not changing, even if a sync takes seconds.
             raft: RaftSection {
                 election_min_ms: Some(2_000),

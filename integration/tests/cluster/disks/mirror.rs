@@ -1,0 +1,405 @@
+//! The only voter's metadata is mirrored to its disks, and `--data` is rebuilt from a mirror only if that is current.
+
+use anyhow::{Context as _, ensure};
+use serde_json::Value;
+use std::fs::{self, File};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use ullage_integration::daemon::{output_within, ready_deadline};
+use ullage_integration::disks::{BUCKET, DiskStore, Ledger, Medium};
+use ullage_integration::http1::http_get;
+use ullage_integration::nodes::NODE_PORT;
+use ullage_integration::retry::Fault;
+use ullage_integration::s3::S3;
+use ullage_integration::{faults, metrics, process, settle};
+
+const REBUILDING: &str = "rebuilding the metadata from its mirror";
+/// An object of this size exists only in the metadata.
+const INLINE_BYTES: u64 = 4000;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rebuilds_empty_older_and_damaged_data_after_kills_under_load() -> anyhow::Result<()> {
+    let (mut store, mut ledger) = start(6).await?;
+    let data = store.machine(0).data.clone();
+    let mirrors = wait_for_mirrors(&store, 2, None).await?;
+    process::visit_files(&metadata(&store, mirrors[0]), &mut |file| {
+        assert_eq!(
+            fs::metadata(file).expect("stat").permissions().mode() & 0o077,
+            0,
+            "{file:?}"
+        );
+    });
+
+    // A local log that is behind its mirrors, as after a power cut, gets their entries.
+    store.machine(0).daemon.freeze()?;
+    let older = data.with_extension("older");
+    copy(&data, &older)?;
+    store.machine(0).daemon.resume()?;
+    kill_under_load(&mut store, &mut ledger).await?;
+    fs::remove_dir_all(data.join("metad"))?;
+    for name in ["metad", "metad-high-water"] {
+        copy(&older.join(name), &data.join(name))?;
+    }
+    restart(&mut store, &mut ledger).await?;
+    let rebuilds = store.log(0)?.matches(REBUILDING).count();
+
+    // A flipped bit must not be taken for the end of the log.
+    let mirrors = wait_for_mirrors(&store, 2, None).await?;
+    let logs = [
+        only_mirror(&store, mirrors[0]).await?.join("log"),
+        only_mirror(&store, mirrors[1]).await?.join("log"),
+    ];
+    kill_under_load(&mut store, &mut ledger).await?;
+    store.lose_data(0)?;
+    for log in &logs {
+        faults::flip_bit(log, 1000, 0)?;
+    }
+    expect_refusal(&mut store, "the mirror's log is damaged")?;
+    faults::flip_bit(&logs[1], 1000, 0)?;
+    restart(&mut store, &mut ledger).await?;
+    assert!(store.log(0)?.matches(REBUILDING).count() > rebuilds);
+    store.wait_for_log(0, "a metadata mirror has failed").await?;
+    wait_for_mirrors(&store, 2, None).await?;
+
+    store.kill(0)?;
+    fs::remove_dir_all(&data)?;
+    copy(&older, &data)?;
+    restart(&mut store, &mut ledger).await?;
+    assert!(fs::read_to_string(data.join("metad/before-rebuild-1/quarantine"))?.contains("older copy"));
+
+    ledger.put(&s3(&store), INLINE_BYTES).await?;
+    store.kill(0)?;
+    fs::write(data.join("metad/raft-log/CURRENT"), "damaged")?;
+    restart(&mut store, &mut ledger).await?;
+    assert_eq!(
+        fs::read(data.join("metad/before-rebuild-2/raft-log/CURRENT"))?,
+        b"damaged"
+    );
+    store.admin(0).wait_until_healthy(settle::deadline()).await?;
+    let findings = store.admin(0).findings()?;
+    assert!(
+        !findings
+            .iter()
+            .any(|it| it.code.starts_with("metadata_") || it.code.starts_with("copies_")),
+        "{findings:?}"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn uses_a_dropped_mirror_only_if_the_operator_accepts_the_loss() -> anyhow::Result<()> {
+    let (mut store, mut ledger) = start(3).await?;
+    let dropped = wait_for_mirrors(&store, 1, None).await?[0];
+    let kept = ledger.put(&s3(&store), INLINE_BYTES).await?;
+    store.disk(0, dropped).unmount()?;
+    let current = wait_for_mirrors(&store, 1, Some(dropped)).await?[0];
+    let lost = ledger.put(&s3(&store), INLINE_BYTES).await?;
+    let open = fs::read_dir(format!("/proc/{}/fd", store.machine(0).daemon.pid()?))?;
+    for file in open.flatten().filter_map(|entry| entry.path().read_link().ok()) {
+        assert!(
+            !file.to_string_lossy().contains("/mirror-") || file.starts_with(store.path(0, current)),
+            "{file:?}"
+        );
+    }
+    store.lose_data(0)?;
+    // This fails if anything was written to the bare mount point.
+    store.disk(0, dropped).mount()?;
+    store.disk(0, current).unmount()?;
+    expect_refusal(&mut store, "1 of its 2 disks cannot be read")?;
+    store.disk(0, 3 - dropped - current).unmount()?;
+    expect_refusal(&mut store, "2 of its 3 disks cannot be read")?;
+
+    let output = output_within(
+        store
+            .machine(0)
+            .command()?
+            .args(["--recover-alone", "--accept-loss"]),
+        ready_deadline(),
+    )?;
+    ensure!(output.status.success(), "{output:?}");
+    store.disk(0, 3 - dropped - current).mount()?;
+    store.start().await?;
+    wait_for_mirrors(&store, 1, None).await?;
+
+    // The mirror of the abandoned history does not win when it returns.
+    store.lose_data(0)?;
+    store.disk(0, current).mount()?;
+    store.start().await?;
+    s3(&store).get(BUCKET, &kept).await?.expect(200)?;
+    assert!(!s3(&store).list_keys(BUCKET, "").await?.contains(&lost));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refuses_changes_without_its_disks_and_a_restore_over_a_current_mirror() -> anyhow::Result<()> {
+    let (mut store, mut ledger) = start(2).await?;
+    wait_for_mirrors(&store, 1, None).await?;
+    let backup = store.nodes.directory().join("early.ullage-backup");
+    store.admin(0).run(&["backup", &backup.to_string_lossy()])?;
+    ledger.put(&s3(&store), INLINE_BYTES).await?;
+
+    store.machine(0).daemon.freeze()?;
+    (0..2).try_for_each(|disk| store.disk(0, disk).unmount())?;
+    store.machine(0).daemon.resume()?;
+    store.wait_for_finding(0, "metadata_mirror_unreachable").await?;
+    assert!(store.s3(0).create_bucket("refused").await.is_err());
+    ledger.check(&s3(&store)).await?;
+    (0..2).try_for_each(|disk| store.disk(0, disk).mount())?;
+    wait_for_mirrors(&store, 1, None).await?;
+    ledger.put(&s3(&store), INLINE_BYTES).await?;
+
+    store.kill(0)?;
+    let arguments = store.machine(0).arguments.clone();
+    store.remove_flag(0, "--disk");
+    store.set_flag(0, "--peers", format!("{}:{NODE_PORT}", store.nodes.ip(1)));
+    store.start_machine(0).await?;
+    store.wait_for_finding(0, "metadata_mirror_unreachable").await?;
+    store.machine(0).arguments = arguments;
+
+    store.lose_data(0)?;
+    store.set_flag(0, "--restore-from", backup.display());
+    expect_refusal(&mut store, "--metadata-mirror false")?;
+    store.set_flag(0, "--metadata-mirror", false);
+    store.start().await?;
+    assert!(s3(&store).list_keys(BUCKET, "").await?.is_empty());
+    wait_until_retired(&store, 0, 2).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn renews_a_mirror_on_a_full_disk() -> anyhow::Result<()> {
+    let Some(mut store) = DiskStore::plan(1, &[Medium::Ext4 { mib: 256 }])? else {
+        return Ok(());
+    };
+    store.start().await?;
+    let mut ledger = Ledger::create(&s3(&store), 1).await?;
+    wait_for_mirrors(&store, 1, None).await?;
+    let first = only_mirror(&store, 0).await?;
+    settle::until(settle::deadline(), async || {
+        ensure!(
+            fs::metadata(metadata(&store, 0).join("reserve"))?.len() > 0,
+            "no space is reserved"
+        );
+        Ok(())
+    })
+    .await?;
+    let filled = std::io::copy(
+        &mut std::io::repeat(0),
+        &mut File::create(store.path(0, 0).join("filler"))?,
+    );
+    assert_eq!(
+        filled.map_err(|error| error.kind()),
+        Err(std::io::ErrorKind::StorageFull)
+    );
+    // The log on this disk may grow to 512 KiB.
+    for _ in 0..150 {
+        ledger.put(&s3(&store), INLINE_BYTES).await?;
+    }
+    settle::until(settle::deadline(), async || {
+        ensure!(!first.exists(), "the first mirror is still there");
+        Ok(())
+    })
+    .await?;
+    let log = store.log(0)?;
+    assert!(
+        !log.lines()
+            .any(|line| line.contains("mirror has failed") && line.contains("No space")),
+        "{log}"
+    );
+    let (_, page) = http_get((store.nodes.ip(1), NODE_PORT + 1).into(), "/metrics").await?;
+    let metric = |name: &str| metrics::sum(&page, &format!("ullage_metad_{name}"), "").unwrap_or(f64::NAN);
+    assert!(
+        metric("mirror_wait_seconds_count") >= 150.0 && metric("mirror_written_bytes_total") > 1e6,
+        "{page}"
+    );
+
+    // The mark and the page cache are lost with the power, but no acknowledged write is.
+    store.lose_data(0)?;
+    store.disk(0, 0).die()?;
+    store.disk(0, 0).mount()?;
+    store.start_machine(0).await?;
+    ledger.check(&s3(&store)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replaces_a_hung_mirror_and_a_drained_one() -> anyhow::Result<()> {
+    let Some(mut store) = DiskStore::plan(1, &[Medium::Fuse; 3])? else {
+        return Ok(());
+    };
+    store.start().await?;
+    let mut ledger = Ledger::create(&s3(&store), 1).await?;
+    store.admin(0).run(&["class", "set", "STANDARD", "--copies=2"])?;
+    let hung = wait_for_mirrors(&store, 1, None).await?[0];
+    store.disk(0, hung).hang().await?;
+    ledger.put(&s3(&store), INLINE_BYTES).await?;
+    wait_for_mirrors(&store, 1, Some(hung)).await?;
+    store.disk(0, hung).resume()?;
+    store.wait_for_disks(3).await?;
+
+    let drained = wait_for_mirrors(&store, 1, None).await?[0];
+    store.admin(0).run(&["disk", "drain", &store.name(0, drained)])?;
+    wait_for_mirrors(&store, 1, Some(drained)).await?;
+    ledger.put(&s3(&store), INLINE_BYTES).await?;
+    store.lose_data(0)?;
+    store.start_machine(0).await?;
+    ledger.check(&s3(&store)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retires_mirrors_with_three_voters_even_on_a_moved_disk() -> anyhow::Result<()> {
+    let (mut store, mut ledger) = start(2).await?;
+    let moved = wait_for_mirrors(&store, 1, None).await?[0];
+    store.kill(0)?;
+    let peers = store.nodes.peers();
+    store.set_flag(0, "--peers", peers);
+    for _ in 0..2 {
+        store.add_machine(&[Medium::Directory])?;
+    }
+    store.swap((0, moved), (1, 0))?;
+    store.disk(0, moved).unmount()?;
+    store.start().await?;
+    settle::until(ready_deadline(), async || {
+        let listed = store.admin(0).members()?;
+        ensure!(
+            listed.members.iter().filter(|it| it.voter).count() == 3,
+            "{listed:?}"
+        );
+        Ok(())
+    })
+    .await?;
+    wait_until_retired(&store, 0, 2).await?;
+    wait_until_retired(&store, 1, 1).await?;
+    ledger.put(&s3(&store), INLINE_BYTES).await?;
+    store.lose_data(0)?;
+    restart(&mut store, &mut ledger).await?;
+    assert!(!store.log(0)?.contains(REBUILDING) && !store.log(1)?.contains(REBUILDING));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repairs_silent_damage_in_a_mirror_and_in_a_running_replica() -> anyhow::Result<()> {
+    let (mut store, mut ledger) = start(1).await?;
+    wait_for_mirrors(&store, 1, None).await?;
+    faults::flip_bit(&only_mirror(&store, 0).await?.join("full.ullage-backup"), 100, 0)?;
+    for _ in 0..10 {
+        ledger.put(&s3(&store), INLINE_BYTES).await?;
+    }
+    store.wait_for_log(0, "a metadata mirror has failed").await?;
+    // The store is healthy only once the new mirror is current.
+    store.admin(0).wait_until_healthy(settle::deadline()).await?;
+    wait_for_mirrors(&store, 1, None).await?;
+    store.stop(0).await?;
+
+    let mut tables = Vec::new();
+    process::visit_files(&store.machine(0).data.join("metad/state"), &mut |file| {
+        if file
+            .extension()
+            .is_some_and(|kind| kind == "sst" || kind == "blob")
+        {
+            tables.push((fs::metadata(file).expect("stat").len(), file.to_owned()));
+        }
+    });
+    let (length, largest) = tables.iter().max().context("the state has no table")?;
+    faults::flip_bit(largest, length / 2, 0)?;
+    store.start().await?;
+    store.wait_for_log(0, REBUILDING).await?;
+    store.admin(0).wait_until_healthy(settle::deadline()).await?;
+    ledger.put(&s3(&store), 100_000).await?;
+    ledger.check(&s3(&store)).await
+}
+
+async fn start(disks: usize) -> anyhow::Result<(DiskStore, Ledger)> {
+    let mut store =
+        DiskStore::plan(1, &vec![Medium::Directory; disks])?.context("directories are always available")?;
+    store.start().await?;
+    let ledger = Ledger::create(&store.s3(0), 1).await?;
+    Ok((store, ledger))
+}
+
+fn s3(store: &DiskStore) -> S3 {
+    store.s3(0).retrying(Fault::Kill)
+}
+
+async fn kill_under_load(store: &mut DiskStore, ledger: &mut Ledger) -> anyhow::Result<()> {
+    ledger.start_load_during(&store.s3(0), Some(Fault::Kill));
+    ledger.wait_for_writes(6).await?;
+    store.kill(0)?;
+    ledger.stop_load().await
+}
+
+async fn restart(store: &mut DiskStore, ledger: &mut Ledger) -> anyhow::Result<()> {
+    store.start().await?;
+    ledger.check(&s3(store)).await
+}
+
+fn expect_refusal(store: &mut DiskStore, text: &str) -> anyhow::Result<()> {
+    let output = output_within(&mut store.machine(0).command()?, ready_deadline())?;
+    ensure!(
+        !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(text),
+        "expected {text:?}: {output:?}"
+    );
+    Ok(())
+}
+
+fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
+    ensure!(Command::new("cp").arg("-a").args([from, to]).status()?.success());
+    Ok(())
+}
+
+/// Waits until exactly `count` disks hold a current mirror, and `except` is none of them. Returns their indexes.
+async fn wait_for_mirrors(
+    store: &DiskStore,
+    count: usize,
+    except: Option<usize>,
+) -> anyhow::Result<Vec<usize>> {
+    settle::until(settle::deadline(), async || {
+        let disks: Vec<Value> = store.admin(0).get("/v1/disks")?;
+        let has_mirror = |disk: &usize| {
+            disks.iter().any(|it| {
+                it["metadata_mirror"] == true && it["path"].as_str() == store.path(0, *disk).to_str()
+            })
+        };
+        let found: Vec<usize> = (0..disks.len()).filter(has_mirror).collect();
+        ensure!(
+            found.len() == count && except.is_none_or(|disk| !found.contains(&disk)),
+            "{disks:?}"
+        );
+        Ok(found)
+    })
+    .await
+}
+
+async fn wait_until_retired(store: &DiskStore, machine: usize, disks: usize) -> anyhow::Result<()> {
+    settle::until(settle::deadline(), async || {
+        let left: Vec<_> = (0..disks)
+            .flat_map(|disk| mirrors_on(&store.path(machine, disk)))
+            .collect();
+        ensure!(left.is_empty(), "{left:?}");
+        Ok(())
+    })
+    .await
+}
+
+async fn only_mirror(store: &DiskStore, disk: usize) -> anyhow::Result<PathBuf> {
+    settle::until(settle::deadline(), async || {
+        let mut found = mirrors_on(&store.path(0, disk));
+        ensure!(found.len() == 1, "{found:?}");
+        Ok(found.remove(0))
+    })
+    .await
+}
+
+fn metadata(store: &DiskStore, disk: usize) -> PathBuf {
+    store.path(0, disk).join("ullage-disk/metadata")
+}
+
+fn mirrors_on(disk: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(disk.join("ullage-disk/metadata"))
+        .into_iter()
+        .flatten()
+        .flatten();
+    entries
+        .map(|entry| entry.path())
+        .filter(|path| path.is_dir())
+        .collect()
+}

@@ -1,0 +1,153 @@
+//! Writes the files of one mirror. Everything here blocks, and runs on the disk's thread.
+//!
+//! The log is filled with zeros ahead of its end, so that most syncs need no commit of the file system's journal. A preallocated
+//! reserve shrinks as the files grow, so that chunks cannot take the space for the log and for the next full backup. No parent
+//! directory is ever created, so nothing is written to a bare mount point.
+
+use super::disk::open_private;
+use super::format::{self, Extent, FULL, LOG, MARK, encode_record};
+use crate::space::query_file_system;
+use rustix::fs::{FallocateFlags, fallocate};
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use ullage_transport::fsync;
+
+const RESERVE: &str = "reserve";
+const ZEROS_BYTES: usize = 128 * 1024;
+/// A full backup is synced in steps, so that it never delays the syncs of a log for long.
+const FULL_SYNC_BYTES: u64 = 8 * 1024 * 1024;
+/// The mark can be this far behind after a power cut.
+const MARK_SYNC_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) struct Files {
+    directory: PathBuf,
+    full: File,
+    log: File,
+    mark: File,
+    extent: Extent,
+    /// The length of the log file, including the zeros.
+    zeroed_bytes: u64,
+    mark_synced: Instant,
+}
+
+impl Files {
+    /// Opens the mirror in `directory` and discards what follows `extent`. Creates it if `extent` is empty.
+    pub(super) fn open(directory: PathBuf, extent: Extent) -> io::Result<Self> {
+        if extent.log_bytes == 0 {
+            create_directory(&directory)?;
+        }
+        let files = Self {
+            full: open_private(&directory.join(FULL))?,
+            log: open_private(&directory.join(LOG))?,
+            mark: open_private(&directory.join(MARK))?,
+            directory,
+            extent,
+            zeroed_bytes: extent.log_bytes,
+            mark_synced: Instant::now(),
+        };
+        files.check_presence()?;
+        files.log.set_len(extent.log_bytes)?;
+        Ok(files)
+    }
+
+    pub(super) fn append_full(&mut self, block: &[u8]) -> io::Result<()> {
+        let offset = self.extent.full_bytes;
+        self.release(block.len() as u64)?;
+        self.full.write_all_at(block, offset)?;
+        self.extent.full_bytes += block.len() as u64;
+        if offset / FULL_SYNC_BYTES != self.extent.full_bytes / FULL_SYNC_BYTES {
+            self.full.sync_data()?;
+            self.log.sync_data()?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn append_log(&mut self, mut record: Vec<u8>, last_index: u64) -> io::Result<()> {
+        let offset = self.extent.log_bytes;
+        self.extent.log_bytes += record.len() as u64;
+        self.extent.last_index = last_index;
+        if self.extent.log_bytes > self.zeroed_bytes {
+            record.resize(record.len() + ZEROS_BYTES, 0);
+            let end = offset + record.len() as u64;
+            self.release(end - self.zeroed_bytes)?;
+            self.zeroed_bytes = end;
+        }
+        self.log.write_all_at(&record, offset)
+    }
+
+    pub(super) fn sync_log(&mut self) -> io::Result<()> {
+        self.log.sync_data()?;
+        self.mark.write_all_at(&encode_record(&self.extent)?, 0)?;
+        self.check_presence()
+    }
+
+    pub(super) fn sync_all(&mut self) -> io::Result<()> {
+        self.full.sync_data()?;
+        self.sync_log()?;
+        self.mark.sync_data()?;
+        fsync::directory(&self.directory)
+    }
+
+    pub(super) fn sync_mark_if_due(&mut self) -> io::Result<()> {
+        if self.mark_synced.elapsed() >= MARK_SYNC_INTERVAL {
+            self.mark.sync_data()?;
+            self.mark_synced = Instant::now();
+        }
+        Ok(())
+    }
+
+    /// Writes to an open file still succeed after it was deleted or lazily unmounted.
+    fn check_presence(&self) -> io::Result<()> {
+        let log = fs::metadata(self.directory.join(LOG))?;
+        let open = self.log.metadata()?;
+        let is_present = (log.dev(), log.ino()) == (open.dev(), open.ino())
+            && log.len() >= self.zeroed_bytes
+            && self.mark.metadata()?.nlink() > 0
+            && fs::metadata(self.directory.join(FULL))?.len() == self.extent.full_bytes;
+        match is_present {
+            true => Ok(()),
+            false => Err(io::Error::other(
+                "a file of the mirror was deleted, truncated or replaced",
+            )),
+        }
+    }
+
+    fn release(&self, bytes: u64) -> io::Result<()> {
+        let reserve = open_private(&self.directory.with_file_name(RESERVE))?;
+        reserve.set_len(reserve.metadata()?.len().saturating_sub(bytes))
+    }
+}
+
+pub(super) fn create_directory(path: &Path) -> io::Result<()> {
+    DirBuilder::new().mode(0o700).create(path)?;
+    fsync::parent_of(path)
+}
+
+/// Returns the size that a log in `directory` may reach even if its full backup is smaller.
+pub(super) fn log_allowance(directory: &Path) -> io::Result<u64> {
+    let (size, _) = query_file_system(directory).map_err(io::Error::other)?;
+    Ok((size / 512).clamp(256 * 1024, 64 * 1024 * 1024))
+}
+
+/// Deletes the mirrors in a disk's `directory` except `keep`, and resizes the reserve.
+pub(super) fn tidy(directory: &Path, keep: Option<u64>, reserve_bytes: u64) -> io::Result<()> {
+    for number in format::list(directory)? {
+        if Some(number) != keep {
+            fs::remove_dir_all(directory.join(format::directory_name(number)))?;
+        }
+    }
+    let reserve = open_private(&directory.join(RESERVE))?;
+    let held = reserve.metadata()?.len();
+    let (_, free) = query_file_system(directory).map_err(io::Error::other)?;
+    let bytes = reserve_bytes.min((held + free).saturating_sub(ZEROS_BYTES as u64));
+    if bytes <= held {
+        return reserve.set_len(bytes);
+    }
+    if let Err(error) = fallocate(&reserve, FallocateFlags::empty(), 0, bytes) {
+        tracing::info!(%error, directory = %directory.display(), "cannot reserve space for the metadata mirror; it relies on keep_free");
+    }
+    Ok(())
+}

@@ -1,0 +1,235 @@
+//! Decides whether a data directory has to be rebuilt from a mirror, and whether a mirror is provably current. Nothing here writes to
+//! the disks.
+
+use super::disk::Disk;
+use super::format::{self, Extent, Mirror};
+use super::replay::replay;
+use super::view::{self, DiskView, LocalViews, View};
+use super::writer::Fault;
+use crate::backup::LOG_TARGET;
+use crate::config::Surroundings;
+use crate::error::Error;
+use crate::store::{DataDirectory, Identity, NO_CLUSTER, Pace, Replacement};
+use std::cmp::Reverse;
+use std::io;
+use std::path::{Path, PathBuf};
+use ullage_protocol::machine::PathState;
+
+/// The lost replica may have sent further views to the disks that are absent. A rebuilt one skips their generations.
+const GENERATION_GAP: u64 = 1_000_000;
+
+/// What a node's disks record about the replica that belongs in its data directory.
+#[derive(Debug)]
+pub(crate) struct FoundMirrors {
+    data: PathBuf,
+    surroundings: Surroundings,
+    /// The replica in the data directory, unless that is empty or its marker is damaged.
+    identity: Option<Identity>,
+    local: Option<LocalViews>,
+    /// The newest view.
+    view: View,
+    disks: Vec<(Disk, DiskView)>,
+    /// The disks were written under another machine name.
+    pub(crate) is_moved: bool,
+}
+
+impl FoundMirrors {
+    /// Returns `None` if no disk has a view that applies to `data`.
+    pub(crate) fn scan(data: &Path, surroundings: &Surroundings) -> Option<Self> {
+        let report = surroundings.disks.as_ref()?.borrow().clone();
+        let identity = DataDirectory::identity_of(data).filter(|identity| identity.cluster != NO_CLUSTER);
+        let local = identity.and_then(|identity| LocalViews::read(data, identity));
+        let own = local.as_ref().map(|local| &local.current);
+        let mut disks = view::scan(&report);
+        // The node reports another store's disks as failed.
+        let is_accepted = |disk: &Disk| {
+            report
+                .disks
+                .iter()
+                .any(|path| path.path == disk.path && path.state != PathState::Failed)
+        };
+        let stores: Vec<_> = disks
+            .iter()
+            .filter(|(disk, _)| is_accepted(disk))
+            .map(|(_, found)| found.view.origin.store)
+            .collect();
+        disks.retain(|(_, found)| {
+            let origin = &found.view.origin;
+            identity.map_or(stores.contains(&origin.store), |identity| {
+                identity == origin.identity()
+            }) || own.is_some_and(|own| origin.supersedes(&own.origin))
+        });
+        // Single disks may come from another store or machine.
+        let views = || disks.iter().map(|(_, found)| &found.view);
+        let rank = |view: &&View| {
+            let of_store = views()
+                .filter(|other| other.origin.store == view.origin.store)
+                .count();
+            let of_replica = views()
+                .filter(|other| other.origin.identity() == view.origin.identity())
+                .count();
+            (of_store, view.origin.founded, of_replica, view.generation)
+        };
+        let view = views().chain(own).max_by_key(rank)?.clone();
+        disks.retain(|(_, found)| found.view.origin.identity() == view.origin.identity());
+        Some(Self {
+            data: data.to_owned(),
+            surroundings: surroundings.clone(),
+            is_moved: identity.is_none() && view.origin.machine != report.machine,
+            identity,
+            local,
+            view,
+            disks,
+        })
+    }
+
+    /// Whether the mirrors were switched off, or retired because of further voters.
+    pub(crate) fn is_retired(&self) -> bool {
+        self.view.wanted == 0 && self.view.mirrors.is_empty()
+    }
+
+    pub(crate) fn is_data_empty(&self) -> bool {
+        self.identity.is_none()
+    }
+
+    pub(crate) fn is_data_older(&self) -> bool {
+        !self.is_data_empty()
+            && !self.view.mirrors.is_empty()
+            && self.local.as_ref().is_none_or(|local| local.current != self.view)
+    }
+
+    /// Returns why no mirror can be shown to be current, as far as the views tell.
+    pub(crate) fn obstacle(&self) -> Option<String> {
+        let is_present = |vendor| self.disks.iter().any(|(_, found)| found.vendor == vendor);
+        let absent = self
+            .view
+            .disks
+            .iter()
+            .filter(|vendor| !is_present(**vendor))
+            .count();
+        if absent > self.view.absences_tolerated() {
+            return Some(format!(
+                "{absent} of its {} disks cannot be read, and they may record that the other mirrors are out of date",
+                self.view.disks.len()
+            ));
+        }
+        (!self.view.mirrors.keys().copied().any(is_present))
+            .then(|| "none of the readable disks holds a current mirror".to_owned())
+    }
+
+    /// Replaces the content of the data directory, which is unusable for `reason`.
+    ///
+    /// # Errors
+    /// [`Error::NoCurrentMirror`] if acknowledged writes might be lost. The replica is unchanged then.
+    pub(crate) fn rebuild(&self, reason: &str, pace: &mut Pace) -> Result<(), Error> {
+        let refuse = |obstacle| Error::NoCurrentMirror {
+            path: self.data.clone(),
+            reason: reason.to_owned(),
+            obstacle,
+        };
+        if let Some(obstacle) = self.obstacle() {
+            return Err(refuse(obstacle));
+        }
+        let identity = self.view.origin.identity();
+        let replacement = Replacement::begin(&self.data)?;
+        let synced = replacement.synced_index(identity.node, &self.surroundings)?;
+        let mut problems = Vec::new();
+        let mut candidates = Vec::new();
+        for (disk, found) in &self.disks {
+            let Some(&number) = self.view.mirrors.get(&found.vendor) else {
+                continue;
+            };
+            let mirror = Mirror {
+                disk: disk.clone(),
+                number,
+            };
+            match mirror
+                .mark()
+                .and_then(|mut extent| measure(&mirror, &mut extent).map(|()| extent))
+            {
+                Ok(extent) if Some(extent.last_index) >= synced => candidates.push((mirror, extent)),
+                Ok(extent) => problems.push(format!(
+                    "{} lacks the log entries after {}",
+                    mirror.directory().display(),
+                    extent.last_index
+                )),
+                Err(error) => problems.push(format!("{}: {error}", mirror.directory().display())),
+            }
+        }
+        tracing::warn!(reason, "rebuilding the metadata from its mirror");
+        let format = load_longest(candidates, &replacement, &mut problems, pace)?
+            .ok_or_else(|| refuse(problems.join("; ")))?;
+        let mut views = LocalViews {
+            current: self.view.clone(),
+            unrevoked: Vec::new(),
+        };
+        views.current.generation += GENERATION_GAP;
+        views.write(replacement.path())?;
+        let kept = replacement.install(identity, format, reason, &self.surroundings)?;
+        tracing::info!(target: LOG_TARGET, old_files = kept.map(|path| path.display().to_string()), "rebuilt the metadata from its mirror without loss");
+        Ok(())
+    }
+
+    /// Loads the mirror that reaches furthest, even if it was dropped or its log is damaged.
+    pub(crate) fn salvage(&self) -> Result<Option<Replacement>, Error> {
+        let mut problems = Vec::new();
+        let mut candidates = Vec::new();
+        for (disk, _) in &self.disks {
+            let numbers = disk.call(format::list).wait().unwrap_or_else(|error| {
+                problems.push(format!("{}: {error}", disk.path));
+                Vec::new()
+            });
+            for number in numbers {
+                let mirror = Mirror {
+                    disk: disk.clone(),
+                    number,
+                };
+                let mut extent = Extent::default();
+                if let Err(error) = measure(&mirror, &mut extent) {
+                    problems.push(format!("{}: {error}", mirror.directory().display()));
+                }
+                candidates.push((mirror, extent));
+            }
+        }
+        let replacement = Replacement::begin(&self.data)?;
+        let loaded = load_longest(candidates, &replacement, &mut problems, &mut Pace::default())?;
+        Ok(loaded.map(|_| replacement))
+    }
+}
+
+/// Reads the log, which must reach `extent`, and sets `extent` to the end of what is readable.
+fn measure(mirror: &Mirror, extent: &mut Extent) -> io::Result<()> {
+    let (_, mut reader) = mirror.log(*extent)?;
+    loop {
+        *extent = reader.extent;
+        if reader.next_batch()?.is_none() {
+            return Ok(());
+        }
+    }
+}
+
+/// Returns the format level, or `None` if no candidate is intact.
+fn load_longest(
+    mut candidates: Vec<(Mirror, Extent)>,
+    replacement: &Replacement,
+    problems: &mut Vec<String>,
+    pace: &mut Pace,
+) -> Result<Option<u32>, Error> {
+    candidates.sort_by_key(|(_, extent)| Reverse(extent.last_index));
+    let mut loaded = None;
+    for (mirror, extent) in candidates {
+        replacement.clear()?;
+        match replay(&mirror, extent, replacement.path(), pace) {
+            Ok(format) => {
+                loaded = Some(format);
+                break;
+            }
+            Err(Fault::Mirror(error)) => problems.push(format!("{}: {error}", mirror.directory().display())),
+            Err(Fault::Replica(error)) => return Err(error),
+        }
+    }
+    for problem in problems {
+        tracing::warn!(%problem, "a metadata mirror is unusable");
+    }
+    Ok(loaded)
+}

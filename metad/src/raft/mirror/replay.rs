@@ -1,0 +1,97 @@
+//! Turns a mirror into a data directory.
+
+use super::format::{Base, Extent, Mirror};
+use super::writer::{Fault, store};
+use crate::error::Error;
+use crate::raft::backup_log;
+use crate::raft::log_store::PurgeMark;
+use crate::raft::state_machine::{APPLIED_ROW, MEMBERSHIP_ROW, RAFT_ROWS};
+use crate::raft::types::{StoredMembership, decode_entry, decode_header, encode};
+use crate::store::{Budget, LogDatabase, Pace, StateWrite, States, Steps, ca_record};
+use bytes::Bytes;
+use openraft::EntryPayload;
+use std::io;
+use std::path::Path;
+use ullage_model::fat::{cluster_ca, query};
+
+const MEMORY_BYTES: usize = 64 << 20;
+/// The number of entries that are applied together.
+const APPLY_ENTRIES: usize = 64;
+
+/// Writes the log and the state up to `extent` into the empty directory `target`, and returns their format level.
+pub(super) fn replay(mirror: &Mirror, extent: Extent, target: &Path, pace: &mut Pace) -> Result<u32, Fault> {
+    let budget = Budget::new(MEMORY_BYTES, MEMORY_BYTES);
+    let log = LogDatabase::open(&target.join("raft-log"), &budget, Steps::default())?;
+    let states = States::open(&target.join("state"), &budget, Steps::default(), RAFT_ROWS)?;
+    let rows = states.current();
+    let (
+        Base {
+            mut position,
+            mut membership,
+        },
+        mut reader,
+    ) = mirror.log(extent)?;
+    let mut full = mirror.full()?.full;
+    if full.header().changes != hex::encode(position.digest) {
+        return Err(io::Error::other("the mirror's log does not continue its full backup").into());
+    }
+    while let Some(changes) = full.rows().map_err(io::Error::other)? {
+        backup_log::write(&rows, changes)?;
+        pace.step()?;
+    }
+    let mut purged = PurgeMark {
+        log_id: position.log_id,
+        length: 0,
+    };
+    let mut commands = Vec::new();
+    // The only voter commits whatever it has stored. From a membership with others on, Raft has to decide.
+    let mut is_committed = membership.voter_ids().count() == 1;
+    while reader.extent.log_bytes < extent.log_bytes
+        && let Some(batch) = reader.next_batch()?
+    {
+        store(&batch, &log)?;
+        for (index, stored) in &batch.entries {
+            if *index == purged.log_id.index + 1 {
+                purged.length = decode_header(*index, stored)?
+                    .length
+                    .saturating_sub(stored.len() as u64);
+            }
+            let entry = decode_entry(*index, stored)?;
+            is_committed &= !matches!(&entry.payload, EntryPayload::Membership(new) if !new.voter_ids().eq(membership.voter_ids()));
+            if !is_committed {
+                break;
+            }
+            position.log_id = entry.log_id;
+            commands.push(match entry.payload {
+                EntryPayload::Normal(command) => command.0,
+                EntryPayload::Blank => Bytes::new(),
+                EntryPayload::Membership(new) => {
+                    membership = StoredMembership::new(Some(entry.log_id), new);
+                    Bytes::new()
+                }
+            });
+        }
+        if commands.len() >= APPLY_ENTRIES || reader.extent.log_bytes >= extent.log_bytes {
+            let after = position.log_id.index - commands.len() as u64;
+            position.digest = backup_log::apply(&rows, after, position.digest, &commands)?;
+            commands.clear();
+            pace.step()?;
+        }
+    }
+    log.put_committed(&encode(&Some(position.log_id))?)?;
+    log.purge(&encode(&purged)?)?;
+    rows.write(&StateWrite {
+        changes: Vec::new(),
+        raft: vec![
+            (APPLIED_ROW, encode(&position)?),
+            (MEMBERSHIP_ROW, encode(&membership)?),
+        ],
+    })?;
+    rows.flush()?;
+    if let Some(row) = cluster_ca::get(&**rows).map_err(Error::from)? {
+        ca_record::write(target, &row)?;
+    }
+    Ok(query::cluster(&**rows)
+        .map_err(Error::from)?
+        .map_or(full.header().format_level, |row| row.format_level))
+}

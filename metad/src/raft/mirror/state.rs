@@ -1,0 +1,258 @@
+//! The open mirrors and the known disks, and the only way to change which mirrors are current: [`State::publish`].
+
+use super::disk::{COMMIT_TIMEOUT, Disk, is_solid_state};
+use super::files::log_allowance;
+use super::view::{DiskView, LocalViews, Origin, View};
+use super::writer::Writer;
+use crate::error::Error;
+use crate::raft::metrics::Metrics;
+use crate::store::LogDatabase;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use ullage_model::ids::VendorId;
+use ullage_protocol::backoff::Backoff;
+
+/// Each attempt on a bad disk may stall commits, and an attempt at a mirror also costs a full backup.
+const VIEW_BACKOFF: Backoff = Backoff {
+    first: Duration::from_secs(1),
+    max: Duration::from_secs(30),
+};
+const MIRROR_BACKOFF: Backoff = Backoff {
+    first: Duration::from_secs(1),
+    max: Duration::from_secs(300),
+};
+/// A failure after this long without one counts as the first.
+const FAILURE_TTL: Duration = Duration::from_secs(3600);
+
+#[derive(Default)]
+pub(super) struct Retry {
+    pub(super) failures: u32,
+    at: Option<Instant>,
+}
+
+impl Retry {
+    pub(super) fn is_due(&self) -> bool {
+        self.at.is_none_or(|at| at <= Instant::now())
+    }
+
+    fn postpone(&mut self, backoff: Backoff) {
+        if self.at.is_some_and(|at| at.elapsed() > FAILURE_TTL) {
+            self.failures = 0;
+        }
+        self.at = Some(Instant::now() + backoff.delay(self.failures));
+        self.failures += 1;
+    }
+}
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Medium {
+    pub(super) is_solid_state: bool,
+    pub(super) log_allowance: u64,
+}
+
+#[derive(Default)]
+pub(super) struct KnownDisk {
+    pub(super) disk: Disk,
+    pub(super) drive: Option<String>,
+    pub(super) medium: Medium,
+    /// It gets the views.
+    pub(super) is_present: bool,
+    /// Its vendor runs, which proves that it belongs to this node whatever view it holds.
+    pub(super) is_running: bool,
+    /// It may hold a mirror.
+    pub(super) is_eligible: bool,
+    /// It holds no dropped mirror, and its reserve has the right size.
+    pub(super) is_tidy: bool,
+    pub(super) view_retry: Retry,
+    pub(super) mirror_retry: Retry,
+}
+
+pub(super) struct State {
+    pub(super) data: PathBuf,
+    pub(super) metrics: Metrics,
+    pub(super) origin: Origin,
+    /// The mirror is switched on, and this node alone is a quorum of a membership that still counts.
+    pub(super) is_needed: bool,
+    pub(super) wanted: usize,
+    /// The number of `--disk` paths.
+    pub(super) paths: usize,
+    pub(super) views: LocalViews,
+    pub(super) writers: BTreeMap<VendorId, Writer>,
+    pub(super) disks: BTreeMap<VendorId, KnownDisk>,
+    /// The disks on which the start found another replica's view.
+    pub(super) foreign: Vec<(Disk, DiskView)>,
+    pub(super) last_failure: Option<String>,
+}
+
+impl State {
+    /// Syncs `log` and all mirrors at the same time, and drops those that fail.
+    pub(super) fn sync(&mut self, log: &LogDatabase) -> Result<(), Error> {
+        for writer in self.writers.values_mut() {
+            writer.feed(log, true)?;
+        }
+        log.sync()?;
+        let since = Instant::now();
+        let failed: Vec<_> = self
+            .writers
+            .iter_mut()
+            .filter_map(|(vendor, writer)| Some((*vendor, writer.wait(since, COMMIT_TIMEOUT).err()?)))
+            .collect();
+        for (vendor, error) in failed {
+            self.drop_mirror(vendor, &error);
+        }
+        if self.mirrors() != self.views.current.mirrors {
+            self.publish()?;
+        }
+        self.metrics
+            .mirror_wait_seconds
+            .observe(since.elapsed().as_secs_f64());
+        Ok(())
+    }
+
+    /// Closes the mirror of `vendor`, if it has one. The next sync publishes that before it returns.
+    pub(super) fn drop_mirror(&mut self, vendor: VendorId, cause: &dyn Display) {
+        if self.writers.remove(&vendor).is_some() {
+            self.record_failure(vendor, cause);
+        }
+    }
+
+    pub(super) fn record_failure(&mut self, vendor: VendorId, cause: &dyn Display) {
+        let known = self.disks.entry(vendor).or_default();
+        tracing::warn!(disk = known.disk.path, %cause, "a metadata mirror has failed");
+        known.mirror_retry.postpone(MIRROR_BACKOFF);
+        known.is_tidy = false;
+        self.last_failure = Some(format!("{}: {cause}", known.disk.path));
+        self.metrics.mirror_failures.inc();
+    }
+
+    /// Leaves a disk out of the next view, and retries it later.
+    pub(super) fn drop_disk(&mut self, vendor: VendorId, cause: &dyn Display) {
+        let known = self.disks.entry(vendor).or_default();
+        tracing::warn!(disk = known.disk.path, %cause, "a disk cannot keep the list of metadata mirrors");
+        known.view_retry.postpone(VIEW_BACKOFF);
+        self.last_failure = Some(format!("{}: {cause}", known.disk.path));
+        self.drop_mirror(vendor, cause);
+    }
+
+    fn mirrors(&self) -> BTreeMap<VendorId, u64> {
+        self.writers
+            .iter()
+            .map(|(vendor, writer)| (*vendor, writer.mirror.number))
+            .collect()
+    }
+
+    /// Returns the view that describes this state, with the generation of the last one.
+    pub(super) fn view(&self) -> View {
+        let reachable = self.disks.iter().filter(|(vendor, known)| {
+            self.writers.contains_key(vendor)
+                || (known.is_present && known.view_retry.is_due() && !known.disk.is_hung())
+        });
+        View {
+            origin: self.origin.clone(),
+            generation: self.views.current.generation,
+            wanted: self.wanted,
+            disks: reachable.map(|(vendor, _)| *vendor).collect(),
+            mirrors: self.mirrors(),
+        }
+    }
+
+    /// Stores a new view in the data directory and on the disks. It is repeated if that costs a mirror.
+    pub(super) fn publish(&mut self) -> Result<(), Error> {
+        loop {
+            let mut view = self.view();
+            // An older data directory that runs without its disks must not overtake their generation.
+            view.generation += u64::from(!view.disks.is_empty());
+            let mut views = self.views.clone();
+            views.advance(view);
+            views.write(&self.data)?;
+            let reached = match self.send(&views.current) {
+                Ok(reached) => reached,
+                Err(outdated) => return self.views.write(&self.data).and(Err(outdated)),
+            };
+            views.revoke(&reached, self.paths);
+            if !self.is_needed {
+                views.unrevoked.clear();
+            }
+            self.views = views;
+            if self.mirrors() == self.views.current.mirrors {
+                return self.views.write(&self.data);
+            }
+        }
+    }
+
+    /// Returns the disks that have stored `view`. Fails if one has a newer view.
+    fn send(&mut self, view: &View) -> Result<BTreeSet<VendorId>, Error> {
+        let mut calls = Vec::new();
+        for (&vendor, known) in self
+            .disks
+            .iter()
+            .filter(|(vendor, _)| view.disks.contains(vendor))
+        {
+            let update = Update {
+                new: DiskView {
+                    vendor,
+                    view: view.clone(),
+                },
+                is_running: known.is_running,
+                keeps_newer: self.is_needed,
+            };
+            calls.push((vendor, known.disk.call(move |directory| update.apply(directory))));
+        }
+        let deadline = Instant::now() + COMMIT_TIMEOUT;
+        let mut reached = BTreeSet::new();
+        for (vendor, call) in calls {
+            let known = self.disks.entry(vendor).or_default();
+            match call.wait_until(deadline) {
+                Ok(Some(medium)) => {
+                    known.medium = medium;
+                    reached.insert(vendor);
+                }
+                Ok(None) => return Err(super::outdated(&known.disk)),
+                Err(error) => self.drop_disk(vendor, &error),
+            }
+        }
+        Ok(reached)
+    }
+}
+
+struct Update {
+    new: DiskView,
+    is_running: bool,
+    keeps_newer: bool,
+}
+
+impl Update {
+    /// Returns `None` if the disk has a newer view, which it keeps.
+    fn apply(&self, directory: &Path) -> io::Result<Option<Medium>> {
+        let new = &self.new.view;
+        match DiskView::read(directory) {
+            Ok(DiskView { vendor, view: old }) => {
+                let is_same_replica = old.origin.identity() == new.origin.identity();
+                let is_newer = old.origin.supersedes(&new.origin)
+                    || (is_same_replica && old.generation >= new.generation);
+                if is_newer && self.keeps_newer && !old.mirrors.is_empty() {
+                    return Ok(None);
+                }
+                // The node's report may not show yet that two disks have changed places.
+                let is_swapped =
+                    vendor != self.new.vendor && (!self.is_running || new.disks.contains(&vendor));
+                if is_swapped || old.origin.store != new.origin.store {
+                    return Err(io::Error::other(format!(
+                        "{} was written for another disk or store; delete it if that is no longer needed",
+                        directory.display()
+                    )));
+                }
+            }
+            Err(error) if !self.is_running => return Err(error),
+            Err(error) => tracing::debug!(%error, "replacing a missing or damaged list of metadata mirrors"),
+        }
+        self.new.write(directory)?;
+        Ok(Some(Medium {
+            is_solid_state: is_solid_state(directory)?,
+            log_allowance: log_allowance(directory)?,
+        }))
+    }
+}

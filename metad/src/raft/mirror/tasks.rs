@@ -1,0 +1,272 @@
+//! The background tasks of the mirrors. They are separate, because writing or verifying a large mirror takes minutes.
+
+use super::Mirrors;
+use super::files;
+use super::format::Mirror;
+use super::state::State;
+use super::view::{DiskView, Origin};
+use super::writer::{Fault, Writer};
+use crate::error::Error;
+use crate::raft::core::{Core, stopped};
+use crate::raft::types::StoredMembership;
+use crate::store::{LogDatabase, Pace};
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+use ullage_model::fat::query;
+use ullage_model::fat::rows::ClassRow;
+use ullage_model::ids::VendorId;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+/// A verification is followed by a pause this many times as long, within the bounds below.
+const VERIFY_PAUSE_FACTOR: u32 = 100;
+const VERIFY_PAUSE_MIN: Duration = Duration::from_secs(10);
+const VERIFY_PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
+
+/// One round of a task. It blocks, and returns the delay before the next one.
+type Round = fn(&Tasks, &mut Pace) -> Result<Duration, Error>;
+
+#[derive(Clone)]
+struct Tasks {
+    core: Arc<Core>,
+    mirrors: Arc<Mirrors>,
+    log: Weak<LogDatabase>,
+}
+
+/// Runs until it is dropped.
+pub(in crate::raft) async fn run(core: Arc<Core>, mirrors: Arc<Mirrors>, log: Weak<LogDatabase>) {
+    let tasks = Tasks { core, mirrors, log };
+    tokio::join!(
+        tasks.repeat(Tasks::follow, Pace::default),
+        tasks.repeat(Tasks::replenish, Pace::default),
+        tasks.repeat(Tasks::verify, Pace::background),
+    );
+}
+
+impl Tasks {
+    async fn repeat(&self, round: Round, pace: fn() -> Pace) {
+        // A replica that cannot be trusted must leave the mirrors as they are.
+        while self.core.is_running() && self.core.health.reason().is_none() {
+            let tasks = self.clone();
+            let delay = pace()
+                .run(true, move |pace| round(&tasks, pace))
+                .await
+                .unwrap_or_else(|error| {
+                    tracing::warn!(%error, "cannot maintain the metadata mirrors; retrying");
+                    RETRY_DELAY
+                });
+            tokio::time::sleep(delay).await;
+        }
+    }
+
+    /// Whether this node is the only voter of one of the configurations in `membership`.
+    fn is_alone_in(&self, membership: &StoredMembership) -> bool {
+        membership
+            .get_joint_config()
+            .iter()
+            .any(|voters| voters.iter().eq([&self.core.me.node]))
+    }
+
+    /// Follows the membership, the classes and the disks.
+    fn follow(&self, _: &mut Pace) -> Result<Duration, Error> {
+        let (newest, committed) = self.core.memberships();
+        let Some((store, founded)) = self.core.origin().filter(|_| newest.voter_ids().next().is_some())
+        else {
+            return Ok(POLL_INTERVAL);
+        };
+        let report = self.mirrors.report.borrow().clone();
+        let rows = self.core.states.current();
+        // A class counts from its definition, so that its first object is protected too.
+        let losses = query::classes(&**rows)?
+            .iter()
+            .map(ClassRow::parity_shards)
+            .max()
+            .unwrap_or(0);
+        let mut draining = BTreeSet::new();
+        for vendor in report.disks.iter().filter_map(|path| path.vendor) {
+            draining.extend(query::vendor_plan(&**rows, vendor)?.drain.map(|_| vendor));
+        }
+        let identity = self.core.me.identity();
+        self.mirrors.update(|state| {
+            state.origin = Origin {
+                store,
+                // The state is behind while the log is applied after a restart.
+                founded: founded.max(state.origin.founded),
+                cluster: identity.cluster,
+                group: identity.group,
+                node: identity.node,
+                machine: report.machine.clone(),
+            };
+            // Once a membership of several voters is committed, a majority of them has the whole log.
+            state.is_needed =
+                self.mirrors.is_enabled && (self.is_alone_in(&newest) || self.is_alone_in(&committed));
+            state.observe(&report, &draining, losses as usize);
+            if state.view() == state.views.current {
+                Ok(())
+            } else {
+                state.publish()
+            }
+        })?;
+        Ok(POLL_INTERVAL)
+    }
+
+    /// Writes one mirror that is missing or whose log has grown too long, and deletes those that were replaced.
+    fn replenish(&self, pace: &mut Pace) -> Result<Duration, Error> {
+        let invalidations = self.mirrors.invalidations.load(Ordering::SeqCst);
+        // Rolled-back metadata must not overwrite what may be the only copy of the lost writes.
+        if self.core.states.current().rollback()?.is_some() {
+            return Ok(RETRY_DELAY);
+        }
+        let data_drive = self.mirrors.report.borrow().data_drive.clone();
+        let state = self.mirrors.state.lock();
+        if state.views.is_ambiguous() || state.view() != state.views.current {
+            return Ok(POLL_INTERVAL);
+        }
+        let is_due = |vendor: &VendorId| state.disks[vendor].mirror_retry.is_due();
+        let due = state
+            .choose(data_drive.as_ref())
+            .into_iter()
+            .filter(|vendor| is_due(vendor) && state.log_space(*vendor) == 0);
+        let due = due
+            .min_by_key(|vendor| state.writers.contains_key(vendor))
+            .filter(|_| self.core.leads());
+        // A dropped mirror is better than none, so it stays until it has been replaced.
+        let untidy = state.views.current.disks.iter().copied().find(|vendor| {
+            !state.disks[vendor].is_tidy
+                && is_due(vendor)
+                && (state.writers.contains_key(vendor) || state.writers.len() >= state.wanted)
+        });
+        let Some(vendor) = untidy.or(due) else {
+            return Ok(POLL_INTERVAL);
+        };
+        let mirror = Mirror {
+            disk: state.disks[&vendor].disk.clone(),
+            number: state.views.current.generation,
+        };
+        drop(state);
+        let result = self
+            .tidy(vendor)
+            .map_err(Fault::from)
+            .and_then(|()| match Some(vendor) == due {
+                true => self.create(vendor, mirror, invalidations, pace),
+                false => Ok(()),
+            });
+        pace.step()?;
+        if let Err(fault) = result {
+            let mut state = self.mirrors.state.lock();
+            state.record_failure(vendor, &fault);
+        }
+        Ok(Duration::ZERO)
+    }
+
+    fn tidy(&self, vendor: VendorId) -> io::Result<()> {
+        let mut state = self.mirrors.state.lock();
+        let keep = state.views.current.mirrors.get(&vendor).copied();
+        let log_space = state.log_space(vendor);
+        let full_bytes = state.writers.get(&vendor).map(|writer| writer.extent.full_bytes);
+        let known = state.disks.entry(vendor).or_default();
+        // The next backup may have grown by the whole log.
+        let reserve_bytes =
+            full_bytes.map_or(0, |full| log_space + 2 * full + 3 * known.medium.log_allowance);
+        known.is_tidy = true;
+        let call = known.disk.call(
+            move |directory| match DiskView::read(directory)?.vendor == vendor {
+                true => files::tidy(directory, keep, reserve_bytes),
+                false => Err(io::Error::other("another disk is mounted at this path")),
+            },
+        );
+        drop(state);
+        call.wait()
+    }
+
+    fn create(
+        &self,
+        vendor: VendorId,
+        mirror: Mirror,
+        invalidations: u64,
+        pace: &mut Pace,
+    ) -> Result<(), Fault> {
+        let log = self.log.upgrade().ok_or_else(|| stopped("the log is closed"))?;
+        let written_bytes = self.core.metrics.mirror_written_bytes.clone();
+        let writer = Writer::create(
+            mirror,
+            &self.core.states.current().snapshot(),
+            &log,
+            written_bytes,
+            pace,
+        )?;
+        pace.step()?;
+        Ok(self.mirrors.update(|state| {
+            // From here on, every sync waits for this change. The sync below covers those that have not.
+            self.mirrors.is_active.store(true, Ordering::SeqCst);
+            state.disks.entry(vendor).or_default().is_tidy = false;
+            if invalidations != self.mirrors.invalidations.load(Ordering::SeqCst) || !state.is_needed {
+                return Ok(());
+            }
+            let mut writer = writer;
+            // A gap fails only this attempt, whereas it would stop the node once the mirror is current.
+            writer.feed(&log, false)?;
+            tracing::info!(
+                disk = writer.mirror.disk.path,
+                bytes = writer.extent.full_bytes,
+                "wrote a metadata mirror"
+            );
+            state.writers.insert(vendor, writer);
+            state.sync(&log)
+        })?)
+    }
+
+    /// Reads all current mirrors and views, and drops those that are damaged.
+    fn verify(&self, pace: &mut Pace) -> Result<Duration, Error> {
+        let started = Instant::now();
+        let vendors = self.mirrors.state.lock().views.current.disks.clone();
+        for vendor in vendors {
+            let state = self.mirrors.state.lock();
+            let Some(disk) = state.disks.get(&vendor).map(|known| known.disk.clone()) else {
+                continue;
+            };
+            let generation = state.views.current.generation;
+            let mirror = state
+                .writers
+                .get(&vendor)
+                .map(|writer| (writer.mirror.clone(), writer.extent));
+            drop(state);
+            let view = disk.call(DiskView::read).wait();
+            let damage =
+                mirror.and_then(|(mirror, extent)| Some((mirror.number, mirror.verify(extent, pace).err()?)));
+            pace.step()?;
+            // The files may have been replaced while they were read.
+            self.mirrors.update(|state| {
+                if let Some((number, error)) = damage
+                    && state.views.current.mirrors.get(&vendor) == Some(&number)
+                {
+                    state.drop_mirror(vendor, &error);
+                }
+                match view {
+                    Err(error) if state.views.current.generation == generation && !disk.is_hung() => {
+                        tracing::warn!(disk = disk.path, %error, "rewriting a disk's unreadable list of metadata mirrors");
+                        state.publish()
+                    }
+                    _ => Ok(()),
+                }
+            })?;
+        }
+        Ok((started.elapsed() * VERIFY_PAUSE_FACTOR).clamp(VERIFY_PAUSE_MIN, VERIFY_PAUSE_MAX))
+    }
+}
+
+impl State {
+    /// Returns how much the log on `vendor` may grow before a new full backup is due. It is 0 without a mirror.
+    fn log_space(&self, vendor: VendorId) -> u64 {
+        self.writers.get(&vendor).map_or(0, |writer| {
+            let limit = writer
+                .extent
+                .full_bytes
+                .max(self.disks[&vendor].medium.log_allowance);
+            limit.saturating_sub(writer.extent.log_bytes)
+        })
+    }
+}

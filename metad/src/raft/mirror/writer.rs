@@ -1,0 +1,202 @@
+//! Feeds one mirror from the local log. Requests are queued for the disk's thread, so that all disks work at the same time.
+
+use super::disk::{BACKGROUND_TIMEOUT, Call};
+use super::files::Files;
+use super::format::{BATCH_BYTES, Base, Batch, Extent, Mirror, encode_record};
+use crate::backup::{self, Header};
+use crate::clock::wall_time;
+use crate::error::Error;
+use crate::raft::log_check::{StoredEnds, corrupt};
+use crate::raft::restore::applied_position;
+use crate::raft::state_machine::{APPLIED_ROW, MEMBERSHIP_ROW};
+use crate::raft::types::{Vote, decode};
+use crate::store::{LogDatabase, LogEntry, Pace, StateSnapshot};
+use bytes::Bytes;
+use prometheus::IntCounter;
+use std::io;
+use std::sync::mpsc::{Sender, channel};
+use std::time::{Duration, Instant};
+use ullage_model::cluster_time::WallTime;
+use ullage_model::fat::{cluster_ca, query};
+
+type Request = Box<dyn FnOnce(&mut Files) -> io::Result<()> + Send>;
+
+/// A fault of the replica must never cost a mirror, so the two are kept apart.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Fault {
+    #[error(transparent)]
+    Replica(#[from] Error),
+    #[error(transparent)]
+    Mirror(#[from] io::Error),
+}
+
+/// An open mirror. Its files are closed when it is dropped, or when a request fails.
+pub(super) struct Writer {
+    pub(super) mirror: Mirror,
+    /// Includes the requests that are pending.
+    pub(super) extent: Extent,
+    requests: Sender<Request>,
+    responses: Call<()>,
+    pending: usize,
+    written_bytes: IntCounter,
+}
+
+impl Writer {
+    fn open(mirror: Mirror, extent: Extent, written_bytes: IntCounter) -> Self {
+        let (requests, queue) = channel::<Request>();
+        let directory = mirror.directory();
+        let responses = mirror.disk.stream(move |respond| {
+            let mut files = Files::open(directory, extent)?;
+            for request in queue {
+                request(&mut files)?;
+                respond(())?;
+                files.sync_mark_if_due()?;
+            }
+            Ok(())
+        });
+        Self {
+            mirror,
+            extent,
+            requests,
+            responses,
+            pending: 0,
+            written_bytes,
+        }
+    }
+
+    /// Writes a new mirror of `rows`. The log is copied meanwhile, because it could be purged before a large backup ends.
+    pub(super) fn create(
+        mirror: Mirror,
+        rows: &StateSnapshot<'_>,
+        log: &LogDatabase,
+        written_bytes: IntCounter,
+        pace: &mut Pace,
+    ) -> Result<Self, Fault> {
+        let (header, base) = describe(rows)?;
+        let mut writer = Self::open(mirror, Extent::default(), written_bytes);
+        writer.append(encode_record(&base)?, header.log_index, false);
+        backup::write(&header, rows, &mut |block: Bytes| {
+            pace.step().map_err(io::Error::other)?;
+            writer.extent.full_bytes += block.len() as u64;
+            writer.written_bytes.inc_by(block.len() as u64);
+            writer.send(Box::new(move |files| files.append_full(&block)));
+            writer.feed(log, false).map_err(io::Error::other)?;
+            writer.wait(Instant::now(), BACKGROUND_TIMEOUT)
+        })
+        .map_err(io::Error::other)?;
+        writer.send(Box::new(Files::sync_all));
+        writer.wait(Instant::now(), BACKGROUND_TIMEOUT)?;
+        Ok(writer)
+    }
+
+    /// Reopens a mirror after a restart. It was synced in parallel with `log`, so it may be ahead, and `log` then gets its entries.
+    pub(super) fn resume(
+        mirror: Mirror,
+        log: &LogDatabase,
+        written_bytes: IntCounter,
+    ) -> Result<Self, Fault> {
+        let local = StoredEnds::read(log)?.last.map_or(0, |last| last.index);
+        let synced = mirror.mark()?;
+        let mut reader = match synced.last_index > local {
+            true => mirror.log(synced)?.1,
+            false => mirror.log_after(synced),
+        };
+        if reader.extent.last_index > local {
+            return Err(super::outdated(&mirror.disk).into());
+        }
+        while let Some(mut batch) = reader.next_batch()? {
+            batch.entries.retain(|(index, _)| *index > local);
+            store(&batch, log)?;
+        }
+        let mut writer = Self::open(mirror, reader.extent, written_bytes);
+        writer.send(Box::new(Files::sync_log));
+        writer.wait(Instant::now(), BACKGROUND_TIMEOUT)?;
+        Ok(writer)
+    }
+
+    /// Queues the vote and the entries that the mirror lacks.
+    pub(super) fn feed(&mut self, log: &LogDatabase, then_sync: bool) -> Result<(), Error> {
+        let end = log.last()?.map_or(0, |(index, _)| index + 1);
+        loop {
+            let first = self.extent.last_index + 1;
+            let batch = Batch {
+                entries: log.entries(first..end, BATCH_BYTES)?,
+                vote: log.vote()?,
+            };
+            if !batch.follows(self.extent.last_index) || (batch.entries.is_empty() && first < end) {
+                return Err(Error::Database {
+                    database: "log",
+                    action: "mirror",
+                    reason: format!("the entries from {first} are missing"),
+                });
+            }
+            let next = first + batch.entries.len() as u64;
+            self.append(
+                encode_record(&batch).map_err(corrupt)?,
+                next - 1,
+                then_sync && next >= end,
+            );
+            if next >= end {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Waits for all queued requests. The first `timeout` counts from `since`, and each response starts another.
+    pub(super) fn wait(&mut self, mut since: Instant, timeout: Duration) -> io::Result<()> {
+        while self.pending > 0 {
+            self.responses.wait_until(since + timeout)?;
+            self.pending -= 1;
+            since = Instant::now();
+        }
+        Ok(())
+    }
+
+    fn append(&mut self, record: Vec<u8>, last_index: u64, then_sync: bool) {
+        self.extent.log_bytes += record.len() as u64;
+        self.extent.last_index = last_index;
+        self.written_bytes.inc_by(record.len() as u64);
+        self.send(Box::new(move |files| {
+            files.append_log(record, last_index)?;
+            if then_sync { files.sync_log() } else { Ok(()) }
+        }));
+    }
+
+    fn send(&mut self, request: Request) {
+        self.pending += 1;
+        // If the thread has stopped, `wait` returns its error.
+        drop(self.requests.send(request));
+    }
+}
+
+/// Appends `batch` to a local log, without syncing the entries.
+pub(super) fn store(batch: &Batch, log: &LogDatabase) -> Result<(), Error> {
+    let parse = |vote: Option<&[u8]>| vote.map(decode::<Vote>).transpose().map_err(corrupt);
+    if let Some(vote) = &batch.vote
+        && parse(Some(vote))? > parse(log.vote()?.as_deref())?
+    {
+        log.put_vote(vote)?;
+    }
+    let entries = batch.entries.iter().map(|(index, stored)| LogEntry {
+        index: *index,
+        header: &[],
+        payload: stored,
+    });
+    log.append(entries, None)
+}
+
+fn describe(rows: &StateSnapshot<'_>) -> Result<(Header, Base), Error> {
+    let cluster = query::cluster(rows)?.ok_or(Error::LeaderNotReady)?;
+    let header = Header::new(
+        &cluster,
+        WallTime(query::incarnation(rows)?.founded),
+        &applied_position(rows)?,
+        cluster_ca::get(rows)?.map(|row| row.current.0),
+        wall_time(),
+    );
+    let base = Base {
+        position: decode(&rows.raft_row(APPLIED_ROW)?.unwrap_or_default()).map_err(corrupt)?,
+        membership: decode(&rows.raft_row(MEMBERSHIP_ROW)?.unwrap_or_default()).map_err(corrupt)?,
+    };
+    Ok((header, base))
+}

@@ -1,0 +1,71 @@
+//! Rebuilds an empty, damaged or older data directory from the metadata mirror on the node's disks, before the node starts.
+//!
+//! Other metadata nodes take precedence: if they have a leader, the mirror is a leftover or came with another machine's disk.
+
+use super::{Environment, rebuild, secret_error};
+use crate::config::MetadFile;
+use crate::error::Error;
+use crate::raft::FoundMirrors;
+use crate::store::{Pace, RECOVERED, run_blocking};
+use ullage_transport::cluster_cas::ClusterCas;
+
+/// A disk that keeps damaging the replica of one process needs an operator.
+pub(super) const REBUILDS_MAX: usize = 3;
+
+/// Returns whether the directory was rebuilt. `damage` is why the replica has just failed.
+pub(super) async fn run(
+    file: &MetadFile,
+    environment: &mut Environment,
+    damage: Option<String>,
+) -> Result<bool, Error> {
+    if environment.surroundings.disks.is_none()
+        || file.metadata_mirror == Some(false)
+        || file.data.join(RECOVERED).exists()
+    {
+        return Ok(false);
+    }
+    let data = file.data.clone();
+    let surroundings = environment.surroundings.clone();
+    let found = run_blocking(true, move || FoundMirrors::scan(&data, &surroundings)).await?;
+    let Some(found) = found.filter(|found| !found.is_retired()) else {
+        return Ok(false);
+    };
+    let is_restore = damage.is_none() && found.is_data_empty() && file.restore_from.is_some();
+    let reason = match damage {
+        Some(damage) => damage,
+        None if found.is_data_empty() => "it is empty, or its marker file is unreadable".to_owned(),
+        None if found.is_data_older() => "it is an older copy".to_owned(),
+        None => return Ok(false),
+    };
+    let has_peers = rebuild::other_peers(file).next().is_some();
+    if has_peers {
+        let cas = ClusterCas::read(&file.cluster_secret_file).map_err(secret_error)?;
+        let node = environment.random.next_u64();
+        let client = rebuild::client(&cas, node, &environment.network, &environment.wall)?;
+        if found.is_moved || rebuild::has_leader(file, &client, node).await {
+            return Ok(false);
+        }
+    }
+    if is_restore {
+        // The setting may be left over from an earlier restore, and a restore overwrites the mirrors.
+        return match found.obstacle() {
+            Some(_) => Ok(false),
+            None => Err(Error::Setting {
+                key: "restore_from",
+                reason: "the disks hold a current mirror of the metadata, which the restore would overwrite. Start without --restore-from \
+                         to keep every write. To restore the backup anyway, add --metadata-mirror false for this one start".to_owned(),
+            }),
+        };
+    }
+    let may_join = has_peers && !found.is_data_older();
+    match Pace::default()
+        .run(true, move |pace| found.rebuild(&reason, pace))
+        .await
+    {
+        Err(error @ Error::NoCurrentMirror { .. }) if may_join => {
+            tracing::error!(%error, "waiting for the other metadata nodes");
+            Ok(false)
+        }
+        result => result.map(|()| true),
+    }
+}
