@@ -6,7 +6,7 @@ use crate::keygen::write_private;
 use anyhow::Context as _;
 use std::fs::{self, File, TryLockError};
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use ullage_transport::file_system::is_system_entry;
 use ullage_transport::fsync;
 
@@ -15,8 +15,9 @@ pub const HIGH_WATER_FILE: &str = "metad-high-water";
 /// Subdirectories in which volumes may be mounted before the first start.
 const VOLUMES: [&str; 4] = ["metad", "vendor", "vendors", "device"];
 
-/// Fails if the directory contains unrelated files, so that the store does not take it over.
-pub fn reject_foreign_files(root: &Path) -> anyhow::Result<()> {
+/// Fails if the directory contains unrelated files, so that the store does not take it over. The entries that lead to the
+/// `configured` paths are allowed.
+pub fn reject_foreign_files(root: &Path, configured: &[PathBuf]) -> anyhow::Result<()> {
     let entries = match fs::read_dir(root) {
         Ok(entries) => entries,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
@@ -48,7 +49,13 @@ pub fn reject_foreign_files(root: &Path) -> anyhow::Result<()> {
             .with_context(|| format!("cannot read {}", root.display()))?
             .file_name();
         let is_empty_volume = VOLUMES.iter().any(|volume| name == *volume) && !has_files(&root.join(&name));
-        if !is_empty_volume && !is_system_entry(&name) && !known.iter().any(|known| name == *known) {
+        let path = std::path::absolute(root.join(&name))?;
+        let is_configured = configured.iter().any(|it| it.starts_with(&path));
+        if !is_empty_volume
+            && !is_configured
+            && !is_system_entry(&name)
+            && !known.iter().any(|known| name == *known)
+        {
             anyhow::bail!(BadConfiguration(format!(
                 "--data {}: the directory contains {}, which does not belong to Ullage; specify an empty or new directory",
                 root.display(),
@@ -69,6 +76,18 @@ pub fn has_files(path: &Path) -> bool {
         Ok(mut entries) => !entries.all(|entry| entry.is_ok_and(is_unused)),
         Err(error) => error.kind() != std::io::ErrorKind::NotFound,
     }
+}
+
+/// Whether the directory of a standalone store's vendor has files. This hangs if its file system does, but not if only a device does.
+pub fn is_vendor_present(directory: PathBuf) -> bool {
+    // Unlike the calls below, this one is never served from a cache. An error is a response too.
+    let _ = rustix::fs::statvfs(&directory);
+    directory.join("key").exists() || has_files(&directory)
+}
+
+/// Like [`has_files`], but a file system that hangs counts as a file too.
+pub fn may_have_files(path: PathBuf) -> bool {
+    !crate::detached::run_all(vec![path], |path| has_files(&path)).is_ok_and(|found| found == [Some(false)])
 }
 
 /// Makes a key that the store created private again after Kubernetes' `fsGroup` has changed its mode to 660. A missing file or any

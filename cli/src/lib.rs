@@ -9,7 +9,9 @@ mod admin;
 mod backups;
 mod completion;
 mod data_directory;
+mod detached;
 mod direct_agents;
+mod disk;
 mod environment;
 mod escape;
 mod http;
@@ -52,7 +54,7 @@ enum Command {
     /// Run a complete store in one process: metadata service, vendors and S3 gateway.
     #[command(after_help = VALUE_FORMATS_HELP)]
     Standalone(standalone::Options),
-    /// Run one machine of a cluster in one process: S3 gateway, vendor agent and, optionally, metadata node.
+    /// Run a server with several disks, or one machine of a cluster: S3 gateway, vendor agents and, optionally, metadata node.
     #[command(after_help = format!("{VALUE_FORMATS_HELP}\n\n{}", node::EXAMPLE_HELP))]
     Node(node::Options),
     /// Run a metadata node, which stores a replica of the FAT (File Allocation Table).

@@ -1,10 +1,13 @@
 //! The multi-threaded Tokio runtime of the services.
 
 use anyhow::Context as _;
+use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 
 /// Without optimisation, polling a request's nested futures overflows the default stack of 2 MiB.
 const UNOPTIMISED_STACK_BYTES: usize = 32 << 20;
+/// How long an exiting process waits for blocking calls. One on a hung disk never returns.
+pub const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub fn start() -> anyhow::Result<Runtime> {
     let mut builder = Builder::new_multi_thread();

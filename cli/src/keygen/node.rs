@@ -7,6 +7,9 @@ use std::path::Path;
 use ullage_gateway_core::kek::Kek;
 use ullage_transport::secret_file;
 
+/// The `origin` of a file that a node has created for a new store.
+const NODE_ORIGIN: &str = "node";
+
 pub(super) fn run(file: &Path, standalone: Option<&Path>) -> anyhow::Result<()> {
     let (keks, root) = match standalone {
         Some(store) => (
@@ -15,11 +18,30 @@ pub(super) fn run(file: &Path, standalone: Option<&Path>) -> anyhow::Result<()> 
         ),
         None => (vec![generate_secret()?], Credentials::generate()?),
     };
-    let origin = if standalone.is_some() {
-        "origin = standalone\n"
-    } else {
-        ""
-    };
+    write(file, &keks, &root, standalone.map(|_| "standalone"))?;
+    println!(
+        "wrote the cluster's secrets to {}; copy the file to every node, and keep a copy in a safe place",
+        file.display()
+    );
+    Ok(())
+}
+
+/// Creates the secret file of a new store of one machine.
+pub fn create_for_node(file: &Path) -> anyhow::Result<()> {
+    write(
+        file,
+        &[generate_secret()?],
+        &Credentials::generate()?,
+        Some(NODE_ORIGIN),
+    )
+}
+
+pub fn is_created_by_node(file: &Path) -> bool {
+    secret_file::read_named(file, "origin").is_ok_and(|it| it.trim() == NODE_ORIGIN)
+}
+
+fn write(file: &Path, keks: &[String], root: &Credentials, origin: Option<&str>) -> anyhow::Result<()> {
+    let origin = origin.map(|it| format!("origin = {it}\n")).unwrap_or_default();
     let text = format!(
         "# The secrets of an Ullage cluster. Every node needs this file. Without it, all stored data is lost.\n\
          cluster_secret = {}\nkek = {}\njoin_key = {}\nroot_access_key = {}\nroot_secret_key = {}\n{origin}",
@@ -29,12 +51,7 @@ pub(super) fn run(file: &Path, standalone: Option<&Path>) -> anyhow::Result<()> 
         quoted(&root.access_key),
         quoted(&root.secret_key),
     );
-    write_private(file, text.as_bytes())?;
-    println!(
-        "wrote the cluster's secrets to {}; copy the file to every node, and keep a copy in a safe place",
-        file.display()
-    );
-    Ok(())
+    write_private(file, text.as_bytes())
 }
 
 /// Quotes a key of which a part could be read as a comment or as quotes.

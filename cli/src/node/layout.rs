@@ -7,8 +7,10 @@
 //! DIR/metad/           the metadata node, if the node is one of the peers
 //! DIR/metad-high-water how far its log was synced, which reveals an older copy of DIR/metad
 //! DIR/vendor/          the vendor's key and index
-//! DIR/vendor-name      the vendor's name, which it keeps when the address changes
+//! DIR/vendor-name      the node's name, which it keeps when the address changes
 //! DIR/device/          the default device
+//! DIR/disks/ID/        the key and index of a disk's vendor
+//! DIR/disk-paths       the disk that was last seen at each --disk path
 //! DIR/standalone.toml  only in a former standalone store: its store.toml
 //! DIR/vendors/vN/      only in a former standalone store: its vendors
 //! ```
@@ -17,17 +19,19 @@
 //! converted. Renaming `store.toml` is the only step. It stops every release of `ullage standalone` from opening the directory.
 
 use super::address::{METAD, STANDALONE_VENDORS};
+use super::disks::{INDEXES, Roster};
 use super::settings::NodeConfig;
 use crate::admin::{ENDPOINT_FILE, StandaloneEndpoint};
 use crate::data_directory::{
-    HIGH_WATER_FILE, create_directories, has_files, lock, reject_foreign_files, replace, sync_parent,
+    HIGH_WATER_FILE, create_directories, has_files, lock, may_have_files, reject_foreign_files, replace,
+    sync_parent,
 };
 use crate::keygen::node::read_keks;
 use crate::standalone::StoreTopology;
 use crate::{BadConfiguration, text_file};
 use anyhow::{Context as _, bail};
 use std::fs::File;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use ullage_metad::config::Surroundings;
 use ullage_model::limits::FORMER_STANDALONE_RACK;
 use ullage_transport::secret_file;
@@ -41,7 +45,7 @@ const NAME_FILE: &str = "vendor-name";
 /// when two nodes swap addresses, and would change the default zone.
 pub(super) fn vendor_name(root: &Path) -> anyhow::Result<Option<String>> {
     let file = root.join(NAME_FILE);
-    if !file.exists() || !root.join("vendor/credentials").exists() {
+    if !file.exists() || !(root.join("vendor/credentials").exists() || has_files(&root.join(INDEXES))) {
         return Ok(None);
     }
     let name =
@@ -49,11 +53,50 @@ pub(super) fn vendor_name(root: &Path) -> anyhow::Result<Option<String>> {
     Ok(Some(name.trim().to_owned()).filter(|name| !name.is_empty()))
 }
 
+pub(super) fn has_run_as_node(root: &Path) -> bool {
+    has_files(&root.join("gateway"))
+}
+
+/// Returns whether the node has to create its secret file. The caller must also check that no disk has data.
+pub(super) fn needs_new_secret(config: &NodeConfig) -> Result<bool, BadConfiguration> {
+    let is_missing = config
+        .secret_file
+        .symlink_metadata()
+        .is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound);
+    let restores = config.metad.as_ref().is_some_and(|it| it.restore_from.is_some());
+    if !is_missing || config.has_peers || restores {
+        return Ok(false);
+    }
+    let is_used = ["gateway", "metad", INDEXES, STORE_FILE, HIGH_WATER_FILE]
+        .iter()
+        .any(|name| has_files(&config.data.join(name)));
+    match is_used
+        .then(|| config.data.clone())
+        .or_else(|| vendor_data(config))
+    {
+        Some(path) => Err(secret_is_missing(config, &path)),
+        None => Ok(true),
+    }
+}
+
+pub(super) fn secret_is_missing(config: &NodeConfig, evidence: &Path) -> BadConfiguration {
+    BadConfiguration(format!(
+        "--secret-file {}: the file does not exist, but {} has data of a store\nWhat to do: restore the file from your copy, because a new \
+         one cannot decrypt the data. For a standalone store, create it with `ullage keygen --node FILE --from-standalone DIR`",
+        ullage_model::parse_error::secret_path(&config.secret_file),
+        evidence.display()
+    ))
+}
+
 /// Checks that the directory suits the settings, without writing anything.
 pub(super) fn check(config: &NodeConfig) -> anyhow::Result<()> {
     let (root, shown) = (&config.data, config.data.display());
     if !root.join("gateway").is_dir() && !root.join(HIGH_WATER_FILE).exists() {
-        reject_foreign_files(root)?;
+        let mut configured: Vec<PathBuf> = config.disks.iter().map(|it| it.path.clone()).collect();
+        if !configured.is_empty() {
+            configured.push(std::path::absolute(&config.secret_file)?);
+        }
+        reject_foreign_files(root, &configured)?;
     }
     if root.join(STORE_FILE).exists() {
         let keks = read_keks(&config.secret_file)?;
@@ -78,7 +121,10 @@ pub(super) fn check(config: &NodeConfig) -> anyhow::Result<()> {
 
 /// The secrets of a standalone store belong to a Raft group that exists already. If that store's directory is mistyped or not mounted,
 /// all peers are empty, and would bootstrap a second cluster with the same keys. Only a restore may do that.
-pub(super) fn prevent_second_cluster(config: &mut NodeConfig) -> Result<(), BadConfiguration> {
+pub(super) fn prevent_second_cluster(
+    config: &mut NodeConfig,
+    disks_have_data: bool,
+) -> Result<(), BadConfiguration> {
     let is_converted =
         secret_file::read_named(&config.secret_file, "origin").is_ok_and(|it| it.trim() == "standalone");
     let Some(metad) = config
@@ -88,7 +134,7 @@ pub(super) fn prevent_second_cluster(config: &mut NodeConfig) -> Result<(), BadC
     else {
         return Ok(());
     };
-    if metad.peers.len() == 1 && !has_files(&metad.data) {
+    if metad.peers.len() == 1 && !has_files(&metad.data) && !disks_have_data {
         return Err(BadConfiguration(format!(
             "--data {}: the secret file was created from a standalone store, but this is not that store's directory",
             config.data.display()
@@ -98,8 +144,21 @@ pub(super) fn prevent_second_cluster(config: &mut NodeConfig) -> Result<(), BadC
     Ok(())
 }
 
-/// Describes the node's other data to its metadata service. A vendor has credentials and opens its devices only after it has enrolled.
-pub(super) fn surroundings(config: &NodeConfig) -> Surroundings {
+/// Describes the node's other data to its metadata service. `disk_data` is a `--disk` that has any.
+pub(super) fn surroundings(
+    config: &NodeConfig,
+    disk_data: Option<PathBuf>,
+    roster: Option<&Roster>,
+) -> Surroundings {
+    Surroundings {
+        high_water: Some(config.data.join(HIGH_WATER_FILE)),
+        cluster_data: disk_data.or_else(|| vendor_data(config)),
+        disks: roster.map(Roster::subscribe),
+    }
+}
+
+/// Returns a directory with data of a vendor that is not a disk. A vendor has credentials and opens its devices only after it has enrolled.
+fn vendor_data(config: &NodeConfig) -> Option<PathBuf> {
     let devices = config
         .agent
         .device
@@ -108,11 +167,7 @@ pub(super) fn surroundings(config: &NodeConfig) -> Surroundings {
     let mut evidence = [(&config.agent.data, "credentials"), (&config.data, "vendors")]
         .into_iter()
         .chain(devices);
-    Surroundings {
-        high_water: Some(config.data.join(HIGH_WATER_FILE)),
-        cluster_data: evidence
-            .find_map(|(directory, name)| has_files(&directory.join(name)).then(|| directory.clone())),
-    }
+    evidence.find_map(|(directory, name)| may_have_files(directory.join(name)).then(|| directory.clone()))
 }
 
 /// Creates or converts the directory, and returns its lock. Call [`check`] first.
@@ -145,11 +200,13 @@ pub(super) fn open(config: &NodeConfig) -> anyhow::Result<File> {
     Ok(lock)
 }
 
-/// Returns the vendors of a former standalone store whose directories have files; an empty one may be an unmounted mount point. They
-/// share the node's zone, because they fail together with it.
+/// Returns the vendors of a former standalone store. They share the node's zone, because they fail together with it.
 pub(super) fn standalone_vendors(config: &NodeConfig) -> anyhow::Result<Vec<AgentConfig>> {
     let file = config.data.join(CONVERTED_STORE_FILE);
-    if !file.exists() {
+    // The operator deletes the directory once all of them are drained.
+    let entries =
+        std::fs::read_dir(&config.data).with_context(|| format!("cannot read {}", config.data.display()))?;
+    if !file.exists() || entries.flatten().all(|it| it.file_name() != "vendors") {
         return Ok(Vec::new());
     }
     let unreadable = || format!("cannot read {}", file.display());
@@ -176,5 +233,5 @@ pub(super) fn standalone_vendors(config: &NodeConfig) -> anyhow::Result<Vec<Agen
         }
     };
     let vendors = (1..=u8::try_from(topology.vendors).with_context(unreadable)?).map(vendor);
-    Ok(vendors.filter(|vendor| has_files(&vendor.data)).collect())
+    Ok(vendors.collect())
 }

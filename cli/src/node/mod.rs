@@ -1,4 +1,4 @@
-//! `ullage node`: runs a gateway, a vendor agent and, optionally, a metadata node in one process.
+//! `ullage node`: runs a gateway, vendor agents and, optionally, a metadata node in one process.
 //!
 //! The services keep their own ports, certificates and metrics, so the rest of a cluster cannot distinguish them from separate
 //! processes. Only the chunks that the gateway exchanges with its own vendor bypass the network.
@@ -6,20 +6,28 @@
 //! All services start at once, because each waits for the others anyway. They stop one after the other: requests in progress need the
 //! vendor, and the vendor needs the metadata service to approve its shutdown. If one fails, the others are stopped too, so that a
 //! service manager restarts the whole node. A damaged metadata replica is no such failure: it is rebuilt while the others keep running.
+//! Nor is a failed [disk](disks).
 
 mod address;
 mod cluster_ca;
+mod disk_setting;
+mod disks;
+mod former_vendors;
 mod layout;
+mod protection;
 pub mod settings;
+mod vendor;
 
 use crate::admin::{Credentials, local_gateway_url};
 use crate::direct_agents::DirectAgents;
-use crate::keygen::node::read_keks;
+use crate::keygen::node::{create_for_node, read_keks};
 use crate::service::layers::{invalid_settings, load, overrides_from};
 use crate::service::root_keys::RootKeyFiles;
 use crate::service::{Common, gateway, metad, recover, signals, vendor_agent};
 use crate::{BadConfiguration, escape, process_metrics};
 use anyhow::{Context as _, bail};
+use disks::supervisor::Supervisor;
+use disks::{Roster, Survey};
 use settings::{NodeConfig, Settings};
 use std::path::Path;
 use std::sync::Arc;
@@ -27,17 +35,19 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-use ullage_model::limits::FORMER_STANDALONE_RACK;
+use ullage_metad::config::Surroundings;
 use ullage_settings::Flags;
 use ullage_transport::certificate_authority::TrustError;
 use ullage_transport::cluster_cas::ClusterCas;
 use ullage_transport::secret_file;
-use ullage_vendor_agent::{AgentError, Config as AgentConfig, Service};
+use ullage_vendor_agent::{AgentError, Config as AgentConfig, Host, Service};
+use vendor::{Vendor, wrong_join_key};
 
 const ENROL_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// The end of `ullage node --help`.
-pub const EXAMPLE_HELP: &str = "Example: run `ullage keygen --node node.secret`, copy that file to three machines, and run this on each with \
+pub const EXAMPLE_HELP: &str = "One server:\n  ullage node --data ./node-data --secret-file node.secret --disk /mnt/a --disk /mnt/b --disk /mnt/c\n\n\
+    A cluster: run `ullage keygen --node node.secret`, copy that file to three machines, and run this on each with \
     its own --address:\n  ullage node --data ./node-data --secret-file node.secret --peers 10.0.0.1,10.0.0.2,10.0.0.3 --address 10.0.0.1";
 
 /// Options of `ullage node`.
@@ -68,21 +78,42 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     if config.secret_file.starts_with(&config.data) && !options.common.check_config {
         crate::data_directory::revoke_group_access(&config.secret_file)?;
     }
-    let cas = check_secrets(&config.secret_file)?;
-    let root = Credentials::from_secret_file(&config.secret_file)?;
-    config.gateway.root_access_key = Some(root.access_key);
-    config.gateway.root_secret_key = Some(root.secret_key.into());
+    let cas = match layout::needs_new_secret(&config)? && !options.recovery.recover_alone {
+        true => None,
+        false => Some(load_secrets(&mut config)?),
+    };
     config
         .gateway
         .check_files()
         .map_err(|error| BadConfiguration(error.to_string()))?;
     layout::check(&config)?;
-    cluster_ca::configure_vendor(&mut config, &cas)?;
-    layout::prevent_second_cluster(&mut config)?;
+    let survey = if config.disks.is_empty() {
+        None
+    } else if options.common.check_config || options.recovery.recover_alone {
+        Some(Survey::read(&config, cas.as_ref())?)
+    } else {
+        let Some(survey) = Survey::prepare(&config, cas.as_ref())? else {
+            return Ok(());
+        };
+        Some(survey)
+    };
+    if let Some(name) = survey.as_ref().and_then(|it| it.previous_name(&config)) {
+        config.set_default_name(name);
+    }
+    let disk_data = survey.as_ref().and_then(|it| it.evidence(&config));
+    if let Some(cas) = &cas {
+        cluster_ca::configure_vendor(&mut config, cas)?;
+    }
+    layout::prevent_second_cluster(&mut config, disk_data.is_some())?;
     if options.common.handle_check_config() {
         return Ok(());
     }
     let _lock = layout::open(&config)?;
+    let cas = cas.map_or_else(|| create_secrets(&mut config), Ok)?;
+    let roster = survey
+        .map(|survey| Roster::open(&config, &cas, &survey))
+        .transpose()?;
+    let surroundings = layout::surroundings(&config, disk_data, roster.as_ref());
     if options.recovery.recover_alone {
         let not_a_peer = || {
             BadConfiguration(
@@ -90,21 +121,46 @@ pub fn run(options: Options) -> anyhow::Result<()> {
             )
         };
         let settings = config.metad.as_ref().ok_or_else(not_a_peer)?;
-        return recover::run(
-            settings,
-            &layout::surroundings(&config),
-            options.recovery.accept_loss,
-        );
+        return recover::run(settings, &surroundings, options.recovery.accept_loss);
     }
     // Raft has its own threads, so that its heartbeats do not queue behind encryption and hashing.
     let metad_runtime = crate::runtime::start()?;
-    signals::serve(|stop| serve(options, config, metad_runtime.handle(), stop))
+    let result = signals::serve(|stop| {
+        serve(
+            options,
+            config,
+            surroundings,
+            roster,
+            metad_runtime.handle(),
+            stop,
+        )
+    });
+    metad_runtime.shutdown_timeout(crate::runtime::EXIT_TIMEOUT);
+    result
+}
+
+/// The notice is printed at once, because the file remains even if the start fails later.
+fn create_secrets(config: &mut NodeConfig) -> anyhow::Result<ClusterCas> {
+    create_for_node(&config.secret_file)?;
+    println!(
+        "secret file   created {}; keep a copy off this machine, because without it all stored data is lost",
+        config.secret_file.display()
+    );
+    load_secrets(config)
+}
+
+fn load_secrets(config: &mut NodeConfig) -> anyhow::Result<ClusterCas> {
+    let cas = check_secrets(&config.secret_file)?;
+    let root = Credentials::from_secret_file(&config.secret_file)?;
+    config.gateway.root_access_key = Some(root.access_key);
+    config.gateway.root_secret_key = Some(root.secret_key.into());
+    Ok(cas)
 }
 
 /// Validates the keys before the data directory is changed.
 fn check_secrets(file: &Path) -> anyhow::Result<ClusterCas> {
     let invalid = |reason: String| BadConfiguration(format!("--secret-file {reason}"));
-    if !secret_file::is_combined(&secret_file::read(file).map_err(invalid)?) {
+    if !file.is_dir() && !secret_file::is_combined(&secret_file::read(file).map_err(invalid)?) {
         bail!(invalid(format!(
             "{}: this is not the secret file of a node; create one with `ullage keygen --node FILE`",
             file.display()
@@ -129,30 +185,63 @@ struct ServiceGroup {
 async fn serve(
     options: Options,
     config: NodeConfig,
+    surroundings: Surroundings,
+    roster: Option<Roster>,
     metad_runtime: &Handle,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
     // The first registry counts the errors that the process logs.
     let registry = process_metrics::registry("gateway")?;
-    let mut agents = vec![(config.agent.clone(), Some(Arc::new(options)))];
-    agents.extend(
-        layout::standalone_vendors(&config)?
-            .into_iter()
-            .map(|agent| (agent, None)),
-    );
-    print_banner(&config, agents.iter().map(|(agent, _)| agent));
-
     let [mut gateways, mut vendors, mut metads] = <[ServiceGroup; 3]>::default();
-    let surroundings = layout::surroundings(&config);
+    let former = layout::standalone_vendors(&config)?;
+    let local = DirectAgents::sharing_at_most(config.gateway.upload_memory / 4);
+    let mut host = None;
+    if let Some(roster) = roster.map(Arc::new) {
+        signals::log_hangups("the list of disks changes only with a restart")?;
+        let bound = Host::bind(config.agent.clone(), vendor_agent::environment()?).await;
+        let host = host.insert(bound.map_err(vendor_agent::explain)?);
+        for disk in &config.disks {
+            let supervisor = Supervisor {
+                settings: disk.clone(),
+                is_device: config.is_device(&disk.path),
+                agent: config.agent.clone(),
+                host: Host::clone(host),
+                local: local.clone(),
+                roster: Arc::clone(&roster),
+                stop: vendors.stop.clone(),
+            };
+            vendors
+                .tasks
+                .spawn(stop_node_on_failure(Box::pin(supervisor.run()), stop.clone()));
+        }
+    }
+    print_banner(&config, &former);
+
+    let machine = surroundings.disks.clone();
+    if let Some(machine) = machine.clone() {
+        let banner =
+            protection::print_when_known(config.secret_file.clone(), config.gateway.metad.clone(), machine);
+        let banner = stop.clone().run_until_cancelled_owned(banner);
+        gateways.tasks.spawn(async { banner.await.unwrap_or(Ok(())) });
+    }
     if let Some(settings) = config.metad {
         let service = metad::serve(settings, surroundings, metads.stop.clone());
         metads
             .tasks
             .spawn_on(stop_node_on_failure(service, stop.clone()), metad_runtime);
     }
-    let local = DirectAgents::sharing_at_most(config.gateway.upload_memory / 4);
-    for (agent, options) in agents {
-        let service = serve_vendor(agent, options, local.clone(), vendors.stop.clone());
+    if !config.agent.device.is_empty() {
+        let service = serve_vendor(
+            config.agent,
+            Arc::new(options),
+            host,
+            local.clone(),
+            vendors.stop.clone(),
+        );
+        vendors.tasks.spawn(stop_node_on_failure(service, stop.clone()));
+    }
+    for agent in former {
+        let service = former_vendors::supervise(agent, local.clone(), vendors.stop.clone());
         vendors.tasks.spawn(stop_node_on_failure(service, stop.clone()));
     }
     let key_files = RootKeyFiles::new(Some(&config.secret_file), Some(&config.secret_file));
@@ -160,6 +249,7 @@ async fn serve(
         config.gateway,
         key_files,
         Some(Arc::new(local)),
+        machine,
         registry,
         gateways.stop.clone(),
     );
@@ -189,32 +279,41 @@ async fn stop_node_on_failure(
     Ok(())
 }
 
-/// Runs a vendor agent, which the gateway calls directly for as long as it runs. With `options`, SIGHUP reloads its devices.
+/// Runs the main vendor, on the `host` of the node's disks if it has any. SIGHUP reloads its devices.
 ///
 /// A vendor that was removed, is a clone or cannot enrol must not cost the cluster a metadata node, so it is no failure. A replaced machine
 /// cannot enrol until the operator has removed the old vendor with its name.
 async fn serve_vendor(
     config: AgentConfig,
-    options: Option<Arc<Options>>,
+    options: Arc<Options>,
+    host: Option<Host>,
     local: DirectAgents,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
     while !stop.is_cancelled() {
-        let mut environment = vendor_agent::environment()?;
-        if let Some(options) = options.clone() {
-            let load_devices = move || Ok(options.config()?.agent.device);
-            environment.new_devices = Some(vendor_agent::reload_devices_on_sighup(load_devices)?);
-        }
-        let serving = async {
-            let service = Service::start(config.clone(), environment, stop.clone()).await?;
-            let agent = Arc::clone(service.agent());
-            local.add(&agent);
-            let ended = service.wait().await;
-            local.remove(&agent);
-            ended
+        let options = Arc::clone(&options);
+        let new_devices = Some(vendor_agent::reload_devices_on_sighup(move || {
+            Ok(options.config()?.agent.device)
+        })?);
+        let vendor = Vendor::new(&local, &stop);
+        let start = match &host {
+            Some(host) => host.start(config.clone(), new_devices, vendor.shutdown()),
+            None => {
+                let mut environment = vendor_agent::environment()?;
+                environment.new_devices = new_devices;
+                Service::start(config.clone(), environment, vendor.shutdown())
+            }
         };
-        match serving.await {
-            Ok(()) | Err(AgentError::Stopped) => break,
+        match vendor.run(start, Box::pin(std::future::pending())).await {
+            Ok(()) => break,
+            // The error suggests emptying the devices, whose paths may now be disks too.
+            Err(AgentError::Removed { .. }) if host.is_some() => {
+                tracing::warn!(
+                    "the vendor {} was removed, so --device can be dropped; the node continues with its disks",
+                    config.name
+                );
+                break;
+            }
             Err(reason @ AgentError::Removed { .. }) => {
                 let directory = config.data.display();
                 tracing::warn!(%reason, "the node continues without the vendor whose data directory is {directory}");
@@ -224,7 +323,7 @@ async fn serve_vendor(
                 tracing::error!(%error, "the node continues without its vendor");
                 break;
             }
-            Err(error) if config.rack == FORMER_STANDALONE_RACK && error.is_storage_failure() => {
+            Err(error) if host.is_some() && error.is_storage_failure() => {
                 let directory = config.data.display();
                 tracing::error!(%error, "the node continues without the vendor in {directory}; run `ullage admin status` for the next step");
                 break;
@@ -234,18 +333,14 @@ async fn serve_vendor(
                 stop.run_until_cancelled(tokio::time::sleep(ENROL_RETRY_DELAY))
                     .await;
             }
-            // A node that stores metadata accepts its own key, so this stops no metadata node.
-            Err(AgentError::WrongJoinKey(reason)) => bail!(BadConfiguration(format!(
-                "cannot join the cluster with the join key in --secret-file: {reason}\nWhat to do: copy the secret file from another node. \
-                 Separate metadata nodes need its join key in their `join_key_file`"
-            ))),
+            Err(AgentError::WrongJoinKey(reason)) => return Err(wrong_join_key(&reason)),
             Err(error) => return Err(vendor_agent::explain(error)),
         }
     }
     Ok(())
 }
 
-fn print_banner<'a>(config: &NodeConfig, agents: impl Iterator<Item = &'a AgentConfig>) {
+fn print_banner(config: &NodeConfig, former: &[AgentConfig]) {
     let gateway = &config.gateway;
     let scheme = if gateway.tls_cert_file.is_some() {
         "https"
@@ -268,11 +363,19 @@ fn print_banner<'a>(config: &NodeConfig, agents: impl Iterator<Item = &'a AgentC
         Some(metad) => println!("metadata      {}", metad.advertised()),
         None => println!("metadata      not on this node, because --peers does not list its address"),
     }
-    for agent in agents {
+    for disk in &config.disks {
+        println!("disk          {}:{}", config.agent.name, disk.path.display());
+    }
+    let main = Some(&config.agent).filter(|it| !it.device.is_empty());
+    for agent in main.into_iter().chain(former) {
         println!("vendor        {}   (name {})", agent.advertise, agent.name);
     }
+    let check = match config.has_peers {
+        true => "A new cluster serves requests once all its peers have started. To check it",
+        false => "To check the store",
+    };
     println!(
-        "\nA new cluster serves requests once all its peers have started. To check it, run:\n  {} admin --data {}",
+        "\n{check}, run:\n  {} admin --data {}",
         crate::program_name(),
         escape::for_shell(&config.data.to_string_lossy())
     );

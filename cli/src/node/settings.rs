@@ -2,11 +2,14 @@
 //! level of one file.
 
 use super::address::{METAD, METAD_HEALTH, NodeAddress, VENDOR, VENDOR_HEALTH};
+use super::disk_setting::{self, Disks};
 use crate::BadConfiguration;
+use crate::data_directory::has_files;
 use crate::service::addresses;
+use crate::service::layers::missing_setting;
 use serde::{Deserialize, Deserializer};
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use ullage_gateway::config::GatewayConfig;
 use ullage_metad::config::MetadFile;
 use ullage_model::address::is_same;
@@ -39,25 +42,33 @@ settings! {
     /// The settings that only a node has.
     #[derive(Debug)]
     pub struct NodeSettings {
-        /// Directory for the node's metadata and indexes, and for its chunks unless `device` is set. It is created on the first start.
+        /// Directory for the node's metadata and indexes, and for its chunks unless `disk` or `device` is set. It is created on the first start.
         #[setting(Directory, required)]
         pub data: PathBuf,
         /// File with the cluster's secrets, created by `ullage keygen --node`. It is the same on every node.
+        ///
+        /// A new store of one machine creates the file if it is missing.
         #[setting(File, required)]
         pub secret_file: PathBuf,
+        /// A disk, which is a failure domain of its own: `PATH[,capacity=SIZE][,keep_free=SIZE|PERCENT][,class=NAME]`. Repeat the flag for
+        /// each disk (in the variable, separate disks with `;`). The options are those of `device`.
+        ///
+        /// A file has a list of such strings, or `[[disk]]` tables. See [Run a single server](../getting-started/single-server.md).
+        #[setting(Disks)]
+        pub disk: Vec<DeviceConfig>,
         /// Host name or IP address at which other nodes reach this one. The node uses PORT (9310 by default) and the ports 1, 10 and
-        /// 11 above it.
-        #[setting(Text, required, value_name = "HOST[:PORT]")]
-        pub address: String,
+        /// 11 above it. Required with `peers`.
+        #[setting(Text, value_name = "HOST[:PORT]", shown_default = "127.0.0.1")]
+        pub address: Option<String>,
         /// Addresses of the nodes that store metadata, usually three, separated by commas. Every node needs the same list in the same
-        /// order. A node that is not listed runs only a gateway and a vendor.
-        #[setting(List, required, value_name = "HOST[:PORT],...")]
+        /// order. A node that is not listed runs only a gateway and a vendor. Required without `disk`.
+        #[setting(List, value_name = "HOST[:PORT],...", shown_default = "a store of one machine")]
         pub peers: Vec<String>,
         /// IP address on which the node listens for other nodes.
         #[setting(Text, value_name = "IP", shown_default = "`address` if it is an IP address, otherwise 0.0.0.0, or :: for a name with only IPv6 addresses")]
         pub bind: Option<IpAddr>,
-        /// Name of the node's vendor. It must be unique in the cluster.
-        #[setting(Text, shown_default = "its previous name, or else the host in `address`")]
+        /// Name of the machine, and of the vendor with its devices. It must be unique in the cluster.
+        #[setting(Text, shown_default = "its previous name, or else the host in `address`; without `peers`, the host name")]
         pub name: Option<String>,
         /// Failure zone of the node's vendor. Nodes that fail together belong to the same zone.
         #[setting(Text, shown_default = "`name`")]
@@ -85,8 +96,43 @@ pub(super) struct NodeConfig {
     pub(super) address: NodeAddress,
     pub(super) bound: NodeAddress,
     pub(super) gateway: GatewayConfig,
+    /// The node's main vendor, which runs only if it has a device. Its other vendors derive their settings from it.
     pub(super) agent: AgentConfig,
     pub(super) metad: Option<MetadFile>,
+    /// Their paths are absolute.
+    pub(super) disks: Vec<DeviceConfig>,
+    /// Whether `--peers` was given.
+    pub(super) has_peers: bool,
+    has_default_name: bool,
+    has_default_zone: bool,
+}
+
+impl NodeConfig {
+    /// Returns the addresses of the metadata nodes, or nothing if this node is the only one.
+    pub(super) fn cluster_peers(&self) -> &[String] {
+        match &self.metad {
+            Some(metad) if metad.peers.len() == 1 => &[],
+            _ => &self.agent.metad,
+        }
+    }
+
+    /// Whether the absolute `path` is also a device of the main vendor.
+    pub(super) fn is_device(&self, path: &Path) -> bool {
+        self.agent
+            .device
+            .iter()
+            .any(|it| std::path::absolute(&it.path).is_ok_and(|it| it == path))
+    }
+
+    /// Uses `name`, unless the settings or the data directory have one.
+    pub(super) fn set_default_name(&mut self, name: &str) {
+        if self.has_default_name {
+            name.clone_into(&mut self.agent.name);
+        }
+        if self.has_default_zone {
+            self.agent.zone.clone_from(&self.agent.name);
+        }
+    }
 }
 
 impl Settings {
@@ -114,15 +160,33 @@ impl Settings {
             mut agent,
             metad,
         } = self;
-        let address = NodeAddress::parse("--address", &node.address)?;
-        let bound = address.bound_to(node.bind.or_else(|| address.ipv6_wildcard()));
         let peers = node.peers.iter().filter(|peer| !peer.trim().is_empty());
         let peers = peers.map(|peer| Ok(NodeAddress::parse("--peers", peer)?.of(METAD)));
-        let peers = peers.collect::<Result<Vec<String>, BadConfiguration>>()?;
+        let mut peers = peers.collect::<Result<Vec<String>, BadConfiguration>>()?;
+        let has_peers = !peers.is_empty();
+        if !has_peers && node.disk.is_empty() {
+            anyhow::bail!(
+                "{}. A store of one machine needs --disk instead",
+                missing_setting(None, "peers")
+            );
+        }
+        if has_peers && node.address.is_none() {
+            anyhow::bail!(missing_setting(None, "address"));
+        }
+        let address = NodeAddress::parse("--address", node.address.as_deref().unwrap_or("127.0.0.1"))?;
+        let bound = address.bound_to(node.bind.or_else(|| address.ipv6_wildcard()));
+        if !has_peers {
+            peers.push(address.of(METAD));
+        }
         let name = match node.name {
-            Some(name) => name,
-            None => super::layout::vendor_name(&node.data)?.unwrap_or_else(|| address.name()),
+            Some(name) => Some(name),
+            None => super::layout::vendor_name(&node.data)?,
         };
+        let has_default_name = name.is_none();
+        let has_default_zone = node.zone.is_none();
+        let name = name
+            .or_else(|| host_name().filter(|_| !has_peers))
+            .unwrap_or_else(|| address.name());
         // The default device stays in use when others are added, because it holds copies.
         let default_device = node.data.join("device");
         let is_unlisted = |path: PathBuf| {
@@ -131,7 +195,15 @@ impl Settings {
                 .iter()
                 .any(|it| it.path.canonicalize().is_ok_and(|it| it == path))
         };
-        if agent.device.is_empty() || default_device.canonicalize().is_ok_and(is_unlisted) {
+        let uses_default_device = match agent.device.is_empty() {
+            true => {
+                node.disk.is_empty()
+                    || (default_device.exists()
+                        && (has_files(&node.data.join("vendor")) || has_files(&default_device)))
+            }
+            false => default_device.canonicalize().is_ok_and(is_unlisted),
+        };
+        if uses_default_device {
             agent.device.insert(
                 0,
                 DeviceConfig {
@@ -173,7 +245,10 @@ impl Settings {
         };
         crate::backups::source::from_settings(&metad)?;
         metad.check()?;
-        agent.check()?;
+        if !agent.device.is_empty() {
+            agent.check()?;
+        }
+        let disks = disk_setting::resolve(node.disk, &agent)?;
         gateway.check()?;
         let is_peer = metad.peers.iter().any(|peer| is_same(peer, metad.advertised()));
         let mut listeners = vec![
@@ -193,8 +268,17 @@ impl Settings {
             gateway,
             agent,
             metad: is_peer.then_some(metad),
+            disks,
+            has_peers,
+            has_default_name,
+            has_default_zone,
         })
     }
+}
+
+fn host_name() -> Option<String> {
+    let text = crate::text_file::read(Path::new("/proc/sys/kernel/hostname")).ok()?;
+    Some(text.trim().to_owned()).filter(|name| !name.is_empty())
 }
 
 /// Returns a function that puts a flag under its service's heading in `--help`.

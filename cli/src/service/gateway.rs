@@ -8,11 +8,13 @@ use anyhow::Context as _;
 use prometheus::Registry;
 use std::path::PathBuf;
 use std::sync::Arc;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use toml::Value;
 use ullage_gateway::config::GatewayConfig;
 use ullage_gateway_core::cluster::agent_client::AgentClient;
 use ullage_gateway_core::error::Error;
+use ullage_protocol::machine::MachineReport;
 use ullage_settings::Flags;
 use ullage_transport::supervisor::Supervisor;
 
@@ -79,7 +81,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         return Ok(());
     }
     let registry = process_metrics::registry("gateway")?;
-    signals::serve(|stop| serve(config, key_files, None, registry, stop))
+    signals::serve(|stop| serve(config, key_files, None, None, registry, stop))
 }
 
 /// Runs a gateway until `stop` is cancelled or a background task panics.
@@ -87,6 +89,7 @@ pub async fn serve(
     config: GatewayConfig,
     key_files: RootKeyFiles,
     local_agents: Option<Arc<dyn AgentClient>>,
+    machine: Option<watch::Receiver<MachineReport>>,
     registry: Registry,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
@@ -99,6 +102,7 @@ pub async fn serve(
         registry,
         root_keys: Some(root_keys),
         local_agents,
+        machine,
         ..ullage_gateway::Environment::real()
     };
     let mut running = std::pin::pin!(ullage_gateway::run(config, environment, stop.clone()));

@@ -16,7 +16,7 @@ where
 {
     raise_file_limit();
     let runtime = crate::runtime::start()?;
-    runtime.block_on(async {
+    let result = runtime.block_on(async {
         let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
         let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
         let stop = CancellationToken::new();
@@ -35,7 +35,20 @@ where
             }
         });
         service(stop).await
-    })
+    });
+    runtime.shutdown_timeout(crate::runtime::EXIT_TIMEOUT);
+    result
+}
+
+/// Logs `message` on each SIGHUP, which would otherwise kill the process.
+pub fn log_hangups(message: &'static str) -> anyhow::Result<()> {
+    let mut hangup = signal(SignalKind::hangup()).context("cannot listen for SIGHUP")?;
+    tokio::spawn(async move {
+        while hangup.recv().await.is_some() {
+            tracing::warn!("received SIGHUP; {message}");
+        }
+    });
+    Ok(())
 }
 
 /// Every vendor holds a connection, and the usual soft limit is only 1,024 files.

@@ -68,7 +68,7 @@ impl Layout {
                 settings.data.display()
             )));
         }
-        reject_foreign_files(&settings.data)
+        reject_foreign_files(&settings.data, &[])
     }
 
     /// Opens the directory, creating it if necessary. Call [`Self::check`] first.

@@ -38,11 +38,13 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         print_kek_notice(&settings);
     }
     let served = runtime.block_on(serve(&settings, layout, listeners));
+    runtime.shutdown_timeout(crate::runtime::EXIT_TIMEOUT);
     served.map_err(|error| damage::explain(&settings.store.data, error))
 }
 
 async fn serve(settings: &Settings, layout: Layout, listeners: Listeners) -> anyhow::Result<()> {
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    crate::service::signals::log_hangups("a standalone store reads its settings only when it starts")?;
     let mut services = Services::start(settings, &layout, listeners).await?;
     print_banner(settings, &layout, &services);
     let result = tokio::select! {

@@ -45,12 +45,16 @@ const DATABASE_MEMORY: usize = 64 * 1024 * 1024;
 const AGENTS_READY_TIMEOUT: Duration = Duration::from_secs(600);
 /// How often the agents' readiness is polled during startup.
 const AGENTS_POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// How long a shutdown waits for the agents, of which one may be blocked on a hung disk.
+const AGENTS_STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often the metadata service's health is polled after startup.
 const METAD_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct Services {
     metad: Arc<Metad>,
     agents: DirectAgents,
+    /// How many of `tasks` belong to agents, including those that have failed.
+    agent_tasks: usize,
     store: Arc<Store>,
     tasks: JoinSet<anyhow::Result<()>>,
     stop_agents: watch::Sender<bool>,
@@ -95,15 +99,17 @@ impl Services {
         let agents = DirectAgents::default();
         let opened = open_agents(settings, layout, &metad, &agents, &memory, &registry).map_err(explain)?;
         agents.set(opened.iter().map(|(agent, _)| Arc::clone(agent)).collect());
+        let has_failed = |agent: &Arc<Agent>| !agents.all().iter().any(|it| Arc::ptr_eq(it, agent));
         for (agent, link) in &opened {
             tasks.spawn(run_agent(
                 Arc::clone(agent),
                 Arc::clone(link),
+                agents.clone(),
                 stop_agents.subscribe(),
             ));
             // Agents register one at a time, so that v2 gets vendor ID 2.
             wait_until(&metad, &mut tasks, || {
-                Ok(agent.vendor().is_some() || link.is_removed())
+                Ok(agent.vendor().is_some() || link.is_removed() || has_failed(agent))
             })
             .await
             .map_err(explain)?;
@@ -112,7 +118,7 @@ impl Services {
             Ok(!metad.awaits_first_level()?
                 && opened
                     .iter()
-                    .all(|(agent, link)| agent.is_ready() || link.is_removed()))
+                    .all(|(agent, link)| agent.is_ready() || link.is_removed() || has_failed(agent)))
         };
         wait_until(&metad, &mut tasks, all_ready).await.map_err(explain)?;
         vendors::mark_others_offline(&metad, &agents.all())
@@ -144,6 +150,7 @@ impl Services {
         Ok(Self {
             metad,
             agents,
+            agent_tasks: opened.len(),
             store,
             tasks,
             stop_agents,
@@ -186,9 +193,8 @@ impl Services {
         self.stop_server.cancel();
         // Wait only for the gateway's task. The agents keep running, because requests need them in order to
         // finish.
-        let drained = async {
-            while self.tasks.len() > self.agents.all().len() && self.tasks.join_next().await.is_some() {}
-        };
+        let drained =
+            async { while self.tasks.len() > self.agent_tasks && self.tasks.join_next().await.is_some() {} };
         if tokio::time::timeout(self.shutdown_timing.total(), drained)
             .await
             .is_err()
@@ -198,6 +204,17 @@ impl Services {
         if let Err(error) = self.store.shutdown().await {
             tracing::warn!(%error, "cannot close the gateway's session; it will expire automatically");
         }
+        if tokio::time::timeout(AGENTS_STOP_TIMEOUT, self.close_agents())
+            .await
+            .is_err()
+        {
+            tracing::warn!("a vendor is blocked on its disk; stopping without waiting for it");
+        }
+        drop(self.store);
+        self.metad.shutdown().await;
+    }
+
+    async fn close_agents(&mut self) {
         self.stop_agents.send_replace(true);
         while let Some(ended) = self.tasks.join_next().await {
             if let Ok(Err(error)) = ended {
@@ -213,8 +230,6 @@ impl Services {
         if let Err(error) = closing.await {
             tracing::error!(%error, "the vendor agents did not shut down cleanly");
         }
-        drop(self.store);
-        self.metad.shutdown().await;
     }
 }
 
@@ -319,26 +334,35 @@ fn open_agents(
         .collect())
 }
 
-/// Runs an agent. The task of a removed vendor waits for `stop`, because the store shuts down as soon as any
+/// Runs an agent. The task of a removed or failed vendor waits for `stop`, because the store shuts down as soon as any
 /// task exits.
 async fn run_agent(
     agent: Arc<Agent>,
     link: Arc<VendorLink>,
+    agents: DirectAgents,
     mut stop: watch::Receiver<bool>,
 ) -> anyhow::Result<()> {
-    match agent.run(stop.clone()).await {
-        Err(AgentError::Removed { .. }) => {
-            link.report_removal();
-            let _ = stop.wait_for(|stop| *stop).await;
-            Ok(())
+    let failure = format!(
+        "the vendor in {} failed; check that this directory is mounted and complete",
+        link.directory.display()
+    );
+    match Arc::clone(&agent).run(stop.clone()).await {
+        Err(AgentError::Removed { .. }) => link.report_removal(),
+        // A vendor that disagrees with the metadata about its identity may reveal a rollback, so that still stops the store.
+        Err(error) if error.is_storage_failure() && !matches!(error, AgentError::Foreign { .. }) => {
+            agents.remove(&agent);
+            let running = agents.all();
+            if !vendors::has_member(&link.metad, &running)? {
+                return Err(error).context(failure);
+            }
+            tracing::error!(%error, "{failure}. The store continues without it until the next start");
+            vendors::mark_others_offline(&link.metad, &running).await?;
         }
-        ended => ended.with_context(|| {
-            format!(
-                "the vendor in {} failed; check that this directory is mounted and complete",
-                link.directory.display()
-            )
-        }),
+        ended => return ended.context(failure),
     }
+    drop(agent);
+    let _ = stop.wait_for(|stop| *stop).await;
+    Ok(())
 }
 
 fn agent_config(

@@ -6,8 +6,8 @@
 //! remain cannot do that, so it recovers only beside an intact one, or after the operator has restored or accepted the metadata.
 
 use super::layout::Layout;
-use crate::data_directory::has_files;
-use crate::escape;
+use crate::data_directory::{has_files, is_vendor_present};
+use crate::{detached, escape};
 use anyhow::{Context as _, bail, ensure};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -38,8 +38,15 @@ pub(super) fn open_usable(
             .values()
             .any(|agent| row_of(agent).is_some_and(|row| !is_removed(row)))
     };
+    let numbers = 1..=layout.topology.vendors;
+    let present = detached::run_all(
+        numbers.clone().map(|number| layout.vendor(number)).collect(),
+        is_vendor_present,
+    )?;
+    // `None` means that the directory hangs, so it must not be accessed again.
+    let present: BTreeMap<u32, Option<bool>> = numbers.clone().zip(present).collect();
     let (recovering, others): (Vec<u32>, Vec<u32>) =
-        (1..=layout.topology.vendors).partition(|number| has_only_devices(layout, *number));
+        numbers.partition(|number| present[number].is_some() && has_only_devices(layout, *number));
     for &number in others.iter().chain(&recovering) {
         let name = format!("v{number}");
         let directory = layout.vendor(number);
@@ -57,7 +64,9 @@ pub(super) fn open_usable(
             ));
             return Err(unconfirmed_metadata(layout, &failures));
         }
-        let cause = if has_files(&directory) {
+        let cause = if present[&number].is_none() {
+            "its file system does not respond".to_owned()
+        } else if present[&number] == Some(true) {
             match open(number) {
                 // Earlier releases created a new key in an empty directory before they failed.
                 Ok(agent) if row.is_some() && agent.vendor().is_none() && row_of(&agent).is_none() => {
@@ -131,6 +140,14 @@ pub(super) async fn mark_others_offline(metad: &Metad, running: &[Arc<Agent>]) -
         }
     }
     Ok(())
+}
+
+/// Whether any of the `running` vendors is registered and not removed.
+pub(super) fn has_member(metad: &Metad, running: &[Arc<Agent>]) -> anyhow::Result<bool> {
+    let is_running = |row: &VendorRow| running.iter().any(|agent| agent.public_key() == row.public_key);
+    Ok(registered(metad)?
+        .iter()
+        .any(|row| row.state != VendorState::Revoked && is_running(row)))
 }
 
 fn registered(metad: &Metad) -> anyhow::Result<Vec<VendorRow>> {

@@ -23,6 +23,8 @@ use ullage_transport::network::Network;
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The delay after a round in which no metadata node issued a token.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The disks of a new node start before its first election, so their first rounds are expected to fail.
+const QUIET_ROUNDS_OF_DISK: u32 = 3;
 /// The response size is limited because the server is not authenticated yet.
 const MAX_RESPONSE_BYTES: usize = 64 * 1024;
 /// The maximum number of characters of an unauthenticated server's error that are included in a message.
@@ -33,6 +35,8 @@ pub(crate) struct JoinKeyClient {
     key: JoinKey,
     client: Client,
     metad: Vec<String>,
+    /// The number of failed rounds that are not logged.
+    quiet_rounds: u32,
 }
 
 /// The reason why a metadata node did not issue a token.
@@ -74,6 +78,7 @@ impl JoinKeyClient {
             key,
             client: Client::new(network, credentials, limits).for_slow_links(),
             metad: config.metad.clone(),
+            quiet_rounds: config.disk.as_ref().map_or(0, |_| QUIET_ROUNDS_OF_DISK),
         }))
     }
 
@@ -83,6 +88,7 @@ impl JoinKeyClient {
     /// Fails if every node has a different join key.
     pub(crate) async fn request_token(&self) -> Result<JoinToken, AgentError> {
         let mut last_reasons = String::new();
+        let mut quiet_rounds = self.quiet_rounds;
         loop {
             let (mut reasons, mut wrong_keys) = (Vec::new(), 0);
             for address in &self.metad {
@@ -99,7 +105,9 @@ impl JoinKeyClient {
             if wrong_keys == self.metad.len() {
                 return Err(AgentError::WrongJoinKey(reasons));
             }
-            if last_reasons != reasons {
+            if quiet_rounds > 0 {
+                quiet_rounds -= 1;
+            } else if last_reasons != reasons {
                 tracing::warn!(error = reasons, "cannot join the cluster; retrying");
                 last_reasons = reasons;
             }

@@ -1,0 +1,138 @@
+//! `ullage admin disk init`: writes an identity to a path, which confirms that a node may use it. The node finds the identity at its
+//! next poll, so the command needs neither a running store nor credentials.
+
+use super::identity::{Identity, Owner};
+use super::mounts::{Kind, Location};
+use super::{Contents, create, device_directory, directory, inspect, metadata_directory};
+use crate::{BadConfiguration, text_file};
+use anyhow::{Context as _, bail, ensure};
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+/// The user that the packages create for the node.
+const SERVICE_USER: &str = "ullage";
+
+#[derive(Debug, clap::Args)]
+pub struct Options {
+    /// Paths on this machine, as given to `ullage node --disk`. A disk that was removed from its store is erased. Any other data is kept.
+    #[arg(required = true, value_name = "PATH")]
+    paths: Vec<PathBuf>,
+    /// The user that the node runs as [default: for root, the owner of PATH, or else the user ullage, or else the user who ran sudo].
+    #[arg(long, value_name = "USER|UID[:GID]", value_parser = parse_owner)]
+    owner: Option<Owner>,
+}
+
+pub fn run(options: &Options) -> anyhow::Result<()> {
+    for path in &options.paths {
+        let outcome = initialize(&std::path::absolute(path)?, options.owner);
+        let outcome = outcome.with_context(|| format!("cannot initialise {}", path.display()))?;
+        println!("{}: {outcome}", path.display());
+    }
+    Ok(())
+}
+
+fn initialize(path: &Path, owner: Option<Owner>) -> anyhow::Result<String> {
+    let contents = inspect(path)?;
+    let kind = Location::of(path).kind;
+    if let Kind::Unmounted(point) = &kind {
+        bail!(BadConfiguration(format!(
+            "{} is a configured mount point, but nothing is mounted on it\nWhat to do: mount the disk, or remove its entry from /etc/fstab \
+             or systemd",
+            point.display()
+        )));
+    }
+    if contents == Contents::Missing && !path.parent().is_some_and(Path::is_dir) {
+        bail!(BadConfiguration(
+            "its parent directory does not exist; give a path on this machine, without the machine's name"
+                .to_owned()
+        ));
+    }
+    let inode = create(path)?;
+    ensure!(
+        !directory(path).is_symlink(),
+        "{} is a symbolic link; give the directory of the disk itself",
+        directory(path).display()
+    );
+    let (identity, action) = match contents {
+        Contents::Disk(disk) if disk.identity.is_removed => {
+            // The old identity stays until the end, so that an interrupted command can be repeated.
+            erase(&device_directory(path))?;
+            erase(&metadata_directory(path))?;
+            (Identity::generate(), "erased the removed disk and initialised it")
+        }
+        Contents::Disk(disk) if disk.has_device => bail!(BadConfiguration(format!(
+            "it is already a disk of a store, and was not changed\nWhat to do: nothing, if it belongs to this store. To erase it, run `ullage \
+             admin disk drain` first. If it is a clone, or its store no longer exists, delete {}",
+            directory(path).display()
+        ))),
+        Contents::Disk(disk) if !disk.is_wiped() => (disk.identity, "initialised"),
+        Contents::Unidentified => (Identity::generate(), "kept the data and wrote a new identity"),
+        _ => (Identity::generate(), "initialised"),
+    };
+    let owner = owner.or_else(|| default_owner(path));
+    identity.write(path, inode, owner)?;
+    let user = owner
+        .map(|it| format!(" for user {}", it.user))
+        .unwrap_or_default();
+    let note = match kind {
+        Kind::Within(point) => format!(". Note that it shares the file system at {}", point.display()),
+        Kind::Doubtful(reason) => format!(". Note that {reason}"),
+        Kind::Mounted | Kind::Unmounted(_) => String::new(),
+    };
+    Ok(format!(
+        "{action}{user}; a node with this --disk uses it without a restart{note}"
+    ))
+}
+
+fn erase(directory: &Path) -> anyhow::Result<()> {
+    match std::fs::remove_dir_all(directory) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed.with_context(|| format!("cannot remove {}", directory.display())),
+    }
+}
+
+/// A new file system belongs to root, so the node's user has to be inferred.
+fn default_owner(path: &Path) -> Option<Owner> {
+    if !rustix::process::geteuid().is_root() {
+        return None;
+    }
+    let owner_of = |path: &Path| {
+        let metadata = path.metadata().ok().filter(|it| it.uid() != 0)?;
+        Some(Owner {
+            user: metadata.uid(),
+            group: metadata.gid(),
+        })
+    };
+    let caller = || {
+        parse_owner(&format!(
+            "{}:{}",
+            std::env::var("SUDO_UID").ok()?,
+            std::env::var("SUDO_GID").ok()?
+        ))
+        .ok()
+    };
+    owner_of(&directory(path))
+        .or_else(|| owner_of(path))
+        .or_else(|| parse_owner(SERVICE_USER).ok())
+        .or_else(caller)
+}
+
+fn parse_owner(text: &str) -> Result<Owner, String> {
+    let numeric = |ids: &str| {
+        let mut ids = ids.split(':');
+        let user = ids.next()?.parse().ok()?;
+        let group = ids.next().map_or(Ok(user), str::parse).ok()?;
+        Some(Owner { user, group })
+    };
+    let by_name = || {
+        let users = text_file::read(Path::new("/etc/passwd")).ok()?;
+        let entry = users
+            .lines()
+            .find_map(|line| line.strip_prefix(text)?.strip_prefix(':'))?;
+        numeric(entry.split_once(':')?.1)
+    };
+    numeric(text)
+        .or_else(by_name)
+        .ok_or_else(|| "expected a user in /etc/passwd, or UID[:GID]".to_owned())
+}

@@ -1,0 +1,16 @@
+//! Runs one vendor for each `--disk` path.
+//!
+//! Before the services start, [`Survey`] reads all paths once, and decides whether this is a new store. After that, each path has a
+//! [`supervisor`] task, which polls it and starts and stops its vendor. The tasks share the [`Roster`], which keeps two paths from
+//! using one disk, and publishes the machine's report. Every access to a path runs on a [detached](crate::detached) thread.
+
+mod admission;
+mod roster;
+pub(super) mod supervisor;
+mod survey;
+
+pub(super) use roster::{INDEXES, Roster};
+pub(super) use survey::Survey;
+
+/// The default log filter includes this target at the level INFO.
+const LOG_TARGET: &str = "ullage_members";
