@@ -38,6 +38,10 @@ pub struct Class {
     /// The number of parity shards. Absent for a replicated class.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub parity_shards: Option<u32>,
+    /// The narrower layout that large objects get because there are too few vendors or zones. Present only in the list of
+    /// classes, and only for such an erasure-coded class.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub written_as: Option<WrittenLayout>,
     /// The write quorum, in copies or shards.
     pub least: u32,
     /// The minimum number of zones that the copies span.
@@ -65,7 +69,32 @@ pub struct Class {
     pub settings_version: u64,
 }
 
+/// The layout in which chunks are really stored.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct WrittenLayout {
+    /// The number of data shards. 1 means whole copies.
+    pub data_shards: u32,
+    /// The number of parity shards, or of further copies.
+    pub parity_shards: u32,
+}
+
 impl Class {
+    /// Returns the layout that new chunks get on the present vendors.
+    #[must_use]
+    pub fn written_redundancy(&self) -> Redundancy {
+        match self
+            .written_as
+            .as_ref()
+            .map(|it| (it.data_shards, it.parity_shards))
+        {
+            None => self.redundancy(),
+            Some((..2, parity)) => Redundancy::Copies(parity.saturating_add(1)),
+            Some((data, parity)) => Redundancy::Shards { data, parity },
+        }
+    }
+
     /// Returns the layout of the class's chunks.
     #[must_use]
     pub fn redundancy(&self) -> Redundancy {
@@ -81,6 +110,7 @@ impl From<ClassRow> for Class {
         Self {
             data_shards: row.data_shards,
             parity_shards: Redundancy::of(&row).parity_shards(),
+            written_as: None,
             name: row.name,
             copies: row.copies,
             least: row.write_quorum,

@@ -72,6 +72,9 @@ pub struct RepairOverview {
     /// The health findings, most severe first.
     #[serde(default)]
     pub findings: Vec<Finding>,
+    /// The usable space and the failures that the store survives. Absent in a store without `--disk`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub protection: Option<crate::protection::Protection>,
     /// Chunk counts by redundancy, or null at format levels that do not count chunks.
     pub chunks: Option<ChunkHealth>,
     /// Whether a placement scan of all chunks is running.
@@ -210,6 +213,7 @@ impl RepairOverview {
         let (mut used, mut capacity) = (0, 0);
         let has_vendor_scan = |vendor| report_of(&reply, vendor).is_some_and(|it| it.plan.scan.is_some());
         let mut is_scanning_vendor = false;
+        let mut are_disks = reply.protection.is_some();
         let (mut leaving, mut distrusted) = (Vec::new(), Vec::new());
         let standing = |vendor| find_by_vendor(standings, vendor).copied().unwrap_or_default();
         for (row, spaces) in vendors {
@@ -227,6 +231,7 @@ impl RepairOverview {
             is_scanning_vendor |= stored > 0 && has_vendor_scan(row.vendor);
             if row.state != VendorState::Revoked {
                 vendor_count += 1;
+                are_disks &= row.characteristics.disk().is_some();
                 fallback.extend(fallback_for_vendor(&row, stored > 0, is_distrusted));
                 used += stored;
                 capacity += spaces.iter().map(|(_, space)| space.capacity).sum::<u64>();
@@ -257,6 +262,7 @@ impl RepairOverview {
         });
         let inputs = SummaryInputs {
             vendors: vendor_count,
+            are_disks,
             used,
             capacity,
             checking: reply.scanning || is_scanning_vendor,
@@ -284,6 +290,7 @@ impl RepairOverview {
             summary,
             healthy: verdict == Verdict::Healthy,
             checking: verdict == Verdict::Checking,
+            protection: reply.protection.map(Into::into),
             chunks: reply
                 .chunks
                 .map(|counts| ChunkHealth::new(counts, report.unreadable)),

@@ -15,6 +15,8 @@ const CAUSES_MAX: usize = 3;
 pub(crate) struct SummaryInputs<'a> {
     /// Number of vendors that have not been removed.
     pub(crate) vendors: u64,
+    /// All of them are disks of nodes.
+    pub(crate) are_disks: bool,
     /// Bytes occupied by copies.
     pub(crate) used: u64,
     /// Total capacity in bytes.
@@ -56,7 +58,7 @@ pub(crate) fn summary(inputs: &SummaryInputs<'_>) -> (String, Verdict) {
     }
     let store = format!(
         "{}, {} of {} used",
-        count(inputs.vendors, "vendor"),
+        count(inputs.vendors, if inputs.are_disks { "disk" } else { "vendor" }),
         format_bytes(inputs.used),
         format_bytes(inputs.capacity)
     );
@@ -156,6 +158,7 @@ mod tests {
         };
         summary(&SummaryInputs {
             vendors: 4,
+            are_disks: false,
             used: 12_300 << 30,
             capacity: 40 << 40,
             checking,

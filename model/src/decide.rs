@@ -198,6 +198,7 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Transitio
             less,
             more,
         } => fat::reservation::relocate(step, *reservation, less, more),
+        Command::SetFirstLayout(class) => fat::layout::set_first(step, class),
         Command::ChangeLineage(change) => fat::lineage::change(step, change),
         Command::ChangeCa(change) => fat::cluster_ca::change(step, *change),
         Command::SetLostAfter { vendor, offline_ms } => fat::lost_after::set(step, *vendor, *offline_ms),

@@ -29,6 +29,7 @@ pub mod owner;
 pub mod probe;
 pub mod proof;
 pub mod proof_document;
+pub mod protection;
 pub mod reachability;
 pub mod rebuild;
 pub mod receipt_verifier;

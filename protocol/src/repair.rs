@@ -176,6 +176,8 @@ pub struct RepairStatusReply {
     pub lost_after: Vec<(VendorId, LostAfter)>,
     /// The vendors that have quarantined copies, or have not counted them since a restore.
     pub quarantine_holders: Vec<VendorId>,
+    /// `None` in a store without disks.
+    pub protection: Option<crate::protection::ProtectionReport>,
 }
 
 versioned!(OfferRequest, OfferReply,);

@@ -53,6 +53,8 @@ mod outbox;
 mod owner;
 #[path = "golden/placement_history.rs"]
 mod placement_history;
+#[path = "golden/protection.rs"]
+mod protection;
 #[path = "golden/reasons.rs"]
 mod reasons;
 #[path = "golden/rebuilds.rs"]
@@ -90,14 +92,14 @@ use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::adopt::OfferedCopy;
 use ullage_model::fat::copies::AddCopy;
 use ullage_model::fat::legacy::{
-    ClassRow1, ClassRow2, InviteRow1, MemberRow1, SpaceRow1, StoredChunk2, StoredChunk3,
+    ClassRow1, ClassRow2, InviteRow1, MemberRow1, SpaceRow1, StoredChunk2, StoredChunk3, StoredChunk4,
 };
 use ullage_model::fat::query::DeletionPermit;
 use ullage_model::fat::rows::{
     BackupRow, ChunkCounts, ChunkLocation, ClassRow, ClusterRow, CopyState, CountersRow, DeletionOrderRow,
     GarbageEntry, Health, IncarnationRow, InlineRow, LeaseRow, LeaseState, LeaseVendorRow, Maintenance,
     MemberRow, MoveReason, MoveRecord, PlacementScanRow, QuarantineRow, SessionRow, SessionState, SpaceRow,
-    StoredChunk, UnhealthyRow, VendorPlan, VendorReleaseRow, VendorRow, VendorScan, VendorState,
+    UnhealthyRow, VendorPlan, VendorReleaseRow, VendorRow, VendorScan, VendorState,
 };
 use ullage_model::ids::{
     BlobId, ChunkId, ClusterId, CopyId, Digest, Epoch, LeaseId, ManifestId, SessionId, UploadId, VendorId,
@@ -264,7 +266,7 @@ fn chunk_health_rows() {
         to: VendorId(2),
         reason: MoveReason::Repair,
     };
-    let chunk = StoredChunk {
+    let chunk = StoredChunk4 {
         row: chunk(LEASE, 300, 70_000, &[VendorId(1), VendorId(2)]),
         class: "STANDARD".to_owned(),
         health: Health::Misplaced,

@@ -77,8 +77,15 @@ pub(super) async fn run(client: &Client, out: Printer) -> anyhow::Result<()> {
 fn paragraphs(status: &Raw<Status>, numbers: Numbers) -> Vec<String> {
     let repair_status = status.typed.upkeep.as_ref();
     let mut tables = Vec::from_iter(repair_status.into_iter().flat_map(activity_tables));
+    if let Some(protection) = repair_status.and_then(|it| it.protection.as_ref()) {
+        let mut table = Table::default();
+        for (label, text) in protection.lines() {
+            table.push(vec![label.cell(), text.cell()]);
+        }
+        tables.insert(0, ("Protection", table));
+    }
     let mut rest = status.json.clone();
-    for shown in ["summary", "findings", "vendors", "moves", "waiting"] {
+    for shown in ["summary", "findings", "protection", "vendors", "moves", "waiting"] {
         take(&mut rest, shown);
     }
     for (title, fields) in GROUPS {

@@ -94,11 +94,18 @@ async fn class_commands_explain_the_layout_and_reject_invalid_ones() -> anyhow::
     )?;
 
     let list = with_single_spaces(&run(&store, "class list", &[])?);
-    for row in ["COLD 4+2 shards 1.5x 2 5", "STANDARD 2 copies 2x 1 2"] {
+    for row in [
+        "COLD 4+2 shards (written as 3 copies) 3x 2 5",
+        "GLACIER 2+1 shards 1.5x 1 3",
+        "STANDARD 2 copies 2x 1 2",
+    ] {
         assert!(list.contains(row), "{list}");
     }
     let shown = with_single_spaces(&run(&store, "class show COLD", &[])?);
-    assert!(shown.contains("1.5x") && !shown.contains(" copies 6"), "{shown}");
+    assert!(
+        shown.contains("3 copies") && shown.contains(" 3x") && !shown.contains(" copies 6"),
+        "{shown}"
+    );
     check(
         &mut admin(&store, "class show WARM")?,
         1,

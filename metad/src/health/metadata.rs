@@ -92,6 +92,14 @@ impl Nodes {
         self.voters(|_| true) / 2 + 1
     }
 
+    /// Returns the number of voters that may fail before the quorum is lost.
+    pub(super) fn spare_voters(&self) -> u32 {
+        let spare = self
+            .voters(Node::acknowledges_writes)
+            .saturating_sub(self.majority());
+        u32::try_from(spare).unwrap_or(0)
+    }
+
     /// Whether a quorum can only be formed with a voter whose disk is full.
     pub(super) fn quorum_needs_full_disk(&self) -> bool {
         self.voters(|node| node.is_full) > 0

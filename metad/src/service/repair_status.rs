@@ -104,6 +104,7 @@ impl Metad {
                     .traffic(|report| *report != TrafficReport::default()),
                 lost_after: own_timeouts(&rows, self.config().vendor_timeouts())?,
                 quarantine_holders,
+                protection: self.protection(leadership, &rows)?,
             })
         };
         let reply = read().map_err(unavailable)?;

@@ -5,13 +5,13 @@ use crate::cluster_time::ClusterTime;
 use crate::codec::{extends, follows, versioned};
 use crate::fat::query::{CompareRequest, CopyVerdict, CopyVerdictReply};
 use crate::fat::rows::{
-    ChunkRow, ClassRow, Health, InviteRow, MemberRow, MoveRecord, PlacementConstraints, Selection, SpaceRow,
-    StoredChunk, Terms, majority,
+    ChunkRow, ClassRow, Health, InviteRow, MemberRow, MoveRecord, PlacementConstraints, SalvageSource,
+    Selection, SpaceRow, StoredChunk, Terms, majority,
 };
 use crate::ids::{CopyId, Digest, VendorId};
 use crate::levels::{
-    BACKUP_LEVEL, BOUNDS_LEVEL, ERASURE_LEVEL, MEMBERS_LEVEL, NOTES_LEVEL, REPAIR_LEVEL, RESERVATION_LEVEL,
-    TRUST_LEVEL,
+    BACKUP_LEVEL, BOUNDS_LEVEL, DISKS_LEVEL, ERASURE_LEVEL, MEMBERS_LEVEL, NOTES_LEVEL, REPAIR_LEVEL,
+    RESERVATION_LEVEL, TRUST_LEVEL,
 };
 use crate::signature::PublicKey;
 use serde::{Deserialize, Serialize};
@@ -145,6 +145,21 @@ impl From<&ClassRow> for ClassRow1 {
     }
 }
 
+/// [`StoredChunk`] at format level 7.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredChunk4 {
+    pub row: ChunkRow,
+    pub class: String,
+    pub health: Health,
+    pub moves: Vec<MoveRecord>,
+    pub selections: Vec<Selection>,
+    pub event: Option<u64>,
+    pub unconverted: bool,
+    pub salvage: Vec<SalvageSource>,
+}
+
+extends!(StoredChunk4 { row, class, health, moves, selections, event, unconverted, salvage } by StoredChunk { margin: None });
+
 /// [`StoredChunk`] at format levels 5 and 6.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredChunk3 {
@@ -156,7 +171,7 @@ pub struct StoredChunk3 {
     pub event: Option<u64>,
 }
 
-extends!(StoredChunk3 { row, class, health, moves, selections, event } by StoredChunk { unconverted: false, salvage: Vec::new() });
+extends!(StoredChunk3 { row, class, health, moves, selections, event } by StoredChunk4 { unconverted: false, salvage: Vec::new() });
 
 /// [`StoredChunk`] at format level 3.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -188,7 +203,7 @@ impl From<&StoredChunk2> for ChunkRow {
 
 impl From<ChunkRow> for StoredChunk {
     fn from(row: ChunkRow) -> Self {
-        Self::from(StoredChunk3::from(StoredChunk2::from(row)))
+        Self::from(StoredChunk4::from(StoredChunk3::from(StoredChunk2::from(row))))
     }
 }
 
@@ -234,7 +249,8 @@ follows!(ClassRow3 after ClassRow2, level BOUNDS_LEVEL);
 follows!(ClassRow after ClassRow3, level ERASURE_LEVEL);
 follows!(StoredChunk2 after ChunkRow, level REPAIR_LEVEL);
 follows!(StoredChunk3 after StoredChunk2, level NOTES_LEVEL);
-follows!(StoredChunk after StoredChunk3, level ERASURE_LEVEL);
+follows!(StoredChunk4 after StoredChunk3, level ERASURE_LEVEL);
+follows!(StoredChunk after StoredChunk4, level DISKS_LEVEL);
 
 /// [`CopyVerdictReply`] at format level 1.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

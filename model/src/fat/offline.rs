@@ -118,6 +118,12 @@ impl Offline {
         self.0.is_empty()
     }
 
+    /// Returns whether any copy on `vendor` may be offline.
+    #[must_use]
+    pub fn affects(&self, vendor: VendorId) -> bool {
+        self.0.contains_key(&vendor)
+    }
+
     fn contains(&self, copy: &CopyRow) -> bool {
         match self.0.get(&copy.vendor) {
             None => false,

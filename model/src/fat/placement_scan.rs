@@ -68,7 +68,10 @@ pub fn step(step: &mut Step<'_>) -> Result<Reply, TransitionError> {
     let more = next.is_some();
     match next {
         Some(row) => step.put(Column::System, key, &row),
-        None => step.delete(Column::System, key),
+        None => {
+            step.delete(Column::System, key);
+            super::margin::on_scan_end(step)?;
+        }
     }
     Ok(Reply::Progress { more })
 }

@@ -2,6 +2,7 @@
 //! whole table, and are for tests and the simulator.
 
 mod checkout;
+mod margins;
 mod placement_history;
 mod stripes;
 
@@ -47,6 +48,7 @@ pub(super) fn check(rows: &dyn Read) -> CheckResult {
     check_health(rows, &chunks)?;
     check_queue(rows)?;
     stripes::check(rows, &chunks)?;
+    margins::check(rows, &chunks)?;
     checkout::check(rows, &chunks.keys().map(|(blob, _)| *blob).collect())?;
     placement_history::check(rows, &chunks)?;
     check_outcomes(rows)

@@ -17,6 +17,7 @@ mod cluster;
 mod committing;
 mod costs;
 mod departures;
+mod disk_layouts;
 mod epochs;
 mod erasure;
 mod erasure_planning;

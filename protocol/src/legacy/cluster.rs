@@ -7,14 +7,18 @@ use crate::members::{Member, MembersReply};
 use crate::repair::{
     MoveStatistics, QuarantineUsage, RepairStatusReply, ScrubState, VendorPressure, VendorRepairStatus,
 };
+use crate::scrub::ScrubReport;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::codec::{extends, follows, versioned};
+use ullage_model::fat::lost_after::LostAfter;
 use ullage_model::fat::rows::{ChunkCounts, VendorPlan};
+use ullage_model::health::HealthReport;
 use ullage_model::ids::VendorId;
-use ullage_model::levels::{BACKUP_LEVEL, CA_LEVEL, HEALTH_LEVEL, MEMBERS_LEVEL};
+use ullage_model::levels::{BACKUP_LEVEL, CA_LEVEL, DISKS_LEVEL, HEALTH_LEVEL, MEMBERS_LEVEL};
 use ullage_model::signature::PublicKey;
+use ullage_model::traffic::TrafficReport;
 
 versioned!(
     EnrolReply1 as "EnrolReply",
@@ -94,6 +98,28 @@ extends!(VendorRepairStatus1 { vendor, plan, bytes_per_second, in_flight, scrub,
     release: String::new(), leaving: None, quarantined: QuarantineUsage::default()
 });
 
+/// [`RepairStatusReply`] at format level 7.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RepairStatusReply3 {
+    pub chunks: Option<ChunkCounts>,
+    pub scanning: bool,
+    pub vendors: Vec<VendorRepairStatus>,
+    pub moves: Vec<MoveStatistics>,
+    pub waiting: Vec<(String, u64)>,
+    pub oldest_ms: Option<u64>,
+    pub backup: Option<WallTime>,
+    pub health: Option<HealthReport>,
+    pub space: SpaceReport,
+    pub scrubs: Vec<(VendorId, ScrubReport)>,
+    pub traffic: Vec<(VendorId, TrafficReport)>,
+    pub lost_after: Vec<(VendorId, LostAfter)>,
+    pub quarantine_holders: Vec<VendorId>,
+}
+
+extends!(RepairStatusReply3 {
+    chunks, scanning, vendors, moves, waiting, oldest_ms, backup, health, space, scrubs, traffic, lost_after, quarantine_holders
+} by RepairStatusReply { protection: None });
+
 /// [`RepairStatusReply`] at format level 4.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RepairStatusReply2 {
@@ -106,7 +132,7 @@ pub struct RepairStatusReply2 {
     pub backup: Option<WallTime>,
 }
 
-extends!(RepairStatusReply2 { chunks, scanning, vendors, moves, waiting, oldest_ms, backup } by RepairStatusReply {
+extends!(RepairStatusReply2 { chunks, scanning, vendors, moves, waiting, oldest_ms, backup } by RepairStatusReply3 {
     health: None, space: SpaceReport::default(), scrubs: Vec::new(), traffic: Vec::new(),
     lost_after: Vec::new(), quarantine_holders: Vec::new()
 });
@@ -150,4 +176,5 @@ impl From<&RepairStatusReply2> for RepairStatusReply1 {
 }
 
 follows!(RepairStatusReply2 after RepairStatusReply1, level BACKUP_LEVEL);
-follows!(RepairStatusReply after RepairStatusReply2, level HEALTH_LEVEL);
+follows!(RepairStatusReply3 after RepairStatusReply2, level HEALTH_LEVEL);
+follows!(RepairStatusReply after RepairStatusReply3, level DISKS_LEVEL);

@@ -10,11 +10,11 @@ use ullage_model::ids::{CopyId, DeviceId, Epoch, LeaseId, VendorId};
 use ullage_model::traffic::TrafficReport;
 use ullage_protocol::agent::HeartbeatReply;
 use ullage_protocol::disks::{DeviceDisk, DeviceSpace, DiskReport, FileSystemId, SpaceReport};
-use ullage_protocol::legacy::cluster::RepairStatusReply2;
+use ullage_protocol::legacy::cluster::{RepairStatusReply2, RepairStatusReply3};
 use ullage_protocol::legacy::heartbeat::{Heartbeat5, Heartbeat7, HeartbeatReply5, HeartbeatReply7};
 use ullage_protocol::link::{LinkReport, SendProgress};
 use ullage_protocol::outbound::GatewayPorts;
-use ullage_protocol::repair::{QuarantineUsage, RepairStatusReply, ScrubState};
+use ullage_protocol::repair::{QuarantineUsage, ScrubState};
 use ullage_protocol::scrub::{DeviceScrub, ScrubOrders, ScrubReport};
 
 const VENDOR: VendorId = VendorId(300);
@@ -183,7 +183,7 @@ fn leader_status() {
         file_system_free: Some(1 << 40),
         keep_free: None,
     };
-    let new = RepairStatusReply {
+    let new = RepairStatusReply3 {
         health: Some(HealthReport {
             findings: findings(),
             unreadable: Unreadable {

@@ -358,6 +358,11 @@ impl PathTable {
         self.with(vendor, |path| path.reachability.add(0.0));
     }
 
+    /// Lets the next probe alone determine whether the vendor is reachable. Failed transfers still count.
+    pub fn forget_failed_probes(&self, vendor: VendorId) {
+        self.with(vendor, |path| path.reachability = Mean::default());
+    }
+
     /// Records that another vendor could not forward a chunk to `vendor`. That may be the sender's fault, so
     /// `vendor` gets its chunks directly for a while.
     pub fn relay_failed(&self, vendor: VendorId, now: MonotonicTime) {

@@ -19,6 +19,7 @@ use ullage_protocol::chunk::ChunkRejection;
 pub async fn run(engine: Arc<Engine>) {
     let mut due: BTreeMap<VendorId, Instant> = BTreeMap::new();
     let mut in_flight: BTreeSet<VendorId> = BTreeSet::new();
+    let mut unreached_disks: BTreeSet<VendorId> = BTreeSet::new();
     let mut probes = FuturesUnordered::new();
     loop {
         let view = engine.keeper.session().view();
@@ -54,7 +55,16 @@ pub async fn run(engine: Arc<Engine>) {
                 match (due.get_mut(&vendor), probed) {
                     // The vendor is starting or has no online device, which is not a fault of its path.
                     (Some(at), Err(ChunkRejection::NotReady)) => *at = Instant::now() + SESSION_MAINTENANCE_INTERVAL,
-                    (Some(_), probed) => record_result(&engine, vendor, probed),
+                    (Some(at), probed) => {
+                        // A stripe may need every disk, so one that was merely starting must be used again at once.
+                        if probed.is_err() && view.sites([&vendor]).iter().any(|site| site.is_disk) {
+                            unreached_disks.insert(vendor);
+                            *at = Instant::now() + SESSION_MAINTENANCE_INTERVAL;
+                        } else if unreached_disks.remove(&vendor) {
+                            engine.context.paths.forget_failed_probes(vendor);
+                        }
+                        record_result(&engine, vendor, probed);
+                    }
                     (None, _) => {}
                 }
             }

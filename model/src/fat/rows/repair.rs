@@ -27,6 +27,8 @@ pub struct StoredChunk {
     pub unconverted: bool,
     /// Empty unless the chunk is lost: see [`crate::fat::salvage`].
     pub salvage: Vec<SalvageSource>,
+    /// The margin under which the chunk is counted, in a store with disks.
+    pub margin: Option<crate::fat::margin::Margin>,
 }
 
 /// A quarantined copy or shard that, according to its vendor, a conversion of a lost chunk has written.

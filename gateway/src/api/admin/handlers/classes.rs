@@ -4,10 +4,16 @@ use crate::api::admin::call::{Call, Handler, handler};
 use crate::api::admin::error::{AdminError, Result};
 use crate::api::audit::{AUDIT, AuditLine};
 use tracing::info;
-use ullage_admin_api::classes::{Class, DeleteClass, DeletedClass, ListClasses, SetClass, UpdateClass};
+use ullage_admin_api::classes::{
+    Class, DeleteClass, DeletedClass, ListClasses, SetClass, UpdateClass, WrittenLayout,
+};
 use ullage_admin_api::redundancy::Redundancy;
+use ullage_gateway_core::cluster::session::ClusterView;
 use ullage_model::admin::AdminCommand;
 use ullage_model::admin::class_update::ClassChange;
+use ullage_model::fat::layout::Layout;
+use ullage_model::fat::placement;
+use ullage_model::fat::rows::{ClassRow, VendorRow, VendorState};
 use ullage_model::levels::{ERASURE_LEVEL, TRUST_LEVEL};
 use ullage_s3_protocol::limits::STORAGE_CLASS_BYTES_MAX;
 
@@ -20,7 +26,32 @@ pub(super) const HANDLERS: &[Handler] = &[
 
 async fn list(call: &Call, _: ListClasses) -> Result<Vec<Class>> {
     let rows = call.store.classes().await?;
-    Ok(rows.into_iter().map(Class::from).collect())
+    let view = call.store.view();
+    let class = |row: ClassRow| Class {
+        written_as: narrowed(&row, &view),
+        ..row.into()
+    };
+    Ok(rows.into_iter().map(class).collect())
+}
+
+/// Returns the layout that an erasure-coded class falls back to, if the vendors cannot hold its own. A vendor that has
+/// only just gone offline is expected back. The gateway of a large cluster does not know all vendors.
+fn narrowed(class: &ClassRow, view: &ClusterView) -> Option<WrittenLayout> {
+    if class.data_shards.is_none() || view.is_partial {
+        return None;
+    }
+    let sites = |keep: &dyn Fn(&VendorRow) -> bool| {
+        let rows = view.vendors.values().map(|info| &info.row);
+        view.sites(rows.filter(|row| keep(row)).map(|row| &row.vendor))
+    };
+    let suitable = sites(&|row| {
+        matches!(row.state, VendorState::Healthy | VendorState::Stale) && placement::is_suitable(class, row)
+    });
+    let written = Layout::written(class, &suitable, &sites(&|row| row.state != VendorState::Revoked))?;
+    (written != Layout::of(class)).then_some(WrittenLayout {
+        data_shards: written.data,
+        parity_shards: written.parity,
+    })
 }
 
 async fn set(call: &Call, SetClass { name, body: rule }: SetClass) -> Result<Class> {

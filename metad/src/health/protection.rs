@@ -1,0 +1,238 @@
+//! Reports how much a store with disks can still hold, and how many disks and machines may still fail.
+//!
+//! The figures for data come from the FAT's counts of chunks by margin, so their cost depends only on the number of
+//! vendors. Whatever the leader does not know counts against the store: a disk without a recent heartbeat is offline, and
+//! the disks of a machine without a report share one drive.
+
+use super::Inputs;
+use super::metadata::Nodes;
+use crate::leader::leadership::Leadership;
+use crate::node::{DEFAULT_CLASS, Metad};
+use std::collections::{BTreeMap, BTreeSet};
+use ullage_model::fat::layout::{self, Disk, Domains, Layout};
+use ullage_model::fat::margin::{self, Holder, Margin, MarginGroup, Tolerated};
+use ullage_model::fat::rows::{ClassRow, SpaceRow, VendorState};
+use ullage_model::fat::site::Site;
+use ullage_model::fat::{capacity, placement, query};
+use ullage_model::limits::FORMER_STANDALONE_RACK;
+use ullage_model::store::{Read, StoreError};
+use ullage_protocol::machine::PathState;
+use ullage_protocol::protection::ProtectionReport;
+
+/// The drive of all disks of a machine that has not reported them.
+const UNREPORTED_DRIVE: &str = "";
+
+/// A disk or another vendor, as the leader sees it now.
+#[derive(Debug)]
+pub(super) struct DiskState<'a> {
+    pub(super) holder: Holder<'a>,
+    pub(super) site: Site<'a>,
+    /// Its space on the devices that the default class may use.
+    pub(super) space: SpaceRow,
+    /// Whether new chunks of the default class may be stored on it.
+    pub(super) accepts_data: bool,
+    /// Whether the FAT may count copies on it as readable.
+    holds_data: bool,
+    is_removed: bool,
+    is_former_standalone: bool,
+}
+
+impl<'a> DiskState<'a> {
+    pub(super) fn read_all(
+        inputs: &Inputs<'a, impl Read>,
+        class: &ClassRow,
+    ) -> Result<Vec<Self>, StoreError> {
+        let offline = super::traffic::unavailable(inputs.leadership, inputs.rows)?;
+        let now = query::cluster_time(inputs.rows)?;
+        let mut paths = BTreeMap::new();
+        for report in inputs.machines {
+            paths.extend(
+                report
+                    .disks
+                    .iter()
+                    .map(|path| ((report.machine.as_str(), path.path.as_str()), path)),
+            );
+        }
+        let mut disks = Vec::new();
+        for (row, spaces) in inputs.vendors {
+            let (vendor, location) = (row.vendor, row.characteristics.disk());
+            let site = Site::new(row, query::vendor_trust(inputs.rows, vendor)?);
+            let path = location.and_then(|disk| paths.get(&(disk.machine, disk.path)).copied());
+            let is_online = row.state == VendorState::Healthy
+                && !row.devices.is_empty()
+                && !offline.affects(vendor)
+                && inputs.is_recent(inputs.leadership.soft.vendor(vendor).as_ref())
+                && path.is_none_or(|path| path.state == PathState::Running && path.vendor == Some(vendor));
+            let drive = match path {
+                Some(path) => path.drive.as_deref().unwrap_or(&path.path),
+                None if site.is_disk => UNREPORTED_DRIVE,
+                None => &row.name,
+            };
+            let mut space = SpaceRow::default();
+            for (_, of_class) in spaces
+                .iter()
+                .filter(|(name, _)| placement::check_devices(class, row, name).is_ok())
+            {
+                // Leased space counts as free, because the leader recalls leases before it rejects a write.
+                space.capacity += of_class.capacity;
+                space.used += of_class.taken() + of_class.reserved;
+            }
+            disks.push(Self {
+                holder: Holder {
+                    vendor,
+                    machine: site.machine,
+                    drive,
+                    is_online,
+                },
+                site,
+                space,
+                accepts_data: is_online
+                    && placement::is_suitable(class, row)
+                    && query::vendor_plan(inputs.rows, vendor)?.accepts_copies(now),
+                holds_data: spaces.iter().any(|(_, space)| space.used > 0)
+                    && (row.state == VendorState::Healthy || offline.affects(vendor)),
+                is_removed: row.state == VendorState::Revoked,
+                is_former_standalone: row.characteristics.rack == FORMER_STANDALONE_RACK,
+            });
+        }
+        disks.retain(|disk| !disk.is_removed || disk.holds_data);
+        Ok(disks)
+    }
+
+    pub(super) fn with_size(&self, bytes: u64) -> Disk<'a> {
+        Disk {
+            machine: self.site.machine,
+            zone: self.site.zone,
+            bytes,
+        }
+    }
+}
+
+impl Metad {
+    /// Returns `None` in a store without disks, and in a new one whose layout is not final.
+    pub(crate) fn protection(
+        &self,
+        leadership: &Leadership,
+        rows: &impl Read,
+    ) -> Result<Option<ProtectionReport>, StoreError> {
+        let Some((class, margins)) = default_class(rows)?.zip(margin::get(rows)?) else {
+            return Ok(None);
+        };
+        let inputs = Inputs {
+            metad: self,
+            leadership,
+            rows,
+            vendors: &query::vendors(rows)?,
+            machines: &leadership.soft.machines.current(self.clock().now()),
+        };
+        let disks = DiskState::read_all(&inputs, &class)?;
+        let accepting: Vec<&DiskState<'_>> = disks.iter().filter(|disk| disk.accepts_data).collect();
+        let sites = Vec::from_iter(accepting.iter().map(|disk| disk.site));
+        let installed = Vec::from_iter(disks.iter().map(|disk| disk.site));
+        let written_as = Layout::written(&class, &sites, &installed);
+        let data = match written_as {
+            _ if margins.is_outdated => Tolerated::default(),
+            Some(layout) if margins.groups.is_empty() => tolerated_by_new_data(layout, &accepting),
+            _ => tolerated_by_stored_data(&margins.groups, &disks),
+        };
+        let all = || disks.iter().map(|disk| &disk.holder);
+        let online = || all().filter(|disk| disk.is_online);
+        Ok(Some(ProtectionReport {
+            layout: Layout::of(&class),
+            written_as,
+            usable_bytes: written_as.map_or(0, |layout| usable_bytes(&layout.applied_to(&class), &accepting)),
+            disks: disks.len() as u64,
+            disks_online: online().count() as u64,
+            machines: BTreeSet::from_iter(all().map(|disk| disk.machine)).len() as u64,
+            machines_online: BTreeSet::from_iter(online().map(|disk| disk.machine)).len() as u64,
+            data,
+            metadata: tolerated_by_metadata(&inputs),
+            checking: margins.is_outdated
+                || is_any_starting(&inputs)
+                || online().any(|disk| disk.drive == UNREPORTED_DRIVE),
+        }))
+    }
+}
+
+/// Returns the default class of a store with disks, once its first layout is set.
+pub(super) fn default_class(rows: &dyn Read) -> Result<Option<ClassRow>, StoreError> {
+    if margin::get(rows)?.is_none() || layout::is_new_store(rows)? {
+        return Ok(None);
+    }
+    query::class(rows, DEFAULT_CLASS)
+}
+
+pub(super) fn is_any_starting(inputs: &Inputs<'_, impl Read>) -> bool {
+    let mut paths = inputs.machines.iter().flat_map(|report| &report.disks);
+    paths.any(|path| path.state == PathState::Starting)
+}
+
+/// Returns the bytes that fit within the limits of both the class and the machines.
+fn usable_bytes(class: &ClassRow, disks: &[&DiskState<'_>]) -> u64 {
+    let shard = capacity::share_space(class, class.chunk_bytes);
+    let shards = |disk: &DiskState<'_>| disk.space.free() / shard;
+    let by_class = capacity::space_per_copy(class, disks.iter().map(|disk| (disk.site, shards(disk))));
+    let machines = Domains::machines(&Vec::from_iter(
+        disks.iter().map(|disk| disk.with_size(shards(disk))),
+    ));
+    by_class
+        .min(machines.bytes_per_shard(Layout::of(class)))
+        .saturating_mul(class.chunk_bytes)
+}
+
+fn tolerated_by_new_data(layout: Layout, disks: &[&DiskState<'_>]) -> Tolerated {
+    let machines = Domains::machines(&Vec::from_iter(disks.iter().map(|disk| disk.with_size(0))));
+    let margin = Margin {
+        spare: layout.parity,
+        per_machine: machines.share(layout),
+    };
+    let anywhere = MarginGroup {
+        margin,
+        chunks: 0,
+        holders: u128::MAX,
+    };
+    anywhere.tolerated(&Vec::from_iter(disks.iter().map(|disk| disk.holder)))
+}
+
+fn tolerated_by_stored_data(groups: &[MarginGroup], disks: &[DiskState<'_>]) -> Tolerated {
+    let holding = || disks.iter().filter(|disk| disk.holds_data);
+    // The vendors of a former standalone store share an unknown machine, and usually a drive.
+    if holding().any(|disk| disk.is_former_standalone) {
+        return Tolerated::default();
+    }
+    let holders: Vec<Holder<'_>> = holding().map(|disk| disk.holder).collect();
+    let weakest = |a: Tolerated, b: Tolerated| Tolerated {
+        disks: a.disks.min(b.disks),
+        machines: a.machines.min(b.machines),
+    };
+    groups
+        .iter()
+        .map(|group| group.tolerated(&holders))
+        .reduce(weakest)
+        .unwrap_or_default()
+}
+
+/// Several voters survive as long as a majority does. A single one survives as long as any drive with a current copy does.
+fn tolerated_by_metadata(inputs: &Inputs<'_, impl Read>) -> Tolerated {
+    let machines = Nodes::read(inputs.metad, inputs.leadership).spare_voters();
+    let mirrors = inputs.metad.group.mirror_status().current;
+    let other_drives = inputs
+        .metad
+        .config()
+        .surroundings
+        .disks
+        .as_ref()
+        .map_or(0, |report| {
+            let report = report.borrow();
+            let paths = report.disks.iter().filter(|path| {
+                path.state == PathState::Running
+                    && path.vendor.is_some_and(|vendor| mirrors.contains(&vendor))
+            });
+            let drives = paths.map(|path| path.drive.as_ref().unwrap_or(&path.path));
+            BTreeSet::from_iter(drives.filter(|drive| Some(*drive) != report.data_drive.as_ref())).len()
+        });
+    Tolerated {
+        disks: machines.max(u32::try_from(other_drives).unwrap_or(0)),
+        machines,
+    }
+}

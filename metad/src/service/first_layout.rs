@@ -1,0 +1,190 @@
+//! Gives a new store with disks its layout, before any gateway becomes ready.
+//!
+//! The first session is refused until every peer has reported its disks and these have registered. Whether a store is
+//! new is read from the replicated state, so another leader simply starts over. A path that is listed but does not work
+//! counts as a disk of typical size: a mistake at the first start then narrows writes only until it is corrected.
+
+use super::unavailable;
+use crate::leader::leadership::Leadership;
+use crate::member_routes::{FORWARD_CHANNEL, HAS_DISKS};
+use crate::node::{DEFAULT_CLASS, Metad};
+use futures::future::join_all;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::time::Duration;
+use ullage_model::codec::versioned;
+use ullage_model::command::Command;
+use ullage_model::fat::layout::{self, Disk, Layout};
+use ullage_model::fat::rows::VendorRow;
+use ullage_model::fat::{placement, query};
+use ullage_model::levels::DISKS_LEVEL;
+use ullage_model::reply::Reply;
+use ullage_protocol::machine::{MachineReport, PathReport, PathState};
+use ullage_protocol::metad::{EmptyMessage, MetadError};
+use ullage_transport::client::Target;
+use ullage_transport::identity::{Expect, Identity};
+
+/// How long after its election a leader waits for peers and disks. It then chooses from what it knows.
+const DISKS_TIMEOUT: Duration = Duration::from_secs(30);
+const PEER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Whether a metadata node is part of a node with `--disk`.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct HasDisks(bool);
+
+versioned!(HasDisks);
+
+impl Metad {
+    pub(crate) fn has_disks(&self) -> HasDisks {
+        HasDisks(self.config().surroundings.disks.is_some())
+    }
+
+    /// Sets the default class if the store is new and has disks.
+    ///
+    /// # Errors
+    /// `Unavailable` while peers or disks are starting.
+    pub(super) async fn set_first_layout(&self, leadership: &Leadership) -> Result<(), MetadError> {
+        let cluster = query::cluster(&**self.stale()).map_err(unavailable)?;
+        if cluster.is_none_or(|row| row.format_level < DISKS_LEVEL)
+            || !layout::is_new_store(&**self.stale()).map_err(unavailable)?
+        {
+            return Ok(());
+        }
+        let mut members = self.group.status().members;
+        if self.config().surroundings.high_water.is_none() {
+            // The members of a separate metadata service have neither disks nor vendors.
+            members.clear();
+        }
+        let peers = join_all(
+            members
+                .into_iter()
+                .map(|(node, address)| self.peer_has_disks(node, address)),
+        )
+        .await;
+        let now = self.clock().now();
+        let reports = leadership.soft.machines.current(now);
+        if reports.is_empty() && !peers.contains(&Some(true)) {
+            return Ok(());
+        }
+        let mut vendors = query::vendor_rows(&**self.stale()).map_err(unavailable)?;
+        for row in &mut vendors {
+            match leadership.soft.last_heartbeat(row.vendor) {
+                None => row.devices.clear(),
+                // Vendors on one file system get equal shares only after some heartbeats, so their sizes are unknown.
+                Some(report)
+                    if leadership
+                        .soft
+                        .space
+                        .sharing_full_file_systems(&report.disks)
+                        .len()
+                        > 1 =>
+                {
+                    row.devices.iter_mut().for_each(|device| device.capacity = 0);
+                }
+                Some(_) => {}
+            }
+        }
+        if let Some(awaited) = awaited(&peers, &reports, &vendors) {
+            if now < leadership.since + DISKS_TIMEOUT {
+                return Err(unavailable(format!(
+                    "the store is still being created; waiting for {awaited}"
+                )));
+            }
+            tracing::warn!("timed out waiting for {awaited}; choosing the layout from the known disks");
+        }
+        let disks = expected_disks(&reports, &vendors);
+        let class = query::class(&**self.stale(), DEFAULT_CLASS).map_err(unavailable)?;
+        let Some(class) = class.filter(|_| !reports.is_empty()) else {
+            return Ok(());
+        };
+        let class = layout::recommend(&class, &disks);
+        tracing::info!(layout = %Layout::of(&class), disks = disks.len(), "setting the layout of the new store");
+        match self.propose(&Command::SetFirstLayout(class)).await? {
+            Reply::Refused(rejection) => Err(MetadError::Refused(rejection)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns `None` if the member does not respond.
+    async fn peer_has_disks(&self, node: u64, address: String) -> Option<bool> {
+        if node == self.node() {
+            return Some(self.has_disks().0);
+        }
+        let target = Target {
+            address,
+            expect: Expect::Exactly(Identity::Metad(node)),
+            channel: FORWARD_CHANNEL,
+        };
+        let call =
+            self.client()?
+                .call::<_, HasDisks, MetadError>(&target, HAS_DISKS, &EmptyMessage, PEER_TIMEOUT);
+        match call.await {
+            Ok(HasDisks(has_disks)) => Some(has_disks),
+            Err(error) => {
+                tracing::debug!(%error, peer = target.address, "cannot query whether a peer has disks");
+                None
+            }
+        }
+    }
+}
+
+/// Describes something that has yet to start. `peers` says for each peer whether it has disks.
+fn awaited(peers: &[Option<bool>], reports: &[Arc<MachineReport>], vendors: &[VendorRow]) -> Option<String> {
+    let without_disks = peers.iter().filter(|peer| **peer == Some(false)).count();
+    if reports.iter().filter(|report| report.metad.is_some()).count() + without_disks < peers.len() {
+        return Some("all peers to report their disks".to_owned());
+    }
+    let ordinary = vendors
+        .iter()
+        .filter(|row| row.characteristics.disk().is_none() && !row.devices.is_empty());
+    if ordinary.count() < without_disks {
+        return Some("the vendors of the peers without --disk".to_owned());
+    }
+    let is_starting = |path: &&PathReport| match path.state {
+        PathState::Starting => true,
+        PathState::Running => vendor_of(path, vendors).is_none_or(|row| row.devices.is_empty()),
+        _ => false,
+    };
+    reports.iter().find_map(|report| {
+        let path = report.disks.iter().find(is_starting)?;
+        Some(format!("disk {}:{}", report.machine, path.path))
+    })
+}
+
+fn expected_disks<'a>(reports: &'a [Arc<MachineReport>], vendors: &'a [VendorRow]) -> Vec<Disk<'a>> {
+    let capacity = |row: &VendorRow| row.devices.iter().map(|device| device.capacity).sum::<u64>();
+    let mut sizes: Vec<u64> = vendors.iter().map(capacity).filter(|bytes| *bytes > 0).collect();
+    sizes.sort_unstable();
+    // If no size is known, it only matters that all are equal.
+    let typical = sizes.get(sizes.len() / 2).copied().unwrap_or(1 << 40);
+    let size = |row: Option<&VendorRow>| row.map(capacity).filter(|bytes| *bytes > 0).unwrap_or(typical);
+    let mut disks = Vec::new();
+    for report in reports {
+        let zone = report
+            .disks
+            .iter()
+            .find_map(|path| placement::zone(vendor_of(path, vendors)?));
+        disks.extend(report.disks.iter().map(|path| Disk {
+            machine: &report.machine,
+            zone,
+            bytes: size(vendor_of(path, vendors)),
+        }));
+    }
+    for row in vendors {
+        let machine = match row.characteristics.disk() {
+            Some(disk) if reports.iter().any(|report| report.machine == disk.machine) => continue,
+            Some(disk) => disk.machine,
+            None => &row.name,
+        };
+        disks.push(Disk {
+            machine,
+            zone: placement::zone(row),
+            bytes: size(Some(row)),
+        });
+    }
+    disks
+}
+
+fn vendor_of<'a>(path: &PathReport, vendors: &'a [VendorRow]) -> Option<&'a VendorRow> {
+    vendors.iter().find(|row| Some(row.vendor) == path.vendor)
+}

@@ -1,0 +1,200 @@
+//! Counts chunks by the losses that they survive, so that the protection of a store is known without reading its chunks.
+//!
+//! Each chunk's row records the [`Margin`] under which it is counted, because a disk may since have moved to another
+//! machine. Such a move marks the counts as outdated until a placement scan has rewritten every chunk. Counting starts
+//! in the same way when the first disk registers, so other stores do not pay for it.
+//!
+//! The FAT counts a copy as readable until its vendor is declared lost. [`MarginGroup::tolerated`] therefore subtracts
+//! the disks that are offline now, and assumes the worst about which chunks they hold.
+
+use crate::codec::versioned;
+use crate::fat::rows::{ChunkCounts, ChunkRow, StoredChunk, VendorRow};
+use crate::fat::{chunks, keys, placement_scan, query};
+use crate::ids::VendorId;
+use crate::levels::DISKS_LEVEL;
+use crate::step::{ReadRows, Step};
+use crate::store::{Column, Read, StoreError};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// How far a chunk is from being lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Margin {
+    /// The readable copies or distinct shards beyond those that a read needs.
+    pub spare: u32,
+    /// The most of them on one machine; at least 1.
+    pub per_machine: u32,
+}
+
+/// The chunks with one margin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MarginGroup {
+    pub margin: Margin,
+    pub chunks: u64,
+    /// A Bloom filter of the vendors that have held these chunks. It shows that chunks which were written without a
+    /// dead disk lose nothing more with it.
+    pub holders: u128,
+}
+
+/// The margins of all live chunks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MarginsRow {
+    /// None is empty.
+    pub groups: Vec<MarginGroup>,
+    /// The running placement scan has yet to correct the groups.
+    pub is_outdated: bool,
+}
+
+versioned!(MarginsRow);
+
+/// How many more disks, or else machines, may fail.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tolerated {
+    pub disks: u32,
+    pub machines: u32,
+}
+
+/// A vendor whose copies the FAT counts as readable.
+#[derive(Clone, Copy, Debug)]
+pub struct Holder<'a> {
+    pub vendor: VendorId,
+    pub machine: &'a str,
+    /// Holders on one machine with the same drive fail together.
+    pub drive: &'a str,
+    pub is_online: bool,
+}
+
+impl MarginGroup {
+    /// Returns a lower bound on the further failures that all these chunks survive.
+    #[must_use]
+    pub fn tolerated(&self, holders: &[Holder<'_>]) -> Tolerated {
+        let Margin { spare, per_machine } = self.margin;
+        let mut offline: BTreeMap<&str, u32> = BTreeMap::new();
+        let mut drives: BTreeMap<(&str, &str), u32> = BTreeMap::new();
+        for holder in holders.iter().filter(|it| self.holders & bit(it.vendor) != 0) {
+            let shards = match holder.is_online {
+                true => drives.entry((holder.machine, holder.drive)).or_default(),
+                false => offline.entry(holder.machine).or_default(),
+            };
+            *shards = per_machine.min(*shards + 1);
+        }
+        let mut spare = spare.saturating_sub(offline.values().sum());
+        let mut tolerated = Tolerated {
+            disks: 0,
+            machines: spare / per_machine,
+        };
+        let mut drives: Vec<u32> = drives.into_values().collect();
+        drives.sort_unstable();
+        while let Some(left) = drives.pop().and_then(|shards| spare.checked_sub(shards)) {
+            spare = left;
+            tolerated.disks += 1;
+        }
+        tolerated
+    }
+}
+
+/// Returns `None` if the store has never had a disk.
+pub fn get(rows: &dyn Read) -> Result<Option<MarginsRow>, StoreError> {
+    rows.row(Column::System, keys::MARGINS)
+}
+
+/// Starts counting with the first disk, and counts again after a vendor has moved to another machine.
+pub(super) fn on_registration(
+    step: &mut Step<'_>,
+    before: Option<&VendorRow>,
+    row: &VendorRow,
+) -> Result<(), StoreError> {
+    let mut margins = match get(step)? {
+        None if row.characteristics.disk().is_some() => MarginsRow::default(),
+        Some(margins) if before.is_some_and(|before| machine(before) != machine(row)) => margins,
+        _ => return Ok(()),
+    };
+    // The first placement scan of an upgraded store may not have counted any chunk yet.
+    if query::chunk_counts(step)? != ChunkCounts::default() || query::placement_scan(step)?.is_some() {
+        margins.is_outdated = true;
+        placement_scan::begin(step)?;
+    }
+    put(step, &margins);
+    Ok(())
+}
+
+pub(super) fn on_scan_end(step: &mut Step<'_>) -> Result<(), StoreError> {
+    if let Some(mut margins) = get(step)?.filter(|margins| margins.is_outdated) {
+        margins.is_outdated = false;
+        put(step, &margins);
+    }
+    Ok(())
+}
+
+/// Moves a chunk that is about to be written to the group of its present margin.
+pub(super) fn update(step: &mut Step<'_>, chunk: &mut StoredChunk) -> Result<(), StoreError> {
+    if step.level < DISKS_LEVEL {
+        return Ok(());
+    }
+    let Some(mut margins) = get(step)? else {
+        return Ok(());
+    };
+    let groups = &mut margins.groups;
+    if let Some(before) = chunk.margin {
+        let group = groups.iter_mut().find(|group| group.margin == before);
+        let uncounted = || StoreError::Inconsistent(format!("more chunks have {before:?} than were counted"));
+        group.ok_or_else(uncounted)?.chunks -= 1;
+        groups.retain(|group| group.chunks > 0);
+    }
+    let evaluated = evaluate(step, &chunk.row)?;
+    chunk.margin = evaluated.map(|own| own.margin);
+    if let Some(own) = evaluated {
+        match groups.iter_mut().find(|group| group.margin == own.margin) {
+            Some(group) => {
+                group.chunks += 1;
+                group.holders |= own.holders;
+            }
+            None => groups.push(own),
+        }
+    }
+    put(step, &margins);
+    Ok(())
+}
+
+/// Returns the group that consists of `chunk` alone, or `None` if it is being deleted.
+pub(crate) fn evaluate(rows: &dyn Read, chunk: &ChunkRow) -> Result<Option<MarginGroup>, StoreError> {
+    if chunks::is_released(chunk) {
+        return Ok(None);
+    }
+    // Ignoring the second copy of a shard can only understate the margin.
+    let mut shards = BTreeSet::new();
+    let counted = chunk
+        .copies
+        .iter()
+        .filter(|copy| copy.state.is_readable() && copy.shard().is_none_or(|shard| shards.insert(shard)));
+    let vendors = query::vendors_by_id(rows, counted.map(|copy| copy.vendor))?;
+    let mut machines: BTreeMap<&str, u32> = BTreeMap::new();
+    for vendor in &vendors {
+        *machines.entry(machine(vendor)).or_default() += 1;
+    }
+    let needed = chunk.shape().map_or(1, |shape| shape.data_shards.into());
+    Ok(Some(MarginGroup {
+        margin: Margin {
+            spare: machines.values().sum::<u32>().saturating_sub(needed),
+            per_machine: machines.into_values().max().unwrap_or(1),
+        },
+        chunks: 1,
+        holders: vendors.iter().fold(0, |holders, row| holders | bit(row.vendor)),
+    }))
+}
+
+fn machine(vendor: &VendorRow) -> &str {
+    vendor
+        .characteristics
+        .disk()
+        .map_or(&vendor.name, |disk| disk.machine)
+}
+
+fn bit(vendor: VendorId) -> u128 {
+    1 << (vendor.0 % u64::from(u128::BITS))
+}
+
+fn put(step: &mut Step<'_>, margins: &MarginsRow) {
+    step.put(Column::System, Bytes::from_static(keys::MARGINS), margins);
+}

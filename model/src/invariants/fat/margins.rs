@@ -1,0 +1,36 @@
+//! The invariant of [`crate::fat::margin`]: every live chunk is counted once, under its real margin.
+
+use super::{CheckResult, Chunks, ensure};
+use crate::fat::{margin, query};
+use crate::store::Read;
+
+pub(super) fn check(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
+    let Some(margins) = margin::get(rows)? else {
+        return Ok(());
+    };
+    for group in &margins.groups {
+        let found = chunks
+            .values()
+            .filter(|chunk| chunk.margin == Some(group.margin))
+            .count() as u64;
+        ensure(found == group.chunks, || {
+            format!("{found} chunks belong to {group:?}")
+        })?;
+    }
+    if margins.is_outdated {
+        return ensure(query::placement_scan(rows)?.is_some(), || {
+            "no scan corrects the outdated margins".to_owned()
+        });
+    }
+    for chunk in chunks.values() {
+        let own = margin::evaluate(rows, &chunk.row)?;
+        let is_counted = own.is_none_or(|own| {
+            let mut groups = margins.groups.iter();
+            groups.any(|group| group.margin == own.margin && own.holders & !group.holders == 0)
+        });
+        ensure(is_counted && chunk.margin == own.map(|own| own.margin), || {
+            format!("{chunk:?} is not counted as {own:?}")
+        })?;
+    }
+    Ok(())
+}

@@ -1,0 +1,69 @@
+//! The layouts of format level 8 for the first layout and the protection report of a store with disks.
+
+use crate::support::{chunk, class};
+use crate::{LEASE, check};
+use ullage_model::command::Command;
+use ullage_model::fat::layout::Layout;
+use ullage_model::fat::margin::{Margin, MarginGroup, MarginsRow, Tolerated};
+use ullage_model::fat::rows::StoredChunk;
+use ullage_model::ids::VendorId;
+use ullage_protocol::legacy::cluster::{RepairStatusReply2, RepairStatusReply3};
+use ullage_protocol::protection::ProtectionReport;
+use ullage_protocol::repair::RepairStatusReply;
+
+#[test]
+fn rows_command_and_report() {
+    let margin = Margin {
+        spare: 2,
+        per_machine: 6,
+    };
+    let mut stored = StoredChunk::from(chunk(LEASE, 300, 70_000, &[VendorId(1)]));
+    stored.margin = Some(margin);
+    check("margin", &stored);
+    let groups = vec![MarginGroup {
+        margin,
+        chunks: 300,
+        holders: 1 << 100,
+    }];
+    check(
+        "sample",
+        &MarginsRow {
+            groups,
+            is_outdated: true,
+        },
+    );
+
+    let layout = Layout { data: 4, parity: 2 };
+    let command = Command::SetFirstLayout(layout.applied_to(&class(2, 1)));
+    assert_eq!(command.level(), 8);
+    check("first-layout", &command);
+
+    let mut reply = RepairStatusReply::from(RepairStatusReply3::from(RepairStatusReply2 {
+        chunks: None,
+        scanning: false,
+        vendors: Vec::new(),
+        moves: Vec::new(),
+        waiting: Vec::new(),
+        oldest_ms: None,
+        backup: None,
+    }));
+    reply.protection = Some(ProtectionReport {
+        layout,
+        written_as: Some(Layout { data: 3, parity: 2 }),
+        usable_bytes: 1 << 40,
+        disks: 6,
+        disks_online: 5,
+        machines: 3,
+        machines_online: 2,
+        data: Tolerated {
+            disks: 1,
+            machines: 0,
+        },
+        metadata: Tolerated {
+            disks: 2,
+            machines: 1,
+        },
+        checking: true,
+    });
+    check("protection", &reply);
+}
