@@ -12,6 +12,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
+/// The directory beside the mount points that holds the images.
+pub(super) const IMAGES: &str = "images";
 const MOUNT_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// What a disk is made of.
@@ -172,6 +174,7 @@ impl Disk {
         self.is_dead = false;
         self.backing = self.new_backing();
         if let Medium::Ext4 { mib } = medium {
+            fs::create_dir_all(self.path.with_file_name(IMAGES))?;
             File::create(&self.backing)?.set_len(mib << 20)?;
             // The defaults for a small image would give it small blocks and far more overhead than a real disk has.
             let options = "-q -F -m 0 -b 4096 -i 65536 -J size=4 -O ^resize_inode";
@@ -238,8 +241,11 @@ impl Disk {
     }
 
     fn new_backing(&self) -> PathBuf {
-        self.path
-            .with_file_name(format!("backing-{:016x}", rand::random::<u64>()))
+        let name = format!("backing-{:016x}", rand::random::<u64>());
+        match self.medium {
+            Medium::Ext4 { .. } => self.path.with_file_name(IMAGES).join(name),
+            Medium::Directory | Medium::Fuse => self.path.with_file_name(name),
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use crate::admin_json::{Admin, Finding, Vendor};
 use crate::daemon::ready_deadline;
 use crate::nodes::{Machine, NODE_PORT, Nodes};
 use crate::s3::S3;
-use crate::{clients, settle};
+use crate::{clients, faults, seed, settle};
 use anyhow::{Context as _, ensure};
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -45,6 +45,12 @@ impl DiskStore {
             _unmounter: Unmounter::start(nodes.directory())?,
             nodes,
         };
+        // Syncing and deleting images on the real disk would stall the syncs of concurrent tests. The large runs do not fit into memory.
+        if media.iter().any(|it| matches!(it, Medium::Ext4 { .. })) && seed::ci_or_all(true, false) {
+            let images = store.nodes.directory().join(disk::IMAGES);
+            std::fs::create_dir(&images)?;
+            faults::run(Command::new("mount").args(["-t", "tmpfs", "images"]).arg(images))?;
+        }
         for _ in 0..machines {
             store.add_machine(media)?;
         }
@@ -259,6 +265,17 @@ impl DiskStore {
     fn running_admin(&self) -> anyhow::Result<Admin> {
         let running = self.nodes.machines.iter().position(|it| it.daemon.is_started());
         Ok(self.admin(running.context("no machine is running")?))
+    }
+}
+
+impl Drop for DiskStore {
+    /// Keeps the nodes from filling their logs with errors while the disks are unmounted.
+    fn drop(&mut self) {
+        for machine in self.nodes.machines.iter().filter(|it| it.daemon.is_started()) {
+            if let Err(error) = machine.daemon.pause() {
+                eprintln!("{error:#}");
+            }
+        }
     }
 }
 

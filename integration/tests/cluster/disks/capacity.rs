@@ -13,10 +13,11 @@ const OBJECT_BYTES: u64 = 4 << 20;
 /// 4+2 and 8+4 shards allow at most 66.7 %.
 const USABLE_PERCENT_MIN: f64 = 64.0;
 
-/// Returns a disk that offers about `mib`, or four times as much if all tests run.
+/// Returns a disk that offers about `mib`, scaled by `ULLAGE_TEST_FILL_PERCENT`.
 fn offering(mib: u64) -> Medium {
+    let scale = seed::number_from_env("ULLAGE_TEST_FILL_PERCENT", seed::ci_or_all(100, 400));
     Medium::Ext4 {
-        mib: (mib * seed::ci_or_all(1, 4) + 134) * 100 / 93,
+        mib: (mib * scale / 100 + 134) * 100 / 93,
     }
 }
 

@@ -17,6 +17,14 @@ async fn start_under_load(store: &mut DiskStore, gateway: usize, seed: u64) -> a
         .admin(gateway)
         .wait_until_healthy(settle::deadline())
         .await?;
+    // A weaker layout could survive the drawn disks by chance.
+    let expected = if store.nodes.machines.len() == 1 {
+        "4+2 shards"
+    } else {
+        "8+4 shards"
+    };
+    let protection = &store.admin(gateway).health()?["protection"];
+    ensure!(protection["layout"] == expected, "{protection}");
     let s3 = store.s3(gateway);
     let mut ledger = Ledger::create(&s3, seed).await?;
     ledger.write(&s3).await?;
