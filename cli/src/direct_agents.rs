@@ -1,5 +1,5 @@
 //! Calls the vendor agents in this process directly, for `ullage standalone` and `ullage node`. The agents check access tokens,
-//! digests and checksums exactly as they do for requests from the network.
+//! digests and checksums as they do for requests from the network, except as [`Agent::put_local_chunk`] describes.
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -143,7 +143,7 @@ impl AgentClient for DirectAgents {
                 }
                 part => part,
             });
-            Ok(agent.put_chunk(header, parts.boxed()).await)
+            Ok(agent.put_local_chunk(header, parts.boxed()))
         }
         .boxed()
     }
