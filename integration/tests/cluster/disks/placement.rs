@@ -78,6 +78,10 @@ async fn machines_of_one_zone_stop_in_turn_while_stripes_narrow_and_widen() -> a
         Ok(())
     })
     .await?;
+    // The rest waits for two restarts, repair and a conversion.
+    if seed::ci_or_all(true, false) {
+        return ledger.check(&s3).await;
+    }
     store.start_machine(2).await?;
     ensure!(
         store
