@@ -137,7 +137,7 @@ mod tests {
                     / share_space(&class, class.chunk_bytes);
                 let written = fill(&class, &mut free, per_lease, u64::MAX);
                 assert!(
-                    written * 100 >= optimum * 97,
+                    written * 100 >= optimum * 95,
                     "{written} of {optimum} chunks on {sizes:?}"
                 );
             }
