@@ -26,6 +26,9 @@ use ullage_transport::identity::{Expect, Identity};
 
 /// How long after its election a leader waits for peers and disks. It then chooses from what it knows.
 const DISKS_TIMEOUT: Duration = Duration::from_secs(30);
+/// How much longer it waits for the metadata mirrors. The operator needs a gateway to see why one is missing.
+const MIRRORS_TIMEOUT: Duration = Duration::from_secs(10);
+const MIRRORS_POLL_INTERVAL: Duration = Duration::from_millis(20);
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Whether a metadata node is part of a node with `--disk`.
@@ -99,10 +102,42 @@ impl Metad {
         };
         let class = layout::recommend(&class, &disks);
         tracing::info!(layout = %Layout::of(&class), disks = disks.len(), "setting the layout of the new store");
+        let losses = class.parity_shards() as usize;
         match self.propose(&Command::SetFirstLayout(class)).await? {
             Reply::Refused(rejection) => Err(MetadError::Refused(rejection)),
-            _ => Ok(()),
+            _ => self.wait_for_first_mirrors(leadership, losses).await,
         }
+    }
+
+    /// Delays the first session until the metadata survives as many `losses` as the data, as far as the running disks allow.
+    async fn wait_for_first_mirrors(&self, leadership: &Leadership, losses: usize) -> Result<(), MetadError> {
+        let Some(machine) = &self.config().surroundings.disks else {
+            return Ok(());
+        };
+        let is_pending = || {
+            let status = self.group.mirror_status();
+            let report = machine.borrow();
+            let running = report
+                .disks
+                .iter()
+                .filter(|path| path.state == PathState::Running)
+                .count();
+            status.is_needed && status.current.len() < running.min(losses.max(1))
+        };
+        // Rolled-back metadata is never mirrored.
+        while is_pending() && self.rollback().map_err(unavailable)?.is_none() {
+            if self.clock().now() >= leadership.since + (DISKS_TIMEOUT + MIRRORS_TIMEOUT) {
+                tracing::warn!(
+                    "timed out waiting for the metadata mirrors of the new store; see `ullage admin status`"
+                );
+                break;
+            }
+            tokio::time::sleep(MIRRORS_POLL_INTERVAL).await;
+            if self.group.leader_term() != Some(leadership.term) {
+                return Err(self.not_leader().into());
+            }
+        }
+        Ok(())
     }
 
     /// Returns `None` if the member does not respond.

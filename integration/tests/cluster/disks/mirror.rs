@@ -88,6 +88,16 @@ async fn rebuilds_empty_older_and_damaged_data_after_kills_under_load() -> anyho
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn mirrors_the_first_write_of_a_new_store() -> anyhow::Result<()> {
+    let mut store = DiskStore::plan(1, &[Medium::Directory])?.context("directories are always available")?;
+    store.start_machine(0).await?;
+    let mut ledger = Ledger::create(&store.s3(0), 1).await?;
+    ledger.put(&s3(&store), INLINE_BYTES).await?;
+    store.lose_data(0)?;
+    restart(&mut store, &mut ledger).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn uses_a_dropped_mirror_only_if_the_operator_accepts_the_loss() -> anyhow::Result<()> {
     let (mut store, mut ledger) = start(3).await?;
     let dropped = wait_for_mirrors(&store, 1, None).await?[0];

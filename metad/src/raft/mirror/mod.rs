@@ -40,6 +40,8 @@ use writer::{Fault, Writer};
 /// The state of a node's mirrors.
 #[derive(Clone, Debug, Default)]
 pub struct MirrorStatus {
+    /// The mirror is switched on, and no other voter is known.
+    pub is_needed: bool,
     /// It is 0 with several voters, without disks, or if the mirror is switched off.
     pub wanted: usize,
     /// The disks that hold every acknowledged write.
@@ -139,7 +141,10 @@ impl Mirrors {
             state: Mutex::new(state),
             is_active: AtomicBool::new(false),
             invalidations: AtomicU64::new(0),
-            status: Mutex::default(),
+            status: Mutex::new(MirrorStatus {
+                is_needed: is_enabled,
+                ..MirrorStatus::default()
+            }),
         };
         if has_views {
             // Every start raises the generation, which reveals any copy of the data directory from before it.
@@ -198,6 +203,7 @@ impl Mirrors {
             .mirrors_wanted
             .set(i64::try_from(state.wanted).unwrap_or(i64::MAX));
         *self.status.lock() = MirrorStatus {
+            is_needed: state.is_needed,
             wanted: state.wanted,
             last_failure: state.last_failure.clone(),
             current,

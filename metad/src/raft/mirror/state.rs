@@ -1,6 +1,6 @@
 //! The open mirrors and the known disks, and the only way to change which mirrors are current: [`State::publish`].
 
-use super::disk::{COMMIT_TIMEOUT, Disk, is_solid_state};
+use super::disk::{Disk, is_solid_state};
 use super::files::log_allowance;
 use super::view::{DiskView, LocalViews, Origin, View};
 use super::writer::Writer;
@@ -98,7 +98,10 @@ impl State {
         let failed: Vec<_> = self
             .writers
             .iter_mut()
-            .filter_map(|(vendor, writer)| Some((*vendor, writer.wait(since, COMMIT_TIMEOUT).err()?)))
+            .filter_map(|(vendor, writer)| {
+                let timeout = writer.mirror.disk.commit_timeout();
+                Some((*vendor, writer.wait(since, timeout).err()?))
+            })
             .collect();
         for (vendor, error) in failed {
             self.drop_mirror(vendor, &error);
@@ -201,11 +204,11 @@ impl State {
             };
             calls.push((vendor, known.disk.call(move |directory| update.apply(directory))));
         }
-        let deadline = Instant::now() + COMMIT_TIMEOUT;
+        let since = Instant::now();
         let mut reached = BTreeSet::new();
         for (vendor, call) in calls {
             let known = self.disks.entry(vendor).or_default();
-            match call.wait_until(deadline) {
+            match call.wait_until(since + known.disk.commit_timeout()) {
                 Ok(Some(medium)) => {
                     known.medium = medium;
                     reached.insert(vendor);
