@@ -3,10 +3,12 @@
 
 use super::identity::{Identity, Owner};
 use super::mounts::{Kind, Location};
-use super::{Contents, create, device_directory, directory, inspect, metadata_directory};
+use super::{Contents, DEVICE, METADATA, create, directory, inspect};
 use crate::{BadConfiguration, text_file};
 use anyhow::{Context as _, bail, ensure};
+use rustix::fs::{Mode, OFlags};
 use std::io::ErrorKind;
+use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
@@ -54,11 +56,14 @@ fn initialize(path: &Path, owner: Option<Owner>) -> anyhow::Result<String> {
         "{} is a symbolic link; give the directory of the disk itself",
         directory(path).display()
     );
+    let was_used = match &contents {
+        Contents::Disk(disk) => disk.has_joined(),
+        other => *other == Contents::Unidentified,
+    };
     let (identity, action) = match contents {
         Contents::Disk(disk) if disk.identity.is_removed => {
             // The old identity stays until the end, so that an interrupted command can be repeated.
-            erase(&device_directory(path))?;
-            erase(&metadata_directory(path))?;
+            erase(&directory(path), &disk.identity)?;
             (Identity::generate(), "erased the removed disk and initialised it")
         }
         Contents::Disk(disk) if disk.has_device => bail!(BadConfiguration(format!(
@@ -70,7 +75,7 @@ fn initialize(path: &Path, owner: Option<Owner>) -> anyhow::Result<String> {
         Contents::Unidentified => (Identity::generate(), "kept the data and wrote a new identity"),
         _ => (Identity::generate(), "initialised"),
     };
-    let owner = owner.or_else(|| default_owner(path));
+    let owner = owner.or_else(|| default_owner(path, was_used));
     identity.write(path, inode, owner)?;
     let user = owner
         .map(|it| format!(" for user {}", it.user))
@@ -85,20 +90,31 @@ fn initialize(path: &Path, owner: Option<Owner>) -> anyhow::Result<String> {
     ))
 }
 
-fn erase(directory: &Path) -> anyhow::Result<()> {
-    match std::fs::remove_dir_all(directory) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed.with_context(|| format!("cannot remove {}", directory.display())),
+/// Works through the open directory, because erasing takes long enough for a mount or a symbolic link to redirect its path.
+fn erase(directory: &Path, removed: &Identity) -> anyhow::Result<()> {
+    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let handle = rustix::fs::open(directory, flags, Mode::empty()).map_err(std::io::Error::from)?;
+    let opened = PathBuf::from(format!("/proc/self/fd/{}", handle.as_raw_fd()));
+    ensure!(
+        super::identity::read(&opened)?.is_some_and(|(found, _)| found == *removed),
+        "the disk changed in the meantime, or /proc is not mounted; nothing was erased"
+    );
+    for name in [DEVICE, METADATA] {
+        match std::fs::remove_dir_all(opened.join(name)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            result => result.with_context(|| format!("cannot remove {}", directory.join(name).display()))?,
+        }
     }
+    Ok(())
 }
 
-/// A new file system belongs to root, so the node's user has to be inferred.
-fn default_owner(path: &Path) -> Option<Owner> {
+/// A new file system belongs to root, so the node's user has to be inferred. A disk that a node has used keeps its owner, even root.
+fn default_owner(path: &Path, was_used: bool) -> Option<Owner> {
     if !rustix::process::geteuid().is_root() {
         return None;
     }
     let owner_of = |path: &Path| {
-        let metadata = path.metadata().ok().filter(|it| it.uid() != 0)?;
+        let metadata = path.metadata().ok().filter(|it| was_used || it.uid() != 0)?;
         Some(Owner {
             user: metadata.uid(),
             group: metadata.gid(),
@@ -135,4 +151,26 @@ fn parse_owner(text: &str) -> Result<Owner, String> {
     numeric(text)
         .or_else(by_name)
         .ok_or_else(|| "expected a user in /etc/passwd, or UID[:GID]".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Identity, erase};
+    use crate::disk;
+
+    #[test]
+    fn erases_only_the_inspected_disk_and_follows_no_link() -> anyhow::Result<()> {
+        let root = tempfile::tempdir()?;
+        let identity = Identity::generate();
+        identity.write(root.path(), disk::create(root.path())?, None)?;
+        let directory = disk::directory(root.path());
+        let link = root.path().join("link");
+        std::os::unix::fs::symlink(&directory, &link)?;
+        assert!(erase(&link, &identity).is_err());
+        assert!(erase(&directory, &Identity::generate()).is_err());
+        assert!(disk::device_directory(root.path()).exists());
+        erase(&directory, &identity)?;
+        assert!(!disk::device_directory(root.path()).exists());
+        Ok(())
+    }
 }

@@ -55,20 +55,24 @@ impl Survey {
         survey.check_peers(config)?;
         // A node initialises its disks before it creates its secret file, so that file is evidence of an earlier store.
         let has_lost_store = survey.may_bootstrap && is_created_by_node(&config.secret_file);
-        if has_lost_store {
-            let is_complete = survey
-                .found
-                .iter()
-                .all(|it| it.as_ref().is_ok_and(|it| it.is_admitted));
-            if !is_complete && survey.found.iter().flatten().all(Observation::is_blank) {
-                survey
-                    .found
-                    .iter_mut()
-                    .flatten()
-                    .for_each(|it| it.is_admitted = false);
-            }
-        } else if !Record::exists(&config.data) && !config.disks.iter().any(|it| config.is_device(&it.path)) {
+        if !has_lost_store
+            && !Record::exists(&config.data)
+            && !config.disks.iter().any(|it| config.is_device(&it.path))
+        {
             admit_directories(&mut survey.found);
+        }
+        // A blank disk may be a replacement in a store whose other disks are unmounted or unreadable.
+        let required = match has_lost_store {
+            true => survey.found.len(),
+            false => survey.found.len() / 2 + 1,
+        };
+        if survey.must_wait() && survey.found.iter().flatten().filter(|it| it.is_admitted).count() < required
+        {
+            survey
+                .found
+                .iter_mut()
+                .flatten()
+                .for_each(|it| it.is_admitted = false);
         }
         Ok(survey)
     }
@@ -90,9 +94,13 @@ impl Survey {
                 tracing::error!("--disk {}: {}", disk.path.display(), unusable.cause);
             }
         }
+        tracing::warn!(
+            "if this server had a store, make its disks available first; `disk init` would now create a new store"
+        );
         let mut ready = None;
         let result = &mut ready;
         signals::serve(|stop| async move {
+            signals::log_hangups("the list of disks changes only with a restart")?;
             while stop.run_until_cancelled(tokio::time::sleep(TICK)).await.is_some() {
                 // One more round finds the disks that were mounted or initialised together with the first.
                 let previous = std::mem::replace(&mut survey, attempt()?);

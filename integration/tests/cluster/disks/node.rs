@@ -135,6 +135,18 @@ async fn one_command_creates_a_store_and_never_a_second_one() -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn blank_disk_beside_an_unmounted_one_creates_no_store() -> anyhow::Result<()> {
+    let Some(mut store) = DiskStore::plan(1, &[Medium::MOUNT, Medium::Directory])? else {
+        return Ok(());
+    };
+    store.machine(0).spawn()?;
+    store.wait_for_log(0, "waiting for a disk").await?;
+    ensure!(!store.path(0, 0).join("ullage-disk").exists());
+    run(&mut init(&store.path(0, 1))?)?;
+    store.start().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn disks_are_recognised_by_their_identity() -> anyhow::Result<()> {
     let mut other = directories(1)?;
     other.remove_flag(0, "--name");
@@ -195,7 +207,12 @@ async fn disks_are_recognised_by_their_identity() -> anyhow::Result<()> {
     ensure!(fs::read(&identity)? == intact);
     ensure_empty(&store.path(0, 6))?;
     ensure_rejected(&mut init(&store.path(0, 5))?, "already a disk of a store")?;
-    run(init(&store.path(0, 2))?.arg(store.path(0, 6)))?;
+    let used = store.path(0, 2).join("ullage-disk");
+    let owner = used.metadata()?.uid();
+    let sudo = [("SUDO_UID", "1234"), ("SUDO_GID", "1234")];
+    run(init(&store.path(0, 2))?.envs(sudo))?;
+    assert_eq!(used.metadata()?.uid(), owner);
+    run(&mut init(&store.path(0, 6))?)?;
     store.wait_for_disks(4).await?;
     ensure!(store.admin(0).vendors()?.len() == 4);
 
