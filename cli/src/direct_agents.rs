@@ -30,7 +30,8 @@ impl fmt::Debug for DirectAgents {
 
 impl DirectAgents {
     /// An agent keeps the gateway's buffers until it has written them. It gets copies while it has more than `bytes` in flight, so
-    /// that a stalled disk cannot use up the memory that the gateway needs for writes to other vendors.
+    /// that a stalled disk cannot use up the memory that the gateway needs for writes to other vendors. The gateway itself limits
+    /// what all disks of a node hold together.
     pub fn sharing_at_most(bytes: u64) -> Self {
         Self {
             shared_bytes_max: Some(bytes),

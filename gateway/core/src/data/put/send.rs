@@ -31,7 +31,7 @@ use crate::data::put::grace::{Grace, is_quorum};
 use crate::data::put::layout::{self, EncodedChunk};
 use crate::data::put::plan::Plan;
 use crate::data::put::selection_record::SelectionInput;
-use crate::data::put::transfer::{Event, Events, WriteTransfer};
+use crate::data::put::transfer::{Event, Events, Payload, WriteTransfer};
 use crate::data::put::validate::{ValidatedChunk, ValidatedCopy, validate};
 use crate::data::put::{machines, zones};
 use crate::error::Error;
@@ -409,6 +409,15 @@ impl<'a> ChunkSender<'a> {
                 access_token: pending.placement.access_token.clone(),
             });
         }
+        let (engine, plan) = (self.engine, self.plan);
+        let payload = Payload::new(self.chunk.stored(shard), &engine.upload_memory, || {
+            let view = plan.session.view();
+            route
+                .iter()
+                .take_while(|hop| engine.context.agents.is_local(hop.vendor))
+                .filter_map(|hop| view.vendors.get(&hop.vendor))
+                .any(|info| info.row.characteristics.disk().is_some())
+        });
         let contents = self.row.contents_of(shard);
         let header = ChunkHeader {
             owner: self.plan.session.id,
@@ -419,7 +428,7 @@ impl<'a> ChunkSender<'a> {
             request_id: self.plan.request_id,
         };
         self.events
-            .push(transfer.send(permit, header, self.chunk.stored(shard), contents.digest));
+            .push(transfer.send(permit, header, payload, contents.digest));
     }
 
     fn handle_event(&mut self, event: Event) {

@@ -15,6 +15,7 @@ use crate::cluster::paths::Direction;
 use crate::cluster::session::GatewayContext;
 use crate::data::put::chain::is_near;
 use crate::limits::FRAMES_PER_MESSAGE;
+use crate::memory::Budget;
 use bytes::Bytes;
 use futures::stream::{self, AbortHandle, BoxStream};
 use futures::{FutureExt as _, StreamExt as _};
@@ -169,17 +170,17 @@ impl WriteTransfer {
         self.abortable(stream::once(admitted).boxed())
     }
 
-    /// Sends `chunk` to the first vendor.
+    /// Sends `payload` to the first vendor.
     pub(super) fn send(
         &mut self,
         permit: Permit,
         header: ChunkHeader,
-        stored: &Bytes,
+        payload: Payload,
         digest: Digest,
     ) -> Events {
         let (now, number) = (self.now(), self.number);
         (self.sent_at, self.moved_at, self.permit) = (Some(now), now, Some(permit));
-        let parts = parts(&self.context, stored.clone(), digest, &self.accepted_at);
+        let parts = parts(&self.context, payload, digest, &self.accepted_at);
         let response = self.context.agents.put_chunk(self.first, header, parts);
         self.abortable(
             response
@@ -391,21 +392,48 @@ fn events(transfer: usize, response: Result<ReportStream, ChunkRejection>) -> Ev
     }
 }
 
+/// The stored bytes of a transfer.
+pub(super) struct Payload {
+    stored: Bytes,
+    is_copied: bool,
+}
+
+impl Payload {
+    /// A disk in this process keeps its messages until it has written them, even after the transfer is aborted,
+    /// and one shard holds the memory of its whole chunk. It gets copies while `memory` is scarce, so that any
+    /// number of hung disks leave a quarter of it for other writes.
+    pub(super) fn new(stored: &Bytes, memory: &Budget, reaches_local_disk: impl FnOnce() -> bool) -> Self {
+        Self {
+            stored: stored.clone(),
+            is_copied: memory.is_scarce() && reaches_local_disk(),
+        }
+    }
+
+    /// Copies are made on demand, when the disk has reserved its own memory for them.
+    fn into_messages(self) -> impl Iterator<Item = Bytes> {
+        let Self { stored, is_copied } = self;
+        let step = FRAMES_PER_MESSAGE * STORED_FRAME;
+        (0..stored.len()).step_by(step).map(move |start| {
+            let range = start..stored.len().min(start + step);
+            if is_copied {
+                Bytes::copy_from_slice(&stored[range])
+            } else {
+                stored.slice(range)
+            }
+        })
+    }
+}
+
 /// Streams the stored bytes in messages of whole frames, followed by their digest.
 fn parts(
     context: &Arc<GatewayContext>,
-    stored: Bytes,
+    payload: Payload,
     digest: Digest,
     accepted_at: &Arc<AtomicU64>,
 ) -> BoxStream<'static, Result<ChunkPart, ChunkRejection>> {
-    let step = FRAMES_PER_MESSAGE * STORED_FRAME;
-    let count = stored.len().div_ceil(step);
     let (context, accepted_at) = (Arc::clone(context), Arc::clone(accepted_at));
     let buffers_full_at = context.clock.monotonic() + BUFFERS_FILL_WITHIN;
-    let data = (0..count).map(move |at| {
-        let end = stored.len().min((at + 1) * step);
-        ChunkPart::Data(stored.slice(at * step..end))
-    });
+    let data = payload.into_messages().map(ChunkPart::Data);
     let taken = data.chain([ChunkPart::End(digest)]).map(move |part| {
         let now = context.clock.monotonic();
         if now > buffers_full_at {
@@ -421,4 +449,21 @@ fn parts(
 
 fn micros(at: MonotonicTime) -> u64 {
     u64::try_from(at.since_origin().as_micros()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Budget, Bytes, Payload};
+
+    #[test]
+    fn hung_local_disks_leave_a_quarter_of_the_upload_memory() {
+        let memory = Budget::new(16 * 4096, "full");
+        let mut unwritten: Vec<Bytes> = Vec::new();
+        for _ in 0..32 {
+            let chunk = memory.try_reserve(4096).unwrap().hold(Bytes::from(vec![7; 4096]));
+            unwritten.extend(Payload::new(&chunk.slice(..1024), &memory, || true).into_messages());
+        }
+        assert_eq!(memory.in_use(), 12 * 4096);
+        assert_eq!(unwritten, vec![Bytes::from(vec![7; 1024]); 32]);
+    }
 }
