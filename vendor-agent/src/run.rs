@@ -113,6 +113,10 @@ impl Service {
             let mut opening = startup::enrol_and_open(&host, config, registry, &stop).boxed();
             let Some(enrolled) = shutdown.run_until_cancelled(&mut opening).await else {
                 stop.cancel();
+                // Only a disk is started again in this process. For other agents, a hung file system would delay the exit.
+                if is_default {
+                    return Err(AgentError::Stopped);
+                }
                 match opening.await.map(|enrolled| enrolled.agent) {
                     Ok(agent) => agent.release().await,
                     Err(error) => tracing::debug!(%error, "the vendor was stopped during its start"),

@@ -1,7 +1,7 @@
 //! Opens an agent's data directory, obtains its credentials and opens its devices.
 //!
-//! A stop cancels the steps that wait for the network, but waits for those that access files. A start that fails or is stopped has
-//! therefore released its lock and its files when it returns, except for those that a hung call holds.
+//! A stop cancels the steps that wait for the network, but a disk waits for those that access files. If its start fails or is
+//! stopped, it has therefore released its lock and its files when it returns, except for those that a hung call holds.
 
 use super::host::HostState;
 use super::local_peers::LocalPeers;
