@@ -48,7 +48,7 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
     let (mut added, mut covered) = (Vec::new(), BTreeSet::new());
     for machine in disks.chunk_by(|a, b| a.status.machine == b.status.machine) {
         let is_down = is_down(inputs, machine);
-        let (mut offline, mut has_unreachable) = (0u64, false);
+        let (mut offline, mut addresses) = (0u64, BTreeSet::new());
         for Disk { status, row } in machine {
             let Some(row) = row else {
                 added.extend(unused(inputs, status));
@@ -58,9 +58,10 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
                 continue;
             }
             if status.state == DiskState::Offline && unreachable.contains(&row.vendor) {
-                // The disks of a machine share one address.
-                covered.extend(has_unreachable.then_some(row.vendor));
-                has_unreachable = true;
+                // The disks of a machine share one address, but any vendor can claim the machine's name.
+                if !addresses.insert(&row.characteristics.address) {
+                    covered.insert(row.vendor);
+                }
             } else if is_down
                 && matches!(
                     status.state,
@@ -110,6 +111,12 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
 }
 
 fn reword_finding(finding: &mut Finding) {
+    // A backtick in a name would make commands look like prose.
+    if let Subject::Class(name) | Subject::Vendor(_, name) | Subject::Device(_, name, _) = &finding.subject
+        && (name.contains('`') || reword(name) != *name)
+    {
+        return;
+    }
     if let Subject::Device(_, _, device) = finding.subject {
         finding.cause = finding
             .cause
@@ -141,6 +148,8 @@ fn member(
     let argument = names::argument(row.vendor, &row.name);
     let left = format_bytes(disk.used_bytes);
     let is_empty = disk.used_bytes == 0;
+    let is_drained =
+        disk.is_draining && is_empty && !inputs.leadership.may_hold_quarantined(inputs.rows, row)?;
     let (code, predicate, next_step) = match disk.state {
         DiskState::Replaced if is_empty && disks::may_hold_unlisted(inputs.leadership, inputs.rows, row)? => (
             Code::DiskDraining,
@@ -152,7 +161,7 @@ fn member(
             format!("was replaced, and {left} remain to be rebuilt"),
             "No action is needed. Keep the other disks online, and do not erase the old disk until this finding has cleared.".to_owned(),
         ),
-        state if disk.is_draining && (state == DiskState::Draining || is_empty) => (
+        state if state == DiskState::Draining || is_drained => (
             Code::DiskDraining,
             format!("is being drained, with {left} left"),
             match departure::get(inputs.rows, row.vendor)? {
@@ -250,4 +259,24 @@ fn describe_fault(disk: &DiskStatus) -> (String, String) {
         format!("{predicate}{separator}{cause}"),
         format!("On {}: {}.", disk.machine, check.trim_end_matches('.')),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Code, Finding, Subject, VendorId, reword_finding};
+
+    #[test]
+    fn rewording_changes_neither_a_name_nor_the_command_after_it() {
+        for (name, noun) in [
+            ("m:/a@12ab", "disk"),
+            ("m:/old vendor@12ab", "vendor"),
+            ("m:/`a@12ab", "vendor"),
+        ] {
+            let text = |noun: &str| format!("{noun} {name} needs `ullage admin vendor scrub id:1`");
+            let subject = Subject::Vendor(VendorId(1), name.to_owned());
+            let mut finding = Finding::new(Code::ScrubOverdue, subject, text("vendor"), "Run it.");
+            reword_finding(&mut finding);
+            assert_eq!(finding.cause, text(noun));
+        }
+    }
 }

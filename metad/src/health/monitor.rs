@@ -149,7 +149,11 @@ fn is_warm(metad: &Metad, leadership: &Leadership, rows: &impl Read) -> Result<b
     let members = metad.group.members().members;
     let vendors = query::vendor_rows(rows)?;
     let mut online = vendors.iter().filter(|row| row.state == VendorState::Healthy);
+    // Only a node's report shows its unused paths, and which of its disks share a drive.
+    let machines = leadership.soft.machines.current(metad.clock().now());
+    let mut disks = online.clone().filter_map(|row| row.characteristics.disk());
     Ok(state.full_disks.lock().is_some()
+        && disks.all(|disk| machines.iter().any(|report| report.machine == disk.machine))
         && members
             .iter()
             .all(|member| !member.voter || member.silent_ms.is_some())

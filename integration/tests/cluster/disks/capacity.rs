@@ -32,7 +32,9 @@ async fn start(store: &mut DiskStore, layout: &str) -> anyhow::Result<u64> {
         let status = store.admin(0).health()?;
         let protection = &status["protection"];
         ensure!(
-            status["healthy"] == true && protection["written_as"] == layout,
+            status["healthy"] == true
+                && protection["checking"] == false
+                && protection["written_as"] == layout,
             "{status}"
         );
         protection["usable_bytes"]

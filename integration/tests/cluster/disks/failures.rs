@@ -179,5 +179,14 @@ async fn one_machine_grows_into_three_that_survive_the_first() -> anyhow::Result
     wait_until_machine_may_fail(&store).await?;
     store.kill(0)?;
     ledger.write(&store.s3(1).retrying(Fault::Kill)).await?;
-    ledger.check(&store.s3(1)).await
+    ledger.check(&store.s3(1)).await?;
+
+    // The first machine was the leader. The new one knows the error counts only from the nodes' reports.
+    settle::until(settle::deadline(), async || {
+        let disks: Vec<Value> = store.admin(1).get("/v1/disks")?;
+        let reported = disks.iter().map(|disk| disk["errors"].is_u64());
+        ensure!(reported.eq((0..12).map(|disk| disk >= 6)), "{disks:?}");
+        Ok(())
+    })
+    .await
 }

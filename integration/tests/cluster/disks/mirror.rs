@@ -243,6 +243,11 @@ async fn replaces_a_hung_mirror_and_a_drained_one() -> anyhow::Result<()> {
     store.disk(0, hung).hang().await?;
     ledger.put(&s3(&store), INLINE_BYTES).await?;
     wait_for_mirrors(&store, 1, Some(hung)).await?;
+    let failed = store.wait_for_finding(0, "disk_failed").await?;
+    assert!(
+        failed.unhealthy && failed.cause.contains(&store.name(0, hung)),
+        "{failed:?}"
+    );
     store.disk(0, hung).resume()?;
     store.wait_for_disks(3).await?;
 

@@ -292,6 +292,9 @@ async fn only_mounted_file_systems_are_taken_into_use() -> anyhow::Result<()> {
     .await?;
     wait_for_state(&store, 0, "missing", "no disk is mounted").await?;
     ensure_empty(&path)?;
+    // A concurrent test's mount namespace may keep the dead file system alive. Removing the mount point unmounts it there too.
+    fs::remove_dir(&path)?;
+    fs::create_dir(&path)?;
     run(Command::new("mount")
         .arg(String::from_utf8(image.stdout)?.trim())
         .arg(&path))?;
@@ -318,6 +321,11 @@ async fn hung_disk_blocks_neither_the_start_nor_the_exit() -> anyhow::Result<()>
     tokio::try_join!(store.start(), standalone.restart())?;
 
     wait_for_state(&store, 2, "hung", "").await?;
+    let unused = store.wait_for_finding(0, "disk_unused").await?;
+    ensure!(
+        unused.cause.contains(&store.name(0, 2)) && unused.cause.contains("because it does not respond"),
+        "{unused:?}"
+    );
     // The blocked poll never returns, but the path is polled again.
     store.disk(0, 2).replace(Medium::Fuse)?;
     store.wait_for_disks(3).await?;

@@ -72,6 +72,8 @@ async fn disks_are_replaced_drained_and_forgotten_without_lasting_findings() -> 
     admin.run(&["class", "set", "STANDARD", "--data-shards=2", "--parity-shards=1"])?;
     let mut ledger = Ledger::create(&s3, seed::announce("operator")).await?;
     ledger.put(&s3, 1 << 20).await?;
+    // The steps below need a shard on every disk.
+    admin.wait_until_converted(settle::deadline()).await?;
     admin.wait_until_healthy(settle::deadline()).await?;
     store.wait_for_finding(0, "disks_share_drive").await?;
     expect_findings(&store, &[])?;
