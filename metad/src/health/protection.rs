@@ -21,6 +21,8 @@ use ullage_protocol::protection::ProtectionReport;
 
 /// The drive of all disks of a machine that has not reported them.
 const UNREPORTED_DRIVE: &str = "";
+/// The drive of all disks that their node cannot find in its mount table, as in a chroot.
+const UNKNOWN_DRIVE: &str = "?";
 
 /// A disk or another vendor, as the leader sees it now.
 #[derive(Debug)]
@@ -64,7 +66,7 @@ impl<'a> DiskState<'a> {
                 && inputs.is_recent(inputs.leadership.soft.vendor(vendor).as_ref())
                 && path.is_none_or(|path| path.state == PathState::Running && path.vendor == Some(vendor));
             let drive = match path {
-                Some(path) => path.drive.as_deref().unwrap_or(&path.path),
+                Some(path) => path.drive.as_deref().unwrap_or(UNKNOWN_DRIVE),
                 None if site.is_disk => UNREPORTED_DRIVE,
                 None => &row.name,
             };
@@ -191,7 +193,18 @@ fn tolerated_by_new_data(layout: Layout, disks: &[&DiskState<'_>]) -> Tolerated 
         chunks: 0,
         holders: u128::MAX,
     };
-    anywhere.tolerated(&Vec::from_iter(disks.iter().map(|disk| disk.holder)))
+    anywhere.tolerated(&holders(disks))
+}
+
+/// The `--device` vendor of a node may be on the drive of any of its disks, so such a machine counts as one drive.
+fn holders<'a>(disks: &[&DiskState<'a>]) -> Vec<Holder<'a>> {
+    let ordinary = disks.iter().filter(|disk| !disk.site.is_disk);
+    let machines = BTreeSet::from_iter(ordinary.map(|disk| disk.holder.machine));
+    let mut holders = Vec::from_iter(disks.iter().map(|disk| disk.holder));
+    for holder in holders.iter_mut().filter(|it| machines.contains(it.machine)) {
+        holder.drive = UNREPORTED_DRIVE;
+    }
+    holders
 }
 
 fn tolerated_by_stored_data(groups: &[MarginGroup], disks: &[DiskState<'_>]) -> Tolerated {
@@ -200,7 +213,7 @@ fn tolerated_by_stored_data(groups: &[MarginGroup], disks: &[DiskState<'_>]) -> 
     if holding().any(|disk| disk.is_former_standalone) {
         return Tolerated::default();
     }
-    let holders: Vec<Holder<'_>> = holding().map(|disk| disk.holder).collect();
+    let holders = holders(&Vec::from_iter(holding()));
     let weakest = |a: Tolerated, b: Tolerated| Tolerated {
         disks: a.disks.min(b.disks),
         machines: a.machines.min(b.machines),
@@ -228,11 +241,51 @@ fn tolerated_by_metadata(inputs: &Inputs<'_, impl Read>) -> Tolerated {
                 path.state == PathState::Running
                     && path.vendor.is_some_and(|vendor| mirrors.contains(&vendor))
             });
-            let drives = paths.map(|path| path.drive.as_ref().unwrap_or(&path.path));
+            let drives = paths.filter_map(|path| path.drive.as_ref());
             BTreeSet::from_iter(drives.filter(|drive| Some(*drive) != report.data_drive.as_ref())).len()
         });
     Tolerated {
         disks: machines.max(u32::try_from(other_drives).unwrap_or(0)),
         machines,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{DiskState, Holder, Margin, MarginGroup, Site, SpaceRow, tolerated_by_stored_data};
+    use ullage_model::ids::VendorId;
+
+    #[test]
+    fn device_vendor_may_share_a_drive_with_a_disk_of_its_machine() {
+        let vendor = |number, machine, drive, is_disk| DiskState {
+            holder: Holder {
+                vendor: VendorId(number),
+                machine,
+                drive,
+                is_online: true,
+            },
+            site: Site {
+                machine,
+                is_disk,
+                ..Site::default()
+            },
+            space: SpaceRow::default(),
+            accepts_data: true,
+            holds_data: true,
+            is_removed: false,
+            is_former_standalone: false,
+        };
+        let two_copies = [MarginGroup {
+            margin: Margin {
+                spare: 1,
+                per_machine: 2,
+            },
+            chunks: 1,
+            holders: u128::MAX,
+        }];
+        for (machine, is_disk, expected) in [("a", true, 1), ("b", false, 1), ("a", false, 0)] {
+            let disks = [vendor(1, "a", "sda", true), vendor(2, machine, "other", is_disk)];
+            assert_eq!(tolerated_by_stored_data(&two_copies, &disks).disks, expected);
+        }
     }
 }

@@ -7,6 +7,7 @@ use crate::leader::roster::has_reporting_gateways;
 use crate::node::Metad;
 use std::time::Duration;
 use ullage_model::command::Command;
+use ullage_model::fat::machines;
 use ullage_model::fat::prices;
 use ullage_model::fat::prices::IncreaseState;
 use ullage_model::fat::query::{self, VendorWithSpace};
@@ -101,7 +102,7 @@ impl Metad {
     }
 
     /// Rejects the registration of a disk or an outbound-only vendor while the cluster may have services that do not
-    /// support it.
+    /// support it, and of a vendor that only claims to be a disk.
     pub(super) fn check_registration_level(&self, command: &Command) -> Result<(), MetadError> {
         let (Command::RegisterVendor(register)
         | Command::ReadmitVendor(register)
@@ -109,6 +110,18 @@ impl Metad {
         else {
             return Ok(());
         };
+        let invite = match command {
+            Command::EnrolVendor { invite, .. } => invite.as_ref(),
+            _ => None,
+        };
+        if register.characteristics.disk().is_some()
+            && !machines::may_be_disk(&**self.stale(), &register.public_key, invite).map_err(unavailable)?
+        {
+            return Err(MetadError::Refused(Rejection::Invalid(
+                "this vendor cannot register as a disk, because it did not join as the disk of a node. Remove the \
+                 control characters from its `rack`".to_owned(),
+            )));
+        }
         let (setting, needed) = match &register.characteristics {
             it if it.disk().is_some() => ("--disk", DISKS_LEVEL),
             it if it.is_outbound_only() => ("outbound_only", OUTBOUND_ONLY_LEVEL),

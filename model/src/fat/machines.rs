@@ -12,11 +12,13 @@
 
 use crate::codec::versioned;
 use crate::fat::cluster::STANDARD;
-use crate::fat::rows::{ClassRow, CopyState, VendorRow};
+use crate::fat::rows::{ClassRow, CopyState, Terms, VendorRow};
 use crate::fat::site::Site;
 use crate::fat::trust::Limits;
 use crate::fat::{keys, placement, placement_scan, query};
+use crate::ids::Digest;
 use crate::limits::COPIES_MAX;
+use crate::signature::PublicKey;
 use crate::step::{ReadRows, Step};
 use crate::store::{Column, Read, StoreError};
 use bytes::Bytes;
@@ -118,7 +120,26 @@ pub fn within_shares<'a>(rule: &ClassRow, sites: &[Site<'a>]) -> Vec<Site<'a>> {
 /// Returns the greatest spread that a chunk under `rule` can have in `pool` within its [`Limits`].
 #[must_use]
 pub fn attainable(rule: &ClassRow, pool: &[Site<'_>]) -> usize {
-    Limits::of(rule).capacity(&[], &within_shares(rule, pool))
+    let (limits, mut sites) = (Limits::of(rule), within_shares(rule, pool));
+    if limits.apply_to(&sites) {
+        drop_interchangeable(&mut sites, rule.copies as usize);
+    }
+    limits.capacity(&[], &sites)
+}
+
+/// Keeps only as many owners in a zone, and vendors of each, as a chunk with `copies` copies can use. A search that fails
+/// passes over all sites again for each vendor on probation, which would stall `decide` in a large cluster.
+fn drop_interchangeable(sites: &mut Vec<Site<'_>>, copies: usize) {
+    let mut kinds: BTreeMap<_, BTreeMap<_, usize>> = BTreeMap::new();
+    sites.retain(|site| {
+        let owners = kinds.entry((site.zone, site.on_probation)).or_default();
+        if owners.len() >= copies && !owners.contains_key(&site.owner) {
+            return false;
+        }
+        let count = owners.entry(site.owner).or_default();
+        *count += 1;
+        *count == 1 || (*count <= copies && !site.on_probation)
+    });
 }
 
 /// Returns how many machines may be lost while `needed` of `holders` remain.
@@ -164,6 +185,16 @@ pub fn required_spread(rows: &dyn Read, rule: &ClassRow) -> Result<usize, StoreE
         true if allowed.shards(rule) == rule.copies as usize => rule.copies as usize,
         false if allowed.machines > 1 => allowed.machines,
         _ => 0,
+    })
+}
+
+/// Returns whether the vendor with `key` may register as a disk, which affects the whole store. The disk of a node is one
+/// from its first registration, and joins with the join key, whose invitations have no terms.
+pub fn may_be_disk(rows: &dyn Read, key: &PublicKey, invite: Option<&Digest>) -> Result<bool, StoreError> {
+    Ok(match (query::vendor_by_key(rows, key)?, invite) {
+        (Some(known), _) => known.characteristics.disk().is_some(),
+        (None, Some(secret)) => query::invite(rows, secret)?.is_none_or(|row| row.terms == Terms::default()),
+        (None, None) => true,
     })
 }
 

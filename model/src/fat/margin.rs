@@ -1,13 +1,14 @@
 //! Counts chunks by the losses that they survive, so that the protection of a store is known without reading its chunks.
 //!
 //! Each chunk's row records the [`Margin`] under which it is counted, because a disk may since have moved to another
-//! machine. Such a move marks the counts as outdated until a placement scan has rewritten every chunk. Counting starts
-//! in the same way when the first disk registers, so other stores do not pay for it.
+//! machine. Such a move marks the counts as outdated until the disk's vendor scan has rewritten its chunks. Counting starts
+//! with a placement scan when the first disk registers, so other stores do not pay for it.
 //!
 //! The FAT counts a copy as readable until its vendor is declared lost. [`MarginGroup::tolerated`] therefore subtracts
 //! the disks that are offline now, and assumes the worst about which chunks they hold.
 
 use crate::codec::versioned;
+use crate::fat::placement::machine;
 use crate::fat::rows::{ChunkCounts, ChunkRow, StoredChunk, VendorRow};
 use crate::fat::{chunks, keys, placement_scan, query};
 use crate::ids::VendorId;
@@ -42,7 +43,7 @@ pub struct MarginGroup {
 pub struct MarginsRow {
     /// None is empty.
     pub groups: Vec<MarginGroup>,
-    /// The running placement scan has yet to correct the groups.
+    /// The running scans have yet to correct the groups.
     pub is_outdated: bool,
 }
 
@@ -105,26 +106,44 @@ pub(super) fn on_registration(
     before: Option<&VendorRow>,
     row: &VendorRow,
 ) -> Result<(), StoreError> {
-    let mut margins = match get(step)? {
-        None if row.characteristics.disk().is_some() => MarginsRow::default(),
-        Some(margins) if before.is_some_and(|before| machine(before) != machine(row)) => margins,
-        _ => return Ok(()),
-    };
-    // The first placement scan of an upgraded store may not have counted any chunk yet.
-    if query::chunk_counts(step)? != ChunkCounts::default() || query::placement_scan(step)?.is_some() {
-        margins.is_outdated = true;
-        placement_scan::begin(step)?;
+    match get(step)? {
+        None if row.characteristics.disk().is_some() => {
+            // The first placement scan of an upgraded store may not have counted any chunk yet.
+            let is_outdated = query::chunk_counts(step)? != ChunkCounts::default()
+                || query::placement_scan(step)?.is_some();
+            if is_outdated {
+                placement_scan::begin(step)?;
+            }
+            let groups = Vec::new();
+            put(step, &MarginsRow { groups, is_outdated });
+        }
+        // The move has started a vendor scan. Any vendor can rename itself, which must not cost a scan of all chunks.
+        Some(mut margins) if before.is_some_and(|before| machine(before) != machine(row)) => {
+            let (copies, _) = query::copies(step, row.vendor, None, 1)?;
+            margins.is_outdated |= !copies.is_empty();
+            put(step, &margins);
+        }
+        _ => {}
     }
-    put(step, &margins);
     Ok(())
 }
 
 pub(super) fn on_scan_end(step: &mut Step<'_>) -> Result<(), StoreError> {
-    if let Some(mut margins) = get(step)?.filter(|margins| margins.is_outdated) {
+    if let Some(mut margins) = get(step)?.filter(|margins| margins.is_outdated)
+        && !is_scanning(step)?
+    {
         margins.is_outdated = false;
         put(step, &margins);
     }
     Ok(())
+}
+
+/// Returns whether a placement scan or a vendor scan is running.
+pub(crate) fn is_scanning(rows: &dyn Read) -> Result<bool, StoreError> {
+    Ok(query::placement_scan(rows)?.is_some()
+        || query::vendor_plans(rows)?
+            .iter()
+            .any(|(_, plan)| plan.scan.is_some()))
 }
 
 /// Moves a chunk that is about to be written to the group of its present margin.
@@ -182,13 +201,6 @@ pub(crate) fn evaluate(rows: &dyn Read, chunk: &ChunkRow) -> Result<Option<Margi
         chunks: 1,
         holders: vendors.iter().fold(0, |holders, row| holders | bit(row.vendor)),
     }))
-}
-
-fn machine(vendor: &VendorRow) -> &str {
-    vendor
-        .characteristics
-        .disk()
-        .map_or(&vendor.name, |disk| disk.machine)
 }
 
 fn bit(vendor: VendorId) -> u128 {

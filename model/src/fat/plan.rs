@@ -317,6 +317,9 @@ pub(crate) fn scan_step(
         .filter(|_| more)
         .map(|(last, _)| VendorScan { after: Some(*last) });
     put(step, id, &plan);
+    if plan.scan.is_none() {
+        super::margin::on_scan_end(step)?;
+    }
     Ok(Reply::Progress { more })
 }
 

@@ -1,7 +1,7 @@
 //! The invariant of [`crate::fat::margin`]: every live chunk is counted once, under its real margin.
 
 use super::{CheckResult, Chunks, ensure};
-use crate::fat::{margin, query};
+use crate::fat::margin;
 use crate::store::Read;
 
 pub(super) fn check(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
@@ -18,7 +18,7 @@ pub(super) fn check(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
         })?;
     }
     if margins.is_outdated {
-        return ensure(query::placement_scan(rows)?.is_some(), || {
+        return ensure(margin::is_scanning(rows)?, || {
             "no scan corrects the outdated margins".to_owned()
         });
     }

@@ -11,11 +11,12 @@ use ullage_model::fat::choice::{self, SpaceRequest, VendorLoad};
 use ullage_model::fat::moves::{self, Need, Obstacle, Vendors};
 use ullage_model::fat::reservation::spread;
 use ullage_model::fat::rows::{
-    ChunkLocation, ClassRow, DeviceState, DiskLocation, Health, MoveReason, VendorState,
+    ChunkLocation, ClassRow, DeviceState, DiskLocation, Health, MoveReason, Terms, VendorState,
 };
-use ullage_model::fat::trust::TrustCommand;
-use ullage_model::fat::{machines, placement, query};
-use ullage_model::ids::VendorId;
+use ullage_model::fat::site::Site;
+use ullage_model::fat::trust::{Limits, TrustCommand};
+use ullage_model::fat::{machines, margin, placement, query};
+use ullage_model::ids::{Digest, VendorId};
 use ullage_model::levels::DISKS_LEVEL;
 use ullage_model::reply::Reply;
 
@@ -119,6 +120,33 @@ fn a_disk_needs_its_format_level_and_a_valid_location() {
 }
 
 #[test]
+fn an_ordinary_vendor_or_one_invited_with_terms_may_not_be_a_disk() {
+    let mut cluster = ClusterFixture::with_disks(class(2, 0), "a");
+    cluster.world.vendor("ordinary", "site", 64 << 20);
+    let secret = Digest([1; 32]);
+    cluster.world.decide(&Command::Invite {
+        secret,
+        ttl_ms: 60_000,
+    });
+    let allowed = |cluster: &ClusterFixture| {
+        ["disk 0", "ordinary", "new"].map(|name| {
+            let key = registration(name, "site", Vec::new()).public_key;
+            machines::may_be_disk(&cluster.world.rows, &key, Some(&secret)).unwrap()
+        })
+    };
+    assert_eq!(allowed(&cluster), [true, false, true]);
+    let terms = Terms {
+        owner: Some("guest".to_owned()),
+        probation_audits: None,
+    };
+    let set = AdminCommand::Trust(TrustCommand::SetTerms(secret, terms));
+    cluster
+        .world
+        .submit(cluster.session, SessionCommand::Admin(Box::new(set)));
+    assert_eq!(allowed(&cluster), [true, false, false]);
+}
+
+#[test]
 fn chunks_spread_out_only_when_new_machines_protect_them() {
     let mut cluster = ClusterFixture::with_disks(coded(4, 2), "aaaaaa");
     let stripe = cluster.store_as(shape(4, 2), &[0, 1, 2, 3, 4, 5]);
@@ -144,6 +172,44 @@ fn a_disk_that_joins_the_machine_of_the_other_copy_causes_one_move() {
     cluster.world.decide(&register(2, "a", "/mnt"));
     cluster.run_scans();
     assert_eq!(cluster.settle(place, 1), "ab");
+}
+
+#[test]
+fn a_vendor_that_changes_its_machine_has_only_its_own_chunks_counted_again() {
+    let mut cluster = ClusterFixture::with_disks(class(2, 0), "aabb");
+    cluster.store(&[0, 2]);
+    let margins = |cluster: &ClusterFixture| margin::get(&cluster.world.rows).unwrap().unwrap();
+    for (disk, machine, has_copies, per_machine) in [(1, "c", false, 1), (2, "a", true, 2)] {
+        cluster.world.decide(&register(disk, machine, "/mnt"));
+        assert!(query::placement_scan(&cluster.world.rows).unwrap().is_none());
+        assert_eq!(margins(&cluster).is_outdated, has_copies);
+        cluster.run_scans();
+        assert!(!margins(&cluster).is_outdated);
+        assert_eq!(margins(&cluster).groups[0].margin.per_machine, per_machine);
+    }
+}
+
+#[test]
+fn attainable_spread_equals_a_search_of_all_vendors() {
+    let names: Vec<String> = (0..120).map(|number: u32| number.to_string()).collect();
+    for (zones, owners, per_owner) in [(2, 1, None), (2, 59, Some(1)), (3, 2, Some(2)), (3, 59, Some(1))] {
+        let mut rule = ClassRow {
+            zones: 0,
+            ..coded(4, 2)
+        };
+        rule.bounds.max_copies_per_owner = per_owner;
+        let pool = Vec::from_iter(names.iter().enumerate().map(|(at, name)| Site {
+            zone: Some(("", names[at % zones].as_str())),
+            owner: Some(names[at % owners].as_str()),
+            on_probation: at < 60,
+            machine: name,
+            is_disk: true,
+        }));
+        assert_eq!(
+            machines::attainable(&rule, &pool),
+            Limits::of(&rule).capacity(&[], &pool)
+        );
+    }
 }
 
 #[test]
