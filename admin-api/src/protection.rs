@@ -59,7 +59,7 @@ impl Protection {
                 count(self.disks - self.disks_online, "disk")
             );
         }
-        let space = format!("{} more in large objects", format_bytes(self.usable_bytes));
+        let space = format!("{} free for large objects", format_bytes(self.usable_bytes));
         let space = match &self.written_as {
             None => "none, because too few disks accept data".to_owned(),
             Some(written) if *written != self.layout => format!("{space}, as {written}"),
@@ -74,16 +74,16 @@ impl Protection {
         [
             ("layout", layout),
             ("usable space", space),
-            ("may fail", failures),
+            ("tolerates", failures),
         ]
     }
 }
 
 impl FailuresTolerated {
     fn phrase(&self) -> String {
-        let disks = count(self.disks, "disk");
+        let disks = count(self.disks, "failed disk");
         match (self.disks, self.machines) {
-            (0, 0) => "nothing".to_owned(),
+            (0, 0) => "no failure".to_owned(),
             (_, 0) => format!("{disks}, no machine"),
             (_, machines) => format!("{disks} or {}", count(machines, "machine")),
         }

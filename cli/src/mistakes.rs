@@ -42,8 +42,15 @@ pub fn explain(error: &clap::Error) -> Option<String> {
 fn known_command(path: &str, unknown: &str, after: &[String]) -> Option<String> {
     let remedy = match (path, unknown) {
         ("ullage", "server" | "serve" | "start") => {
-            let directory = after.first().filter(|word| !word.starts_with('-'));
-            return Some(start_store(directory.map_or("DIR", String::as_str)));
+            let paths = Vec::from_iter(after.iter().take_while(|word| !word.starts_with('-')));
+            match paths[..] {
+                [] => return Some(start_store("DIR")),
+                // MinIO expands {1...4} itself.
+                [directory] if !directory.contains("...") => return Some(start_store(directory)),
+                _ => {
+                    "start a server with `ullage node --data DIR --secret-file FILE --disk PATH --disk PATH`, with one --disk for each disk"
+                }
+            }
         }
         ("ullage", "alias" | "cat" | "cp" | "ls" | "mb" | "mirror" | "mv" | "rb" | "rm")
         | ("ullage admin bucket", "add" | "create" | "delete" | "remove" | "rm") => {

@@ -31,14 +31,14 @@ fn remedy(error: &anyhow::Error) -> Option<&'static str> {
                 "this port serves plain HTTP: use http:// in the endpoint"
             }
             false => {
-                "start the store, or specify its location with --data DIR (standalone store), --endpoint HOST:PORT or ULLAGE_ADMIN_ENDPOINT"
+                "start the store, or specify its location with --data DIR (standalone store or node), --endpoint HOST:PORT or ULLAGE_ADMIN_ENDPOINT"
             }
         });
     }
     Some(match error.downcast_ref::<AdminApiError>()?.code.as_str() {
         "" => "set --endpoint to the gateway's admin port, which is 9001 unless admin_listen overrides it",
         "InvalidAccessKeyId" => {
-            "use this store's credentials: pass --data DIR (standalone store), or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+            "use this store's credentials: pass --data DIR (standalone store or node), or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
         }
         "SignatureDoesNotMatch" => "use the secret key that belongs to this access key",
         "AccessDenied" => {

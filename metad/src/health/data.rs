@@ -15,7 +15,7 @@ const RESTORE_ACCESS: &str = "Bring the offline vendors and devices back (`ullag
     remove none of them, because they may hold the last copies. `ullage admin fat lost` lists the affected objects.";
 const RESTORE_DEVICES: &str = "Bring the offline devices back (`ullage admin vendor list` shows them), and wipe none \
     of them. After the agent's `lost_after_s`, `ullage admin fat lost` lists the affected objects.";
-const WATCH_REPAIR: &str = "Repair is automatic. Bring offline vendors and devices back, and take no other vendor \
+const WATCH_REPAIR: &str = "Repair is automatic if other vendors can take the data. Bring offline vendors and devices back, and take no other vendor \
     offline until it ends.";
 
 /// What chunks in each state have. The counts do not distinguish replicated from erasure-coded chunks, so

@@ -33,7 +33,9 @@ pub(super) async fn run(
     let is_restore = damage.is_none() && found.is_data_empty() && file.restore_from.is_some();
     let reason = match damage {
         Some(damage) => damage,
-        None if found.is_data_empty() => "it is empty, or its marker file is unreadable".to_owned(),
+        None if found.is_data_empty() => {
+            "the metadata directory in --data is empty, or its marker file is unreadable".to_owned()
+        }
         None if found.is_data_older() => "it is an older copy".to_owned(),
         None => return Ok(false),
     };

@@ -153,7 +153,9 @@ impl Observation {
         };
         Err(Unusable {
             state,
-            cause: format!("{reason}. Mount the disk or, to use the path as it is, run `{init}`"),
+            cause: format!(
+                "{reason}. Mount the disk. Only if you intend to fill the file system that the path is on now, run `{init}`"
+            ),
         })
     }
 }

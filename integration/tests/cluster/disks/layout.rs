@@ -66,7 +66,7 @@ async fn report_follows_the_stored_data_while_a_store_grows_and_loses_a_disk() -
     let mut ledger = Ledger::create(&s3, 1).await?;
     ledger.put(&s3, 1 << 20).await?;
     store.wait_for_finding(0, "layout_unprotected").await?;
-    store.wait_for_log(0, "data: nothing").await?;
+    store.wait_for_log(0, "data: no failure").await?;
 
     restart_with_more_disks(&mut store, 5).await?;
     assert_eq!(standard_layout(&store).await?, "1 copy");
@@ -83,7 +83,7 @@ async fn report_follows_the_stored_data_while_a_store_grows_and_loses_a_disk() -
     );
     let status = admin.run(&["status"])?;
     assert!(
-        status.contains("data: 2 disks, no machine; metadata: 2 disks"),
+        status.contains("data: 2 failed disks, no machine; metadata: 2 failed disks"),
         "{status}"
     );
     let (_, page) = http_get((store.nodes.ip(1), NODE_PORT + 1).into(), "/metrics").await?;
