@@ -1,18 +1,47 @@
 //! Sends copies and shards to the other agents of the same host without the network. The receiver checks access tokens and digests
-//! as usual.
+//! as usual, and rejects a revoked sender.
 
 use super::roster::Roster;
+use crate::agent::Agent;
 use crate::environment::{ChunkParts, HopReports, PeerSender, StoredBytes};
 use crate::network::NetworkPeers;
+use futures::StreamExt as _;
 use futures::future::BoxFuture;
+use std::sync::Arc;
 use ullage_model::ids::VendorId;
-use ullage_protocol::chunk::{ChunkHeader, ChunkRejection};
+use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, HopReport};
 use ullage_protocol::rebuild::ShardReadRequest;
+use ullage_transport::credentials::Credentials;
+use ullage_transport::identity::Identity;
 
 pub(super) struct LocalPeers {
     pub(super) roster: Roster,
+    /// Identifies the sender, as on the network.
+    pub(super) credentials: Credentials,
     /// Reaches all other vendors.
     pub(super) network: NetworkPeers,
+}
+
+impl LocalPeers {
+    async fn put_local(
+        &self,
+        agent: Arc<Agent>,
+        vendor: VendorId,
+        header: ChunkHeader,
+        parts: ChunkParts,
+    ) -> HopReports {
+        if let Some(Identity::Vendor(sender)) = self.credentials.identity()
+            && agent.membership.services.is_revoked(sender)
+        {
+            let failed = HopReport::Failed {
+                vendor,
+                from: None,
+                refusal: ChunkRejection::AccessToken(format!("{sender} is revoked")),
+            };
+            return futures::stream::iter([failed]).boxed();
+        }
+        agent.put_chunk(header, parts).await
+    }
 }
 
 impl PeerSender for LocalPeers {
@@ -23,7 +52,7 @@ impl PeerSender for LocalPeers {
         parts: ChunkParts,
     ) -> BoxFuture<'_, HopReports> {
         match self.roster.active(vendor) {
-            Some(agent) => Box::pin(async move { agent.put_chunk(header, parts).await }),
+            Some(agent) => Box::pin(self.put_local(agent, vendor, header, parts)),
             None => self.network.put_chunk(vendor, header, parts),
         }
     }
@@ -35,7 +64,7 @@ impl PeerSender for LocalPeers {
         parts: ChunkParts,
     ) -> BoxFuture<'_, HopReports> {
         match self.roster.active(vendor) {
-            Some(agent) => Box::pin(async move { agent.put_chunk(header, parts).await }),
+            Some(agent) => Box::pin(self.put_local(agent, vendor, header, parts)),
             None => self.network.move_chunk(vendor, header, parts),
         }
     }

@@ -120,6 +120,7 @@ pub(super) async fn enrol_and_open(
         metad: Arc::clone(&metad) as _,
         peers: Arc::new(LocalPeers {
             roster: host.roster.clone(),
+            credentials: credentials.clone(),
             network: peers,
         }),
         index: environment.index.clone(),
