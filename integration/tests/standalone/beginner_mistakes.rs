@@ -69,8 +69,11 @@ fn admin_explains_a_data_directory_that_is_not_a_store() -> anyhow::Result<()> {
 #[test]
 fn commands_of_other_tools_are_answered_with_the_right_command() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
+    let with_disks = "`ullage node --data DIR --secret-file FILE --disk PATH --disk PATH`";
     for (line, advice) in [
         ("server disk", "`ullage standalone --data disk`"),
+        ("server a b", with_disks),
+        ("server disk{1...4}", with_disks),
         ("server --address :9000 disk", "`ullage standalone --data DIR`"),
         ("standalone disk", "`ullage standalone --data disk`"),
         ("standalone --console-address :9001", "use --admin-listen"),

@@ -15,6 +15,7 @@ use ullage_integration::s3::S3;
 use ullage_integration::{faults, metrics, process, settle};
 
 const REBUILDING: &str = "rebuilding the metadata from its mirror";
+const DEGRADED: &str = "metadata_mirror_degraded";
 /// An object of this size exists only in the metadata.
 const INLINE_BYTES: u64 = 4000;
 
@@ -88,11 +89,28 @@ async fn rebuilds_empty_older_and_damaged_data_after_kills_under_load() -> anyho
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mirrors_the_first_write_of_a_new_store() -> anyhow::Result<()> {
+async fn mirrors_the_first_write_and_reports_a_missing_mirror() -> anyhow::Result<()> {
     let mut store = DiskStore::plan(1, &[Medium::Directory])?.context("directories are always available")?;
     store.start_machine(0).await?;
     let mut ledger = Ledger::create(&store.s3(0), 1).await?;
     ledger.put(&s3(&store), INLINE_BYTES).await?;
+    store.lose_data(0)?;
+    restart(&mut store, &mut ledger).await?;
+
+    // Old mirrors are deleted before a new one is written, which fails for a regular file.
+    wait_for_mirrors(&store, 1, None).await?;
+    let mirror = only_mirror(&store, 0).await?;
+    let obstacle = metadata(&store, 0).join("mirror-999999999");
+    fs::write(&obstacle, "")?;
+    fs::remove_file(mirror.join("log"))?;
+    ledger.put(&s3(&store), INLINE_BYTES).await?;
+    let degraded = store.wait_for_finding(0, DEGRADED).await?;
+    assert!(
+        degraded.unhealthy && degraded.cause.contains("0 of 1"),
+        "{degraded:?}"
+    );
+    fs::remove_file(obstacle)?;
+    store.wait_for_no_finding(0, DEGRADED).await?;
     store.lose_data(0)?;
     restart(&mut store, &mut ledger).await
 }
@@ -261,7 +279,7 @@ async fn replaces_a_hung_mirror_and_a_drained_one() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn retires_mirrors_with_three_voters_even_on_a_moved_disk() -> anyhow::Result<()> {
+async fn retires_even_a_moved_mirror_with_three_voters_and_mirrors_again_with_one() -> anyhow::Result<()> {
     let (mut store, mut ledger) = start(2).await?;
     let moved = wait_for_mirrors(&store, 1, None).await?[0];
     store.kill(0)?;
@@ -288,7 +306,31 @@ async fn retires_mirrors_with_three_voters_even_on_a_moved_disk() -> anyhow::Res
     store.lose_data(0)?;
     restart(&mut store, &mut ledger).await?;
     assert!(!store.log(0)?.contains(REBUILDING) && !store.log(1)?.contains(REBUILDING));
-    Ok(())
+
+    // The store shrinks to the machine with the moved disk. The leader may be replacing the first machine's old node meanwhile.
+    let admin = store.admin(1);
+    let [first, third] = [1, 3].map(|number| format!("{}:{NODE_PORT}", store.nodes.ip(number)));
+    store.kill(0)?;
+    let removal = ["metad", "remove", &first, &third, "--if-exists"];
+    settle::until(ready_deadline(), async || admin.run(&removal)).await?;
+    settle::until(settle::deadline(), async || {
+        let listed = admin.members()?;
+        let disks: Vec<Value> = admin.get("/v1/disks")?;
+        ensure!(
+            listed.members.iter().filter(|it| it.voter).count() == 1
+                && disks.iter().any(|it| it["metadata_mirror"] == true),
+            "{listed:?}: {disks:?}"
+        );
+        Ok(())
+    })
+    .await?;
+    store.kill(2)?;
+    let survivor = store.s3(1).retrying(Fault::Kill);
+    ledger.put(&survivor, INLINE_BYTES).await?;
+    store.lose_data(1)?;
+    store.start_machine(1).await?;
+    store.wait_for_log(1, REBUILDING).await?;
+    ledger.check(&survivor).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

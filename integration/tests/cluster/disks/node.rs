@@ -11,7 +11,7 @@ use std::process::Command;
 use ullage_integration::admin_json::Admin;
 use ullage_integration::content::Content;
 use ullage_integration::daemon::{output_within, ready_deadline, ullage};
-use ullage_integration::disks::{Disk, DiskStore, Ledger, Medium};
+use ullage_integration::disks::{BUCKET, Disk, DiskStore, Ledger, Medium};
 use ullage_integration::http1::Body;
 use ullage_integration::nodes::{NODE_PORT, Nodes};
 use ullage_integration::retry::Fault;
@@ -300,6 +300,58 @@ async fn only_mounted_file_systems_are_taken_into_use() -> anyhow::Result<()> {
         .arg(&path))?;
     store.wait_for_disks(6).await?;
     ledger.check(&store.s3(0)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn disk_that_becomes_read_only_is_reported_read_and_emptied() -> anyhow::Result<()> {
+    let Some(mut store) = DiskStore::plan(1, &[Medium::MOUNT, Medium::Directory, Medium::Directory])? else {
+        return Ok(());
+    };
+    // The third path stays unused for now, so every chunk has a copy on the first two.
+    run(init(&store.path(0, 0))?.arg(store.path(0, 1)))?;
+    store.start_machine(0).await?;
+    store.wait_for_disks(2).await?;
+    let (admin, s3) = (store.admin(0), store.s3(0).retrying(Fault::FailedDisk));
+    admin.run(&["class", "set", "STANDARD", "--copies=2", "--write-quorum=1"])?;
+    let mut ledger = Ledger::create(&s3, 1).await?;
+    let key = ledger.put(&s3, OBJECT_BYTES).await?;
+    settle::until(settle::deadline(), async || {
+        ensure!(store.vendor(0, 0)?.room.used > 0, "the disk has no copy");
+        Ok(())
+    })
+    .await?;
+
+    // The kernel rejects `remount,ro` while files are open for writing, so ext4 is made to record an error.
+    let script = r#"mount -o remount,errors=remount-ro "$0" &&
+        echo test > "/sys/fs/ext4/$(basename "$(findmnt -no SOURCE "$0")")/trigger_fs_error""#;
+    run(Command::new("sh").args(["-c", script]).arg(store.path(0, 0)))?;
+    // Recent kernels do not show this state in `statvfs`, so only a write reveals it.
+    ledger.put(&s3, OBJECT_BYTES).await?;
+    wait_for_state(&store, 0, "read-only", "").await?;
+    let failed = store.wait_for_finding(0, "disk_failed").await?;
+    ensure!(
+        failed.cause.contains(&store.name(0, 0)) && failed.next_step.contains("disk drain"),
+        "{failed:?}"
+    );
+
+    store.disk(0, 1).unmount()?;
+    wait_for_state(&store, 1, "missing", "no disk is mounted").await?;
+    s3.get(BUCKET, &key).await?.expect(200)?;
+    store.disk(0, 1).mount()?;
+
+    run(&mut init(&store.path(0, 2))?)?;
+    store.wait_for_disks(2).await?;
+    admin.run(&["disk", "drain", "--no-wait", &store.name(0, 0)])?;
+    settle::until(settle::deadline(), async || {
+        let (drained, added) = (store.vendor(0, 0)?, store.vendor(0, 2)?);
+        ensure!(
+            drained.room.used == 0 && added.room.used > 0,
+            "{drained:?}, {added:?}"
+        );
+        Ok(())
+    })
+    .await?;
+    ledger.check(&s3).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
