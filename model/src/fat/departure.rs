@@ -6,7 +6,7 @@
 //! the vendor's audit record.
 
 use crate::codec::versioned;
-use crate::fat::rows::{LeaseState, VendorRow, VendorState};
+use crate::fat::rows::{DeviceState, LeaseState, VendorRow, VendorState};
 use crate::fat::{keys, plan, query, replacement, vendor};
 use crate::ids::VendorId;
 use crate::levels::DEPARTURE_LEVEL;
@@ -80,14 +80,19 @@ pub fn can_advance(rows: &dyn Read, row: &VendorRow) -> Result<bool, StoreError>
     }
 }
 
-/// Returns whether the vendor holds no copies and cannot receive any. A dead vendor confirms neither
-/// deletions nor closed leases, so those are not waited for.
+/// Returns whether the vendor holds no copies and cannot receive any. A dead vendor, or a disk that cannot be
+/// written to, confirms neither deletions nor closed leases, so those are not waited for.
 pub(super) fn is_empty(rows: &dyn Read, row: &VendorRow) -> Result<bool, StoreError> {
     let spaces = query::spaces(rows, row.vendor)?;
     if spaces.iter().any(|(_, space)| space.used > 0) {
         return Ok(false);
     }
-    if row.state != VendorState::Dead {
+    let is_unwritable_disk = row.characteristics.disk().is_some()
+        && row
+            .devices
+            .iter()
+            .all(|device| device.state != DeviceState::Healthy);
+    if row.state != VendorState::Dead && !is_unwritable_disk {
         return Ok(spaces
             .iter()
             .all(|(_, space)| space.leased == 0 && space.deleting == 0));

@@ -303,7 +303,7 @@ async fn only_mounted_file_systems_are_taken_into_use() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn disk_that_becomes_read_only_is_reported_read_and_emptied() -> anyhow::Result<()> {
+async fn disk_that_becomes_read_only_is_reported_read_and_drained() -> anyhow::Result<()> {
     let Some(mut store) = DiskStore::plan(1, &[Medium::MOUNT, Medium::Directory, Medium::Directory])? else {
         return Ok(());
     };
@@ -342,15 +342,8 @@ async fn disk_that_becomes_read_only_is_reported_read_and_emptied() -> anyhow::R
     run(&mut init(&store.path(0, 2))?)?;
     store.wait_for_disks(2).await?;
     admin.run(&["disk", "drain", "--no-wait", &store.name(0, 0)])?;
-    settle::until(settle::deadline(), async || {
-        let (drained, added) = (store.vendor(0, 0)?, store.vendor(0, 2)?);
-        ensure!(
-            drained.room.used == 0 && added.room.used > 0,
-            "{drained:?}, {added:?}"
-        );
-        Ok(())
-    })
-    .await?;
+    wait_for_state(&store, 0, "removed", "").await?;
+    ensure!(store.vendor(0, 2)?.room.used > 0, "the new disk has no copy");
     ledger.check(&s3).await
 }
 

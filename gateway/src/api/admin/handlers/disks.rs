@@ -44,8 +44,8 @@ async fn drain(call: &Call, DrainDisk { vendor }: DrainDisk) -> Result<Disk> {
             Err(Error::Rejected(Rejection::Placement(violation))) => {
                 return Err(AdminError::conflict(format!(
                     "disk {}:{} cannot be drained, because it is needed by {}. Add another disk with `--disk` first, or \
-                     choose fewer shards or copies with `ullage admin class update`. If `ullage admin status` shows that a disk \
-                     may fail, you can also replace it without a drain: mount the new disk at its path, and the data is rebuilt",
+                     choose fewer shards or copies with `ullage admin class update`. If `ullage admin status` shows that the data \
+                     tolerates a failed disk, you can also replace it without a drain: mount the new disk at its path, and the data is rebuilt",
                     disk.machine,
                     disk.path,
                     reword(&violation),
