@@ -11,9 +11,11 @@ use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::limits::QUORUM_GRACE_MIN;
 use ullage_model::admin::AdminCommand;
 use ullage_model::command::Command;
-use ullage_model::fat::rows::ClassRow;
+use ullage_model::fat::query;
 use ullage_model::fat::rows::OUTBOUND_ONLY_ADDRESS;
+use ullage_model::fat::rows::{ClassRow, DiskLocation};
 use ullage_model::fat::trust::TrustCommand;
+use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::VendorId;
 use ullage_model::namespace::request::Conditions;
 use ullage_model::traffic::TrafficReport;
@@ -210,6 +212,31 @@ async fn write_waits_for_slow_copy_needed_for_quorum() {
     put(&harness, "key", 1, 2 * CHUNK).await;
     assert_eq!(copies_at(&harness, THIRD), 2);
     assert_no_vendor_is_penalized(&harness);
+}
+
+#[tokio::test(start_paused = true)]
+async fn write_waits_for_a_slow_disk_beyond_the_quorum() {
+    let register_as_disks = async |harness: &Harness| {
+        for (mut row, _) in harness.metad.read(|rows| query::vendors(rows).unwrap()) {
+            row.characteristics.rack = DiskLocation {
+                machine: "server",
+                path: &row.name,
+            }
+            .in_rack("");
+            let request = RegisterRequest {
+                public_key: row.public_key,
+                name: row.name,
+                characteristics: row.characteristics,
+                devices: row.devices,
+            };
+            harness.metad.apply(&Command::RegisterVendor(request)).await;
+        }
+    };
+    let links = [NetworkLink::LOCAL, NetworkLink::LOCAL, SLOW];
+    let harness = start_with(&links, (3, 2), Setup::default(), register_as_disks).await;
+    put(&harness, "key", 1, 2 * CHUNK).await;
+    assert_eq!(harness.metrics.chunks_under_replicated.get(), 0);
+    assert_eq!(copies_at(&harness, THIRD), 2);
 }
 
 /// Starts a gateway whose class must survive the loss of a zone. Vendors alternate between two zones.

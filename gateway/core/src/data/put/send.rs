@@ -304,15 +304,18 @@ impl<'a> ChunkSender<'a> {
         }
         let now = self.now();
         let stored: Vec<VendorId> = self.validated.iter().map(ValidatedCopy::vendor).collect();
-        if !is_quorum(&self.plan.class, &self.plan.session.view(), &stored)
-            || self.too_few_domains(&stored).is_some()
-        {
+        let view = self.plan.session.view();
+        if !is_quorum(&self.plan.class, &view, &stored) || self.too_few_domains(&stored).is_some() {
             return;
         }
         let grace = *self.grace.get_or_insert_with(|| Grace::new(began, now));
         let (context, transfers) = (&self.engine.context, &self.transfers);
         self.pending.retain(|it| {
             let vendor = it.placement.vendor;
+            // A layout promises to survive any M disks from the acknowledgement on, so a slow disk is waited for.
+            if view.vendors.get(&vendor).is_some_and(|info| info.row.characteristics.disk().is_some()) {
+                return true;
+            }
             let transfer = transfers.iter().find(|transfer| transfer.number == it.transfer);
             let Some(transfer) = transfer.filter(|transfer| grace.abandons(transfer, vendor, it.since, now))
             else {
