@@ -68,7 +68,7 @@ async fn fill(store: &mut DiskStore, layout: &str, percent_min: f64, seed: u64) 
     Ok(ledger)
 }
 
-/// Also checks that the last writes have not given up redundancy for space.
+/// Also checks that the last writes have not traded redundancy for space.
 async fn fill_equal_disks(machines: usize, media: &[Medium], parity: usize) -> anyhow::Result<()> {
     let layout = format!("{}+{parity} shards", 2 * parity);
     let seed = seed::announce(&layout);
