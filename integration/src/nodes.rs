@@ -61,7 +61,13 @@ pub struct Nodes {
 impl Nodes {
     /// Creates the secret file, and defines `count` nodes without starting them. The first takes over the `standalone` store.
     pub fn plan(count: usize, standalone: Option<&Path>) -> anyhow::Result<Self> {
-        let directory = tempfile::Builder::new().prefix("ullage-nodes-").tempdir()?;
+        Self::plan_in(&std::env::temp_dir(), count, standalone)
+    }
+
+    pub(crate) fn plan_in(parent: &Path, count: usize, standalone: Option<&Path>) -> anyhow::Result<Self> {
+        let directory = tempfile::Builder::new()
+            .prefix("ullage-nodes-")
+            .tempdir_in(parent)?;
         let secret_file = directory.path().join("node.secret");
         let mut keygen = ullage(&[])?;
         keygen.args(["keygen", "--node"]).arg(&secret_file);

@@ -19,6 +19,10 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+const MEMORY_DIRECTORY: &str = "/dev/shm";
+/// Enough for the preallocated files of several concurrent stores.
+const MEMORY_FREE_BYTES_MIN: u64 = 12 << 30;
+
 pub struct DiskStore {
     // Declared first, because a process may be unable to exit while one of its disks hangs.
     disks: Vec<Vec<Disk>>,
@@ -31,6 +35,21 @@ impl DiskStore {
     /// Mounts the disks of `machines` equal machines, without starting them. A single machine gets no `--peers`.
     /// Returns `None`, and reports the test as skipped, if the disks cannot be created here.
     pub fn plan(machines: usize, media: &[Medium]) -> anyhow::Result<Option<Self>> {
+        Self::plan_in(&std::env::temp_dir(), machines, media)
+    }
+
+    /// As [`DiskStore::plan`], but in memory if there is enough, for tests that rely on a metadata mirror staying current. On the real
+    /// disk, a concurrent test can stall a sync beyond the mirror's timeout at any moment, so no wait can ensure that.
+    pub fn plan_in_memory(machines: usize, media: &[Medium]) -> anyhow::Result<Option<Self>> {
+        let memory = rustix::fs::statvfs(MEMORY_DIRECTORY);
+        if memory.is_ok_and(|it| it.f_bavail * it.f_frsize >= MEMORY_FREE_BYTES_MIN) {
+            Self::plan_in(Path::new(MEMORY_DIRECTORY), machines, media)
+        } else {
+            Self::plan(machines, media)
+        }
+    }
+
+    fn plan_in(parent: &Path, machines: usize, media: &[Medium]) -> anyhow::Result<Option<Self>> {
         if let Some(reason) = media.iter().find_map(|it| it.unavailable()) {
             clients::skip(
                 std::thread::current().name().unwrap_or("a test with disks"),
@@ -38,7 +57,7 @@ impl DiskStore {
             );
             return Ok(None);
         }
-        let nodes = Nodes::plan(0, None)?;
+        let nodes = Nodes::plan_in(parent, 0, None)?;
         let mut store = Self {
             disks: Vec::new(),
             data: Vec::new(),
@@ -163,6 +182,11 @@ impl DiskStore {
         let admin = self.running_admin()?;
         settle::until(ready_deadline(), async || {
             let disks: Vec<Value> = admin.get("/v1/disks")?;
+            // Until the node's first report, which has the error counts, the states are those from before its restart.
+            ensure!(
+                self.disks.len() > 1 || disks.iter().any(|it| it["errors"].is_u64()),
+                "the node has not reported its disks"
+            );
             let online = disks.iter().filter(|it| it["state"] == "online").count();
             ensure!(
                 online == count,

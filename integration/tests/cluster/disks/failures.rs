@@ -4,6 +4,7 @@ use anyhow::{Context as _, ensure};
 use rand::seq::{IndexedRandom as _, index};
 use serde_json::Value;
 use ullage_integration::disks::{DiskStore, Ledger, Medium};
+use ullage_integration::nodes::NODE_PORT;
 use ullage_integration::retry::Fault;
 use ullage_integration::{process, seed, settle};
 
@@ -150,12 +151,16 @@ async fn one_machine_grows_into_three_that_survive_the_first() -> anyhow::Result
     let Some(mut store) = DiskStore::plan(1, &[Medium::MOUNT; 6])? else {
         return Ok(());
     };
+    // A server without --address changes its address when it grows. Concurrent tests cannot share the default one.
+    let [alone, grown] = [9, 1].map(|number| format!("{}:{NODE_PORT}", store.nodes.ip(number)));
+    store.set_flag(0, "--address", alone);
     let mut ledger = start_under_load(&mut store, 0, seed).await?;
     ledger.expect_fault(Fault::Restart);
     store.stop(0).await?;
     ledger.stop_load().await?;
     let peers = store.nodes.peers();
     store.set_flag(0, "--peers", peers);
+    store.set_flag(0, "--address", grown);
     store.start().await?;
     ledger.write(&store.s3(0).retrying(Fault::Restart)).await?;
 

@@ -9,6 +9,7 @@ use ullage_integration::content::Content;
 use ullage_integration::disks::{BUCKET, DiskStore, Ledger, Medium};
 use ullage_integration::http1::{Body, http_get};
 use ullage_integration::nodes::NODE_PORT;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::Request;
 use ullage_integration::{metrics, settle};
 
@@ -117,7 +118,7 @@ async fn report_follows_the_stored_data_while_a_store_grows_and_loses_a_disk() -
     protection_when(&store, |it| it.data.disks == 2).await?;
 
     store.disk(0, 5).die()?;
-    ledger.put(&s3, 1 << 20).await?;
+    ledger.put(&s3.retrying(Fault::FailedDisk), 1 << 20).await?;
     let degraded = protection_when(&store, |it| it.disks_online == 5).await?;
     assert_eq!(
         (degraded.data.disks, degraded.written_as.as_deref()),

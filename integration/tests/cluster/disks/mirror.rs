@@ -90,7 +90,8 @@ async fn rebuilds_empty_older_and_damaged_data_after_kills_under_load() -> anyho
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mirrors_the_first_write_and_reports_a_missing_mirror() -> anyhow::Result<()> {
-    let mut store = DiskStore::plan(1, &[Medium::Directory])?.context("directories are always available")?;
+    let mut store =
+        DiskStore::plan_in_memory(1, &[Medium::Directory])?.context("directories are always available")?;
     store.start_machine(0).await?;
     let mut ledger = Ledger::create(&store.s3(0), 1).await?;
     ledger.put(&s3(&store), INLINE_BYTES).await?;
@@ -111,6 +112,7 @@ async fn mirrors_the_first_write_and_reports_a_missing_mirror() -> anyhow::Resul
     );
     fs::remove_file(obstacle)?;
     store.wait_for_no_finding(0, DEGRADED).await?;
+    wait_for_mirrors(&store, 1, None).await?;
     store.lose_data(0)?;
     restart(&mut store, &mut ledger).await
 }
@@ -121,6 +123,8 @@ async fn uses_a_dropped_mirror_only_if_the_operator_accepts_the_loss() -> anyhow
     let dropped = wait_for_mirrors(&store, 1, None).await?[0];
     let kept = ledger.put(&s3(&store), INLINE_BYTES).await?;
     store.disk(0, dropped).unmount()?;
+    // Until the node notices that, it keeps adding the disk to its views, which changes the counts below.
+    store.wait_for_log(0, "no disk is mounted").await?;
     let current = wait_for_mirrors(&store, 1, Some(dropped)).await?[0];
     let lost = ledger.put(&s3(&store), INLINE_BYTES).await?;
     let open = fs::read_dir(format!("/proc/{}/fd", store.machine(0).daemon.pid()?))?;
@@ -251,7 +255,7 @@ async fn renews_a_mirror_on_a_full_disk() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replaces_a_hung_mirror_and_a_drained_one() -> anyhow::Result<()> {
-    let Some(mut store) = DiskStore::plan(1, &[Medium::Fuse; 3])? else {
+    let Some(mut store) = DiskStore::plan_in_memory(1, &[Medium::Fuse; 3])? else {
         return Ok(());
     };
     store.start().await?;
@@ -366,9 +370,18 @@ async fn repairs_silent_damage_in_a_mirror_and_in_a_running_replica() -> anyhow:
 }
 
 async fn start(disks: usize) -> anyhow::Result<(DiskStore, Ledger)> {
-    let mut store =
-        DiskStore::plan(1, &vec![Medium::Directory; disks])?.context("directories are always available")?;
+    let mut store = DiskStore::plan_in_memory(1, &vec![Medium::Directory; disks])?
+        .context("directories are always available")?;
     store.start().await?;
+    // A disk without a mirror may get its first view after it has come online.
+    settle::until(settle::deadline(), async || {
+        for disk in 0..disks {
+            let view = metadata(&store, disk).join("view");
+            ensure!(fs::metadata(&view)?.len() > 0, "{view:?} is empty");
+        }
+        Ok(())
+    })
+    .await?;
     let ledger = Ledger::create(&store.s3(0), 1).await?;
     Ok((store, ledger))
 }

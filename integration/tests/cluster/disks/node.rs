@@ -55,6 +55,8 @@ async fn wait_for_state(store: &DiskStore, disk: usize, state: &str, cause: &str
         let matches = |it: &Value| {
             it["path"].as_str() == path.to_str()
                 && it["state"] == state
+                // Without the node's report, which has the error count, the state may be from before a restart.
+                && (state != "online" || it["errors"].is_u64())
                 && it["cause"].to_string().contains(cause)
         };
         ensure!(
@@ -74,7 +76,8 @@ async fn one_object(store: &DiskStore) -> anyhow::Result<Ledger> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_command_creates_a_store_and_never_a_second_one() -> anyhow::Result<()> {
-    let mut store = directories(2)?;
+    let mut store =
+        DiskStore::plan_in_memory(1, &[Medium::Directory; 2])?.context("directories need no privileges")?;
     let secret_file = store.nodes.secret_file.clone();
     let other_secret = secret_file.with_extension("other");
     fs::rename(&secret_file, &other_secret)?;
@@ -341,6 +344,10 @@ async fn disk_that_becomes_read_only_is_reported_read_and_drained() -> anyhow::R
 
     run(&mut init(&store.path(0, 2))?)?;
     store.wait_for_disks(2).await?;
+    // Changes were refused while neither of the first two disks could be written.
+    store
+        .wait_for_no_finding(0, "metadata_mirror_unreachable")
+        .await?;
     admin.run(&["disk", "drain", "--no-wait", &store.name(0, 0)])?;
     wait_for_state(&store, 0, "removed", "").await?;
     ensure!(store.vendor(0, 2)?.room.used > 0, "the new disk has no copy");
@@ -379,13 +386,17 @@ async fn hung_disk_blocks_neither_the_start_nor_the_exit() -> anyhow::Result<()>
     run(Command::new("sh")
         .arg("-c")
         .arg(format!("kill -HUP {}", standalone.pid()?)))?;
-    ensure!(
-        Admin::for_standalone(&standalone)?
-            .status()?
-            .finding("vendor_offline")
-            .is_some()
-    );
-    ensure!(standalone.log()?.contains("does not respond"));
+    settle::until(settle::deadline(), async || {
+        let status = Admin::for_standalone(&standalone)?.status()?;
+        ensure!(
+            status.finding("vendor_offline").is_some(),
+            "{:?}",
+            status.findings
+        );
+        ensure!(standalone.log()?.contains("does not respond"));
+        Ok(())
+    })
+    .await?;
     standalone.stop().await
 }
 
