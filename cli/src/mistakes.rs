@@ -20,8 +20,19 @@ pub fn explain(error: &clap::Error) -> Option<String> {
 
     let root = Arguments::command();
     let (mut command, mut path) = (&root, "ullage".to_owned());
-    for word in before {
-        if let Some(subcommand) = command.find_subcommand(word) {
+    let mut leading = before.iter();
+    let mut flags = Vec::from_iter(root.get_arguments());
+    while let Some(word) = leading.next() {
+        if let Some(name) = word.strip_prefix("--") {
+            // A flag's value may have the name of a subcommand.
+            if flags
+                .iter()
+                .any(|flag| flag.get_long() == Some(name) && flag.get_action().takes_values())
+            {
+                leading.next();
+            }
+        } else if let Some(subcommand) = command.find_subcommand(word) {
+            flags.extend(subcommand.get_arguments());
             command = subcommand;
             path = format!("{path} {}", command.get_name());
         }
