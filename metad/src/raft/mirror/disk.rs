@@ -8,16 +8,13 @@ use std::fs::{self, File};
 use std::io::{self, Cursor, Read, Seek, SeekFrom};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-/// How long commits wait for a disk.
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The same for a disk that has recovered from a timeout. It was only busy, and each new mirror would add to its load.
-/// It is shorter than the timeout of a gateway's request.
-const SLOW_COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long commits wait for a disk. A busy spinning disk can take seconds, and each new mirror would add to its load. It is shorter
+/// than the timeout of a gateway's request.
+pub(super) const COMMIT_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long all other work waits for a disk that makes no progress.
 pub(super) const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSES_AHEAD: usize = 4;
@@ -31,7 +28,6 @@ pub(super) struct Disk {
     /// The `--disk` path.
     pub(super) path: String,
     abandoned: Arc<Mutex<Vec<Weak<()>>>>,
-    has_timed_out: Arc<AtomicBool>,
 }
 
 impl Disk {
@@ -50,13 +46,6 @@ impl Disk {
         let mut abandoned = self.abandoned.lock();
         abandoned.retain(|thread| thread.strong_count() > 0);
         !abandoned.is_empty()
-    }
-
-    pub(super) fn commit_timeout(&self) -> Duration {
-        match self.has_timed_out.load(Ordering::Relaxed) && !self.is_hung() {
-            true => SLOW_COMMIT_TIMEOUT,
-            false => COMMIT_TIMEOUT,
-        }
     }
 
     /// Starts `work` on [`Self::directory`].
@@ -149,7 +138,6 @@ impl<T> Call<T> {
             Err(RecvTimeoutError::Disconnected) => Err(io::Error::other("the disk's thread has stopped")),
             Err(RecvTimeoutError::Timeout) => {
                 self.disk.abandoned.lock().push(thread);
-                self.disk.has_timed_out.store(true, Ordering::Relaxed);
                 Err(io::Error::new(
                     io::ErrorKind::TimedOut,
                     "the disk does not respond",
@@ -194,26 +182,4 @@ pub(super) fn is_solid_state(path: &Path) -> io::Result<bool> {
         );
         fs::read(file).is_ok_and(|flag| flag.starts_with(b"0"))
     }))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{COMMIT_TIMEOUT, Disk, Instant, SLOW_COMMIT_TIMEOUT, io, sync_channel};
-
-    #[test]
-    fn commits_wait_longer_for_a_disk_that_has_recovered_from_a_timeout() {
-        let disk = Disk::default();
-        assert_eq!(disk.commit_timeout(), COMMIT_TIMEOUT);
-        let (resume, resumed) = sync_channel::<()>(1);
-        let call = disk.call(move |_| resumed.recv().map_err(io::Error::other));
-        assert!(call.wait_until(Instant::now()).is_err());
-        assert_eq!(disk.commit_timeout(), COMMIT_TIMEOUT);
-
-        resume.send(()).unwrap();
-        call.wait().unwrap();
-        while disk.is_hung() {
-            std::thread::yield_now();
-        }
-        assert_eq!(disk.commit_timeout(), SLOW_COMMIT_TIMEOUT);
-    }
 }

@@ -1,6 +1,6 @@
 //! The open mirrors and the known disks, and the only way to change which mirrors are current: [`State::publish`].
 
-use super::disk::{Disk, is_solid_state};
+use super::disk::{COMMIT_TIMEOUT, Disk, is_solid_state};
 use super::files::log_allowance;
 use super::view::{DiskView, LocalViews, Origin, View};
 use super::writer::Writer;
@@ -98,10 +98,7 @@ impl State {
         let failed: Vec<_> = self
             .writers
             .iter_mut()
-            .filter_map(|(vendor, writer)| {
-                let timeout = writer.mirror.disk.commit_timeout();
-                Some((*vendor, writer.wait(since, timeout).err()?))
-            })
+            .filter_map(|(vendor, writer)| Some((*vendor, writer.wait(since, COMMIT_TIMEOUT).err()?)))
             .collect();
         for (vendor, error) in failed {
             self.drop_mirror(vendor, &error);
@@ -208,7 +205,7 @@ impl State {
         let mut reached = BTreeSet::new();
         for (vendor, call) in calls {
             let known = self.disks.entry(vendor).or_default();
-            match call.wait_until(since + known.disk.commit_timeout()) {
+            match call.wait_until(since + COMMIT_TIMEOUT) {
                 Ok(Some(medium)) => {
                     known.medium = medium;
                     reached.insert(vendor);
