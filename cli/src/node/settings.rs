@@ -51,7 +51,7 @@ settings! {
         #[setting(File, required)]
         pub secret_file: PathBuf,
         /// A disk, which is a failure domain of its own: `PATH[,capacity=SIZE][,keep_free=SIZE|PERCENT][,class=NAME]`. Repeat the flag for
-        /// each disk (in the variable, separate disks with `;`). The options are those of `device`.
+        /// each disk (in the variable, separate disks with `;`). The options are those of `device`, which the node uses by default.
         ///
         /// A file has a list of such strings, or `[[disk]]` tables. See [Run a single server](../getting-started/single-server.md).
         #[setting(Disks)]
