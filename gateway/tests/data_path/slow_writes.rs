@@ -18,6 +18,7 @@ use ullage_model::fat::trust::TrustCommand;
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::VendorId;
 use ullage_model::namespace::request::Conditions;
+use ullage_model::reply::Reply;
 use ullage_model::traffic::TrafficReport;
 use ullage_model::units::stored_bytes;
 
@@ -229,7 +230,8 @@ async fn write_waits_for_a_slow_disk_beyond_the_quorum() {
                 characteristics: row.characteristics,
                 devices: row.devices,
             };
-            harness.metad.apply(&Command::RegisterVendor(request)).await;
+            let reply = harness.metad.command(&Command::RegisterVendor(request)).await;
+            assert_eq!(reply, Reply::Vendor(row.vendor));
         }
     };
     let links = [NetworkLink::LOCAL, NetworkLink::LOCAL, SLOW];
