@@ -100,9 +100,7 @@ fn describe(layout: Layout, losses: [usize; 3], usable_bytes: u64) -> String {
         .into_iter()
         .zip(["disk", "machine", "zone"])
         .filter(|(number, _)| *number > 0);
-    let losses: Vec<String> = losses
-        .map(|(number, domain)| count(number, domain))
-        .collect();
+    let losses: Vec<String> = losses.map(|(number, domain)| count(number, domain)).collect();
     format!(
         "{layout} ({} usable; {} may fail)",
         format_bytes(usable_bytes),
