@@ -46,6 +46,7 @@ mod prices;
 mod races;
 mod random_damage;
 mod rebalancing;
+mod recovery;
 mod repair;
 mod reservation_failover;
 mod reservation_rules;

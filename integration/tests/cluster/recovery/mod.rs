@@ -1,0 +1,1 @@
+//! Backups on vendors, restores from them, the deletion delay and `bucket recover`.
