@@ -10,6 +10,7 @@ use crate::rebuild::{RebuildOrder, RebuildReport};
 use crate::registration::AgentInstance;
 use crate::repair::{OffloadRequest, QuarantineUsage, ScrubState, SendOrder, SendResult, ShutdownApproval};
 use crate::scrub::{ScrubAges, ScrubOrders, ScrubReport};
+use crate::vendor_backup::{BackupOrders, BackupReport};
 use crate::witness::{WitnessOrders, WitnessReport};
 use serde::{Deserialize, Serialize};
 use ullage_model::cluster_time::ClusterTime;
@@ -118,6 +119,8 @@ pub struct Heartbeat {
     pub witness: WitnessReport,
     /// Distinguishes the agent from its clones. `None` in a standalone store, and before format level 8.
     pub instance: Option<AgentInstance>,
+    /// The backups of the metadata that it stores. Empty before format level 8.
+    pub backup: BackupReport,
 }
 
 impl Heartbeat {
@@ -151,6 +154,7 @@ impl Heartbeat {
             scrub_ages: ScrubAges::default(),
             witness: WitnessReport::default(),
             instance: None,
+            backup: BackupReport::default(),
         }
     }
 }
@@ -241,6 +245,8 @@ pub struct HeartbeatReply {
     pub compare_delay_ms: u64,
     /// What the vendor must remember of the metadata's history. Empty before format level 8.
     pub witness: WitnessOrders,
+    /// The vendor's part in the backup of the metadata. Empty before format level 8.
+    pub backup: BackupOrders,
 }
 
 versioned!(

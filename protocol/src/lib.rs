@@ -37,4 +37,5 @@ pub mod registration;
 pub mod repair;
 pub mod routes;
 pub mod scrub;
+pub mod vendor_backup;
 pub mod witness;

@@ -82,6 +82,8 @@ pub const EVALUATE_COPIES: &str = "/v1/vendor/judge";
 pub const COMPARE: &str = "/v1/vendor/compare";
 /// `OfferRequest` → `OfferReply`.
 pub const OFFER: &str = "/v1/vendor/offer";
+/// `BackupPoll` → `BackupPollReply`. It is never forwarded, and a node that is restoring serves it too.
+pub const BACKUP_POLL: &str = "/v1/vendor/backup";
 /// `EmptyMessage` → `OwnStatus`.
 pub const OWN_STATUS: &str = "/v1/vendor/status";
 /// `EarningsRequest` → `EarningsPage`.

@@ -9,6 +9,7 @@ use crate::outbound::GatewayPorts;
 use crate::rebuild::{RebuildOrder, RebuildReport};
 use crate::repair::{OffloadRequest, QuarantineUsage, ScrubState, SendOrder, SendResult, ShutdownApproval};
 use crate::scrub::{ScrubAges, ScrubOrders, ScrubReport};
+use crate::vendor_backup::{BackupOrders, BackupReport};
 use crate::witness::{WitnessOrders, WitnessReport};
 use serde::{Deserialize, Serialize};
 use ullage_model::cluster_time::ClusterTime;
@@ -296,7 +297,7 @@ extends!(Heartbeat7 {
     leaving, quarantined, incarnation, audits, disks, scrubs, traffic, line, rebuilds, compared, is_unready
 } by Heartbeat {
     faults: DeviceFaultReport::default(), scrub_ages: ScrubAges::default(), witness: WitnessReport::default(),
-    instance: None
+    instance: None, backup: BackupReport::default()
 });
 follows!(Heartbeat after Heartbeat7, level LINEAGE_LEVEL);
 
@@ -305,6 +306,6 @@ extends!(HeartbeatReply7 {
     send, leave, quarantine_ends, founded, audits, receipts, findings, scrubs, gateways, urgent, rebuild,
     lost_chunks, compare_delay_ms
 } by HeartbeatReply {
-    witness: WitnessOrders::default()
+    witness: WitnessOrders::default(), backup: BackupOrders::default()
 });
 follows!(HeartbeatReply after HeartbeatReply7, level LINEAGE_LEVEL);
