@@ -15,7 +15,8 @@ mod write;
 pub use chain::{BackupSource, Chain};
 pub use format::{BackupPosition, FILE_EXTENSION, Header, HistoryMark};
 pub use log_segment::{LogSegment, LogSegmentHeader};
-pub use read::{Reader, StreamVerifier, Summary, TAIL_BYTES};
+pub use read::{Decoder, Reader, StreamVerifier, Summary, TAIL_BYTES};
+pub(crate) use write::Encoder;
 pub use write::write;
 
 /// The log target for the progress of backups and restores, which is shown by default.

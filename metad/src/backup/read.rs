@@ -4,6 +4,7 @@
 use super::BackupError;
 use super::format::{BLOCK_BYTES_MAX, BLOCK_HEAD_BYTES, END, FIRST_LINE, HEADER, Header, MAGIC, ROWS};
 use bytes::Bytes;
+use std::collections::VecDeque;
 use std::io::{ErrorKind, Read};
 use ullage_model::store::{Change, Column};
 
@@ -105,9 +106,7 @@ impl<R: Read> Reader<R> {
                 let mut more = [0];
                 match self.input.read(&mut more)? {
                     0 => Ok(None),
-                    _ => Err(BackupError::Corrupt(
-                        "unexpected data after the last block".to_owned(),
-                    )),
+                    _ => Err(trailing_data()),
                 }
             }
             END => Err(BackupError::Corrupt(
@@ -152,6 +151,82 @@ impl<R: Read> Reader<R> {
         self.read.bytes += bytes.len() as u64;
         Ok(())
     }
+}
+
+/// A [`Reader`] for a backup that arrives in pieces of any size.
+#[derive(Debug, Default)]
+pub struct Decoder {
+    /// The input until the header is complete.
+    start: VecDeque<u8>,
+    reader: Option<Reader<VecDeque<u8>>>,
+    is_complete: bool,
+}
+
+impl Decoder {
+    /// Buffers `bytes` until [`Decoder::rows`] consumes them.
+    pub fn push(&mut self, bytes: &[u8]) {
+        match &mut self.reader {
+            Some(reader) => reader.input.extend(bytes),
+            None => self.start.extend(bytes),
+        }
+    }
+
+    /// Returns `None` if more input is needed.
+    ///
+    /// # Errors
+    /// See [`Reader::open`].
+    pub fn header(&mut self) -> Result<Option<&Header>, BackupError> {
+        if self.reader.is_none() && has_block(&self.start, FIRST_LINE.len()) {
+            self.reader = Some(Reader::open(std::mem::take(&mut self.start))?);
+        }
+        Ok(self.reader.as_ref().map(Reader::header))
+    }
+
+    /// Returns the next block of rows, or `None` if more input is needed or the backup is complete.
+    ///
+    /// # Errors
+    /// Fails if the backup is corrupt.
+    pub fn rows(&mut self) -> Result<Option<Vec<Change>>, BackupError> {
+        self.header()?;
+        match &mut self.reader {
+            Some(reader) if self.is_complete && !reader.input.is_empty() => Err(trailing_data()),
+            Some(reader) if has_block(&reader.input, 0) => {
+                let rows = reader.rows()?;
+                self.is_complete = rows.is_none();
+                Ok(rows)
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Whether the digest at the end has been verified.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
+    #[must_use]
+    pub fn read_so_far(&self) -> Summary {
+        self.reader
+            .as_ref()
+            .map(|reader| reader.read.clone())
+            .unwrap_or_default()
+    }
+}
+
+/// Whether `input` has enough bytes to read or reject the block at `offset`.
+fn has_block(input: &VecDeque<u8>, offset: usize) -> bool {
+    input
+        .len()
+        .checked_sub(offset + BLOCK_HEAD_BYTES)
+        .is_some_and(|available| {
+            let stored = u32::from_be_bytes(std::array::from_fn(|at| input[offset + 1 + at])) as usize;
+            stored <= available || stored > BLOCK_BYTES_MAX
+        })
+}
+
+fn trailing_data() -> BackupError {
+    BackupError::Corrupt("unexpected data after the last block".to_owned())
 }
 
 /// Parses the rows in a block. Returns `None` if the block is malformed or names an unknown column.
@@ -237,7 +312,7 @@ impl StreamVerifier {
 
 #[cfg(test)]
 mod tests {
-    use super::{Reader, StreamVerifier};
+    use super::{Decoder, Reader, StreamVerifier};
     use crate::backup::{BackupError, Header, write};
     use bytes::Bytes;
     use ullage_model::cluster_time::WallTime;
@@ -318,6 +393,18 @@ mod tests {
             assert_eq!(read(&bytes).unwrap(), table);
             for piece in [1, 40, 41, 42, 4096, bytes.len()] {
                 verify_stream(&bytes, piece).unwrap();
+                let mut decoder = Decoder::default();
+                let mut decoded = Memory::default();
+                for piece in bytes.chunks(piece) {
+                    assert!(!decoder.is_complete());
+                    decoder.push(piece);
+                    while let Some(rows) = decoder.rows().unwrap() {
+                        decoded.apply(rows);
+                    }
+                }
+                assert!(decoder.is_complete() && decoded == table);
+                decoder.push(b"\n");
+                assert!(decoder.rows().is_err());
             }
         }
     }

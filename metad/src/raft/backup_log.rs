@@ -5,12 +5,13 @@
 //! one segment is applied at a time.
 
 use super::digest::{self, Digest};
+use super::hot::{HotRead, HotRows};
 use super::log_store::PurgeMark;
 use super::machine::{Machine as _, ModelMachine};
 use super::types::{decode, decode_entry};
-use crate::backup::{Chain, Header, LogSegment, Summary};
+use crate::backup::{BackupError, Chain, Decoder, Header, LogSegment, Summary};
 use crate::error::Error;
-use crate::store::{Budget, LogDatabase, Seed, StateDatabase, StateWrite};
+use crate::store::{Budget, BulkLoad, LogDatabase, Seed, StateDatabase, StateWrite, run_blocking};
 use bytes::Bytes;
 use openraft::EntryPayload;
 use std::ops::Range;
@@ -19,13 +20,13 @@ use ullage_model::store::{Change, Overlay};
 
 /// How much of the log is read from disk at once.
 const READ_BYTES: usize = 4 * 1024 * 1024;
-/// The number of entries whose changes are written together.
-const BATCH_ENTRIES: usize = 256;
+/// Changes are written once they affect this many rows.
+const BATCH_ROWS: usize = 4096;
 /// The size of the block cache, and of the write buffers, during a verification.
 const VERIFY_MEMORY_BYTES: usize = 64 * 1024 * 1024;
 
 /// How much of a chain has been applied.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Replayed {
     /// Describes the resulting state.
     pub header: Header,
@@ -33,7 +34,114 @@ pub struct Replayed {
     pub segments: u64,
 }
 
-/// Replays `chain` into a new database in `scratch`, which the caller deletes afterwards.
+/// A replay whose input is pushed to it: first a full backup, then segments. It occupies a thread only during a step.
+#[derive(Debug)]
+pub struct Replay(Box<ReplayState>);
+
+#[derive(Debug)]
+struct ReplayState {
+    seed: Seed,
+    decoder: Decoder,
+    load: BulkLoad,
+    hot: HotRows,
+    done: Replayed,
+}
+
+impl Replay {
+    #[must_use]
+    pub fn new(seed: Seed) -> Self {
+        Self(Box::new(ReplayState {
+            load: seed.bulk_load(),
+            seed,
+            decoder: Decoder::default(),
+            hot: HotRows::default(),
+            done: Replayed::default(),
+        }))
+    }
+
+    /// Loads the next bytes of the full backup.
+    ///
+    /// # Errors
+    /// Fails if the backup is damaged or too new, or if the database cannot be written.
+    pub async fn load(self, bytes: Bytes) -> Result<Self, String> {
+        self.step(move |state| state.load(&bytes)).await
+    }
+
+    /// Applies `segments`, except for the entries that are applied already.
+    ///
+    /// # Errors
+    /// Fails if the full backup is incomplete, an entry is missing, or the result differs from the cluster's state.
+    pub async fn apply(self, segments: Vec<LogSegment>) -> Result<Self, String> {
+        self.step(move |state| {
+            state.check_loaded()?;
+            for segment in segments {
+                advance(
+                    state.seed.rows(),
+                    &mut state.hot,
+                    &mut state.done.header,
+                    &segment,
+                )?;
+                state.done.segments += 1;
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    #[must_use]
+    pub fn progress(&self) -> &Replayed {
+        &self.0.done
+    }
+
+    #[must_use]
+    pub fn rows(&self) -> &StateDatabase {
+        self.0.seed.rows()
+    }
+
+    /// # Errors
+    /// Fails if the full backup is incomplete.
+    pub fn finish(self) -> Result<(Seed, Replayed), String> {
+        self.0.check_loaded()?;
+        let ReplayState { seed, done, .. } = *self.0;
+        Ok((seed, done))
+    }
+
+    async fn step(
+        mut self,
+        work: impl FnOnce(&mut ReplayState) -> Result<(), String> + Send + 'static,
+    ) -> Result<Self, String> {
+        let blocks = self.rows().blocks();
+        let step = run_blocking(blocks, move || work(&mut self.0).map(|()| self));
+        step.await.map_err(message)?
+    }
+}
+
+impl ReplayState {
+    fn load(&mut self, bytes: &[u8]) -> Result<(), String> {
+        self.decoder.push(bytes);
+        if let Some(header) = self.decoder.header().map_err(message)? {
+            self.done.header.clone_from(header);
+        }
+        while let Some(rows) = self.decoder.rows().map_err(message)? {
+            self.load.add(self.seed.rows(), rows).map_err(message)?;
+        }
+        self.done.full = self.decoder.read_so_far();
+        if self.decoder.is_complete() {
+            self.hot = finish_load(&mut self.load, self.seed.rows())?;
+        }
+        Ok(())
+    }
+
+    fn check_loaded(&self) -> Result<(), String> {
+        if self.decoder.is_complete() {
+            Ok(())
+        } else {
+            Err(message(BackupError::Truncated(self.done.full.bytes)))
+        }
+    }
+}
+
+/// Replays `chain` into a new database in `scratch`, and deletes that database.
 ///
 /// # Errors
 /// A message that names the file that cannot be read or applied.
@@ -43,16 +151,18 @@ pub fn verify_chain(
     progress: &mut dyn FnMut(&Replayed),
 ) -> Result<Replayed, String> {
     let budget = Budget::new(VERIFY_MEMORY_BYTES, VERIFY_MEMORY_BYTES);
-    let seed = Seed::create(scratch, &budget).map_err(|error| error.to_string())?;
-    replay(chain, seed.rows(), progress)
+    let seed = Seed::create(scratch, &budget).map_err(message)?;
+    replay(chain, &seed, progress)
 }
 
-/// Loads `chain` into the empty database `rows`.
+/// Loads `chain` into the empty database `seed`.
 pub(super) fn replay(
     mut chain: Chain,
-    rows: &StateDatabase,
+    seed: &Seed,
     progress: &mut dyn FnMut(&Replayed),
 ) -> Result<Replayed, String> {
+    let rows = seed.rows();
+    let mut load = seed.bulk_load();
     let mut done = Replayed {
         header: chain.full.header().clone(),
         full: Summary::default(),
@@ -65,12 +175,13 @@ pub(super) fn replay(
             .map_err(|error| format!("{}: {error}", chain.name))?;
         done.full = chain.full.read_so_far().clone();
         let Some(changes) = block else { break };
-        write(rows, changes).map_err(|error| error.to_string())?;
+        load.add(rows, changes).map_err(message)?;
         progress(&done);
     }
+    let mut hot = finish_load(&mut load, rows)?;
     for segment in chain.segments {
         let (name, segment) = segment?;
-        advance(rows, &mut done.header, &segment)
+        advance(rows, &mut hot, &mut done.header, &segment)
             .map_err(|reason| format!("cannot apply {name}: {reason}"))?;
         done.segments += 1;
         progress(&done);
@@ -78,8 +189,22 @@ pub(super) fn replay(
     Ok(done)
 }
 
+fn finish_load(load: &mut BulkLoad, rows: &StateDatabase) -> Result<HotRows, String> {
+    load.flush(rows).map_err(message)?;
+    HotRows::load(rows, 0).map_err(message)
+}
+
+fn message(error: impl ToString) -> String {
+    error.to_string()
+}
+
 /// Applies the entries of `segment` that follow `state`, and updates `state`.
-fn advance(rows: &StateDatabase, state: &mut Header, segment: &LogSegment) -> Result<(), String> {
+fn advance(
+    rows: &StateDatabase,
+    hot: &mut HotRows,
+    state: &mut Header,
+    segment: &LogSegment,
+) -> Result<(), String> {
     let overlap = state.log_index.checked_sub(segment.header.after);
     let overlap = overlap.ok_or_else(|| format!("log entry {} is missing", state.log_index + 1))?;
     let entries = usize::try_from(overlap)
@@ -88,8 +213,8 @@ fn advance(rows: &StateDatabase, state: &mut Header, segment: &LogSegment) -> Re
     let Some(entries @ [_, ..]) = entries else {
         return Ok(());
     };
-    let before = blake3::Hash::from_hex(&state.changes).map_err(|error| error.to_string())?;
-    let digest = apply(rows, state.log_index, before.into(), entries).map_err(|error| error.to_string())?;
+    let before = blake3::Hash::from_hex(&state.changes).map_err(message)?;
+    let digest = apply(rows, hot, state.log_index, before.into(), entries).map_err(message)?;
     let (changes, source) = (hex::encode(digest), &segment.header.state);
     if segment.is_current() && changes != source.changes {
         return Err(format!(
@@ -109,13 +234,20 @@ fn advance(rows: &StateDatabase, state: &mut Header, segment: &LogSegment) -> Re
 /// Applies the `entries` that follow `index`, and returns the new digest.
 pub(super) fn apply(
     rows: &StateDatabase,
+    hot: &mut HotRows,
     mut index: u64,
     mut digest: Digest,
     entries: &[Bytes],
 ) -> Result<Digest, Error> {
-    for batch in entries.chunks(BATCH_ENTRIES) {
-        let mut overlay = Overlay::new(rows);
-        for entry in batch {
+    let mut entries = entries.iter();
+    while !entries.as_slice().is_empty() {
+        let mut overlay = Overlay::new(HotRead {
+            hot: &*hot,
+            below: rows,
+        });
+        while overlay.changed_rows() < BATCH_ROWS
+            && let Some(entry) = entries.next()
+        {
             index += 1;
             let changes = if entry.is_empty() {
                 Vec::new()
@@ -125,9 +257,14 @@ pub(super) fn apply(
             digest = digest::extend(&digest, index, &changes);
             overlay.apply(changes);
         }
-        write(rows, overlay.into_changes())?;
+        let batch = StateWrite {
+            changes: overlay.into_changes(),
+            raft: Vec::new(),
+        };
+        rows.write(&batch)?;
+        hot.write_through(batch.changes);
+        rows.flush_tombstones_if_needed()?;
     }
-    rows.flush_tombstones_if_needed()?;
     Ok(digest)
 }
 
@@ -171,7 +308,7 @@ pub(super) fn read(log: &LogDatabase, range: Range<u64>) -> Result<Vec<Bytes>, E
 
 #[cfg(test)]
 mod tests {
-    use super::{Budget, Bytes, Header, LogSegment, Seed, advance, digest};
+    use super::{Budget, Bytes, Header, HotRows, LogSegment, Seed, advance, digest};
     use crate::backup::LogSegmentHeader;
     use ullage_model::cluster_time::{ClusterTime, WallTime};
 
@@ -194,7 +331,14 @@ mod tests {
             },
             entries: vec![Bytes::new(); 2],
         };
-        let from = |index, digest| advance(seed.rows(), &mut state(index, digest), &segment);
+        let from = |index, digest| {
+            advance(
+                seed.rows(),
+                &mut HotRows::default(),
+                &mut state(index, digest),
+                &segment,
+            )
+        };
         assert_eq!(from(5, [1; 32]), Ok(()));
         assert!(from(5, [2; 32]).unwrap_err().contains("differs"));
         assert!(from(3, [1; 32]).unwrap_err().contains("entry 4 is missing"));

@@ -55,7 +55,7 @@ mod golden;
 #[cfg(test)]
 mod tests;
 
-pub use backup_log::{Replayed, verify_chain};
+pub use backup_log::{Replay, Replayed, verify_chain};
 pub use config::{GroupConfig, GroupParts, Peers};
 pub use digest::{DIGEST_EVERY_ENTRIES, Digest, DigestPoints};
 pub(crate) use displacement::{is_recoverable, is_repairable};

@@ -5,6 +5,7 @@
 //! Each part has two backends: files and RocksDB, or an in-memory equivalent for simulations.
 
 mod blocking;
+mod bulk_load;
 pub mod ca_record;
 mod checksums;
 mod directory;
@@ -31,6 +32,7 @@ mod throttled;
 mod verify;
 
 pub use blocking::run_blocking;
+pub use bulk_load::BulkLoad;
 pub use checksums::Checksums;
 pub use directory::DataDirectory;
 pub(crate) use directory::RECOVERED;

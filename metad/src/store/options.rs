@@ -126,6 +126,10 @@ impl Budget {
         self.write_buffers.get_usage()
     }
 
+    pub(super) fn write_buffer_limit(&self) -> usize {
+        self.write_buffers.get_buffer_size()
+    }
+
     /// Returns the current size of the block cache.
     #[must_use]
     pub fn cache_bytes(&self) -> usize {
@@ -305,46 +309,44 @@ pub(super) fn raft_columns(budget: &Budget) -> Vec<ColumnFamilyDescriptor> {
 /// Column families of the state database.
 pub(super) fn state_columns(budget: &Budget) -> Vec<ColumnFamilyDescriptor> {
     let mut columns = raft_columns(budget);
-    columns.extend(Column::ALL.into_iter().map(|name| {
-        let mut options = column(budget, STATE_WRITE_BUFFER_BYTES);
-        if !name.is_hot() {
-            options.set_block_based_table_factory(&large_table_options(budget));
-        }
-        if is_scanned(name) {
-            options.add_compact_on_deletion_collector_factory(
-                DELETION_WINDOW_ENTRIES,
-                DELETION_TRIGGER_ENTRIES,
-                DELETION_RATIO,
-            );
-        }
-        options.set_periodic_compaction_seconds(PERIODIC_COMPACTION_SECONDS);
-        // Nearly every command looks up a row in these columns that does not exist.
-        if matches!(
-            name,
-            Column::Live
-                | Column::Versions
-                | Column::Blobs
-                | Column::Inline
-                | Column::Chunks
-                | Column::Copies
-        ) {
-            options.set_memtable_whole_key_filtering(true);
-            options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_RATIO);
-        }
-        if name == Column::Inline {
-            options.set_periodic_compaction_seconds(INLINE_COMPACTION_SECONDS);
-            options.set_enable_blob_files(true);
-            options.set_min_blob_size(MIN_BLOB_BYTES);
-            options.set_blob_file_size(BLOB_FILE_BYTES);
-            options.set_blob_cache(&budget.cache);
-            options.set_enable_blob_gc(true);
-            options.set_blob_gc_age_cutoff(0.25);
-            options.set_blob_gc_force_threshold(0.5);
-        }
-        if matches!(name, Column::Live | Column::Versions) {
-            compact_rarely(&mut options);
-        }
-        ColumnFamilyDescriptor::new(name.name(), options)
-    }));
     columns
+        .extend(Column::ALL.map(|name| ColumnFamilyDescriptor::new(name.name(), state_column(budget, name))));
+    columns
+}
+
+pub(super) fn state_column(budget: &Budget, name: Column) -> Options {
+    let mut options = column(budget, STATE_WRITE_BUFFER_BYTES);
+    if !name.is_hot() {
+        options.set_block_based_table_factory(&large_table_options(budget));
+    }
+    if is_scanned(name) {
+        options.add_compact_on_deletion_collector_factory(
+            DELETION_WINDOW_ENTRIES,
+            DELETION_TRIGGER_ENTRIES,
+            DELETION_RATIO,
+        );
+    }
+    options.set_periodic_compaction_seconds(PERIODIC_COMPACTION_SECONDS);
+    // Nearly every command looks up a row in these columns that does not exist.
+    if matches!(
+        name,
+        Column::Live | Column::Versions | Column::Blobs | Column::Inline | Column::Chunks | Column::Copies
+    ) {
+        options.set_memtable_whole_key_filtering(true);
+        options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_RATIO);
+    }
+    if name == Column::Inline {
+        options.set_periodic_compaction_seconds(INLINE_COMPACTION_SECONDS);
+        options.set_enable_blob_files(true);
+        options.set_min_blob_size(MIN_BLOB_BYTES);
+        options.set_blob_file_size(BLOB_FILE_BYTES);
+        options.set_blob_cache(&budget.cache);
+        options.set_enable_blob_gc(true);
+        options.set_blob_gc_age_cutoff(0.25);
+        options.set_blob_gc_force_threshold(0.5);
+    }
+    if matches!(name, Column::Live | Column::Versions) {
+        compact_rarely(&mut options);
+    }
+    options
 }

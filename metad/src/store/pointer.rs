@@ -95,6 +95,9 @@ pub(super) fn remove_unreferenced(root: &Path, pointer: Pointer) -> Result<u64, 
         if name == "pointer.new" {
             fs::remove_file(&path).map_err(Error::io("remove", &path))?;
         }
+        if name.starts_with(super::seed::SEED) {
+            remove_tree(&path)?;
+        }
         let Some((kind, number)) = name.split_once('-') else {
             continue;
         };

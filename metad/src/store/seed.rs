@@ -1,8 +1,10 @@
-//! A temporary database that is filled with restored state and then becomes the state of an empty node. It is
-//! stored alongside the node's own database. Leftovers of an interrupted attempt are removed by the next one.
+//! A temporary database that is filled from a backup. It either becomes the state of an empty node, or is read and deleted. It is
+//! stored alongside the node's own database. Leftovers of a crash are removed at the next start.
 
+use super::bulk_load::BulkLoad;
 use super::files::remove_tree;
 use super::incoming::IncomingSnapshot;
+use super::memory::{DiskBehaviour, MemoryDisk, MemoryState};
 use super::options::Budget;
 use super::state::{StateDatabase, StateWrite};
 use super::states::{SnapshotDirectory, States};
@@ -12,17 +14,28 @@ use bytes::Bytes;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// A state database that is being filled.
+/// The name of every seed's directory starts with this.
+pub(super) const SEED: &str = "seed";
+
+/// A state database that is being filled. Dropping it closes the database and then deletes it.
 #[derive(Debug)]
 pub struct Seed {
     database: StateDatabase,
-    path: PathBuf,
+    directory: TemporaryDirectory,
+    /// `None` on a simulated disk.
+    budget: Option<Budget>,
 }
 
 impl States {
     /// Creates an empty seed database.
     pub fn seed(&self, budget: &Budget) -> Result<Seed, Error> {
-        Seed::create(self.root(), budget)
+        Seed::open(self.root().join(SEED), self.blocks().then_some(budget))
+    }
+
+    /// Creates an empty database that shares the memory of the node's own. `purpose` appears in its directory's name.
+    pub fn scratch(&self, purpose: &str) -> Result<Seed, Error> {
+        let name = format!("{SEED}-{purpose}-{}", self.next_number());
+        Seed::open(self.root().join(name), self.budget())
     }
 
     /// Adds Raft's rows to `seed` and turns it into a complete, durable snapshot. Unless it is installed, the
@@ -32,26 +45,58 @@ impl States {
         seed: Seed,
         raft: Vec<(&'static str, Bytes)>,
     ) -> Result<Arc<SnapshotDirectory>, Error> {
-        let Seed { database, path } = seed;
         let changes = Vec::new();
-        database.write(&StateWrite { changes, raft })?;
-        database.flush()?;
-        drop(database);
-        self.received(IncomingSnapshot::open(path)?)
+        seed.database.write(&StateWrite { changes, raft })?;
+        if let Some(image) = seed.database.image() {
+            return self.materialize(image);
+        }
+        seed.database.flush()?;
+        drop(seed.database);
+        self.received(IncomingSnapshot::open(seed.directory.0.clone())?)
     }
 }
 
 impl Seed {
     /// Creates an empty database in a subdirectory of `parent`.
     pub fn create(parent: &Path, budget: &Budget) -> Result<Self, Error> {
-        let path = parent.join("seed");
+        Self::open(parent.join(SEED), Some(budget))
+    }
+
+    fn open(path: PathBuf, budget: Option<&Budget>) -> Result<Self, Error> {
         remove_tree(&path)?;
-        let database = StateDatabase::open(&path, budget, Steps::default())?;
-        Ok(Self { database, path })
+        let directory = TemporaryDirectory(path);
+        let database = match budget {
+            Some(budget) => StateDatabase::open(&directory.0, budget, Steps::default())?,
+            None => {
+                let disk = MemoryDisk::new(0, DiskBehaviour::default(), directory.0.clone());
+                StateDatabase::in_memory(MemoryState::open(&disk), Steps::default())
+            }
+        };
+        Ok(Self {
+            database,
+            directory,
+            budget: budget.cloned(),
+        })
     }
 
     #[must_use]
     pub fn rows(&self) -> &StateDatabase {
         &self.database
+    }
+
+    #[must_use]
+    pub fn bulk_load(&self) -> BulkLoad {
+        BulkLoad::new(self.budget.clone())
+    }
+}
+
+#[derive(Debug)]
+struct TemporaryDirectory(PathBuf);
+
+impl Drop for TemporaryDirectory {
+    fn drop(&mut self) {
+        if let Err(error) = remove_tree(&self.0) {
+            tracing::warn!(%error, "cannot remove a temporary database; it will be removed at the next start");
+        }
     }
 }

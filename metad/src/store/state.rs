@@ -129,6 +129,19 @@ impl StateDatabase {
         }
     }
 
+    /// Whether operations on it may block; see [`super::run_blocking`].
+    #[must_use]
+    pub fn blocks(&self) -> bool {
+        self.rocks().is_some()
+    }
+
+    pub(super) fn rocks(&self) -> Option<&DB> {
+        match &self.backend {
+            Backend::Rocks(db) => Some(db),
+            Backend::Memory(_) => None,
+        }
+    }
+
     /// Returns the current state if the backend is in memory.
     pub(super) fn image(&self) -> Option<Arc<Image>> {
         match &self.backend {
@@ -352,7 +365,7 @@ impl StateDatabase {
     }
 }
 
-fn family<'a>(db: &'a DB, name: &str) -> Result<&'a ColumnFamily, Error> {
+pub(super) fn family<'a>(db: &'a DB, name: &str) -> Result<&'a ColumnFamily, Error> {
     db.cf_handle(name)
         .ok_or_else(|| state_error("use", format!("column family {name} is missing")))
 }

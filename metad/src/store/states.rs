@@ -261,7 +261,7 @@ impl States {
     }
 
     /// Writes `image` to a directory from which it can be sent.
-    fn materialize(&self, image: Arc<Image>) -> Result<Arc<SnapshotDirectory>, Error> {
+    pub(super) fn materialize(&self, image: Arc<Image>) -> Result<Arc<SnapshotDirectory>, Error> {
         let directory = numbered_directory(&self.root, "snapshot", self.next_number());
         directory.obsolete.store(true, Ordering::Release);
         fs::create_dir(&directory.path).map_err(Error::io("create", &directory.path))?;
@@ -288,10 +288,14 @@ impl States {
     /// Returns the size limit of the cache of recently written rows.
     #[must_use]
     pub fn recent_bytes(&self) -> usize {
-        let Backend::Files(budget) = &self.backend else {
-            return RECENT_BYTES_IN_MEMORY;
-        };
-        budget.recent_bytes()
+        self.budget().map_or(RECENT_BYTES_IN_MEMORY, Budget::recent_bytes)
+    }
+
+    pub(super) fn budget(&self) -> Option<&Budget> {
+        match &self.backend {
+            Backend::Files(budget) => Some(budget),
+            Backend::Memory(_) => None,
+        }
     }
 
     #[must_use]
@@ -524,7 +528,7 @@ impl States {
         }))
     }
 
-    fn next_number(&self) -> u64 {
+    pub(super) fn next_number(&self) -> u64 {
         self.next.fetch_add(1, Ordering::Relaxed)
     }
 

@@ -4,6 +4,7 @@ use super::format::{Base, Extent, Mirror};
 use super::writer::{Fault, store};
 use crate::error::Error;
 use crate::raft::backup_log;
+use crate::raft::hot::HotRows;
 use crate::raft::log_store::PurgeMark;
 use crate::raft::state_machine::{APPLIED_ROW, MEMBERSHIP_ROW, RAFT_ROWS};
 use crate::raft::types::{StoredMembership, decode_entry, decode_header, encode};
@@ -43,6 +44,7 @@ pub(super) fn replay(mirror: &Mirror, extent: Extent, target: &Path, pace: &mut 
         log_id: position.log_id,
         length: 0,
     };
+    let mut hot = HotRows::load(&**rows, 0).map_err(Error::from)?;
     let mut commands = Vec::new();
     // The only voter commits whatever it has stored. From a membership with others on, Raft has to decide.
     let mut is_committed = membership.voter_ids().count() == 1;
@@ -73,7 +75,7 @@ pub(super) fn replay(mirror: &Mirror, extent: Extent, target: &Path, pace: &mut 
         }
         if commands.len() >= APPLY_ENTRIES || reader.extent.log_bytes >= extent.log_bytes {
             let after = position.log_id.index - commands.len() as u64;
-            position.digest = backup_log::apply(&rows, after, position.digest, &commands)?;
+            position.digest = backup_log::apply(&rows, &mut hot, after, position.digest, &commands)?;
             commands.clear();
             pace.step()?;
         }
