@@ -184,7 +184,16 @@ impl std::fmt::Debug for InviteReply {
     }
 }
 
+/// A vendor's certificates, which may have expired. A node that is restoring from vendors returns short-lived ones for the
+/// same key and identity, which only the holder of that key can use.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VendorCertificates {
+    /// Each certificate with that of its CA, in DER.
+    pub chains: Vec<(Vec<u8>, Vec<u8>)>,
+}
+
 ullage_model::codec::versioned!(
+    VendorCertificates,
     JoinToken,
     EnrolRequest,
     InviteRequest,

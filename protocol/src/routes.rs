@@ -51,6 +51,8 @@ pub const REPAIR_STATUS: &str = "/v1/upkeep";
 pub const CA_ROTATION: &str = "/v1/ca/rotation";
 /// `CaReport` → `CaReply`. Vendors call it too.
 pub const CA_REPORT: &str = "/v1/ca/report";
+/// `RecoveryRequest` → `RecoveryResponse`.
+pub const RECOVERY_PAGE: &str = "/v1/recovery-page";
 /// `ScrubRequest` → `ScrubResponse`.
 pub const SCRUB: &str = "/v1/scrub";
 /// `ReachabilityReport` → `EmptyMessage`.
@@ -72,6 +74,9 @@ pub const ENROL: &str = "/v1/enrol";
 /// Served by the metadata service for any client: `JoinRequest` → `JoinReply`. The request carries its own
 /// credentials.
 pub const JOIN: &str = "/v1/join";
+/// Served for any client by a node that is restoring from vendors: `VendorCertificates` → `VendorCertificates`. The request
+/// carries its own credentials.
+pub const EXTEND_CERTIFICATE: &str = "/v1/extend-certificate";
 /// Served by the metadata service for vendors: `Registration` → `RegisterReply`.
 pub const REGISTER: &str = "/v1/vendor/register";
 /// `Heartbeat` → `HeartbeatReply`.

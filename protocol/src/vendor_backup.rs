@@ -262,4 +262,10 @@ pub struct BackupOrders {
     pub reserved_bytes: u64,
 }
 
-versioned!(BackupPoll, BackupPollReply, BackupMark);
+/// The marks that a vendor stores on a device, ordered by incarnation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeptMarks {
+    pub marks: Vec<BackupMark>,
+}
+
+versioned!(KeptMarks, BackupPoll, BackupPollReply, BackupMark);

@@ -232,6 +232,32 @@ impl CertificateAuthority {
             ca: self.certificate.clone(),
         })
     }
+
+    /// Reissues a vendor's certificate, which may have expired, for the same key and identity. The new one expires at `until`.
+    ///
+    /// # Errors
+    /// If this CA did not issue `leaf` to a vendor.
+    pub fn extend(&self, leaf: &[u8], until: SystemTime) -> Result<Chain, TrustError> {
+        let what = "cannot extend the certificate";
+        let identity @ Identity::Vendor(_) = crate::identity::of_certificate(leaf)? else {
+            return Err(unusable(what, "it is not a vendor's"));
+        };
+        let (_, parsed) = x509_parser::parse_x509_certificate(leaf).map_err(|error| unusable(what, error))?;
+        let issued = SystemTime::from(parsed.validity().not_before.to_datetime());
+        let ca = self.certificate.clone();
+        crate::tls::verify_chains(
+            &[Chain {
+                leaf: leaf.to_vec(),
+                ca,
+            }],
+            issued,
+        )?;
+        self.issue(
+            identity,
+            parsed.public_key().raw,
+            until + BACKDATED - CERTIFICATE_LIFETIME,
+        )
+    }
 }
 
 // Keeps the key out of logs.

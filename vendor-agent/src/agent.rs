@@ -1,5 +1,6 @@
 //! The agent: it connects the parts, runs their tasks, and is the interface for callers in the same process.
 
+use crate::backup::Backups;
 use crate::config::{Config, DeviceConfig};
 use crate::config_checks::check_config;
 use crate::data_path::ingest::DigestCheck;
@@ -153,6 +154,15 @@ impl Agent {
             &metrics,
             &report,
         );
+        let backups = Backups::new(
+            config.name.clone(),
+            &environment,
+            &storage,
+            &membership,
+            &data_path.traffic,
+            &metrics,
+            &report,
+        );
         let (config, data_path, maintenance) = (Arc::new(config), Arc::new(data_path), Arc::new(maintenance));
         let heartbeats = Arc::new(Heartbeats {
             config: Arc::clone(&config),
@@ -162,6 +172,7 @@ impl Agent {
             membership: Arc::clone(&membership),
             data_path: Arc::clone(&data_path),
             maintenance: Arc::clone(&maintenance),
+            backups,
             metrics,
             report,
         });
@@ -186,9 +197,12 @@ impl Agent {
         mut shutdown: watch::Receiver<bool>,
     ) -> BoxFuture<'static, Result<(), AgentError>> {
         Box::pin(async move {
+            // A restoring node needs the backups before any vendor can register.
+            let mut backups = self.heartbeats.backups.run();
             let mut registered = tokio::select! {
                 biased;
                 registered = self.heartbeats.register() => registered,
+                () = &mut backups => Ok(()),
                 () = stopped(&mut shutdown) => Ok(()),
             };
             if registered.is_ok() && !*shutdown.borrow() {
@@ -210,11 +224,14 @@ impl Agent {
                     () = tasks.auditor.run() => {}
                     () = tasks.offload.run() => {}
                     () = tasks.comparer.run() => {}
+                    () = &mut backups => {}
                     () = self.membership.witness.keep_saving() => {}
                     () = stopped(&mut shutdown) => {}
                 }
             }
             self.stop_accepting();
+            drop(backups);
+            self.heartbeats.backups.shut_down().await;
             self.membership.witness.save().await;
             let closed = self.storage.shut_down().await;
             registered.and(closed)

@@ -37,6 +37,7 @@ use ullage_protocol::agent::{Heartbeat, HeartbeatReply, RegisterReply};
 use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRejection, HopReport};
 use ullage_protocol::rebuild::ShardReadRequest;
 use ullage_protocol::repair::{OfferReply, OfferRequest};
+use ullage_protocol::vendor_backup::{BackupPoll, BackupPollReply};
 use ullage_transport::credentials::WallClock;
 use ullage_transport::network::Network;
 
@@ -71,6 +72,8 @@ pub(crate) struct AgentEnvironment {
     pub(crate) registry: Registry,
     pub(crate) devices: Option<Vec<(String, Arc<dyn Device>)>>,
     pub(crate) workers: Workers,
+    /// The ID in the certificate. A vendor that has lost its data directory has no other until it registers.
+    pub(crate) certified_vendor: Option<VendorId>,
 }
 
 impl Environment {
@@ -85,6 +88,7 @@ impl Environment {
             registry: self.registry,
             devices: self.devices,
             workers: self.workers,
+            certified_vendor: None,
         };
         (self.key_seed, rest)
     }
@@ -191,6 +195,18 @@ pub trait MetadClient: Send + Sync + 'static {
     fn compare(&self, request: CompareRequest) -> BoxFuture<'_, Result<CompareReply, MetadError>>;
     /// Offers quarantined copies of under-replicated chunks, and queries which chunks are under-replicated.
     fn offer(&self, request: OfferRequest) -> BoxFuture<'_, Result<OfferReply, MetadError>>;
+    /// Polls one of [`MetadClient::backup_nodes`] for its next order about backup files.
+    fn poll_backup<'a>(
+        &'a self,
+        _node: &'a str,
+        _poll: BackupPoll,
+    ) -> BoxFuture<'a, Result<BackupPollReply, MetadError>> {
+        Box::pin(async { Ok(BackupPollReply::NotNeeded) })
+    }
+    /// Returns the addresses of the metadata nodes, or one placeholder for implementations that use no addresses.
+    fn backup_nodes(&self) -> Vec<String> {
+        vec![String::new()]
+    }
     /// Returns how much longer than on a local network a heartbeat may currently take.
     fn allowance(&self) -> std::time::Duration {
         std::time::Duration::ZERO

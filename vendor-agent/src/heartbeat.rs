@@ -2,6 +2,7 @@
 //! distributes the leader's orders to them. Responses from an earlier leader, or from an earlier incarnation
 //! of the metadata, are ignored.
 
+use crate::backup::Backups;
 use crate::config::Config;
 use crate::data_path::DataPath;
 use crate::environment::{MetadClient, MetadError, PeerSender};
@@ -55,6 +56,7 @@ pub(crate) struct Heartbeats {
     pub(crate) membership: Arc<Membership>,
     pub(crate) data_path: Arc<DataPath>,
     pub(crate) maintenance: Arc<Maintenance>,
+    pub(crate) backups: Backups,
     pub(crate) metrics: Arc<Metrics>,
     /// Notified to send a heartbeat ahead of its interval.
     pub(crate) report: Arc<Notify>,
@@ -286,6 +288,7 @@ impl Heartbeats {
                 scrub_ages: self.maintenance.scrubber.ages(),
                 witness,
                 instance: None,
+                backup: self.backups.report(),
             },
         )
     }
@@ -406,6 +409,7 @@ impl Heartbeats {
         let Some(update) = self.maintenance.orders.begin_update(&reply) else {
             return false;
         };
+        self.backups.follow(&reply);
         self.membership.time.advance_to(reply.cluster_time);
         self.membership.findings.report(&reply.findings);
         self.data_path.access.tokens.set_issuers(reply.issuers);

@@ -3,9 +3,11 @@
 //!
 //! The agent has four layers, and each uses only those before it: [`storage`] (the disks), `membership` (the
 //! vendor's membership in the cluster), `data_path` (reads and writes) and `maintenance` (background tasks).
+//! [`backup`] stores backups of the metadata, beside `maintenance`.
 //! `heartbeat` connects all of them to the leader, `agent` assembles them, and `run` adds the network.
 
 mod agent;
+pub mod backup;
 mod config;
 mod config_checks;
 mod data_path;
@@ -38,7 +40,7 @@ pub use run::{Host, Service, run};
 pub use show::show;
 pub use storage::device::data_dir::DataDir;
 pub use storage::device::files::hex_of;
-pub use storage::device::key_copy::Identity;
+pub use storage::device::key_copy::{Identity, vendor_name_on};
 pub use storage::device::marker::DeviceMarker;
 pub use storage::listing::{LocalCopy, LocalPiece};
 pub use ullage_transport::health::PUBLIC_ROUTES;

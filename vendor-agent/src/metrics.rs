@@ -41,6 +41,8 @@ pub struct Metrics {
     pub signatures: IntCounter,
     pub in_flight_bytes: IntGauge,
     pub space_bytes: IntGaugeVec,
+    pub backup_bytes: IntGauge,
+    pub backup_traffic_bytes: IntCounterVec,
     pub deletion_backlog: IntGauge,
     pub damaged_copies: IntCounter,
     pub deleted_copies: IntCounter,
@@ -193,6 +195,16 @@ impl Metrics {
             )?,
             in_flight_bytes: gauge("in_flight_bytes", "Bytes of chunks being received or written.")?,
             space_bytes,
+            backup_bytes: gauge(
+                "backup_bytes",
+                "Bytes of metadata backups that this vendor stores.",
+            )?,
+            backup_traffic_bytes: counters(
+                "backup_traffic_bytes_total",
+                "Bytes of metadata backups transferred, by direction.",
+                "direction",
+                &["sent", "received"],
+            )?,
             deletion_backlog: gauge(
                 "erase_backlog_copies",
                 "Copies that have a deletion order and are not deleted yet.",

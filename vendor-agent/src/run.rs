@@ -15,6 +15,7 @@ use crate::data_path::traffic::record_usage;
 use crate::environment::RunEnvironment;
 use crate::error::AgentError;
 use crate::http;
+use crate::membership::extension::extend_when_expiring;
 use crate::membership::readmission::rejoin_when_unknown;
 use crate::membership::renewal::{persist_metad_addresses, renew_certificate_forever};
 use crate::show::serve_listing_socket;
@@ -161,6 +162,13 @@ impl Service {
                 enrolled.enroller.clone(),
                 enrolled.credentials.clone(),
             );
+            let extending = extend_when_expiring(
+                enrolled.credentials.clone(),
+                enrolled.enroller.clone(),
+                Arc::clone(&agent.storage),
+                Arc::clone(&wall),
+            );
+            running.spawn("certificate extension", run_until(stop.clone(), extending));
             let renewing = renew_certificate_forever(
                 enrolled.credentials,
                 enrolled.enroller,

@@ -30,15 +30,21 @@ use ullage_model::fat::query::{CompareReply, CompareRequest, copies_digest};
 use ullage_model::ids::{CopyId, DeviceId};
 use ullage_model::limits::COPIES_PER_BATCH;
 use ullage_protocol::agent::COMPARE_INTERVAL_MS;
+use ullage_protocol::backoff::Backoff;
 
 /// The delay after startup, which allows closed leases to be reconciled first.
 const INITIAL_DELAY: Duration = Duration::from_secs(30);
-/// How often a possible clone checks whether it is ready for its first comparison.
+/// How often a comparison that is due checks whether the vendor is ready.
 const READY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval between two comparisons, unless the leader extends it.
 const COMPARE_INTERVAL: Duration = Duration::from_millis(COMPARE_INTERVAL_MS);
 /// The delay after a comparison that could not be finished.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+/// The same while the leader waits for the comparison after a restore.
+const URGENT_RETRY: Backoff = Backoff {
+    first: Duration::from_millis(500),
+    max: Duration::from_secs(15),
+};
 /// The delay after the first comparison that found quarantined copies. In the meantime other vendors report
 /// their losses, which these copies may be able to replace. It doubles after each further comparison, because
 /// the copies may be kept for weeks.
@@ -47,7 +53,7 @@ const REOFFER_DELAY: Duration = Duration::from_secs(20);
 const PAGE: usize = 4096;
 /// The pause for a heartbeat to report some missing copies, while more are missing than one heartbeat can
 /// hold.
-const REPORT_PAUSE: Duration = Duration::from_millis(500);
+const REPORT_PAUSE: Duration = Duration::from_millis(20);
 
 /// The result of a comparison.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -102,12 +108,21 @@ impl Comparer {
         if let Err(error) = self.compare_early_if_cloned().await {
             tracing::warn!(%error, "cannot track whether the data directory has been copied");
         }
+        let mut retries = 0;
+        let mut searches = self.quarantine.search.subscribe();
+        if self.is_awaited() {
+            self.quarantine.recount();
+        }
         loop {
             tokio::select! {
                 biased;
                 () = self.quarantine.recount_requested.notified() => reoffer_delay = REOFFER_DELAY,
                 () = sleep(pause) => {}
             }
+            while !self.membership.is_ready() {
+                sleep(READY_POLL_INTERVAL).await;
+            }
+            searches.mark_unchanged();
             let started = Instant::now();
             pause = match self.compare_once().await {
                 Ok(Some(summary)) => {
@@ -122,7 +137,11 @@ impl Comparer {
                             let pause = (started.elapsed() * 10).clamp(reoffer_delay, COMPARE_INTERVAL);
                             reoffer_delay = COMPARE_INTERVAL.min(2 * reoffer_delay);
                             // While other vendors report losses, recounts are requested continuously.
-                            sleep(pause.min(started.elapsed() * 3)).await;
+                            tokio::select! {
+                                biased;
+                                _ = searches.changed() => {}
+                                () = sleep(pause.min(started.elapsed() * 3)) => {}
+                            }
                             pause
                         }
                     }
@@ -133,7 +152,21 @@ impl Comparer {
                     RETRY_INTERVAL
                 }
             };
+            if self.is_awaited() {
+                pause = URGENT_RETRY.delay(retries);
+                retries = retries.saturating_add(1);
+            } else {
+                retries = 0;
+            }
         }
+    }
+
+    /// Whether the metadata has been restored, and the leader lacks this vendor's count or its offers.
+    fn is_awaited(&self) -> bool {
+        let epoch = self.membership.incarnation().epoch;
+        let search = *self.quarantine.search.borrow();
+        let totals = self.quarantine.totals.lock();
+        totals.epoch < epoch || totals.searched != search
     }
 
     /// A stale clone lacks copies that the FAT counts as good, so it does not wait for [`INITIAL_DELAY`].
@@ -158,6 +191,7 @@ impl Comparer {
     pub(crate) async fn compare_once(&self) -> Result<Option<ComparisonSummary>, AgentError> {
         let (mut summary, mut findings) = (ComparisonSummary::default(), QuarantineFindings::default());
         findings.totals.epoch = self.membership.incarnation().epoch;
+        findings.totals.searched = *self.quarantine.search.borrow();
         // A stack of ranges still to be compared, each with an exclusive start and an inclusive end.
         let mut ranges = vec![(None, LAST)];
         while let Some((after, until)) = ranges.pop() {
@@ -177,7 +211,11 @@ impl Comparer {
             match self.compare_range(after, until, &local, false).await? {
                 CompareReply::Same => summary.copies += local.len() as u64,
                 CompareReply::Differs => {
-                    let middle = middle(after.map_or([0; 20], CopyId::to_bytes), until);
+                    // IDs are clustered, so the numeric midpoint can take a hundred requests to split the copies.
+                    let middle = match local.len() {
+                        0..=2 => middle(after.map_or([0; 20], CopyId::to_bytes), until),
+                        copies => local[copies / 2].to_bytes(),
+                    };
                     ranges.push((Some(CopyId::from_bytes(&middle)), until));
                     ranges.push((after, middle));
                 }
@@ -210,7 +248,10 @@ impl Comparer {
                 copies,
                 "offered quarantined copies of under-replicated chunks to the metadata service"
             ),
-            Err(error) => tracing::warn!(%error, "cannot offer quarantined copies"),
+            Err(error) => {
+                findings.totals.searched = None;
+                tracing::warn!(%error, "cannot offer quarantined copies");
+            }
         }
     }
 
@@ -269,10 +310,12 @@ impl Comparer {
             let page = self.storage.list(from, PAGE).await?;
             let inside = |entry: &&CopyEntry| entry.copy.to_bytes() <= until;
             let is_reconciled = |entry: &&CopyEntry| {
+                let is_evaluated = self.leases.is_closed(entry.copy.lease)
+                    && (!entry.kept.is_empty() || !self.storage.fat.is_unevaluated(entry.copy.lease));
+                // Nothing can be committed under a lease of an earlier epoch, even before it is closed.
                 entry.tombstones.is_empty()
                     && !entry.pieces.is_empty()
-                    && self.leases.is_closed(entry.copy.lease)
-                    && (!entry.kept.is_empty() || !self.storage.fat.is_unevaluated(entry.copy.lease))
+                    && (is_evaluated || self.quarantine.applies_to(entry.copy))
             };
             for entry in page.iter().take_while(inside).filter(is_reconciled) {
                 match entry.is_complete() {

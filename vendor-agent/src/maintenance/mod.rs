@@ -81,6 +81,7 @@ impl Maintenance {
             responses: Default::default(),
             ends: AtomicU16::new(0),
             lost_chunks: AtomicU64::new(0),
+            search: Default::default(),
             recount_requested: Notify::new(),
             membership: Arc::clone(membership),
             metad: Arc::clone(&environment.metad),

@@ -32,6 +32,8 @@ const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) struct QuarantineTotals {
     /// The epoch in which the count began.
     pub(crate) epoch: Epoch,
+    /// The leader's search request when the count began, if all offers then succeeded.
+    pub(crate) searched: Option<u64>,
     pub(crate) copies: u64,
     /// How many of `copies` are from the current epoch.
     pub(crate) unknown: u64,
@@ -57,6 +59,8 @@ pub(crate) struct Quarantine {
     pub(super) ends: AtomicU16,
     /// The number of lost chunks in the last heartbeat response.
     pub(super) lost_chunks: AtomicU64,
+    /// The leader's last request to offer the quarantined copies.
+    pub(super) search: watch::Sender<Option<u64>>,
     /// Notified to start a comparison of the local FAT with the FAT.
     pub(super) recount_requested: Notify,
     pub(super) membership: Arc<Membership>,
@@ -73,6 +77,10 @@ impl Quarantine {
 
     /// Applies a heartbeat response, and returns whether closed leases must be reconciled again.
     pub(crate) fn follow(&self, orders: &WitnessOrders, unevaluated: impl FnOnce() -> Vec<LeaseId>) -> bool {
+        if orders.search.is_some() && orders.search != *self.search.borrow() {
+            self.search.send_replace(orders.search);
+            self.recount();
+        }
         let has_unknown = self.totals.lock().unknown > 0;
         let mut leftovers = self.leftovers.lock();
         if has_unknown && leftovers.released != orders.released {
@@ -86,10 +94,12 @@ impl Quarantine {
     /// Returns the report for a heartbeat, and notes whether `devices` are short of space.
     pub(crate) fn witness_report(&self, devices: &[DeviceReport]) -> WitnessReport {
         let unknown_copies = self.totals.lock().unknown;
+        let searched = self.totals.lock().searched;
         let mut leftovers = self.leftovers.lock();
         leftovers.set_space(devices);
         WitnessReport {
             unknown_copies,
+            searched,
             leftover_bytes: leftovers.held_bytes(),
             ..self.membership.witness.report(self.membership.epoch())
         }

@@ -47,7 +47,7 @@ pub(crate) struct Enroller {
     key: SigningKey,
     /// The credentials of `metad`, which determine the trusted CAs.
     anonymous: Credentials,
-    metad: Arc<NetworkMetad>,
+    pub(super) metad: Arc<NetworkMetad>,
     /// Generates the TLS keys.
     random: Randomness,
     /// A metadata client that authenticates with the vendor's certificate, once there is one.
@@ -267,6 +267,14 @@ impl Enroller {
             authenticated_metad: Some(metad),
             ..self
         }
+    }
+
+    /// Returns the configured and learned addresses of the metadata nodes.
+    pub(super) fn addresses(&self) -> Vec<String> {
+        self.authenticated_metad
+            .as_ref()
+            .unwrap_or(&self.metad)
+            .addresses()
     }
 
     /// Makes later enrolments trust the same CAs as `credentials`.

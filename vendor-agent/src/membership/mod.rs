@@ -5,6 +5,7 @@
 pub(crate) mod ca_rotation;
 mod clock;
 pub(crate) mod enrol;
+pub(crate) mod extension;
 mod findings;
 mod joining;
 mod known_services;

@@ -4,7 +4,7 @@ use crate::environment::{MetadClient, MetadError};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use ullage_model::codec::Versioned;
 use ullage_model::fat::query::{CompareReply, CompareRequest};
@@ -12,11 +12,14 @@ use ullage_model::fat::query::{CopyVerdictReply, CopyVerdictRequest};
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::rejection::Rejection;
 use ullage_protocol::agent::{Heartbeat, HeartbeatReply, RegisterReply};
+use ullage_protocol::enrol::VendorCertificates;
 use ullage_protocol::members::{Member, MembersReply};
 use ullage_protocol::registration::{AgentInstance, Registration};
 use ullage_protocol::repair::{OfferReply, OfferRequest};
+use ullage_protocol::vendor_backup::{BackupPoll, BackupPollReply};
 use ullage_protocol::{metad, routes};
-use ullage_transport::client::Client;
+use ullage_transport::client::{Client, Target};
+use ullage_transport::identity::Expect;
 use ullage_transport::metad_nodes::MetadNodes;
 
 /// The timeout for a call on a local network, including retries. It is slightly shorter than the agent's own
@@ -26,6 +29,10 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(9);
 const HEARTBEAT_BYTES: usize = 32 * 1024;
 /// These calls do not share their connections with other traffic.
 const METAD_CHANNEL: u8 = 1;
+/// Keeps the transfers of backups from delaying heartbeats.
+const BACKUP_CHANNEL: u8 = 2;
+/// It allows for a large order on a slow link. Pings detect a dead connection much sooner.
+const BACKUP_POLL_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub struct NetworkMetad {
     nodes: MetadNodes,
@@ -33,6 +40,8 @@ pub struct NetworkMetad {
     /// different node has been measured.
     last_allowance: Mutex<Duration>,
     instance: Option<AgentInstance>,
+    /// The leader last requested polls. Other vendors open no extra connections to search for a restoring node.
+    stores_backups: AtomicBool,
 }
 
 impl NetworkMetad {
@@ -50,6 +59,7 @@ impl NetworkMetad {
             ),
             last_allowance: Mutex::default(),
             instance: None,
+            stores_backups: AtomicBool::new(false),
         }
     }
 
@@ -66,6 +76,28 @@ impl NetworkMetad {
 
     pub(crate) fn nodes(&self) -> &MetadNodes {
         &self.nodes
+    }
+
+    /// Requests an extension of `certificates` from the node at `address`.
+    pub(crate) fn extend_certificate<'a>(
+        &'a self,
+        address: String,
+        certificates: &'a VendorCertificates,
+    ) -> BoxFuture<'a, Result<VendorCertificates, String>> {
+        Box::pin(async move {
+            let target = Target {
+                address,
+                expect: Expect::AnyMetad,
+                channel: METAD_CHANNEL,
+            };
+            let call = self.nodes.client().call::<_, _, metad::MetadError>(
+                &target,
+                routes::EXTEND_CERTIFICATE,
+                certificates,
+                CALL_TIMEOUT,
+            );
+            call.await.map_err(|error| error.to_string())
+        })
     }
 
     /// Calls the route `path`.
@@ -122,8 +154,10 @@ impl MetadClient for NetworkMetad {
     fn heartbeat(&self, mut heartbeat: Heartbeat) -> BoxFuture<'_, Result<HeartbeatReply, MetadError>> {
         async move {
             heartbeat.instance.clone_from(&self.instance);
-            let result = self.call(routes::HEARTBEAT, &heartbeat, CALL_TIMEOUT).await;
-            if result.is_ok() {
+            let result: Result<HeartbeatReply, _> =
+                self.call(routes::HEARTBEAT, &heartbeat, CALL_TIMEOUT).await;
+            if let Ok(HeartbeatReply { backup, .. }) = &result {
+                self.stores_backups.store(backup.should_poll, Ordering::Relaxed);
                 *self.last_allowance.lock() = self.nodes.allowance(HEARTBEAT_BYTES);
             }
             result.map_err(to_agent_error)
@@ -156,6 +190,36 @@ impl MetadClient for NetworkMetad {
             result.map_err(to_agent_error)
         }
         .boxed()
+    }
+
+    fn poll_backup<'a>(
+        &'a self,
+        node: &'a str,
+        poll: BackupPoll,
+    ) -> BoxFuture<'a, Result<BackupPollReply, MetadError>> {
+        let target = Target {
+            address: node.to_owned(),
+            expect: Expect::AnyMetad,
+            channel: if self.stores_backups.load(Ordering::Relaxed) {
+                BACKUP_CHANNEL
+            } else {
+                METAD_CHANNEL
+            },
+        };
+        Box::pin(async move {
+            let call = self.nodes.client().call::<_, _, metad::MetadError>(
+                &target,
+                routes::BACKUP_POLL,
+                &poll,
+                BACKUP_POLL_TIMEOUT,
+            );
+            call.await
+                .map_err(|error| MetadError::Unavailable(error.to_string()))
+        })
+    }
+
+    fn backup_nodes(&self) -> Vec<String> {
+        self.addresses()
     }
 
     fn allowance(&self) -> Duration {

@@ -11,6 +11,7 @@ use crate::environment::{AgentEnvironment, Randomness, random_u64};
 use crate::error::AgentError;
 use crate::membership::ca_rotation::CaFollower;
 use crate::membership::enrol::{Enroller, EnrolmentResult, EnrolmentState};
+use crate::membership::extension::wait_for_restore;
 use crate::network::probe::Cookies;
 use crate::network::{NetworkMetad, NetworkPeers};
 use crate::storage::device::clone_marker;
@@ -25,6 +26,7 @@ use ullage_protocol::registration::AgentInstance;
 use ullage_transport::client::{Client, ClientLimits};
 use ullage_transport::credentials::Credentials;
 use ullage_transport::expiry;
+use ullage_transport::identity::Identity;
 use ullage_transport::reverse::DialerParts;
 
 /// An opened agent that is enrolled in the cluster.
@@ -74,10 +76,13 @@ pub(super) async fn enrol_and_open(
     let enroller = entry.enroller(&config, key, network, &environment.wall, &environment.random)?;
     let mut addresses = entry.addresses.clone();
     let enrolling = Box::pin(entry.credentials(&enroller, &environment.wall));
-    let (credentials, new) = stop
-        .run_until_cancelled(enrolling)
-        .await
-        .ok_or(AgentError::Stopped)??;
+    let extending = Box::pin(wait_for_restore(&enroller, data_dir.credentials()?));
+    let (credentials, new) = tokio::select! {
+        biased;
+        () = stop.cancelled() => return Err(AgentError::Stopped),
+        enrolled = enrolling => enrolled?,
+        extended = extending => (extended, None),
+    };
     if let Some(enrolled) = new {
         addresses.extend(enrolled.reply.metad.iter().cloned());
         data_dir = workers
@@ -126,6 +131,10 @@ pub(super) async fn enrol_and_open(
         index: environment.index.clone(),
         registry,
         devices: environment.devices.clone(),
+        certified_vendor: match credentials.identity() {
+            Some(Identity::Vendor(vendor)) => Some(vendor),
+            _ => None,
+        },
         workers,
     };
     let memory = host.memory.clone();

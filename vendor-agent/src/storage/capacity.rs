@@ -2,9 +2,11 @@
 //!
 //! The capacity is the smaller of the configured capacity and the sum of what the device stores and what its
 //! file system can still hold. Other files on the file system therefore lower the capacity, and never count
-//! as used space.
+//! as used space. Backups of the metadata do the same, once they exceed their allowance.
 
-use crate::storage::device::{Fault, Space};
+use crate::storage::device::{Fault, Space, backup_allowance};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use ullage_model::fair_share;
 use ullage_model::ids::DeviceId;
 use ullage_model::limits::{DEVICE_BYTES_MAX, RESERVED_SEGMENTS};
@@ -20,6 +22,8 @@ pub(crate) struct SpaceUsage {
     pub(crate) capacity: u64,
     /// The space that is still available for new records.
     pub(crate) free: u64,
+    /// The space that is still available for backup files.
+    pub(crate) backup_free: u64,
     /// See [`DeviceDisk::available`].
     available: u64,
     /// See [`DeviceDisk::constrained`].
@@ -54,7 +58,9 @@ pub(crate) fn space_usage<'a>(
         .saturating_sub(headroom)
         .saturating_sub(own / INDEX_SHARE)
         .min(DEVICE_BYTES_MAX);
-    let by_capacity = offered.saturating_sub(live);
+    let unused = offered.saturating_sub(live);
+    let backup_by_capacity = (unused + backup_allowance(own)).saturating_sub(space.backup_bytes);
+    let by_capacity = unused.min(backup_by_capacity);
     let accepts_data = |it: &Space| it.fault.is_none() && !it.owner.offloading;
     // Garbage and preallocated bytes can be reclaimed when needed, so they count as free too.
     let reclaimable = space.allocated.saturating_sub(live);
@@ -68,12 +74,52 @@ pub(crate) fn space_usage<'a>(
         .filter(|it| it.share == space.share && accepts_data(it));
     let demands = sharers.map(|it| own_capacity(it, all.clone()).saturating_sub(it.allocated));
     let free = by_capacity.min(usable(unallocated.min(fair_share::limit(unallocated, demands))));
+    // Backups may borrow part of the headroom, because chunks can fill a shared file system up to it.
+    let backup_by_file_system =
+        unallocated.saturating_sub((headroom - segment_bytes / 2).saturating_sub(reclaimable));
     SpaceUsage {
-        capacity: offered - (by_capacity - free),
+        capacity: offered - (unused - free),
+        backup_free: if space.owner.offloading {
+            0
+        } else {
+            backup_by_capacity.min(backup_by_file_system)
+        },
         free,
         available: usable(unallocated),
         constrained: free < by_capacity || space.owner.offloading,
     }
+}
+
+/// Returns the device that keeps the unused part of the `reserved` space for backups, and the size of that part. It is the
+/// largest device rather than the emptiest, so that the reported capacities stay stable.
+pub(crate) fn backup_reservation(
+    spaces: &BTreeMap<DeviceId, Space>,
+    reserved: u64,
+) -> Option<(DeviceId, u64)> {
+    let usable = spaces
+        .iter()
+        .filter(|(_, it)| it.fault.is_none() && !it.owner.offloading);
+    let stored: u64 = usable.clone().map(|(_, it)| it.backup_bytes).sum();
+    let (device, _) = usable.max_by_key(|(device, it)| (it.capacity, Reverse(**device)))?;
+    Some((*device, reserved.saturating_sub(stored)))
+}
+
+/// Returns `spaces` as they will be once backups fill the `reserved` space. Only reports use this, so a new reservation does
+/// not reject chunks that already have a lease.
+pub(crate) fn with_reservation(
+    mut spaces: BTreeMap<DeviceId, Space>,
+    reserved: u64,
+) -> BTreeMap<DeviceId, Space> {
+    if let Some((device, unused)) = backup_reservation(&spaces, reserved)
+        && let Some(space) = spaces.get_mut(&device)
+    {
+        space.backup_bytes += unused;
+        let share = space.share;
+        for sharer in spaces.values_mut().filter(|it| it.share == share) {
+            sharer.file_system_free = sharer.file_system_free.saturating_sub(unused);
+        }
+    }
+    spaces
 }
 
 /// Returns a device's share of its file system, in bytes. Devices without a configured capacity split the
@@ -104,6 +150,7 @@ mod tests {
             uses_whole_file_system,
             file_system_free: 0,
             allocated: 0,
+            backup_bytes: 0,
             share,
             owner: OwnerSpace::default(),
             fault: None,
@@ -132,6 +179,24 @@ mod tests {
         );
         device.owner.offloading = true;
         assert_eq!(of(&[device]), (100, 0));
+    }
+
+    #[test]
+    fn backups_fit_beside_chunks_but_not_into_keep_free() {
+        let mut device = Space {
+            file_system_free: 220,
+            allocated: 100,
+            ..space(1, true, 6400)
+        };
+        device.owner.keep_free = 200;
+        let of = |device: &Space| {
+            let usage = space_usage(device, std::iter::once(device), 10, 100);
+            (usage.free, usage.backup_free)
+        };
+        assert_eq!(of(&device), (0, 5));
+        device.allocated = 1000;
+        device.file_system_free = 200;
+        assert_eq!(of(&device).1, 0, "garbage is no space until it is compacted");
     }
 
     #[test]

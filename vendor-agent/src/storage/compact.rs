@@ -16,7 +16,7 @@
 use crate::error::{AgentError, DeviceError};
 use crate::storage::device::record::{ClosedState, HEADER_BYTES, PieceHeader, RecordBody, Tombstone};
 use crate::storage::device::scan::ScannedBody;
-use crate::storage::device::{Device, Location, SegmentInfo, Wait};
+use crate::storage::device::{Device, Location, SegmentInfo, Wait, segment_capacity};
 use crate::storage::local_fat::{IndexUpdate, LocalFat};
 use crate::storage::writer::{DeviceWriter, MovedPiece, WriteJob};
 use parking_lot::Mutex;
@@ -217,7 +217,7 @@ impl Compactor {
         let allocated: u64 = segments.iter().map(|info| info.allocated).sum();
         let space = self.device.space();
         let headroom = 2 * self.device.segment_bytes();
-        allocated + headroom > space.capacity
+        allocated + headroom > segment_capacity(space.capacity, space.backup_bytes)
             || space.file_system_free.saturating_sub(space.owner.keep_free) < headroom
             || space.owner.offloading
             || space.fault.is_some()

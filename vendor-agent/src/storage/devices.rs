@@ -85,6 +85,8 @@ pub struct Devices {
     retired: Mutex<BTreeMap<DeviceId, RetiredDevice>>,
     /// Why each offline device could not be reopened at the last attempt.
     offline_causes: Mutex<BTreeMap<DeviceId, String>>,
+    /// The bytes that the leader has reserved for backups of the metadata.
+    backup_reserved: AtomicU64,
     parts: DeviceParts,
 }
 
@@ -176,6 +178,7 @@ impl Devices {
             spaces: Mutex::default(),
             retired: Mutex::default(),
             offline_causes: Mutex::default(),
+            backup_reserved: AtomicU64::new(0),
             parts,
         };
         // Compactors query each other's devices. The segments of a device that is not linked yet are assumed
@@ -402,6 +405,38 @@ impl Devices {
         slots.iter().map(|slot| slot.id).filter(is_offline).collect()
     }
 
+    pub(crate) fn online(&self) -> Vec<DeviceId> {
+        let offline = self.offline();
+        self.slots()
+            .iter()
+            .map(|slot| slot.id)
+            .filter(|id| !offline.contains(id))
+            .collect()
+    }
+
+    pub(crate) fn reserve_for_backups(&self, bytes: u64) {
+        self.backup_reserved.store(bytes, Ordering::Relaxed);
+    }
+
+    /// See [`capacity::backup_reservation`].
+    pub(crate) fn backup_reservation(&self) -> Option<(DeviceId, u64)> {
+        capacity::backup_reservation(&self.spaces.lock(), self.backup_reserved.load(Ordering::Relaxed))
+    }
+
+    /// Returns the space for backup files on each writable device, as of the last poll.
+    pub(crate) fn backup_space(&self) -> BTreeMap<DeviceId, u64> {
+        let spaces = self.spaces.lock().clone();
+        let free = |id: DeviceId| {
+            let opened = self.get(id).ok()?;
+            Some((
+                id,
+                self.space_usage(&opened, spaces.get(&id)?, spaces.values())
+                    .backup_free,
+            ))
+        };
+        self.writable().into_iter().filter_map(free).collect()
+    }
+
     pub(crate) fn is_any_online(&self) -> bool {
         self.offline().len() < self.slots().len()
     }
@@ -479,7 +514,7 @@ impl Devices {
     }
 
     fn poll_reports(&self) -> Vec<DeviceReport> {
-        let fresh = self.poll();
+        let fresh = capacity::with_reservation(self.poll(), self.backup_reserved.load(Ordering::Relaxed));
         self.slots()
             .iter()
             .map(|slot| {
@@ -517,11 +552,13 @@ impl Devices {
     /// Returns the state of the devices' file systems as of the last poll.
     pub(crate) fn disks(&self) -> DiskReport {
         let spaces = self.spaces.lock().clone();
+        let reserved =
+            capacity::with_reservation(spaces.clone(), self.backup_reserved.load(Ordering::Relaxed));
         let disk = |slot: &Arc<Slot>| {
             let space = spaces
                 .get(&slot.id)
                 .filter(|it| !matches!(it.fault, Some(Fault::Gone(_))))?;
-            let usage = self.space_usage(slot.opened.as_ref()?, space, spaces.values());
+            let usage = self.space_usage(slot.opened.as_ref()?, reserved.get(&slot.id)?, reserved.values());
             Some(usage.disk(slot.id, space))
         };
         DiskReport {

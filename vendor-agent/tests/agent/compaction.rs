@@ -12,6 +12,7 @@ use tempfile::TempDir;
 use ullage_model::fat::rows::DeviceState;
 use ullage_model::ids::{CopyId, DeviceId};
 use ullage_vendor_agent::DeviceError;
+use ullage_vendor_agent::storage::device::backup_files::BackupFiles;
 use ullage_vendor_agent::storage::device::memory::MemoryDevice;
 use ullage_vendor_agent::storage::device::record::Record;
 use ullage_vendor_agent::storage::device::scan::{ScanSummary, ScannedRecord};
@@ -27,6 +28,10 @@ struct SlowResponseDevice(MemoryDevice);
 const RESPONSE_DELAY: Duration = Duration::from_millis(1300);
 
 impl Device for SlowResponseDevice {
+    fn backups(&self) -> &dyn BackupFiles {
+        &self.0
+    }
+
     fn id(&self) -> DeviceId {
         self.0.id()
     }

@@ -14,6 +14,7 @@ use ullage_model::fat::rows::DeviceState;
 use ullage_model::ids::{CopyId, DeviceId, LeaseId};
 use ullage_protocol::chunk::ChunkRejection;
 use ullage_vendor_agent::DeviceError;
+use ullage_vendor_agent::storage::device::backup_files::BackupFiles;
 use ullage_vendor_agent::storage::device::memory::MemoryDevice;
 use ullage_vendor_agent::storage::device::record::Record;
 use ullage_vendor_agent::storage::device::scan::{ScanSummary, ScannedRecord};
@@ -319,6 +320,10 @@ impl BlockableDevice {
 type Each<'a> = &'a mut dyn FnMut(ScannedRecord) -> Result<(), DeviceError>;
 
 impl Device for BlockableDevice {
+    fn backups(&self) -> &dyn BackupFiles {
+        self.medium()
+    }
+
     fn id(&self) -> DeviceId {
         self.inner.id()
     }

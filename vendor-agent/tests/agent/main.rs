@@ -7,6 +7,7 @@
     reason = "a test fails by panicking"
 )]
 
+mod backups;
 mod compaction;
 mod crash;
 mod damaged_files;

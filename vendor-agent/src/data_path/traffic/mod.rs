@@ -1,6 +1,6 @@
 //! The owner's limits on the agent's network traffic.
 //!
-//! The rates are applied to the bytes of chunks, not to sockets. Heartbeats, audits, proofs and pings
+//! The rates are applied to the bytes of chunks and backups, not to sockets. Heartbeats, audits, proofs and pings
 //! therefore never wait behind a chunk, and it makes no difference which side opened a connection. A chunk
 //! that is received slowly slows its sender down through HTTP/2 flow control. The monthly usage is counted at
 //! the sockets, so it includes everything.
@@ -15,6 +15,7 @@ mod usage;
 
 pub(crate) use meter::Meter;
 pub(crate) use usage::record_usage;
+pub use usage::saved_backup_traffic;
 
 use crate::config::Config;
 use crate::environment::{ChunkParts, StoredBytes};
@@ -198,6 +199,26 @@ impl Traffic {
         pace_bytes(self.download.as_ref(), stored, self.is_urgent(rebuilt))
     }
 
+    pub(crate) fn accepts_backups(&self) -> bool {
+        self.state() == TrafficState::Normal
+    }
+
+    /// Attributes `bytes`, which the meter counts too, to backups of the metadata.
+    pub(crate) fn count_backup(&self, bytes: u64) {
+        let mut usage = self.usage.lock();
+        usage.backup_bytes = usage.backup_bytes.saturating_add(bytes);
+    }
+
+    /// Waits until the upload rate allows `data` of a backup.
+    pub(crate) async fn pace_backup_upload(&self, data: Bytes) {
+        pace_message(self.upload.as_deref(), data).await;
+    }
+
+    /// Waits until the download rate allows `data` of a backup.
+    pub(crate) async fn pace_backup_download(&self, data: Bytes) {
+        pace_message(self.download.as_deref(), data).await;
+    }
+
     fn pace_chunk(&self, pacer: Option<&Arc<Pacer>>, chunk: ChunkId, parts: ChunkParts) -> ChunkParts {
         let Some(pacer) = pacer else {
             return parts;
@@ -209,6 +230,12 @@ impl Traffic {
             end @ ChunkPart::End(_) => Err(end),
         };
         paced(Arc::clone(pacer), parts, is_urgent, data, ChunkPart::Data)
+    }
+}
+
+async fn pace_message(pacer: Option<&Pacer>, mut data: Bytes) {
+    while let Some(pacer) = pacer.filter(|_| !data.is_empty()) {
+        pacer.next_slice(&mut data, true).await;
     }
 }
 

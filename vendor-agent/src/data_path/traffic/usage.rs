@@ -3,9 +3,12 @@
 //! The file is written at shutdown and at intervals, so a crash loses at most the traffic of one interval.
 
 use super::{Meter, Traffic};
+use crate::error::AgentError;
 use crate::storage::Storage;
+use crate::storage::device::data_dir::DataDir;
 use chrono::{DateTime, Datelike as _};
 use serde::{Deserialize, Serialize};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::{Instant, sleep};
@@ -30,6 +33,19 @@ pub(super) struct Usage {
     month: u64,
     pub(super) sent_bytes: u64,
     pub(super) received_bytes: u64,
+    /// The part of both that was backups of the metadata.
+    #[serde(default)]
+    pub(super) backup_bytes: u64,
+}
+
+/// Returns the traffic for backups in the month of `now`, as last saved in the data directory `data`. Blocks.
+///
+/// # Errors
+/// Fails if the saved totals cannot be read.
+pub fn saved_backup_traffic(data: &Path, now: SystemTime) -> Result<u64, AgentError> {
+    let mut usage: Usage = DataDir::read_traffic(data)?.unwrap_or_default();
+    usage.add(now, (0, 0));
+    Ok(usage.backup_bytes)
 }
 
 impl Usage {

@@ -27,7 +27,7 @@ pub(crate) struct StoredCredentials {
 }
 
 impl StoredCredentials {
-    fn chains(&self) -> impl Iterator<Item = &Chain> {
+    pub(crate) fn chains(&self) -> impl Iterator<Item = &Chain> {
         std::iter::once(&self.chain).chain(&self.next)
     }
 

@@ -97,6 +97,12 @@ impl KeyCopy {
     }
 }
 
+/// Returns the name of the vendor that last opened the device at `path`, unless its key copy is missing or unreadable. Blocks.
+#[must_use]
+pub fn vendor_name_on(path: &Path) -> Option<String> {
+    Some(read_json::<KeyCopy>(&path.join(KEY_COPY)).ok()??.name.clone())
+}
+
 /// Returns whether any of `paths` holds a device of a vendor other than the one with `key`. Unreadable
 /// markers are ignored.
 pub(crate) fn belongs_to_other_vendor<'a>(

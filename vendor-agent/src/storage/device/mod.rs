@@ -8,6 +8,7 @@
 //! self-describing *records* ([`record`]). Everything that must survive a restart is a record: pieces,
 //! tombstones, decisions to keep a copy, and closed leases. The local FAT can be rebuilt from them.
 
+pub mod backup_files;
 pub(crate) mod clone_marker;
 mod closed_state;
 pub(crate) mod credentials;
@@ -33,6 +34,7 @@ pub(crate) mod witness_record;
 mod write_rate;
 
 use crate::error::DeviceError;
+use backup_files::BackupFiles;
 use bytes::{Bytes, BytesMut};
 pub use owner_space::OwnerSpace;
 use record::Record;
@@ -108,12 +110,25 @@ pub struct Space {
     pub file_system_free: u64,
     /// The bytes that its segments occupy on disk.
     pub allocated: u64,
+    /// The total length of its backup files, which is not part of `allocated`.
+    pub backup_bytes: u64,
     /// Identifies the file system (`st_dev`). Devices with the same value use the same free space.
     pub share: u64,
     /// The space that the device leaves to the owner of the file system.
     pub owner: OwnerSpace,
     /// The reason why the device currently accepts no pieces, if any.
     pub fault: Option<Fault>,
+}
+
+/// Returns how many bytes of backup files fit into the part of a device's `capacity` that is never offered for chunks. Up to
+/// this size, backups take nothing from leases, and fit on a device that is full of chunks.
+pub(crate) fn backup_allowance(capacity: u64) -> u64 {
+    capacity / 128
+}
+
+/// Returns the part of a device's `capacity` that its backup files leave to segments.
+pub(crate) fn segment_capacity(capacity: u64, backup_bytes: u64) -> u64 {
+    capacity.saturating_sub(backup_bytes.saturating_sub(backup_allowance(capacity)))
 }
 
 /// The reason why a device is not fully operational.
@@ -142,6 +157,8 @@ pub enum Wait {
 /// dedicated threads. Calls to `put_batch` are never concurrent.
 pub trait Device: Send + Sync + 'static {
     fn id(&self) -> DeviceId;
+
+    fn backups(&self) -> &dyn BackupFiles;
 
     /// Writes `records` in order and returns when all are durable.
     ///

@@ -31,6 +31,8 @@ use ullage_protocol::chunk::{
 };
 use ullage_protocol::rebuild::{RebuildOrder, RebuildResult, ShardReadRequest};
 use ullage_protocol::repair::{OfferReply, OfferRequest, SendOrder, SendResult};
+use ullage_protocol::vendor_backup::{BackupOrders, BackupPoll, BackupPollReply, BackupResult};
+use ullage_protocol::witness::WitnessOrders;
 use ullage_vendor_agent::StoredBytes;
 use ullage_vendor_agent::storage::device::Device;
 use ullage_vendor_agent::storage::local_fat::IndexBackend;
@@ -102,6 +104,12 @@ pub struct MetadState {
     pub unavailable: bool,
     /// Heartbeats that report this copy as found fail.
     pub fails_on_found: Option<CopyId>,
+    pub witness: WitnessOrders,
+    pub backup: BackupOrders,
+    /// The response to the next poll.
+    pub backup_order: Option<BackupPollReply>,
+    pub backup_result: Option<BackupResult>,
+    pub backup_polls: u64,
 }
 
 impl FakeMetad {
@@ -143,6 +151,11 @@ impl FakeMetad {
             heartbeat_responses: 0,
             unavailable: false,
             fails_on_found: None,
+            witness: WitnessOrders::default(),
+            backup: BackupOrders::default(),
+            backup_order: None,
+            backup_result: None,
+            backup_polls: 0,
         };
         Arc::new(Self {
             vendor: VendorId(vendor),
@@ -201,6 +214,27 @@ impl MetadClient for FakeMetad {
                 vendor: self.vendor,
                 cluster,
                 epoch,
+            })
+        })
+    }
+
+    fn poll_backup<'a>(
+        &'a self,
+        _: &'a str,
+        poll: BackupPoll,
+    ) -> BoxFuture<'a, Result<BackupPollReply, MetadError>> {
+        self.with(|state| {
+            state.backup_polls += 1;
+            if let Some(finished) = poll.finished {
+                state.backup_result = Some(finished.result);
+            }
+        });
+        Box::pin(async move {
+            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+            self.with(|state| match state.backup_order.take() {
+                Some(order) => Ok(order),
+                None if state.backup.should_poll => Ok(BackupPollReply::Idle),
+                None => Ok(BackupPollReply::NotNeeded),
             })
         })
     }
@@ -318,7 +352,8 @@ impl MetadClient for FakeMetad {
                 rebuild: state.rebuild.clone(),
                 lost_chunks: state.lost_chunks,
                 compare_delay_ms: 0,
-                witness: Default::default(),
+                backup: state.backup.clone(),
+                witness: state.witness.clone(),
             })
         });
         Box::pin(async move { reply })

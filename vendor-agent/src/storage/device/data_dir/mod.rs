@@ -155,7 +155,14 @@ impl DataDir {
 
     /// Returns the saved traffic totals for the month, if any.
     pub(crate) fn traffic<T: serde::de::DeserializeOwned>(&self) -> Result<Option<T>, AgentError> {
-        read_json(&self.path.join(TRAFFIC))
+        Self::read_traffic(&self.path)
+    }
+
+    /// Like [`DataDir::traffic`], without locking the directory.
+    pub(crate) fn read_traffic<T: serde::de::DeserializeOwned>(
+        directory: &Path,
+    ) -> Result<Option<T>, AgentError> {
+        read_json(&directory.join(TRAFFIC))
     }
 
     /// Durably saves the traffic totals for the month.

@@ -10,6 +10,7 @@
 //! | `ullage-reserve` | zeros; becomes a segment for tombstones when the file system is full |
 //! | `segments/<16 hex digits>.seg` | the segment with that id, a sequence of [`super::record`]s |
 //! | `tails/<16 hex digits>.tail` | the unreadable end of that segment, which was truncated at startup |
+//! | `backup/` | backups of the metadata: see [`super::backup_files`] |
 //! | `segments/*.tmp` | a preallocated segment whose predecessor is not sealed yet; removed at startup |
 //!
 //! The active segment is preallocated (64 MiB unless the device is nearly full). It is sealed, which means
@@ -17,6 +18,7 @@
 //! then is its successor renamed into place, so after a power failure at any point, all segments except the
 //! newest are complete. Segment ids only increase. Without `fallocate`, a segment grows as it is written.
 
+mod backups;
 mod checks;
 mod fault;
 mod reserve;
@@ -24,6 +26,7 @@ mod roll;
 mod tails;
 mod wipe;
 
+use super::backup_files::{BackupDirectory, BackupFiles};
 use super::direct::StagingBuffer;
 use super::file_system::{FileSystem, is_out_of_space};
 use super::owner_space::{OwnerGuard, OwnerSpace};
@@ -122,6 +125,8 @@ pub struct DirectoryDevice {
     block_device: Option<BlockDevice>,
     last_marker_read: LastCheck,
     last_trial_write: LastCheck,
+    backups: Mutex<BackupDirectory>,
+    backup_bytes: AtomicU64,
 }
 
 #[derive(Default)]
@@ -202,6 +207,8 @@ impl DirectoryDevice {
             block_device: BlockDevice::of(metadata.dev()),
             last_marker_read: LastCheck::default(),
             last_trial_write: LastCheck::default(),
+            backups: Mutex::new(BackupDirectory::of(path)),
+            backup_bytes: AtomicU64::new(0),
             options,
         };
         device.load()?;
@@ -400,6 +407,10 @@ impl DirectoryDevice {
 }
 
 impl Device for DirectoryDevice {
+    fn backups(&self) -> &dyn BackupFiles {
+        self
+    }
+
     fn id(&self) -> DeviceId {
         self.id
     }
@@ -601,6 +612,7 @@ impl Device for DirectoryDevice {
             uses_whole_file_system: self.options.capacity == 0,
             file_system_free: free,
             allocated,
+            backup_bytes: self.backup_bytes.load(Ordering::Relaxed),
             share: self.marker_inode.0,
             owner: match fault {
                 Some(Fault::Gone(_)) => OwnerSpace::default(),

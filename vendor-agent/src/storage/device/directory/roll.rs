@@ -7,9 +7,11 @@ use crate::storage::device::WritePurpose;
 use crate::storage::device::reclaim::Reclaim;
 use crate::storage::device::segment;
 use crate::storage::device::segment::{Batch, WritableSegment};
+use crate::storage::device::segment_capacity;
 use rustix::io::Errno;
 use std::fs::File;
 use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 use ullage_transport::fsync;
 
 /// A segment that is preallocated but still has its temporary name.
@@ -61,7 +63,8 @@ impl DirectoryDevice {
         // A device written by an earlier release can start above its capacity, because those releases counted
         // punched holes as free on Btrfs. Only compaction can bring it back below.
         let may_exceed = purpose == WritePurpose::Maintenance && self.reclaim == Reclaim::RewriteSegments;
-        if !may_exceed && allocated + bytes + reserve > self.capacity() {
+        let capacity = segment_capacity(self.capacity(), self.backup_bytes.load(Ordering::Relaxed));
+        if !may_exceed && allocated + bytes + reserve > capacity {
             return Err(DeviceError::Full { device: self.id });
         }
         let allowed = self.owner.allows(&self.segments_path, bytes);

@@ -1,10 +1,14 @@
 //! An in-memory device with fault injection, for tests and simulation. It stores the same records as the
 //! directory device.
 
+mod backups;
+
+use super::backup_files::BackupFiles;
 use super::record::{HEADER_BYTES, Record, is_aligned, record_span};
 use super::scan::{PayloadCheck, ScanSummary, ScannedRecord, Source, walk};
 use super::{Device, DurableBatch, Fault, Location, Position, SegmentInfo, Space, Wait, WritePurpose};
 use crate::error::DeviceError;
+use backups::MemoryBackups;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io::IoSliceMut;
@@ -37,6 +41,7 @@ struct State {
     next: u64,
     poisoned: Option<String>,
     faults: Faults,
+    backups: MemoryBackups,
 }
 
 pub struct MemoryDevice {
@@ -53,6 +58,7 @@ impl MemoryDevice {
             segments: BTreeMap::new(),
             active: None,
             next: 1,
+            backups: MemoryBackups::default(),
             poisoned: None,
             faults: Faults::default(),
         };
@@ -90,6 +96,7 @@ impl MemoryDevice {
             segments,
             active: None,
             next: state.next,
+            backups: state.backups.clone(),
             poisoned: None,
             faults: Faults::default(),
         };
@@ -225,6 +232,10 @@ impl Source for MemorySource<'_> {
 }
 
 impl Device for MemoryDevice {
+    fn backups(&self) -> &dyn BackupFiles {
+        self
+    }
+
     fn id(&self) -> DeviceId {
         self.id
     }
@@ -389,7 +400,8 @@ impl Device for MemoryDevice {
         Space {
             capacity: self.capacity,
             uses_whole_file_system: false,
-            file_system_free: self.capacity.saturating_sub(allocated),
+            file_system_free: self.capacity.saturating_sub(allocated + state.backups.bytes()),
+            backup_bytes: state.backups.bytes(),
             allocated,
             share: u64::MAX - u64::from(self.id.0),
             owner: super::OwnerSpace::default(),

@@ -1,0 +1,53 @@
+//! Extends the expired certificates of vendors while this node restores from them. They cannot enrol, because there is no FAT
+//! yet. The old certificate is the credential, and the new one is useless without its private key. The restored FAT still
+//! rejects a revoked vendor.
+
+use super::{State, route_of};
+use futures::future::FutureExt;
+use std::time::Duration;
+use ullage_model::rejection::Rejection;
+use ullage_protocol::cluster_ca::CAS_MAX;
+use ullage_protocol::enrol::VendorCertificates;
+use ullage_protocol::metad::MetadError;
+use ullage_protocol::routes;
+use ullage_transport::api::Api;
+use ullage_transport::credentials::Chain;
+
+/// A vendor requests another extension if the restore takes longer.
+const EXTENSION: Duration = Duration::from_secs(3600);
+
+pub(super) fn add(api: Api<State>) -> Api<State> {
+    api.call(
+        route_of(routes::EXTEND_CERTIFICATE),
+        |state: State, _peer, request: VendorCertificates| async move { extend(&state, request) }.boxed(),
+    )
+}
+
+fn extend(state: &State, request: VendorCertificates) -> Result<VendorCertificates, MetadError> {
+    let rejected = |reason: &str| MetadError::Refused(Rejection::Invalid(reason.to_owned()));
+    let issuing = state
+        .metad
+        .issuing()
+        .filter(|_| state.metad.is_restoring_from_vendors());
+    let issuing =
+        issuing.ok_or_else(|| rejected("certificates are extended only during a restore from vendors"))?;
+    // The same vendors keep trying to enrol, which may use up the tokens for enrolments.
+    if !state.admission.may_join(state.metad.clock().now()) {
+        return Err(MetadError::Overloaded);
+    }
+    let until = (issuing.wall)() + EXTENSION;
+    let mut chains = Vec::new();
+    for (leaf, ca) in request.chains.into_iter().take(CAS_MAX) {
+        let old = Chain { leaf, ca };
+        if let Some(ca) = issuing.ca.get(old.fingerprint()) {
+            let new = ca
+                .extend(&old.leaf, until)
+                .map_err(|error| rejected(&error.to_string()))?;
+            chains.push((new.leaf, new.ca));
+        }
+    }
+    if chains.is_empty() {
+        return Err(rejected("the certificate was not issued by this cluster's CA"));
+    }
+    Ok(VendorCertificates { chains })
+}
