@@ -26,6 +26,7 @@ def problems(chart: Chart, everything: Path, readme: Path) -> Iterator[str]:
     yield from outside_vendors_reach_each_pod(chart)
     yield from shards_replace_default_copies(chart)
     yield from restore_suspends_backups(chart, everything)
+    yield from restore_from_vendors_needs_no_location(chart)
     yield from readme_pods_are_restricted(readme.read_text())
 
 
@@ -127,6 +128,21 @@ def readme_pods_are_restricted(readme: str) -> Iterator[str]:
         for container in pod["spec"]["containers"]:
             if container.get("securityContext") != {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}:
                 yield f"README.md: the container of {name_of(pod)} is not restricted"
+
+
+def restore_from_vendors_needs_no_location(chart: Chart) -> Iterator[str]:
+    external = {"existingClaim": "backups", "encryptionSecret": "key"}
+    until = "2026-12-20T14:00:00Z"
+    for component in ("metad", "node"):
+        for backup in ({}, external):
+            restore = {"enabled": True, "fromVendors": bool(backup), "until": until}
+            objects = chart.objects(values={"node": {"enabled": component == "node"}, "backup": backup, "restore": restore})
+            pod = named(objects, "StatefulSet", component)["spec"]["template"]["spec"]
+            found = {item["name"]: item["value"] for item in pod["containers"][0]["env"] if "RESTORE" in item["name"]}
+            if found != {"ULLAGE_RESTORE_FROM": "vendors", "ULLAGE_RESTORE_UNTIL": until}:
+                yield f"a restore from the vendors gives {component} the variables {found}"
+            if any(volume["name"].startswith("backup") for volume in pod["volumes"]):
+                yield f"a restore from the vendors mounts the external backup in {component}"
 
 
 def restore_suspends_backups(chart: Chart, everything: Path) -> Iterator[str]:

@@ -28,7 +28,7 @@
 - {values: {tls: {enabled: true}}, mentions: [tls.certSecret]}
 - {values: {ingress: {enabled: true}}, mentions: [ingress.hosts]}
 - {values: {httpRoute: {enabled: true}}, mentions: [httpRoute.parentRefs]}
-- {values: {restore: {enabled: true}}, mentions: [backup.target, backup.existingClaim]}
+- {values: {restore: {enabled: true}, backup: {target: "s3://a/b", existingClaim: backups}}, mentions: [backup.target, backup.existingClaim]}
 - {values: {backup: {enabled: true}}, mentions: [backup.target, backup.existingClaim]}
 - {values: {backup: {enabled: true, target: "s3://a/b"}}, mentions: [backup.existingSecret]}
 - {values: {image: {digest: latest}}, mentions: [image.digest]}

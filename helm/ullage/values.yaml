@@ -457,7 +457,7 @@ policies: []
 # -- Users: `{accessKey: backup, existingSecret: backup-user, existingSecretKey: secretKey, policy: readwrite}`
 users: []
 
-# Metadata backups. A restore needs a backup, the vendors' data, the key-encryption key and the cluster secret.
+# External metadata backups, in addition to the one on the vendors. A restore also needs the vendors' data, the key-encryption key and the cluster secret.
 backup:
   # -- Back up the metadata
   enabled: false
@@ -484,10 +484,12 @@ backup:
   # -- Secret whose entry `key`, created by `ullage keygen`, encrypts the backups. If empty, they are not encrypted
   encryptionSecret: ""
 
-# Restores the metadata from the location that `backup` describes. Metadata nodes that have data ignore it.
+# Restores the metadata from the location that `backup` describes, or else from the vendors. Metadata nodes that have data ignore it.
 restore:
   # -- Give the metadata nodes access to the backups, and restore if all of their volumes are empty
   enabled: false
+  # -- Restore from the vendors even if `backup` describes a location
+  fromVendors: false
   # -- Restore the state at this time, such as `2026-12-20T14:00:00Z`. If empty, the latest state is restored
   until: ""
 

@@ -16,7 +16,7 @@ from node import NODE, Node, run
 from outside import outside
 from outside_vendors import outside_vendors
 from release import step
-from restore import restore
+from restore import restore, restore_from_vendors
 from scheduling import scheduling
 from secret_rotation import secret_rotation
 
@@ -47,6 +47,7 @@ def all_scenarios(directory: Path) -> dict[str, Callable[[], None]]:
         "outside": outside,
         "outside-vendors": outside_vendors,
         "restore": restore,
+        "restore-from-vendors": restore_from_vendors,
         "one-node": disks.one_node,
         "three-nodes": disks.three_nodes,
         "availability": availability,

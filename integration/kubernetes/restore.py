@@ -1,10 +1,11 @@
-"""A store with a continuous backup loses the volumes of all metadata nodes, and is restored as the chart's README describes."""
+"""A store loses the volumes of all metadata nodes, and is restored as the chart's README describes."""
 
 import json
 import secrets
 import time
 from datetime import UTC, datetime
 
+from disks import NODES, wait_until_healthy
 from load import BUCKET, Load, client
 from node import wait
 from release import SMALL, Release, Values, expect, release, step
@@ -64,6 +65,39 @@ def restore() -> None:
             store.upgrade({"restore.enabled": False, "restore.until": "", "metad.replicas": 3})
             wait_for_full_backup(store, '"/backups/')
             load.check()
+
+
+def restore_from_vendors() -> None:
+    values: Values = {"metad.replicas": 3, "vendor.replicas": 3, "classes.STANDARD.copies": 2, "networkPolicy.enabled": True}
+    with release("from-vendors", SMALL | values) as store:
+        with step("separate services without backup settings survive the loss of all metadata nodes"):
+            store.install()
+            load = store.store_objects()
+            lose_and_restore(store, load, {})
+        with step("end the restore"):
+            store.upgrade({"restore.enabled": False})
+            load.check()
+
+    with release("from-disks", NODES | {"node.replicas": 3, "node.disks.count": 2}) as store:
+        with step("install three Pods with disks"):
+            store.install()
+            load = store.store_objects()
+            wait_until_healthy(store, 6)
+            time.sleep(LAG_SECONDS)
+        with step("all Pods lose their metadata volumes, and the first also loses a disk"):
+            # Without their grace period, the Pods stop as in a power cut.
+            store.kubectl("delete", "statefulset", "ullage-node", "--cascade=orphan")
+            store.kubectl("delete", "pods", *(f"ullage-node-{number}" for number in range(3)), "--grace-period=1")
+            store.kubectl("delete", "pvc", "disk-1-ullage-node-0", *(f"data-ullage-node-{number}" for number in range(3)))
+            store.upgrade({"restore.enabled": True})
+            wait("six online disks", 300, lambda: disk_states(store).count("online") == 6)
+            load.check()
+        with step("the restored store accepts writes"):
+            store.store_objects()
+
+
+def disk_states(store: Release) -> list[str]:
+    return [disk["state"] for disk in json.loads(store.admin("--json", "disk", "list"))]
 
 
 def wait_for_full_backup(store: Release, place: str) -> None:

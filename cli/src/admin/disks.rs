@@ -48,7 +48,7 @@ pub(super) enum DiskCommand {
 pub(super) async fn run(client: &Client, command: &DiskCommand, out: Printer) -> anyhow::Result<()> {
     let disks = client.call_raw(&ListDisks {}).await?;
     let (disk, outcome, message) = match command {
-        DiskCommand::Init(options) => return crate::disk::init::run(options),
+        DiskCommand::Init(_) => unreachable!("`disk init` runs before a client is created"),
         DiskCommand::List => {
             let noted = disks.typed.iter().filter(|disk| !disk.cause.is_empty());
             let notes = Vec::from_iter(noted.map(|disk| format!("{}: {}", location(disk), disk.cause)));

@@ -7,6 +7,7 @@ mod bucket;
 pub mod catalog;
 pub mod encryption;
 pub mod file;
+pub mod local;
 pub mod name;
 pub mod place;
 pub mod prune;

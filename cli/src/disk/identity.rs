@@ -23,7 +23,7 @@ pub struct Identity {
     pub id: DiskId,
     /// `None` until the disk's vendor has registered.
     pub store: Option<StoreRecord>,
-    /// The store has removed the disk's vendor, so `disk init` may erase the disk.
+    /// The store had removed the disk's vendor when it last ran. A restore can undo that.
     pub is_removed: bool,
 }
 
@@ -46,6 +46,13 @@ pub struct StoreRecord {
 pub struct Owner {
     pub user: u32,
     pub group: u32,
+}
+
+impl DiskId {
+    /// Returns the end of the name of the disk's vendor, which distinguishes a disk from the one that it replaces.
+    pub fn name_suffix(self) -> String {
+        format!("@{:04x}", self.0 >> 48)
+    }
 }
 
 impl std::fmt::Display for DiskId {

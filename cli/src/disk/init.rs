@@ -1,5 +1,5 @@
 //! `ullage admin disk init`: writes an identity to a path, which confirms that a node may use it. The node finds the identity at its
-//! next poll, so the command needs neither a running store nor credentials.
+//! next poll, so the command needs a running store and credentials only to erase a disk.
 
 use super::identity::{Identity, Owner};
 use super::mounts::{Kind, Location};
@@ -17,7 +17,8 @@ const SERVICE_USER: &str = "ullage";
 
 #[derive(Debug, clap::Args)]
 pub struct Options {
-    /// Paths on this machine, as given to `ullage node --disk`. A disk that was removed from its store is erased. Any other data is kept.
+    /// Paths on this machine, as given to `ullage node --disk`. A removed disk is erased once its store has confirmed the
+    /// removal, which needs --data or keys. Any other data is kept.
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
     /// The user that the node runs as [default: for root, the owner of PATH, or else the user ullage, or else the user who ran sudo].
@@ -25,16 +26,23 @@ pub struct Options {
     owner: Option<Owner>,
 }
 
-pub fn run(options: &Options) -> anyhow::Result<()> {
+/// Fails unless the disk at the path may be erased.
+type ConfirmRemoval<'a> = &'a dyn Fn(&Path, &Identity) -> anyhow::Result<()>;
+
+pub fn run(options: &Options, confirm_removal: ConfirmRemoval<'_>) -> anyhow::Result<()> {
     for path in &options.paths {
-        let outcome = initialize(&std::path::absolute(path)?, options.owner);
+        let outcome = initialize(&std::path::absolute(path)?, options.owner, confirm_removal);
         let outcome = outcome.with_context(|| format!("cannot initialise {}", path.display()))?;
         println!("{}: {outcome}", path.display());
     }
     Ok(())
 }
 
-fn initialize(path: &Path, owner: Option<Owner>) -> anyhow::Result<String> {
+fn initialize(
+    path: &Path,
+    owner: Option<Owner>,
+    confirm_removal: ConfirmRemoval<'_>,
+) -> anyhow::Result<String> {
     let contents = inspect(path)?;
     let kind = Location::of(path).kind;
     if let Kind::Unmounted(point) = &kind {
@@ -62,6 +70,9 @@ fn initialize(path: &Path, owner: Option<Owner>) -> anyhow::Result<String> {
     };
     let (identity, action) = match contents {
         Contents::Disk(disk) if disk.identity.is_removed => {
+            if disk.has_device || disk.has_metadata {
+                confirm_removal(path, &disk.identity)?;
+            }
             // The old identity stays until the end, so that an interrupted command can be repeated.
             erase(&directory(path), &disk.identity)?;
             (Identity::generate(), "erased the removed disk and initialised it")

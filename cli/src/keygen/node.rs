@@ -14,7 +14,11 @@ pub(super) fn run(file: &Path, standalone: Option<&Path>) -> anyhow::Result<()> 
     let (keks, root) = match standalone {
         Some(store) => (
             read_keks(&store.join("kek"))?,
-            Credentials::read(&store.join(CREDENTIALS_FILE))?,
+            // After the loss of a store's system disk, only its KEK and its vendors remain.
+            match store.join(CREDENTIALS_FILE).exists() || store.join("store.toml").exists() {
+                true => Credentials::read(&store.join(CREDENTIALS_FILE))?,
+                false => Credentials::generate()?,
+            },
         ),
         None => (vec![generate_secret()?], Credentials::generate()?),
     };

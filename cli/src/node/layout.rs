@@ -22,12 +22,13 @@ use super::address::{METAD, STANDALONE_VENDORS};
 use super::disks::{INDEXES, Roster};
 use super::settings::NodeConfig;
 use crate::admin::{ENDPOINT_FILE, StandaloneEndpoint};
+use crate::backups::local;
 use crate::data_directory::{
     HIGH_WATER_FILE, create_directories, has_files, lock, may_have_files, reject_foreign_files, replace,
     sync_parent,
 };
 use crate::keygen::node::read_keks;
-use crate::standalone::StoreTopology;
+use crate::standalone::{StoreTopology, reject_lost_store};
 use crate::{BadConfiguration, text_file};
 use anyhow::{Context as _, bail};
 use std::fs::File;
@@ -63,8 +64,7 @@ pub(super) fn needs_new_secret(config: &NodeConfig) -> Result<bool, BadConfigura
         .secret_file
         .symlink_metadata()
         .is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound);
-    let restores = config.metad.as_ref().is_some_and(|it| it.restore_from.is_some());
-    if !is_missing || config.has_peers || restores {
+    if !is_missing || config.has_peers || config.restores {
         return Ok(false);
     }
     let is_used = ["gateway", "metad", INDEXES, STORE_FILE, HIGH_WATER_FILE]
@@ -93,6 +93,16 @@ pub(super) fn check(config: &NodeConfig) -> anyhow::Result<()> {
     let (root, shown) = (&config.data, config.data.display());
     if !root.join("gateway").is_dir() && !root.join(HIGH_WATER_FILE).exists() {
         let mut configured: Vec<PathBuf> = config.disks.iter().map(|it| it.path.clone()).collect();
+        let default_device = root.join("device");
+        if config.restores {
+            for name in ["device", "vendor", "vendors"] {
+                configured.push(std::path::absolute(root.join(name))?);
+            }
+        } else if local::find(vec![default_device.clone()]).is_some() {
+            bail!(local::only_backup_remains(root, &default_device));
+        } else if !root.join(STORE_FILE).exists() {
+            reject_lost_store(root)?;
+        }
         if !configured.is_empty() {
             configured.push(std::path::absolute(&config.secret_file)?);
         }
@@ -136,7 +146,8 @@ pub(super) fn prevent_second_cluster(
     };
     if metad.peers.len() == 1 && !has_files(&metad.data) && !disks_have_data {
         return Err(BadConfiguration(format!(
-            "--data {}: the secret file was created from a standalone store, but this is not that store's directory",
+            "--data {}: the secret file was created from a standalone store, but this is not that store's directory. If \
+             its metadata is lost, add --restore-from vendors",
             config.data.display()
         )));
     }
@@ -149,12 +160,16 @@ pub(super) fn surroundings(
     config: &NodeConfig,
     disk_data: Option<PathBuf>,
     roster: Option<&Roster>,
-) -> Surroundings {
-    Surroundings {
+    devices: Vec<PathBuf>,
+) -> anyhow::Result<Surroundings> {
+    Ok(Surroundings {
         high_water: Some(config.data.join(HIGH_WATER_FILE)),
         cluster_data: disk_data.or_else(|| vendor_data(config)),
         disks: roster.map(Roster::subscribe),
-    }
+        kek_keys: local::keys(&config.secret_file)?,
+        local_vendors: local::readers(devices),
+        ..Surroundings::default()
+    })
 }
 
 /// Returns a directory with data of a vendor that is not a disk. A vendor has credentials and opens its devices only after it has enrolled.
@@ -182,6 +197,12 @@ pub(super) fn open(config: &NodeConfig) -> anyhow::Result<File> {
             .with_context(|| format!("cannot rename {}", store_file.display()))?;
         sync_parent(&store_file)?;
         tracing::info!("converted the standalone store into a node of a cluster");
+    }
+    if config.restores
+        && !root.join(CONVERTED_STORE_FILE).exists()
+        && let Some(topology) = StoreTopology::discover(root)
+    {
+        topology.write(&root.join(CONVERTED_STORE_FILE))?;
     }
     let endpoint = StandaloneEndpoint {
         admin_listen: config.gateway.admin_listen.to_string(),

@@ -15,6 +15,7 @@ mod disks;
 mod former_vendors;
 mod layout;
 mod protection;
+mod restore;
 pub mod settings;
 mod vendor;
 
@@ -35,7 +36,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-use ullage_metad::config::Surroundings;
+use ullage_metad::config::{LastBackup, Surroundings};
 use ullage_settings::Flags;
 use ullage_transport::certificate_authority::TrustError;
 use ullage_transport::cluster_cas::ClusterCas;
@@ -100,6 +101,9 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     if let Some(name) = survey.as_ref().and_then(|it| it.previous_name(&config)) {
         config.set_default_name(name);
     }
+    if config.restores {
+        restore::recover_vendor(&mut config)?;
+    }
     let disk_data = survey.as_ref().and_then(|it| it.evidence(&config));
     if let Some(cas) = &cas {
         cluster_ca::configure_vendor(&mut config, cas)?;
@@ -110,10 +114,12 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     }
     let _lock = layout::open(&config)?;
     let cas = cas.map_or_else(|| create_secrets(&mut config), Ok)?;
+    let devices = restore::devices(&config, survey.as_ref())?;
+    restore::report_backups(&config, &devices);
     let roster = survey
         .map(|survey| Roster::open(&config, &cas, &survey))
         .transpose()?;
-    let surroundings = layout::surroundings(&config, disk_data, roster.as_ref());
+    let surroundings = layout::surroundings(&config, disk_data, roster.as_ref(), devices)?;
     if options.recovery.recover_alone {
         let not_a_peer = || {
             BadConfiguration(
@@ -192,7 +198,7 @@ async fn serve(
 ) -> anyhow::Result<()> {
     // The first registry counts the errors that the process logs.
     let registry = process_metrics::registry("gateway")?;
-    let [mut gateways, mut vendors, mut metads] = <[ServiceGroup; 3]>::default();
+    let [mut gateways, mut backups, mut vendors, mut metads] = <[ServiceGroup; 4]>::default();
     let former = layout::standalone_vendors(&config)?;
     let local = DirectAgents::sharing_at_most(config.gateway.upload_memory / 4);
     let mut host = None;
@@ -225,6 +231,8 @@ async fn serve(
         gateways.tasks.spawn(async { banner.await.unwrap_or(Ok(())) });
     }
     if let Some(settings) = config.metad {
+        let backup = finish_backup(surroundings.last_backup.clone(), backups.stop.clone());
+        backups.tasks.spawn(backup);
         let service = metad::serve(settings, surroundings, metads.stop.clone());
         metads
             .tasks
@@ -257,13 +265,20 @@ async fn serve(
 
     stop.cancelled().await;
     let mut result = Ok(());
-    for mut group in [gateways, vendors, metads] {
+    for mut group in [gateways, backups, vendors, metads] {
         group.stop.cancel();
         while let Some(ended) = group.tasks.join_next().await {
             result = result.and(ended.context("a service panicked").flatten());
         }
     }
     result
+}
+
+/// Lets the leader back up the gateway's last writes while the node's vendors still run.
+async fn finish_backup(backup: LastBackup, stop: CancellationToken) -> anyhow::Result<()> {
+    stop.cancelled().await;
+    backup.request().await;
+    Ok(())
 }
 
 async fn stop_node_on_failure(

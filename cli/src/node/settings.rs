@@ -103,6 +103,9 @@ pub(super) struct NodeConfig {
     pub(super) disks: Vec<DeviceConfig>,
     /// Whether `--peers` was given.
     pub(super) has_peers: bool,
+    /// Whether `--restore-from` was given, even if this node has metadata or is not one of the peers.
+    pub(super) restores: bool,
+    pub(super) restores_from_vendors: bool,
     has_default_name: bool,
     has_default_zone: bool,
 }
@@ -243,7 +246,7 @@ impl Settings {
             metrics_token_file: gateway.metrics_token_file.clone(),
             ..metad
         };
-        crate::backups::source::from_settings(&metad)?;
+        let source = crate::backups::source::from_settings(&metad)?;
         metad.check()?;
         if !agent.device.is_empty() {
             agent.check()?;
@@ -270,6 +273,8 @@ impl Settings {
             metad: is_peer.then_some(metad),
             disks,
             has_peers,
+            restores: source.is_some(),
+            restores_from_vendors: source.is_some_and(|it| it.vendors().is_some()),
             has_default_name,
             has_default_zone,
         })

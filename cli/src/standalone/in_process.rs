@@ -23,8 +23,10 @@ use ullage_protocol::metad::{
     ProvisionalFat, QueryReply, RenewSessionReply, RenewSessionRequest, ReportDamagedRequest, ReserveRequest,
     ResolveRequest, StatusReply, SubmitReply, SubmitRequest,
 };
+use ullage_protocol::recovery::{RecoveryRequest, RecoveryResponse};
 use ullage_protocol::repair::{OfferReply, OfferRequest, RepairStatusReply};
 use ullage_protocol::scrub::{ScrubRequest, ScrubResponse};
+use ullage_protocol::vendor_backup::{BackupPoll, BackupPollReply};
 use ullage_vendor_agent as agent;
 
 /// The metadata service, called directly.
@@ -89,6 +91,10 @@ impl MetadClient for DirectMetad {
 
     fn repair_status(&self) -> MetadFuture<'_, RepairStatusReply> {
         self.0.repair_status().boxed()
+    }
+
+    fn recovery_page(&self, request: RecoveryRequest) -> MetadFuture<'_, RecoveryResponse> {
+        self.0.recovery_page(request)
     }
 
     fn request_scrub(&self, request: ScrubRequest) -> MetadFuture<'_, ScrubResponse> {
@@ -167,6 +173,17 @@ impl agent::MetadClient for VendorLink {
                     self.report_removal();
                 }
             })
+            .boxed()
+    }
+
+    fn poll_backup<'a>(
+        &'a self,
+        _node: &'a str,
+        poll: BackupPoll,
+    ) -> BoxFuture<'a, Result<BackupPollReply, agent::MetadError>> {
+        self.metad
+            .poll_backup(poll)
+            .map(|result| result.map_err(to_agent_error))
             .boxed()
     }
 

@@ -11,7 +11,8 @@
 //! DIR/vendors/vN/     vendor N: its agent's data, and its devices in dM/
 //! ```
 
-use super::settings::{DEVICE_BYTES_MIN, DEVICES_PER_VENDOR, StoreSettings, VENDORS};
+use super::settings::{DEVICE_BYTES_MIN, DEVICES_PER_VENDOR, Settings, StoreSettings, VENDORS};
+use super::topology::StoreTopology;
 use crate::admin::{CREDENTIALS_FILE, Credentials, ENDPOINT_FILE, StandaloneEndpoint};
 use crate::data_directory::{
     create_directories, lock, reject_foreign_files, remove, replace, revoke_group_access,
@@ -19,7 +20,6 @@ use crate::data_directory::{
 use crate::keygen::write_secret;
 use crate::{BadConfiguration, text_file, toml_file};
 use anyhow::Context;
-use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use ullage_model::{parse_error, text};
@@ -27,16 +27,6 @@ use ullage_model::{parse_error, text};
 /// The percentage of the file system's free space that a store created without `--device-capacity` leaves for
 /// other uses, including the metadata service.
 const KEEP_FREE_PERCENT: u64 = 10;
-
-/// The contents of `store.toml`, which the first start records.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct StoreTopology {
-    pub vendors: u32,
-    pub devices_per_vendor: u32,
-    /// In bytes.
-    pub device_capacity: u64,
-}
 
 /// An open data directory. It stays locked until this is dropped.
 #[derive(Debug)]
@@ -56,7 +46,9 @@ impl Layout {
     ///
     /// # Errors
     /// The root key variables are invalid, or the directory is in use or contains unrelated files.
-    pub fn check(settings: &StoreSettings) -> anyhow::Result<()> {
+    pub fn check(settings: &Settings) -> anyhow::Result<()> {
+        let source = crate::backups::source::from_settings(&settings.metad)?;
+        let settings = &settings.store;
         root_keys()?;
         // A store that is already running also holds its ports, but the directory is the cause to report.
         if settings.data.join("lock").exists() {
@@ -68,7 +60,28 @@ impl Layout {
                 settings.data.display()
             )));
         }
-        reject_foreign_files(&settings.data, &[])
+        let root = &settings.data;
+        if root.join("store.toml").exists() {
+            return Ok(());
+        }
+        match source {
+            Some(_) if StoreTopology::discover(root).is_some() => {
+                anyhow::ensure!(
+                    root.join("kek").exists(),
+                    BadConfiguration(format!(
+                        "{}/kek is missing, and a new key cannot decrypt the data\nWhat to do: put your copy of the file there, with mode 600",
+                        root.display()
+                    ))
+                );
+                return Ok(());
+            }
+            Some(source) if source.vendors().is_some() => anyhow::bail!(BadConfiguration(format!(
+                "--restore-from vendors: {}/vendors contains no vendor\nWhat to do: mount or move the store's directories v1, v2 and so on there",
+                root.display()
+            ))),
+            _ => super::damage::reject_lost_store(root)?,
+        }
+        reject_foreign_files(root, &[])
     }
 
     /// Opens the directory, creating it if necessary. Call [`Self::check`] first.
@@ -76,16 +89,19 @@ impl Layout {
     /// # Errors
     /// The directory is in use or damaged, or the store has more vendors or devices than the settings
     /// specify.
-    pub fn open(settings: &StoreSettings) -> anyhow::Result<Self> {
+    pub fn open(settings: &StoreSettings, restores: bool) -> anyhow::Result<Self> {
         let root = settings.data.clone();
         let keys = root_keys()?;
         create_directories(&root)?;
         let lock = lock(&root)?;
         let file = root.join("store.toml");
         let (is_new, topology) = match text_file::read(&file) {
-            Ok(text) => (false, reopen(&file, &text, settings)?),
+            Ok(text) => (false, grow(&parse(&file, &text)?, settings)?),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-                (true, initial_topology(&root, settings)?)
+                match restores.then(|| StoreTopology::discover(&root)).flatten() {
+                    Some(found) => (false, grow(&found, settings)?),
+                    None => (true, initial_topology(&root, settings)?),
+                }
             }
             Err(error) => return Err(error).with_context(|| format!("cannot read {}", file.display())),
         };
@@ -99,8 +115,7 @@ impl Layout {
         revoke_group_access(&kek)?;
         revoke_group_access(&root.join(CREDENTIALS_FILE))?;
         let credentials = credentials(&root, keys)?;
-        let text = toml::to_string(&topology).context("cannot serialize the store's settings as TOML")?;
-        replace(&file, &text)?;
+        topology.write(&file)?;
         Ok(Self {
             resumes_metadata: ullage_metad::recover::has_replica(&root.join("metad")),
             root,
@@ -181,14 +196,17 @@ fn secret(name: &str) -> anyhow::Result<Option<String>> {
     Ok(Some(secret))
 }
 
-fn reopen(file: &Path, text: &str, settings: &StoreSettings) -> anyhow::Result<StoreTopology> {
-    let topology: StoreTopology = toml::from_str(text).map_err(|error| {
+fn parse(file: &Path, text: &str) -> Result<StoreTopology, BadConfiguration> {
+    toml::from_str(text).map_err(|error| {
         BadConfiguration(format!(
             "{}: {}",
             file.display(),
             toml_file::describe(&error, text)
         ))
-    })?;
+    })
+}
+
+fn grow(topology: &StoreTopology, settings: &StoreSettings) -> anyhow::Result<StoreTopology> {
     let vendors = settings.vendors.unwrap_or(topology.vendors);
     let devices_per_vendor = settings.devices_per_vendor.unwrap_or(topology.devices_per_vendor);
     let counts = [

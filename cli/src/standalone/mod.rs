@@ -6,23 +6,25 @@ mod in_process;
 mod layout;
 mod services;
 pub mod settings;
+mod topology;
 mod vendor_metrics;
 mod vendors;
 
 use crate::admin::{Credentials, local_gateway_url};
 use crate::escape;
+pub use damage::reject_lost_store;
 use layout::Layout;
-pub use layout::StoreTopology;
 use services::Services;
 pub use settings::Options;
 use settings::Settings;
 use tokio::signal::unix::{SignalKind, signal};
+pub use topology::StoreTopology;
 use ullage_gateway::http::Listeners;
 
 /// Runs `ullage standalone`.
 pub fn run(options: &Options) -> anyhow::Result<()> {
     let settings = Settings::resolve(options)?;
-    Layout::check(&settings.store)?;
+    Layout::check(&settings)?;
     if options.accept_loss {
         return damage::accept_loss(&settings.store.data);
     }
@@ -33,7 +35,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     let runtime = crate::runtime::start()?;
     // The ports are bound first, so that a port that is in use leaves no new store behind.
     let listeners = runtime.block_on(async { services::bind_listeners(&settings) })?;
-    let layout = Layout::open(&settings.store)?;
+    let layout = Layout::open(&settings.store, settings.metad.restore_from.is_some())?;
     if layout.is_new {
         print_kek_notice(&settings);
     }
@@ -42,10 +44,16 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     served.map_err(|error| damage::explain(&settings.store.data, error))
 }
 
-async fn serve(settings: &Settings, layout: Layout, listeners: Listeners) -> anyhow::Result<()> {
+async fn serve(settings: &Settings, mut layout: Layout, listeners: Listeners) -> anyhow::Result<()> {
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     crate::service::signals::log_hangups("a standalone store reads its settings only when it starts")?;
-    let mut services = Services::start(settings, &layout, listeners).await?;
+    // A restore can take long, and starts again after an interruption.
+    let restores = settings.metad.restore_from.is_some();
+    let mut services = tokio::select! {
+        _ = interrupt.recv(), if restores => return Ok(()),
+        _ = terminate.recv(), if restores => return Ok(()),
+        started = Box::pin(Services::start(settings, &mut layout, listeners)) => started?,
+    };
     print_banner(settings, &layout, &services);
     let result = tokio::select! {
         _ = interrupt.recv() => Ok(()),

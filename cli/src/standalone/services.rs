@@ -6,6 +6,7 @@ use super::settings::Settings;
 use super::vendor_metrics::VendorMetrics;
 use super::vendors;
 use crate::admin::StandaloneEndpoint;
+use crate::backups::local;
 use crate::direct_agents::DirectAgents;
 use crate::{BadConfiguration, process_metrics};
 use anyhow::{Context, bail};
@@ -29,7 +30,7 @@ use ullage_gateway_core::data::store::{Store, StoreParts};
 use ullage_gateway_core::environment::{SystemClock, SystemRandomness};
 use ullage_gateway_core::kek::Kek;
 use ullage_gateway_core::metrics::Metrics;
-use ullage_metad::config::MetadConfig;
+use ullage_metad::config::{MetadConfig, Surroundings};
 use ullage_metad::node::{DEFAULT_CLASS, Metad};
 use ullage_metad::store::Budget;
 use ullage_model::admin::AdminCommand;
@@ -68,7 +69,11 @@ impl Services {
     ///
     /// # Errors
     /// A service cannot start. The error identifies it, or its data directory.
-    pub async fn start(settings: &Settings, layout: &Layout, listeners: Listeners) -> anyhow::Result<Self> {
+    pub async fn start(
+        settings: &Settings,
+        layout: &mut Layout,
+        listeners: Listeners,
+    ) -> anyhow::Result<Self> {
         let addresses = (listeners.s3.local_addr()?, listeners.admin.local_addr()?);
         layout.record_endpoint(&StandaloneEndpoint {
             admin_listen: addresses.1.to_string(),
@@ -91,8 +96,12 @@ impl Services {
         let kek = Kek::read(&layout.kek()).context("cannot read the key-encryption key (KEK)")?;
         let registry = process_metrics::registry("standalone")?;
         let memory = IndexMemory::new(DATABASE_MEMORY);
+        let started = ullage_s3_client::signing::system_time();
         let metad = start_metad(settings, layout, &memory, &registry).await?;
         let explain = |error| super::damage::blame_metadata(&metad, error);
+        if settings.metad.restore_from.is_some() {
+            vendors::follow_restore(layout, &metad, started.0).map_err(explain)?;
+        }
 
         let mut tasks = JoinSet::new();
         let stop_agents = watch::Sender::new(false);
@@ -204,6 +213,7 @@ impl Services {
         if let Err(error) = self.store.shutdown().await {
             tracing::warn!(%error, "cannot close the gateway's session; it will expire automatically");
         }
+        self.metad.finish_vendor_backup().await;
         if tokio::time::timeout(AGENTS_STOP_TIMEOUT, self.close_agents())
             .await
             .is_err()
@@ -274,13 +284,21 @@ async fn start_metad(
     memory: &IndexMemory,
     registry: &Registry,
 ) -> anyhow::Result<Arc<Metad>> {
+    // An earlier attempt may have recreated `store.toml` before all vendors were mounted.
+    let restore = settings.metad.restore_from.as_ref();
+    let found = restore.and_then(|_| super::StoreTopology::discover(&layout.root));
     let config = MetadConfig {
         // If the first start is interrupted before the shards are set, these copies survive as many losses.
         first_copies: settings.store.redundancy()?.losses_survived() + 1,
         restore_from: crate::backups::source::from_settings(&settings.metad)?,
-        surroundings: super::damage::surroundings(&layout.root),
+        surroundings: Surroundings {
+            kek_keys: local::keys(&layout.kek())?,
+            local_vendors: local::readers(found.map(|it| it.devices(&layout.root)).unwrap_or_default()),
+            ..super::damage::surroundings(&layout.root)
+        },
         ..settings.metad.apply_to(MetadConfig::new(layout.metad()))
     };
+    ullage_metad::store::prepare_restore_in_place(&settings.metad, &config.data)?;
     let budget = match settings.metad.metadata_memory {
         Some(_) => Budget::new(config.cache_bytes, config.write_buffer_bytes),
         None => Budget::shared(memory.cache.clone(), memory.write_buffers.clone()),

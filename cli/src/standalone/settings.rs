@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer};
 use std::path::{Path, PathBuf};
 use ullage_admin_api::redundancy::Redundancy;
 use ullage_gateway::config::GatewayConfig;
-use ullage_metad::config::{MetadFile, check_lifecycle_day, check_memory};
+use ullage_metad::config::{MetadFile, check_deletion_delay, check_lifecycle_day, check_memory};
 use ullage_model::limits::{COPIES_MAX, SEGMENT_BYTES};
 use ullage_settings::format::{Count, Directory, Size};
 use ullage_settings::{Declared, Flags, Setting, settings};
@@ -17,8 +17,8 @@ use ullage_vendor_agent::{Config as AgentConfig, DeviceConfig};
 pub(super) const VENDORS: u32 = 3;
 /// The default number of devices per vendor in a new store.
 pub(super) const DEVICES_PER_VENDOR: u32 = 2;
-const VENDORS_MAX: u32 = 64;
-const DEVICES_MAX: u32 = 16;
+pub(super) const VENDORS_MAX: u32 = 64;
+pub(super) const DEVICES_MAX: u32 = 16;
 /// A smaller device could not hold one segment in addition to those that it keeps in reserve.
 pub const DEVICE_BYTES_MIN: u64 = 4 * SEGMENT_BYTES;
 
@@ -182,8 +182,9 @@ impl Settings {
             ));
         }
         crate::backups::source::from_settings(&self.metad)?;
-        if let Err(error) =
-            check_lifecycle_day(self.metad.lifecycle_day_ms).and(check_memory(self.metad.metadata_memory))
+        if let Err(error) = check_lifecycle_day(self.metad.lifecycle_day_ms)
+            .and(check_memory(self.metad.metadata_memory))
+            .and(check_deletion_delay(self.metad.initial_deletion_delay_ms))
         {
             return bad(error.to_string());
         }

@@ -21,6 +21,19 @@ use ullage_model::fat::rows::{VendorRow, VendorState};
 use ullage_model::reply::Reply;
 use ullage_vendor_agent::{Agent, AgentError, DataDir};
 
+/// Updates `layout` after a start with `--restore-from`, which began at `started_ms` on the wall clock.
+pub(super) fn follow_restore(layout: &mut Layout, metad: &Metad, started_ms: u64) -> anyhow::Result<()> {
+    // An earlier attempt leaves an empty replica behind, so the files do not show whether this start has restored.
+    layout.resumes_metadata &= query::incarnation(&**metad.rows())?.founded < started_ms;
+    // A recreated `store.toml` lacks the last vendors if their directories are missing.
+    let rows = registered(metad)?;
+    let numbers = rows
+        .iter()
+        .filter_map(|row| row.name.strip_prefix('v')?.parse().ok());
+    layout.topology.vendors = numbers.fold(layout.topology.vendors, u32::max);
+    layout.topology.write(&layout.root.join("store.toml"))
+}
+
 /// Calls `open` for the vendors that may start, and returns those that did by their numbers. Blocks.
 pub(super) fn open_usable(
     layout: &Layout,

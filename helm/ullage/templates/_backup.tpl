@@ -29,9 +29,18 @@ volumes:
   {{- end }}
 {{- end }}
 
+{{/* The same for a restore. The backup on the vendors needs only the cluster secret, which the metadata nodes already have. */}}
+{{- define "ullage.restore.access" -}}
+{{- if or .Values.restore.fromVendors (not (or .Values.backup.target .Values.backup.existingClaim)) -}}
+place: vendors
+{{- else -}}
+{{ include "ullage.backup.access" . }}
+{{- end }}
+{{- end }}
+
 {{/* The variables with which a metadata node restores the backup. */}}
 {{- define "ullage.restore.env" -}}
-{{- $restore := include "ullage.backup.access" . | fromYaml }}
+{{- $restore := include "ullage.restore.access" . | fromYaml }}
 {{- range $name, $value := dict "FROM" $restore.place "UNTIL" .Values.restore.until "KEY_FILE" $restore.keyFile }}
 {{- with $value }}
 - {name: ULLAGE_RESTORE_{{ $name }}, value: {{ quote . }}}

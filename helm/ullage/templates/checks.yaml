@@ -88,9 +88,10 @@
   {{- fail "networkPolicy.gatewayEgress is empty, so the policy would block gateway.clusterIssuer: add a rule for the API server" }}
 {{- end }}
 {{- $backup := .Values.backup }}
-{{- if or $backup.enabled (.Values.restore).enabled }}
+{{- $restoresExternal := and (.Values.restore).enabled (ne (include "ullage.restore.access" . | fromYaml).place "vendors") }}
+{{- if or $backup.enabled $restoresExternal }}
   {{- if eq (empty $backup.target) (empty $backup.existingClaim) }}
-    {{- fail "backup.enabled and restore.enabled require the location of the backups: set exactly one of backup.target and backup.existingClaim" }}
+    {{- fail "an external backup requires one location: set exactly one of backup.target and backup.existingClaim" }}
   {{- end }}
   {{- if and $backup.target (not $backup.existingSecret) }}{{ fail "backup.existingSecret is empty: set it to the Secret that contains the credentials for backup.target" }}{{ end }}
 {{- end }}

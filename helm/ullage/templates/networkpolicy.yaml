@@ -31,7 +31,7 @@ spec:
       to:
         - {{ include "ullage.peer" (list . "metad") | indent 10 | trim }}
       {{- end }}
-    {{- if and (.Values.restore).enabled .Values.backup.target }}
+    {{- if and (.Values.restore).enabled (not (.Values.restore).fromVendors) .Values.backup.target }}
     # A restore reads the backup target.
     {{- $policy.jobsEgress | default (list dict) | toYaml | nindent 4 }}
     {{- end }}
@@ -97,7 +97,7 @@ spec:
   egress:
     {{- include "ullage.to.services" (list . $inside $metadPorts $vendorPorts) | nindent 4 }}
     {{- with $policy.gatewayEgress }}{{ toYaml . | nindent 4 }}{{ end }}
-    {{- if and $isNode (.Values.restore).enabled .Values.backup.target }}
+    {{- if and $isNode (.Values.restore).enabled (not (.Values.restore).fromVendors) .Values.backup.target }}
     # A restore reads the backup target.
     {{- $policy.jobsEgress | default (list dict) | toYaml | nindent 4 }}
     {{- end }}

@@ -39,7 +39,9 @@ pub(super) fn select(plan: &Plan, data: &Path, older: &Path) -> anyhow::Result<P
     let rank = |name: &str| Sha256::digest(format!("{} {name}", plan.seed)).to_vec();
     let selected = candidates.into_iter().min_by_key(|path| {
         let name = path.to_string_lossy();
-        let kind = name.replace(|it: char| it.is_ascii_digit(), "");
+        // The names of backup files also contain random hexadecimal IDs.
+        let radix = if name.contains("/backup/") { 16 } else { 10 };
+        let kind = name.replace(|it: char| it.is_digit(radix), "");
         (!is_in(plan.area, &kind), rank(&kind), rank(&name))
     });
     selected.context("no file can be damaged in this way")

@@ -286,14 +286,17 @@ impl Round {
         Ok(())
     }
 
-    /// Replicated metadata, segments and indexes can be rebuilt. Keys, settings and missing devices may need the operator.
+    /// Replicated metadata, segments, indexes and backups can be rebuilt. Keys, settings and missing devices may need the operator.
     fn must_heal(&self) -> bool {
         let target = &self.damage.target;
         if target.starts_with("metad") {
             return self.plan.topology != Topology::Standalone;
         }
         let is_missing_device = target.ends_with("segments") && self.plan.fault == Fault::DeleteDirectory;
-        !is_missing_device && target.iter().any(|name| name == "segments" || name == "index")
+        !is_missing_device
+            && target
+                .iter()
+                .any(|name| name == "segments" || name == "index" || name == "backup")
     }
 
     fn check_exit(&self) -> anyhow::Result<()> {

@@ -44,7 +44,9 @@ async fn writes_are_synced_before_they_are_acknowledged() -> anyhow::Result<()> 
 
     let (metad, vendors) = (layout::metad(&data), layout::vendor_directories(&data)?);
     let check = |request: &str, response: &str, to_vendors: bool| -> anyhow::Result<()> {
-        let synced = trace.synced_between(request, response)?;
+        let mut synced = trace.synced_between(request, response)?;
+        // A concurrent metadata backup must not count as the sync of a chunk.
+        synced.retain(|path| !path.contains("/backup"));
         let synced_under = |directory: &std::path::Path| {
             synced
                 .iter()

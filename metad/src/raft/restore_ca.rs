@@ -20,15 +20,15 @@ impl RestoreCa {
     /// Returns the reason why the backup with `header` must not be restored, if there is one.
     pub(super) fn check(&self, header: &Header) -> Result<(), String> {
         let reason = match (self.configured.as_slice(), &header.authority) {
-            ([], None) => return Ok(()),
+            // A standalone store has no CA. The cluster records its own, as when it takes over such a store's directory.
+            ([] | [_], None) => return Ok(()),
             ([ours], Some(theirs)) if self.after_rotation || ours.to_string() == *theirs => return Ok(()),
             ([_], Some(_)) => {
                 "it was taken from a cluster with another cluster secret, so this cluster could not reach its vendors. If the \
                  secret has been rotated since, keep the new secret and set restore_after_rotation"
             }
             ([], Some(_)) => "it was taken from a cluster, but this is a standalone store",
-            (_, None) => "it was taken from a standalone store, but this is a cluster",
-            (_, Some(_)) => {
+            _ => {
                 "the secret file has two cluster secrets, and the backup cannot show whether one has been retired. Keep only the \
                  new one if `ullage admin secret retire` has succeeded, and otherwise only the old one"
             }

@@ -1,6 +1,7 @@
 //! Rebuilds an empty, damaged or older data directory from the metadata mirror on the node's disks, before the node starts.
 //!
 //! Other metadata nodes take precedence: if they have a leader, the mirror is a leftover or came with another machine's disk.
+//! A current mirror in turn takes precedence over a restore of the newest state, because it has every acknowledged write.
 
 use super::{Environment, rebuild, secret_error};
 use crate::config::MetadFile;
@@ -11,6 +12,7 @@ use ullage_transport::cluster_cas::ClusterCas;
 
 /// A disk that keeps damaging the replica of one process needs an operator.
 pub(super) const REBUILDS_MAX: usize = 3;
+const MIRROR_UNUSABLE: &str = "restoring the backup, because no metadata mirror is current and intact";
 
 /// Returns whether the directory was rebuilt. `damage` is why the replica has just failed.
 pub(super) async fn run(
@@ -48,26 +50,56 @@ pub(super) async fn run(
             return Ok(false);
         }
     }
-    if is_restore {
-        // The setting may be left over from an earlier restore, and a restore overwrites the mirrors.
-        return match found.obstacle() {
-            Some(_) => Ok(false),
-            None => Err(Error::Setting {
-                key: "restore_from",
-                reason: "the disks hold a current mirror of the metadata, which the restore would overwrite. Start without --restore-from \
-                         to keep every write. To restore the backup anyway, add --metadata-mirror false for this one start".to_owned(),
-            }),
-        };
+    if is_restore && !replaces_restore(file, environment, &found)? {
+        return Ok(false);
     }
     let may_join = has_peers && !found.is_data_older();
     match Pace::default()
         .run(true, move |pace| found.rebuild(&reason, pace))
         .await
     {
+        Err(Error::NoCurrentMirror { obstacle, .. }) if is_restore => {
+            tracing::warn!(obstacle, "{MIRROR_UNUSABLE}");
+            Ok(false)
+        }
         Err(error @ Error::NoCurrentMirror { .. }) if may_join => {
             tracing::error!(%error, "waiting for the other metadata nodes");
             Ok(false)
         }
         result => result.map(|()| true),
     }
+}
+
+/// Returns whether an empty node uses the mirror instead of the backup in `restore_from`.
+fn replaces_restore(
+    file: &MetadFile,
+    environment: &Environment,
+    found: &FoundMirrors,
+) -> Result<bool, Error> {
+    if let Some(obstacle) = found.obstacle() {
+        tracing::warn!(obstacle, "{MIRROR_UNUSABLE}");
+        return Ok(false);
+    }
+    if file.restore_until.is_some() {
+        tracing::warn!(
+            "restore_until is set, so the restored state will replace the newer metadata mirror on the disks"
+        );
+        return Ok(false);
+    }
+    if environment
+        .backup
+        .as_ref()
+        .is_some_and(|source| source.vendors().is_some())
+    {
+        tracing::warn!(
+            "using the metadata mirror instead of the backup on the vendors, because the mirror has every acknowledged write"
+        );
+        return Ok(true);
+    }
+    // The setting may be left over from an earlier restore, and a restore overwrites the mirrors.
+    Err(Error::Setting {
+        key: "restore_from",
+        reason: "the disks hold a current mirror of the metadata, which the restore would overwrite. Start without --restore-from \
+                 to keep every write. To restore the backup anyway, add --metadata-mirror false for this one start".to_owned(),
+    })
 }

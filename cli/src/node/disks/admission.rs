@@ -37,7 +37,7 @@ impl Unusable {
         Self {
             state: PathState::Removed,
             cause: format!(
-                "the disk was removed from the store. Take it out, or erase and reuse it with `{}`",
+                "the disk was removed from the store. Take it out, or erase and reuse it with `{} --data DIR`",
                 init_command(path)
             ),
         }

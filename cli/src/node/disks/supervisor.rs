@@ -320,8 +320,7 @@ async fn inspect(path: PathBuf, read: fn(&Path) -> std::io::Result<Contents>) ->
     detached::run(move || read(&path)).await
 }
 
-/// The digits distinguish a disk from the one that it replaces.
 fn vendor_name(machine: &str, path: &str, id: DiskId) -> String {
-    let name = format!("{machine}:{path}@{:04x}", id.0 >> 48);
+    let name = format!("{machine}:{path}{}", id.name_suffix());
     name[name.ceil_char_boundary(name.len().saturating_sub(NAME_BYTES_MAX))..].to_owned()
 }

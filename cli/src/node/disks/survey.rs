@@ -8,8 +8,8 @@ use super::roster::{INDEXES, Record};
 use crate::BadConfiguration;
 use crate::data_directory::has_files;
 use crate::detached::{self, TICK};
-use crate::disk::Contents;
 use crate::disk::identity::StoreRecord;
+use crate::disk::{self, Contents};
 use crate::keygen::node::is_created_by_node;
 use crate::node::address::METAD;
 use crate::node::layout;
@@ -25,7 +25,7 @@ pub(in crate::node) struct Survey {
     pub(super) record: Option<Record>,
     /// The fingerprints of the secret file's CAs. Empty if it does not exist yet.
     cas: Vec<String>,
-    /// Whether the node would create a store or restore it from its mirror, and has nothing but its disks to decide which.
+    /// Whether the node would create a store or restore it, and has nothing but its disks to decide which.
     pub(super) may_bootstrap: bool,
 }
 
@@ -39,22 +39,24 @@ impl Survey {
         let found = detached::run_all(paths.collect(), |(path, is_device)| {
             Observation::read(path, is_device)
         })?;
-        let is_empty_peer = config
-            .metad
-            .as_ref()
-            .is_some_and(|it| it.restore_from.is_none() && !has_files(&it.data));
+        let is_empty_peer = config.metad.as_ref().is_some_and(|it| !has_files(&it.data));
+        // These restores do not depend on the disks, which may all be new.
+        let restores_without_disks =
+            config.restores && (!config.restores_from_vendors || config.data.join("vendors").exists());
         let mut survey = Self {
             found: or_hung(found),
             record: Record::read(&config.data)?,
             cas: cas.map(fingerprints).unwrap_or_default(),
             may_bootstrap: is_empty_peer
+                && !restores_without_disks
                 && config.cluster_peers().is_empty()
                 && config.agent.device.is_empty(),
         };
         survey.check_secret(config)?;
         survey.check_peers(config)?;
         // A node initialises its disks before it creates its secret file, so that file is evidence of an earlier store.
-        let has_lost_store = survey.may_bootstrap && is_created_by_node(&config.secret_file);
+        let has_lost_store =
+            survey.may_bootstrap && (config.restores || is_created_by_node(&config.secret_file));
         if !has_lost_store
             && !Record::exists(&config.data)
             && !config.disks.iter().any(|it| config.is_device(&it.path))
@@ -94,9 +96,11 @@ impl Survey {
                 tracing::error!("--disk {}: {}", disk.path.display(), unusable.cause);
             }
         }
-        tracing::warn!(
-            "if this server had a store, make its disks available first; `disk init` would now create a new store"
-        );
+        if !config.restores {
+            tracing::warn!(
+                "if this server had a store, make its disks available first; `disk init` would now create a new store"
+            );
+        }
         let mut ready = None;
         let result = &mut ready;
         signals::serve(|stop| async move {
@@ -137,6 +141,12 @@ impl Survey {
         found
             .map(|it| it.path.clone())
             .or_else(|| self.cluster().map(|_| config.data.join(INDEXES)))
+    }
+
+    /// Returns the device directories of the readable disks that have data.
+    pub(in crate::node) fn devices(&self) -> Vec<PathBuf> {
+        let used = self.found.iter().flatten().filter(|it| it.has_data());
+        used.map(|it| disk::device_directory(&it.path)).collect()
     }
 
     /// Returns the ID of the node's cluster, as far as it is known before a vendor has registered.

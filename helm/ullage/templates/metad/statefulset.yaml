@@ -2,7 +2,7 @@
 {{- $settings := .Values.metad }}
 {{- $restore := dict }}
 {{- if (.Values.restore).enabled }}
-{{- $restore = include "ullage.backup.access" . | fromYaml }}
+{{- $restore = include "ullage.restore.access" . | fromYaml }}
 {{- /* A node responds to probes only once it has read the backup, which can take hours. */}}
 {{- $settings = mergeOverwrite (deepCopy $settings) (dict "startupProbe" (dict "failureThreshold" 100000)) }}
 {{- end }}

@@ -16,7 +16,7 @@
 {{- $disks := list }}
 {{- range until (int $settings.disks.count) }}{{ $disks = printf "/mnt/disk-%d%s" . $options | append $disks }}{{ end }}
 {{- $restore := dict }}
-{{- if (.Values.restore).enabled }}{{ $restore = include "ullage.backup.access" . | fromYaml }}{{ end }}
+{{- if (.Values.restore).enabled }}{{ $restore = include "ullage.restore.access" . | fromYaml }}{{ end }}
 {{- /* The store counts each Pod as a machine, so it would overstate its protection if two shared a host. */}}
 {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "ullage.selector" $context | fromYaml)) }}
 {{- $affinity := dict "podAntiAffinity" (dict "requiredDuringSchedulingIgnoredDuringExecution" (list $term)) }}

@@ -1,0 +1,75 @@
+//! Reads the metadata backups on this machine's own devices, without their vendors. A vendor cannot start without the metadata if it
+//! belongs to a standalone store, and has to rebuild its index first if it has lost its data directory.
+
+use crate::BadConfiguration;
+use crate::detached::{self, unless_hung};
+use crate::keygen::node::read_keks;
+use futures::future::BoxFuture;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use ullage_metad::backup::vendors::{LocalVendor, WrappingKey};
+use ullage_protocol::vendor_backup::{BackupOrder, BackupOutcome, BackupRejection, BackupResult};
+use ullage_vendor_agent::backup::read_device;
+
+/// Returns a reader for each device directory. Only a restore uses them.
+pub fn readers(devices: Vec<PathBuf>) -> Vec<Arc<dyn LocalVendor>> {
+    let reader = |path| Arc::new(LocalDevice(path)) as Arc<dyn LocalVendor>;
+    devices.into_iter().map(reader).collect()
+}
+
+/// Derives the keys of a standalone store's backups from the KEKs in `file`, newest first. A rotation appends the new KEK.
+pub fn keys(file: &Path) -> Result<Vec<WrappingKey>, BadConfiguration> {
+    let derive = |kek: &String| WrappingKey::derive(kek.as_bytes());
+    Ok(read_keks(file)?.iter().rev().map(derive).collect())
+}
+
+/// Returns the first of the `devices` that has backup files, skipping those that fail or hang. Blocks.
+pub fn find(devices: Vec<PathBuf>) -> Option<PathBuf> {
+    let found = detached::run_all(devices, |device| {
+        (has_backups(&device) == Some(true)).then_some(device)
+    });
+    found.ok()?.into_iter().flatten().flatten().next()
+}
+
+/// Returns the error for a start without metadata, although `device` holds a backup.
+pub fn only_backup_remains(root: &Path, device: &Path) -> BadConfiguration {
+    BadConfiguration(format!(
+        "the metadata in {} is missing, but {} holds a backup of an existing store; refusing to create an empty one\nWhat to do: mount the metadata's \
+         disk. If it is lost, add --restore-from vendors to this command",
+        root.join("metad").display(),
+        device.display()
+    ))
+}
+
+/// Returns `None` if the device cannot be listed. Blocks.
+pub fn has_backups(device: &Path) -> Option<bool> {
+    match read_device(device, &BackupOrder::List { after: None }) {
+        Ok(BackupOutcome::Listed(listing)) if listing.unreadable_devices == 0 => {
+            Some(!listing.files.is_empty())
+        }
+        _ => None,
+    }
+}
+
+#[derive(Debug)]
+struct LocalDevice(PathBuf);
+
+impl std::fmt::Display for LocalDevice {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}", self.0.display())
+    }
+}
+
+impl LocalVendor for LocalDevice {
+    fn call(&self, order: BackupOrder) -> BoxFuture<'_, BackupResult> {
+        let path = self.0.clone();
+        let failed = |cause: String| BackupRejection::Device(format!("{}: {cause}", self.0.display()));
+        Box::pin(async move {
+            match unless_hung(detached::run(move || Ok(read_device(&path, &order)))).await {
+                Some(Ok(result)) => result,
+                Some(Err(error)) => Err(failed(error.to_string())),
+                None => Err(failed("its file system does not respond".to_owned())),
+            }
+        })
+    }
+}

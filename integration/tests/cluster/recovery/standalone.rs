@@ -1,0 +1,113 @@
+//! A standalone store is restored from `DIR/vendors` and `DIR/kek`, as itself or as a cluster.
+
+use super::nodes::{HINT, RESTORE, check, keep_only, write_objects};
+use anyhow::{Context as _, ensure};
+use std::fs;
+use std::path::Path;
+use ullage_integration::admin_json::Admin;
+use ullage_integration::nodes::{NODE_PORT, Nodes};
+use ullage_integration::standalone::{Options, Standalone};
+use ullage_integration::vendor_backup::wait_for_backup;
+use ullage_integration::{layout, seed, settle};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn store_is_restored_elsewhere_from_two_vendors_and_its_rotated_key() -> anyhow::Result<()> {
+    let seed = seed::announce("store_is_restored_elsewhere_from_two_vendors_and_its_rotated_key");
+    let mut old = Standalone::start_default().await?;
+    let mut ledger = write_objects(&old.s3()?, seed).await?;
+    old.stop().await?;
+    let kek = layout::kek(old.data());
+    let old_key = fs::read_to_string(&kek)?;
+    let new_key = "5a".repeat(32);
+    fs::write(&kek, format!("{old_key}\n{new_key}"))?;
+    old.restart().await?;
+    let admin = Admin::for_standalone(&old)?;
+    admin.run(&["kek", "rotate"])?;
+    admin.wait_until_replicated(settle::deadline()).await?;
+    wait_for_backup(&admin)?;
+    // Only the shutdown backs this object up.
+    ledger.put(&old.s3()?, 100).await?;
+    old.stop().await?;
+    fs::remove_dir_all(layout::metad(old.data()))?;
+    expect_failure(Options::default().at(old.data()), HINT).await?;
+
+    let data = old.data().with_file_name("moved");
+    expect_failure(restoring(&data), "contains no vendor").await?;
+    fs::create_dir(&data)?;
+    let vendors = layout::vendors(&data);
+    fs::rename(layout::vendors(old.data()), &vendors)?;
+    fs::remove_dir_all(vendors.join("v3"))?;
+    for vendor in ["v1", "v2"] {
+        keep_only(&vendors.join(vendor), &["d1", "d2"])?;
+    }
+    expect_failure(Options::default().at(&data), HINT).await?;
+    expect_failure(restoring(&data), "kek is missing").await?;
+    fs::rename(&kek, layout::kek(&data))?;
+    fs::write(layout::kek(&data), "77".repeat(32))?;
+    expect_failure(restoring(&data), "cannot start the metadata service").await?;
+    fs::write(layout::kek(&data), new_key)?;
+    let mut store = Standalone::start(restoring(&data)).await?;
+    check(&mut ledger, &store.s3()?).await?;
+    ensure!(
+        !vendors.join("v3").exists(),
+        "a vendor was created in place of the missing one"
+    );
+
+    // A store that has metadata ignores the flag.
+    ledger.put(&store.s3()?, 40_000).await?;
+    store.kill()?;
+    store.restart().await?;
+    ledger.check(&store.s3()?).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cluster_restores_the_backups_of_the_standalone_store_that_it_grew_from() -> anyhow::Result<()> {
+    let seed = seed::announce("cluster_restores_the_backups_of_the_standalone_store_that_it_grew_from");
+    let mut store = Standalone::start_default().await?;
+    let mut ledger = write_objects(&store.s3()?, seed).await?;
+    let admin = Admin::for_standalone(&store)?;
+    let external = store.data().with_file_name("external").display().to_string();
+    admin.run(&["backup", &external])?;
+    wait_for_backup(&admin)?;
+    store.kill()?;
+    keep_only(store.data(), &["vendors", "kek"])?;
+
+    let mut nodes = Nodes::plan(1, Some(store.data()))?;
+    let peers = format!("--peers={}:{NODE_PORT}", nodes.ip(1));
+    nodes.machines[0]
+        .arguments
+        .retain(|it| !it.starts_with("--peers"));
+    nodes.machines[0].arguments.push(peers);
+    for place in ["vendors", &external] {
+        nodes.machines[0]
+            .arguments
+            .push(format!("--restore-from={place}"));
+        nodes.start_until_joined(4).await?;
+        check(&mut ledger, &nodes.s3(0))
+            .await
+            .with_context(|| format!("restored from {place}"))?;
+        nodes.machines[0].daemon.kill()?;
+        nodes.machines[0].arguments.pop();
+        fs::remove_dir_all(layout::metad(store.data()))?;
+    }
+    Ok(())
+}
+
+fn restoring(data: &Path) -> Options {
+    Options {
+        arguments: vec![RESTORE.to_owned()],
+        ..Options::default().at(data)
+    }
+}
+
+async fn expect_failure(options: Options, text: &str) -> anyhow::Result<()> {
+    let error = Standalone::start(options)
+        .await
+        .err()
+        .with_context(|| format!("expected {text:?}"))?;
+    ensure!(
+        format!("{error:#}").contains(text),
+        "expected {text:?}: {error:#}"
+    );
+    Ok(())
+}
