@@ -297,6 +297,15 @@ impl Drop for Daemon {
     }
 }
 
+/// Sets the deletion delay of a new store. [`isolated_command`] sets it to 0.
+pub const DELETION_DELAY_VARIABLE: &str = "ULLAGE_INITIAL_DELETION_DELAY_MS";
+
+/// Returns a wrapper under which a new store gets the product's default deletion delay.
+#[must_use]
+pub fn with_default_deletion_delay() -> Vec<String> {
+    ["env", "-u", DELETION_DELAY_VARIABLE].map(str::to_owned).to_vec()
+}
+
 /// Returns a command that runs `program`. If `wrapper` (a program and its arguments) is not empty, the
 /// command runs `program` under it.
 #[must_use]
@@ -332,6 +341,8 @@ pub fn isolated_command(wrapper: &[String], program: &Path) -> Command {
     {
         command.env_remove(name);
     }
+    // Most tests expect deleted data to be erased within seconds. Earlier releases ignore the variable.
+    command.env(DELETION_DELAY_VARIABLE, "0");
     command
 }
 

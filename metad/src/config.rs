@@ -2,12 +2,14 @@
 //! file of a node that runs as its own process.
 
 use crate::backup::BackupSource;
+use crate::backup::vendors::{LocalVendor, WrappingKey};
 use crate::error::Error;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::watch;
 use ullage_model::fat::lost_after::Timeouts;
+use ullage_model::fat::retained::{DELAY_MS_DEFAULT, DELAY_MS_MAX};
 use ullage_model::limits::{INLINE_BYTES_DEFAULT, LOST_AFTER_MS_DEFAULT};
 use ullage_model::namespace::lifecycle::Day;
 use ullage_protocol::machine::MachineReport;
@@ -27,6 +29,31 @@ pub struct Surroundings {
     pub cluster_data: Option<PathBuf>,
     /// The node's `--disk` paths, which hold the metadata mirror. Every value lists all of them.
     pub disks: Option<watch::Receiver<MachineReport>>,
+    /// The keys of the KEKs, newest first. They protect a standalone store's backups, which a node can therefore restore.
+    pub kek_keys: Vec<WrappingKey>,
+    /// The data disks that a restore reads directly.
+    pub local_vendors: Vec<Arc<dyn LocalVendor>>,
+    pub last_backup: LastBackup,
+}
+
+/// Lets a process that is about to stop its own vendors complete the backup on them first.
+#[derive(Clone, Debug, Default)]
+pub struct LastBackup(watch::Sender<()>);
+
+impl LastBackup {
+    /// Returns when the running replica, if there is one, has finished or has timed out.
+    pub async fn request(&self) {
+        self.0.send_replace(());
+        self.0.closed().await;
+    }
+
+    /// Runs `finish` once it is requested.
+    pub(crate) async fn on_request(&self, finish: impl Future<Output = ()>) {
+        let mut requests = self.0.subscribe();
+        if requests.changed().await.is_ok() {
+            finish.await;
+        }
+    }
 }
 
 /// Settings of one metadata node.
@@ -52,6 +79,8 @@ pub struct MetadConfig {
     pub first_inline_bytes: u64,
     /// The limit on the total size of inline objects if this node bootstraps a cluster.
     pub first_inline_budget_bytes: u64,
+    /// The deletion delay of a new cluster. It is 0 until [`MetadFile::apply_to`] sets it.
+    pub first_deletion_delay_ms: u64,
     /// Whether a new cluster is raised to this release's format level automatically. Only tests of earlier levels disable it.
     pub raise_first_level: bool,
     /// The heartbeat interval that vendor agents are instructed to use.
@@ -140,6 +169,7 @@ impl MetadConfig {
             first_copies: 2,
             first_inline_bytes: INLINE_BYTES_DEFAULT,
             first_inline_budget_bytes: 16 * 1024 * 1024 * 1024,
+            first_deletion_delay_ms: 0,
             raise_first_level: true,
             heartbeat_ms: VENDOR_HEARTBEAT_MS_DEFAULT,
             stale_ms: STALE_MS_DEFAULT,
@@ -197,8 +227,8 @@ settings! {
         /// The file is read whenever a vendor joins, so a new [join key](../operating/scaling.md#add-capacity) takes effect at once.
         #[setting(File, shown_default = "none")]
         pub join_key_file: Option<PathBuf>,
-        /// Metadata backup from which a new cluster starts: a file, a directory, or s3://BUCKET/PREFIX with the AWS variables.
-        /// Only the first of the peers reads it, and only while the data directories
+        /// Metadata backup from which a new cluster starts: `vendors` for the one on the store's own vendors, or a file, a directory,
+        /// or s3://BUCKET/PREFIX with the AWS variables. It is read only while the data directories
         /// of all metadata nodes are empty. In a standalone store, DIR/metad must be empty or missing.
         ///
         /// See [restoring a backup](../operating/disaster-recovery.md#restore).
@@ -209,9 +239,19 @@ settings! {
         /// See [point-in-time recovery](../operating/disaster-recovery.md#restore-to-an-earlier-time).
         #[setting(Timestamp, standalone, shown_default = "the latest state")]
         pub restore_until: Option<String>,
+        /// Restore even if this node has metadata, which is moved to a subdirectory. This happens once for each `restore_until`.
+        ///
+        /// See [restoring in place](../operating/disaster-recovery.md#restore-in-place).
+        #[setting(Switch, standalone)]
+        pub restore_in_place: bool = false,
         /// File with the key of an encrypted backup.
         #[setting(File, standalone, shown_default = "none")]
         pub restore_key_file: Option<PathBuf>,
+        /// How long a new store keeps deleted data before it erases it. For an existing store, run `ullage admin deletion-delay set`.
+        ///
+        /// The maximum is 30 days. See [deleted data](../operating/deleted-data.md).
+        #[setting(Milliseconds, standalone, shown_default = "24h")]
+        pub initial_deletion_delay_ms: Option<u64>,
         /// For trials only: the length of a day in lifecycle rules. With 10s, objects that expire after 30 days are deleted after
         /// five minutes, in every bucket.
         ///
@@ -370,6 +410,7 @@ impl MetadFile {
         }
         check_lifecycle_day(self.lifecycle_day_ms)?;
         check_memory(self.metadata_memory)?;
+        check_deletion_delay(self.initial_deletion_delay_ms)?;
         self.check_peers()?;
         self.check_timings()
     }
@@ -448,6 +489,17 @@ pub fn check_lifecycle_day(day_ms: Option<u64>) -> Result<(), Error> {
     }
 }
 
+/// Validates the `initial_deletion_delay_ms` setting.
+pub fn check_deletion_delay(delay_ms: Option<u64>) -> Result<(), Error> {
+    match delay_ms {
+        Some(ms) if ms > DELAY_MS_MAX => Err(invalid_setting(
+            "initial_deletion_delay_ms",
+            format!("{ms} ms is more than the maximum of 30 days"),
+        )),
+        _ => Ok(()),
+    }
+}
+
 /// Validates the `metadata_memory` setting.
 pub fn check_memory(bytes: Option<u64>) -> Result<(), Error> {
     match bytes {
@@ -484,6 +536,7 @@ impl MetadFile {
     /// Applies the settings that do not depend on whether the node has a process of its own.
     #[must_use]
     pub fn apply_to(&self, mut config: MetadConfig) -> MetadConfig {
+        config.first_deletion_delay_ms = self.initial_deletion_delay_ms.unwrap_or(DELAY_MS_DEFAULT);
         config.lifecycle_day_ms = self.lifecycle_day_ms;
         config.restore_after_rotation = self.restore_after_rotation;
         let vendors = &self.vendors;

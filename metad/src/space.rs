@@ -76,6 +76,18 @@ impl Space {
         self.low.load(Ordering::Relaxed)
     }
 
+    /// Whether free space is within twice the watermark.
+    #[must_use]
+    pub fn is_nearly_low(&self) -> bool {
+        self.free_bytes() / 2 < self.watermark
+    }
+
+    /// Whether free space is so near the watermark that temporary databases must make way for writes.
+    #[must_use]
+    pub fn is_tight(&self) -> bool {
+        self.free_bytes() < self.watermark + self.watermark / 2
+    }
+
     /// The size of the file system at the last check.
     #[must_use]
     pub fn capacity_bytes(&self) -> u64 {

@@ -18,10 +18,12 @@ use crate::fat::departure::DepartureChange;
 use crate::fat::legacy::{ClassRow1, ClassRow2, ClassRow3};
 use crate::fat::move_controls::{ControlChange, MoveKind};
 use crate::fat::query::DeletionPermit;
+use crate::fat::retained::RetainedCommand;
 use crate::fat::rows::{
     AuditOutcome, ChunkLocation, DeletionReceipt, DeviceReport, InlineRow, MemberRow, Selection, VendorState,
 };
 use crate::fat::vendor::RegisterRequest;
+use crate::fat::vendor_backup::VendorBackupChange;
 use crate::ids::{ClusterId, CopyId, Digest, Epoch, KekId, LeaseId, ReservationId, SessionId, VendorId};
 use crate::levels::{
     ADMIN_LEVEL, AUDITS_LEVEL, BACKUP_LEVEL, BACKUP_PROGRESS_LEVEL, BOUNDS_LEVEL, CA_LEVEL, CHECKOUT_LEVEL,
@@ -316,6 +318,14 @@ pub enum Command {
     ChangeLineage(crate::fat::lineage::LineageChange),
     /// Sets `STANDARD`, unless a gateway has ever opened a session. Requires format level 8.
     SetFirstLayout(crate::fat::rows::ClassRow),
+    /// A `Tick` with the leader's wall-clock time, which dates the log for point-in-time recovery. Requires format level 8.
+    DatedTick { to: ClusterTime, date: WallTime },
+    /// Enables, disables or records the backup on the store's own vendors. Requires format level 8.
+    ChangeVendorBackup(VendorBackupChange),
+    /// Records that the vendors have checked their copies against the restored metadata. Requires format level 8.
+    FinishRestoreCheck,
+    /// Sets the deletion delay, or erases retained data. Requires format level 8.
+    Retained(RetainedCommand),
 }
 
 impl Command {
@@ -351,7 +361,11 @@ impl Command {
             Self::PlaceReserved { .. } => RESERVATION_LEVEL,
             Self::SetBackupProgress(_) => BACKUP_PROGRESS_LEVEL,
             Self::ChangeLineage(_) => LINEAGE_LEVEL,
+            Self::DatedTick { .. } => crate::levels::DATED_TICK_LEVEL,
+            Self::Retained(_) => crate::levels::DELETION_DELAY_LEVEL,
             Self::SetFirstLayout(_) => DISKS_LEVEL,
+            Self::FinishRestoreCheck => crate::levels::RESTORE_CHECK_LEVEL,
+            Self::ChangeVendorBackup(_) => crate::levels::VENDOR_BACKUP_LEVEL,
             Self::Lifecycle(_) => FEATURES_LEVEL,
             Self::ChangeDeparture {
                 change: DepartureChange::Replace,
@@ -380,6 +394,7 @@ impl Command {
             | Self::MaintainVendor { .. }
             | Self::NoteBackup { .. }
             | Self::SetBackupProgress(_)
+            | Self::ChangeVendorBackup(VendorBackupChange::SetEnabled(_))
             | Self::EndQuarantine { .. }
             | Self::SetClassBounds(_)
             | Self::ControlMoves { .. }
@@ -388,8 +403,10 @@ impl Command {
                 ..
             }
             | Self::SetLostAfter { .. } => true,
+            Self::Retained(command) => matches!(command, RetainedCommand::SetDelay { .. }),
             Self::Initialise { .. }
             | Self::Tick { .. }
+            | Self::DatedTick { .. }
             | Self::CheckKek { .. }
             | Self::RegisterVendor(_)
             | Self::UpdateDevices { .. }
@@ -433,6 +450,8 @@ impl Command {
             | Self::ChangeCa(_)
             | Self::ChangeLineage(_)
             | Self::SetFirstLayout(_)
+            | Self::FinishRestoreCheck
+            | Self::ChangeVendorBackup(_)
             | Self::AddRebuiltShard { .. }
             | Self::ChangeDeparture { .. } => false,
         }

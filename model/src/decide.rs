@@ -8,7 +8,7 @@ use crate::command::{Command, SessionCommand};
 use crate::fat::rows::{ClassRow, MemberRow};
 use crate::ids::SessionId;
 use crate::levels::{ERASURE_LEVEL, FEATURES_LEVEL};
-use crate::limits::ROWS_PER_COMMAND;
+use crate::limits::{RETAINED_ROWS_PER_COMMAND, ROWS_PER_COMMAND};
 use crate::namespace::lock::Removal;
 use crate::namespace::refcount::Namespace;
 use crate::reply::Reply;
@@ -39,7 +39,10 @@ pub fn decide(rows: &dyn Read, at: LogPosition, command: &Command) -> Result<Dec
     match transition(&mut step, command) {
         Ok(reply) => {
             let changed = step.changed_rows();
-            assert!(changed <= ROWS_PER_COMMAND, "a command changed {changed} rows");
+            let is_bounded = changed <= ROWS_PER_COMMAND
+                || changed <= ROWS_PER_COMMAND + RETAINED_ROWS_PER_COMMAND
+                    && fat::retained::state(rows)?.was_enabled();
+            assert!(is_bounded, "a command changed {changed} rows");
             let changes =
                 namespace::encryption::rewrap::flag_stale_key_writes(rows, level, step.into_changes())?;
             Ok(Decision {
@@ -62,7 +65,7 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Transitio
             classes,
             inline,
         } => fat::cluster::initialise(step, *cluster, classes, inline),
-        Command::Tick { to } => tick(step, *to),
+        Command::Tick { to } | Command::DatedTick { to, .. } => tick(step, *to),
         Command::CheckKek { kek, value } => fat::cluster::check_kek(step, *kek, value),
         Command::SetInline(settings) => fat::cluster::set_inline(step, settings),
         Command::RegisterVendor(request) => fat::vendor::register(step, request),
@@ -101,6 +104,7 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Transitio
             copies,
             receipt,
         } => fat::garbage::acknowledge_signed(step, &Namespace, *vendor, copies, receipt),
+        Command::Retained(command) => fat::retained::decide(step, &Namespace, command),
         Command::ForgetCheckouts => fat::checkout::prune(step),
         Command::ExpireHistory => fat::history::prune(step),
         Command::ReportDamaged { vendor, copies } => fat::damage::report(step, *vendor, copies),
@@ -190,6 +194,7 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Transitio
         Command::SetVendorRelease { vendor, release } => fat::vendor::set_release(step, *vendor, release),
         Command::SetBackupProgress(progress) => Ok(fat::backup_progress::set(step, progress.as_ref())),
         Command::NoteBackup { time } => fat::epoch::record_backup(step, *time),
+        Command::FinishRestoreCheck => fat::restore::finish_check(step),
         Command::RaiseEpoch { above } => fat::epoch::raise(step, *above),
         Command::EndQuarantine { forced } => fat::epoch::end_quarantine(step, *forced),
         Command::AdoptCopies { vendor, offered } => fat::adopt::adopt(step, *vendor, offered),
@@ -199,6 +204,7 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Transitio
             more,
         } => fat::reservation::relocate(step, *reservation, less, more),
         Command::SetFirstLayout(class) => fat::layout::set_first(step, class),
+        Command::ChangeVendorBackup(change) => fat::vendor_backup::change(step, change),
         Command::ChangeLineage(change) => fat::lineage::change(step, change),
         Command::ChangeCa(change) => fat::cluster_ca::change(step, *change),
         Command::SetLostAfter { vendor, offline_ms } => fat::lost_after::set(step, *vendor, *offline_ms),
@@ -218,6 +224,7 @@ fn tick(step: &mut Step<'_>, to: ClusterTime) -> Result<Reply, TransitionError> 
     fat::session::end_expired(step, now)?;
     session::prune_ended(step, now)?;
     namespace::refcount::expire_completed_uploads(step, now)?;
+    namespace::recovery::staging::expire(step, now)?;
     fat::invite::prune_expired(step, now)?;
     fat::member::prune_departed(step, now)?;
     Ok(Reply::Done)
@@ -421,6 +428,7 @@ fn session_transition(
             })
         }
         SessionCommand::Admin(command) => admin::decide(step, command),
+        SessionCommand::Recovery(command) => namespace::recovery::decide(step, command),
         SessionCommand::Limits(command) => namespace::tenant_limits::decide(step, command),
         SessionCommand::RecordKeyUses(uses) => namespace::identity::key_use::record(step, uses),
     }

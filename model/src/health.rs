@@ -200,6 +200,8 @@ codes! {
     MetadataNodeJoining = "metadata_node_joining", Info, unhealthy: false;
     /// The space for inline objects is used up, so new small objects are stored on vendors.
     InlineSpaceFull = "inline_space_full", Info, unhealthy: false;
+    /// Deleted data was erased or lost before its deletion delay had passed.
+    DeletedDataErasedEarly = "deleted_data_erased_early", Info, unhealthy: false;
     /// The disk of a metadata node is full.
     MetadataDiskFull = "metadata_disk_full", Critical, unhealthy: true;
     /// The metadata leader may open too few files to hold a connection from every vendor.
@@ -212,6 +214,22 @@ codes! {
     BackupFailing = "backup_failing", Warning, unhealthy: false;
     /// The metadata has never been backed up.
     BackupMissing = "backup_missing", Info, unhealthy: false;
+    /// The metadata is not backed up to the store's own vendors.
+    VendorBackupDisabled = "vendor_backup_disabled", Info, unhealthy: false;
+    /// The backup on the vendors has fallen behind, or does not exist yet.
+    VendorBackupLagging = "vendor_backup_lagging", Warning, unhealthy: false;
+    /// A vendor that should hold the backup has no current copy.
+    VendorBackupDegraded = "vendor_backup_degraded", Warning, unhealthy: false;
+    /// The leader cannot take a full backup for the vendors, or cannot maintain their copies.
+    VendorBackupFailing = "vendor_backup_failing", Warning, unhealthy: false;
+    /// It is not known yet whether the restored objects have their chunks.
+    RestoreChecking = "restore_checking", Warning, unhealthy: true;
+    /// The restored metadata is at a format level at which it rejects writes that send events.
+    RestoreNeedsUpgrade = "restore_needs_upgrade", Warning, unhealthy: true;
+    /// A restore or recovery has undone changes that the operator may have to repeat.
+    RestoreNeedsReview = "restore_needs_review", Info, unhealthy: false;
+    /// A vendor knows of a newer backup than the one that was restored from the vendors.
+    RestoreMissedBackup = "restore_missed_backup", Critical, unhealthy: true;
     /// Vendors keep copies that the FAT has not named since a restore.
     CopiesQuarantined = "copies_quarantined", Info, unhealthy: false;
     /// A vendor has committed copies that the FAT does not list, although the metadata was not restored.

@@ -91,6 +91,10 @@ pub const UNREADABLE_LEVEL: u32 = 7;
 
 /// An import's final pass can apply confirmed deletions.
 pub const CONFIRMED_DELETIONS_LEVEL: u32 = 8;
+/// Ticks carry the wall-clock time.
+pub const DATED_TICK_LEVEL: u32 = 8;
+/// Deleted data can be retained before it is erased.
+pub const DELETION_DELAY_LEVEL: u32 = 8;
 /// A vendor can be one disk of a machine, and nodes report their disks.
 pub const DISKS_LEVEL: u32 = 8;
 /// An import's sealed secret may include a session token and options.
@@ -99,3 +103,9 @@ pub const IMPORT_OPTIONS_LEVEL: u32 = 8;
 pub const LINEAGE_LEVEL: u32 = 8;
 /// Accounts can have limits on their requests and bytes per second.
 pub const RATE_LIMITS_LEVEL: u32 = 8;
+/// The objects that a bucket had at an earlier time can be recovered.
+pub const RECOVERY_LEVEL: u32 = 8;
+/// The end of the check after a restore is recorded, and the operator can delete lost objects.
+pub const RESTORE_CHECK_LEVEL: u32 = 8;
+/// The metadata can be backed up to the store's own vendors.
+pub const VENDOR_BACKUP_LEVEL: u32 = 8;

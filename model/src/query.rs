@@ -219,6 +219,8 @@ pub enum Query {
     },
     /// About imports. From format level 7 on.
     Import(ImportQuery),
+    /// The deletion delay and the retained space. Requires format level 8.
+    DeletionDelay,
 }
 
 impl Query {
@@ -236,6 +238,7 @@ impl Query {
             | Self::LostObjects { .. }
             | Self::PlacementHistory(_)
             | Self::Space => RESERVATION_LEVEL,
+            Self::DeletionDelay => crate::levels::DELETION_DELAY_LEVEL,
             Self::Limits(LimitsQuery::RateLimits) => RATE_LIMITS_LEVEL,
             Self::Limits(_) | Self::Identity(IdentityQuery::AccessKey(_) | IdentityQuery::Summary(_)) => {
                 LIMITS_LEVEL

@@ -9,6 +9,8 @@
 
 #[path = "golden/admin.rs"]
 mod admin;
+#[path = "golden/backup_polls.rs"]
+mod backup_polls;
 #[path = "golden/checkouts.rs"]
 mod checkouts;
 #[path = "golden/choice.rs"]
@@ -59,10 +61,16 @@ mod protection;
 mod reasons;
 #[path = "golden/rebuilds.rs"]
 mod rebuilds;
+#[path = "golden/recovery.rs"]
+mod recovery;
 #[path = "golden/registration.rs"]
 mod registration;
 #[path = "golden/reports.rs"]
 mod reports;
+#[path = "golden/restore.rs"]
+mod restore;
+#[path = "golden/retained.rs"]
+mod retained;
 #[path = "golden/stripes.rs"]
 mod stripes;
 #[path = "../../model/tests/support/mod.rs"]
@@ -98,7 +106,7 @@ use ullage_model::fat::query::DeletionPermit;
 use ullage_model::fat::rows::{
     BackupRow, ChunkCounts, ChunkLocation, ClassRow, ClusterRow, CopyState, CountersRow, DeletionOrderRow,
     GarbageEntry, Health, IncarnationRow, InlineRow, LeaseRow, LeaseState, LeaseVendorRow, Maintenance,
-    MemberRow, MoveReason, MoveRecord, PlacementScanRow, QuarantineRow, SessionRow, SessionState, SpaceRow,
+    MemberRow, MoveReason, MoveRecord, PlacementScanRow, QuarantineRow, SessionRow, SessionState,
     UnhealthyRow, VendorPlan, VendorReleaseRow, VendorRow, VendorScan, VendorState,
 };
 use ullage_model::ids::{
@@ -221,7 +229,7 @@ fn vendors_space_and_classes() {
     );
     check(
         "sample",
-        &SpaceRow {
+        &ullage_model::fat::legacy::SpaceRow2 {
             capacity: 1 << 40,
             leased: 300,
             used: 5,

@@ -12,6 +12,8 @@ mod classes;
 mod client;
 pub(crate) mod credentials;
 mod csv;
+mod deletion_delay;
+mod disk_removal;
 mod disks;
 mod doctor;
 mod drain;
@@ -29,6 +31,7 @@ mod overview;
 mod paths;
 mod print;
 mod proof;
+mod recover;
 mod reserve;
 mod scrub;
 mod secret;
@@ -122,6 +125,9 @@ enum Command {
     /// Back up the metadata. A full restore needs this backup, the vendors, the key-encryption key and, in a
     /// cluster, the cluster secret.
     Backup(Backup),
+    /// Show or set how long deleted data is kept before it is erased.
+    #[command(subcommand)]
+    DeletionDelay(deletion_delay::DelayCommand),
     /// Manage the disks of nodes that run with --disk.
     #[command(subcommand)]
     Disk(disks::DiskCommand),
@@ -251,8 +257,8 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         return result;
     }
     if let Some(Command::Disk(disks::DiskCommand::Init(init))) = &options.command {
-        // It needs neither a store nor credentials.
-        return crate::disk::init::run(init);
+        // It needs a store and credentials only to erase a disk.
+        return crate::disk::init::run(init, &|path, disk| disk_removal::confirm(&options, path, disk));
     }
     if let (Some(data), None) = (&options.data, &options.endpoint) {
         endpoint::check_data_directory(data)?;
@@ -310,6 +316,7 @@ async fn dispatch(client: &Client, command: &Command, out: Printer) -> anyhow::R
         Command::Doctor(options) => doctor::run(client, options, out).await,
         Command::Checkout(options) => checkout::run(client, options, out).await,
         Command::Release(command) => checkout::status(client, command, out).await,
+        Command::DeletionDelay(command) => deletion_delay::run(client, command, out).await,
         Command::Disk(command) => disks::run(client, command, out).await,
         Command::Vendor(command) => vendors::run(client, command, out).await,
         Command::Class(ClassCommand::List) => classes::list(client, out).await,

@@ -85,6 +85,7 @@ fn paragraphs(status: &Raw<Status>, numbers: Numbers) -> Vec<String> {
         tables.insert(0, ("Protection", table));
     }
     let mut rest = status.json.clone();
+    take(&mut rest, "vendor_backup");
     for shown in ["summary", "findings", "protection", "vendors", "moves", "waiting"] {
         take(&mut rest, shown);
     }
@@ -96,6 +97,17 @@ fn paragraphs(status: &Raw<Status>, numbers: Numbers) -> Vec<String> {
             }
         }
         tables.push((title, table));
+    }
+    if let Some(backup) = repair_status.and_then(|it| it.vendor_backup.as_ref()) {
+        let mut table = Table::default();
+        for (label, text) in backup.lines() {
+            table.push(vec![label.cell(), text.cell()]);
+        }
+        tables.push(("Metadata backup on vendors", table));
+    }
+    take(&mut rest, "deleted_data");
+    if let Some(deleted) = &status.typed.deleted_data {
+        tables.push(("Deleted data", super::deletion_delay::table(deleted)));
     }
     tables.push(("Metadata service", Table::facts(&rest)));
     let tables = tables.iter().filter(|(_, table)| !table.is_empty());

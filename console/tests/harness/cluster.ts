@@ -10,7 +10,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { admin, s3, type Target } from "./client";
-import { BINARY } from "./store";
+import { BINARY, NO_DELETION_DELAY } from "./store";
 import { eventually } from "./wait";
 
 // Metadata nodes must know each other's ports before they start. Each cluster therefore reserves a network
@@ -183,7 +183,7 @@ export class Cluster implements Target {
   private async run(name: string, command: string, settings: Host & Record<string, string>): Promise<void> {
     const data = join(this.folder, `data-${this.services.size}`);
     const flags = Object.entries({ data, ...settings }).map(([flag, value]) => `--${flag}=${value}`);
-    const child = spawn(BINARY, [command, ...flags], { cwd: this.folder, env: {} });
+    const child = spawn(BINARY, [command, ...flags], { cwd: this.folder, env: NO_DELETION_DELAY });
     await this.awaitReady(name, child, settings["admin-listen"]);
   }
 

@@ -10,6 +10,8 @@ import { ROOT } from "../../scripts/bundle";
 import type { Target } from "./client";
 import { eventually } from "./wait";
 
+/** The tests expect deleted data to be erased within seconds. */
+export const NO_DELETION_DELAY = { ULLAGE_INITIAL_DELETION_DELAY_MS: "0" };
 export const BINARY = resolve(process.env.ULLAGE_BIN ?? join(ROOT, "../target/release/ullage"));
 
 /** A running store, with the root keys. */
@@ -25,7 +27,12 @@ export async function startStore(settings: Record<string, string> = {}): Promise
     BINARY,
     ["standalone", "--data", data, "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"],
     {
-      env: { ULLAGE_DEVICE_CAPACITY: "2GiB", ULLAGE_DEVICES_PER_VENDOR: "1", ...settings },
+      env: {
+        ...NO_DELETION_DELAY,
+        ULLAGE_DEVICE_CAPACITY: "2GiB",
+        ULLAGE_DEVICES_PER_VENDOR: "1",
+        ...settings,
+      },
     },
   );
   const closed = new Promise((done) => server.on("close", done));

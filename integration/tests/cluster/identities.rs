@@ -108,6 +108,7 @@ const METAD_RULES: &[(&str, PermittedCallers)] = &[
     (routes::MEMBERS, GATEWAY_FORWARDED),
     (routes::INVITE, GATEWAY_FORWARDED),
     (routes::REPAIR_STATUS, GATEWAY_FORWARDED),
+    (routes::RECOVERY_PAGE, GATEWAY_FORWARDED),
     (routes::SCRUB, GATEWAY_FORWARDED),
     (routes::REACHABILITY, GATEWAY_FORWARDED),
     (routes::MACHINE_REPORT, GATEWAY_FORWARDED),
@@ -116,6 +117,7 @@ const METAD_RULES: &[(&str, PermittedCallers)] = &[
     (routes::BACKUP_LOG, GATEWAY),
     (routes::ENROL, ALL_CALLERS),
     (routes::JOIN, ALL_CALLERS),
+    (routes::EXTEND_CERTIFICATE, ALL_CALLERS),
     (routes::REGISTER, VENDOR_FORWARDED),
     (routes::HEARTBEAT, VENDOR_FORWARDED),
     (routes::EVALUATE_COPIES, VENDOR),
@@ -236,6 +238,7 @@ const ADMIN_RULES: &[(&str, &str, AdminAccess)] = &[
     ("GET", "/v1/backup/log", AdminAccess::Root),
     ("PUT", "/v1/backup/progress", AdminAccess::Root),
     ("DELETE", "/v1/backup/progress", AdminAccess::Root),
+    ("PUT", "/v1/backup/vendors", AdminAccess::Root),
     ("DELETE", "/v1/quarantine", AdminAccess::Root),
     ("GET", "/v1/kms", AdminAccess::Root),
     ("POST", "/v1/kms", AdminAccess::Root),
@@ -250,6 +253,7 @@ const ADMIN_RULES: &[(&str, &str, AdminAccess)] = &[
     ("GET", "/v1/fat/object", AdminAccess::Root),
     ("GET", "/v1/fat/user", AdminAccess::EveryUser),
     ("GET", "/v1/fat/lost", AdminAccess::Root),
+    ("DELETE", "/v1/fat/lost", AdminAccess::Root),
     ("GET", "/v1/classes", AdminAccess::Root),
     ("PUT", "/v1/classes/{}", AdminAccess::Root),
     ("POST", "/v1/classes/{}", AdminAccess::Root),
@@ -273,6 +277,8 @@ const ADMIN_RULES: &[(&str, &str, AdminAccess)] = &[
     ("PUT", "/v1/accounts/key", AdminAccess::Root),
     ("PUT", "/v1/accounts/quota", AdminAccess::Root),
     ("PUT", "/v1/accounts/rate-limit", AdminAccess::Root),
+    ("GET", "/v1/deletion-delay", AdminAccess::Root),
+    ("PUT", "/v1/deletion-delay", AdminAccess::Root),
     ("GET", "/v1/repair", AdminAccess::Root),
     ("PUT", "/v1/repair", AdminAccess::Root),
     ("GET", "/v1/rebalance", AdminAccess::Root),
@@ -295,6 +301,7 @@ const ADMIN_RULES: &[(&str, &str, AdminAccess)] = &[
     ("GET", "/v1/buckets/{}", AdminAccess::Root),
     ("PUT", "/v1/buckets/{}", AdminAccess::Root),
     ("PUT", "/v1/buckets/{}/quota", AdminAccess::Root),
+    ("POST", "/v1/buckets/{}/recover", AdminAccess::Root),
 ];
 
 /// The only plain HTTP routes that need no authentication.
@@ -951,7 +958,7 @@ async fn admin_api_requires_root_except_for_user_routes() -> anyhow::Result<()> 
         let parameter = match *pattern {
             "/v1/keys/{}" => user.access_key.clone(),
             "/v1/classes/{}" => "STANDARD".to_owned(),
-            "/v1/buckets/{}" | "/v1/buckets/{}/quota" => "walked".to_owned(),
+            "/v1/buckets/{}" | "/v1/buckets/{}/quota" | "/v1/buckets/{}/recover" => "walked".to_owned(),
             "/v1/reservations/{}" => reservation.clone(),
             _ => vendor.to_string(),
         };

@@ -292,3 +292,45 @@ async fn free_space_follows_the_file_system_and_counts_once() -> anyhow::Result<
     expect_free_space_of(&disk, &cluster).await?;
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keep_free_reclaims_deleted_data_from_that_vendor_only() -> anyhow::Result<()> {
+    const TEST: &str = "keep_free_reclaims_deleted_data_from_that_vendor_only";
+    const DELETED: u64 = 96 * MIB;
+    let seed = seed::announce(TEST);
+    let Some(mut disk) = SharedDisk::create(TEST, 512 * MIB)? else {
+        return Ok(());
+    };
+    let mut cluster = Cluster::prepare(plan(1))?;
+    cluster.agents[0].arguments = disk.devices(&["device"]);
+    cluster.start_all().await?;
+    let (s3, admin) = (cluster.s3(0), cluster.admin(0));
+    admin.run(&["deletion-delay", "set", "24h"])?;
+    s3.create_bucket(BUCKET).await?;
+    s3.put(BUCKET, "key", Body::Content(Content::new(seed, "key", DELETED)))
+        .await?;
+    s3.delete(BUCKET, "key").await?;
+    let show = || json(&admin, &["deletion-delay", "show"]);
+    settle::until(TIMEOUT, async || {
+        ensure!(show()?["retained_bytes"].as_u64() >= Some(2 * DELETED));
+        Ok(())
+    })
+    .await?;
+
+    // No copy can be offloaded, because the other vendor has them all.
+    disk.owner_appends(disk.free()? - KEEP_FREE + 16 * MIB)?;
+    settle::until(TIMEOUT, async || {
+        let delay = show()?;
+        ensure!(
+            disk.free()? >= KEEP_FREE && delay["retained_bytes"].as_u64() < Some(2 * DELETED),
+            "{delay}"
+        );
+        Ok(())
+    })
+    .await?;
+    s3.put(BUCKET, "key", Body::Content(Content::new(seed, "new", MIB)))
+        .await?;
+    let delay = show()?;
+    ensure!(delay["complete_since_ms"] == 0, "{delay}");
+    Ok(())
+}

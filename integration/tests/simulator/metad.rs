@@ -15,6 +15,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::sleep;
 use ullage_metad::Error;
+use ullage_metad::backup::BackupSource;
 use ullage_metad::config::{MetadFile, RaftSection, VendorsSection};
 use ullage_metad::node::Metad;
 use ullage_metad::server::{Environment, Node, rebuild};
@@ -38,6 +39,7 @@ pub struct MetadHost {
     voters: Arc<Mutex<Vec<u64>>>,
     running: Arc<Mutex<Weak<Metad>>>,
     starts: Arc<Mutex<u64>>,
+    restore_from: Arc<Mutex<Option<Arc<dyn BackupSource>>>>,
 }
 
 impl MetadHost {
@@ -50,6 +52,7 @@ impl MetadHost {
             plan: Arc::clone(plan),
             running: Arc::default(),
             starts: Arc::default(),
+            restore_from: Arc::default(),
         }
     }
 
@@ -61,7 +64,7 @@ impl MetadHost {
         self.disk.crash();
     }
 
-    /// Returns the voters that the node has last listed, in a run with storage faults.
+    /// Returns the voters that the node has last listed, in a run with storage faults or a disaster.
     pub fn voters(&self) -> Vec<u64> {
         self.voters.lock().clone()
     }
@@ -117,7 +120,7 @@ async fn run_replica(host: &MetadHost, file: &MetadFile, cas: ClusterCas) -> Res
             host.plan.drift_permille(Host::Metad(host.number)),
         )),
         wall: wall_clock(),
-        backup: None,
+        backup: host.restore_from.lock().clone(),
         surroundings: Default::default(),
         raft_seed: Some(random.next_u64()),
         random: Box::new(random),
@@ -133,7 +136,7 @@ async fn run_replica(host: &MetadHost, file: &MetadFile, cas: ClusterCas) -> Res
             node.stop().await;
             return Err(Error::Stopped { reason });
         }
-        if host.plan.storage.is_some()
+        if (host.plan.storage.is_some() || host.plan.disaster().is_some())
             && let Ok(reply) = node.metad().members(MembersRequest::List).await
         {
             let voters = reply.members.iter().filter(|member| member.voter);
@@ -167,6 +170,7 @@ fn settings(host: &MetadHost) -> MetadFile {
         restore_key_file: None,
         restore_after_rotation: false,
         lifecycle_day_ms: None,
+        initial_deletion_delay_ms: Some(host.plan.deletion_delay_ms()),
         metadata_memory: None,
         metadata_mirror: None,
         raft: RaftSection {

@@ -169,7 +169,7 @@ fn space_low(inputs: &Inputs<'_, impl Read>) -> Option<Finding> {
         free = free.saturating_add(
             space
                 .capacity
-                .saturating_sub(space.taken().saturating_add(space.reserved)),
+                .saturating_sub(space.used + space.deleting + space.reserved),
         );
         capacity = capacity.saturating_add(space.capacity);
     }

@@ -24,16 +24,20 @@ mod metadata;
 mod metric;
 mod mirror;
 mod monitor;
+mod newer_backup;
 mod nodes;
 mod protection;
 mod reachability;
 mod replicas;
+mod restore;
+mod retained;
 mod rollback;
 mod scrubs;
 mod secret_rotation;
 mod services;
 mod text;
 mod traffic;
+mod vendor_backup;
 mod vendors;
 
 pub(crate) use metric::register as register_metric;
@@ -99,7 +103,9 @@ impl Metad {
             &data::Wording::of(rows)?,
         ));
         rollback::check(&inputs, &mut findings)?;
+        newer_backup::check(&inputs, &mut findings)?;
         data::check(&inputs, &mut findings)?;
+        restore::check(&inputs, &mut findings)?;
         classes::check(&inputs, &mut findings)?;
         layout::check(&inputs, &mut findings)?;
         metadata::check(&inputs, &mut findings)?;
@@ -115,8 +121,10 @@ impl Metad {
         traffic::check(&inputs, &mut findings);
         departures::check(&inputs, &mut findings)?;
         services::check(&inputs, &mut findings)?;
+        vendor_backup::check(&inputs, &mut findings)?;
         keep_free::check(&inputs, &mut findings);
         conversion::check(&inputs, &mut findings)?;
+        retained::check(rows, &mut findings)?;
         imports::check(rows, &mut findings)?;
         paused::check(&inputs, &mut findings)?;
         secret_rotation::check(&inputs, &mut findings)?;

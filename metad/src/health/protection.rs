@@ -77,7 +77,7 @@ impl<'a> DiskState<'a> {
             {
                 // Leased space counts as free, because the leader recalls leases before it rejects a write.
                 space.capacity += of_class.capacity;
-                space.used += of_class.taken() + of_class.reserved;
+                space.used += of_class.used + of_class.deleting + of_class.reserved;
             }
             disks.push(Self {
                 holder: Holder {

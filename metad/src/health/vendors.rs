@@ -9,6 +9,7 @@ use ullage_model::cluster_time::ClusterTime;
 use ullage_model::fat::lost_after::{self, LostAfter, Timeouts};
 use ullage_model::fat::names;
 use ullage_model::fat::rows::{StandingRow, VendorPlan, VendorRow, VendorState};
+use ullage_model::fat::vendor_backup;
 use ullage_model::fat::{departure, query};
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::limits::FORMER_STANDALONE_RACK;
@@ -25,10 +26,11 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         // A vendor that leaves at its owner's request is removed without the operator.
         let awaits_operator = plan.drain.is_some() && departure::get(inputs.rows, row.vendor)?.is_none();
         if awaits_operator
+            && !vendor_backup::is_holder(inputs.rows, row.vendor)?
             && !inputs.leadership.may_hold_quarantined(inputs.rows, row)?
             && spaces
                 .iter()
-                .all(|(_, space)| space.used == 0 && space.leased == 0)
+                .all(|(_, space)| space.stored() == 0 && space.leased == 0)
         {
             let argument = names::argument(row.vendor, &row.name);
             let next_step = format!("Stop its agent, and run `ullage admin vendor remove {argument}`.");

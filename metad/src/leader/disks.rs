@@ -60,12 +60,16 @@ pub(crate) fn list<'a>(
         // A node that has lost `--data` does not know which vendor ran on a path.
         let own = path.filter(|path| path.vendor.is_none_or(|vendor| vendor == row.vendor));
         let own = own.and_then(|_| unclaimed.remove(&location));
+        let is_draining = query::vendor_plan(rows, row.vendor)?.drain.is_some();
         let mut status = DiskStatus {
             vendor: Some(row.vendor),
             name: row.name.clone(),
-            is_draining: query::vendor_plan(rows, row.vendor)?.drain.is_some(),
+            is_draining,
             capacity_bytes: spaces.iter().map(|(_, space)| space.capacity).sum(),
-            used_bytes: spaces.iter().map(|(_, space)| space.used).sum(),
+            used_bytes: spaces
+                .iter()
+                .map(|(_, space)| if is_draining { space.stored() } else { space.used })
+                .sum(),
             scrubbed_ago_s: leadership
                 .soft
                 .vendor(row.vendor)

@@ -8,6 +8,8 @@ use super::health::HealthState;
 use super::heartbeat_state::HeartbeatState;
 use super::moves::Moves;
 use super::pacing;
+use super::reclaim::ReclaimRequests;
+use super::restore_check::RestoreStage;
 use super::roster::Roster;
 use super::soft_state::SoftState;
 use super::witnesses::Witnesses;
@@ -31,6 +33,8 @@ pub(crate) struct Leadership {
     /// Random, because a term can repeat after a rollback.
     pub(crate) id: u64,
     pub(crate) witnesses: Mutex<Witnesses>,
+    /// Meaningful only while the metadata needs the check that follows a restore.
+    pub(crate) restore_stage: Mutex<RestoreStage>,
     /// When the leadership started, by this node's monotonic clock.
     pub(crate) since: MonotonicTime,
     /// The reports of vendors and sessions during this term.
@@ -40,6 +44,8 @@ pub(crate) struct Leadership {
     /// The open audits.
     pub(crate) audits: Audits,
     pub(crate) ca_reports: CaReports,
+    pub(crate) backup: super::vendor_backup::VendorBackup,
+    pub(crate) reclaim: ReclaimRequests,
     /// The last health findings, and the scans and polls behind them.
     pub(crate) health: HealthState,
     /// See [`Leadership::roster`].

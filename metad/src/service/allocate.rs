@@ -6,7 +6,8 @@
 //!
 //! A shortage of space is not reported right away. Space may be tied up in leases that sessions are not
 //! using, so the leader recalls those if that would help, and retries for a short time. A new leader also
-//! retries while healthy vendors have not reported their free space yet.
+//! retries while healthy vendors have not reported their free space yet. If deleted data occupies the space, the
+//! response is `Unavailable`, which the gateway retries until the space is reclaimed.
 
 use super::unavailable;
 use crate::access_tokens::TokenScope;
@@ -15,10 +16,12 @@ use crate::node::Metad;
 use std::time::Duration;
 use ullage_model::cluster_time::{ClusterTime, MonotonicTime};
 use ullage_model::command::{Command, SessionCommand};
-use ullage_model::fat::choice::{ChosenRows, SpaceRequest, choose_rows, choose_rows_among, recalling_helps};
+use ullage_model::fat::choice::{
+    ChosenRows, SpaceRequest, choose_rows, choose_rows_among, recalling_helps, reclaiming_helps,
+};
 use ullage_model::fat::rows::{LeaseRow, LeaseState, LeaseVendorRow, VendorRow, VendorState};
 use ullage_model::fat::shortage::Shortage;
-use ullage_model::fat::{query, reservation};
+use ullage_model::fat::{placement, query, reservation, retained};
 use ullage_model::ids::{LeaseId, ReservationId, UserId};
 use ullage_model::levels::REPAIR_LEVEL;
 use ullage_model::limits::LEASE_MS;
@@ -168,10 +171,52 @@ impl Metad {
                     Some((id, _)) => {
                         self.reservation_shortage_error(leadership, space_request.request, id, &shortage)?
                     }
+                    None if self
+                        .reclaim_for(leadership, space_request.request)
+                        .map_err(unavailable)? =>
+                    {
+                        MetadError::Unavailable(
+                            "vendors are still erasing deleted data to free space; try again".to_owned(),
+                        )
+                    }
                     None => self.shortage_error(&shortage),
                 });
             }
         }
+    }
+
+    /// Has retained space reclaimed if that would satisfy `request`, and returns whether it would.
+    fn reclaim_for(&self, leadership: &Leadership, request: &AllocateRequest) -> Result<bool, StoreError> {
+        let state = self.stale();
+        let rows = state.snapshot();
+        let load = |vendor| leadership.load_of(vendor);
+        if !retained::state(&rows)?.was_enabled() || !reclaiming_helps(&rows, &choice(request), &load)? {
+            return Ok(false);
+        }
+        let Some(class) = query::class(&rows, &request.class)? else {
+            return Ok(false);
+        };
+        for (row, spaces) in query::vendors(&rows)? {
+            let reported = load(row.vendor).reported_free;
+            for (device_class, space) in spaces {
+                let promised = request.min_bytes.saturating_add(space.leased + space.reserved);
+                let unoccupied = space.capacity.saturating_sub(space.taken());
+                let missing = promised.saturating_sub(
+                    reported
+                        .get(&device_class)
+                        .map_or(unoccupied, |free| unoccupied.min(*free)),
+                );
+                if missing > 0 && placement::check_row(&class, &row, &device_class).is_ok() {
+                    leadership.reclaim.request(
+                        row.vendor,
+                        missing.saturating_sub(space.deleting).max(request.min_bytes),
+                        self.clock().now(),
+                    );
+                }
+            }
+        }
+        self.wake();
+        Ok(true)
     }
 
     /// Returns the error for a gateway that got no lease. Gateways of earlier releases know only

@@ -39,6 +39,7 @@ struct StateCollector {
 struct Gauges {
     capacity: IntGaugeVec,
     space: IntGaugeVec,
+    retained: IntGaugeVec,
     vendors: IntGaugeVec,
     leases: IntGaugeVec,
     sessions: IntGaugeVec,
@@ -115,6 +116,11 @@ fn add(gauge: &IntGauge, value: u64) {
 impl Gauges {
     fn new() -> prometheus::Result<Self> {
         Ok(Self {
+            retained: gauge_vec(
+                "retained_bytes",
+                "Deleted data that a vendor keeps during the deletion delay, in bytes. It counts as free space.",
+                &["vendor", "device_class"],
+            )?,
             capacity: gauge_vec(
                 "capacity_bytes",
                 "Capacity of a vendor's devices in bytes.",
@@ -266,10 +272,11 @@ impl Gauges {
         })
     }
 
-    fn all(&self) -> [&dyn Collector; 36] {
+    fn all(&self) -> [&dyn Collector; 37] {
         [
             &self.capacity,
             &self.space,
+            &self.retained,
             &self.vendors,
             &self.leases,
             &self.sessions,
@@ -319,6 +326,7 @@ impl Gauges {
             &self.capacity,
             &self.space,
             &self.vendor_info,
+            &self.retained,
             &self.vendor_state,
             &self.class_free,
         ] {
@@ -345,6 +353,7 @@ impl Gauges {
             for (class, space) in spaces.iter().filter(|_| is_named) {
                 let (name, class) = (if has_series { &vendor.name } else { OTHERS }, class.as_str());
                 add(&self.capacity.with_label_values(&[name, class]), space.capacity);
+                add(&self.retained.with_label_values(&[name, class]), space.retained);
                 for (state, bytes) in [
                     ("free", space.free()),
                     ("reserved", space.reserved),

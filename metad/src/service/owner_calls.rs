@@ -47,12 +47,10 @@ impl Metad {
         let seen = leadership.soft.last_heartbeat(vendor);
         let mut space = OwnSpace::default();
         for (class, class_space) in query::spaces(rows, vendor)? {
-            let unused = class_space
-                .capacity
-                .saturating_sub(class_space.used + class_space.deleting);
+            let unused = class_space.capacity.saturating_sub(class_space.taken());
             let reported = seen.as_ref().and_then(|seen| seen.free.get(&class));
             space.capacity += class_space.capacity;
-            space.used += class_space.used;
+            space.used += class_space.stored();
             space.erasing += class_space.deleting;
             space.free += reported.map_or(unused, |reported| unused.min(*reported));
         }

@@ -118,8 +118,20 @@ impl Metad {
         // Do not lease space that the reservation list reports as missing, because the write would fail at
         // the vendor.
         let mut spaces = row.spaces;
+        let may_retain = ullage_model::fat::retained::state(&rows)
+            .map_err(unavailable)?
+            .was_enabled();
         for space in &mut spaces {
             space.bytes = reservation::usable_bytes(&rows, &class, space).map_err(unavailable)?;
+            // Reserved space may still hold retained copies. The gateway retries until they are erased.
+            if may_retain
+                && let Some(row) =
+                    query::space(&rows, space.vendor, &space.device_class).map_err(unavailable)?
+            {
+                space.bytes = space
+                    .bytes
+                    .min(row.capacity.saturating_sub(row.taken() + row.leased));
+            }
         }
         let load = load_for_reserved_space(leadership);
         choose_reserved_rows(&rows, &class, &spaces, &choice(request), &load).map_err(unavailable)

@@ -5,11 +5,14 @@
 //! share of the round. A task that fails is retried in the next round and does not block the others. Tasks
 //! keep their state in memory, and are recreated for each term.
 //!
+//! [`vendor_backup`] waits for vendors, and therefore runs outside this loop.
+//!
 //! A follower runs no tasks. It only keeps its own member row up to date.
 
 mod audits;
 mod checkouts;
 mod clock;
+mod deletion_delay;
 mod departures;
 mod drained;
 mod garbage_collection;
@@ -19,11 +22,14 @@ mod lifecycle;
 mod lineage;
 mod members;
 mod moves;
+mod reclaim;
 mod replaced_disks;
 mod reservations;
+mod restore_check;
 mod scans;
 mod sessions;
 mod unbacked;
+pub(crate) mod vendor_backup;
 mod vendor_pages;
 mod vendors;
 
@@ -108,8 +114,11 @@ fn all() -> Vec<(&'static str, Box<dyn Task>)> {
         ("past", Box::new(history_expiry::HistoryExpiry)),
         ("reservations", Box::<reservations::Reservations>::default()),
         ("members", Box::<members::Members>::default()),
+        ("deletion_delay", Box::<deletion_delay::DeletionDelay>::default()),
+        ("reclaim", Box::<reclaim::SpaceReclaimer>::default()),
         ("lineage", Box::new(lineage::Lineage)),
         ("survey", Box::new(scans::ChunkScans)),
+        ("restore_check", Box::<restore_check::RestoreCheck>::default()),
         ("moves", Box::<moves::MovePlanner>::default()),
         ("lifecycle", Box::<lifecycle::Lifecycle>::default()),
         ("audits", Box::<audits::AuditScheduler>::default()),

@@ -93,7 +93,8 @@ impl Unbacked {
     }
 }
 
-/// Returns the free bytes that the vendor reports for the devices behind `space`. Returns `None` without a
+/// Returns the free bytes that the vendor reports for the devices behind `space`, plus those that reclaiming
+/// will free. Returns `None` without a
 /// report, or if the FAT already shows that the space is unusable: the reservation then keeps its claim in
 /// case the vendor returns.
 fn reported_free(
@@ -104,6 +105,10 @@ fn reported_free(
 ) -> Result<Option<u64>, Error> {
     let is_counted = reservation::usable_bytes(rows, class, space)? > 0;
     let reported = context.leadership.load_of(space.vendor).reported_free;
-    let free = reported.get(&space.device_class).copied().unwrap_or(0);
+    let mut free = reported.get(&space.device_class).copied().unwrap_or(0);
+    if ullage_model::fat::retained::state(rows)?.was_enabled() {
+        let row = query::space(rows, space.vendor, &space.device_class)?.unwrap_or_default();
+        free = free.saturating_add(row.retained + row.deleting);
+    }
     Ok((is_counted && !reported.is_empty()).then_some(free))
 }

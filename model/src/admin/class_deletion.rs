@@ -113,7 +113,7 @@ impl Table {
                     .copies
                     .iter()
                     .any(|copy| copy.state != CopyState::Deleting);
-                is_live.then_some(chunk.class)
+                (is_live && chunk.retained.is_none()).then_some(chunk.class)
             }
             Self::Leases => {
                 let row: LeaseRow = decode_row(column, value)?;

@@ -165,6 +165,7 @@ pub(crate) fn lock(
         .get(step, *id, device_class)?
         .map_or(0, |space: &mut SpaceRow| match from {
             Holder::Reserved => space.reserved,
+            _ if to == Holder::Leased => space.writable(),
             _ => space.free(),
         });
     if *bytes == 0 || *bytes > free {

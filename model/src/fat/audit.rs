@@ -14,9 +14,11 @@
 
 use crate::cluster_time::ClusterTime;
 use crate::fat::damage::DamagedCopy;
-use crate::fat::rows::{AuditOutcome, ChunkLocation, CopyState, OutstandingChallenge, StandingRow};
+use crate::fat::rows::{
+    AuditOutcome, ChunkLocation, CopyState, OutstandingChallenge, StandingRow, StoredChunk,
+};
 use crate::fat::{chunks, damage, keys, ledger, plan, query, trust, vendor};
-use crate::ids::{CopyId, VendorId};
+use crate::ids::{CopyId, Epoch, VendorId};
 use crate::levels::AUDITS_LEVEL;
 use crate::rejection::ClusterReason;
 use crate::reply::Reply;
@@ -188,10 +190,22 @@ fn expected_device_class(
         return Ok(None);
     };
     let chunk = chunks::require(rows, place)?;
+    if may_have_expired(rows, &chunk, copy)? {
+        return Ok(None);
+    }
     // Damaged copies count too, because the vendor may have reported the damage in response to this audit.
     let found = chunk
         .row
         .find(vendor, copy)
         .filter(|row| row.state != CopyState::Deleting);
     Ok(found.map(|row| row.device_class.clone()))
+}
+
+/// Returns whether `copy` is retained and was written before a restore. The lost metadata may have had it erased.
+pub(crate) fn may_have_expired(
+    rows: &dyn Read,
+    chunk: &StoredChunk,
+    copy: CopyId,
+) -> Result<bool, StoreError> {
+    Ok(chunk.retained.is_some() && Epoch::of(copy.lease.0) < query::incarnation(rows)?.epoch)
 }

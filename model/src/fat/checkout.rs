@@ -10,14 +10,15 @@
 //! receipts are pruned after `limits::CHECKOUT_KEPT_MS`, and the oldest receipts earlier if there are too
 //! many.
 
+use crate::checksum::Etag;
 use crate::cluster_time::ClusterTime;
 use crate::fat::keys;
 use crate::fat::rows::{
     CheckoutCounts, CheckoutId, CheckoutReceiptRow, CheckoutRow, CheckoutVendor, ChunkRow, CopyState,
     DeletionReceipt, DeletionReceiptRow, SharedBytesRow,
 };
-use crate::ids::{BlobId, CopyId, ManifestId, VendorId};
-use crate::levels::CHECKOUT_LEVEL;
+use crate::ids::{BlobId, CopyId, ManifestId, VendorId, VersionId};
+use crate::levels::{CHECKOUT_LEVEL, RECOVERY_LEVEL};
 use crate::limits::{CHECKOUT_KEPT_MS, CHECKOUT_RECEIPT_COPIES_MAX, CHECKOUT_ROWS_PER_STEP};
 use crate::rejection;
 use crate::reply::Reply;
@@ -25,7 +26,7 @@ use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
+use std::ops::{Bound, ControlFlow};
 
 pub(crate) fn check_level(step: &Step<'_>) -> Result<(), TransitionError> {
     Ok(rejection::check_level(step.level, CHECKOUT_LEVEL)?)
@@ -56,10 +57,42 @@ pub fn get(rows: &dyn Read, id: CheckoutId) -> Result<Option<CheckoutRow>, Store
 pub(crate) fn begin(step: &mut Step<'_>, id: CheckoutId, row: &CheckoutRow) -> Result<(), StoreError> {
     step.put(Column::Blobs, keys::checkout(id), row);
     step.put_bytes(Column::Blobs, keys::checkout_since(row.since, id), Bytes::new());
+    if step.level >= RECOVERY_LEVEL {
+        step.put_bytes(Column::Blobs, index_key(row), Bytes::new());
+    }
     change_counts(step, |counts| {
         counts.kept += 1;
         Some(())
     })
+}
+
+/// Returns whether a checkout took `version`, which existed at log index `since`, out of the bucket with this name.
+///
+/// A rename, a copy and a recovery all give an object a new version ID, so a later version with the same ETag counts too.
+pub(crate) fn took(
+    rows: &dyn Read,
+    bucket: &str,
+    etag: Etag,
+    version: VersionId,
+    since: u64,
+) -> Result<bool, StoreError> {
+    if counts(rows)?.kept == 0 {
+        return Ok(false);
+    }
+    let content = keys::checked_out_content(bucket, etag);
+    let last = VersionId {
+        order: since,
+        random: u64::MAX,
+    };
+    let later = KeyRange::prefix(&content).from(Bound::Excluded(keys::checked_out(&content, last)));
+    Ok(rows
+        .get(Column::Blobs, &keys::checked_out(&content, version))?
+        .is_some()
+        || first_key(rows, &later)?.is_some())
+}
+
+fn index_key(row: &CheckoutRow) -> Bytes {
+    keys::checked_out(&keys::checked_out_content(&row.bucket, row.etag), row.version)
 }
 
 /// Updates a checkout record, unless it has been pruned.
@@ -108,6 +141,7 @@ pub(crate) fn track_blob(step: &mut Step<'_>, id: CheckoutId, blob: BlobId) -> R
             row.shared_bytes = row.shared_bytes.saturating_sub(shared.bytes)
         })?;
     }
+    super::retained::forget(step, blob)?;
     track(step, id, keys::checkout_blob(blob))
 }
 
@@ -391,6 +425,11 @@ pub fn prune(step: &mut Step<'_>) -> Result<Reply, TransitionError> {
         }
         budget -= 1;
         step.delete(Column::Blobs, key);
+        if step.level >= RECOVERY_LEVEL
+            && let Some(row) = get(step, id)?
+        {
+            step.delete(Column::Blobs, index_key(&row));
+        }
         step.delete(Column::Blobs, keys::checkout(id));
         change_counts(step, |counts| {
             counts.kept = counts.kept.checked_sub(1)?;

@@ -118,7 +118,9 @@ impl Eligible {
         let limits = Limits::of(&rule);
         let complete = match view {
             SpaceView::Reserved(_) => rule.copies,
-            SpaceView::Free | SpaceView::FreeAt(_) | SpaceView::AfterRecall(_) => class.parity_shards() + 1,
+            SpaceView::Free | SpaceView::FreeAt(_) | SpaceView::AfterRecall(_) | SpaceView::AfterReclaim => {
+                class.parity_shards() + 1
+            }
         } as usize;
         let mut sites = sites(&self.candidates);
         sites.extend(query::sites(
@@ -303,6 +305,18 @@ pub fn recalling_helps(
     .is_ok())
 }
 
+/// Returns whether the request could be met once all retained copies, and all that are being deleted, are erased.
+pub fn reclaiming_helps(
+    rows: &dyn Read,
+    request: &SpaceRequest<'_>,
+    load: &dyn Fn(VendorId) -> VendorLoad,
+) -> Result<bool, StoreError> {
+    let Some(class) = query::class(rows, request.class)? else {
+        return Ok(false);
+    };
+    Ok(candidates(rows, &class, request, load, SpaceView::AfterReclaim)?.is_ok())
+}
+
 /// Selects which part of a vendor's space counts as available.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum SpaceView<'a> {
@@ -313,6 +327,8 @@ pub(super) enum SpaceView<'a> {
     /// The space that would be free if all leases were recalled. The listed space is excluded, because it
     /// would return to reservations.
     AfterRecall(&'a [VendorReservation]),
+    /// The free space, and the space of the copies that are being deleted.
+    AfterReclaim,
     /// The space that is held for one reservation. Vendors that hold none of it are ignored.
     Reserved(&'a [VendorReservation]),
 }
@@ -320,7 +336,7 @@ pub(super) enum SpaceView<'a> {
 impl SpaceView<'_> {
     fn vendors(self, rows: &dyn Read) -> Result<Vec<query::VendorWithSpace>, StoreError> {
         let listed = match self {
-            Self::Free | Self::AfterRecall(_) => return query::vendors(rows),
+            Self::Free | Self::AfterRecall(_) | Self::AfterReclaim => return query::vendors(rows),
             Self::FreeAt(vendors) => query::vendors_by_id(rows, vendors.iter().copied())?,
             Self::Reserved(reserved) => {
                 query::vendors_by_id(rows, reserved.iter().map(|space| space.vendor))?
@@ -342,6 +358,11 @@ impl SpaceView<'_> {
             Self::Free | Self::FreeAt(_) => space,
             Self::AfterRecall(reserved) => SpaceRow {
                 leased: here(reserved).min(space.leased),
+                ..space
+            },
+            Self::AfterReclaim => SpaceRow {
+                retained: space.retained.saturating_add(space.deleting),
+                deleting: 0,
                 ..space
             },
             Self::Reserved(reserved) => SpaceRow {
@@ -442,7 +463,11 @@ fn eligible(
             continue;
         }
         let spaces = spaces.into_iter().map(|(device_class, space)| {
-            let space = view.space(row.vendor, &device_class, space);
+            let mut space = view.space(row.vendor, &device_class, space);
+            // A lease is written to at once, so it cannot include space that has yet to be reclaimed.
+            if matches!(view, SpaceView::Free | SpaceView::FreeAt(_)) {
+                space.count_retained_as_used();
+            }
             (device_class, space)
         });
         let load = load(row.vendor);
@@ -547,7 +572,9 @@ pub(super) fn best_devices(
         // Uncommitted leases and reservations will be written to the same free bytes that the vendor
         // reported.
         let reported = match load.reported_free.get(&device_class) {
-            Some(reported) => reported.saturating_sub(space.leased.saturating_add(space.reserved)),
+            Some(reported) => reported
+                .saturating_add(space.retained)
+                .saturating_sub(space.leased.saturating_add(space.reserved)),
             None if load.reported_free.is_empty() => u64::MAX,
             None => 0,
         };

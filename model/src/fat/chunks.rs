@@ -20,7 +20,7 @@ use crate::fat::rows::{
 use crate::fat::site::Site;
 use crate::fat::space::{Holder, SpaceBatch};
 use crate::fat::trust::Limits;
-use crate::fat::{conversion, history, keys, machines, placement, query, stripes};
+use crate::fat::{conversion, history, keys, machines, placement, query, retained, stripes};
 use crate::ids::VendorId;
 use crate::levels::REPAIR_LEVEL;
 use crate::planted::{Defect, is_planted};
@@ -70,7 +70,10 @@ pub(crate) fn write(
     let before = chunk.health;
     if step.level >= REPAIR_LEVEL {
         let class = class_of_live(step, &chunk)?;
-        chunk.health = health_in(step, class.as_ref(), &chunk.row)?;
+        chunk.health = counted_health(step, class.as_ref(), &chunk)?;
+        if let Some(deletion) = chunk.retained.filter(|_| !is_readable(&chunk.row)) {
+            retained::advance_horizon(step, &deletion)?;
+        }
         update_health_index(step, place, before, chunk.health)?;
         if chunk.health != Health::Lost {
             chunk.salvage.clear();
@@ -126,7 +129,24 @@ fn update_health_index(
 
 /// Evaluates a chunk's health against its class. A chunk without a known class is not evaluated.
 pub fn health(rows: &dyn Read, chunk: &StoredChunk) -> Result<Health, StoreError> {
-    health_in(rows, class_of_live(rows, chunk)?.as_ref(), &chunk.row)
+    counted_health(rows, class_of_live(rows, chunk)?.as_ref(), chunk)
+}
+
+/// A retained chunk has states of its own, so that it never counts as lost or at risk.
+fn counted_health(
+    rows: &dyn Read,
+    class: Option<&ClassRow>,
+    chunk: &StoredChunk,
+) -> Result<Health, StoreError> {
+    Ok(match health_in(rows, class, &chunk.row)? {
+        health if chunk.retained.is_none() => health,
+        Health::Last | Health::Degraded | Health::Misplaced => Health::RetainedUnhealthy,
+        _ => Health::Retained,
+    })
+}
+
+pub(crate) fn is_readable(chunk: &ChunkRow) -> bool {
+    chunk.count_distinct(|copy| copy.state.is_readable()) >= chunk.needed()
 }
 
 pub(crate) fn is_released(chunk: &ChunkRow) -> bool {
@@ -351,7 +371,7 @@ pub(crate) fn trim_surplus(
     {
         let now = (step.at.index, step.at.cluster_time);
         for vendor in surplus {
-            retire(step, spaces, now, place, &mut chunk.row, vendor)?;
+            retire(step, spaces, now, place, &mut chunk, vendor)?;
         }
     }
     put(step, place, chunk)
@@ -365,14 +385,18 @@ pub(crate) fn retire(
     spaces: &mut SpaceBatch,
     released: (u64, ClusterTime),
     place: ChunkLocation,
-    chunk: &mut ChunkRow,
+    stored: &mut StoredChunk,
     vendor: VendorId,
 ) -> Result<(), StoreError> {
+    let chunk = &mut stored.row;
     let is_live_here = |copy: &CopyRow| copy.vendor == vendor && copy.state != CopyState::Deleting;
     let Some(at) = chunk.copies.iter().position(is_live_here) else {
         return Ok(());
     };
     let copy = chunk.copies[at].clone();
+    if let Some(deletion) = &stored.retained {
+        retained::marking::unmark_copy(step, spaces, deletion, place, chunk, &copy)?;
+    }
     let name = chunk.copy_id(&copy);
     let bytes = chunk.copy_space(&copy);
     let space_key = (vendor, copy.device_class.as_str());

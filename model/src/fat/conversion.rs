@@ -154,6 +154,9 @@ pub fn page(
 /// Returns whether the layout of a live chunk differs from that of `class`, or the chunk can be salvaged.
 #[must_use]
 pub fn is_needed(class: &ClassRow, chunk: &StoredChunk) -> bool {
+    if chunk.retained.is_some() {
+        return false;
+    }
     class.stripe_shape(chunk.row.plaintext_bytes) != chunk.row.shape()
         || !salvage::offered_layouts(&chunk.row, &chunk.salvage).is_empty()
 }
@@ -250,15 +253,15 @@ fn recode(step: &mut Step<'_>, session: SessionId, command: &Recode) -> Result<R
     if row.copies.iter().any(|copy| copy.state != CopyState::Good) {
         return Err(ChunkReason::ConversionOutdated { chunk: command.from }.into());
     }
-    let mut retired = old.row.clone();
-    let vendors: Vec<VendorId> = retired.copies.iter().map(|copy| copy.vendor).collect();
+    let mut retired = old.clone();
+    let vendors: Vec<VendorId> = retired.row.copies.iter().map(|copy| copy.vendor).collect();
     let now = (step.at.index, step.at.cluster_time);
     for vendor in vendors {
         chunks::retire(step, &mut batch.space_rows, now, *place, &mut retired, vendor)?;
     }
-    for copy in &retired.copies {
+    for copy in &retired.row.copies {
         let mut superseded = copy.clone();
-        let mut contents = retired.contents(copy);
+        let mut contents = retired.row.contents(copy);
         if is_planted(Defect::SupersededUnderNewId) {
             contents.chunk = new.chunk;
         }

@@ -16,7 +16,7 @@ use crate::fat::rows::{
     ChunkLocation, ChunkRow, CopyRow, CopyState, MoveReason, MoveRecord, Selection, StoredChunk, VendorState,
 };
 use crate::fat::space::SpaceBatch;
-use crate::fat::{ledger, query, vendor};
+use crate::fat::{ledger, query, retained, vendor};
 use crate::ids::{CopyId, SessionId, VendorId};
 use crate::levels::REPAIR_LEVEL;
 use crate::limits::{CHUNKS_PER_SCAN_STEP, COPIES_MAX, MOVER_INSTANCE, MOVES_KEPT};
@@ -121,6 +121,16 @@ pub fn add(
     settling.commit_copy(step, (add.session, &class), &chunk.row, &copy, add.place)?;
     for from in std::iter::once(&add.source.1).chain(other_sources) {
         record_move_in_ledgers(step, *from, &chunk.row, &copy)?;
+    }
+    if let Some(deletion) = &chunk.retained {
+        retained::marking::mark_copy(
+            step,
+            &mut settling.space_rows,
+            deletion,
+            add.place,
+            &chunk.row,
+            &copy,
+        )?;
     }
     chunk.row.copies.push(copy);
     if chunk.moves.len() >= MOVES_KEPT {
@@ -238,7 +248,7 @@ pub fn drop_copy(
     }
     let mut spaces = SpaceBatch::default();
     let now = (step.at.index, step.at.cluster_time);
-    chunks::retire(step, &mut spaces, now, place, &mut chunk.row, vendor)?;
+    chunks::retire(step, &mut spaces, now, place, &mut chunk, vendor)?;
     spaces.write(step);
     chunks::put(step, place, chunk)?;
     Ok(Reply::Done)

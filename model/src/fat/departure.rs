@@ -84,7 +84,7 @@ pub fn can_advance(rows: &dyn Read, row: &VendorRow) -> Result<bool, StoreError>
 /// written to, confirms neither deletions nor closed leases, so those are not waited for.
 pub(super) fn is_empty(rows: &dyn Read, row: &VendorRow) -> Result<bool, StoreError> {
     let spaces = query::spaces(rows, row.vendor)?;
-    if spaces.iter().any(|(_, space)| space.used > 0) {
+    if spaces.iter().any(|(_, space)| space.stored() > 0) {
         return Ok(false);
     }
     let is_unwritable_disk = row.characteristics.disk().is_some()
@@ -113,7 +113,10 @@ pub fn change(step: &mut Step<'_>, id: VendorId, change: DepartureChange) -> Res
     match (change, get(step, id)?) {
         (DepartureChange::Request, None) => {
             let departure = DepartureRow {
-                initial_bytes: query::spaces(step, id)?.iter().map(|(_, space)| space.used).sum(),
+                initial_bytes: query::spaces(step, id)?
+                    .iter()
+                    .map(|(_, space)| space.stored())
+                    .sum(),
                 owns_drain: false,
                 completed: false,
             };

@@ -5,6 +5,8 @@
 //! into deletion orders. When a vendor acknowledges an order, the copy is removed from its chunk row and its
 //! space is freed. The chunk row is deleted with its last copy.
 //!
+//! The chunks of a [`retained`] blob are only marked here, and their deletion is ordered later.
+//!
 //! A read that started earlier may still need the data. A [`query::DeletionPermit`] therefore controls when
 //! manifests are collected and when orders are sent to vendors. Revoked vendors get no orders, and their
 //! copies are removed at once. Manifests and uploads belong to the namespace, which this module reaches
@@ -14,7 +16,7 @@ use crate::fat::rows::{
     ChunkLocation, CopyState, DeletionOrderRow, DeletionReceipt, GarbageEntry, StoredChunk,
 };
 use crate::fat::space::{Holder, SpaceBatch};
-use crate::fat::{checkout, chunks, keys, query, vendor};
+use crate::fat::{checkout, chunks, keys, query, retained, vendor};
 use crate::ids::{BlobId, CopyId, ManifestId, UploadId, VendorId};
 use crate::limits::{CHECKOUT_COPIES_PER_BATCH, CHUNKS_PER_GC_STEP, COPIES_PER_BATCH};
 use crate::rejection::ChunkReason;
@@ -42,8 +44,9 @@ pub(crate) trait Referrers {
     fn on_blob_deleted(&self, step: &mut Step<'_>, blob: BlobId) -> Result<(), TransitionError>;
 }
 
-/// Queues all `chunks` chunks of an unreferenced blob for garbage collection. This cannot be undone.
-pub fn enqueue_blob(step: &mut Step<'_>, blob: BlobId, chunks: u32) {
+/// Queues all `chunks` chunks of an unreferenced blob for garbage collection, without a deletion delay. Returns the
+/// entry's number within the command.
+pub fn enqueue_blob(step: &mut Step<'_>, blob: BlobId, chunks: u32) -> u32 {
     let released = step.at.cluster_time;
     enqueue(
         step,
@@ -53,7 +56,7 @@ pub fn enqueue_blob(step: &mut Step<'_>, blob: BlobId, chunks: u32) {
             next: 0,
             released,
         },
-    );
+    )
 }
 
 /// Queues an unreferenced manifest. Its pages are processed when it is collected.
@@ -68,13 +71,23 @@ pub fn enqueue_upload(step: &mut Step<'_>, upload: UploadId) {
     enqueue(step, &GarbageEntry::Upload { upload, released });
 }
 
-fn enqueue(step: &mut Step<'_>, item: &GarbageEntry) {
+pub(super) fn enqueue(step: &mut Step<'_>, item: &GarbageEntry) -> u32 {
     let number = step.next_garbage_number();
     step.put(
         Column::GarbageQueue,
         keys::garbage_entry(step.at.index, number),
         item,
     );
+    number
+}
+
+/// Moves the cursor of an empty queue to the current command.
+pub(super) fn advance_idle_cursor(step: &mut Step<'_>) -> Result<(), StoreError> {
+    if query::garbage_entries(step, 1)?.is_empty() {
+        let cursor = keys::garbage_entry(step.at.index, 0);
+        step.put_bytes(Column::System, Bytes::from_static(keys::GARBAGE_CURSOR), cursor);
+    }
+    Ok(())
 }
 
 /// Runs one bounded step from the front of the queue: up to [`CHUNKS_PER_GC_STEP`] chunks of blobs, or one
@@ -88,13 +101,19 @@ pub(crate) fn collect(
     if !query::may_collect(step, permit)? {
         return Ok(Reply::Progress { more: false });
     }
+    retained::erasing::raise_order_floor(step, permit)?;
     let items = query::garbage_entries(step, CHUNKS_PER_GC_STEP)?;
     let mut spaces = SpaceBatch::default();
     let mut budget = CHUNKS_PER_GC_STEP;
     let mut cursor = None;
     for (at, (key, item)) in items.into_iter().enumerate() {
         let finished = match item {
-            GarbageEntry::Blob { .. } => collect_blob(step, referrers, &mut spaces, &key, item, &mut budget)?,
+            GarbageEntry::Blob { blob, .. } if retained::blob(step, blob)?.is_none() => {
+                collect_blob(step, referrers, &mut spaces, &key, item, &mut budget)?
+            }
+            GarbageEntry::Blob { .. } | GarbageEntry::Revived { .. } => {
+                retained::marking::collect(step, &mut spaces, &key, item, &mut budget)?
+            }
             // One page may change as many rows as a whole command, so it gets a command of its own.
             GarbageEntry::Manifest { .. } | GarbageEntry::Upload { .. } if at > 0 => {
                 cursor = Some(key);
@@ -159,7 +178,8 @@ fn collect_blob(
     for chunk in next..end {
         let place = ChunkLocation { blob, index: chunk };
         let ordered = checkout_deletions.as_mut().map(|(_, ordered)| ordered);
-        if order_deletion(step, spaces, (index, released), place, ordered)? {
+        let stored = chunks::require(step, place)?;
+        if order_deletion(step, spaces, (index, released), place, stored, ordered)? {
             last_removed = Some(chunk);
         }
     }
@@ -188,14 +208,14 @@ fn collect_blob(
 
 /// Orders the deletion of a chunk's copies. Returns whether the chunk row was deleted immediately because no
 /// vendor needs an order.
-fn order_deletion(
+pub(super) fn order_deletion(
     step: &mut Step<'_>,
     spaces: &mut SpaceBatch,
     released: (u64, crate::cluster_time::ClusterTime),
     place: ChunkLocation,
+    mut chunk: StoredChunk,
     ordered: Option<&mut checkout::OrderedDeletions>,
 ) -> Result<bool, TransitionError> {
-    let mut chunk = chunks::require(step, place)?;
     let live = chunk
         .row
         .copies
@@ -203,11 +223,12 @@ fn order_deletion(
         .filter(|copy| copy.state != CopyState::Deleting);
     let vendors: Vec<VendorId> = live.map(|copy| copy.vendor).collect();
     for &vendor in &vendors {
-        chunks::retire(step, spaces, released, place, &mut chunk.row, vendor)?;
+        chunks::retire(step, spaces, released, place, &mut chunk, vendor)?;
     }
     if let Some(ordered) = ordered {
         ordered.add(&vendors, &chunk.row);
     }
+    chunk.retained = None;
     let is_empty = chunk.row.copies.is_empty();
     chunks::put(step, place, chunk)?;
     if is_empty {
@@ -280,7 +301,7 @@ pub(crate) fn acknowledge(
 
 /// Returns whether a blob has chunk rows left. It checks after `last`, the row that was just deleted, first:
 /// deletion runs from front to back, so a scan from the start would cross the same tombstones every time.
-fn has_chunks(step: &Step<'_>, blob: BlobId, last: u32) -> Result<bool, StoreError> {
+pub(super) fn has_chunks(step: &Step<'_>, blob: BlobId, last: u32) -> Result<bool, StoreError> {
     let all = KeyRange::prefix(&blob.to_bytes());
     let after_last = all.clone().from(Bound::Excluded(keys::chunk(blob, last)));
     for range in [after_last, all] {
@@ -292,13 +313,14 @@ fn has_chunks(step: &Step<'_>, blob: BlobId, last: u32) -> Result<bool, StoreErr
 }
 
 /// Called when the last chunk of an unreferenced blob has been deleted.
-fn on_blob_deleted(
+pub(super) fn on_blob_deleted(
     step: &mut Step<'_>,
     referrers: &impl Referrers,
     blob: BlobId,
 ) -> Result<(), TransitionError> {
     referrers.on_blob_deleted(step, blob)?;
     checkout::on_blob_deleted(step, blob)?;
+    retained::forget(step, blob)?;
     Ok(())
 }
 

@@ -10,8 +10,8 @@ use crate::fat::rows::{
 };
 use crate::ids::{CopyId, Digest, VendorId};
 use crate::levels::{
-    BACKUP_LEVEL, BOUNDS_LEVEL, DISKS_LEVEL, ERASURE_LEVEL, MEMBERS_LEVEL, NOTES_LEVEL, REPAIR_LEVEL,
-    RESERVATION_LEVEL, TRUST_LEVEL,
+    BACKUP_LEVEL, BOUNDS_LEVEL, DELETION_DELAY_LEVEL, DISKS_LEVEL, ERASURE_LEVEL, MEMBERS_LEVEL, NOTES_LEVEL,
+    REPAIR_LEVEL, RESERVATION_LEVEL, TRUST_LEVEL,
 };
 use crate::signature::PublicKey;
 use serde::{Deserialize, Serialize};
@@ -158,7 +158,7 @@ pub struct StoredChunk4 {
     pub salvage: Vec<SalvageSource>,
 }
 
-extends!(StoredChunk4 { row, class, health, moves, selections, event, unconverted, salvage } by StoredChunk { margin: None });
+extends!(StoredChunk4 { row, class, health, moves, selections, event, unconverted, salvage } by StoredChunk { margin: None, retained: None });
 
 /// [`StoredChunk`] at format levels 5 and 6.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -238,12 +238,40 @@ pub struct SpaceRow1 {
     pub deleting: u64,
 }
 
-extends!(SpaceRow1 { capacity, leased, used, deleting } by SpaceRow {
+extends!(SpaceRow1 { capacity, leased, used, deleting } by SpaceRow2 {
     reserved: 0,
     byte_ms: 0,
     counted_to: ClusterTime(0),
 });
-follows!(SpaceRow after SpaceRow1, level RESERVATION_LEVEL);
+
+/// [`SpaceRow`] at format levels 5 to 7.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SpaceRow2 {
+    pub capacity: u64,
+    pub leased: u64,
+    pub used: u64,
+    pub deleting: u64,
+    pub reserved: u64,
+    pub byte_ms: u128,
+    pub counted_to: ClusterTime,
+}
+
+extends!(SpaceRow2 { capacity, leased, used, deleting, reserved, byte_ms, counted_to } by SpaceRow { retained: 0 });
+
+impl From<SpaceRow1> for SpaceRow {
+    fn from(old: SpaceRow1) -> Self {
+        Self::from(SpaceRow2::from(old))
+    }
+}
+
+impl From<&SpaceRow> for SpaceRow1 {
+    fn from(new: &SpaceRow) -> Self {
+        Self::from(&SpaceRow2::from(new))
+    }
+}
+
+follows!(SpaceRow2 after SpaceRow1, level RESERVATION_LEVEL);
+follows!(SpaceRow after SpaceRow2, level DELETION_DELAY_LEVEL);
 follows!(ClassRow2 after ClassRow1, level REPAIR_LEVEL);
 follows!(ClassRow3 after ClassRow2, level BOUNDS_LEVEL);
 follows!(ClassRow after ClassRow3, level ERASURE_LEVEL);

@@ -9,7 +9,7 @@
 
 use crate::codec::versioned;
 use crate::fat::placement::machine;
-use crate::fat::rows::{ChunkCounts, ChunkRow, StoredChunk, VendorRow};
+use crate::fat::rows::{ChunkCounts, StoredChunk, VendorRow};
 use crate::fat::{chunks, keys, placement_scan, query};
 use crate::ids::VendorId;
 use crate::levels::DISKS_LEVEL;
@@ -161,7 +161,7 @@ pub(super) fn update(step: &mut Step<'_>, chunk: &mut StoredChunk) -> Result<(),
         group.ok_or_else(uncounted)?.chunks -= 1;
         groups.retain(|group| group.chunks > 0);
     }
-    let evaluated = evaluate(step, &chunk.row)?;
+    let evaluated = evaluate(step, chunk)?;
     chunk.margin = evaluated.map(|own| own.margin);
     if let Some(own) = evaluated {
         match groups.iter_mut().find(|group| group.margin == own.margin) {
@@ -176,9 +176,10 @@ pub(super) fn update(step: &mut Step<'_>, chunk: &mut StoredChunk) -> Result<(),
     Ok(())
 }
 
-/// Returns the group that consists of `chunk` alone, or `None` if it is being deleted.
-pub(crate) fn evaluate(rows: &dyn Read, chunk: &ChunkRow) -> Result<Option<MarginGroup>, StoreError> {
-    if chunks::is_released(chunk) {
+/// Returns the group that consists of `chunk` alone, or `None` if it is retained or being deleted.
+pub(crate) fn evaluate(rows: &dyn Read, stored: &StoredChunk) -> Result<Option<MarginGroup>, StoreError> {
+    let chunk = &stored.row;
+    if stored.retained.is_some() || chunks::is_released(chunk) {
         return Ok(None);
     }
     // Ignoring the second copy of a shard can only understate the margin.

@@ -6,6 +6,7 @@ use crate::cluster_time::ClusterTime;
 use crate::codec::FORMAT_LEVEL;
 use crate::fat::rows::{ClusterRow, MemberRow};
 use crate::fat::{cluster, keys, placement_scan, plan, prices, query};
+use crate::levels::DELETION_DELAY_LEVEL;
 use crate::levels::FIRST_FORMAT_LEVEL;
 use crate::limits::{ACCESS_TOKEN_TTL_MS, MEMBERS_MAX};
 use crate::rejection::{ClusterReason, ClusterState, Field};
@@ -86,6 +87,12 @@ pub fn raise_format(step: &mut Step<'_>, to: u32) -> Result<Reply, TransitionErr
     };
     step.put(Column::System, Bytes::from_static(keys::CLUSTER), &raised);
     prices::set_first_default(step, cluster.format_level, to)?;
+    let reaches_delay = cluster.format_level < DELETION_DELAY_LEVEL && to >= DELETION_DELAY_LEVEL;
+    // A store that has been used keeps its behaviour until the operator changes it.
+    if reaches_delay && query::is_unused(step)? {
+        super::retained::on_new_store(step)?;
+        super::vendor_backup::enable_for_new_store(step)?;
+    }
     if placement_scan::is_due(cluster.format_level, to) {
         placement_scan::begin(step)?;
         plan::backfill(step)?;

@@ -20,7 +20,8 @@
 //! close. A copy stays in the FAT, good or not, while its blob is referenced. After that it waits in the
 //! garbage queue, becomes a deletion order, and is removed when the vendor acknowledges the deletion. These
 //! steps are never reversed. A live chunk may also gain and lose copies ([`copies`]), and each copy that it
-//! loses is deleted in the same way.
+//! loses is deleted in the same way. With a deletion delay, an unreferenced blob is [`retained`] first, and
+//! can be revived until its deletion is ordered.
 //!
 //! Each kind of transition has its own file: [`cluster`], [`vendor`], [`class`] (settings), [`allocate`],
 //! [`commit`], [`close`], [`garbage`], [`checkout`], [`damage`], [`copies`], [`conversion`], [`plan`], [`placement_scan`],
@@ -81,6 +82,8 @@ pub mod prices;
 pub mod query;
 pub mod replacement;
 pub mod reservation;
+pub mod restore;
+pub mod retained;
 pub mod rows;
 pub mod salvage;
 pub mod selection;
@@ -92,4 +95,5 @@ mod stripes;
 pub mod tolerance;
 pub mod trust;
 pub mod vendor;
+pub mod vendor_backup;
 pub mod what_if;

@@ -368,6 +368,9 @@ pub fn sole_copies(
         let Some(chunk) = chunks::get(rows, *place)? else {
             continue;
         };
+        if super::retained::blob_of_chunk(rows, *place, &chunk)?.is_some() {
+            continue;
+        }
         let has_it = |row: &&CopyRow| row.vendor == vendor && chunk.row.copy_id(row) == *copy;
         let is_usable = |row: &CopyRow| row.state.is_readable() || row.state == CopyState::Offline;
         let online = sources(&vendors, &chunk);

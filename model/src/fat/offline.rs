@@ -176,7 +176,7 @@ impl Offline {
         let (copies, more) = query::copies(rows, vendor, after, limit)?;
         let mut counts = Counts::default();
         for (name, place) in &copies {
-            let Some(chunk) = chunks::get(rows, *place)? else {
+            let Some(chunk) = chunks::get(rows, *place)?.filter(|chunk| chunk.retained.is_none()) else {
                 continue;
             };
             let first = good_copies(&chunk.row).find(|copy| self.may_contain(copy));

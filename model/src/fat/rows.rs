@@ -178,15 +178,17 @@ pub struct SpaceRow {
     pub deleting: u64,
     /// Held for reservations, and not leased from them yet.
     pub reserved: u64,
-    /// The bytes × ms of `used` and `deleting` from the start of the vendor's ledger period up to
+    /// The bytes × ms of [`SpaceRow::taken`] from the start of the vendor's ledger period up to
     /// `counted_to`.
     pub byte_ms: u128,
     /// The time up to which `byte_ms` is accrued. 0 if it has never been updated.
     pub counted_to: ClusterTime,
+    /// Occupied by deleted data during the deletion delay. It counts as free, because it is reclaimed on demand.
+    pub retained: u64,
 }
 
 impl SpaceRow {
-    /// Returns the bytes that can still be locked.
+    /// Returns the bytes that are available, including retained ones.
     #[must_use]
     pub fn free(&self) -> u64 {
         self.capacity
@@ -196,15 +198,33 @@ impl SpaceRow {
             .saturating_sub(self.deleting)
     }
 
+    /// Returns the bytes that can be leased without reclaiming retained space first.
+    #[must_use]
+    pub fn writable(&self) -> u64 {
+        self.free().saturating_sub(self.retained)
+    }
+
+    /// Returns the bytes of the copies that a drain moves: those of live and of retained data.
+    #[must_use]
+    pub fn stored(&self) -> u64 {
+        self.used.saturating_add(self.retained)
+    }
+
+    /// Counts the retained bytes as used instead of free.
+    pub fn count_retained_as_used(&mut self) {
+        self.used = self.stored();
+        self.retained = 0;
+    }
+
     /// Removes the free bytes from the capacity, for showing a vendor that cannot be written to.
     pub fn discard_free(&mut self) {
         self.capacity -= self.free();
     }
 
-    /// Returns the bytes that copies occupy, including those being deleted.
+    /// Returns the bytes that copies occupy, including retained ones and those being deleted.
     #[must_use]
     pub fn taken(&self) -> u64 {
-        self.used.saturating_add(self.deleting)
+        self.stored().saturating_add(self.deleting)
     }
 
     /// Returns whether the row holds no information and can be deleted.
@@ -392,6 +412,8 @@ pub enum GarbageEntry {
         /// When it became garbage.
         released: ClusterTime,
     },
+    /// A retained blob that is referenced again. Its chunks from `next` on may still be marked. From format level 8.
+    Revived { blob: BlobId, chunks: u32, next: u32 },
 }
 
 versioned!(

@@ -19,6 +19,8 @@ pub enum Holder {
     Leased,
     /// Occupied by a copy in the final FAT.
     Used,
+    /// Occupied by a copy of deleted data during the deletion delay.
+    Retained,
     /// Deletion was ordered, and has not been acknowledged.
     Erasing,
 }
@@ -135,6 +137,7 @@ fn column(row: &mut SpaceRow, holder: Holder) -> Option<&mut u64> {
         Holder::Reserved => Some(&mut row.reserved),
         Holder::Leased => Some(&mut row.leased),
         Holder::Used => Some(&mut row.used),
+        Holder::Retained => Some(&mut row.retained),
         Holder::Erasing => Some(&mut row.deleting),
     }
 }

@@ -395,7 +395,8 @@ impl Sample {
         }
         let mut chunks = Vec::with_capacity(copies.len());
         for (_, place) in copies {
-            let held = chunks::get(step, place)?.filter(|chunk| has_copy(chunk, vendor));
+            let held =
+                chunks::get(step, place)?.filter(|chunk| chunk.retained.is_none() && has_copy(chunk, vendor));
             chunks.extend(held);
         }
         let space_rows = query::spaces(step, vendor)?;

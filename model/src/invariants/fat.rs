@@ -4,6 +4,7 @@
 mod checkout;
 mod margins;
 mod placement_history;
+mod retained;
 mod stripes;
 
 use crate::fat::query::{self, scan_rows};
@@ -48,6 +49,7 @@ pub(super) fn check(rows: &dyn Read) -> CheckResult {
     check_health(rows, &chunks)?;
     check_queue(rows)?;
     stripes::check(rows, &chunks)?;
+    retained::check(rows, &chunks)?;
     margins::check(rows, &chunks)?;
     checkout::check(rows, &chunks.keys().map(|(blob, _)| *blob).collect())?;
     placement_history::check(rows, &chunks)?;
@@ -285,9 +287,11 @@ fn check_chunks(rows: &dyn Read, sums: &mut SpaceTotals) -> Result<Chunks, Store
                 .filter(|copy| copy.state != CopyState::Deleting)
             {
                 let bytes = chunk.copy_space(copy);
-                sums.entry((copy.vendor, copy.device_class.clone()))
-                    .or_default()
-                    .used += bytes;
+                let sum = sums.entry((copy.vendor, copy.device_class.clone())).or_default();
+                match stored.retained {
+                    Some(_) => sum.retained += bytes,
+                    None => sum.used += bytes,
+                }
             }
             chunks.insert((blob, index), stored);
             Ok(())
@@ -412,11 +416,15 @@ fn check_owners(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
         let owned = owners
             .get(&blob)
             .filter(|owned| (owned.first..owned.end).contains(&index));
-        ensure(erasing != owned.is_some(), || {
-            format!("chunk {index} of {blob} must be either owned or being deleted, but is neither or both")
-        })?;
+        let is_retained =
+            crate::fat::retained::blob_of_chunk(rows, ChunkLocation { blob, index }, chunk)?.is_some();
+        ensure(
+            u8::from(erasing) + u8::from(owned.is_some()) + u8::from(is_retained) == 1,
+            || format!("chunk {index} of {blob} must be exactly one of owned, retained and being deleted"),
+        )?;
         let is_referenced = owners.get(&blob).is_some_and(|owned| !owned.released);
-        ensure(!(erasing && is_referenced), || {
+        let is_garbage = erasing || crate::fat::retained::blob(rows, blob)?.is_some();
+        ensure(!(is_garbage && is_referenced), || {
             format!("{blob} is being deleted while it is still referenced")
         })?;
     }
@@ -451,7 +459,9 @@ fn owners(rows: &dyn Read) -> Result<BTreeMap<BlobId, ChunkOwnership>, StoreErro
                     released: true,
                 },
             ),
-            GarbageEntry::Manifest { .. } | GarbageEntry::Upload { .. } => Ok(()),
+            GarbageEntry::Manifest { .. } | GarbageEntry::Upload { .. } | GarbageEntry::Revived { .. } => {
+                Ok(())
+            }
         },
     )?;
     namespace::version::scan(rows, &KeyRange::all(), |_, entry| {
@@ -522,7 +532,10 @@ fn check_health(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
         }
         let evaluated = chunks::health(rows, chunk)?;
         let known = chunk.health != Health::Unknown;
-        ensure(!no_scan_running || !known || evaluated == chunk.health, || {
+        // The class of a retained chunk may have been deleted, or deleted and defined again.
+        let is_retained = |health| matches!(health, Health::Retained | Health::RetainedUnhealthy);
+        let is_exempt = !known || is_retained(evaluated) && is_retained(chunk.health);
+        ensure(!no_scan_running || is_exempt || evaluated == chunk.health, || {
             format!(
                 "chunk {index} of {blob} is stored as {:?}, but evaluates to {evaluated:?}",
                 chunk.health

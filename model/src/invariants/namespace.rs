@@ -7,6 +7,7 @@ use crate::ids::{BlobId, BucketId, ManifestId, SessionId, UploadId, UserId, Vers
 use crate::limits::BUCKET_DOCUMENT_BYTES_MAX;
 use crate::namespace::import;
 use crate::namespace::keys::{self, VersionKey};
+use crate::namespace::recovery::staging;
 use crate::namespace::rows::{
     BlobOwner, BlobRow, BlobStorage, BucketDocumentKind, BucketDocumentRow, BucketRow, BucketUsageRow,
     Content, Extent, LiveRow, ManifestPage, ManifestParts, ManifestRow, NullRow, PartRow, UploadRow,
@@ -106,6 +107,7 @@ impl NamespaceCheck {
         each(rows, Column::GarbageQueue, &[], |_, value| {
             let (new, what) = match decode_row(Column::GarbageQueue, value)? {
                 GarbageEntry::Blob { blob, .. } => (self.garbage_blobs.insert(blob), blob.to_string()),
+                GarbageEntry::Revived { .. } => return Ok(()),
                 GarbageEntry::Manifest { manifest, .. } => {
                     (self.garbage_manifests.insert(manifest), manifest.to_string())
                 }
@@ -342,6 +344,11 @@ impl NamespaceCheck {
 
     fn manifests(&mut self, rows: &dyn Read) -> Result<(), StoreError> {
         let mut parts = Self::parts_of_manifests(rows)?;
+        let mut staged = BTreeSet::new();
+        for (_, row) in staging::list(rows, usize::MAX)? {
+            *self.manifest_references.entry(row.manifest).or_default() += 1;
+            staged.insert(row.manifest);
+        }
         let mut pages: BTreeMap<ManifestId, (u32, u64)> = BTreeMap::new();
         each(rows, Column::Manifests, b"p", |key, value| {
             let manifest = ManifestId(number(key, 1)?);
@@ -375,9 +382,10 @@ impl NamespaceCheck {
                 format!("the pages of {manifest} do not add up to its totals")
             })?;
             let counted = parts.remove(&manifest).unwrap_or_default();
-            ensure(released || counted == (row.parts, row.bytes), || {
-                format!("the parts of {manifest} do not add up to its totals")
-            })?;
+            ensure(
+                released || staged.contains(&manifest) || counted == (row.parts, row.bytes),
+                || format!("the parts of {manifest} do not add up to its totals"),
+            )?;
             let building = self.building_manifests.remove(&manifest);
             let owner = row.building.map(|building| building.upload);
             let owned = match (references, released) {
@@ -545,9 +553,11 @@ impl NamespaceCheck {
                 );
             }
             let erasing = row.copies.iter().all(|copy| copy.state == CopyState::Deleting);
-            ensure(erasing || self.garbage_blobs.contains(&blob), || {
-                format!("{blob} has a chunk, but is neither owned nor in the garbage queue")
-            })
+            let is_retained = fat::retained::blob(rows, blob)?.is_some();
+            ensure(
+                erasing || is_retained || self.garbage_blobs.contains(&blob),
+                || format!("{blob} has a chunk, but is neither owned nor in the garbage queue"),
+            )
         })?;
         ensure(counted == self.owned, || {
             let differs = self

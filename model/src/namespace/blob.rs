@@ -68,7 +68,12 @@ pub fn abandon(step: &mut Step<'_>, session: SessionId, blob: BlobId) -> Result<
             );
         };
         step.delete(Column::Blobs, key);
-        fat::garbage::enqueue_blob(step, blob, chunks);
+        // A write that a restore interrupted may have finished in the lost history, and a second restore may need it.
+        if crate::ids::Epoch::of(session.0) < fat::query::incarnation(step)?.epoch {
+            fat::retained::enqueue_blob(step, blob, chunks)?;
+        } else {
+            fat::garbage::enqueue_blob(step, blob, chunks);
+        }
     }
     Ok(Reply::Done)
 }

@@ -31,10 +31,14 @@ impl Evidence {
             }
             Self::Chunk(key) => {
                 let chunk: Option<StoredChunk> = rows.row(Column::Chunks, key)?;
-                chunk.is_some_and(|chunk| chunk.class == class && chunk.health != Health::Released)
+                chunk.is_some_and(|chunk| chunk.class == class && is_live(&chunk))
             }
         })
     }
+}
+
+fn is_live(chunk: &StoredChunk) -> bool {
+    chunk.health != Health::Released && chunk.retained.is_none()
 }
 
 fn destinations(lifecycle: &BucketLifecycle) -> impl Iterator<Item = &String> {
@@ -87,7 +91,7 @@ pub fn search(
     if flow.is_continue() {
         scan_rows(rows, Column::Chunks, &chunks, |key, chunk: StoredChunk| {
             let evidence = || Evidence::Chunk(Bytes::copy_from_slice(key));
-            if chunk.health != Health::Released {
+            if is_live(&chunk) {
                 found.entry(chunk.class).or_insert_with(evidence);
             }
             Ok(spend(1, &evidence))

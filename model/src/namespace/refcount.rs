@@ -1,6 +1,6 @@
 //! Reference counting for the blobs and manifests that versions, parts and manifests refer to, and the
-//! namespace's steps of garbage collection. A reference count that reaches 0 stays at 0: content in the
-//! garbage queue is never revived.
+//! namespace's steps of garbage collection. A reference count that reaches 0 stays at 0, unless a bucket
+//! recovery revives a blob that is still [`fat::retained`].
 
 use crate::cluster_time::ClusterTime;
 use crate::fat::garbage::Referrers;
@@ -48,10 +48,7 @@ pub fn removed_content(step: &mut Step<'_>, removed_content: &Content) -> Result
         Content::Empty => Ok(()),
         Content::Single(extent) => match extent.storage {
             BlobStorage::Inline => delete_inline(step, extent.blob, extent.blob_bytes),
-            BlobStorage::Chunks(chunks) => {
-                fat::garbage::enqueue_blob(step, extent.blob, chunks);
-                Ok(())
-            }
+            BlobStorage::Chunks(chunks) => fat::retained::enqueue_blob(step, extent.blob, chunks),
         },
         Content::Manifest(manifest) => drop_manifest_reference(step, *manifest),
         Content::Shared(extent) => drop_blob_reference(step, extent.blob),
@@ -106,7 +103,9 @@ pub(crate) fn drop_blob_reference(step: &mut Step<'_>, blob: BlobId) -> Result<(
             step.delete(Column::Blobs, key);
             return delete_inline(step, blob, row.bytes);
         }
-        BlobStorage::Chunks(chunks) if row.references == 0 => fat::garbage::enqueue_blob(step, blob, chunks),
+        BlobStorage::Chunks(chunks) if row.references == 0 => {
+            fat::retained::enqueue_blob(step, blob, chunks)?
+        }
         BlobStorage::Inline | BlobStorage::Chunks(_) => {}
     }
     step.put(Column::Blobs, key, &row);
@@ -160,7 +159,7 @@ fn delete_inline(step: &mut Step<'_>, blob: BlobId, plaintext_bytes: u64) -> Res
 }
 
 /// Frees the space that inline data used.
-fn free_inline_space(step: &mut Step<'_>, plaintext_bytes: u64) -> Result<(), StoreError> {
+pub(super) fn free_inline_space(step: &mut Step<'_>, plaintext_bytes: u64) -> Result<(), StoreError> {
     let mut settings: InlineRow = step.row(Column::System, fat::keys::INLINE)?.ok_or_else(|| {
         StoreError::Inconsistent("inline data exists, but the inline settings are missing".to_owned())
     })?;

@@ -3,7 +3,7 @@
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::fat;
 use crate::fat::history::HistoryPage;
-use crate::fat::legacy::{ClassRow1, SpaceRow1};
+use crate::fat::legacy::{ClassRow1, SpaceRow1, SpaceRow2};
 use crate::fat::move_controls::MoveControlsRow;
 use crate::fat::prices::Prices;
 use crate::fat::query::CheckoutPage;
@@ -114,7 +114,8 @@ pub enum QueryResponse {
     /// is recorded at all.
     PlacementHistory(Vec<HistoryPage>, Option<WallTime>),
     /// Vendors with their space by device class.
-    Space(Vec<(VendorRow, Vec<(String, SpaceRow)>)>),
+    /// Retained space counts as free, except on a vendor that is being drained, where it has yet to be moved.
+    Space(Vec<(VendorRow, Vec<(String, SpaceRow2)>)>),
     /// Replaces `Bucket` for a bucket that uses features of format level 6. A gateway that cannot decode this
     /// could not evaluate requests to that bucket correctly either.
     BucketWithFeatures(BucketSettings, Box<BucketFeatures>),
@@ -137,6 +138,7 @@ pub enum QueryResponse {
     /// Like `WhatIf`, with the effects of the class's layout. From format level 7 on.
     Prediction(Result<Box<Prediction>, Rejection>),
     Import(ImportResponse),
+    DeletionDelay(fat::retained::DelaySummary),
 }
 
 /// Evaluates `query`.
@@ -213,7 +215,8 @@ pub fn evaluate(rows: &dyn Read, query: &Query) -> Result<QueryResponse, StoreEr
                     .collect(),
             )
         }
-        Query::Space => QueryResponse::Space(fat::query::vendors(rows)?),
+        Query::Space => QueryResponse::Space(reported_space(rows)?),
+        Query::DeletionDelay => QueryResponse::DeletionDelay(fat::retained::summary(rows)?),
         Query::Classes => {
             QueryResponse::Classes(fat::query::classes(rows)?.iter().map(ClassRow1::from).collect())
         }
@@ -314,4 +317,21 @@ fn selections_before_level_7(
     let mut selections = fat::query::selections(rows, places)?;
     selections.iter_mut().flatten().for_each(Selection::downgrade);
     Ok(selections)
+}
+
+type ReportedSpace = (VendorRow, Vec<(String, SpaceRow2)>);
+
+fn reported_space(rows: &dyn Read) -> Result<Vec<ReportedSpace>, StoreError> {
+    let mut vendors = Vec::new();
+    for (row, spaces) in fat::query::vendors(rows)? {
+        let mut reported = Vec::new();
+        for (device_class, mut space) in spaces {
+            if space.retained > 0 && fat::query::vendor_plan(rows, row.vendor)?.drain.is_some() {
+                space.count_retained_as_used();
+            }
+            reported.push((device_class, SpaceRow2::from(&space)));
+        }
+        vendors.push((row, reported));
+    }
+    Ok(vendors)
 }

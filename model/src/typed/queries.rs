@@ -4,7 +4,7 @@ use super::requests;
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::fat::conversion::ConversionPage;
 use crate::fat::history::HistoryPage;
-use crate::fat::legacy::{SpaceRow1, WhatIf1};
+use crate::fat::legacy::{SpaceRow1, SpaceRow2, WhatIf1};
 use crate::fat::move_controls::MoveControlsRow;
 use crate::fat::prices::Prices;
 use crate::fat::query::CheckoutPage;
@@ -109,7 +109,8 @@ requests! {
         UserObjects(rows, next) => (rows, next);
     PlacementHistory(subjects: Vec<(HistorySubject, Option<u64>)>) -> (Vec<HistoryPage>, Option<WallTime>) =
         PlacementHistory(pages, since) => (pages, since);
-    Space -> Vec<(VendorRow, Vec<(String, SpaceRow)>)> = Space(it) => it;
+    Space -> Vec<(VendorRow, Vec<(String, SpaceRow)>)> = Space(it) => it.into_iter().map(with_current_layout).collect();
+    DeletionDelay -> crate::fat::retained::DelaySummary = DeletionDelay(it) => it;
     MoveControls -> MoveControlsRow = MoveControls(it) => it;
     UnreadableObjects { after: Option<UserObjectsCursor>, limit: usize }
         -> (Vec<UnreadableObject>, Option<UserObjectsCursor>) = UnreadableObjects(rows, next) => (rows, next);
@@ -222,4 +223,16 @@ pub struct LedgerPage {
     pub next: Option<Bytes>,
     /// The running totals of all open periods. Set only on the last page.
     pub open: Vec<ClosedPeriodRow>,
+}
+
+fn with_current_layout(
+    (row, spaces): (VendorRow, Vec<(String, SpaceRow2)>),
+) -> (VendorRow, Vec<(String, SpaceRow)>) {
+    (
+        row,
+        spaces
+            .into_iter()
+            .map(|(name, space)| (name, space.into()))
+            .collect(),
+    )
 }

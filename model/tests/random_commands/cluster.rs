@@ -12,6 +12,7 @@ mod objects;
 mod placement_history;
 mod quota;
 mod repair;
+mod retained;
 mod uploads;
 mod versions;
 
@@ -197,6 +198,7 @@ impl Cluster {
             Action::Invite { number, ttl_ms } => self.membership.invite(&mut self.world, number, ttl_ms),
             Action::Enrol { vendor, invite } => self.membership.enrol(&mut self.world, vendor, invite),
             Action::Revoke { vendor } => self.membership.revoke(&mut self.world, vendor),
+            Action::DeletionDelay { choice, number } => self.use_deletion_delay(choice, number),
             Action::RaiseFormat => self.raise_format(),
             Action::MoveDisk { vendor, machine } => self.move_disk(vendor, machine),
             Action::PlanVendor { vendor, choice } => self.plan(vendor, choice),
@@ -453,6 +455,7 @@ impl Cluster {
         }
         self.abort_uploads(cleanup_session);
         self.delete_all_versions(cleanup_session);
+        self.expire_all_retained();
         self.quiesce();
         self.assert_all_space_is_free(cleanup_session);
         self.assert_nothing_is_left(cleanup_session);

@@ -201,6 +201,11 @@ pub(crate) enum Action {
     },
     /// Runs one step of garbage collection.
     CollectGarbage,
+    /// Sets the deletion delay, or erases retained data.
+    DeletionDelay {
+        choice: u8,
+        number: u8,
+    },
     /// Runs one step of cleaning up an ended session.
     Abandon {
         gateway: u8,
@@ -532,6 +537,26 @@ proptest! {
                 cluster.act(action);
             }
         }
+    }
+
+    #[test]
+    fn retained_data_is_counted_exactly_and_never_leaks(
+        copies in 1..4_u32,
+        actions in actions_with_features(),
+        changes in prop::collection::vec(any::<(u8, u8)>(), 40),
+    ) {
+        let mut cluster = Cluster::new(Rule::plain(copies));
+        cluster.enable_features(false);
+        cluster.act(&Action::DeletionDelay { choice: 0, number: u8::MAX });
+        for (batch, &(choice, number)) in actions.chunks(8).zip(changes.iter().cycle()) {
+            for action in batch.iter().chain(&[Action::CollectGarbage, Action::DeletionDelay { choice, number }]) {
+                cluster.act(action);
+                cluster.check();
+                cluster.check_features();
+            }
+        }
+        cluster.end_features();
+        cluster.close_everything();
     }
 
     #[test]

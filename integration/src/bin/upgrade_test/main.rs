@@ -65,6 +65,10 @@ async fn run() -> anyhow::Result<()> {
     }
     cluster.start_all().await?;
     cluster.s3(0).create_bucket(BUCKET).await?;
+    // From their next start, the nodes have the default delay for new stores, which must not apply to this one.
+    for node in &mut cluster.metads {
+        node.wrapper = ullage_integration::daemon::with_default_deletion_delay();
+    }
     let mut upgrade = Upgrade {
         cluster,
         seed,
@@ -85,6 +89,11 @@ async fn run() -> anyhow::Result<()> {
         upgrade.pass(binary, order).await?;
     }
     upgrade.finalize(level).await?;
+    let delay: serde_json::Value = upgrade.cluster.admin(0).get("/v1/deletion-delay")?;
+    ensure!(
+        delay["delay_ms"] == 0,
+        "the upgrade enabled a deletion delay: {delay}"
+    );
     if level < FORMAT_LEVEL {
         upgrade.check_downgrade_is_rejected(&released).await?;
     }

@@ -1,1 +1,5 @@
 //! Backups on vendors, restores from them, the deletion delay and `bucket recover`.
+mod after_restore;
+mod deletion_delay;
+mod nodes;
+mod standalone;

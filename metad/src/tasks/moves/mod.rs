@@ -18,12 +18,15 @@
 //! vendors can repair, and then returns to where it was. Lost chunks cannot be repaired, but a drain still
 //! moves their remaining shards, which become useful again if a lost vendor returns.
 //!
+//! The chunks of deleted data are repaired last: see [`retained`].
+//!
 //! None of this state is replicated. A new leader scans the queue from the start.
 
 mod balance;
 mod limits;
 mod offloading;
 mod rebuild;
+mod retained;
 mod send;
 
 use super::{Task, TaskAction, TaskContext};
@@ -137,6 +140,7 @@ pub(super) struct MovePlanner {
     sequence: u64,
     renewed: MonotonicTime,
     scan: RepairQueueScan,
+    retained: retained::RetainedScan,
     /// During a look-ahead: the position to return to, and the number of pages examined so far.
     lookahead: Option<(RepairQueueScan, usize)>,
     /// When the last look-ahead ended.
@@ -349,6 +353,9 @@ impl MovePlanner {
         }
         if matches!(outcome, PlanOutcome::Enough) {
             outcome = self.plan_balance(inputs, inner)?;
+        }
+        if matches!(outcome, PlanOutcome::Enough) {
+            outcome = self.plan_retained(inputs, inner)?;
         }
         Ok(outcome)
     }

@@ -144,6 +144,13 @@ impl MovePlanner {
             };
             let load = |vendor| inputs.context.leadership.load_of(vendor);
             let Some(chosen) = choose_rows_among(inputs.rows, &class, &targets, &choice, &load)? else {
+                if let Some(best) = targets.first().filter(|_| chunk.retained.is_none()) {
+                    inputs
+                        .context
+                        .leadership
+                        .reclaim
+                        .request(*best, bytes_needed, inputs.now);
+                }
                 inner.leases.record_rejection(&class.name, targets, inputs.now);
                 return Ok(Err(SendOutcome::NoSpace));
             };

@@ -182,7 +182,7 @@ impl Node {
                     (
                         row.vendor,
                         row.state,
-                        space.map(|(_, space)| space).unwrap_or_default(),
+                        space.map(|(_, space)| SpaceRow::from(space)).unwrap_or_default(),
                     )
                 })
                 .collect(),

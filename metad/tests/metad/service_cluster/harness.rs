@@ -103,9 +103,11 @@ impl Cluster {
             join_key_file: self.join_key.clone(),
             restore_from: None,
             restore_until: None,
+            restore_in_place: false,
             restore_key_file: None,
             restore_after_rotation: false,
             lifecycle_day_ms: None,
+            initial_deletion_delay_ms: Some(0),
             metadata_memory: None,
             metadata_mirror: None,
             // Tests rely on the leader not changing, even if a sync takes seconds.

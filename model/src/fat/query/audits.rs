@@ -2,7 +2,7 @@
 
 use super::id_at_end;
 use crate::fat::rows::{ChunkLocation, ChunkRow, StandingRow};
-use crate::fat::{chunks, keys};
+use crate::fat::{audit, chunks, keys};
 use crate::ids::{CopyId, VendorId};
 use crate::step::ReadRows as _;
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
@@ -40,14 +40,23 @@ pub fn challenged_copy(rows: &dyn Read, vendor: VendorId) -> Result<Option<(Copy
         return Ok(None);
     };
     let place = rows.row::<ChunkLocation>(Column::Copies, &keys::copy(vendor, challenge.copy))?;
-    let chunk = place.map(|place| chunks::require(rows, place)).transpose()?;
-    Ok(chunk.map(|chunk| (challenge.copy, chunk.row)))
+    place.map_or(Ok(None), |place| auditable(rows, challenge.copy, place))
+}
+
+fn auditable(
+    rows: &dyn Read,
+    copy: CopyId,
+    place: ChunkLocation,
+) -> Result<Option<(CopyId, ChunkRow)>, StoreError> {
+    let chunk = chunks::require(rows, place)?;
+    Ok((!audit::may_have_expired(rows, &chunk, copy)?).then_some((copy, chunk.row)))
 }
 
 /// The number of copies that are sampled in order to choose one.
 const CANDIDATES: usize = 64;
 
-/// Picks a random copy on `vendor` and returns it with its chunk, or `None` if the vendor has no copies.
+/// Picks a random copy on `vendor` and returns it with its chunk, or `None` if the vendor has no copies
+/// or cannot be expected to have the chosen one.
 /// `random` must return a uniformly distributed 64-bit number.
 ///
 /// Copies are not counted and their ids have gaps, so they cannot be sampled uniformly by position. Instead,
@@ -77,7 +86,7 @@ pub fn random_copy(
         ));
     };
     let copy = keys::tail(&key).map_or_else(CopyId::default, |name| CopyId::from_bytes(&name));
-    Ok(Some((copy, chunks::require(rows, place)?.row)))
+    auditable(rows, copy, place)
 }
 
 /// Samples the key of a copy on `vendor`, and returns it with the inverse of its probability. The search

@@ -3,7 +3,7 @@
 
 use super::with_max_price;
 use crate::fat::rows::{ClassRow, ReservationRow, VendorReservation, VendorState};
-use crate::fat::{capacity, placement, query};
+use crate::fat::{capacity, placement, query, retained};
 use crate::ids::{ReservationId, UserId, VendorId};
 use crate::store::{Read, StoreError};
 use serde::{Deserialize, Serialize};
@@ -245,7 +245,13 @@ pub fn usable_bytes(rows: &dyn Read, class: &ClassRow, space: &VendorReservation
 /// Returns the bytes that a vendor has promised in excess of the capacity of this device class.
 fn overcommitted(rows: &dyn Read, vendor: VendorId, device_class: &str) -> Result<u64, StoreError> {
     let space = query::space(rows, vendor, device_class)?.unwrap_or_default();
-    let parts = [space.reserved, space.leased, space.used, space.deleting];
+    // Retained space can be reserved, and must stay usable while it is being reclaimed.
+    let deleting = if retained::state(rows)?.was_enabled() {
+        0
+    } else {
+        space.deleting
+    };
+    let parts = [space.reserved, space.leased, space.used, deleting];
     let promised = parts.into_iter().fold(0u64, u64::saturating_add);
     Ok(promised.saturating_sub(space.capacity))
 }

@@ -29,6 +29,8 @@ pub struct StoredChunk {
     pub salvage: Vec<SalvageSource>,
     /// The margin under which the chunk is counted, in a store with disks.
     pub margin: Option<crate::fat::margin::Margin>,
+    /// Set while the chunk is marked as retained: see [`crate::fat::retained`].
+    pub retained: Option<crate::fat::retained::Deletion>,
 }
 
 /// A quarantined copy or shard that, according to its vendor, a conversion of a lost chunk has written.
@@ -66,6 +68,10 @@ pub enum Health {
     Full,
     /// The chunk is unreferenced, and its copies are being deleted.
     Released,
+    /// The chunk is retained, and either needs no repair or cannot be repaired. From format level 8.
+    Retained,
+    /// The chunk is retained, and is queued for repair behind all others. From format level 8.
+    RetainedUnhealthy,
 }
 
 impl Health {
@@ -82,7 +88,7 @@ impl Health {
     /// Whether a chunk in this state needs repair.
     #[must_use]
     pub fn is_unhealthy(self) -> bool {
-        Self::UNHEALTHY.contains(&self)
+        Self::UNHEALTHY.contains(&self) || self == Self::RetainedUnhealthy
     }
 }
 
@@ -100,7 +106,7 @@ impl ChunkCounts {
     /// Returns the counter for `health`, or `None` if that state is not counted.
     pub fn of(&mut self, health: Health) -> Option<&mut u64> {
         match health {
-            Health::Unknown | Health::Released => None,
+            Health::Unknown | Health::Released | Health::Retained | Health::RetainedUnhealthy => None,
             Health::Full => Some(&mut self.full),
             Health::Misplaced => Some(&mut self.misplaced),
             Health::Degraded => Some(&mut self.degraded),

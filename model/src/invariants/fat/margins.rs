@@ -23,7 +23,7 @@ pub(super) fn check(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
         });
     }
     for chunk in chunks.values() {
-        let own = margin::evaluate(rows, &chunk.row)?;
+        let own = margin::evaluate(rows, chunk)?;
         let is_counted = own.is_none_or(|own| {
             let mut groups = margins.groups.iter();
             groups.any(|group| group.margin == own.margin && own.holders & !group.holders == 0)

@@ -100,7 +100,7 @@ impl Cluster {
         };
         let free: Vec<u64> = rows
             .iter()
-            .map(|row| self.space_of(self.agent(row.0)).free())
+            .map(|row| self.space_of(self.agent(row.0)).writable())
             .collect();
         match self.submit(at, command) {
             Reply::Lease { lease, .. } => {

@@ -94,7 +94,7 @@ impl Cluster {
     /// Takes the next repair step for the selected chunk. Returns whether it made progress.
     pub(super) fn repair_one(&mut self, number: u8, crashes: bool) -> bool {
         let mut queued = Vec::new();
-        for health in Health::UNHEALTHY {
+        for health in Health::UNHEALTHY.into_iter().chain([Health::RetainedUnhealthy]) {
             queued.extend(query::unhealthy(&self.world.rows, health, None, usize::MAX).unwrap());
         }
         pick(&queued, number).is_some_and(|at| self.repair_chunk(queued[at].0, crashes))
@@ -201,6 +201,11 @@ impl Cluster {
             .min(u32::try_from(frames(contents.plaintext_bytes)).unwrap());
         let bytes = disk_space(contents.plaintext_bytes, class.pieces);
         let device_class = self.agent(to).offer.device_class.to_owned();
+        let space = self.space_of(self.agent(to));
+        // The leader would wait until retained space is reclaimed.
+        if space.retained > 0 && space.writable() < bytes {
+            return None;
+        }
         let allocate = SessionCommand::Allocate {
             class: class.name,
             rows: vec![(to, device_class.clone(), bytes)],
@@ -259,7 +264,7 @@ impl Cluster {
             while self.scan_step() {}
             self.check_complete_chunks();
             let mut made_progress = false;
-            for health in Health::UNHEALTHY {
+            for health in Health::UNHEALTHY.into_iter().chain([Health::RetainedUnhealthy]) {
                 for (place, _) in query::unhealthy(&self.world.rows, health, None, usize::MAX).unwrap() {
                     made_progress |= self.repair_chunk(place, false);
                     steps += 1;

@@ -9,11 +9,12 @@ use ullage_model::codec::Versioned as _;
 use ullage_model::command::Command;
 use ullage_model::fat::backup_progress::BackupProgressRow;
 use ullage_model::fat::departure::DepartureChange;
-use ullage_model::fat::legacy::{ClassRow1, ClassRow2, ClassRow3, SpaceRow1, WhatIf1};
+use ullage_model::fat::legacy::{ClassRow1, ClassRow2, ClassRow3, SpaceRow1, SpaceRow2, WhatIf1};
 use ullage_model::fat::rows::{
     ChunkLocation, ClassRow, LeaseRow, LeaseVendorRow, MoveRecord, PlacementConstraints, Selection, SpaceRow,
     VendorRow, VendorState,
 };
+use ullage_model::fat::vendor_backup::VendorBackupChange;
 use ullage_model::fat::what_if::{LayoutEffects, WhatIf, WhatIfResult};
 use ullage_model::ids::{CopyId, UserId, VendorId};
 use ullage_model::levels::{BOUNDS_LEVEL, DISKS_LEVEL, TRUST_LEVEL, UNREADABLE_LEVEL};
@@ -122,7 +123,7 @@ impl Store {
     }
 
     async fn vendors_in_fat(&self) -> Result<Vec<(VendorRow, Vec<(String, SpaceRow)>)>, Error> {
-        if self.view().format_level >= SpaceRow::LEVEL {
+        if self.view().format_level >= SpaceRow2::LEVEL {
             return self.query(query::Space).await;
         }
         // The query may be served by a metadata node that runs an earlier release.
@@ -279,6 +280,15 @@ impl Store {
     /// Returns a segment of the log after entry `after`, or `None` if no metadata node that responds has those entries.
     pub async fn backup_log(&self, after: Option<u64>) -> Result<Option<Bytes>, Error> {
         Ok(self.engine.context.metad.backup_log(after).await?)
+    }
+
+    /// Enables or disables the backup of the metadata on the store's own vendors.
+    pub async fn set_vendor_backup(&self, enabled: bool) -> Result<(), Error> {
+        let command = Command::ChangeVendorBackup(VendorBackupChange::SetEnabled(enabled));
+        Box::pin(self.refresh()).await?;
+        ullage_model::rejection::check_level(self.view().format_level, command.level())?;
+        self.operate_without_refresh(command, "set the backup on vendors")
+            .await
     }
 
     /// Records the progress of the continuous backup. `None` stops monitoring it.

@@ -4,6 +4,7 @@ mod accounts;
 mod backups;
 mod buckets;
 mod classes;
+mod deletion_delay;
 mod disks;
 mod encryption;
 mod explain;
@@ -12,6 +13,7 @@ mod gateway;
 mod history;
 mod iam;
 mod imports;
+mod lost_objects;
 mod members;
 mod moves;
 mod objects;
@@ -19,6 +21,7 @@ mod own_objects;
 mod point_in_time;
 mod prices;
 mod proof;
+mod recovery;
 mod repair;
 mod reservations;
 mod scrubs;
@@ -56,7 +59,9 @@ const FAMILIES: &[&[Handler]] = &[
     prices::HANDLERS,
     proof::HANDLERS,
     reservations::HANDLERS,
+    recovery::HANDLERS,
     scrubs::HANDLERS,
+    deletion_delay::HANDLERS,
     secret::HANDLERS,
     settlement::HANDLERS,
     status::HANDLERS,

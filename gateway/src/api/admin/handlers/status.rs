@@ -35,6 +35,11 @@ async fn status(call: &Call, _: GetStatus) -> Result<Status> {
     (status.repair, status.rebalance) = (controls.repair.into(), controls.rebalance.into());
     let conversion = store.conversion().await.map_err(AdminError::from_status_query)?;
     status.conversion = conversion.filter(|page| page.state.queued > 0).map(Into::into);
+    let deleted = store
+        .deletion_delay()
+        .await
+        .map_err(AdminError::from_status_query)?;
+    status.deleted_data = (deleted.delay_ms > 0 || !deleted.vendors.is_empty()).then(|| (&deleted).into());
     let lifecycle = store
         .lifecycle_status()
         .await

@@ -1,0 +1,196 @@
+//! Reclaims the space of retained data, oldest first, from the vendors that need it.
+//!
+//! Erasing takes a few heartbeats, so the task works ahead of need: it keeps a *headroom* of each vendor's capacity
+//! writable beyond its leases and reservations. That also covers a capacity that shrinks. It reclaims more when a write,
+//! a move or a backup is waiting, and while a vendor reports a full device or one below `keep_free`. Only that vendor's
+//! copies are erased, so a small or dishonest vendor cannot shorten the history that others keep.
+//!
+//! A drain moves retained copies after all others. If it makes no progress with them, they are erased instead.
+
+use super::{Task, TaskAction, TaskContext};
+use crate::error::Error;
+use bytes::Bytes;
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
+use ullage_model::command::Command;
+use ullage_model::fat::query;
+use ullage_model::fat::retained::{self, RetainedCommand, erasing};
+use ullage_model::fat::rows::{DeviceState, SpaceRow, VendorRow, VendorState};
+use ullage_model::ids::VendorId;
+use ullage_model::store::Read;
+use ullage_protocol::repair::VendorPressure;
+
+/// The headroom is 1/N of the capacity, which is a little more than the free space at which a vendor requests
+/// offloading by default.
+const HEADROOM_DIVISOR: u64 = 8;
+/// While a vendor reports a full device, each request reclaims at least 1/N of its retained bytes.
+const PRESSURE_DIVISOR: u64 = 64;
+/// The minimum size of such a request.
+const PRESSURE_BYTES_MIN: u64 = 16 << 20;
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a drain that has only retained copies left may make no progress.
+const DRAIN_STALL_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// A vendor and one of its device classes.
+type Pool = (VendorId, String);
+
+#[derive(Debug, Default)]
+pub(super) struct SpaceReclaimer {
+    polled: Option<MonotonicTime>,
+    /// The bytes that remain to be reclaimed. The pools take turns.
+    due: VecDeque<(Pool, u64)>,
+    /// Where each pool's search continues, so that it does not cross the tombstones of reclaimed copies.
+    cursors: BTreeMap<Pool, Bytes>,
+    /// The retained bytes of each drain that has nothing else left, and since when they are unchanged.
+    drains: BTreeMap<VendorId, (u64, MonotonicTime)>,
+}
+
+/// Returns the bytes that are kept writable.
+pub(super) fn headroom(space: &SpaceRow) -> u64 {
+    space.capacity / HEADROOM_DIVISOR
+}
+
+impl Task for SpaceReclaimer {
+    fn next(&mut self, context: &TaskContext<'_>) -> Result<TaskAction, Error> {
+        let state = context.metad.stale();
+        let rows = state.snapshot();
+        let now = context.metad.clock().now();
+        if self.polled.is_none_or(|at| now.since(at) >= POLL_INTERVAL)
+            && retained::state(&rows)?.was_enabled()
+        {
+            self.polled = Some(now);
+            self.poll(context, &rows, now)?;
+        }
+        let Some((pool, bytes)) = self.due.pop_front() else {
+            return Ok(TaskAction::Idle);
+        };
+        let vendor = pool.0;
+        let oldest = erasing::oldest_copies(&rows, (vendor, &pool.1), self.cursors.remove(&pool), bytes)?;
+        // At the end, the next search starts over, because repair may have added copies behind the cursor.
+        if let Some(cursor) = oldest.cursor {
+            self.cursors.insert(pool.clone(), cursor);
+            if bytes > oldest.bytes {
+                self.due.push_back((pool, bytes - oldest.bytes));
+            }
+        }
+        if oldest.places.is_empty() {
+            return Ok(TaskAction::Continue);
+        }
+        Ok(TaskAction::Step(Command::Retained(RetainedCommand::Reclaim {
+            permit: context
+                .leadership
+                .deletion_permit(&rows, query::cluster_time(&rows)?)?,
+            vendor,
+            places: oldest.places,
+        })))
+    }
+}
+
+impl SpaceReclaimer {
+    /// Finds the pools that need space.
+    fn poll(&mut self, context: &TaskContext<'_>, rows: &impl Read, now: MonotonicTime) -> Result<(), Error> {
+        request_for_full_devices(context, rows, now)?;
+        let requests = context.leadership.reclaim.take(now);
+        let mut needed = BTreeMap::new();
+        let drains = std::mem::take(&mut self.drains);
+        for row in candidates(context, rows, &requests)? {
+            let vendor = row.vendor;
+            let spaces = query::spaces(rows, vendor)?;
+            let retained: u64 = spaces.iter().map(|(_, space)| space.retained).sum();
+            if retained == 0 {
+                continue;
+            }
+            let mut is_emptied = row.state == VendorState::Revoked;
+            if spaces.iter().all(|(_, space)| space.used == 0)
+                && query::vendor_plan(rows, vendor)?.drain.is_some()
+            {
+                let unchanged = drains.get(&vendor).filter(|(bytes, _)| *bytes == retained);
+                let since = unchanged.map_or(now, |(_, since)| *since);
+                self.drains.insert(vendor, (retained, since));
+                is_emptied |= now.since(since) >= DRAIN_STALL_TIMEOUT;
+            }
+            let requested = requests.get(&vendor).copied().unwrap_or(0);
+            for (device_class, space) in spaces {
+                let bytes = match is_emptied {
+                    true => space.retained,
+                    false => requested
+                        .max(shortfall(&row, &device_class, &space))
+                        .min(space.retained),
+                };
+                needed.extend((bytes > 0).then_some(((vendor, device_class), bytes)));
+            }
+        }
+        for (pool, bytes) in &mut self.due {
+            *bytes = needed.remove(pool).unwrap_or(0).max(*bytes);
+        }
+        self.due.extend(needed);
+        Ok(())
+    }
+}
+
+/// Returns the vendors whose space is examined. In a large cluster, the roster selects them.
+fn candidates(
+    context: &TaskContext<'_>,
+    rows: &impl Read,
+    requests: &BTreeMap<VendorId, u64>,
+) -> Result<Vec<VendorRow>, Error> {
+    let Some(roster) = context.leadership.roster() else {
+        return Ok(query::vendor_rows(rows)?);
+    };
+    let mut found = Vec::new();
+    for view in &roster.vendors.all {
+        let is_leaving = view.plan.drain.is_some() || view.row.state == VendorState::Revoked;
+        let needs_space = |(device_class, space): &(String, SpaceRow)| {
+            space.retained > 0 && (is_leaving || shortfall(&view.row, device_class, space) > 0)
+        };
+        if requests.contains_key(&view.row.vendor) || view.spaces.iter().any(needs_space) {
+            found.extend(query::vendor(rows, view.row.vendor)?);
+        }
+    }
+    Ok(found)
+}
+
+/// Returns how much of the headroom will still be missing when the pending deletions are done.
+fn shortfall(row: &VendorRow, device_class: &str, space: &SpaceRow) -> u64 {
+    // A missing device takes its capacity with it, but not its copies. It may only be unmounted.
+    let lacks_device = row
+        .devices
+        .iter()
+        .any(|device| device.class == device_class && device.state == DeviceState::Gone);
+    if row.state != VendorState::Healthy || lacks_device {
+        return 0;
+    }
+    let parts = [space.stored(), space.leased, space.reserved];
+    let wanted = parts.into_iter().fold(headroom(space), u64::saturating_add);
+    wanted.saturating_sub(space.capacity)
+}
+
+fn request_for_full_devices(
+    context: &TaskContext<'_>,
+    rows: &impl Read,
+    now: MonotonicTime,
+) -> Result<(), Error> {
+    let leadership = context.leadership;
+    for (vendor, request) in leadership.soft.offload_requests() {
+        if request.reason != VendorPressure::Full {
+            continue;
+        }
+        let disks = leadership.soft.vendor(vendor).unwrap_or_default().disks;
+        let below = disks.devices.iter().filter(|disk| disk.offloading);
+        let missing = below
+            .map(|disk| disk.keep_free.saturating_sub(disk.file_system_free))
+            .max();
+        let spaces = query::spaces(rows, vendor)?;
+        let retained: u64 = spaces.iter().map(|(_, space)| space.retained).sum();
+        let deleting: u64 = spaces.iter().map(|(_, space)| space.deleting).sum();
+        let bytes = missing
+            .unwrap_or(0)
+            .max(retained / PRESSURE_DIVISOR)
+            .max(PRESSURE_BYTES_MIN);
+        if bytes > deleting {
+            leadership.reclaim.request(vendor, bytes - deleting, now);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,122 @@
+//! Marks the chunks of retained blobs, and unmarks those of revived ones. Unless it is being deleted, each copy of a
+//! marked chunk is counted in its vendor's `retained` space and listed in the index of retained copies.
+
+use super::{Deletion, ExpiryEntry, keys};
+use crate::fat::cluster::STANDARD;
+use crate::fat::rows::{ChunkLocation, ChunkRow, CopyRow, CopyState, GarbageEntry};
+use crate::fat::space::{Holder, SpaceBatch};
+use crate::fat::{chunks, query};
+use crate::step::Step;
+use crate::store::{Column, StoreError};
+use bytes::Bytes;
+
+/// Processes the garbage queue's entry of a retained or revived blob for up to `budget` chunks. Returns whether they
+/// were the last ones.
+pub(crate) fn collect(
+    step: &mut Step<'_>,
+    spaces: &mut SpaceBatch,
+    key: &Bytes,
+    mut entry: GarbageEntry,
+    budget: &mut usize,
+) -> Result<bool, StoreError> {
+    let is_revived = matches!(entry, GarbageEntry::Revived { .. });
+    let (GarbageEntry::Blob {
+        blob, chunks, next, ..
+    }
+    | GarbageEntry::Revived { blob, chunks, next }) = &mut entry
+    else {
+        return Ok(false);
+    };
+    let blob = *blob;
+    let mark = super::blob(step, blob)?
+        .filter(|_| !is_revived)
+        .map(|row| row.deletion);
+    while *next < *chunks && *budget > 0 {
+        set_mark(step, spaces, ChunkLocation { blob, index: *next }, mark)?;
+        *next += 1;
+        *budget -= 1;
+    }
+    if *next < *chunks {
+        step.put(Column::GarbageQueue, key.clone(), &entry);
+        return Ok(false);
+    }
+    if let Some(deletion) = mark {
+        step.put(
+            Column::Blobs,
+            keys::expiry(&deletion),
+            &ExpiryEntry { blob, next: 0 },
+        );
+    }
+    Ok(true)
+}
+
+fn set_mark(
+    step: &mut Step<'_>,
+    spaces: &mut SpaceBatch,
+    place: ChunkLocation,
+    mark: Option<Deletion>,
+) -> Result<(), StoreError> {
+    let mut chunk = chunks::require(step, place)?;
+    if chunk.retained == mark {
+        return Ok(());
+    }
+    for copy in chunk
+        .row
+        .copies
+        .iter()
+        .filter(|copy| copy.state != CopyState::Deleting)
+    {
+        if let Some(before) = &chunk.retained {
+            unmark_copy(step, spaces, before, place, &chunk.row, copy)?;
+        }
+        if let Some(deletion) = &mark {
+            mark_copy(step, spaces, deletion, place, &chunk.row, copy)?;
+        }
+    }
+    // Retained chunks do not prevent the deletion of their class.
+    if !chunk.class.is_empty() && query::class(step, &chunk.class)?.is_none() {
+        STANDARD.clone_into(&mut chunk.class);
+    }
+    chunk.retained = mark;
+    chunks::write(step, place, chunk)
+}
+
+/// Moves a copy from its vendor's used space to the retained space.
+pub(crate) fn mark_copy(
+    step: &mut Step<'_>,
+    spaces: &mut SpaceBatch,
+    deletion: &Deletion,
+    place: ChunkLocation,
+    chunk: &ChunkRow,
+    copy: &CopyRow,
+) -> Result<(), StoreError> {
+    step.put(Column::Blobs, keys::copy(copy, deletion, place), &place);
+    let space_key = (copy.vendor, copy.device_class.as_str());
+    spaces.shift(
+        step,
+        space_key,
+        chunk.copy_space(copy),
+        Holder::Used,
+        Holder::Retained,
+    )
+}
+
+/// The inverse of [`mark_copy`].
+pub(crate) fn unmark_copy(
+    step: &mut Step<'_>,
+    spaces: &mut SpaceBatch,
+    deletion: &Deletion,
+    place: ChunkLocation,
+    chunk: &ChunkRow,
+    copy: &CopyRow,
+) -> Result<(), StoreError> {
+    step.delete(Column::Blobs, keys::copy(copy, deletion, place));
+    let space_key = (copy.vendor, copy.device_class.as_str());
+    spaces.shift(
+        step,
+        space_key,
+        chunk.copy_space(copy),
+        Holder::Retained,
+        Holder::Used,
+    )
+}

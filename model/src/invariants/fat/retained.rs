@@ -1,0 +1,87 @@
+//! Invariants of the deletion delay: every retained blob will expire, one that can be revived has all its chunks, and
+//! the index lists exactly the retained copies.
+
+use super::{CheckResult, Chunks, count, each, ensure};
+use crate::fat::retained::{self, ExpiryEntry, RetainedBlob, keys};
+use crate::fat::rows::{ChunkLocation, CopyState, GarbageEntry};
+use crate::fat::{self, checkout};
+use crate::namespace::blob::blob_of;
+use crate::step::ReadRows;
+use crate::store::{Column, KeyRange, Read};
+
+pub(super) fn check(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
+    check_blobs(rows, chunks)?;
+    check_marks(rows, chunks)
+}
+
+fn check_blobs(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
+    let expired_below = retained::state(rows)?.expired_below;
+    let mut expiring = 0;
+    each(
+        rows,
+        Column::Blobs,
+        &KeyRange::prefix(keys::BLOBS),
+        |key, row: RetainedBlob| {
+            let blob = blob_of(key)?;
+            let deletion = row.deletion;
+            let garbage = rows.get(
+                Column::GarbageQueue,
+                &fat::keys::garbage_entry(deletion.index, deletion.number),
+            )?;
+            let expiry: Option<ExpiryEntry> = rows.row(Column::Blobs, &keys::expiry(&deletion))?;
+            expiring += usize::from(expiry.is_some());
+            let is_queued_once = garbage.is_some() != expiry.is_some_and(|entry| entry.blob == blob);
+            ensure(is_queued_once && deletion.index >= expired_below, || {
+                format!("{blob} is retained, but would not expire exactly once")
+            })?;
+            ensure(checkout::of_blob(rows, blob)?.is_none(), || {
+                format!("{blob} is retained although it was checked out")
+            })?;
+            let is_kept = |index| {
+                chunks
+                    .get(&(blob, index))
+                    .is_some_and(|chunk| !fat::chunks::is_released(&chunk.row))
+            };
+            ensure(row.is_erased != (0..row.chunks).all(is_kept), || {
+                format!("{row:?} does not match the chunks of {blob}")
+            })
+        },
+    )?;
+    ensure(count(rows, Column::Blobs, keys::EXPIRY)? == expiring, || {
+        "the expiry queue has a blob that is not retained".to_owned()
+    })
+}
+
+fn check_marks(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
+    let garbage = fat::query::garbage_entries(rows, usize::MAX)?;
+    let mut copies = 0;
+    for (&(blob, index), chunk) in chunks {
+        let Some(deletion) = &chunk.retained else {
+            continue;
+        };
+        let place = ChunkLocation { blob, index };
+        let unmarks = |entry: &GarbageEntry| matches!(entry, GarbageEntry::Revived { blob: revived, next, .. } if *revived == blob && *next <= index);
+        let is_explained = retained::blob_of_chunk(rows, place, chunk)?.is_some()
+            || garbage.iter().any(|(_, entry)| unmarks(entry));
+        ensure(is_explained, || {
+            format!("chunk {index} of {blob} is marked, but is neither retained nor revived")
+        })?;
+        for copy in chunk
+            .row
+            .copies
+            .iter()
+            .filter(|copy| copy.state != CopyState::Deleting)
+        {
+            copies += 1;
+            let indexed: Option<ChunkLocation> =
+                rows.row(Column::Blobs, &keys::copy(copy, deletion, place))?;
+            ensure(indexed == Some(place), || {
+                format!("a retained copy of {blob} on {} is not indexed", copy.vendor)
+            })?;
+        }
+    }
+    let indexed = count(rows, Column::Blobs, keys::COPIES)?;
+    ensure(indexed == copies, || {
+        format!("{indexed} retained copies are indexed, but the chunk rows list {copies}")
+    })
+}
