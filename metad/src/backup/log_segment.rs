@@ -1,9 +1,10 @@
 //! A segment of the committed log, in the format that docs/internals/formats.md specifies.
 //!
-//! Log entries have no wall-clock time, but the leader appends a tick of cluster time every second. A segment's header pairs
-//! one cluster time with a wall-clock time, which dates every tick in the segment, even if it is read hours later. Cluster time
-//! stands still while there is no leader and never runs fast, so such a date can only be too late. A restore up to a given time
-//! therefore includes nothing that happened after it.
+//! Most entries have no wall-clock time, but the leader appends a tick with its time every second. A restore up to a given time
+//! ends at the last tick before it, and so includes nothing that happened later.
+//!
+//! Below format level 8, ticks have only the cluster time. A segment's header pairs one cluster time with a wall-clock time, which
+//! dates them. Cluster time stands still while there is no leader and never runs fast, so such a date can only be too late.
 
 use super::{BackupError, Header, HistoryMark};
 use bytes::Bytes;
@@ -12,6 +13,7 @@ use std::io;
 use ullage_model::cluster_time::{ClusterTime, WallTime};
 use ullage_model::codec;
 use ullage_model::command::Command;
+use ullage_model::fat::vendor_backup::VendorBackupChange;
 use ullage_protocol::backup::SEGMENT_BYTES_MAX;
 
 const FIRST_LINE: &[u8] = b"ullage log 1\n";
@@ -20,7 +22,7 @@ const ENTRIES_BYTES: usize = 16 * 1024 * 1024;
 /// The most that an entry's length prefix takes.
 const ENTRY_FRAMING_BYTES: usize = 4;
 /// Longer commands are not ticks, and need not be decoded to find that out.
-const TICK_BYTES_MAX: usize = 16;
+const TICK_BYTES_MAX: usize = 32;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogSegmentHeader {
@@ -98,10 +100,19 @@ impl LogSegment {
                 matches!(
                     codec::decode(entry),
                     Ok(Command::Tick { .. }
+                        | Command::DatedTick { .. }
                         | Command::RenewSession { .. }
                         | Command::UpdateDevices { .. }
                         | Command::NoteAudit { .. }
                         | Command::NoteBackup { .. }
+                        | Command::CloseLedgerPeriods { .. }
+                        | Command::ChangeVendorBackup(
+                            VendorBackupChange::SetHolders(_)
+                                | VendorBackupChange::RecordFile(_)
+                                | VendorBackupChange::ForgetFiles(_)
+                                | VendorBackupChange::RecordIdle(_)
+                                | VendorBackupChange::RecordVerified(_)
+                        )
                         | Command::SetBackupProgress(_))
                 )
             })
@@ -160,17 +171,26 @@ impl LogSegment {
 
 impl LogSegmentHeader {
     /// Sets both times back to those of an earlier tick.
-    fn rewind(&mut self, tick: ClusterTime) {
-        let elapsed_ms = self.cluster_time_ms.since(tick);
-        self.time_ms = self.time_ms.minus(elapsed_ms);
-        self.cluster_time_ms = self.cluster_time_ms.min(tick);
+    fn rewind(&mut self, tick: Tick) {
+        let elapsed_ms = self.cluster_time_ms.since(tick.to);
+        self.time_ms = tick
+            .date
+            .unwrap_or(self.time_ms.minus(elapsed_ms))
+            .min(self.time_ms);
+        self.cluster_time_ms = self.cluster_time_ms.min(tick.to);
     }
 }
 
-/// Returns the cluster time if `entry` is a tick.
-fn tick(entry: &[u8]) -> Option<ClusterTime> {
+#[derive(Clone, Copy)]
+struct Tick {
+    to: ClusterTime,
+    date: Option<WallTime>,
+}
+
+fn tick(entry: &[u8]) -> Option<Tick> {
     match (entry.len() <= TICK_BYTES_MAX).then(|| codec::decode(entry))? {
-        Ok(Command::Tick { to }) => Some(to),
+        Ok(Command::Tick { to }) => Some(Tick { to, date: None }),
+        Ok(Command::DatedTick { to, date }) => Some(Tick { to, date: Some(date) }),
         _ => None,
     }
 }
@@ -179,6 +199,37 @@ fn tick(entry: &[u8]) -> Option<ClusterTime> {
 mod tests {
     use super::{Bytes, Command, ENTRIES_BYTES, Header, LogSegment, LogSegmentHeader, codec};
     use ullage_model::cluster_time::{ClusterTime, WallTime};
+
+    #[test]
+    fn an_outage_does_not_change_the_date_of_earlier_entries() {
+        let at = |seconds: u64| WallTime(1_800_000_000_000 + seconds * 1000);
+        let tick = |ms, date| {
+            codec::encode(&Command::DatedTick {
+                to: ClusterTime(ms),
+                date,
+            })
+        };
+        let write = || Bytes::from(vec![0; 100]);
+        let mut segment = LogSegment {
+            header: LogSegmentHeader {
+                time_ms: at(3601),
+                cluster_time_ms: ClusterTime(2000),
+                ..LogSegmentHeader::default()
+            },
+            entries: vec![
+                write(),
+                tick(1000, at(1)),
+                write(),
+                tick(2000, at(2)),
+                tick(2000, at(3600)),
+                write(),
+            ],
+        };
+        for (until, last, reached) in [(3601, 6, 3601), (3600, 4, 3600), (1800, 3, 2), (1, 1, 1)] {
+            segment.truncate_at(at(until));
+            assert_eq!((segment.last(), segment.header.time_ms), (last, at(reached)));
+        }
+    }
 
     #[test]
     fn ticks_date_a_full_segment_and_its_entries() {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::command::Command;
 use ullage_model::fat::query;
+use ullage_model::levels::DATED_TICK_LEVEL;
 
 /// A tick advances the time by at most this many intervals. Cluster time does not catch up after a longer
 /// gap.
@@ -28,7 +29,12 @@ impl Task for ClusterClock {
         self.last_tick = Some(now);
         let step = elapsed.min(interval * INTERVALS_PER_TICK_MAX);
         let step_ms = u64::try_from(step.as_millis()).unwrap_or(u64::MAX);
-        let to = query::cluster_time(&**context.metad.stale())?.plus(step_ms);
+        let state = context.metad.stale();
+        let to = query::cluster_time(&**state)?.plus(step_ms);
+        if query::cluster(&**state)?.is_some_and(|row| row.format_level >= DATED_TICK_LEVEL) {
+            let date = context.metad.clock().wall();
+            return Ok(TaskAction::Propose(Command::DatedTick { to, date }));
+        }
         Ok(TaskAction::Propose(Command::Tick { to }))
     }
 }
