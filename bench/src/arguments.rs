@@ -103,6 +103,15 @@ pub enum Commands {
         #[command(flatten)]
         output: Output,
     },
+    /// Compare PUT rates with and without the metadata backup on vendors.
+    Backup {
+        #[command(flatten)]
+        options: crate::peers::backup::Options,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// Measure the time and memory of a restore from vendors.
+    Restore(crate::restore::Options),
     /// Compare an import from MinIO with `rclone sync`, or measure the memory of a large import.
     Import(crate::peers::import::Options),
     /// Measure commits and linearizable reads on three metadata nodes, and compare with three etcd nodes.

@@ -52,8 +52,19 @@ impl Comparison {
     pub fn of_prepared(
         name: &str,
         first: &mut PreparedWorkload,
+        second: Option<&mut PreparedWorkload>,
+        rounds: u32,
+    ) -> anyhow::Result<Self> {
+        Self::of_turns(name, first, second, rounds, PreparedWorkload::run)
+    }
+
+    /// Like [`Comparison::of_prepared`], but `turn` runs and measures a workload.
+    pub fn of_turns(
+        name: &str,
+        first: &mut PreparedWorkload,
         mut second: Option<&mut PreparedWorkload>,
         rounds: u32,
+        turn: impl Fn(&mut PreparedWorkload) -> anyhow::Result<Summary>,
     ) -> anyhow::Result<Self> {
         let mut result = Self {
             name: name.to_owned(),
@@ -65,14 +76,14 @@ impl Comparison {
         };
         for round in 0..rounds {
             let (mine, theirs) = match &mut second {
-                None => (first.run()?, None),
+                None => (turn(first)?, None),
                 Some(second) if round % 2 == 0 => {
-                    let mine = first.run()?;
-                    (mine, Some(second.run()?))
+                    let mine = turn(first)?;
+                    (mine, Some(turn(second)?))
                 }
                 Some(second) => {
-                    let theirs = second.run()?;
-                    (first.run()?, Some(theirs))
+                    let theirs = turn(second)?;
+                    (turn(first)?, Some(theirs))
                 }
             };
             if let Some(theirs) = theirs {

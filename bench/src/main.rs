@@ -19,6 +19,7 @@ mod objects;
 mod peers;
 mod repair;
 mod report;
+mod restore;
 mod run;
 mod stats;
 mod table;
@@ -183,6 +184,12 @@ fn run(command: Commands) -> anyhow::Result<()> {
             Some(&options.directory),
             peers::mirror::measure(&options)?,
         ),
+        Commands::Backup { options, output } => finish(
+            &output,
+            Some(&options.directory),
+            peers::backup::measure(&options)?,
+        ),
+        Commands::Restore(options) => runtime(1)?.block_on(restore::run(&options)),
         Commands::Import(options) => runtime(2)?.block_on(peers::import::run(&options)),
         Commands::Erasure(options) => erasure::run(&options),
         Commands::Links(options) => runtime(2)?.block_on(measure_links(&options)),

@@ -229,6 +229,11 @@ impl Metad {
         &self.cluster
     }
 
+    /// Stops renewing the sessions.
+    pub fn into_cluster(self) -> Cluster {
+        self.cluster
+    }
+
     pub fn bucket(&self) -> BucketId {
         self.bucket.bucket
     }

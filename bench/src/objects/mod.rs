@@ -2,7 +2,7 @@
 //! catches up while writes continue. The nodes are processes of the real binary. Three vendors enrol and are
 //! then killed, because they would report that the committed chunks were never sent to them.
 
-mod writer;
+pub mod writer;
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -184,7 +184,7 @@ async fn join_replica(metad: &mut Metad, options: &Options) -> anyhow::Result<()
 }
 
 /// Returns the highest resident set size since the process started.
-fn peak_memory_mib(node: &Node) -> anyhow::Result<u64> {
+pub fn peak_memory_mib(node: &Node) -> anyhow::Result<u64> {
     let status = std::fs::read_to_string(format!("/proc/{}/status", node.daemon.pid()?))?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
     let kib = line.and_then(|line| line.split_whitespace().next());

@@ -5,6 +5,7 @@
 //! until a setup ends, for the same reason.
 
 mod aws_cli;
+pub mod backup;
 mod chart;
 mod disk_limit;
 pub mod import;
@@ -127,7 +128,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
 }
 
 /// Makes the stores keep their data in `directory`.
-fn use_directory(directory: &Path) -> anyhow::Result<()> {
+pub fn use_directory(directory: &Path) -> anyhow::Result<()> {
     std::fs::create_dir_all(directory).context("cannot create the data directory")?;
     // An error only means that the directory was already set.
     let _ = tempfile::env::override_temp_dir(&directory.canonicalize()?);

@@ -142,7 +142,7 @@ impl Product {
     }
 }
 
-fn target(s3: &S3, pids: Vec<u32>, data: &Path) -> Target {
+pub(super) fn target(s3: &S3, pids: Vec<u32>, data: &Path) -> Target {
     Target {
         label: String::new(),
         address: s3.address(),

@@ -1,6 +1,7 @@
 //! Drives a run: advances simulated time, injects and clears faults on schedule, and enforces a timeout on
-//! each phase. Only [`incidents`] depends on the services.
+//! each phase. Only [`incidents`] and [`disasters`] depend on the services.
 
+mod disasters;
 mod incidents;
 mod interruptions;
 

@@ -9,7 +9,7 @@ use crate::plan::{GATEWAYS, Host, Plan, sub_generator};
 use crate::progress::{Milestone, Phase, Progress};
 use crate::raft::metad_addresses;
 use crate::time::{HostClock, SeededRandomness};
-use crate::traffic::{BUCKET, CLASS, Client, ROOT, body_of, fresh_canary, fresh_large_value};
+use crate::traffic::{BUCKET, CLASS, Client, ROOT, body_of, fresh_canary, fresh_large_value, operator};
 use crate::vendor::token_path;
 use anyhow::Context;
 use parking_lot::Mutex;
@@ -143,6 +143,10 @@ pub async fn run(host: GatewayHost) -> anyhow::Result<()> {
         prepare(&host, &connected, &store).await?;
         if host.plan.erasure.is_some() {
             tokio::spawn(follow_wanted_layout(host.clone(), store.clone()));
+        }
+        if host.plan.disaster().is_some() {
+            tokio::spawn(operator::watch_backup(store.clone(), host.progress.clone()));
+            tokio::spawn(client(&host, &store, &mut random).run_jobs(host.progress.clone()));
         }
     }
     let stop = Arc::new(AtomicBool::new(false));

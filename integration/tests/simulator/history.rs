@@ -157,6 +157,23 @@ impl History {
             .copied()
     }
 
+    /// Allows a restore to have lost the operations that were invoked before `destroyed` and completed from `confirmed` on.
+    pub fn allow_loss(&self, confirmed: u64, destroyed: u64) {
+        for operation in self.record().keys.values_mut().flatten() {
+            if operation.completed < confirmed || operation.invoked > destroyed {
+                continue;
+            }
+            match &mut operation.action {
+                Action::Write {
+                    done: Some(false), ..
+                }
+                | Action::Read(_)
+                | Action::NoOp => operation.action = Action::NoOp,
+                Action::Write { done, .. } | Action::Delete { existed: done } => *done = None,
+            }
+        }
+    }
+
     /// Checks each key separately, and returns the first one whose history is not linearizable.
     pub fn check(&self) -> Result<(), (String, Violation)> {
         let record = self.record();

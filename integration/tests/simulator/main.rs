@@ -48,6 +48,7 @@ mod watched_device;
 use cluster::ClusterScenario;
 use driver::Driver;
 use history::History;
+use plan::recovery::DISASTERS;
 use plan::storage::{INCIDENTS, Incident, ReplicaDamage};
 use plan::{Defect, Plan, Shape};
 use progress::Progress;
@@ -72,6 +73,8 @@ const REPLAYED_SEEDS: u64 = 6;
 const REPLAYED_ERASURE_SEEDS: u64 = 2;
 /// The same for storage faults.
 const REPLAYED_STORAGE_SEEDS: u64 = 1;
+/// One restore, and one recovery of a bucket.
+const REPLAYED_RECOVERY_SEEDS: u64 = 2;
 /// The limit on the real time that one seed takes. Most need a few seconds, but CI runs them at the lowest
 /// priority.
 const SEED_TIME_LIMIT: Duration = Duration::from_secs(900);
@@ -84,7 +87,7 @@ fn one_seed() {
     let seed = process::number(process::SEED).expect("ULLAGE_SIM_SEED must be set");
     let shape = std::env::var(process::SHAPE).ok();
     let shape = shape.as_deref().map_or(Some(Shape::Cluster), Shape::from_name);
-    let shape = shape.expect("ULLAGE_SIM_SHAPE must be cluster, erasure, storage or raft");
+    let shape = shape.expect("ULLAGE_SIM_SHAPE must be cluster, erasure, storage, recovery or raft");
     let defect = std::env::var(process::DEFECT).ok();
     let defect =
         defect.map(|name| Defect::from_name(&name).expect("ULLAGE_SIM_DEFECT must name a known defect"));
@@ -161,12 +164,13 @@ fn run(plan: &Plan, scratch: &Path, verbose: bool) -> anyhow::Result<String> {
             let scenario = RaftScenario::new(plan, &progress, &history, scratch);
             Driver::new(plan.clone(), progress, history.clone(), scenario, verbose).run()?;
         }
-        Shape::Cluster | Shape::Erasure | Shape::Storage => {
+        Shape::Cluster | Shape::Erasure | Shape::Storage | Shape::Recovery => {
             let scenario = ClusterScenario::new(plan, &progress, &history, scratch);
             let mut driver = Driver::new(plan.clone(), progress, history.clone(), scenario, verbose);
-            match plan.storage {
-                Some(storage) => driver.run_incident(storage)?,
-                None => driver.run()?,
+            match (plan.storage, plan.disaster()) {
+                (Some(storage), _) => driver.run_incident(storage)?,
+                (None, Some(disaster)) => driver.run_disaster(disaster)?,
+                (None, None) => driver.run()?,
             }
         }
     }
@@ -221,6 +225,26 @@ fn erasure_seeds() {
 #[test]
 fn storage_seeds() {
     assert_seeds_pass(Shape::Storage, INCIDENTS.len() as u64, REPLAYED_STORAGE_SEEDS);
+}
+
+/// The backup on vendors restores every write that it has confirmed, and undoes overwrites and deletions.
+#[test]
+fn recovery_seeds() {
+    assert_seeds_pass(
+        Shape::Recovery,
+        ci_or_all(DISASTERS.len() as u64, 12),
+        REPLAYED_RECOVERY_SEEDS,
+    );
+}
+
+#[test]
+fn detects_a_restore_that_loses_confirmed_writes() {
+    let result = process::run(Shape::Recovery, 1, Some("restores-older-state"), false);
+    assert!(
+        !result.passed && result.output.contains("is not linearizable"),
+        "{}",
+        result.output
+    );
 }
 
 #[test]

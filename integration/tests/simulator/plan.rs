@@ -1,6 +1,7 @@
 //! The plan of a run: which faults occur and when. Everything is derived from the seed.
 
 pub mod erasure;
+pub mod recovery;
 pub mod storage;
 
 use erasure::{ErasurePlan, Layout};
@@ -45,13 +46,15 @@ pub enum Shape {
     Erasure,
     /// All services, with storage that is corrupted, truncated or rolled back.
     Storage,
+    /// All services, with a disaster that the backup on vendors must undo.
+    Recovery,
 }
 
 impl Shape {
     pub fn vendors(self) -> usize {
         match self {
             Self::Raft => 0,
-            Self::Cluster | Self::Storage => 4,
+            Self::Cluster | Self::Storage | Self::Recovery => 4,
             Self::Erasure => 7,
         }
     }
@@ -62,7 +65,9 @@ impl Shape {
         let gateways = (0..GATEWAYS).map(Host::Gateway);
         match self {
             Self::Raft => metads.collect(),
-            Self::Cluster | Self::Erasure | Self::Storage => metads.chain(vendors).chain(gateways).collect(),
+            Self::Cluster | Self::Erasure | Self::Storage | Self::Recovery => {
+                metads.chain(vendors).chain(gateways).collect()
+            }
         }
     }
 
@@ -73,6 +78,7 @@ impl Shape {
             Self::Cluster => "cluster",
             Self::Erasure => "erasure",
             Self::Storage => "storage",
+            Self::Recovery => "recovery",
         }
     }
 
@@ -83,6 +89,7 @@ impl Shape {
             "cluster" => Some(Self::Cluster),
             "erasure" => Some(Self::Erasure),
             "storage" => Some(Self::Storage),
+            "recovery" => Some(Self::Recovery),
             _ => None,
         }
     }
@@ -135,6 +142,8 @@ pub enum Defect {
     ForgetsWitness,
     /// Copies that the FAT does not list are erased without the operator's approval.
     ErasesUnlistedCopies,
+    /// A restore from vendors omits the last seconds that the backup has confirmed.
+    RestoresOlderState,
 }
 
 impl Defect {
@@ -147,6 +156,7 @@ impl Defect {
             "unverified-snapshots" => Some(Self::UnverifiedSnapshots),
             "forgets-witness" => Some(Self::ForgetsWitness),
             "erases-unlisted-copies" => Some(Self::ErasesUnlistedCopies),
+            "restores-older-state" => Some(Self::RestoresOlderState),
             _ => None,
         }
     }
@@ -254,6 +264,10 @@ impl Plan {
         }
         if shape == Shape::Storage {
             plan.add_incident();
+        }
+        if matches!(plan.disaster(), Some(recovery::Disaster::Mistake { .. })) {
+            // With versions, nothing would be retained.
+            plan.versioned = false;
         }
         plan.events.sort_by_key(|event| event.at_ms);
         plan

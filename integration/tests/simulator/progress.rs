@@ -3,7 +3,8 @@
 
 use crate::plan::GATEWAYS;
 use crate::plan::erasure::{Layout, Step};
-use parking_lot::{Mutex, MutexGuard};
+use crate::traffic::operator::OperatorState;
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -56,6 +57,8 @@ struct Inner {
     layout: Option<Layout>,
     /// The first vendor that took each step.
     steps: BTreeMap<Step, usize>,
+    operator: OperatorState,
+    full_vendors: Vec<usize>,
 }
 
 impl Progress {
@@ -108,6 +111,19 @@ impl Progress {
 
     pub fn forget_steps(&self) {
         self.inner().steps.clear();
+    }
+
+    pub fn operator(&self) -> MappedMutexGuard<'_, OperatorState> {
+        MutexGuard::map(self.inner(), |inner| &mut inner.operator)
+    }
+
+    /// Makes the devices of exactly these vendors report that they have no free space.
+    pub fn set_full_vendors(&self, vendors: Vec<usize>) {
+        self.inner().full_vendors = vendors;
+    }
+
+    pub fn is_full(&self, vendor: usize) -> bool {
+        self.inner().full_vendors.contains(&vendor)
     }
 
     /// Returns a new, unique client number.

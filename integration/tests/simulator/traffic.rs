@@ -3,6 +3,7 @@
 //! its result.
 
 mod copies;
+pub mod operator;
 mod parts;
 mod versions;
 

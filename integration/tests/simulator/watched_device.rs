@@ -11,6 +11,7 @@ use std::io::IoSliceMut;
 use std::sync::Arc;
 use ullage_model::ids::DeviceId;
 use ullage_vendor_agent::DeviceError;
+use ullage_vendor_agent::storage::device::backup_files::BackupFiles;
 use ullage_vendor_agent::storage::device::memory::MemoryDevice;
 use ullage_vendor_agent::storage::device::record::{PieceHeader, Record, RecordBody, finish, frame_crc};
 use ullage_vendor_agent::storage::device::scan::{ScanSummary, ScannedRecord};
@@ -53,6 +54,10 @@ fn falsified_payload(header: &PieceHeader, mut payload: Vec<u8>) -> Bytes {
 }
 
 impl Device for WatchedDevice {
+    fn backups(&self) -> &dyn BackupFiles {
+        self.inner.backups()
+    }
+
     fn put_batch(&self, records: &[Record], purpose: WritePurpose) -> Result<DurableBatch, DeviceError> {
         for record in records {
             match (&record.body, purpose) {
@@ -114,7 +119,11 @@ impl Device for WatchedDevice {
     }
 
     fn space(&self) -> Space {
-        self.inner.space()
+        let mut space = self.inner.space();
+        if self.progress.is_full(self.vendor) {
+            space.file_system_free = 0;
+        }
+        space
     }
 
     fn segment_bytes(&self) -> u64 {

@@ -92,7 +92,7 @@ impl ClusterScenario {
     }
 
     /// Checks that the cluster has its full redundancy again.
-    pub(super) fn check_healed(&self) -> anyhow::Result<()> {
+    pub fn check_healed(&self) -> anyhow::Result<()> {
         let (leader, _) = self.leading_metad().context("there is no leader")?;
         let voters = self.metads[leader].voters();
         ensure!(voters.len() == METADS, "the voters are {voters:?}");

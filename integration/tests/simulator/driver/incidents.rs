@@ -283,7 +283,7 @@ impl Driver<'_, ClusterScenario> {
     }
 
     /// Returns the copies of all canaries so far.
-    fn store_canaries(&mut self) -> anyhow::Result<Vec<ListedCopy>> {
+    pub(super) fn store_canaries(&mut self) -> anyhow::Result<Vec<ListedCopy>> {
         let progress = self.progress.clone();
         progress.request_canaries();
         self.run_until("the canaries are stored", |_| {
@@ -298,7 +298,7 @@ impl Driver<'_, ClusterScenario> {
     }
 
     /// Returns when the faults began.
-    fn run_random_faults(&mut self) -> anyhow::Result<Duration> {
+    pub(super) fn run_random_faults(&mut self) -> anyhow::Result<Duration> {
         let began = self.sim.elapsed();
         if !self.plan.events.is_empty() {
             self.run_faults()?;

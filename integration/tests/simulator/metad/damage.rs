@@ -7,7 +7,10 @@ use anyhow::{Context, ensure};
 use rand::Rng;
 use std::fs;
 use std::path::Path;
+use std::sync::Arc;
+use ullage_metad::backup::vendors::FromVendors;
 use ullage_metad::store::{DiskCopy, quarantine};
+use ullage_model::cluster_time::WallTime;
 
 const MARKER: &str = "ullage-metad";
 
@@ -43,6 +46,12 @@ impl MetadHost {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Empties the node, and gives it `--restore-from vendors` for all further starts.
+    pub fn wipe_for_restore(&self, until: Option<WallTime>) -> anyhow::Result<()> {
+        *self.restore_from.lock() = Some(Arc::new(FromVendors { until }));
+        self.damage(ReplicaDamage::Wiped, &self.disk.copy())
     }
 
     /// Checks that the node has moved exactly one replica aside.

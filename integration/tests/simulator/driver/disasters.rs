@@ -1,0 +1,237 @@
+//! Stages the two disasters that the backup on vendors protects against, while the clients are active.
+
+use super::{Driver, Scenario};
+use crate::cluster::ClusterScenario;
+use crate::plan::recovery::Disaster;
+use crate::plan::{Defect, Event, Fault, Host, METADS};
+use crate::progress::Phase;
+use crate::traffic::fresh_large_value;
+use crate::traffic::operator::{Job, Objects, PREFIX};
+use crate::{expected, monitor, system_clock};
+use anyhow::{Context, ensure};
+use std::cmp::Reverse;
+use ullage_model::cluster_time::WallTime;
+use ullage_model::fat::restore::{self, RestoreOrigin};
+use ullage_model::fat::{query, retained};
+
+/// The number of objects that a mistake affects.
+const OBJECTS: usize = 20;
+/// The documented bound of the backup's lag.
+const LAG_MS_MAX: u64 = 10_000;
+/// A write is recovered if it precedes the requested time by a tick. This allows for the tick's commit.
+const PRECISION_MS: u64 = 1_200;
+/// A recovery starts this long before the first fault, so that the fault interrupts it.
+const HEAD_START_MS: u64 = 600;
+
+impl Driver<'_, ClusterScenario> {
+    pub fn run_disaster(&mut self, disaster: Disaster) -> anyhow::Result<()> {
+        let result = self.wait_for_protection().and_then(|()| match disaster {
+            Disaster::MetadataLoss { disturbs_restore } => self.lose_metadata(disturbs_restore),
+            Disaster::Mistake { full_vendors } => self.undo_mistake(full_vendors),
+        });
+        self.with_state(result)
+    }
+
+    fn wait_for_protection(&mut self) -> anyhow::Result<()> {
+        self.run_until("the cluster is ready", ClusterScenario::is_ready)?;
+        let progress = self.progress.clone();
+        self.run_until("three vendors hold the backup", |_| {
+            progress
+                .operator()
+                .backup
+                .as_ref()
+                .is_some_and(|backup| backup.domains >= 3)
+        })?;
+        self.progress.enter(Phase::Faults);
+        Ok(())
+    }
+
+    fn lose_metadata(&mut self, disturbs_restore: bool) -> anyhow::Result<()> {
+        self.store_confirmed_canaries()?;
+        self.progress.request_canaries();
+        let began = self.run_random_faults()?;
+        let backup = self.progress.operator().backup.clone().context("no backup")?;
+        let mut confirmed = backup.time.context("the backup has no time")?;
+        let holder = backup.holders.iter().max_by_key(|holder| holder.is_current);
+        let vendor = self.vendor_named(&holder.context("the backup has no holder")?.name)?;
+        monitor::discard_errors(|error| expected::is_unreachable_chunk(&self.plan, began, error));
+
+        let destroyed = self.history.instant();
+        let began = self.sim.elapsed();
+        self.destroy_metadata(confirmed)?;
+        self.inject(&Fault::Death(vendor));
+        if disturbs_restore {
+            self.run_random_faults()?;
+        }
+        // This only explains errors, because no more events are injected.
+        self.plan.events.push(Event {
+            at_ms: 0,
+            duration_ms: 0,
+            fault: Fault::Death(vendor),
+        });
+        self.run_until("the metadata is restored", |scenario| origin(scenario).is_some())?;
+        let origin = origin(&self.scenario).context("the restore is not recorded")?;
+        self.log(&format!("confirmed {confirmed:?}, restored {origin:?}"));
+        ensure!(!origin.unasked.is_empty(), "the destroyed vendor is not reported");
+        // Only a second missing vendor, which the operator is told about, excuses an earlier state.
+        if disturbs_restore && origin.unasked.len() > 1 {
+            confirmed = confirmed.min(origin.time);
+        }
+        self.history
+            .allow_loss(confirmed.since(wall_time(0)) * 1000, destroyed);
+        self.check_recovery(began)?;
+        let now = wall_time(self.now());
+        self.wait_for_backup(now)?;
+        self.retry(|scenario| scenario.check_healed())
+    }
+
+    fn store_confirmed_canaries(&mut self) -> anyhow::Result<()> {
+        self.store_canaries()?;
+        let stored = self.now();
+        self.wait_for_backup(wall_time(stored))?;
+        let lag_ms = self.now() - stored;
+        ensure!(
+            lag_ms <= LAG_MS_MAX,
+            "the backup is {lag_ms} ms behind without any fault"
+        );
+        Ok(())
+    }
+
+    fn wait_for_backup(&mut self, time: WallTime) -> anyhow::Result<()> {
+        let progress = self.progress.clone();
+        self.run_until("the backup has caught up", |_| {
+            progress.operator().confirmed() > Some(time)
+        })
+    }
+
+    fn destroy_metadata(&mut self, confirmed: WallTime) -> anyhow::Result<()> {
+        let until =
+            (self.plan.defect == Some(Defect::RestoresOlderState)).then(|| confirmed.minus(LAG_MS_MAX));
+        let hosts: Vec<Host> = (0..METADS).map(Host::Metad).collect();
+        self.crash(&hosts);
+        for host in &self.scenario.metads {
+            host.wipe_for_restore(until)?;
+        }
+        self.restart(&hosts);
+        self.log("all metadata is destroyed");
+        Ok(())
+    }
+
+    fn undo_mistake(&mut self, full_vendors: usize) -> anyhow::Result<()> {
+        let original = objects(|number| match number % 4 {
+            0 => Some(fresh_large_value(&self.history)),
+            _ => Some(self.history.fresh_value()),
+        });
+        let mistaken = objects(|number| number.is_multiple_of(3).then(|| self.history.fresh_value()));
+        self.run_job(Job::Write(original.clone()))?;
+        self.run_for(PRECISION_MS)?;
+        let at = wall_time(self.now());
+        self.run_job(Job::Write(mistaken.clone()))?;
+        self.fill_vendors(full_vendors, at)?;
+
+        let idle_ms = self.plan.events[0].at_ms.saturating_sub(HEAD_START_MS);
+        self.plan
+            .events
+            .iter_mut()
+            .for_each(|event| event.at_ms -= idle_ms);
+        self.progress.operator().job = Some(Job::Recover(at));
+        let began = self.run_random_faults()?;
+        self.progress.set_full_vendors(Vec::new());
+        self.wait_for_job()?;
+        self.check_recovery(began)?;
+
+        // The first run may have skipped objects whose vendors were offline.
+        self.run_job(Job::Recover(at))?;
+        self.run_job(Job::Read(original.keys().cloned().collect()))?;
+        self.check_recovered(&original, &mistaken, full_vendors)?;
+        self.run_job(Job::Recover(at))?;
+        let again = self.progress.operator().report.recovered.clone();
+        ensure!(again.is_empty(), "a repeated recovery writes {again:?}");
+        self.retry(|scenario| scenario.verify().and_then(|()| scenario.check_healed()))
+    }
+
+    /// Takes the space of the vendors with the most retained data, and waits until data that was deleted after `at` is reclaimed.
+    fn fill_vendors(&mut self, count: usize, at: WallTime) -> anyhow::Result<()> {
+        let (_, leader) = self.scenario.leading_metad().context("there is no leader")?;
+        let state = leader.rows();
+        let mut vendors = Vec::new();
+        for row in query::vendor_rows(&**state)? {
+            let spaces = query::spaces(&**state, row.vendor)?;
+            let bytes: u64 = spaces.iter().map(|(_, space)| space.retained).sum();
+            vendors.push((Reverse(bytes), self.vendor_named(&row.name)?, row.vendor));
+        }
+        vendors.sort_unstable();
+        let (Reverse(retained_bytes), _, fullest) = vendors[0];
+        let is_complete = retained::horizon(&**state)? < Some(at);
+        ensure!(
+            retained_bytes > 0 && is_complete,
+            "deleted data is erased although there is space"
+        );
+        self.progress
+            .set_full_vendors(vendors[..count].iter().map(|(_, number, _)| *number).collect());
+        self.run_until("the retained space is reclaimed", |_| {
+            let spaces = query::spaces(&**leader.rows(), fullest).expect("read the space");
+            spaces.iter().all(|(_, space)| space.retained == 0)
+        })
+    }
+
+    /// Every object must be back, unless it is listed as skipped and both of its copies can have been reclaimed.
+    fn check_recovered(
+        &self,
+        original: &Objects,
+        mistaken: &Objects,
+        full_vendors: usize,
+    ) -> anyhow::Result<()> {
+        let operator = self.progress.operator();
+        let skipped = &operator.report.skipped;
+        self.log(&format!("skipped: {skipped:?}"));
+        let skipped_max = if full_vendors < 2 { 0 } else { OBJECTS - 1 };
+        ensure!(
+            skipped.len() <= skipped_max,
+            "these objects are not recovered: {skipped:?}"
+        );
+        for key in original.keys() {
+            let is_skipped = skipped.iter().any(|(other, ..)| other == key);
+            let expected = if is_skipped { mistaken[key] } else { original[key] };
+            let found = operator.read[key];
+            ensure!(
+                found == expected,
+                "{key} has {found:?} instead of {expected:?} after the recovery"
+            );
+        }
+        Ok(())
+    }
+
+    fn run_job(&mut self, job: Job) -> anyhow::Result<()> {
+        self.progress.operator().job = Some(job);
+        self.wait_for_job()
+    }
+
+    fn wait_for_job(&mut self) -> anyhow::Result<()> {
+        let progress = self.progress.clone();
+        self.run_until("the operator's job is done", |_| {
+            progress.operator().job.is_none()
+        })
+    }
+
+    fn vendor_named(&self, name: &str) -> anyhow::Result<usize> {
+        let number = (0..self.plan.shape.vendors()).find(|&number| Host::Vendor(number).to_string() == name);
+        number.with_context(|| format!("there is no vendor {name}"))
+    }
+}
+
+fn objects(value: impl Fn(usize) -> Option<u64>) -> Objects {
+    (0..OBJECTS)
+        .map(|number| (format!("{PREFIX}{number}"), value(number)))
+        .collect()
+}
+
+fn origin(scenario: &ClusterScenario) -> Option<RestoreOrigin> {
+    let (_, leader) = scenario.leading_metad()?;
+    let row = restore::last(&**leader.rows()).expect("read the record of the restore");
+    Some(row?.origin)
+}
+
+fn wall_time(elapsed_ms: u64) -> WallTime {
+    WallTime(system_clock::EPOCH.as_secs() * 1000 + elapsed_ms)
+}
