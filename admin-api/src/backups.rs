@@ -23,6 +23,9 @@ routes! {
     /// Stops monitoring the continuous backup until it reports progress again.
     ClearBackupProgress = DELETE "/v1/backup/progress", Root -> RecordedBackup;
 
+    /// Enables or disables the backup of the metadata on the store's own vendors. Disabling it deletes that backup.
+    SetVendorBackup = PUT "/v1/backup/vendors", Root, body(VendorBackupSetting = json) -> VendorBackupSetting;
+
     /// Lets vendors delete the copies from earlier epochs that are not in the metadata.
     EndQuarantine = DELETE "/v1/quarantine", Root, query(
         /// Ends the quarantine even while chunks are lost.
@@ -50,6 +53,14 @@ pub struct BackupProgress {
     pub time_ms: WallTime,
     /// Whether the last attempt to take a full backup, or to delete expired files, failed.
     pub failing: bool,
+}
+
+/// The setting of the backup on vendors.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct VendorBackupSetting {
+    /// Whether the store backs its metadata up to its own vendors.
+    pub enabled: bool,
 }
 
 /// The result of recording a backup.

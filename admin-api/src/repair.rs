@@ -91,6 +91,9 @@ pub struct RepairOverview {
     /// When the last metadata backup began (RFC 3339). Absent if there never was one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_backup: Option<String>,
+    /// The backup of the metadata on the store's own vendors. Absent while it is disabled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub vendor_backup: Option<crate::vendor_backup::VendorBackup>,
     /// Copies from earlier epochs that are not in the metadata. Absent if there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quarantined_copies: Option<u64>,
@@ -300,6 +303,7 @@ impl RepairOverview {
             distrusted,
             oldest_ms: reply.oldest_ms,
             last_backup: reply.backup.map(timestamp),
+            vendor_backup: reply.vendor_backup.map(Into::into),
             quarantined_copies: Some(quarantined.copies).filter(|copies| *copies > 0),
             quarantined_bytes: Some(quarantined.bytes).filter(|bytes| *bytes > 0),
             moves: moves.collect(),
@@ -340,12 +344,15 @@ fn vendor_plan_status(
         .iter()
         .map(|(reason, chunks)| format!("{chunks} chunks are waiting: {reason}"))
         .collect();
+    let mut holders = reply.vendor_backup.iter().flat_map(|backup| &backup.holders);
+    let holds_backup = holders.any(|holder| holder.vendor == vendor);
     let note = match (draining, used, rate) {
         (false, _, _) => describe_shutdown(report.and_then(|it| it.leaving.as_ref()))
             .map_or_else(String::new, |status| format!("shutting down: {status}")),
         (true, 0, _) if leased > 0 => {
             "empty, but gateways may still write to it: wait before switching it off".to_owned()
         }
+        (true, 0, _) if holds_backup => "waiting for the backup of the metadata to move".to_owned(),
         (true, 0, _) => "empty: it can be switched off and removed".to_owned(),
         (true, _, 0) if !waiting.is_empty() => waiting.join(", "),
         (true, used, _) => format!("{} left to move", format_bytes(used)),

@@ -23,6 +23,9 @@ after(store.stop);
 test("the backup command creates its directory and a backup, in a non-default region", async (t) => {
   const regional = await startStore({ ULLAGE_REGION: "eu-west-1" });
   t.after(regional.stop);
+  const keys = `--access-key ${regional.accessKey} --secret-key ${regional.secretKey} --region eu-west-1`;
+  const disable = `ullage admin ${keys} --endpoint ${regional.adminUrl} backup disable --yes`;
+  await eventually(() => runInShell(disable));
   await visit(regional, "#/overview", async (page) => {
     await runInShell(await commandOfFinding(page, "backup_missing"), regional.secretKey);
     assert.match(readdirSync(join(home, "ullage-backups")).join(), /\.ullage-backup$/);

@@ -187,8 +187,8 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "The last metadata backup is more than a day old"
-          description: "If all metadata nodes were lost, everything stored since that backup would be lost too."
+          summary: "The last external metadata backup is more than a day old"
+          description: "If all metadata nodes were lost, only the backup on the vendors, if it is enabled, could restore what was stored since then."
           runbook_url: https://docs.example.org/ullage/runbooks/BackupOld.md
   - name: ullage-metadata
     rules:

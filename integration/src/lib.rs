@@ -20,7 +20,7 @@
 //!   them to store.
 //! - [`admin_json`] runs `ullage admin` and calls the admin API. [`layout`] is the only module that knows the
 //!   layout of the data directory. [`metrics`] parses `/metrics`.
-//! - [`settle`] waits for background work to finish. [`seed`] provides the random seed of a test.
+//! - [`settle`] and [`vendor_backup`] wait for background work. [`seed`] provides the random seed of a test.
 //! - [`retry`] lists the faults during which a request may be retried.
 //! - [`latencies`] computes quantiles of response times.
 //!
@@ -51,3 +51,4 @@ pub mod syscalls;
 pub mod traffic;
 pub mod trees;
 pub mod validate;
+pub mod vendor_backup;

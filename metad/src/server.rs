@@ -81,6 +81,8 @@ pub fn run<'a>(
         let mut rebuilds = 0;
         while !stop.is_cancelled() {
             let mut environment = environment()?;
+            // `environment` has validated the other restore settings.
+            crate::store::prepare_restore_in_place(file, &file.data)?;
             let damage = failure.as_ref().and_then(|error| rebuild::damage(file, error));
             if failure.is_none() || (damage.is_some() && rebuilds < from_mirror::REBUILDS_MAX) {
                 let rebuilding = Box::pin(from_mirror::run(file, &mut environment, damage));
@@ -106,9 +108,16 @@ async fn run_replica(
     environment: Environment,
     stop: &CancellationToken,
 ) -> Result<(), Error> {
+    let last_backup = environment.surroundings.last_backup.clone();
     let mut node = Node::start(file, environment).await?;
+    let metad = Arc::clone(node.metad());
+    let stopped = async move {
+        let finishing = last_backup.on_request(Box::pin(metad.finish_vendor_backup()));
+        stop.run_until_cancelled(finishing).await;
+        stop.cancelled().await;
+    };
     let failure = tokio::select! {
-        () = stop.cancelled() => None,
+        () = stopped => None,
         failure = node.failed() => Some(failure),
     };
     node.stop().await;
@@ -316,7 +325,9 @@ impl Node {
                 ..
             } = self;
             ready.store(false, Ordering::Release);
+            Box::pin(metad.finish_vendor_backup()).await;
             metad.step_down(LEADERSHIP_TRANSFER_TIMEOUT).await;
+            metad.backup_exchange().close();
             serving.cancel();
             tasks.join().await;
             admin.cancel();

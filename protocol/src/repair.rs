@@ -178,6 +178,8 @@ pub struct RepairStatusReply {
     pub quarantine_holders: Vec<VendorId>,
     /// `None` in a store without disks.
     pub protection: Option<crate::protection::ProtectionReport>,
+    /// `None` while the backup on vendors is disabled.
+    pub vendor_backup: Option<crate::backup::VendorBackupStatus>,
 }
 
 versioned!(OfferRequest, OfferReply,);

@@ -5,7 +5,7 @@ use super::vendors::LIST_WITHOUT_PATHS;
 use crate::progress::{Measure, Progress};
 use anyhow::ensure;
 use std::time::Duration;
-use ullage_admin_api::repair::VendorPlanStatus;
+use ullage_admin_api::repair::{GetRepairOverview, VendorPlanStatus};
 use ullage_admin_api::status::GetStatus;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -49,12 +49,31 @@ pub(super) async fn wait(
     }
 }
 
+/// Fails if the vendors in the JSON array `names` have all current copies of the metadata's backup.
+pub(super) async fn check_backup_remains(client: &Client, names: &serde_json::Value) -> anyhow::Result<()> {
+    let mut holders = client
+        .call(&GetRepairOverview {})
+        .await?
+        .vendor_backup
+        .unwrap_or_default()
+        .holders;
+    holders.retain(|holder| holder.current);
+    let is_named = |name: &str| names.as_array().into_iter().flatten().any(|it| it == name);
+    ensure!(
+        holders.is_empty() || !holders.iter().all(|holder| is_named(&holder.name)),
+        "only these vendors have a current backup of the metadata. Run `ullage admin vendor drain NAME --wait` for each of them"
+    );
+    Ok(())
+}
+
 /// Returns the vendor's status, and whether it is empty.
 async fn poll_vendor(client: &Client, number: u64) -> anyhow::Result<Option<(Raw<VendorPlanStatus>, bool)>> {
     let vendors = client.call(&LIST_WITHOUT_PATHS).await?;
     let row = vendors.iter().find(|row| row.vendor == number);
     let is_empty = row.is_some_and(|row| row.room.used == 0 && row.room.leased == 0);
     let Raw { typed, json } = client.call_raw(&GetStatus {}).await?;
+    let backup = typed.upkeep.as_ref().and_then(|it| it.vendor_backup.as_ref());
+    let holds_backup = backup.is_some_and(|it| it.holders.iter().any(|holder| holder.vendor == number));
     let vendors = typed
         .upkeep
         .into_iter()
@@ -62,6 +81,6 @@ async fn poll_vendor(client: &Client, number: u64) -> anyhow::Result<Option<(Raw
     let found = vendors.enumerate().find(|(_, vendor)| vendor.vendor == number);
     Ok(found.map(|(index, typed)| {
         let json = json["vendors"][index].clone();
-        (Raw { typed, json }, is_empty)
+        (Raw { typed, json }, is_empty && !holds_backup)
     }))
 }

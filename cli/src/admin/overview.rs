@@ -205,7 +205,7 @@ fn root_steps(status: &Status) -> Vec<(&'static str, &'static str)> {
         (true, "vendor list", "list vendors and their space"),
         (true, "bucket list", "list buckets"),
         (
-            repair_status.is_none_or(|repair_status| repair_status.last_backup.is_none()),
+            repair_status.is_none_or(|it| it.last_backup.is_none() && it.vendor_backup.is_none()),
             "backup DIR",
             "the metadata has no backup yet: save one on another disk",
         ),

@@ -252,7 +252,9 @@ pub(super) async fn run(client: &Client, command: &VendorCommand, out: Printer) 
             client.call_raw(&SetPriceApproval { body }).await?.json
         }
         VendorCommand::CheckEmpty { prefix, from } => {
-            check_empty(&client.call(&LIST_WITHOUT_PATHS).await?, prefix, *from)?
+            let checked = check_empty(&client.call(&LIST_WITHOUT_PATHS).await?, prefix, *from)?;
+            drain::check_backup_remains(client, &checked["vendors"]).await?;
+            checked
         }
     };
     out.facts(&facts)

@@ -204,10 +204,13 @@ async fn only_classes_in_use_affect_health_and_planned_work_is_named() -> anyhow
     run(&admin, &["class", "set", "WIDE", "--copies", "4"]).await?;
     admin.wait_until_healthy(TIMEOUT).await?;
 
+    expect(&admin, "backup_", &[]).await?;
+    run(&admin, &["backup", "disable", "--yes"]).await?;
     expect(&admin, "backup_", &["backup_missing ".to_owned()]).await?;
     let backups = tempfile::tempdir()?;
     run(&admin, &["backup", &backups.path().to_string_lossy()]).await?;
     expect(&admin, "backup_", &[]).await?;
+    run(&admin, &["backup", "enable"]).await?;
 
     run(&admin, &["vendor", "maintenance", "vendor-1", "--for", "1h"]).await?;
     cluster.agents[0].kill()?;

@@ -122,6 +122,7 @@ const METAD_RULES: &[(&str, PermittedCallers)] = &[
     (routes::HEARTBEAT, VENDOR_FORWARDED),
     (routes::EVALUATE_COPIES, VENDOR),
     (routes::COMPARE, VENDOR),
+    (routes::BACKUP_POLL, VENDOR),
     (routes::OFFER, VENDOR_FORWARDED),
     (routes::OWN_STATUS, VENDOR_FORWARDED),
     (routes::OWN_EARNINGS, VENDOR),

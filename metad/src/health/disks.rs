@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use ullage_model::disk_wording::reword;
 use ullage_model::fat::rows::{VendorRow, VendorState};
+use ullage_model::fat::vendor_backup;
 use ullage_model::fat::{departure, names, query};
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::ids::VendorId;
@@ -148,8 +149,10 @@ fn member(
     let argument = names::argument(row.vendor, &row.name);
     let left = format_bytes(disk.used_bytes);
     let is_empty = disk.used_bytes == 0;
-    let is_drained =
-        disk.is_draining && is_empty && !inputs.leadership.may_hold_quarantined(inputs.rows, row)?;
+    let is_drained = disk.is_draining
+        && is_empty
+        && !vendor_backup::is_holder(inputs.rows, row.vendor)?
+        && !inputs.leadership.may_hold_quarantined(inputs.rows, row)?;
     let (code, predicate, next_step) = match disk.state {
         DiskState::Replaced if is_empty && disks::may_hold_unlisted(inputs.leadership, inputs.rows, row)? => (
             Code::DiskDraining,

@@ -2,9 +2,9 @@
 
 use super::Inputs;
 use super::text::duration;
-use ullage_model::fat::backup_progress;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{SessionRow, SessionState, VendorState};
+use ullage_model::fat::{backup_progress, vendor_backup};
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::limits::{MOVER_INSTANCE, SESSION_MS};
 use ullage_model::namespace::{outbox, reports};
@@ -85,6 +85,7 @@ fn backups(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Resul
 fn full_backup(inputs: &Inputs<'_, impl Read>) -> Result<Option<Finding>, StoreError> {
     let now = inputs.metad.clock().wall();
     let (code, cause) = match query::backup_time(inputs.rows)?.map(|time| now.0.saturating_sub(time.0)) {
+        None if vendor_backup::get(inputs.rows)?.enabled => return Ok(None),
         None => (
             Code::BackupMissing,
             "the metadata has never been backed up".to_owned(),
@@ -93,7 +94,7 @@ fn full_backup(inputs: &Inputs<'_, impl Read>) -> Result<Option<Finding>, StoreE
             let age = duration(age_ms / 1000);
             (
                 Code::BackupOld,
-                format!("the last backup of the metadata is {age} old"),
+                format!("the last external backup of the metadata is {age} old"),
             )
         }
         Some(_) => return Ok(None),

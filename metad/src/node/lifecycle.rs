@@ -1,6 +1,7 @@
 //! Opens a node's parts, creates the first rows of a new cluster, and shuts the node down.
 
 use super::task_states::TaskStates;
+use super::vendor_backups::VendorBackups;
 use super::{DEFAULT_CLASS, EnrolmentIssuer, Metad};
 use crate::access_tokens::AccessTokenSigner;
 use crate::clock::Clock;
@@ -104,9 +105,11 @@ impl Metad {
                 .collect(),
             after_rotation: config.restore_after_rotation,
         };
+        let vendor_backups = VendorBackups::new(&config, random.next_u64());
+        let vendors = vendor_backups.restore(&config, issuing.as_ref());
         let restore_from = config.restore_from.clone();
         let group = GroupConfig {
-            restore_from: restore_from.map(|source| RestoreFrom { source, ca }),
+            restore_from: restore_from.map(|source| RestoreFrom { source, ca, vendors }),
             ..group
         };
         let group = Arc::new(Group::start(&group, parts).await?);
@@ -132,9 +135,13 @@ impl Metad {
             allocation: Mutex::default(),
             kek: Mutex::default(),
             long_queries: Arc::new(Semaphore::new(LONG_QUERIES_MAX)),
+            vendor_backups,
             comparisons: Default::default(),
+            scratch: parking_lot::Mutex::default(),
+            scratch_requested: Notify::new(),
             task_states: TaskStates::default(),
             lacks_quorum: AtomicBool::new(false),
+            is_kek_accepted: AtomicBool::new(false),
             is_established: AtomicBool::new(false),
             is_witnessed: AtomicBool::new(false),
             wake: Notify::new(),
@@ -147,6 +154,7 @@ impl Metad {
     pub fn shutdown(self: Arc<Self>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             self.stop.send_replace(true);
+            self.backup_exchange().close();
             self.tasks.join().await;
             let Some(Self {
                 group,

@@ -6,8 +6,10 @@ mod first_level;
 mod lifecycle;
 mod rollback;
 mod roster;
+pub(crate) mod scratch;
 mod take_over;
 mod task_states;
+mod vendor_backups;
 
 pub(crate) use first_level::FirstLevel;
 pub use lifecycle::MetadParts;
@@ -89,11 +91,16 @@ pub struct Metad {
     allocation: Mutex<()>,
     kek: Mutex<()>,
     long_queries: Arc<Semaphore>,
+    pub(crate) vendor_backups: vendor_backups::VendorBackups,
     pub(crate) comparisons: comparisons::Comparisons,
+    pub(crate) scratch: parking_lot::Mutex<Option<scratch::Scratch>>,
+    pub(crate) scratch_requested: Notify,
     /// The progress of the leader's background tasks.
     pub(crate) task_states: TaskStates,
     /// This node has seen no sign of a quorum for several seconds.
     pub(crate) lacks_quorum: AtomicBool,
+    /// A gateway has presented the right KEK to this process.
+    pub(crate) is_kek_accepted: AtomicBool,
     /// Whether the history has been compared with what vendors have seen since this process started.
     is_witnessed: AtomicBool,
     /// Caches the success of [`Metad::reject_if_just_founded`].

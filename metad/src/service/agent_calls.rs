@@ -144,6 +144,9 @@ impl Metad {
         }
         let row = self.admitted_vendor(vendor)?;
         check_report(&heartbeat)?;
+        if let Some(mark) = &heartbeat.backup.earlier_mark {
+            self.check_earlier_mark(&row, mark).map_err(unavailable)?;
+        }
         if let Some(instance) = &heartbeat.instance {
             self.require_active_agent(&leadership, &row, instance)?;
         }
@@ -225,7 +228,11 @@ impl Metad {
         if heartbeat.quarantined.copies > 0 || reply.scrubs.request > 0 {
             reply.lost_chunks = query::chunk_counts(&**self.stale()).map_err(unavailable)?.lost;
         }
+        if heartbeat.quarantined.copies > 0 {
+            reply.witness.search = leadership.restore_stage.lock().search();
+        }
         self.order_witness(&leadership, vendor, &heartbeat.witness, dispute, &mut reply)?;
+        reply.backup = self.backup_orders(&leadership, vendor, &heartbeat.backup);
         if heartbeat.leaving {
             reply.leave = Some(self.may_leave(&leadership, &row)?);
             if reply.leave == Some(ShutdownApproval::Now) {
@@ -525,6 +532,7 @@ impl Metad {
             rebuild,
             lost_chunks: 0,
             witness,
+            backup: ullage_protocol::vendor_backup::BackupOrders::default(),
             compare_delay_ms: jittered_ms(common.compare_delay, || self.random()),
             leave: None,
             quarantine_ends: common.quarantine_ends,

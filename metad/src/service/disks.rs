@@ -7,6 +7,7 @@ use crate::leader::leadership::Leadership;
 use crate::node::Metad;
 use std::sync::Arc;
 use ullage_model::disk_wording::reword;
+use ullage_model::fat::vendor_backup;
 use ullage_model::fat::{move_controls, query};
 use ullage_model::store::StoreError;
 use ullage_protocol::machine::{DISKS_MAX, DiskList, DiskState, MachineReport};
@@ -56,6 +57,8 @@ impl Metad {
                     "waiting for `ullage admin repair resume`".to_owned()
                 } else if status.used_bytes == 0 && leadership.may_hold_quarantined(&rows, row)? {
                     "waiting for `ullage admin vendor delete-quarantined`".to_owned()
+                } else if status.used_bytes == 0 && vendor_backup::is_holder(&rows, row.vendor)? {
+                    "waiting for the backup of the metadata to move".to_owned()
                 } else {
                     let moves = leadership.moves.lock();
                     Vec::from_iter(moves.waiting.keys().map(|reason| reword(reason))).join("; ")

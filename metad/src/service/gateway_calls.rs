@@ -17,6 +17,7 @@ use crate::leader::leadership::Leadership;
 use crate::node::Metad;
 use bytes::Bytes;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use ullage_model::codec::decode;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::rows::SessionState;
@@ -72,6 +73,7 @@ impl Metad {
                 "the KEK has the same id as the cluster's KEK, but the key is different".to_owned(),
             )));
         }
+        self.is_kek_accepted.store(true, Ordering::Relaxed);
         Box::pin(self.set_first_layout(&leadership)).await?;
         let session = self.execute(command::OpenSession { gateway, instance }).await?;
         Ok(OpenSessionReply {
@@ -95,7 +97,8 @@ impl Metad {
             return Err(MetadError::Refused(Rejection::Invalid(format!(
                 "this cluster's data is sealed under KEK {other}, not under {kek}: add that key as a \
                  line to the gateway's kek_file (DIR/kek for a standalone store). An old key must stay \
-                 in the file until `ullage admin kek rotate` has finished"
+                 in the file until `ullage admin kek rotate` has finished, and is needed again after a restore \
+                 to a time before that rotation"
             ))));
         }
         drop(state);
@@ -472,6 +475,7 @@ fn adds_data(command: &SessionCommand) -> bool {
         | SessionCommand::Edit(_)
         | SessionCommand::Conversion(_)
         | SessionCommand::Slice(_)
+        | SessionCommand::Recovery(_)
         | SessionCommand::NotedSlice { .. }
         | SessionCommand::FinalizeObject(_)
         | SessionCommand::FinalizePart(_)
@@ -515,7 +519,7 @@ fn adds_data(command: &SessionCommand) -> bool {
 
 /// Whether the command may have added replaced, deleted or aborted data to the garbage queue.
 fn may_create_garbage(reply: &Reply) -> bool {
-    matches!(reply, Reply::Stored { .. } | Reply::Deleted { .. } | Reply::Done)
+    matches!(reply, Reply::Stored { .. } | Reply::Deleted { .. } | Reply::Recovered(_) | Reply::Done)
 }
 
 pub(super) fn invalid(message: &str) -> MetadError {

@@ -5,6 +5,7 @@
 mod active_agent;
 mod agent_calls;
 mod allocate;
+mod backup_polls;
 mod backups;
 mod batch_cache;
 pub(crate) mod ca_keeper;
@@ -28,6 +29,7 @@ mod offers;
 mod owner_calls;
 mod prices;
 mod reachability;
+mod recovery;
 mod repair_status;
 mod reserve;
 mod reserved_space;
@@ -36,8 +38,12 @@ mod secret_rotation;
 mod stalls;
 mod traffic_metrics;
 mod usable_space;
+mod vendor_backup;
+mod vendor_backup_metrics;
 mod vendor_series;
 mod witnesses;
+
+pub use vendor_backup::BackupPin;
 
 use crate::clock::Clock;
 use crate::config::MetadConfig;
@@ -135,14 +141,19 @@ impl Metad {
             let metad = Self::open(config, parts).await?;
             collector::register(&metad, registry)?;
             stalls::register(&metad, registry)?;
+            vendor_backup_metrics::register(&metad, registry)?;
             health::register_metric(&metad, registry)?;
             let background_tasks = tasks::run(Arc::clone(&metad), metad.stop.subscribe());
             metad.tasks.spawn("leader tasks", background_tasks);
             let health = health::run(Arc::clone(&metad), metad.stop.subscribe());
             metad.tasks.spawn("health checks", health);
+            let backup = tasks::vendor_backup::run(Arc::clone(&metad));
+            metad.tasks.spawn("backup on vendors", backup);
             metad
                 .tasks
                 .spawn("roster", Arc::clone(&metad).keep_roster_fresh());
+            let scratch = Arc::clone(&metad).keep_scratch();
+            metad.tasks.spawn("bucket recovery", scratch);
             if metad.space.is_enabled() {
                 let watch = Arc::clone(&metad.space).watch(metad.stop.subscribe());
                 metad.tasks.spawn("free space watch", watch);

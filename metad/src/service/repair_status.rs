@@ -105,6 +105,7 @@ impl Metad {
                 lost_after: own_timeouts(&rows, self.config().vendor_timeouts())?,
                 quarantine_holders,
                 protection: self.protection(leadership, &rows)?,
+                vendor_backup: self.vendor_backup_status(leadership, &rows)?,
             })
         };
         let reply = read().map_err(unavailable)?;

@@ -20,6 +20,9 @@ impl Metad {
     pub async fn request_scrub(&self, request: ScrubRequest) -> Result<ScrubResponse, MetadError> {
         let leadership = self.leading().await?;
         let vendor = self.admitted_vendor(request.vendor)?.vendor;
+        leadership
+            .backup
+            .update(|state| state.needs_verification |= state.holders.contains(vendor));
         let (soft, deadline) = (&leadership.soft, Instant::now() + CONFIRMATION_TIMEOUT);
         let stale = Duration::from_millis(self.config().stale_ms).max(CONFIRMATION_TIMEOUT);
         let mut ordered = None;

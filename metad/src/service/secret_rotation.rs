@@ -49,6 +49,9 @@ impl Metad {
             RotationRequest::Rotate { force } => self.plan_rotation(&leadership, row, force)?,
             RotationRequest::Retire { force } => self.plan_retirement(&leadership, row, force)?,
         };
+        if let Some(CaChange::Finish(_)) = change {
+            self.wait_for_backup_under_new_secret(&leadership).await?;
+        }
         if let Some(change) = change
             && let Reply::Refused(rejection) = self.propose(&Command::ChangeCa(change)).await?
         {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::command::Command;
 use ullage_model::fat::departure::{self, DepartureChange};
+use ullage_model::fat::{query, vendor_backup};
 
 /// A departure can wait for weeks, and evaluating it reads all vendors and classes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -26,6 +27,10 @@ impl Task for Departures {
         let rows = state.snapshot();
         for row in departure::pending(&rows)? {
             let vendor = row.vendor;
+            if query::vendor_plan(&rows, vendor)?.drain.is_some() && vendor_backup::is_holder(&rows, vendor)?
+            {
+                continue;
+            }
             if !context.leadership.may_hold_quarantined(&rows, &row)? && departure::can_advance(&rows, &row)?
             {
                 let change = DepartureChange::Advance;

@@ -2,11 +2,13 @@
 
 use crate::support::{chunk, class};
 use crate::{LEASE, check};
+use ullage_model::cluster_time::WallTime;
 use ullage_model::command::Command;
 use ullage_model::fat::layout::Layout;
 use ullage_model::fat::margin::{Margin, MarginGroup, MarginsRow, Tolerated};
 use ullage_model::fat::rows::StoredChunk;
 use ullage_model::ids::VendorId;
+use ullage_protocol::backup::{HolderStatus, VendorBackupStatus};
 use ullage_protocol::legacy::cluster::{RepairStatusReply2, RepairStatusReply3};
 use ullage_protocol::protection::ProtectionReport;
 use ullage_protocol::repair::RepairStatusReply;
@@ -64,6 +66,24 @@ fn rows_command_and_report() {
             machines: 1,
         },
         checking: true,
+    });
+    reply.vendor_backup = Some(VendorBackupStatus {
+        time: Some(WallTime(9)),
+        lag_ms: Some(1),
+        oldest: Some(WallTime(7)),
+        complete_since: Some(WallTime(8)),
+        bytes: 5,
+        full_backups: 4,
+        written_bytes: 6,
+        domains: 2,
+        domains_wanted: 3,
+        awaits_new_kek: false,
+        holders: vec![HolderStatus {
+            vendor: ullage_model::ids::VendorId(1),
+            name: "oak".to_owned(),
+            bytes: 5,
+            is_current: true,
+        }],
     });
     check("protection", &reply);
 }

@@ -22,7 +22,9 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use ullage_admin_api::backups::{ClearBackupProgress, CompletedBackup, RecordBackup};
+use ullage_admin_api::backups::{
+    ClearBackupProgress, CompletedBackup, RecordBackup, SetVendorBackup, VendorBackupSetting,
+};
 use ullage_metad::backup::Header;
 use ullage_model::units::parse_duration;
 
@@ -68,6 +70,14 @@ enum BackupCommand {
     Verify(verify::Options),
     /// Stop reporting the lag of a continuous backup that has been stopped permanently.
     StopMonitoring,
+    /// Back the metadata up to the store's own vendors continuously. New stores already do.
+    Enable,
+    /// Stop backing the metadata up to the store's own vendors, and delete that backup.
+    Disable {
+        /// Confirm that the vendors' disks alone can then no longer restore the store.
+        #[arg(long, required = true)]
+        yes: bool,
+    },
 }
 
 fn parse_interval(text: &str) -> Result<Duration, String> {
@@ -88,7 +98,7 @@ impl Backup {
     pub(super) fn run_offline(&self, out: Printer) -> Option<anyhow::Result<()>> {
         match self.command.as_ref()? {
             BackupCommand::Verify(options) => Some(verify::run(options, out)),
-            BackupCommand::StopMonitoring => None,
+            BackupCommand::StopMonitoring | BackupCommand::Enable | BackupCommand::Disable { .. } => None,
         }
     }
 
@@ -105,6 +115,12 @@ pub(super) async fn run(client: &Client, options: &Backup, out: Printer) -> anyh
     if let Some(BackupCommand::StopMonitoring) = options.command {
         client.call(&ClearBackupProgress {}).await?;
         return out.facts(&json!({"monitored": false}));
+    }
+    if let Some(command @ (BackupCommand::Enable | BackupCommand::Disable { .. })) = &options.command {
+        let enabled = matches!(command, BackupCommand::Enable);
+        let body = VendorBackupSetting { enabled };
+        client.call(&SetVendorBackup { body }).await?;
+        return out.facts(&json!({"enabled": enabled}));
     }
     if options.targets_file() && (options.follow || options.keep.is_some()) {
         let flag = if options.follow { "--follow" } else { "--keep" };

@@ -155,7 +155,7 @@ async fn backup_old_appears_after_26_hours_and_clears_with_the_next_backup() -> 
     cluster.metads[0].environment = clock(-13);
     cluster.start_all().await?;
     let mut store = Fixture::of(name, cluster).await?;
-    wait_for_findings(&store, "backup_", &[("backup_missing", "info")]).await?;
+    wait_for_findings(&store, "backup_", &[]).await?;
     back_up(&store, directory.path()).await?;
 
     for (age_hours, expected) in [(25, &[][..]), (27, &[("backup_old", "warning")])] {

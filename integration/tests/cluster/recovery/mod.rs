@@ -1,5 +1,8 @@
 //! Backups on vendors, restores from them, the deletion delay and `bucket recover`.
 mod after_restore;
+mod bucket;
+mod backup;
 mod deletion_delay;
 mod nodes;
+mod restore;
 mod standalone;

@@ -7,7 +7,7 @@ use futures::StreamExt as _;
 use http::{HeaderValue, Response, header};
 use ullage_admin_api::backups::{
     ClearBackupProgress, EndQuarantine, EndedQuarantine, GetBackup, GetBackupLog, RecordBackup,
-    RecordBackupProgress, RecordedBackup,
+    RecordBackupProgress, RecordedBackup, SetVendorBackup, VendorBackupSetting,
 };
 use ullage_admin_api::{ReceivedRequest, Request as _};
 use ullage_gateway_core::cluster::metad_client::BackupBytes;
@@ -27,6 +27,7 @@ pub(super) const HANDLERS: &[Handler] = &[
     },
     handler!(RecordBackupProgress => record_progress),
     handler!(ClearBackupProgress => clear_progress),
+    handler!(SetVendorBackup => set_vendor_backup),
     handler!(EndQuarantine => end_quarantine),
 ];
 
@@ -81,6 +82,11 @@ async fn record(call: &Call, request: RecordBackup) -> Result<RecordedBackup> {
         call.store.record_backup(request.body.time_ms).await?;
     }
     Ok(RecordedBackup { noted })
+}
+
+async fn set_vendor_backup(call: &Call, request: SetVendorBackup) -> Result<VendorBackupSetting> {
+    call.store.set_vendor_backup(request.body.enabled).await?;
+    Ok(request.body)
 }
 
 async fn end_quarantine(call: &Call, request: EndQuarantine) -> Result<EndedQuarantine> {

@@ -24,6 +24,8 @@ use ullage_s3_protocol::sse::kms::{arn, parse_name};
 const ALIAS_BYTES_MAX: usize = 250;
 /// How long one request keeps starting new pages of a rotation.
 const REWRAP_TIME_BUDGET: Duration = Duration::from_secs(1);
+const BACKUP_TIMEOUT: Duration = Duration::from_secs(15);
+const BACKUP_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) const HANDLERS: &[Handler] = &[
     handler!(ListKmsKeys => keys),
@@ -96,6 +98,7 @@ async fn kek(call: &Call, _: GetKek) -> Result<Kek> {
 async fn rotate_kek(call: &Call, _: RotateKek) -> Result<Kek> {
     require_level(call).await?;
     let store = &call.store;
+    Box::pin(wait_for_backup(call)).await?;
     if unfinished(&store.kek_status().await?).is_none() && !Box::pin(store.switch_kek()).await? {
         return Err(AdminError::conflict(
             "no rotation is in progress and this gateway has no new key: generate one with `ullage \
@@ -113,6 +116,27 @@ async fn rotate_kek(call: &Call, _: RotateKek) -> Result<Kek> {
             _ => return Ok(kek_view(call, status)),
         }
     }
+}
+
+/// A standalone store's KEKs also protect the backup of its metadata, so the old one is needed until the new one opens a backup.
+async fn wait_for_backup(call: &Call) -> Result<()> {
+    let deadline = Instant::now() + BACKUP_TIMEOUT;
+    while call
+        .store
+        .repair_status()
+        .await?
+        .vendor_backup
+        .is_some_and(|backup| backup.awaits_new_kek)
+    {
+        if Instant::now() >= deadline {
+            return Err(AdminError::conflict(
+                "the vendors have no backup of the metadata under the new key yet. It is taken automatically: \
+                 check `ullage admin status`, and run this command again",
+            ));
+        }
+        tokio::time::sleep(BACKUP_POLL_INTERVAL).await;
+    }
+    Ok(())
 }
 
 fn unfinished(status: &KekStatus) -> Option<&RewrapProgress> {

@@ -139,8 +139,18 @@ async fn check_safe_to_remove(call: &Call, vendor: VendorId) -> Result<()> {
             format_bytes(used)
         )));
     }
-    let holders = call.store.repair_status().await?.quarantine_holders;
-    if holders.contains(&vendor) {
+    let status = call.store.repair_status().await?;
+    let holders = status
+        .vendor_backup
+        .map_or_else(Vec::new, |backup| backup.holders);
+    let current = Vec::from_iter(holders.iter().filter(|it| it.is_current).map(|it| it.vendor));
+    if holders.len() > 1 && current == [vendor] {
+        return Err(AdminError::conflict(format!(
+            "{} has the only current backup of the metadata: drain it first, or force its removal",
+            row.name
+        )));
+    }
+    if status.quarantine_holders.contains(&vendor) {
         return Err(AdminError::conflict(format!(
             "{} has quarantined copies, or has not counted them yet, and restored objects may need them: \
              complete the restore and run `ullage admin vendor delete-quarantined` first, or force its removal",

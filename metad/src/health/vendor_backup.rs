@@ -1,0 +1,99 @@
+//! Findings about the backup of the metadata on the store's own vendors.
+
+use super::Inputs;
+use super::text::duration;
+use crate::leader::vendor_backup::{Failure, HolderCopy};
+use std::time::Duration;
+use ullage_model::fat::{query, vendor_backup};
+use ullage_model::health::{Code, Finding, Subject};
+use ullage_model::levels::VENDOR_BACKUP_LEVEL;
+use ullage_model::store::{Read, StoreError};
+
+/// A problem is reported once this leader has seen it for so long, which outlasts a start, an election or a vendor's restart.
+const GRACE: Duration = Duration::from_secs(30);
+const NEXT_STEP: &str = "Check that the holders in `ullage admin status` are online, and have free space and traffic left, or add a \
+    vendor. The backup continues automatically.";
+
+pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
+    if !vendor_backup::get(inputs.rows)?.enabled {
+        findings.push(disabled(inputs.rows)?);
+        return Ok(());
+    }
+    // A rollback stops the backup on purpose, and has its own finding.
+    if inputs.metad.rollback()?.is_some() {
+        return Ok(());
+    }
+    let state = inputs.leadership.backup.lock();
+    let mut report = |code, predicate: String| {
+        let cause = format!("the backup of the metadata on the vendors {predicate}");
+        findings.push(Finding::new(code, Subject::Cluster, cause, NEXT_STEP));
+    };
+    if state.started.is_some_and(|started| started.elapsed() > GRACE) {
+        let now = inputs.metad.clock().wall();
+        match state
+            .restorable_time()
+            .map(|time| Duration::from_millis(now.since(time)))
+        {
+            None => report(Code::VendorBackupLagging, "has no complete copy yet".to_owned()),
+            Some(lag) if lag > GRACE => report(
+                Code::VendorBackupLagging,
+                format!("is {} behind", duration(lag.as_secs())),
+            ),
+            Some(_) => {}
+        }
+    }
+    let mut behind = Vec::new();
+    for (row, _) in inputs
+        .vendors
+        .iter()
+        .filter(|(row, _)| state.holders.chosen.contains(&row.vendor))
+    {
+        let in_maintenance =
+            query::vendor_plan(inputs.rows, row.vendor)?.in_maintenance(query::cluster_time(inputs.rows)?);
+        if let Some(copy) = state.copies.get(&row.vendor)
+            && copy.behind_since.is_some_and(|since| since.elapsed() > GRACE)
+            && !in_maintenance
+        {
+            behind.push(format!("{} ({})", row.name, reason(copy)));
+        }
+    }
+    if !behind.is_empty() {
+        report(
+            Code::VendorBackupDegraded,
+            format!("has no current copy on {}", behind.join(", ")),
+        );
+    }
+    if let Some((activity, failure)) = state
+        .failures
+        .iter()
+        .find(|(_, failure)| failure.since.elapsed() > GRACE)
+    {
+        report(
+            Code::VendorBackupFailing,
+            format!("cannot {activity}: {}", failure.reason),
+        );
+    }
+    Ok(())
+}
+
+fn reason(copy: &HolderCopy) -> &str {
+    match &copy.failure {
+        _ if !copy.is_online => "it is offline",
+        _ if copy.loses_data => "its copy was still damaged after a repair",
+        Some(Failure { reason, .. }) => reason,
+        None => "it is still receiving its copy",
+    }
+}
+
+fn disabled(rows: &impl Read) -> Result<Finding, StoreError> {
+    let next_step = match query::cluster(rows)?.is_some_and(|row| row.format_level >= VENDOR_BACKUP_LEVEL) {
+        true => "Run `ullage admin backup enable`.",
+        false => "When the upgrade is finalized, run `ullage admin backup enable`.",
+    };
+    Ok(Finding::new(
+        Code::VendorBackupDisabled,
+        Subject::Cluster,
+        "the metadata is not backed up to the vendors, so their disks alone cannot restore the store",
+        next_step,
+    ))
+}

@@ -1,0 +1,216 @@
+//! The calls that concern the backup on vendors: its part of heartbeats and of the status, and waiting for it.
+
+use super::unavailable;
+use crate::leader::leadership::Leadership;
+use crate::leader::vendor_backup::{HolderCopy, LogPosition, State};
+use crate::node::Metad;
+use crate::raft::applied_position;
+use crate::tasks::vendor_backup::key_set;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
+use ullage_model::fat::{placement, query, retained, vendor_backup};
+use ullage_model::ids::VendorId;
+use ullage_model::rejection::Rejection;
+use ullage_model::store::{Read, StoreError};
+use ullage_protocol::backup::{HolderStatus, VendorBackupStatus};
+use ullage_protocol::metad::MetadError;
+use ullage_protocol::vendor_backup::{BackupOrders, BackupReport};
+
+/// Shorter than one attempt of a gateway's call.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The vendors, or the other metadata nodes, may have stopped already.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// While this exists, the leader that returned it deletes no backup file.
+#[derive(Debug)]
+pub struct BackupPin {
+    _reader: Arc<()>,
+}
+
+impl Metad {
+    /// Waits until the backup includes every write that was acknowledged before this call.
+    ///
+    /// # Errors
+    /// `Refused` if the backup is disabled. Also fails on a follower, and after a timeout.
+    pub async fn flush_vendor_backup(&self) -> Result<(), MetadError> {
+        self.pin_vendor_backup().await.map(drop)
+    }
+
+    /// Like [`Metad::flush_vendor_backup`], and keeps all files for a reader.
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn pin_vendor_backup(&self) -> Result<BackupPin, MetadError> {
+        let leadership = self.leading().await?;
+        if !vendor_backup::get(&**self.stale()).map_err(unavailable)?.enabled {
+            return Err(MetadError::Refused(Rejection::Invalid(
+                "the metadata is not backed up to the vendors; run `ullage admin backup enable` to keep its history from now on".to_owned(),
+            )));
+        }
+        let pin = BackupPin {
+            _reader: Arc::clone(&leadership.backup.pins),
+        };
+        let index = applied_position(&self.stale().snapshot())?.index;
+        leadership
+            .backup
+            .update(|state| state.flush_index = state.flush_index.max(index));
+        match wait_until(&leadership, |state| {
+            state.covered.is_some_and(|covered| covered.scanned >= index)
+        })
+        .await
+        {
+            true => Ok(pin),
+            false => Err(unavailable(
+                "the backup of the metadata on the vendors is behind; run `ullage admin status` for the cause",
+            )),
+        }
+    }
+
+    /// Stores the end of the log before a shutdown, if this node is the leader.
+    pub async fn finish_vendor_backup(&self) {
+        let Some(leadership) = self.active_leadership() else {
+            return;
+        };
+        if !leadership.backup.lock().chosen().any(HolderCopy::is_working) {
+            return;
+        }
+        let finish = async {
+            Box::pin(self.flush_vendor_backup()).await.is_ok()
+                && wait_until(&leadership, State::is_replicated).await
+        };
+        if !timeout(SHUTDOWN_TIMEOUT, finish).await.unwrap_or(false) {
+            tracing::info!(
+                "not every holder has stored the end of the metadata backup; the next leader will continue it"
+            );
+        }
+    }
+
+    /// Waits until each configured secret alone can restore the backup, if there is one.
+    pub(super) async fn wait_for_backup_under_new_secret(
+        &self,
+        leadership: &Leadership,
+    ) -> Result<(), MetadError> {
+        let keys = key_set(&self.backup_keys());
+        let has_backup = !vendor_backup::files(&**self.stale())
+            .map_err(unavailable)?
+            .is_empty();
+        if !has_backup
+            || wait_until(leadership, |state| {
+                state.current_chain().is_some_and(|chain| chain.has_keys(keys))
+            })
+            .await
+        {
+            return Ok(());
+        }
+        Err(MetadError::Refused(Rejection::Invalid(
+            "the vendors have no backup of the metadata under the new cluster secret yet. It is taken automatically: \
+             check `ullage admin status`, and run this command again"
+                .to_owned(),
+        )))
+    }
+
+    /// Records a vendor's report, and returns its orders.
+    pub(super) fn backup_orders(
+        &self,
+        leadership: &Leadership,
+        vendor: VendorId,
+        report: &BackupReport,
+    ) -> BackupOrders {
+        let report = BackupReport {
+            earlier_mark: None,
+            ..*report
+        };
+        leadership.backup.reports.lock().insert(vendor, report);
+        let state = leadership.backup.lock();
+        let is_chosen = state.holders.chosen.contains(&vendor);
+        BackupOrders {
+            should_poll: self.backup_exchange().is_wanted(vendor),
+            mark: state.mark.clone(),
+            reserved_bytes: if is_chosen { state.reserved_bytes } else { 0 },
+        }
+    }
+
+    /// Returns `None` while the backup is disabled.
+    pub(super) fn vendor_backup_status(
+        &self,
+        leadership: &Leadership,
+        rows: &impl Read,
+    ) -> Result<Option<VendorBackupStatus>, StoreError> {
+        let row = vendor_backup::get(rows)?;
+        if !row.enabled {
+            return Ok(None);
+        }
+        let keys = key_set(&self.backup_keys());
+        let state = leadership.backup.lock();
+        let catalog = state.catalog();
+        let mut holders = Vec::new();
+        let mut machines = Vec::new();
+        for vendor in row.holders.all() {
+            let Some(found) = query::vendor(rows, vendor)? else {
+                continue;
+            };
+            let is_current = state
+                .copies
+                .get(&vendor)
+                .is_some_and(|copy| State::is_complete(copy, &catalog));
+            if row.holders.chosen.contains(&vendor) {
+                machines.push((placement::machine(&found).to_owned(), is_current));
+            }
+            holders.push(HolderStatus {
+                vendor,
+                name: found.name,
+                bytes: leadership
+                    .backup
+                    .reports
+                    .lock()
+                    .get(&vendor)
+                    .map_or(0, |report| report.stored_bytes),
+                is_current,
+            });
+        }
+        let time = state.restorable_time();
+        let oldest = catalog.oldest_time(state.log.map_or(row.idle, LogPosition::idle));
+        let has_keys = state.current_chain().is_some_and(|chain| chain.has_keys(keys));
+        Ok(Some(VendorBackupStatus {
+            time,
+            lag_ms: time.map(|time| self.clock().wall().since(time)),
+            oldest,
+            complete_since: oldest
+                .zip(retained::horizon(rows)?)
+                .map(|(oldest, horizon)| oldest.max(horizon)),
+            bytes: catalog.0.iter().map(|file| file.bytes).sum(),
+            full_backups: catalog.fulls().count() as u64,
+            written_bytes: state.written_bytes,
+            domains: count_domains(&machines, |is_current| is_current),
+            domains_wanted: count_domains(&machines, |_| true),
+            awaits_new_kek: self.issuing().is_none() && !has_keys && !vendor_backup::files(rows)?.is_empty(),
+            holders,
+        }))
+    }
+}
+
+/// Returns false after a timeout.
+async fn wait_until(leadership: &Leadership, condition: impl Fn(&State) -> bool) -> bool {
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+    while !condition(&leadership.backup.lock()) {
+        if Instant::now() >= deadline {
+            return false;
+        }
+        leadership.backup.wait().await;
+    }
+    true
+}
+
+/// `holders` has each holder's machine, and whether its copy is current.
+fn count_domains(holders: &[(String, bool)], counts: fn(bool) -> bool) -> u64 {
+    let counted = holders
+        .iter()
+        .filter(|(_, is_current)| counts(*is_current))
+        .map(|(machine, _)| machine);
+    match holders.windows(2).all(|pair| pair[0].0 == pair[1].0) {
+        true => counted.count() as u64,
+        false => BTreeSet::from_iter(counted).len() as u64,
+    }
+}

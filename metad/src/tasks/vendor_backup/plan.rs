@@ -1,0 +1,286 @@
+//! Decides which vendors hold the backup, and how much history each of them keeps.
+
+use super::placement::{self, Candidate};
+use super::{WriteError, Writer};
+use crate::leader::leadership::Leadership;
+use crate::leader::vendor_backup::{HolderCopy, State, is_needed_from};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use ullage_model::fat::rows::{DeviceState, VendorRow, VendorState};
+use ullage_model::fat::vendor_backup::{Holders, VendorBackupChange};
+use ullage_model::fat::{query, retained};
+use ullage_model::ids::VendorId;
+use ullage_model::store::{Read, StoreError};
+
+const INTERVAL: Duration = Duration::from_millis(500);
+/// Choosing reads every vendor, so a large cluster does it less often.
+const LARGE_CHOICE_INTERVAL: Duration = Duration::from_secs(10);
+const HOLDERS_MIN: u32 = 3;
+/// A holder that is online but has failed for this long is replaced, and avoided for [`AVOIDED_FOR`].
+const REPLACE_AFTER: Duration = Duration::from_secs(30);
+const AVOIDED_FOR: Duration = Duration::from_secs(3600);
+/// The history that is kept even without a deletion delay.
+const HISTORY_MS_MIN: u64 = 3_600_000;
+/// A holder drops old history beyond its capacity divided by this.
+const CAPACITY_PER_HISTORY: u64 = 10;
+/// Between two full backups of a small store, the log grows to the smallest holder's capacity divided by this, within the bounds below.
+const CAPACITY_PER_LOG: u64 = 1024;
+const LOG_BYTES_MIN: u64 = 128 * 1024;
+const LOG_BYTES_MAX: u64 = 32 * 1024 * 1024;
+/// A chain takes up to two shares, and the next full backup and the log during it take up to two more.
+const RESERVED_SHARES: u64 = 4;
+
+#[derive(Default)]
+struct Planner {
+    /// The rows of files from before a restore, or of a backup that has been disabled.
+    obsolete: Vec<u64>,
+    avoided: BTreeMap<VendorId, Instant>,
+    last_choice: Option<Instant>,
+}
+
+impl Writer<'_> {
+    pub(super) async fn keep_planning(&self, obsolete: Vec<u64>) {
+        let mut planner = Planner {
+            obsolete,
+            ..Planner::default()
+        };
+        loop {
+            let result = self.plan(&mut planner).await;
+            self.report("update its holders or its catalog", result);
+            sleep(INTERVAL).await;
+        }
+    }
+
+    async fn plan(&self, planner: &mut Planner) -> Result<(), WriteError> {
+        self.forget(&planner.obsolete).await?;
+        planner.obsolete.clear();
+        if !self.is_enabled {
+            return self.set_holders(Holders::default()).await;
+        }
+        self.observe_holders()?;
+        let is_small = self.leadership.roster().is_none();
+        if is_small
+            || planner
+                .last_choice
+                .is_none_or(|at| at.elapsed() >= LARGE_CHOICE_INTERVAL)
+        {
+            planner.last_choice = Some(Instant::now());
+            let holders = self.choose_holders(planner).await?;
+            self.set_holders(holders).await?;
+        }
+        let expired = self.expired_files()?;
+        self.forget(&expired).await?;
+        self.publish();
+        Ok(())
+    }
+
+    async fn set_holders(&self, holders: Holders) -> Result<(), WriteError> {
+        if self.backup.lock().holders != holders {
+            self.commit(VendorBackupChange::SetHolders(holders.clone()))
+                .await?;
+            self.backup.lock().holders = holders;
+            self.observe_holders()?;
+        }
+        Ok(())
+    }
+
+    async fn forget(&self, ids: &[u64]) -> Result<(), WriteError> {
+        if !ids.is_empty() {
+            self.commit(VendorBackupChange::ForgetFiles(ids.to_vec())).await?;
+            self.backup
+                .update(|state| ids.iter().for_each(|id| state.remove_file(*id)));
+        }
+        Ok(())
+    }
+
+    /// Updates each holder's copy from the FAT: whether it is online, and how much history it has space for.
+    fn observe_holders(&self) -> Result<(), StoreError> {
+        let rows = self.metad.stale();
+        let history_ms = retained::state(&**rows)?.delay_ms().max(HISTORY_MS_MIN);
+        let since = self.metad.clock().wall().minus(history_ms);
+        let may_delete = self.may_delete()?;
+        let mut state = self.backup.lock();
+        let holders = state.holders.clone();
+        state.copies.retain(|vendor, _| holders.contains(*vendor));
+        let catalog = state.catalog();
+        let mut log_bytes = LOG_BYTES_MAX;
+        for vendor in holders.all() {
+            let row = query::vendor(&**rows, vendor)?;
+            let copy = state.copies.entry(vendor).or_default();
+            copy.is_online = row.as_ref().is_some_and(|row| row.state == VendorState::Healthy);
+            if !copy.is_online {
+                copy.failure = None;
+                copy.listed = None;
+            }
+            if State::is_complete(copy, &catalog) {
+                copy.behind_since = None;
+            } else {
+                copy.behind_since.get_or_insert_with(Instant::now);
+            }
+            let capacity = row.as_ref().map_or(0, capacity_of);
+            if capacity > 0 {
+                log_bytes = log_bytes.min(capacity / CAPACITY_PER_LOG);
+            }
+            let budget = if capacity > 0 {
+                capacity / CAPACITY_PER_HISTORY
+            } else {
+                u64::MAX
+            };
+            if let Some(start) = catalog.retention_start(since, budget).filter(|_| may_delete) {
+                // While older files are unreachable, the oldest one in the catalog is not the start of the history.
+                if catalog
+                    .fulls()
+                    .any(|full| full.last < start || full.until <= since)
+                {
+                    copy.history_start = copy.history_start.max(start);
+                }
+            }
+        }
+        state.log_bytes_min = log_bytes.max(LOG_BYTES_MIN);
+        let fulls = state
+            .files
+            .values()
+            .filter(|file| file.row.is_full && file.row.bytes > 0);
+        let full_bytes = fulls
+            .max_by_key(|file| file.row.last)
+            .map_or(0, |file| file.row.bytes);
+        state.reserved_bytes = RESERVED_SHARES * full_bytes.max(state.log_bytes_min);
+        state.release_buffers();
+        Ok(())
+    }
+
+    async fn choose_holders(&self, planner: &mut Planner) -> Result<Holders, WriteError> {
+        let (present, avoided) = {
+            let state = self.backup.lock();
+            planner.avoided.retain(|_, since| since.elapsed() < AVOIDED_FOR);
+            for (vendor, copy) in &state.copies {
+                if copy.loses_data
+                    || copy
+                        .failure
+                        .as_ref()
+                        .is_some_and(|failure| failure.duration >= REPLACE_AFTER)
+                {
+                    planner.avoided.insert(*vendor, Instant::now());
+                }
+            }
+            let mut avoided = BTreeSet::from_iter(planner.avoided.keys().copied());
+            if !state.chosen().any(|copy| copy.is_online) {
+                avoided.extend(&state.holders.chosen);
+            }
+            (state.holders.clone(), avoided)
+        };
+        let rows = self.metad.stale();
+        let leadership = Arc::clone(self.leadership);
+        let before = present.chosen.clone();
+        let choice = move || choose(&rows.snapshot(), &leadership, &before, &avoided);
+        let chosen = self.metad.run_blocking(choice).await??;
+        if !self.backup.reports.lock().is_empty() {
+            self.backup.lock().started.get_or_insert_with(Instant::now);
+        }
+        if chosen.is_empty() {
+            return Ok(present);
+        }
+        let state = self.backup.lock();
+        let is_replaced = chosen == present.chosen && state.is_replicated();
+        let cluster = self.metad.cluster();
+        // A vendor that has been removed deletes nothing, so its drain waits for that.
+        let is_deleting = |copy: &HolderCopy| {
+            copy.is_working()
+                && copy
+                    .names
+                    .iter()
+                    .any(|name| name.cluster == cluster && name.founded == self.founded)
+        };
+        let mut leaving = Vec::new();
+        for vendor in present.all().filter(|vendor| !chosen.contains(vendor)) {
+            let is_member = query::vendor(&**self.metad.stale(), vendor)?
+                .is_some_and(|row| row.state != VendorState::Revoked);
+            if is_member && (!is_replaced || state.copies.get(&vendor).is_some_and(is_deleting)) {
+                leaving.push(vendor);
+            }
+        }
+        Ok(Holders { chosen, leaving })
+    }
+
+    /// Returns the files that no holder keeps any longer.
+    fn expired_files(&self) -> Result<Vec<u64>, StoreError> {
+        let may_delete = self.may_delete()?;
+        let state = self.backup.lock();
+        let Some(chain) = state.current_chain().filter(|_| may_delete) else {
+            return Ok(Vec::new());
+        };
+        let start = state
+            .chosen()
+            .map(|copy| copy.history_start)
+            .fold(chain.full.last, u64::min);
+        let expired = state
+            .files
+            .values()
+            .filter(|file| !file.is_growing() && !is_needed_from(&file.row, start));
+        Ok(expired.map(|file| file.row.id).collect())
+    }
+}
+
+fn choose(
+    rows: &impl Read,
+    leadership: &Leadership,
+    present: &[VendorId],
+    avoided: &BTreeSet<VendorId>,
+) -> Result<Vec<VendorId>, StoreError> {
+    let now = query::cluster_time(rows)?;
+    let trust = query::trust_rules(rows)?;
+    let plans = BTreeMap::from_iter(query::vendor_plans(rows)?);
+    let limited = BTreeMap::from_iter(leadership.soft.traffic(|report| report.has_limits()));
+    let vendors = query::vendor_rows(rows)?;
+    let mut candidates = Vec::new();
+    for row in &vendors {
+        let vendor = row.vendor;
+        let plan = plans.get(&vendor).copied().unwrap_or_default();
+        let report = leadership
+            .backup
+            .reports
+            .lock()
+            .get(&vendor)
+            .cloned()
+            .unwrap_or_default();
+        let has_device = row
+            .devices
+            .iter()
+            .any(|device| device.state == DeviceState::Healthy);
+        let can_start = row.state == VendorState::Healthy
+            && has_device
+            && report.is_present
+            && !report.is_traffic_limited;
+        let is_leaving = row.state == VendorState::Revoked || plan.drain.is_some() || plan.declared_lost;
+        if is_leaving || !(present.contains(&vendor) || can_start && plan.accepts_copies(now)) {
+            continue;
+        }
+        let is_dead = row.state == VendorState::Dead && !plan.in_maintenance(now);
+        candidates.push(Candidate {
+            vendor,
+            site: trust.site(row),
+            is_outbound_only: row.characteristics.is_outbound_only(),
+            has_traffic_limits: limited.contains_key(&vendor),
+            is_impaired: is_dead
+                || !has_device
+                || report.is_present && report.free_bytes == 0
+                || avoided.contains(&vendor),
+            free_bytes: report.free_bytes,
+        });
+    }
+    let classes = query::classes(rows)?;
+    let count = classes
+        .iter()
+        .map(|class| class.parity_shards() + 1)
+        .fold(HOLDERS_MIN, u32::max);
+    Ok(placement::choose(&candidates, present, count as usize))
+}
+
+fn capacity_of(row: &VendorRow) -> u64 {
+    row.devices
+        .iter()
+        .map(|device| device.capacity)
+        .fold(0, u64::saturating_add)
+}

@@ -1,0 +1,138 @@
+//! The catalog of the metadata's backup on the store's own vendors.
+//!
+//! The leader records a file's length once enough vendors have stored it. Its successor therefore knows where to continue, and what
+//! each copy must contain, without trusting a vendor's listing. A restore does not need these rows.
+
+use crate::cluster_time::WallTime;
+use crate::codec::versioned;
+use crate::ids::{Digest, VendorId};
+use crate::levels::VENDOR_BACKUP_LEVEL;
+use crate::rejection::check_level;
+use crate::reply::Reply;
+use crate::step::{ReadRows, Step, TransitionError};
+use crate::store::{Column, KeyRange, Read, StoreError};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+const STATE: &[u8] = b"vendor-backup/state";
+/// A key prefix in `Column::System`, followed by the file's ID.
+const FILES: &[u8] = b"vendor-backup/file/";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VendorBackupRow {
+    pub enabled: bool,
+    pub holders: Holders,
+    pub idle: IdleLog,
+    /// When the last periodic verification of the copies ended.
+    pub verified: WallTime,
+}
+
+/// The vendors that store the backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Holders {
+    /// In order of preference.
+    pub chosen: Vec<VendorId>,
+    /// Former holders, which keep their copies until the chosen ones are complete.
+    pub leaving: Vec<VendorId>,
+}
+
+/// A range of the log that is not stored, because it has only the entries that an idle cluster writes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IdleLog {
+    pub after: u64,
+    pub last: u64,
+}
+
+/// A complete full backup, or the stored part of a log file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupFileRow {
+    pub id: u64,
+    /// Identifies the incarnation that wrote the file.
+    pub founded: u64,
+    pub is_full: bool,
+    /// The log index that precedes the first entry. For a full backup it equals `last`.
+    pub after: u64,
+    /// Less than `after` if idle entries after this index were purged before they were stored.
+    pub idle_after: u64,
+    /// The index of the last entry that the file includes.
+    pub last: u64,
+    pub created: WallTime,
+    /// The time of the state at `last`.
+    pub until: WallTime,
+    pub bytes: u64,
+    /// Identifies the set of keys that can open the file.
+    pub keys: Digest,
+}
+
+versioned!(VendorBackupRow, BackupFileRow);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VendorBackupChange {
+    /// The only change that the operator makes.
+    SetEnabled(bool),
+    SetHolders(Holders),
+    RecordFile(BackupFileRow),
+    /// Removes the files with these IDs from the catalog. The leader then deletes their copies.
+    ForgetFiles(Vec<u64>),
+    RecordIdle(IdleLog),
+    RecordVerified(WallTime),
+}
+
+impl Holders {
+    /// Returns the chosen holders, and then the leaving ones.
+    pub fn all(&self) -> impl Iterator<Item = VendorId> {
+        self.chosen.iter().chain(&self.leaving).copied()
+    }
+
+    #[must_use]
+    pub fn contains(&self, vendor: VendorId) -> bool {
+        self.all().any(|holder| holder == vendor)
+    }
+}
+
+pub fn get(rows: &dyn Read) -> Result<VendorBackupRow, StoreError> {
+    Ok(rows.row(Column::System, STATE)?.unwrap_or_default())
+}
+
+/// Returns whether the backup still needs `vendor`, in which case its drain is not finished.
+pub fn is_holder(rows: &dyn Read, vendor: VendorId) -> Result<bool, StoreError> {
+    Ok(get(rows)?.holders.contains(vendor))
+}
+
+/// Returns all recorded files. The leader bounds their number.
+pub fn files(rows: &dyn Read) -> Result<Vec<BackupFileRow>, StoreError> {
+    let found = rows.rows::<BackupFileRow>(Column::System, &KeyRange::prefix(FILES), usize::MAX)?;
+    Ok(found.into_iter().map(|(_, file)| file).collect())
+}
+
+pub(crate) fn enable_for_new_store(step: &mut Step<'_>) -> Result<(), StoreError> {
+    update(step, |row| row.enabled = true)
+}
+
+pub(crate) fn change(step: &mut Step<'_>, change: &VendorBackupChange) -> Result<Reply, TransitionError> {
+    check_level(step.level, VENDOR_BACKUP_LEVEL)?;
+    match change {
+        VendorBackupChange::SetEnabled(enabled) => update(step, |row| row.enabled = *enabled)?,
+        VendorBackupChange::SetHolders(holders) => update(step, |row| row.holders = holders.clone())?,
+        VendorBackupChange::RecordFile(file) => step.put(Column::System, file_key(file.id), file),
+        VendorBackupChange::ForgetFiles(ids) => {
+            for id in ids {
+                step.delete(Column::System, file_key(*id));
+            }
+        }
+        VendorBackupChange::RecordIdle(idle) => update(step, |row| row.idle = *idle)?,
+        VendorBackupChange::RecordVerified(time) => update(step, |row| row.verified = *time)?,
+    }
+    Ok(Reply::Done)
+}
+
+fn update(step: &mut Step<'_>, change: impl FnOnce(&mut VendorBackupRow)) -> Result<(), StoreError> {
+    let mut row = get(step)?;
+    change(&mut row);
+    step.put(Column::System, Bytes::from_static(STATE), &row);
+    Ok(())
+}
+
+fn file_key(id: u64) -> Bytes {
+    [FILES, &id.to_be_bytes()].concat().into()
+}
