@@ -82,6 +82,13 @@ impl Progress {
         }
     }
 
+    /// Removes the bar until the next update, so that something else can be printed.
+    pub fn clear(&mut self) {
+        if let ProgressOutput::Bar(bar) = &mut self.output {
+            *bar = None;
+        }
+    }
+
     /// Wraps `input` so that the bytes read from it are reported as progress.
     pub fn wrap_reader(self, input: impl Read) -> impl Read {
         ProgressReader {

@@ -33,6 +33,7 @@ pub mod origin;
 pub mod parse_error;
 pub mod planted;
 pub mod query;
+pub mod recovery_outcome;
 pub mod rejection;
 pub mod reply;
 pub mod retention;

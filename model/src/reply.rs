@@ -8,6 +8,7 @@ use crate::ids::{
     VersionName,
 };
 use crate::inventory::Run;
+use crate::recovery_outcome::Outcome;
 use crate::rejection::Rejection;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -92,6 +93,8 @@ pub enum Reply {
     Identity(Box<IdentityReply>),
     /// `SessionCommand::Reports`.
     Reports(Box<ReportsReply>),
+    /// `RecoveryCommand::Write`: one outcome for each item.
+    Recovered(Vec<Outcome>),
 }
 
 versioned!(Reply);

@@ -65,6 +65,20 @@ impl<'a> Step<'a> {
         self.garbage_items = 0;
     }
 
+    /// Runs `work`, and keeps its changes only if it succeeds.
+    pub(crate) fn attempt<T, E>(&mut self, work: impl FnOnce(&mut Step<'_>) -> Result<T, E>) -> Result<T, E> {
+        let mut inner = Step::new(&*self, self.at, self.level);
+        inner.garbage_items = self.garbage_items;
+        inner.origin = self.origin;
+        inner.importing = self.importing;
+        let result = work(&mut inner)?;
+        let garbage_items = inner.garbage_items;
+        let changes = inner.into_changes();
+        self.garbage_items = garbage_items;
+        self.rows.apply(changes);
+        Ok(result)
+    }
+
     /// Returns the next number, starting from 0, for an item that this command adds to the garbage queue.
     pub fn next_garbage_number(&mut self) -> u32 {
         let number = self.garbage_items;

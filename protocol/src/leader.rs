@@ -96,7 +96,9 @@ impl RetryPolicy {
             | routes::ENROL
             | routes::REGISTER
             | routes::HEARTBEAT => Self::Idempotent,
-            routes::ALLOCATE | routes::ALLOCATE_RESERVED | routes::SCRUB => Self::Slow,
+            routes::ALLOCATE | routes::ALLOCATE_RESERVED | routes::SCRUB | routes::RECOVERY_PAGE => {
+                Self::Slow
+            }
             _ => Self::Never,
         }
     }

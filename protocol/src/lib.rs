@@ -33,6 +33,7 @@ pub mod protection;
 pub mod reachability;
 pub mod rebuild;
 pub mod receipt_verifier;
+pub mod recovery;
 pub mod registration;
 pub mod repair;
 pub mod routes;

@@ -2,6 +2,7 @@
 
 use super::client::Client;
 use super::print::{Cell, Printer, Table, ToCell as _};
+use super::recover::{self, Recover};
 use clap::{Args, Subcommand};
 use ullage_admin_api::buckets::{Bucket, BucketQuota, GetBucket, ListBuckets, SetBucketQuota};
 use ullage_model::units::parse_bytes;
@@ -19,6 +20,8 @@ pub(super) enum BucketCommand {
     /// Set a bucket's quota. Any limit that is omitted is removed. Writes that exceed the quota fail with
     /// QuotaExceeded (403); existing objects are kept.
     Quota(NewQuota),
+    /// Bring back objects that were deleted or overwritten within the deletion delay. Exits with 1 if any were skipped.
+    Recover(Recover),
 }
 
 /// Options of `ullage admin bucket quota`.
@@ -41,6 +44,7 @@ pub(super) struct NewQuota {
 pub(super) async fn run(client: &Client, command: &BucketCommand, out: Printer) -> anyhow::Result<()> {
     let details = match command {
         BucketCommand::List => return list(client, out).await,
+        BucketCommand::Recover(options) => return Box::pin(recover::run(client, options, out)).await,
         BucketCommand::Show { bucket } => {
             let bucket = bucket.clone();
             client.call_raw(&GetBucket { bucket }).await?

@@ -25,6 +25,7 @@ use ullage_protocol::metad::{
     ResolveRequest, SubmitManyReply, SubmitManyRequest, SubmitReply, SubmitRequest,
 };
 use ullage_protocol::reachability::ReachabilityReport;
+use ullage_protocol::recovery::RecoveryRequest;
 use ullage_protocol::routes;
 use ullage_protocol::scrub::ScrubRequest;
 use ullage_transport::api::Api;
@@ -164,8 +165,13 @@ fn disks(api: Api<State>) -> Api<State> {
     )
 }
 
-/// Adds the routes for scrubs that the operator requests, and for the gateways' reachability reports.
+/// Adds the routes for scrubs and recoveries that the operator requests, and for the gateways' reachability reports.
 fn vendor_checks(api: Api<State>) -> Api<State> {
+    let api = leader_route(
+        api,
+        routes::RECOVERY_PAGE,
+        |metad, _context, request: RecoveryRequest| async move { metad.recovery_page(request).await }.boxed(),
+    );
     let api = leader_route(api, routes::SCRUB, |metad, _context, request: ScrubRequest| {
         async move { metad.request_scrub(request).await }.boxed()
     });

@@ -6,6 +6,7 @@ mod agent_api;
 mod backup_api;
 mod ca_api;
 mod caller;
+mod extension;
 mod forward;
 mod gateway_api;
 mod join;
@@ -37,6 +38,9 @@ const VENDOR_LIST_CALL_BYTES: usize = 512 * 1024;
 const VENDOR_CALL_BYTES: usize = 256 * 1024;
 /// The size limit of a vendor's heartbeat, which has up to `limits::COPIES_PER_REPORT` copies of each kind.
 const REPORT_BYTES: usize = 12 * 1024 * 1024;
+/// The size limit of a vendor's poll, which can contain a part of a backup file.
+const BACKUP_POLL_BYTES: usize =
+    ullage_protocol::vendor_backup::TRANSFER_BYTES_MAX as usize + SMALL_CALL_BYTES;
 
 // Metadata nodes are included because they forward calls on behalf of gateways and vendors.
 const GATEWAYS: Callers = Callers::GATEWAY.and(Callers::METAD);
@@ -61,6 +65,7 @@ pub const ROUTES: &[Route] = &[
     route(routes::MEMBERS, GATEWAYS, SMALL_CALL_BYTES),
     route(routes::INVITE, GATEWAYS, SMALL_CALL_BYTES),
     route(routes::REPAIR_STATUS, GATEWAYS, SMALL_CALL_BYTES),
+    route(routes::RECOVERY_PAGE, GATEWAYS, SMALL_CALL_BYTES),
     route(routes::SCRUB, GATEWAYS, SMALL_CALL_BYTES),
     route(routes::REACHABILITY, GATEWAYS, COMMAND_CALL_BYTES),
     route(routes::MACHINE_REPORT, GATEWAYS, VENDOR_LIST_CALL_BYTES),
@@ -69,9 +74,11 @@ pub const ROUTES: &[Route] = &[
     route(routes::BACKUP_LOG, Callers::GATEWAY, SMALL_CALL_BYTES),
     route(routes::ENROL, Callers::ANYONE, VENDOR_CALL_BYTES),
     route(routes::JOIN, Callers::ANYONE, SMALL_CALL_BYTES),
+    route(routes::EXTEND_CERTIFICATE, Callers::ANYONE, SMALL_CALL_BYTES),
     route(routes::REGISTER, VENDORS, VENDOR_CALL_BYTES),
     route(routes::HEARTBEAT, VENDORS, REPORT_BYTES),
     route(routes::EVALUATE_COPIES, Callers::VENDOR, SMALL_CALL_BYTES),
+    route(routes::BACKUP_POLL, Callers::VENDOR, BACKUP_POLL_BYTES),
     route(routes::COMPARE, Callers::VENDOR, SMALL_CALL_BYTES),
     route(routes::OFFER, VENDORS, VENDOR_CALL_BYTES),
     route(routes::OWN_STATUS, VENDORS, SMALL_CALL_BYTES),
@@ -125,7 +132,7 @@ pub fn router(metad: &Arc<Metad>, metrics: CallMetrics) -> Router {
     let services = join::add(backup_api::add(agent_api::add(gateway_api::add(Api::new(
         state.clone(),
     )))));
-    let services = owner_api::add(ca_api::add(services))
+    let services = owner_api::add(ca_api::add(extension::add(services)))
         .into_router()
         .layer(from_fn_with_state(Arc::clone(&state.admission), admission::admit));
     // Raft's routes bypass admission control, so that they never wait behind other calls.

@@ -519,7 +519,10 @@ fn adds_data(command: &SessionCommand) -> bool {
 
 /// Whether the command may have added replaced, deleted or aborted data to the garbage queue.
 fn may_create_garbage(reply: &Reply) -> bool {
-    matches!(reply, Reply::Stored { .. } | Reply::Deleted { .. } | Reply::Recovered(_) | Reply::Done)
+    matches!(
+        reply,
+        Reply::Stored { .. } | Reply::Deleted { .. } | Reply::Recovered(_) | Reply::Done
+    )
 }
 
 pub(super) fn invalid(message: &str) -> MetadError {

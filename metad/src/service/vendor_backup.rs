@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
+use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::{placement, query, retained, vendor_backup};
 use ullage_model::ids::VendorId;
 use ullage_model::rejection::Rejection;
@@ -26,6 +27,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// While this exists, the leader that returned it deletes no backup file.
 #[derive(Debug)]
 pub struct BackupPin {
+    pub holders: Vec<VendorId>,
     _reader: Arc<()>,
 }
 
@@ -35,23 +37,29 @@ impl Metad {
     /// # Errors
     /// `Refused` if the backup is disabled. Also fails on a follower, and after a timeout.
     pub async fn flush_vendor_backup(&self) -> Result<(), MetadError> {
-        self.pin_vendor_backup().await.map(drop)
+        self.pin_vendor_backup(WallTime(u64::MAX)).await.map(drop)
     }
 
-    /// Like [`Metad::flush_vendor_backup`], and keeps all files for a reader.
+    /// Like [`Metad::flush_vendor_backup`], and keeps all files for a reader. Does not wait if the files reach beyond `until`.
     ///
     /// # Errors
     /// The same.
-    pub async fn pin_vendor_backup(&self) -> Result<BackupPin, MetadError> {
+    pub async fn pin_vendor_backup(&self, until: WallTime) -> Result<BackupPin, MetadError> {
         let leadership = self.leading().await?;
-        if !vendor_backup::get(&**self.stale()).map_err(unavailable)?.enabled {
+        let row = vendor_backup::get(&**self.stale()).map_err(unavailable)?;
+        if !row.enabled {
             return Err(MetadError::Refused(Rejection::Invalid(
                 "the metadata is not backed up to the vendors; run `ullage admin backup enable` to keep its history from now on".to_owned(),
             )));
         }
         let pin = BackupPin {
+            holders: row.holders.all().collect(),
             _reader: Arc::clone(&leadership.backup.pins),
         };
+        let files = vendor_backup::files(&**self.stale()).map_err(unavailable)?;
+        if files.iter().any(|file| file.until > until) {
+            return Ok(pin);
+        }
         let index = applied_position(&self.stale().snapshot())?.index;
         leadership
             .backup

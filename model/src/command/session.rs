@@ -12,7 +12,7 @@ use crate::fat::rows::ChunkNote;
 use crate::ids::{BlobId, BucketId, LeaseId, ReservationId, UploadRef, UserId, VendorId, VersionName};
 use crate::levels::{
     ADMIN_LEVEL, CHECKOUT_LEVEL, ERASURE_LEVEL, FEATURES_LEVEL, LEDGER_LEVEL, LIMITS_LEVEL, NOTES_LEVEL,
-    RESERVATION_LEVEL,
+    RECOVERY_LEVEL, RESERVATION_LEVEL,
 };
 use crate::namespace::edit::EditCommand;
 use crate::namespace::encryption::EncryptionCommand;
@@ -22,6 +22,7 @@ use crate::namespace::import::ImportCommand;
 use crate::namespace::lifecycle::LifecycleCommand;
 use crate::namespace::lock::LockCommand;
 use crate::namespace::outbox::OutboxCommand;
+use crate::namespace::recovery::RecoveryCommand;
 use crate::namespace::reports::ReportsCommand;
 use crate::namespace::request::{
     Actor, BucketRef, CheckOut, CompleteSlice, CompleteUpload, CopyObject, CopyPart, CopySource,
@@ -239,6 +240,8 @@ pub enum SessionCommand {
     Conversion(Box<ConversionCommand>),
     /// Commands for imports from other stores.
     Import(Box<ImportCommand>),
+    /// Recovers deleted and overwritten objects. Requires format level 8.
+    Recovery(Box<RecoveryCommand>),
 }
 
 impl SessionCommand {
@@ -273,8 +276,12 @@ impl SessionCommand {
             | Self::Outbox(_)
             | Self::Reports(_) => FEATURES_LEVEL,
             Self::RecordKeyUses(_) => LIMITS_LEVEL,
+            Self::Recovery(_) => RECOVERY_LEVEL,
             Self::Limits(command) => command.level(),
             Self::Import(command) => command.level(),
+            Self::Admin(command) if matches!(**command, AdminCommand::DeleteLost(_)) => {
+                crate::levels::RESTORE_CHECK_LEVEL
+            }
             Self::Admin(_) => ADMIN_LEVEL,
             Self::SetBucketDocument { kind, .. } => kind.level(),
             Self::FinalizeObject(finalize) => checksum_level(&finalize.checksum)

@@ -1,8 +1,9 @@
 //! Row keys for the FAT's columns. Numbers are big-endian, so that byte order matches numeric order.
 
+use crate::checksum::Etag;
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::fat::rows::{CheckoutId, ChunkLocation, Health, HistorySubject};
-use crate::ids::{BlobId, CopyId, LeaseId, ManifestId, SessionId, VendorId};
+use crate::ids::{BlobId, CopyId, LeaseId, ManifestId, SessionId, VendorId, VersionId};
 use crate::signature::PublicKey;
 use bytes::Bytes;
 
@@ -211,6 +212,20 @@ pub fn checkout(id: CheckoutId) -> Bytes {
 #[must_use]
 pub fn checkout_since(since: ClusterTime, id: CheckoutId) -> Bytes {
     join(&[CHECKOUTS_SINCE, &since.0.to_be_bytes(), &id.0.to_be_bytes()])
+}
+
+/// `Column::Blobs`: `tv`, bucket name, ETag. The prefix of [`checked_out`].
+pub(crate) fn checked_out_content(bucket: &str, etag: Etag) -> Bytes {
+    join(&[b"tv", bucket.as_bytes(), b"/", etag.to_string().as_bytes(), b"/"])
+}
+
+/// `Column::Blobs`: [`checked_out_content`], then the version. The value is empty.
+pub(crate) fn checked_out(content: &[u8], version: VersionId) -> Bytes {
+    join(&[
+        content,
+        &version.order.to_be_bytes(),
+        &version.random.to_be_bytes(),
+    ])
 }
 
 /// `Column::Blobs`: `tb` then the blob; the value is the id of the checkout that is deleting it, 16 bytes.

@@ -26,6 +26,12 @@ pub struct NewBucket<'a> {
 /// Creates a bucket. Rejects with `BucketExists` if the name is taken, or with `TooManyBuckets` at the user's
 /// or account's limit.
 pub fn create(step: &mut Step<'_>, actor: Actor, new: &NewBucket<'_>) -> Result<Reply, TransitionError> {
+    check_lengths(new)?;
+    revalidate::check_actor(step, actor)?;
+    insert(step, actor.user, new).map(|row| Reply::Bucket(row.bucket))
+}
+
+pub(super) fn check_lengths(new: &NewBucket<'_>) -> Result<(), TransitionError> {
     let NewBucket { name, region, .. } = *new;
     if !(1..=BUCKET_NAME_BYTES_MAX).contains(&name.len()) {
         return Err(ObjectReason::BucketNameLength { bytes: name.len() }.into());
@@ -34,7 +40,16 @@ pub fn create(step: &mut Step<'_>, actor: Actor, new: &NewBucket<'_>) -> Result<
     if region.len() > NAME_BYTES_MAX {
         return Err(ObjectReason::RegionLength { bytes: region.len() }.into());
     }
-    revalidate::check_actor(step, actor)?;
+    Ok(())
+}
+
+/// Like [`create`], but does not check the lengths or the creator.
+pub(super) fn insert(
+    step: &mut Step<'_>,
+    creator: UserId,
+    new: &NewBucket<'_>,
+) -> Result<BucketRow, TransitionError> {
+    let NewBucket { name, region, .. } = *new;
     if let Some(existing) = by_name(step, name)? {
         return Err(Rejection::BucketExists {
             bucket: existing.bucket,
@@ -42,8 +57,8 @@ pub fn create(step: &mut Step<'_>, actor: Actor, new: &NewBucket<'_>) -> Result<
         }
         .into());
     }
-    let created_count = count_by_creator(step, actor.user)?;
-    let counted_toward_limit = match limited_account(step.level, actor.user) {
+    let created_count = count_by_creator(step, creator)?;
+    let counted_toward_limit = match limited_account(step.level, creator) {
         Some(account) => count_in_account(step, account)?,
         None => created_count,
     };
@@ -54,7 +69,7 @@ pub fn create(step: &mut Step<'_>, actor: Actor, new: &NewBucket<'_>) -> Result<
     let row = BucketRow {
         bucket,
         name: name.to_owned(),
-        creator: actor.user,
+        creator,
         created: new.now,
         region: region.to_owned(),
         versioning: Versioning::Off,
@@ -73,8 +88,8 @@ pub fn create(step: &mut Step<'_>, actor: Actor, new: &NewBucket<'_>) -> Result<
         keys::bucket_usage(bucket),
         &BucketUsageRow::default(),
     );
-    set_count(step, actor.user, created_count + 1);
-    Ok(Reply::Bucket(bucket))
+    set_count(step, creator, created_count + 1);
+    Ok(row)
 }
 
 /// Sets the bucket's versioning state. Once enabled, versioning can be suspended but not turned off.

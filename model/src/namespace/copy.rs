@@ -2,13 +2,15 @@
 //! last reference is dropped. No data is read or transferred.
 
 use crate::ids::{BucketId, VersionId};
+use crate::levels::RECOVERY_LEVEL;
 use crate::namespace::request::{CopyObject, CopySource};
 use crate::namespace::rows::{Content, VersionEntry, VersionLabel, VersionRow};
 use crate::namespace::successor::Target;
-use crate::namespace::{blob, bounds, refcount, revalidate, version};
+use crate::namespace::{blob, bounds, keys, refcount, revalidate, version};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
+use crate::store::{Column, Read as _};
 
 /// Creates a version of the target key that references the data of the source version that the gateway read.
 /// The version that it replaces is queued for garbage collection in the same command.
@@ -118,14 +120,28 @@ pub(crate) fn share_own(
     source: &VersionRow,
 ) -> Result<(), TransitionError> {
     let extent = match &source.content {
-        Content::Single(extent) => extent,
+        Content::Single(extent) => {
+            refcount::share(step, extent)?;
+            extent
+        }
+        // After a recovery several versions can hold the same blob, and another one may have shared it.
+        Content::Held(extent, _)
+            if step.level >= RECOVERY_LEVEL
+                && step
+                    .get(Column::Blobs, &keys::shared_blob(extent.blob))?
+                    .is_some() =>
+        {
+            refcount::add_blob_reference(step, extent.blob)?;
+            refcount::free_inline_space(step, extent.blob_bytes)?;
+            extent
+        }
         Content::Held(extent, sealed) => {
             blob::put_inline(step, extent.blob, sealed)?;
+            refcount::share(step, extent)?;
             extent
         }
         Content::Empty | Content::Manifest(_) | Content::Shared(_) => return Ok(()),
     };
-    refcount::share(step, extent)?;
     let shared = VersionRow {
         content: Content::Shared(extent.clone()),
         ..source.clone()

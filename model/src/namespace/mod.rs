@@ -23,7 +23,7 @@
 //! - The blob of a single extent belongs exclusively to its version.
 //! - A shared blob counts references from parts, extents and versions, and a manifest counts references from
 //!   versions.
-//! - A reference count that has reached 0 stays at 0.
+//! - A reference count that has reached 0 stays at 0, unless [`recovery`] revives a retained blob.
 //! - Bucket usage and the total of inline bytes are exact.
 //! - Every chunk either has an owner or is garbage.
 
@@ -58,6 +58,7 @@ pub mod objects;
 pub mod outbox;
 pub mod parts;
 pub mod query;
+pub mod recovery;
 pub mod refcount;
 pub mod reports;
 pub mod request;

@@ -24,6 +24,7 @@ use crate::namespace::import::ImportCommand;
 use crate::namespace::lifecycle::{BucketLifecycle, LifecycleCommand};
 use crate::namespace::lock::{BucketLock, ChangeLock, LockCommand};
 use crate::namespace::outbox::OutboxCommand;
+use crate::namespace::recovery::{Batch, RecoveredBucket, RecoveryCommand};
 use crate::namespace::reports::{ReportsCommand, SetConfiguration};
 use crate::namespace::request::{
     Actor, BucketRef, CheckOut, CompleteSlice, CompleteUpload, CopyObject, CopyPart, DeleteObject,
@@ -34,6 +35,7 @@ use crate::namespace::rows::{
     WrappedKey,
 };
 use crate::namespace::tenant_limits::LimitsCommand;
+use crate::recovery_outcome::Outcome;
 use crate::reply::{IdentityReply, Reply, ReportsReply};
 use bytes::Bytes;
 
@@ -177,6 +179,18 @@ requests! {
     /// Returns whether more steps are needed.
     DeleteClass(name: String) -> bool = Progress { more } => more;
     DeleteUser(user: UserId) -> () = Done => ();
+    /// Returns whether the version was deleted.
+    DeleteLost(version: crate::admin::lost_objects::LostVersion) -> bool =
+        Done => false,
+        Deleted { existed, .. } => existed;
+}
+
+requests! {
+    mod recovery_command: RecoveryCommand in SessionCommand, it => SessionCommand::Recovery(Box::new(it));
+    returns Reply, it => it;
+
+    CreateBucket(bucket: RecoveredBucket) -> () = Done => ();
+    Write(batch: Batch) -> Vec<Outcome> = Recovered(it) => it;
 }
 
 requests! {

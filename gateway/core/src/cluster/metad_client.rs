@@ -24,6 +24,7 @@ use ullage_protocol::metad::{
     ResolveRequest, StatusReply, SubmitReply, SubmitRequest,
 };
 use ullage_protocol::reachability::ReachabilityReport;
+use ullage_protocol::recovery::{RecoveryRequest, RecoveryResponse};
 use ullage_protocol::repair::RepairStatusReply;
 use ullage_protocol::scrub::{ScrubRequest, ScrubResponse};
 
@@ -74,6 +75,8 @@ pub trait MetadClient: Send + Sync + fmt::Debug {
     }
     /// Starts a scrub of all devices of a vendor.
     fn request_scrub(&self, request: ScrubRequest) -> MetadFuture<'_, ScrubResponse>;
+    /// Returns the next step of a bucket's recovery.
+    fn recovery_page(&self, request: RecoveryRequest) -> MetadFuture<'_, RecoveryResponse>;
     /// Reports which vendors this gateway can connect to. A gateway without a network has nothing to report.
     fn report_reachability(&self, _report: ReachabilityReport) -> MetadFuture<'_, ()> {
         Box::pin(std::future::ready(Ok(())))

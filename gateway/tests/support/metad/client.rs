@@ -27,6 +27,7 @@ use ullage_protocol::metad::{
     ProvisionalFat, QueryReply, RenewSessionReply, RenewSessionRequest, ReportDamagedRequest, ReserveRequest,
     ResolveRequest, StatusReply, SubmitReply, SubmitRequest,
 };
+use ullage_protocol::recovery::{RecoveryRequest, RecoveryResponse};
 use ullage_protocol::repair::RepairStatusReply;
 use ullage_protocol::scrub::{ScrubRequest, ScrubResponse};
 
@@ -175,6 +176,10 @@ impl MetadClient for Metad {
             }
             Ok(reply)
         })
+    }
+
+    fn recovery_page(&self, request: RecoveryRequest) -> MetadFuture<'_, RecoveryResponse> {
+        self.service.recovery_page(request)
     }
 
     fn request_scrub(&self, request: ScrubRequest) -> MetadFuture<'_, ScrubResponse> {

@@ -4,20 +4,20 @@ use super::{clear_keeping_content, unversioned};
 use crate::cluster_time::WallTime;
 use crate::codec::encode_at;
 use crate::ids::VersionId;
-use crate::levels::FEATURES_LEVEL;
+use crate::levels::{FEATURES_LEVEL, RECOVERY_LEVEL};
 use crate::limits::ROWS_PER_COMMAND;
 use crate::namespace::outbox::{self, Event};
 use crate::namespace::request::{Actor, BucketRef};
 use crate::namespace::rows::{BucketRow, Content, LiveRow, VersionEntry, VersionRow};
 use crate::namespace::successor::Target;
-use crate::namespace::{bounds, keys, version};
+use crate::namespace::{bounds, keys, refcount, version};
 use crate::rejection::{EditProblem, Rejection};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, KeyRange};
 use serde::{Deserialize, Serialize};
 
-/// The maximum number of objects in one rename. With lifecycle rules and events, each object changes up to 15
+/// The maximum number of objects in one rename. With lifecycle rules and events, each object changes up to 16
 /// of the `limits::ROWS_PER_COMMAND` rows.
 pub const RENAMES_MAX: usize = 200;
 
@@ -109,6 +109,13 @@ fn rename_one(
     };
     row.metadata
         .change_extras(|it| (it.renamed_by, it.replication) = (request.request, None));
+    // A recovery of the old key could not find the exclusive owner of the blob.
+    if step.level >= RECOVERY_LEVEL
+        && let Content::Single(extent) = &row.content
+    {
+        refcount::share(step, extent)?;
+        row.content = Content::Shared(extent.clone());
+    }
     target.clear_all(step)?.put(step, row)?;
 
     for (key, event) in [(&object.from, Event::Delete), (&object.to, Event::Copy)] {

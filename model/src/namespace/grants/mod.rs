@@ -24,7 +24,7 @@ use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 use bytes::Bytes;
 
-fn bucket_key(bucket: BucketId) -> Bytes {
+pub(super) fn bucket_key(bucket: BucketId) -> Bytes {
     [b"Gb".as_slice(), &bucket.0.to_be_bytes()].concat().into()
 }
 

@@ -24,7 +24,7 @@ pub(crate) fn has_key(rows: &dyn Read, bucket: BucketId, key: &str) -> Result<bo
     Ok(!rows.rows::<VersionId>(Column::Uploads, &range, 1)?.is_empty())
 }
 
-pub(super) fn insert(
+pub(crate) fn insert(
     step: &mut Step<'_>,
     bucket: BucketId,
     key: &str,

@@ -5,6 +5,7 @@
 use super::evaluate::RuleEvaluator;
 use super::has_rules;
 use super::queue::{self, Task, VersionRef};
+use super::rules::Subject;
 pub(crate) use super::transition::inherit;
 use crate::ids::{BucketId, VersionId};
 use crate::namespace::rows::{UploadRow, VersionEntry, VersionRow};
@@ -106,6 +107,33 @@ pub(crate) fn reschedule_newest(step: &mut Step<'_>, bucket: BucketId, key: &str
         None => version::newest(step, bucket, key, None)?,
     };
     newest.map_or(Ok(()), |it| entry(step, &evaluator, key, &it))
+}
+
+/// Returns whether the rules would expire `row` at once if it were stored.
+pub(crate) fn is_expired(
+    step: &Step<'_>,
+    bucket: BucketId,
+    key: &str,
+    row: &VersionRow,
+    is_current: bool,
+) -> Result<bool, StoreError> {
+    let Some(evaluator) = RuleEvaluator::of(step, bucket)? else {
+        return Ok(false);
+    };
+    let expires = match is_current {
+        true => evaluator
+            .rules
+            .expiration(Subject::of(key, row), evaluator.clock.day)
+            .map(|(due, _)| due),
+        false => evaluator.object(step, key, row)?.expires,
+    };
+    Ok(expires.is_some_and(|due| due <= evaluator.clock.leader))
+}
+
+/// Returns how many different numbers of noncurrent versions the rules for `key` retain: 0 if none acts on such versions.
+pub(crate) fn noncurrent_limits(step: &Step<'_>, bucket: BucketId, key: &str) -> Result<usize, StoreError> {
+    let evaluator = RuleEvaluator::of(step, bucket)?;
+    Ok(evaluator.map_or(0, |it| it.retained_counts(key).collect::<BTreeSet<_>>().len()))
 }
 
 pub(crate) fn upload_created(step: &mut Step<'_>, row: &UploadRow) -> Result<(), StoreError> {

@@ -164,7 +164,7 @@ pub(super) fn notification(rows: &dyn Read, bucket: BucketId) -> Result<Vec<Noti
 }
 
 /// Returns the bucket's enabled replication rules.
-pub(super) fn replication(rows: &dyn Read, bucket: BucketId) -> Result<Vec<ReplicationRule>, StoreError> {
+pub(crate) fn replication(rows: &dyn Read, bucket: BucketId) -> Result<Vec<ReplicationRule>, StoreError> {
     match rows.row(Column::Buckets, &keys::configuration(bucket, Replication))? {
         Some(Rules::Replication(rules)) => Ok(rules.into_iter().filter(|rule| rule.is_enabled).collect()),
         _ => Ok(Vec::new()),

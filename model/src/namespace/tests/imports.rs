@@ -31,7 +31,7 @@ fn claim(world: &mut World) -> Run {
 }
 
 /// Starts an import, and returns the command that adopts the world's bucket.
-fn start(world: &mut World) -> (Run, SessionCommand) {
+pub(super) fn start(world: &mut World) -> (Run, SessionCommand) {
     world.set_versioning(Versioning::Enabled);
     world.done(command(ImportCommand::Start(ImportRow {
         name: "old".into(),

@@ -1,8 +1,12 @@
 //! Finding objects that have a chunk with no readable copy.
 
 use super::world::{CHUNK, World};
-use crate::command::Command;
+use crate::admin::AdminCommand;
+use crate::admin::lost_objects::LostVersion;
+use crate::cluster_time::WallTime;
+use crate::command::{Command, SessionCommand};
 use crate::fat::damage::DamagedCopy;
+use crate::fat::restore::{self, RestoreOrigin};
 use crate::fat::rows::ChunkLocation;
 use crate::ids::{CopyId, VendorId};
 use crate::namespace::rows::Versioning;
@@ -11,7 +15,7 @@ use crate::reply::Reply;
 use crate::store::Column;
 
 /// Reports all copies of chunk `index` of the `nth` stored blob as lost.
-fn lose(world: &mut World, nth: u64, index: u32) {
+pub(super) fn lose(world: &mut World, nth: u64, index: u32) {
     for vendor in (1..=3).map(VendorId) {
         let (copies, _) = crate::fat::query::copies(&world.rows, vendor, None, usize::MAX).expect("readable");
         let here = |place: &ChunkLocation| place.blob.counter == nth && place.index == index;
@@ -58,7 +62,7 @@ fn lists_exactly_the_objects_with_lost_chunks() {
         .collect();
     world.complete("parts", upload, &parts, 1);
     let copy = world.copy("broken", "copy");
-    world.stored(crate::command::SessionCommand::CopyObject(copy));
+    world.stored(SessionCommand::CopyObject(copy));
     assert_eq!(lost(&world, 9), ["first/broken", "first/copy"]);
     let last = world.blob().counter - 1;
     lose(&mut world, last, 1);
@@ -77,4 +81,31 @@ fn lists_exactly_the_objects_with_lost_chunks() {
         "the noncurrent version should still be listed"
     );
     assert!(world.count(Column::Chunks) > 0);
+}
+
+#[test]
+fn deletes_a_lost_version_only_after_the_check_and_never_its_successor() {
+    let delete = |world: &mut World, key: &str, version| {
+        let command = AdminCommand::DeleteLost(LostVersion {
+            bucket: "first".to_owned(),
+            key: key.to_owned(),
+            version,
+            now: WallTime(1),
+        });
+        world.submit(SessionCommand::Admin(Box::new(command)));
+        world.object(key).is_none()
+    };
+    let mut world = World::upgraded();
+    let replaced = world.put("again", 1, CHUNK);
+    let broken = world.put("broken", 2, 2 * CHUNK);
+    lose(&mut world, 1, 0);
+    lose(&mut world, 2, 1);
+    let intact = world.put("again", 1, CHUNK);
+    let changes = restore::record(&world.rows, RestoreOrigin::default()).expect("readable");
+    world.rows.apply(changes);
+    assert!(!delete(&mut world, "broken", broken));
+    assert_eq!(world.run(&Command::FinishRestoreCheck), Reply::Done);
+    assert!(!delete(&mut world, "again", replaced));
+    assert!(!delete(&mut world, "again", intact));
+    assert!(delete(&mut world, "broken", broken));
 }

@@ -29,6 +29,7 @@ use ullage_protocol::metad::{
     SubmitManyRequest, SubmitReply, SubmitRequest, SubmitResult,
 };
 use ullage_protocol::reachability::ReachabilityReport;
+use ullage_protocol::recovery::{RecoveryRequest, RecoveryResponse};
 use ullage_protocol::repair::RepairStatusReply;
 use ullage_protocol::routes;
 use ullage_protocol::scrub::{ScrubRequest, ScrubResponse};
@@ -347,6 +348,14 @@ impl MetadClient for NetworkMetad {
 
     fn list_disks(&self) -> MetadFuture<'_, DiskList> {
         async move { self.call(routes::LIST_DISKS, &EmptyMessage, METAD_TIMEOUT).await }.boxed()
+    }
+
+    fn recovery_page(&self, request: RecoveryRequest) -> MetadFuture<'_, RecoveryResponse> {
+        async move {
+            self.call(routes::RECOVERY_PAGE, &request, METAD_ALLOCATE_TIMEOUT)
+                .await
+        }
+        .boxed()
     }
 
     fn request_scrub(&self, request: ScrubRequest) -> MetadFuture<'_, ScrubResponse> {

@@ -1,0 +1,223 @@
+//! `ullage admin bucket recover`. The list of objects can be as long as the bucket, so it is printed as it arrives, also as JSON.
+
+use super::client::{AdminApiError, Client};
+use super::print::{self, Printer};
+use crate::escape;
+use crate::progress::{Measure, Progress};
+use anyhow::ensure;
+use clap::Args;
+use serde_json::json;
+use std::time::{Duration, Instant};
+use ullage_admin_api::recovery::{RecoverBucket, RecoveryOptions, RecoveryStep};
+use ullage_model::units::format_bytes;
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// How long the store may be unavailable, as during a leader change or a restart of the gateway.
+const UNAVAILABLE_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Options of `ullage admin bucket recover`.
+#[derive(Debug, Args)]
+pub(super) struct Recover {
+    /// The bucket's name. It may have been deleted.
+    bucket: String,
+    /// A time at which the objects still existed, such as 2026-12-20T14:00:00Z or "10m ago". A time without a zone is in UTC.
+    #[arg(long, value_name = "TIME")]
+    at: String,
+    /// Recover only the keys that start with this [default: all keys].
+    #[arg(long)]
+    prefix: Option<String>,
+    /// Recover into a new bucket, which only the root keys can read at first [default: the same bucket].
+    #[arg(long, value_name = "NEW")]
+    to: Option<String>,
+    /// List what would be recovered, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Also replace objects that were written after that time.
+    #[arg(long)]
+    overwrite: bool,
+}
+
+#[derive(Default)]
+struct Totals {
+    /// The absolute time, once the first step has returned.
+    at: Option<String>,
+    created_bucket: bool,
+    recovered: u64,
+    recovered_bytes: u64,
+    unchanged: u64,
+    skipped: u64,
+    listed: u64,
+}
+
+/// Fails if any version was skipped.
+pub(super) async fn run(client: &Client, options: &Recover, out: Printer) -> anyhow::Result<()> {
+    let mut totals = Totals::default();
+    let result = run_steps(client, options, out, &mut totals).await;
+    let Some(at) = &totals.at else { return result };
+    if out.is_json() {
+        let summary = json!({
+            "at": at,
+            "finished": result.is_ok(),
+            "dry_run": options.dry_run,
+            "created_bucket": totals.created_bucket,
+            "recovered": totals.recovered,
+            "recovered_bytes": totals.recovered_bytes,
+            "unchanged": totals.unchanged,
+            "skipped": totals.skipped,
+        });
+        print::print(&format!("\n], \"summary\": {summary:#}}}\n"))?;
+    } else if result.is_ok() || totals.recovered > 0 {
+        print::print(&summary(options, at, &totals))?;
+    }
+    result.map_err(|error| {
+        error.context(format!(
+            "the recovery with --at {at} did not finish, and can be repeated"
+        ))
+    })?;
+    ensure!(
+        totals.skipped == 0,
+        "some objects were skipped: see the reasons above"
+    );
+    Ok(())
+}
+
+async fn run_steps(
+    client: &Client,
+    options: &Recover,
+    out: Printer,
+    totals: &mut Totals,
+) -> anyhow::Result<()> {
+    let mut request = RecoverBucket {
+        bucket: options.bucket.clone(),
+        body: RecoveryOptions {
+            at: options.at.clone(),
+            prefix: options.prefix.clone().unwrap_or_default(),
+            to: options.to.clone(),
+            dry_run: options.dry_run,
+            overwrite: options.overwrite,
+            cursor: None,
+        },
+    };
+    let mut progress = Progress::new("Recovering", Measure::Count("objects"));
+    loop {
+        let step = call_with_retries(client, &request, &mut progress, totals.checked()).await?;
+        progress.clear();
+        totals.add(&step, out, options)?;
+        let Some(next) = step.next else { return Ok(()) };
+        let note = match step.state.as_str() {
+            "waiting" => "waiting for another recovery to finish".to_owned(),
+            "loading" => format!(
+                "reading the metadata backup: {}, {} log segments",
+                format_bytes(step.loaded_bytes),
+                step.loaded_segments
+            ),
+            _ => format!("{} unchanged, {} skipped", totals.unchanged, totals.skipped),
+        };
+        progress.set_position_with_note(totals.checked(), &note);
+        request.body.cursor = Some(next);
+    }
+}
+
+async fn call_with_retries(
+    client: &Client,
+    request: &RecoverBucket,
+    progress: &mut Progress,
+    checked: u64,
+) -> anyhow::Result<RecoveryStep> {
+    let started = Instant::now();
+    loop {
+        let error = match client.call(request).await {
+            Ok(step) => return Ok(step),
+            Err(error) => error,
+        };
+        let is_temporary = match error.downcast_ref::<AdminApiError>() {
+            Some(refused) => matches!(refused.status.as_u16(), 502..=504),
+            // If the first request gets no response, the endpoint is probably wrong.
+            None => request.body.cursor.is_some(),
+        };
+        if !is_temporary || started.elapsed() > UNAVAILABLE_TIMEOUT {
+            return Err(error);
+        }
+        progress.set_position_with_note(checked, &format!("retrying: {error}"));
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
+impl Totals {
+    fn checked(&self) -> u64 {
+        self.recovered + self.unchanged + self.skipped
+    }
+
+    /// Counts a step, and prints the versions that it lists.
+    fn add(&mut self, step: &RecoveryStep, out: Printer, options: &Recover) -> anyhow::Result<()> {
+        if self.at.replace(step.at.clone()).is_none() {
+            // The operator needs the absolute time to repeat a command that was killed.
+            print::print(&match out.is_json() {
+                true => "{\"objects\": [".to_owned(),
+                false => {
+                    escape::line(&format!(
+                        "Comparing with bucket {} as it was at {}.",
+                        options.bucket, step.at
+                    )) + "\n"
+                }
+            })?;
+        }
+        self.created_bucket |= step.created_bucket;
+        self.recovered += step.recovered;
+        self.recovered_bytes = self.recovered_bytes.saturating_add(step.recovered_bytes);
+        self.unchanged += step.unchanged;
+        self.skipped += step.skipped.len() as u64;
+        let recoverable = step
+            .recoverable
+            .iter()
+            .map(|it| (&it.key, &it.version, "recoverable", "would be recovered"));
+        let skipped = step
+            .skipped
+            .iter()
+            .map(|it| (&it.key, &it.version, it.reason.as_str(), it.message.as_str()));
+        for (key, version, result, message) in recoverable.chain(skipped) {
+            let line = if out.is_json() {
+                let separator = if self.listed == 0 { "" } else { "," };
+                let entry = json!({"key": key, "version": version, "result": result, "message": message});
+                format!("{separator}\n  {entry}")
+            } else {
+                let version = if version == "null" {
+                    String::new()
+                } else {
+                    format!(" (version {version})")
+                };
+                escape::line(&format!("{result:<12} {key}{version}: {message}")) + "\n"
+            };
+            print::print(&line)?;
+            self.listed += 1;
+        }
+        Ok(())
+    }
+}
+
+fn summary(options: &Recover, at: &str, totals: &Totals) -> String {
+    let Totals {
+        recovered,
+        unchanged,
+        skipped,
+        ..
+    } = totals;
+    let destination = options.to.as_ref().unwrap_or(&options.bucket);
+    let verb = if options.dry_run {
+        "Would recover"
+    } else {
+        "Recovered"
+    };
+    let noun = if *recovered == 1 { "object" } else { "objects" };
+    let bytes = format_bytes(totals.recovered_bytes);
+    let advice = if *destination != options.bucket && !options.dry_run {
+        "Only the root keys can use this bucket until its bucket policy is replaced or deleted.\n"
+    } else if totals.created_bucket {
+        "The bucket was created again, with public access blocked. Its lifecycle, replication, notification, inventory and logging settings were not restored.\n"
+    } else {
+        ""
+    };
+    format!(
+        "{verb} {recovered} {noun} ({bytes}) from {at} into bucket {destination}; {unchanged} unchanged, {skipped} skipped.\n{advice}"
+    )
+}

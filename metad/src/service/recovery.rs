@@ -1,0 +1,235 @@
+//! The leader's part of `bucket recover`: it replays the vendors' backup into a scratch database, and plans pages from it.
+//!
+//! Requests only name the time that they need. One background task loads that state, holds the expiry of deleted data while it
+//! is in use, and deletes it when it is idle, the disk gets full or the leadership ends. The next leader simply loads it again.
+
+use super::unavailable;
+use crate::node::Metad;
+use crate::node::scratch::{Scratch, ScratchState};
+use crate::raft::Replayed;
+use crate::store::Seed;
+use futures::future::BoxFuture;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use ullage_model::cluster_time::WallTime;
+use ullage_model::command::Command;
+use ullage_model::fat::query;
+use ullage_model::fat::retained::RetainedCommand;
+use ullage_model::limits::CHECKOUT_KEPT_MS;
+use ullage_model::namespace::recovery::{self, Past, Plan, PlanError};
+use ullage_protocol::metad::MetadError;
+use ullage_protocol::recovery::{Preparation, RecoveryRequest, RecoveryResponse};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// A recovery that has sent no request for this long was interrupted, and another one may take the database.
+const ACTIVE_TIMEOUT: Duration = Duration::from_secs(15);
+/// The database is kept this long after the last request, so that the run after a dry run does not load it again.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
+const HOLD_INTERVAL: Duration = Duration::from_secs(10);
+/// Long enough to span an election.
+const HOLD_TTL_MS: u64 = 60_000;
+const NOT_STARTED: Preparation = Preparation::Loading {
+    bytes: 0,
+    segments: 0,
+};
+const NO_SPACE: &str = "the leader's metadata disk has too little free space for a temporary copy of the metadata; free some space there, and run the command again";
+
+impl Metad {
+    /// Returns the next step of a bucket's recovery. It changes no object.
+    ///
+    /// # Errors
+    /// Fails if this node is not the leader, or the backup to the vendors is disabled or cannot be brought up to date.
+    pub fn recovery_page(
+        &self,
+        request: RecoveryRequest,
+    ) -> BoxFuture<'_, Result<RecoveryResponse, MetadError>> {
+        Box::pin(async move {
+            self.leading().await?;
+            self.check_history().await?;
+            let at = request.at;
+            if let Some(reason) = self.unrecoverable_time(at)? {
+                return Ok(RecoveryResponse::Failed(reason.to_owned()));
+            }
+            let (seed, index) = match self.use_scratch(at) {
+                ScratchState::Requested => return Ok(RecoveryResponse::NotReady(NOT_STARTED)),
+                ScratchState::Loading(progress) => return Ok(RecoveryResponse::NotReady(progress)),
+                ScratchState::Failed(result) => return result,
+                ScratchState::Ready { seed, index } => (seed, index),
+            };
+            let live = self.reads.linearizable().await?;
+            let permit = self.long_query()?;
+            let now = self.clock().wall();
+            let work = move || {
+                let past = Past {
+                    rows: seed.rows(),
+                    index,
+                };
+                let planned = recovery::plan(past, &live.snapshot(), &request, now);
+                drop(permit);
+                planned
+            };
+            let planned = self.run_blocking(work).await?;
+            if planned.is_err() || matches!(&planned, Ok(Plan::Page(page)) if page.next.is_none()) {
+                self.update_scratch(at, |scratch| scratch.is_finished = true);
+            }
+            match planned {
+                Ok(plan) => Ok(RecoveryResponse::Plan(plan)),
+                Err(PlanError::Store(error)) => Err(unavailable(error)),
+                Err(error) => Ok(RecoveryResponse::Failed(error.to_string())),
+            }
+        })
+    }
+
+    /// In both cases the store cannot know which objects were checked out since.
+    fn unrecoverable_time(&self, at: WallTime) -> Result<Option<&'static str>, MetadError> {
+        let founded = query::incarnation(&**self.stale()).map_err(unavailable)?.founded;
+        Ok(if at.0 < founded {
+            Some(
+                "that time is before the store was last restored; choose a later time, or restore the whole store again with restore_until",
+            )
+        } else if at.0.saturating_add(CHECKOUT_KEPT_MS) < self.clock().wall().0 {
+            Some("that time is more than 30 days ago; choose a later time")
+        } else {
+            None
+        })
+    }
+
+    /// Returns the state of the database for `at`, and requests it if the node has no other in use.
+    fn use_scratch(&self, at: WallTime) -> ScratchState {
+        let mut slot = self.scratch.lock();
+        let state = match slot.as_ref() {
+            Some(scratch) if scratch.at == at => scratch.state.clone(),
+            Some(other) if is_active(other) => return ScratchState::Loading(Preparation::Waiting),
+            _ => {
+                self.scratch_requested.notify_one();
+                ScratchState::Requested
+            }
+        };
+        *slot = (!matches!(state, ScratchState::Failed(_))).then(|| Scratch {
+            at,
+            used: Instant::now(),
+            is_finished: false,
+            state: state.clone(),
+        });
+        state
+    }
+
+    /// Does nothing if another request has replaced the one that the background task is working on.
+    fn update_scratch<T>(&self, at: WallTime, update: impl FnOnce(&mut Scratch) -> T) -> Option<T> {
+        self.scratch
+            .lock()
+            .as_mut()
+            .filter(|scratch| is_taken(scratch, at))
+            .map(update)
+    }
+
+    /// The background task. It returns when the node stops.
+    pub(super) async fn keep_scratch(self: Arc<Self>) {
+        let mut stop = self.stop.subscribe();
+        tokio::select! {
+            biased;
+            _ = stop.wait_for(|stopped| *stopped) => {}
+            () = Box::pin(self.serve_scratch_requests()) => {}
+        }
+        self.scratch.lock().take();
+    }
+
+    async fn serve_scratch_requests(&self) {
+        loop {
+            self.scratch_requested.notified().await;
+            let requested = self.scratch.lock().as_mut().map(|scratch| {
+                scratch.state = ScratchState::Loading(NOT_STARTED);
+                scratch.at
+            });
+            let Some(at) = requested else { continue };
+            // This handle outlives the one in the slot, so that a request never waits for the files to be deleted.
+            let mut seed = None;
+            let load = async {
+                let state = self.load_scratch(at, &mut seed).await;
+                self.update_scratch(at, |scratch| scratch.state = state);
+                std::future::pending::<()>().await;
+            };
+            tokio::select! {
+                biased;
+                () = self.watch_scratch(at) => {}
+                () = self.hold_expiry(at) => {}
+                () = load => {}
+            }
+            if let Err(error) = self.run_blocking(move || drop(seed)).await {
+                tracing::warn!(%error, "cannot delete the scratch database of a bucket recovery");
+            }
+        }
+    }
+
+    async fn load_scratch(&self, at: WallTime, owner: &mut Option<Arc<Seed>>) -> ScratchState {
+        let pin = match self.pin_vendor_backup(at).await {
+            Ok(pin) => pin,
+            Err(error) => return ScratchState::Failed(Err(error)),
+        };
+        let mut progress = |done: &Replayed| {
+            let loading = Preparation::Loading {
+                bytes: done.full.bytes,
+                segments: done.segments,
+            };
+            self.update_scratch(at, |scratch| scratch.state = ScratchState::Loading(loading));
+        };
+        match self
+            .replay_vendor_backup(&pin.holders, at, "recover", &mut progress)
+            .await
+        {
+            Ok((seed, replayed)) => ScratchState::Ready {
+                seed: Arc::clone(owner.insert(Arc::new(seed))),
+                index: replayed.header.log_index,
+            },
+            Err(reason) => failed(format!("cannot read the metadata backup of that time: {reason}")),
+        }
+    }
+
+    /// Returns when the database is to be deleted.
+    async fn watch_scratch(&self, at: WallTime) {
+        while let Some(idle) = self.update_scratch(at, |scratch| {
+            // An operator who has fixed the cause must not get the failure of an interrupted run.
+            let has_failed = matches!(scratch.state, ScratchState::Failed(_));
+            scratch.used.elapsed() > if has_failed { ACTIVE_TIMEOUT } else { IDLE_TIMEOUT }
+        }) {
+            let is_tight = self.space().is_tight();
+            if is_tight && self.update_scratch(at, |scratch| is_active(scratch)) == Some(true) {
+                self.update_scratch(at, |scratch| scratch.state = failed(NO_SPACE.to_owned()));
+                return;
+            }
+            if idle || is_tight || self.active_leadership().is_none() {
+                self.scratch.lock().take_if(|scratch| is_taken(scratch, at));
+                return;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Never returns.
+    async fn hold_expiry(&self, at: WallTime) {
+        let hold = Command::Retained(RetainedCommand::Hold { ttl_ms: HOLD_TTL_MS });
+        loop {
+            if self.update_scratch(at, |scratch| is_active(scratch)) != Some(true) {
+                sleep(POLL_INTERVAL).await;
+                continue;
+            }
+            if let Err(error) = self.propose(&hold).await {
+                tracing::warn!(%error, "cannot pause the expiry of deleted data for a bucket recovery; retrying");
+            }
+            sleep(HOLD_INTERVAL).await;
+        }
+    }
+}
+
+fn is_active(scratch: &Scratch) -> bool {
+    !scratch.is_finished && scratch.used.elapsed() < ACTIVE_TIMEOUT
+}
+
+fn is_taken(scratch: &Scratch, at: WallTime) -> bool {
+    scratch.at == at && !matches!(scratch.state, ScratchState::Requested)
+}
+
+fn failed(message: String) -> ScratchState {
+    ScratchState::Failed(Ok(RecoveryResponse::Failed(message)))
+}

@@ -1,0 +1,30 @@
+//! The messages of `ullage admin bucket recover`. `ullage_model::namespace::recovery` explains the method.
+
+use serde::{Deserialize, Serialize};
+use ullage_model::namespace::recovery::Plan;
+pub use ullage_model::namespace::recovery::RecoveryRequest;
+
+/// The leader's response to a [`RecoveryRequest`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RecoveryResponse {
+    /// The earlier state is not available yet. The caller repeats the request.
+    NotReady(Preparation),
+    Plan(Plan),
+    /// Repeating the request does not help. The message says what does.
+    Failed(String),
+}
+
+/// How far the leader is with rebuilding the earlier state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Preparation {
+    /// A recovery to another time is using the scratch database.
+    Waiting,
+    Loading {
+        /// Of the full backup.
+        bytes: u64,
+        /// Of the log that follows it.
+        segments: u64,
+    },
+}
+
+ullage_model::codec::versioned!(RecoveryResponse);
