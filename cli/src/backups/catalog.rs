@@ -7,14 +7,12 @@ use super::prune::Retention;
 use anyhow::{Context as _, bail, ensure};
 use std::collections::BTreeSet;
 use std::fmt;
-use ullage_metad::backup::{FILE_EXTENSION, Header, LogSegment};
+use ullage_metad::backup::{CLOCK_SKEW_MS, FILE_EXTENSION, Header, LogSegment};
 use ullage_model::cluster_time::WallTime;
 use ullage_s3_protocol::time::UnixMs;
 
 pub const LOG_DIRECTORY: &str = "ullage-log/";
 const SEGMENT_EXTENSION: &str = ".ullage-log";
-/// The tolerated difference between the clocks of metadata nodes.
-const CLOCK_SKEW_MS: u64 = 5 * 60_000;
 /// A day, and two hours for a nightly backup to finish.
 const SINGLE_AGE_MAX_MS: u64 = 26 * 3_600_000;
 

@@ -10,6 +10,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::runtime::Handle;
+use ullage_metad::backup::vendors::FromVendors;
 use ullage_metad::backup::{BackupError, BackupSource, Chain, FILE_EXTENSION, LOG_TARGET, LogSegment};
 use ullage_metad::config::MetadFile;
 use ullage_model::cluster_time::WallTime;
@@ -34,6 +35,9 @@ pub fn from_settings(settings: &MetadFile) -> Result<Option<Arc<dyn BackupSource
     let until = settings.restore_until.as_deref().map(parse_time).transpose();
     let until = until.map_err(|reason| BadConfiguration(format!("restore_until: {reason}")))?;
     match settings.restore_from.clone() {
+        Some(location) if means_vendors(&location) => Ok(Some(Arc::new(FromVendors {
+            until: until.map(|until| WallTime(until.0)),
+        }))),
         Some(location) => Ok(Some(Arc::new(Source {
             location,
             until,
@@ -42,6 +46,17 @@ pub fn from_settings(settings: &MetadFile) -> Result<Option<Arc<dyn BackupSource
         None if until.is_some() => Err(BadConfiguration("restore_until needs restore_from".to_owned())),
         None => Ok(None),
     }
+}
+
+/// Earlier releases read `vendors` as a relative path, which it remains if that is a file or holds backups.
+fn means_vendors(location: &Path) -> bool {
+    let is_backup =
+        |entry: std::fs::DirEntry| FileName::parse(&entry.file_name().to_string_lossy()).is_some();
+    location.as_os_str() == FromVendors::NAME
+        && !location.is_file()
+        && !location
+            .read_dir()
+            .is_ok_and(|entries| entries.flatten().any(is_backup))
 }
 
 pub fn parse_time(text: &str) -> Result<UnixMs, String> {

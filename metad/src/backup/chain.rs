@@ -11,6 +11,11 @@ pub trait BackupSource: fmt::Debug + fmt::Display + Send + Sync {
     /// # Errors
     /// A message for the operator.
     fn open(&self) -> Result<Option<Chain>, String>;
+
+    /// Returns the settings of a restore from the vendors, which the node performs instead of calling [`Self::open`].
+    fn vendors(&self) -> Option<super::vendors::FromVendors> {
+        None
+    }
 }
 
 /// A full backup, and the log to apply to it.

@@ -10,6 +10,7 @@ mod chain;
 mod format;
 mod log_segment;
 mod read;
+pub mod vendors;
 mod write;
 
 pub use chain::{BackupSource, Chain};
@@ -21,6 +22,17 @@ pub use write::write;
 
 /// The log target for the progress of backups and restores, which is shown by default.
 pub const LOG_TARGET: &str = "ullage_backup";
+
+/// The tolerated difference between the clocks of metadata nodes.
+pub const CLOCK_SKEW_MS: u64 = 5 * 60_000;
+
+/// Formats `time` in UTC and to the millisecond, as `restore_until` accepts it.
+pub(crate) fn format_time(time: ullage_model::cluster_time::WallTime) -> String {
+    let date = i64::try_from(time.0)
+        .ok()
+        .and_then(chrono::DateTime::from_timestamp_millis);
+    date.map_or_else(|| format!("{} ms", time.0), |date| format!("{date:?}"))
+}
 
 /// The reason why a file was rejected as a backup.
 #[derive(Debug, thiserror::Error)]

@@ -10,7 +10,12 @@ use ullage_model::units::format_bytes;
 
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
     if let Some(rollback) = inputs.metad.rollback()? {
-        findings.push(rolled_back(&rollback));
+        let mut finding = rolled_back(&rollback);
+        let has_backup = &inputs.metad.vendor_backups.has_found_lost_cluster;
+        if has_backup.load(std::sync::atomic::Ordering::Relaxed) {
+            finding.next_step += " The vendors hold a backup, which `--restore-from vendors` restores.";
+        }
+        findings.push(finding);
         return Ok(());
     }
     let witnesses = inputs.leadership.witnesses.lock().vendors.clone();

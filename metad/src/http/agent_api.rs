@@ -18,6 +18,7 @@ use ullage_protocol::metad::MetadError;
 use ullage_protocol::registration::Registration;
 use ullage_protocol::repair::OfferRequest;
 use ullage_protocol::routes;
+use ullage_protocol::vendor_backup::BackupPoll;
 use ullage_transport::api::Api;
 use ullage_transport::identity::{Identity, Peer};
 
@@ -68,6 +69,19 @@ pub(super) fn add(api: Api<State>) -> Api<State> {
                 Err(refused) => Err(refused),
             };
             state.metrics.record_result(compare.path, &result);
+            result
+        }
+        .boxed()
+    });
+    let backup = route_of(routes::BACKUP_POLL);
+    let api = api.call_with(backup, move |state: State, caller, poll: BackupPoll| {
+        async move {
+            let context = CallContext::of(&caller, backup.callers);
+            let result = match context.and_then(|context| require_vendor(context, poll.vendor)) {
+                Ok(_) => state.metad.poll_backup(poll).await,
+                Err(refused) => Err(refused),
+            };
+            state.metrics.record_result(backup.path, &result);
             result
         }
         .boxed()

@@ -9,6 +9,7 @@ use super::link::{Link, LocalNode};
 use super::metrics::Metrics;
 use super::mirror::Mirrors;
 use super::restore::RestoredState;
+use super::restore_formation::PendingRestore;
 use super::rounds::ReadIndexRounds;
 use super::snapshot_receiver::SnapshotReceiveSlot;
 use super::state_machine::StateMachine;
@@ -49,6 +50,8 @@ pub(super) struct Core {
     pub(super) restored: Mutex<Option<RestoredState>>,
     /// The backup that was configured for a restore but does not exist.
     pub(super) missing_backup: Option<PathBuf>,
+    /// Set if this node started empty, and is configured to restore from the vendors.
+    pub(super) pending_restore: Option<PendingRestore>,
     /// This node was started to recover from a lost quorum on its own. Other nodes must not count it as
     /// empty, even before the recovery has finished.
     pub(super) alone: bool,
@@ -120,10 +123,12 @@ impl Core {
         if self.restored().is_some() {
             return Ok(false);
         }
+        let counts_vote = self.pending_restore.is_none();
         // Avoid `Raft::is_initialized`, which logs an error if the caller has been cancelled.
         let (sender, receiver) = oneshot::channel();
         let request = self.raft.external_request(move |state| {
-            let is_initialised = state.log_ids.last().is_some() || state.vote_ref().leader_id.term != 0;
+            let is_initialised =
+                state.log_ids.last().is_some() || (counts_vote && state.vote_ref().leader_id.term != 0);
             sender.send(is_initialised).ok();
         });
         request.await.map_err(stopped)?;

@@ -8,6 +8,7 @@
 //! unreachable or already initialised, and only from a backup if any of their machines holds other data of a
 //! cluster. It also waits for the operator if a peer was adopted by a cluster
 //! whose founder has disappeared. A node that was removed from the cluster does not rejoin automatically.
+//! A restore from the vendors has its own rules: see [`super::restore_formation`].
 //!
 //! The nodes do not need to compare their cluster secrets, because they cannot connect to each other with
 //! different ones.
@@ -134,6 +135,10 @@ async fn form(core: &Arc<Core>, link: &Link, first: &[String]) -> Result<Formati
             );
             return Ok(FormationStatus::Waiting(message));
         }
+    }
+    if let Some(restore) = core.pending_restore.as_ref().filter(|_| core.config.bootstrap) {
+        let waiting = restore.step(core, link, first, &peers).await?;
+        return Ok(waiting.map_or(FormationStatus::Done, FormationStatus::Waiting));
     }
     if first
         .first()

@@ -35,6 +35,7 @@ mod recent;
 mod respond;
 mod restore;
 mod restore_ca;
+mod restore_formation;
 mod retention;
 mod rounds;
 mod runtime;
@@ -48,6 +49,8 @@ mod succession;
 mod survivor;
 mod tasks;
 mod types;
+mod vendor_replay;
+mod vendor_restore;
 mod wire;
 
 #[cfg(test)]
@@ -78,4 +81,5 @@ pub use status::{Leadership, Status};
 pub(crate) use survivor::Survivor;
 pub use survivor::SurvivorSummary;
 pub use types::{CommandBytes, ReplyBytes, TypeConfig};
+pub use vendor_restore::VendorRestore;
 pub use wire::ROUTES as PEER_ROUTES;

@@ -10,21 +10,23 @@
 //! the lost group, and those nodes stop when they detect it ([`super::succession`]).
 //! `ullage_model::fat::epoch` describes how ids and vendors are affected.
 //!
-//! `restore_from` is ignored on a node that already has data, and on every node except the first of `peers`.
+//! `restore_from` is ignored on a node that already has data. Only the first of `peers` reads a backup from a file.
 //! If the file is missing, a node with peers may join an existing cluster but never creates an empty one. A
 //! node that finds a cluster with a leader joins it instead of restoring. A backup that was taken under
-//! another cluster secret is rejected, unless the secret was rotated ([`super::restore_ca`]). A cluster also
-//! rejects the backup of a standalone store, and the reverse.
+//! another cluster secret is rejected, unless the secret was rotated ([`super::restore_ca`]). A backup on the vendors can
+//! only be loaded once the node is listening ([`super::restore_formation`]).
 
 use super::backup_log::{self, Replayed};
 use super::config::{GroupConfig, Peers};
 use super::core::{Core, stopped};
 use super::log_store::LogStore;
 use super::restore_ca::RestoreCa;
+use super::restore_formation::PendingRestore;
 use super::snapshot::SnapshotMeta;
 use super::state_machine::{APPLIED_ROW, MEMBERSHIP_ROW, Position};
 use super::types::{LogId, StoredMembership, TypeConfig, Vote, decode, encode, log_id};
-use crate::backup::{BackupPosition, BackupSource, Chain, Header, LOG_TARGET};
+use super::vendor_restore::{Restoring, VendorRestore};
+use crate::backup::{BackupPosition, BackupSource, Chain, Header, LOG_TARGET, format_time};
 use crate::clock::wall_time;
 use crate::error::Error;
 use crate::store::{Budget, RECOVERED, Seed, StateSnapshot, States, run_blocking};
@@ -39,6 +41,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use ullage_model::address;
 use ullage_model::fat::epoch;
+use ullage_model::fat::restore::{self, RestoreOrigin};
 use ullage_model::namespace::import;
 
 /// How often a long restore logs its progress.
@@ -49,11 +52,17 @@ const PROGRESS_LOG_INTERVAL: Duration = Duration::from_secs(10);
 pub struct RestoreFrom {
     pub source: Arc<dyn BackupSource>,
     pub ca: RestoreCa,
+    /// Set if `source` is the vendors.
+    pub vendors: Option<VendorRestore>,
 }
 
 impl RestoreFrom {
     fn path(&self) -> PathBuf {
         self.source.to_string().into()
+    }
+
+    pub(super) fn error(&self, reason: String) -> Error {
+        restore_error(&self.path(), reason)
     }
 }
 
@@ -92,6 +101,7 @@ pub(super) struct RestorePreparation {
     /// Set if the configured backup does not exist. The node must not bootstrap a group without it, but may
     /// join an existing one.
     pub(super) missing: Option<PathBuf>,
+    pub(super) pending: Option<PendingRestore>,
 }
 
 impl RestoredState {
@@ -139,6 +149,7 @@ pub(super) async fn prepare(
         Some(path) => RestoreFrom {
             source: Arc::new(RecoveryFile(path.clone())),
             ca: RestoreCa::default(),
+            vendors: None,
         },
         None => match &config.restore_from {
             Some(from) => from.clone(),
@@ -157,6 +168,28 @@ pub(super) async fn prepare(
         }
         return Ok(RestorePreparation::default());
     }
+    if let Some(vendors) = &from.vendors {
+        if let Some(until) = vendors.until.filter(|until| *until > wall_time().plus(1000)) {
+            return Err(from.error(format!(
+                "{} is in the future; a time without a zone is in UTC",
+                format_time(until)
+            )));
+        }
+        let mut prepared = RestorePreparation::default();
+        if peers.is_some() {
+            prepared.pending = Some(PendingRestore::new(from.clone(), vendors.clone()));
+        } else {
+            let restoring = Restoring {
+                from: &from,
+                vendors,
+                states,
+                link: None,
+                absent_peers: &[],
+            };
+            prepared.restored = Some(restoring.run().await?);
+        }
+        return Ok(prepared);
+    }
     let founder = peers.and_then(|peers| peers.first.first());
     if recovery_file.is_none() && founder.is_some_and(|founder| !address::is_same(founder, &config.address)) {
         tracing::info!(
@@ -174,7 +207,11 @@ pub(super) async fn prepare(
         }
         tracing::warn!(backup = %path.display(), "the restore_from file does not exist; this node will join an existing cluster but will not create one");
     }
-    Ok(RestorePreparation { restored, missing })
+    Ok(RestorePreparation {
+        restored,
+        missing,
+        pending: None,
+    })
 }
 
 fn remove(recovered: &Path) -> Result<(), Error> {
@@ -188,7 +225,7 @@ fn load_backup(
     states: &States,
     budget: &Budget,
 ) -> Result<Option<RestoredState>, Error> {
-    let failed = |reason| restore_error(&from.path(), reason);
+    let failed = |reason| from.error(reason);
     let Some(chain) = from.source.open().map_err(failed)? else {
         return Ok(None);
     };
@@ -201,34 +238,68 @@ fn load_backup(
         "restoring the metadata"
     );
     let seed = states.seed(budget)?;
+    let replayed = backup_log::replay(chain, &seed, &mut log_progress()).map_err(failed)?;
+    let origin = RestoreOrigin {
+        is_recovery: recovery_file.is_some(),
+        ..RestoreOrigin::default()
+    };
+    Ok(Some(RestoredState {
+        recovery_file,
+        ..finish(from, seed, &replayed, origin)?
+    }))
+}
+
+pub(super) fn log_progress() -> impl FnMut(&Replayed) + Send {
     let mut last_logged = Instant::now();
-    let mut progress = |done: &Replayed| {
+    move |done: &Replayed| {
         if last_logged.elapsed() > PROGRESS_LOG_INTERVAL {
             last_logged = Instant::now();
-            tracing::info!(target: LOG_TARGET, bytes = done.full.bytes, segments = done.segments, log_index = done.header.log_index, "restoring the metadata");
+            tracing::info!(
+                target: LOG_TARGET, bytes = done.full.bytes, segments = done.segments, log_index = done.header.log_index,
+                reached = format_time(done.header.time_ms), "restoring the metadata"
+            );
         }
-    };
-    let rows = seed.rows();
+    }
+}
+
+/// Turns a replayed state into the first one of a new incarnation. The position in `origin` is taken from `replayed`. Blocks.
+pub(super) fn finish(
+    from: &RestoreFrom,
+    seed: Seed,
+    replayed: &Replayed,
+    origin: RestoreOrigin,
+) -> Result<RestoredState, Error> {
+    let failed = |reason| from.error(reason);
     let Replayed {
         header,
         full,
         segments,
-    } = backup_log::replay(chain, rows, &mut progress).map_err(failed)?;
+    } = replayed;
+    let rows = seed.rows();
     backup_log::write(rows, import::pause_all(rows, header.log_index)?)?;
-    let new_epoch = epoch::begin(rows, header.log_index, wall_time())?;
-    let ca_changes = from.ca.changes(rows, &header, new_epoch.index).map_err(failed)?;
+    // Vendors follow the incarnation that was founded last, even if this machine's clock is behind.
+    let earliest = origin.newest_seen.unwrap_or_default().0.plus(1);
+    let new_epoch = epoch::begin(rows, header.log_index, wall_time().max(earliest))?;
+    let ca_changes = from.ca.changes(rows, header, new_epoch.index).map_err(failed)?;
     backup_log::write(rows, new_epoch.changes)?;
     backup_log::write(rows, ca_changes)?;
-    let position = position(&header, new_epoch.index).map_err(failed)?;
+    let origin = RestoreOrigin {
+        founded: header.founded_ms,
+        index: header.log_index,
+        time: header.time_ms,
+        ..origin
+    };
+    backup_log::write(rows, restore::record(rows, origin)?)?;
+    let position = position(header, new_epoch.index).map_err(failed)?;
     tracing::info!(
-        target: LOG_TARGET, rows = full.rows, segments, time_ms = header.time_ms.0, cluster = %new_epoch.cluster, epoch = new_epoch.epoch.0,
-        "metadata restored"
+        target: LOG_TARGET, rows = full.rows, segments, time_ms = header.time_ms.0, reached = format_time(header.time_ms),
+        cluster = %new_epoch.cluster, epoch = new_epoch.epoch.0, "metadata restored"
     );
-    Ok(Some(RestoredState {
+    Ok(RestoredState {
         seed,
         position,
-        recovery_file,
-    }))
+        recovery_file: None,
+    })
 }
 
 fn restore_error(path: &Path, reason: String) -> Error {

@@ -89,6 +89,23 @@ impl Group {
         }
     }
 
+    pub(crate) fn is_restoring_from_vendors(&self) -> bool {
+        self.core
+            .pending_restore
+            .as_ref()
+            .is_some_and(|restore| restore.is_running())
+    }
+
+    /// See [`super::vendor_replay::replay`].
+    pub(crate) async fn replay_vendor_backup(
+        &self,
+        plan: &crate::backup::vendors::Plan,
+        purpose: &'static str,
+        progress: super::vendor_replay::OnProgress<'_>,
+    ) -> Result<(crate::store::Seed, super::Replayed), String> {
+        super::vendor_replay::replay(plan, &self.core.states, purpose, progress).await
+    }
+
     /// Waits until the node can serve requests: it belongs to a cluster, has re-applied its own log, knows a
     /// leader, and has applied everything that the leader had committed when it was queried.
     ///

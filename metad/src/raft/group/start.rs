@@ -174,6 +174,7 @@ impl Group {
             alone: prepared.restored.as_ref().is_some_and(RestoredState::is_alone),
             restored: Mutex::new(prepared.restored),
             missing_backup: prepared.missing,
+            pending_restore: prepared.pending,
             membership_lock: tokio::sync::Mutex::default(),
             idle,
             data,

@@ -1,0 +1,55 @@
+//! The metadata backups that a store keeps on its own vendors.
+//!
+//! Vendors are not trusted. Every file is encrypted and authenticated record by record, so a reader can take each record from
+//! any vendor that has it. Authentication cannot reveal that the end of a backup was withheld. For that, all vendors keep a
+//! *mark*, the leader's authenticated statement of how far the backup has come, and the [`Catalog`] compares the two.
+
+mod catalog;
+mod exchange;
+mod inventory;
+mod keys;
+mod log_reader;
+mod reader;
+mod records;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use catalog::{Catalog, Plan};
+pub use exchange::{CallError, Exchange, LocalVendor};
+pub(crate) use inventory::{INVENTORY_TIMEOUT, Inventories, Inventory};
+pub use keys::{BackupKeys, WrappingKey};
+pub(crate) use log_reader::LogReader;
+pub use reader::{FileReader, ReadError};
+pub use records::{FileKey, FileSealer, RECORD_BYTES_MAX, Record};
+
+use super::{BackupSource, Chain};
+use std::fmt;
+use ullage_model::cluster_time::WallTime;
+
+/// The source that `restore_from = "vendors"` selects.
+#[derive(Clone, Copy, Debug)]
+pub struct FromVendors {
+    /// `None` restores the newest state.
+    pub until: Option<WallTime>,
+}
+
+impl FromVendors {
+    /// The value of `restore_from`.
+    pub const NAME: &str = "vendors";
+}
+
+impl fmt::Display for FromVendors {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("on the vendors")
+    }
+}
+
+impl BackupSource for FromVendors {
+    fn open(&self) -> Result<Option<Chain>, String> {
+        Err("only a metadata node can read the backup on the vendors".to_owned())
+    }
+
+    fn vendors(&self) -> Option<FromVendors> {
+        Some(*self)
+    }
+}

@@ -1,0 +1,32 @@
+//! Reports that a restore from the vendors has missed a newer backup.
+
+use super::Inputs;
+use crate::backup::format_time;
+use ullage_model::cluster_time::WallTime;
+use ullage_model::fat::restore;
+use ullage_model::health::{Code, Finding, Subject};
+use ullage_model::store::{Read, StoreError};
+
+pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
+    let (Some(newer), Some(restored)) = (inputs.metad.newer_backup()?, restore::last(inputs.rows)?) else {
+        return Ok(());
+    };
+    let cause = format!(
+        "the metadata was restored to {}, but vendor {} has since shown that the backup had reached {}",
+        format_time(restored.origin.time),
+        newer.name,
+        format_time(newer.time)
+    );
+    let next_step = format!(
+        "To get those writes back, and lose the ones since the restore, restore again with `--restore-from vendors --restore-until {}`. \
+         To keep the current state, run `ullage admin vendor delete-quarantined --yes`.",
+        format_time(WallTime(restored.founded).minus(1))
+    );
+    findings.push(Finding::new(
+        Code::RestoreMissedBackup,
+        Subject::Vendor(newer.vendor, newer.name),
+        cause,
+        next_step,
+    ));
+    Ok(())
+}

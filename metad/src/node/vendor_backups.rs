@@ -1,0 +1,187 @@
+//! A node's access to the backups on the vendors, and what it has learned about backups that it did not restore.
+
+use super::{EnrolmentIssuer, Metad};
+use crate::backup::vendors::{
+    BackupKeys, Catalog, Exchange, INVENTORY_TIMEOUT, Inventories, Inventory, WrappingKey,
+};
+use crate::config::MetadConfig;
+use crate::raft::{Replayed, VendorRestore};
+use crate::store::Seed;
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
+use ullage_model::cluster_time::WallTime;
+use ullage_model::fat::cluster_ca::{self, CaRow, Fingerprint};
+use ullage_model::fat::rows::VendorRow;
+use ullage_model::fat::{query, restore};
+use ullage_model::ids::VendorId;
+use ullage_model::store::StoreError;
+use ullage_protocol::vendor_backup::BackupMark;
+
+/// How long a replay on the leader waits for further holders, once one has listed its files.
+const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Debug)]
+pub(crate) struct VendorBackups {
+    exchange: Arc<Exchange>,
+    newer: Mutex<Option<NewerBackup>>,
+    /// A vendor has a backup of a cluster with this secret whose metadata this node lacks.
+    pub(crate) has_found_lost_cluster: AtomicBool,
+}
+
+/// Evidence that the last restore did not use the newest backup.
+#[derive(Clone, Debug)]
+pub(crate) struct NewerBackup {
+    pub(crate) vendor: VendorId,
+    pub(crate) name: String,
+    pub(crate) time: WallTime,
+}
+
+impl VendorBackups {
+    pub(super) fn new(config: &MetadConfig, random: u64) -> Self {
+        Self {
+            exchange: Arc::new(Exchange::new(random, &config.surroundings.local_vendors)),
+            newer: Mutex::default(),
+            has_found_lost_cluster: AtomicBool::new(false),
+        }
+    }
+
+    /// Returns `None` unless `restore_from` selects the vendors.
+    pub(super) fn restore(
+        &self,
+        config: &MetadConfig,
+        issuing: Option<&EnrolmentIssuer>,
+    ) -> Option<VendorRestore> {
+        Some(VendorRestore {
+            until: config.restore_from.as_ref()?.vendors()?.until,
+            exchange: Arc::clone(&self.exchange),
+            keys: keys(config, issuing, None),
+            key_ids: issuing
+                .into_iter()
+                .flat_map(secret_keys)
+                .map(|(ca, key)| (ca, key.id()))
+                .collect(),
+            wait: Duration::from_millis(config.dead_ms),
+        })
+    }
+}
+
+impl Metad {
+    #[must_use]
+    pub fn backup_exchange(&self) -> &Arc<Exchange> {
+        &self.vendor_backups.exchange
+    }
+
+    /// Returns the keys of the secrets that are not retired. A standalone store uses its KEKs.
+    #[must_use]
+    pub fn backup_keys(&self) -> BackupKeys {
+        // An unreadable row is reported by the task that follows it.
+        let row = cluster_ca::get(&**self.stale()).ok().flatten();
+        keys(&self.config, self.issuing(), row)
+    }
+
+    #[must_use]
+    pub fn is_restoring_from_vendors(&self) -> bool {
+        self.group.is_restoring_from_vendors()
+    }
+
+    /// Replays the backup on `holders` up to `until` into a temporary database, whose directory is named after `purpose`.
+    /// Vendors respond only to the leader.
+    ///
+    /// # Errors
+    /// A message for the operator, if the backup does not cover that time or cannot be read.
+    pub async fn replay_vendor_backup(
+        &self,
+        holders: &[VendorId],
+        until: WallTime,
+        purpose: &'static str,
+        progress: &mut (dyn FnMut(&Replayed) + Send),
+    ) -> Result<(Seed, Replayed), String> {
+        let exchange = self.backup_exchange();
+        let keys = &self.backup_keys();
+        let mut running = FuturesUnordered::new();
+        for &vendor in holders {
+            running.push(async move { (vendor, Inventory::collect(exchange, keys, vendor).await) });
+        }
+        let mut inventories = Inventories::new();
+        let mut deadline = Instant::now() + INVENTORY_TIMEOUT + STRAGGLER_TIMEOUT;
+        while let Ok(Some((vendor, inventory))) = timeout_at(deadline, running.next()).await {
+            if inventory.failure.is_none() && inventory.file_count() > 0 {
+                deadline = deadline.min(Instant::now() + STRAGGLER_TIMEOUT);
+            }
+            inventories.insert(vendor, inventory);
+        }
+        drop(running);
+        let plan = Catalog::new(exchange, keys, &inventories).plan(self.cluster(), until)?;
+        self.group.replay_vendor_backup(&plan, purpose, progress).await
+    }
+
+    /// Compares a vendor's mark of the previous incarnation with what the restore knew.
+    pub(crate) fn check_earlier_mark(&self, vendor: &VendorRow, mark: &BackupMark) -> Result<(), StoreError> {
+        let Some(restored) = restore::last(&**self.stale())? else {
+            return Ok(());
+        };
+        let origin = &restored.origin;
+        let Some(newest_seen) = origin.newest_seen else {
+            return Ok(());
+        };
+        let position = (WallTime(mark.founded), mark.index);
+        // The operator may have accepted the loss only because this holder was missing.
+        let was_missed = mark.holders.contains(&vendor.vendor) && origin.unasked.contains(&vendor.name);
+        let known = if was_missed {
+            (origin.founded, origin.index)
+        } else {
+            newest_seen
+        };
+        if position > known
+            && mark.founded < restored.founded
+            && mark.cluster == self.cluster()
+            && self.backup_keys().is_authentic(mark)
+        {
+            let mut newer = self.vendor_backups.newer.lock();
+            if newer.as_ref().is_none_or(|newer| newer.time < mark.time) {
+                *newer = Some(NewerBackup {
+                    vendor: vendor.vendor,
+                    name: vendor.name.clone(),
+                    time: mark.time,
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the evidence of a newer backup than the restored one, until the operator ends the quarantine.
+    pub(crate) fn newer_backup(&self) -> Result<Option<NewerBackup>, StoreError> {
+        let state = self.stale();
+        let is_open = query::quarantine_ends(&**state)? < query::incarnation(&**state)?.epoch;
+        Ok(self.vendor_backups.newer.lock().clone().filter(|_| is_open))
+    }
+}
+
+/// Returns a key for each active secret, with the one that the cluster started the rotation from last.
+fn secret_keys(issuing: &EnrolmentIssuer) -> Vec<(Fingerprint, WrappingKey)> {
+    let cas = issuing
+        .ca
+        .active()
+        .into_iter()
+        .rev()
+        .filter_map(|ca| issuing.ca.get(ca));
+    cas.map(|ca| (ca.fingerprint(), WrappingKey::derive(ca.history_key())))
+        .collect()
+}
+
+/// `row` orders the secrets, which a node that has just joined has not done yet.
+fn keys(config: &MetadConfig, issuing: Option<&EnrolmentIssuer>, row: Option<CaRow>) -> BackupKeys {
+    let keks = &config.surroundings.kek_keys;
+    let Some(mut secrets) = issuing.map(secret_keys) else {
+        return BackupKeys::new(keks.clone());
+    };
+    if let Some(row) = row {
+        secrets.retain(|(ca, _)| !row.retired.contains(ca));
+        secrets.sort_by_key(|(ca, _)| *ca == row.current);
+    }
+    BackupKeys::new(secrets.into_iter().map(|(_, key)| key).collect()).with_read_only(keks)
+}

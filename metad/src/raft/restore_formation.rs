@@ -1,0 +1,151 @@
+//! Decides which empty node restores from the vendors, and when.
+//!
+//! The restore starts only while no peer has data, and is abandoned as soon as one has, so the setting can stay on. A disaster may
+//! have taken whole machines, so a majority of empty peers is enough after a while. The first of them restores, and gives each
+//! absent peer a voter's place under an ID that no node has. A node joins only one group, so two founders can never both have
+//! a quorum. Automatic promotion hands such a place to the node that later appears at its address.
+
+use super::core::Core;
+use super::link::Link;
+use super::restore::RestoreFrom;
+use super::vendor_restore::{Restoring, VendorRestore};
+use super::wire::PeerInfo;
+use crate::backup::LOG_TARGET;
+use crate::error::Error;
+use futures::future::join_all;
+use openraft::impls::BasicNode;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use ullage_model::address;
+
+/// How long a majority of empty peers waits for the others.
+const ABSENT_PEER_TIMEOUT: Duration = Duration::from_secs(20);
+/// How often a restoring node checks that its peers are still empty.
+const PEER_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(super) struct PendingRestore {
+    from: RestoreFrom,
+    vendors: VendorRestore,
+    is_running: AtomicBool,
+    failure: OnceLock<String>,
+    /// The peers that do not respond, and since when that list is unchanged.
+    absence: Mutex<Option<(Vec<String>, Instant)>>,
+}
+
+impl PendingRestore {
+    pub(super) fn new(from: RestoreFrom, vendors: VendorRestore) -> Self {
+        Self {
+            from,
+            vendors,
+            is_running: AtomicBool::new(false),
+            failure: OnceLock::new(),
+            absence: Mutex::default(),
+        }
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.is_running.load(Ordering::Relaxed)
+    }
+
+    /// Returns why the restore failed, which stops the node.
+    pub(super) fn failure(&self) -> Option<String> {
+        self.failure.get().cloned()
+    }
+
+    /// Runs one step, given that none of the other `peers` has data. Returns what the node is waiting for, if anything.
+    pub(super) async fn step(
+        &self,
+        core: &Core,
+        link: &Link,
+        first: &[String],
+        peers: &[(&String, Result<PeerInfo, Error>)],
+    ) -> Result<Option<String>, Error> {
+        let mine = &core.config.address;
+        let mut members = BTreeMap::from([(core.me.node, BasicNode::new(mine))]);
+        let mut absent = Vec::new();
+        for (address, response) in peers {
+            let node = response
+                .as_ref()
+                .map_or_else(|_| rand::random(), |peer| peer.node);
+            absent.extend(response.is_err().then(|| (*address).clone()));
+            if members.insert(node, BasicNode::new(address)).is_some() {
+                let reason = "two of the addresses belong to the same node".to_owned();
+                return Err(Error::Setting { key: "peers", reason });
+            }
+        }
+        if let Some(obstacle) = self.failure().or_else(|| self.obstacle(mine, first, &absent)) {
+            return Ok(Some(obstacle));
+        }
+        if core.restored().is_none() {
+            self.restore(core, link, first, &absent).await;
+            // The peers may have changed meanwhile, so the next step bootstraps.
+            return Ok(None);
+        }
+        if !absent.is_empty() {
+            tracing::warn!(target: LOG_TARGET, peers = absent.join(", "), "starting the restored cluster without the peers that do not respond");
+        }
+        core.adopt(core.me.cluster().unwrap_or(core.data.fresh_cluster()))
+            .await?;
+        core.bootstrap(members).await?;
+        Ok(None)
+    }
+
+    fn obstacle(&self, mine: &str, first: &[String], absent: &[String]) -> Option<String> {
+        let mut absence = self.absence.lock();
+        absence.take_if(|(before, _)| before.as_slice() != absent);
+        let (_, since) = absence.get_or_insert_with(|| (absent.to_vec(), Instant::now()));
+        if !absent.is_empty() && (2 * absent.len() >= first.len() || since.elapsed() < ABSENT_PEER_TIMEOUT) {
+            return Some(format!(
+                "waiting for {} before restoring from the vendors; a majority of the peers must be running and empty",
+                absent.join(", ")
+            ));
+        }
+        let founder = first.iter().find(|peer| !absent.contains(peer))?;
+        (!address::is_same(founder, mine))
+            .then(|| format!("waiting for {founder} to restore the metadata from the vendors"))
+    }
+
+    async fn restore(&self, core: &Core, link: &Link, first: &[String], absent_peers: &[String]) {
+        let restoring = Restoring {
+            from: &self.from,
+            vendors: &self.vendors,
+            states: &core.states,
+            link: Some(link),
+            absent_peers,
+        };
+        self.is_running.store(true, Ordering::Relaxed);
+        tokio::select! {
+            biased;
+            () = until_cluster_exists(link, first) => {
+                tracing::warn!(target: LOG_TARGET, "a peer has metadata; joining it instead of restoring from the vendors");
+            }
+            result = restoring.run() => match result {
+                Ok(restored) => *core.restored() = Some(restored),
+                Err(error) => {
+                    self.failure.get_or_init(|| error.to_string());
+                }
+            },
+        }
+        self.is_running.store(false, Ordering::Relaxed);
+    }
+}
+
+async fn until_cluster_exists(link: &Link, peers: &[String]) {
+    loop {
+        sleep(PEER_POLL_INTERVAL).await;
+        let probes: Vec<_> = peers.iter().map(|address| link.identify(address)).collect();
+        if join_all(probes)
+            .await
+            .iter()
+            .flatten()
+            .any(|peer| peer.initialised)
+        {
+            return;
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! Replays a backup on the vendors into a temporary database. The next piece is fetched while the previous one is applied.
+
+use super::backup_log::{Replay, Replayed};
+use crate::backup::LOG_TARGET;
+use crate::backup::vendors::{FileReader, LogReader, Plan};
+use crate::store::{Seed, States, run_blocking};
+use futures::future::{BoxFuture, join};
+use std::sync::Arc;
+
+pub(crate) type OnProgress<'a> = &'a mut (dyn FnMut(&Replayed) + Send);
+
+/// Loads the newest readable full backup of `plan`, and applies its log. `purpose` names the database's directory.
+///
+/// # Errors
+/// A message for the operator, also if the result would lack writes that the backup is known to have had.
+pub(super) fn replay<'a>(
+    plan: &'a Plan,
+    states: &'a Arc<States>,
+    purpose: &'static str,
+    progress: OnProgress<'a>,
+) -> BoxFuture<'a, Result<(Seed, Replayed), String>> {
+    Box::pin(async move {
+        let mut first_damage = None;
+        for full in &plan.fulls {
+            tracing::info!(target: LOG_TARGET, file = %full.name(), bytes = full.bytes(), "reading a full backup from the vendors");
+            let shared = Arc::clone(states);
+            let seed = run_blocking(states.blocks(), move || shared.scratch(purpose)).await;
+            let seed = seed.flatten().map_err(|error| error.to_string())?;
+            match load(Replay::new(seed), full.reader(), &mut *progress).await? {
+                Loaded::Complete(replay) => return apply_log(replay, plan, progress).await,
+                Loaded::Unreadable(reason) => {
+                    tracing::warn!(target: LOG_TARGET, file = %full.name(), reason, "skipping an unreadable full backup");
+                    first_damage.get_or_insert(reason);
+                }
+            }
+        }
+        let cause = first_damage.map_or_else(String::new, |reason| format!(": {reason}"));
+        Err(format!(
+            "the vendors have no readable full backup for the requested time{cause}. {}",
+            plan.without_full
+        ))
+    })
+}
+
+enum Loaded {
+    Complete(Replay),
+    Unreadable(String),
+}
+
+async fn load(
+    mut replay: Replay,
+    mut reader: FileReader,
+    progress: OnProgress<'_>,
+) -> Result<Loaded, String> {
+    let mut next = reader.next().await;
+    loop {
+        let record = match next {
+            Ok(Some(record)) => record,
+            Ok(None) => return Ok(Loaded::Unreadable("every copy is incomplete".to_owned())),
+            Err(error) => return Ok(Loaded::Unreadable(error.to_string())),
+        };
+        if record.ends_message {
+            return replay.load(record.plaintext).await.map(Loaded::Complete);
+        }
+        let (loaded, fetched) = join(replay.load(record.plaintext), reader.next()).await;
+        replay = loaded?;
+        next = fetched;
+        progress(replay.progress());
+    }
+}
+
+async fn apply_log(
+    mut replay: Replay,
+    plan: &Plan,
+    progress: OnProgress<'_>,
+) -> Result<(Seed, Replayed), String> {
+    let mut log = LogReader::new(plan, replay.progress().header.log_index);
+    let mut batch = log.next_batch().await;
+    while !batch.is_empty() {
+        let (applied, fetched) = join(replay.apply(batch), log.next_batch()).await;
+        replay = applied?;
+        batch = fetched;
+        progress(replay.progress());
+    }
+    if let Some(reason) = &log.damage {
+        tracing::warn!(target: LOG_TARGET, reason, "the log on the vendors ends with an unreadable record");
+    }
+    if !log.is_cut {
+        plan.check_end(&replay.progress().header, log.damage)?;
+    }
+    replay.finish()
+}

@@ -1,0 +1,404 @@
+//! Restores an empty node from the backups on the vendors.
+//!
+//! The node knows no vendor at first. Vendors whose heartbeats fail poll it, and it takes an inventory of each. The marks name the
+//! holders and the restored state names all other vendors, and any of them may know of a later backup. The node therefore waits
+//! for them, but only for as long as it takes a vendor to count as dead. It replays the backup meanwhile, and again if a vendor
+//! brings something new. Nothing is changed on the vendors, so a restore can be interrupted and repeated.
+
+use super::backup_log::Replayed;
+use super::link::Link;
+use super::restore::{self, RestoreFrom, RestoredState};
+use super::restore_ca::RestoreCa;
+use super::vendor_replay;
+use crate::backup::vendors::{
+    BackupKeys, Catalog, Exchange, INVENTORY_TIMEOUT, Inventories, Inventory, Plan,
+};
+use crate::backup::{LOG_TARGET, format_time};
+use crate::error::Error;
+use crate::store::{Seed, States, run_blocking};
+use futures::future::{BoxFuture, join_all};
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use ullage_model::address;
+use ullage_model::cluster_time::WallTime;
+use ullage_model::fat::cluster_ca::{self, Fingerprint};
+use ullage_model::fat::query;
+use ullage_model::fat::restore::RestoreOrigin;
+use ullage_model::fat::rows::{VendorRow, VendorState};
+use ullage_model::ids::{ClusterId, VendorId};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
+/// Every running vendor with files polls within this time, so the first one to respond never decides alone.
+const DISCOVERY_TIME: Duration = Duration::from_secs(3);
+/// The least time that missing vendors get, whatever `vendors.dead_ms` is.
+const WAIT_MIN: Duration = Duration::from_secs(10);
+/// How soon a failed inventory is repeated.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// What a node needs to restore from vendors.
+#[derive(Clone, Debug)]
+pub struct VendorRestore {
+    pub exchange: Arc<Exchange>,
+    pub keys: BackupKeys,
+    /// The ID of the key that each configured secret yields.
+    pub key_ids: Vec<(Fingerprint, u64)>,
+    pub until: Option<WallTime>,
+    /// How long to wait for missing vendors, from when the first backup or mark is found.
+    pub wait: Duration,
+}
+
+/// One run of a restore.
+pub(super) struct Restoring<'a> {
+    pub(super) from: &'a RestoreFrom,
+    pub(super) vendors: &'a VendorRestore,
+    pub(super) states: &'a Arc<States>,
+    /// `None` in a standalone store, which reads only its own disks.
+    pub(super) link: Option<&'a Link>,
+    /// The addresses in `peers` that do not respond.
+    pub(super) absent_peers: &'a [String],
+}
+
+#[derive(Default)]
+struct Responses {
+    inventories: Inventories,
+    /// The vendors whose first inventory is being taken.
+    pending: BTreeSet<VendorId>,
+}
+
+/// A replayed state, which is used unless another vendor knows better.
+struct Candidate {
+    cluster: ClusterId,
+    plan: Plan,
+    seed: Seed,
+    replayed: Replayed,
+    vendors: Vec<VendorRow>,
+}
+
+impl Restoring<'_> {
+    pub(super) fn run(&self) -> BoxFuture<'_, Result<RestoredState, Error>> {
+        Box::pin(async move {
+            tracing::info!(target: LOG_TARGET, "restoring the metadata from the vendors");
+            if let Some(until) = self.vendors.until {
+                tracing::warn!(target: LOG_TARGET, until = format_time(until), "restoring an earlier state; remove restore_until afterwards");
+            }
+            let responses = Mutex::default();
+            tokio::select! {
+                biased;
+                never = self.take_inventories(&responses) => match never {},
+                restored = Box::pin(self.restore(&responses)) => restored,
+            }
+        })
+    }
+
+    async fn take_inventories(&self, responses: &Mutex<Responses>) -> Infallible {
+        let VendorRestore { exchange, keys, .. } = self.vendors;
+        let mut running = FuturesUnordered::new();
+        // `None` while an inventory is being taken, and after it has succeeded.
+        let mut retry_at: BTreeMap<VendorId, Option<Instant>> = BTreeMap::new();
+        loop {
+            for vendor in [exchange.local_disks(), exchange.take_polling()].concat() {
+                match retry_at.get(&vendor) {
+                    None => responses.lock().pending.extend([vendor]),
+                    Some(Some(at)) if *at <= Instant::now() => {}
+                    Some(_) => continue,
+                }
+                retry_at.insert(vendor, None);
+                running.push(async move { (vendor, Inventory::collect(exchange, keys, vendor).await) });
+            }
+            let mut tick = std::pin::pin!(sleep(POLL_INTERVAL));
+            loop {
+                let (vendor, inventory) = tokio::select! {
+                    biased;
+                    Some(taken) = running.next() => taken,
+                    () = &mut tick => break,
+                };
+                retry_at.insert(
+                    vendor,
+                    inventory
+                        .failure
+                        .as_ref()
+                        .map(|_| Instant::now() + RETRY_INTERVAL),
+                );
+                responses.lock().record(exchange, vendor, inventory);
+            }
+        }
+    }
+
+    async fn restore(&self, responses: &Mutex<Responses>) -> Result<RestoredState, Error> {
+        let deadline = self.discover(responses).await;
+        loop {
+            let is_last = Instant::now() >= deadline;
+            if is_last {
+                self.await_vendors(responses, None, deadline).await;
+            }
+            let mut catalog = self.catalog(responses);
+            let candidate = match self.replay(&catalog).await {
+                Ok(candidate) => candidate,
+                Err(reason) if is_last => {
+                    let unasked = self.unasked(responses, &catalog, &[]);
+                    return Err(self.from.error(match unasked.is_empty() {
+                        true => reason,
+                        false => format!("{} could not be queried, and {reason}", unasked.join(", ")),
+                    }));
+                }
+                Err(reason) => {
+                    tracing::info!(target: LOG_TARGET, reason, "the vendors that have responded so far are not enough; waiting for more");
+                    let before = responses.lock().file_count();
+                    while Instant::now() < deadline && responses.lock().file_count() == before {
+                        sleep(POLL_INTERVAL).await;
+                    }
+                    continue;
+                }
+            };
+            // Vendors that appear during the last replay are reported as not queried, so that they cannot prolong the restore.
+            if !is_last {
+                self.await_vendors(responses, Some((&catalog, &candidate)), deadline)
+                    .await;
+                catalog = self.catalog(responses);
+                let is_same = |(_, plan): (ClusterId, Plan)| {
+                    !plan.differs_from(&candidate.plan, &candidate.replayed.header)
+                };
+                if !self.plan(&catalog).is_ok_and(is_same) {
+                    continue;
+                }
+            }
+            let unasked = self.unasked(responses, &catalog, &candidate.vendors);
+            return self.finish(&catalog, candidate, unasked).await;
+        }
+    }
+
+    /// Waits for the first backup or mark, and returns the deadline for missing vendors.
+    async fn discover(&self, responses: &Mutex<Responses>) -> Instant {
+        if self.link.is_none() {
+            return Instant::now();
+        }
+        let mut logged = Instant::now();
+        while self.catalog(responses).is_empty() {
+            if logged.elapsed() >= LOG_INTERVAL {
+                logged = Instant::now();
+                let responded = responses.lock().inventories.len();
+                tracing::warn!(
+                    target: LOG_TARGET, responded,
+                    "no vendor has offered a backup that this cluster secret opens; check the secret, and start the vendors with this node's address in their `metad` setting"
+                );
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        let deadline = Instant::now() + self.vendors.wait.max(WAIT_MIN);
+        sleep(DISCOVERY_TIME).await;
+        deadline
+    }
+
+    /// Waits until `deadline` for the vendors that a candidate knows of, and beyond it for inventories that are under way.
+    async fn await_vendors(
+        &self,
+        responses: &Mutex<Responses>,
+        known: Option<(&Catalog, &Candidate)>,
+        deadline: Instant,
+    ) {
+        let mut missing = BTreeSet::new();
+        if let Some((catalog, candidate)) = known {
+            missing.extend(catalog.holders(candidate.cluster).iter().copied());
+            missing.extend(
+                candidate
+                    .vendors
+                    .iter()
+                    .filter(|row| row.state != VendorState::Dead)
+                    .map(|row| row.vendor),
+            );
+        }
+        let mut logged = Instant::now();
+        while Instant::now() < deadline + INVENTORY_TIMEOUT + POLL_INTERVAL {
+            let left = deadline.saturating_duration_since(Instant::now());
+            missing.retain(|vendor| !left.is_zero() && !responses.lock().inventories.contains_key(vendor));
+            let awaited = Vec::from_iter(missing.union(&responses.lock().pending).copied());
+            if awaited.is_empty() {
+                return;
+            }
+            if logged.elapsed() >= LOG_INTERVAL {
+                logged = Instant::now();
+                let vendors = self.vendors.exchange.describe_all(&awaited);
+                tracing::info!(target: LOG_TARGET, vendors, seconds_left = left.as_secs(), "waiting for vendors that may know of a newer backup");
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn catalog(&self, responses: &Mutex<Responses>) -> Catalog {
+        Catalog::new(
+            &self.vendors.exchange,
+            &self.vendors.keys,
+            &responses.lock().inventories,
+        )
+    }
+
+    fn plan(&self, catalog: &Catalog) -> Result<(ClusterId, Plan), String> {
+        let cluster = catalog.cluster()?;
+        Ok((
+            cluster,
+            catalog.plan(cluster, self.vendors.until.unwrap_or(WallTime::MAX))?,
+        ))
+    }
+
+    async fn replay(&self, catalog: &Catalog) -> Result<Candidate, String> {
+        let (cluster, plan) = self.plan(catalog)?;
+        let (seed, replayed) =
+            vendor_replay::replay(&plan, self.states, "restore", &mut restore::log_progress()).await?;
+        let mut vendors = query::vendor_rows(seed.rows()).map_err(|error| error.to_string())?;
+        vendors.retain(|row| row.state != VendorState::Revoked);
+        Ok(Candidate {
+            cluster,
+            plan,
+            seed,
+            replayed,
+            vendors,
+        })
+    }
+
+    /// Returns the names of the known vendors of which `catalog` has no complete inventory.
+    fn unasked(&self, responses: &Mutex<Responses>, catalog: &Catalog, rows: &[VendorRow]) -> Vec<String> {
+        let mut known: BTreeMap<VendorId, Option<String>> = responses
+            .lock()
+            .inventories
+            .keys()
+            .map(|vendor| (*vendor, None))
+            .collect();
+        if self.link.is_some() {
+            let holders = catalog
+                .cluster()
+                .map(|cluster| catalog.holders(cluster))
+                .unwrap_or_default();
+            known.extend(holders.iter().map(|vendor| (*vendor, None)));
+            known.extend(rows.iter().map(|row| (row.vendor, Some(row.name.clone()))));
+        }
+        let unasked = known
+            .into_iter()
+            .filter(|(vendor, _)| !catalog.complete.contains(vendor));
+        unasked
+            .map(|(vendor, name)| name.unwrap_or_else(|| self.vendors.exchange.describe(vendor)))
+            .collect()
+    }
+
+    async fn finish(
+        &self,
+        catalog: &Catalog,
+        candidate: Candidate,
+        unasked: Vec<String>,
+    ) -> Result<RestoredState, Error> {
+        self.check_cluster_is_lost(&candidate).await?;
+        let from = RestoreFrom {
+            ca: self.choose_ca(catalog, &candidate)?,
+            ..self.from.clone()
+        };
+        if !unasked.is_empty() {
+            tracing::warn!(target: LOG_TARGET, vendors = unasked.join(", "), "these vendors could not be queried, and may hold a newer backup");
+        }
+        let Candidate {
+            cluster,
+            seed,
+            replayed,
+            ..
+        } = candidate;
+        let reached = (replayed.header.founded_ms, replayed.header.log_index);
+        let origin = RestoreOrigin {
+            unasked,
+            newest_seen: Some(catalog.newest_position(cluster).max(reached)),
+            ..RestoreOrigin::default()
+        };
+        run_blocking(self.states.blocks(), move || {
+            restore::finish(&from, seed, &replayed, origin)
+        })
+        .await?
+    }
+
+    /// The cluster may have members that `peers` does not list, or fewer voters than it lists.
+    async fn check_cluster_is_lost(&self, candidate: &Candidate) -> Result<(), Error> {
+        let Some(link) = self.link else { return Ok(()) };
+        let mut members = query::members(candidate.seed.rows())?;
+        members.retain(|row| row.left.is_none() && !row.address.is_empty());
+        let probes: Vec<_> = members.iter().map(|row| link.identify(&row.address)).collect();
+        for peer in join_all(probes).await.into_iter().flatten() {
+            if let Some((_, leader)) = peer.leader.filter(|_| peer.origin == candidate.cluster.0) {
+                return Err(self.from.error(format!(
+                    "the cluster is still running, with its leader at {leader}. To join it, add that address to peers. To replace it, stop \
+                     all its metadata nodes first"
+                )));
+            }
+        }
+        let total = members.len();
+        members.retain(|row| {
+            self.absent_peers
+                .iter()
+                .any(|peer| address::is_same(peer, &row.address))
+        });
+        if 2 * members.len() > total {
+            return Err(self.from.error(format!(
+                "the cluster may still be running on {}, which cannot be reached. Start those nodes, or remove them from peers if they are lost",
+                self.absent_peers.join(", ")
+            )));
+        }
+        Ok(())
+    }
+
+    /// A secret that opens the backup belongs to the cluster, so a rotation needs no confirmation.
+    fn choose_ca(&self, catalog: &Catalog, candidate: &Candidate) -> Result<RestoreCa, Error> {
+        let row = cluster_ca::get(candidate.seed.rows())?;
+        let current = self
+            .vendors
+            .key_ids
+            .iter()
+            .filter(|(_, key)| !catalog.is_retired(*key));
+        let mut configured: Vec<Fingerprint> = current.map(|(ca, _)| *ca).collect();
+        if let Some(row) = row.filter(|_| configured.len() > 1) {
+            if configured.contains(&row.current) {
+                // The stored CAs are right, and an unfinished rotation continues.
+                return Ok(RestoreCa::default());
+            }
+            configured.retain(|ca| !row.retired.contains(ca));
+        }
+        let ca = RestoreCa {
+            configured,
+            after_rotation: true,
+        };
+        ca.check(&candidate.replayed.header)
+            .map_err(|reason| self.from.error(reason))?;
+        Ok(ca)
+    }
+}
+
+impl Responses {
+    fn record(&mut self, exchange: &Exchange, source: VendorId, inventory: Inventory) {
+        let files = inventory.file_count();
+        if self.pending.remove(&source) {
+            let vendor = exchange.describe(source);
+            match &inventory.failure {
+                Some(reason) => {
+                    tracing::warn!(target: LOG_TARGET, vendor, reason, "cannot list all backup files of a vendor")
+                }
+                None if files > 0 => tracing::info!(target: LOG_TARGET, vendor, files, "found backup files"),
+                None => {}
+            }
+        }
+        if files == 0 {
+            exchange.release(source);
+        }
+        if inventory.failure.is_none()
+            || self
+                .inventories
+                .get(&source)
+                .is_none_or(|earlier| earlier.file_count() < files)
+        {
+            self.inventories.insert(source, inventory);
+        }
+    }
+
+    fn file_count(&self) -> usize {
+        self.inventories.values().map(Inventory::file_count).sum()
+    }
+}
