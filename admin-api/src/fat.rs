@@ -39,6 +39,14 @@ routes! {
         after: Option<String> = optional,
     ) -> ObjectPage;
 
+    /// Deletes one page of the object versions whose data is lost, and returns the outcome for each.
+    DeleteLostObjects = DELETE "/v1/fat/lost", Root, query(
+        /// The `next` of the previous page.
+        after: Option<String> = optional,
+        /// Proceeds even while vendors or devices that may hold the data are offline.
+        forced: bool = strict_flag,
+    ) -> ObjectPage;
+
     /// Lists the copies that the FAT records for a vendor.
     ListFatCopies = GET "/v1/fat/vendor/{}", Root, path(vendor: VendorId), query(
         /// The `next` of the previous page.
@@ -283,7 +291,8 @@ pub struct ListedObject {
     pub class: String,
     /// A description of how it is stored, such as `inline` or `3 chunks`.
     pub place: String,
-    /// `lost` or `unreadable`. Present only in the listing of lost objects.
+    /// `lost` or `unreadable` in the listing of lost objects. `deleted`, `locked`, `importing` or `skipped` (not lost)
+    /// after their deletion. Otherwise absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state: Option<String>,
 }

@@ -22,6 +22,8 @@ pub struct WitnessReport {
     pub knows_lost_leases: bool,
     /// The last attempt to write the witness file failed.
     pub is_unsaved: bool,
+    /// The last [`WitnessOrders::search`] that the vendor has completed.
+    pub searched: Option<u64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +40,8 @@ pub struct WitnessOrders {
     pub keeps_leftovers: bool,
     /// The response's closed leases include everything that was committed before the heartbeat was sent.
     pub is_linearizable: bool,
+    /// Identifies a request to offer all quarantined copies, now that the losses since a restore are known.
+    pub search: Option<u64>,
 }
 
 /// A metadata node's statement that a position was committed.

@@ -5,10 +5,12 @@ use super::names::{self, Names};
 use super::print::{Cell, Column, Printer, Table, ToCell as _};
 use super::units::Unit;
 use super::{fat_summary, parse_object_path, proof, vendors, what_if, why};
+use crate::progress::{Measure, Progress};
 use clap::Subcommand;
+use std::collections::BTreeMap;
 use ullage_admin_api::fat::{
-    FatChunk, FatCopy, FatObject, GetFatObject, ListFatCopies, ListLeases, ListLostObjects, ListUserObjects,
-    ListedObject,
+    DeleteLostObjects, FatChunk, FatCopy, FatObject, GetFatObject, ListFatCopies, ListLeases,
+    ListLostObjects, ListUserObjects, ListedObject,
 };
 use ullage_admin_api::history::{GetHistory, HistoryEntry};
 
@@ -45,8 +47,18 @@ pub(super) enum FatCommand {
         user: Option<String>,
     },
     /// List objects that cannot be read, including old versions: `lost` if a chunk has no copy or too few
-    /// shards left, `unreadable` if its copies or shards are offline.
+    /// shards left, `unreadable` if its copies or shards are offline, or are still being searched for after a restore.
     Lost,
+    /// Permanently delete the object versions that `fat lost` lists as `lost`, except locked ones. In a versioned
+    /// bucket, the previous version becomes the current one.
+    DeleteLost {
+        /// Confirm the deletion.
+        #[arg(long, required = true)]
+        yes: bool,
+        /// Delete them even while vendors or devices that may hold their data are offline.
+        #[arg(long)]
+        force: bool,
+    },
     /// Show the placement history of an object's copies in recent days: moves, losses and changes in their
     /// vendors' state.
     #[command(disable_version_flag = true)]
@@ -109,6 +121,7 @@ pub(super) async fn run(client: &Client, command: &FatCommand, out: Printer) -> 
             columns.push(("STATE", |object| object.state.cell()));
             out.table(&objects.json, &Table::rows(&objects.typed, &columns))
         }
+        FatCommand::DeleteLost { force, .. } => delete_lost(client, *force, out).await,
         FatCommand::History { object, version } => {
             let (bucket, key) = parse_object_path(object)?;
             let request = GetHistory {
@@ -135,6 +148,32 @@ pub(super) async fn run(client: &Client, command: &FatCommand, out: Printer) -> 
             out.table(&copies.json, &table)
         }
     }
+}
+
+/// Prints only totals, so that memory does not grow with the number of objects.
+async fn delete_lost(client: &Client, forced: bool, out: Printer) -> anyhow::Result<()> {
+    let mut request = DeleteLostObjects { after: None, forced };
+    let mut progress = Progress::new("Deleting", Measure::Count("versions"));
+    let mut totals = BTreeMap::from([("deleted".to_owned(), 0_u64)]);
+    loop {
+        let page = client.call(&request).await?;
+        for state in page.objects.into_iter().filter_map(|object| object.state) {
+            *totals.entry(state).or_default() += 1;
+        }
+        progress.set_position(totals.values().sum());
+        request.after = page.next;
+        if request.after.is_none() {
+            break;
+        }
+    }
+    drop(progress);
+    out.facts(&serde_json::to_value(&totals)?)?;
+    anyhow::ensure!(
+        !totals.contains_key("locked") && !totals.contains_key("importing"),
+        "some lost versions were kept, because they are locked or their bucket is being imported. `ullage admin fat lost` \
+         lists them. Run this command again when the lock or the import has ended"
+    );
+    Ok(())
 }
 
 pub(super) async fn leases(client: &Client, out: Printer) -> anyhow::Result<()> {

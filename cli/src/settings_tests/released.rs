@@ -25,6 +25,7 @@ const METAD_AND_STANDALONE: &str = r#"
     restore_from = "backup"
     restore_until = "2026-12-20T14:00:00Z"
     restore_key_file = "key"
+    restore_in_place = true
     lifecycle_day_ms = "10s"
     metadata_memory = "1GiB"
 "#;

@@ -364,6 +364,13 @@ async fn restore_recovers_objects_that_were_converted_after_the_backup() -> anyh
         s3.check(BUCKET, KEY, content).await?;
         s3.check(BUCKET, "copied", content).await
     };
+    settle::until(settle::deadline(), async || {
+        let status = fixture.admin.status()?;
+        assert!(status.finding("data_lost").is_none(), "{status:?}");
+        ensure!(status.healthy, "{status:?}");
+        Ok(())
+    })
+    .await?;
     settle::during(Fault::Restore, settle::deadline(), &check).await?;
     settle::until(settle::deadline(), async || {
         fixture.admin.run(&["vendor", "delete-quarantined", "--yes"])?;

@@ -167,6 +167,7 @@ fn settings(host: &MetadHost) -> MetadFile {
         join_key_file: None,
         restore_from: None,
         restore_until: None,
+        restore_in_place: false,
         restore_key_file: None,
         restore_after_rotation: false,
         lifecycle_day_ms: None,

@@ -44,6 +44,10 @@ pub struct LastVendorReport {
     pub quarantined: QuarantineUsage,
     /// The epoch for which the vendor has reported all of its missing copies, if its release reports that.
     pub compared: Option<Epoch>,
+    /// The last search that the vendor has completed.
+    pub searched: Option<u64>,
+    /// False if the vendor runs an earlier release, which ignores search requests.
+    pub can_search: bool,
     /// The first of the consecutive heartbeats in which the vendor reported that it rejects reads and writes.
     pub unready_since: Option<MonotonicTime>,
     /// The file systems that hold the vendor's devices.
@@ -170,7 +174,9 @@ impl SoftState {
             in_flight_bytes: heartbeat.in_flight_bytes,
             offload_request: heartbeat.offload.clone(),
             scrub: heartbeat.scrub,
-            quarantined: heartbeat.quarantined,
+            quarantined: self.quarantined_of(heartbeat),
+            searched: heartbeat.witness.searched,
+            can_search: heartbeat.witness.is_present,
             // The losses in this heartbeat are not committed yet, and more may follow.
             compared: if heartbeat.damaged.is_empty() {
                 heartbeat.compared
@@ -200,6 +206,15 @@ impl SoftState {
         }
         self.scrubs.heartbeat(heartbeat.vendor, &heartbeat.scrubs);
         before.is_some_and(|before| at.since(before.at) < steady + heartbeat.line.allowance())
+    }
+
+    /// A vendor that has restarted reports no quarantined copies until it has counted them again.
+    fn quarantined_of(&self, heartbeat: &Heartbeat) -> QuarantineUsage {
+        let epochs = heartbeat.compared.zip(heartbeat.incarnation);
+        let is_counting = epochs.is_some_and(|(compared, incarnation)| compared < incarnation.epoch);
+        let vendors = self.vendors.lock();
+        let earlier = vendors.get(&heartbeat.vendor).filter(|_| is_counting);
+        earlier.map_or(heartbeat.quarantined, |report| report.quarantined)
     }
 
     /// Records that the epoch was raised for `vendor`, which learns of it from the next response.

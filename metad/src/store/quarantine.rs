@@ -64,7 +64,7 @@ pub(super) fn move_replica(data: &Path, target: &Path) -> Result<(), Error> {
     move_entries(data, target, &REPLICA_ENTRIES)
 }
 
-fn move_entries(data: &Path, target: &Path, names: &[&str]) -> Result<(), Error> {
+pub(super) fn move_entries(data: &Path, target: &Path, names: &[&str]) -> Result<(), Error> {
     make_directory(target)?;
     for name in names {
         let from = data.join(name);

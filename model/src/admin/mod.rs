@@ -5,6 +5,7 @@
 
 pub mod class_deletion;
 pub mod class_update;
+pub mod lost_objects;
 mod users;
 
 use crate::fat::rows::ClassRow;
@@ -35,6 +36,8 @@ pub enum AdminCommand {
     SetClass(Box<ClassRow>),
     /// Changes how far a vendor is trusted.
     Trust(TrustCommand),
+    /// Deletes an object version if its data is lost. Requires format level 8.
+    DeleteLost(lost_objects::LostVersion),
 }
 
 pub(crate) fn decide(step: &mut Step<'_>, command: &AdminCommand) -> Result<Reply, TransitionError> {
@@ -45,6 +48,7 @@ pub(crate) fn decide(step: &mut Step<'_>, command: &AdminCommand) -> Result<Repl
         AdminCommand::DeleteClass(name) => return class_deletion::advance(step, name),
         AdminCommand::SetClass(row) => return class::set(step, row),
         AdminCommand::Trust(command) => return trust::decide(step, command),
+        AdminCommand::DeleteLost(lost) => return lost_objects::delete(step, lost),
         AdminCommand::DeleteUser(user) => users::delete(step, *user)?,
     }
     Ok(Reply::Done)

@@ -4,7 +4,7 @@
 use crate::fat;
 use crate::fat::offline::Offline;
 use crate::fat::query::scan_rows;
-use crate::fat::rows::{ChunkLocation, Health};
+use crate::fat::rows::{ChunkLocation, Health, StoredChunk};
 use crate::ids::{UserId, VersionId};
 use crate::limits::LIST_SCAN_ROWS_MAX;
 use crate::namespace::keys::{self, VersionKey};
@@ -55,7 +55,8 @@ pub struct UnreadableObject {
     pub key: String,
     /// The version's row, without inline data.
     pub version: VersionRow,
-    /// Whether one of its chunks has no good copy left. If false, the copies of a chunk are merely offline.
+    /// Whether one of its chunks has no good copy left. If false, the copies of a chunk are merely offline,
+    /// or are still being searched for after a restore.
     pub is_lost: bool,
 }
 
@@ -74,19 +75,38 @@ pub fn unreadable(
     let mut are_lost = Vec::new();
     let (found, next) = walk(rows, after, limit, |version, left| {
         let is_lost = has_lost && any_extents(rows, version, left, |extents, _| any_lost(rows, extents))?;
-        let is_offline = |extents: &[Extent], left: &mut usize| any_offline(rows, &offline, extents, left);
+        let is_offline = |extents: &[Extent], left: &mut usize| {
+            any_chunk(rows, extents, left, |chunk| offline.is_unreadable(&chunk.row))
+        };
         let is_match = is_lost || (!offline.is_empty() && any_extents(rows, version, left, is_offline)?);
         are_lost.extend(is_match.then_some(is_lost));
         Ok(is_match)
     })?;
     let found = found.into_iter().zip(are_lost);
+    let is_searching = fat::restore::is_searching(rows)?;
     let objects = found.map(|((bucket, key, version), is_lost)| UnreadableObject {
         bucket,
         key,
         version,
-        is_lost,
+        is_lost: is_lost && !is_searching,
     });
     Ok((objects.collect(), next))
+}
+
+/// Whether `version` needs a lost chunk that no offered copies can restore. Unlike the listings, this ignores the
+/// chunks of a shared blob that are outside the version's range.
+pub(crate) fn is_beyond_repair(rows: &dyn Read, version: &VersionRow) -> Result<bool, StoreError> {
+    let is_gone = |chunk: &StoredChunk| {
+        chunk.health == Health::Lost && fat::salvage::offered_layouts(&chunk.row, &chunk.salvage).is_empty()
+    };
+    any_extents(rows, version, &mut 0, |extents, left| {
+        for extent in extents.chunks(1) {
+            if any_lost(rows, extent)? && any_chunk(rows, extent, left, is_gone)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    })
 }
 
 /// Returns whether `test` holds for any page of the extents of `version`. The number of manifest extents read
@@ -114,12 +134,12 @@ fn any_extents(
     Ok(holds)
 }
 
-/// Returns whether any of the extents covers a chunk whose copies are all offline.
-fn any_offline(
+/// Returns whether any of the extents covers a chunk for which `test` holds.
+fn any_chunk(
     rows: &dyn Read,
-    offline: &Offline,
     extents: &[Extent],
     left: &mut usize,
+    test: impl Fn(&StoredChunk) -> bool,
 ) -> Result<bool, StoreError> {
     for extent in extents {
         let BlobStorage::Chunks(chunks) = extent.storage else {
@@ -137,7 +157,7 @@ fn any_offline(
                     index,
                 },
             )?;
-            if chunk.is_some_and(|chunk| offline.is_unreadable(&chunk.row)) {
+            if chunk.as_ref().is_some_and(&test) {
                 return Ok(true);
             }
         }

@@ -20,6 +20,7 @@ pub fn orders() -> WitnessOrders {
         suspends_deletion: true,
         keeps_leftovers: false,
         is_linearizable: true,
+        search: Some(11),
         position: Some(SignedPosition {
             cluster: ClusterId(9),
             founded: 1 << 40,
@@ -66,6 +67,7 @@ fn rows_commands_and_report() {
         leftover_bytes: 70_000,
         knows_lost_leases: true,
         is_unsaved: false,
+        searched: Some(10),
     };
     check(
         "witness",

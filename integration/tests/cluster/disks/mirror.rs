@@ -89,6 +89,44 @@ async fn rebuilds_empty_older_and_damaged_data_after_kills_under_load() -> anyho
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn repeats_a_rebuild_that_was_interrupted() -> anyhow::Result<()> {
+    let (mut store, mut ledger) = start(1).await?;
+    wait_for_mirrors(&store, 1, None).await?;
+    for _ in 0..20 {
+        ledger.put(&s3(&store), INLINE_BYTES).await?;
+    }
+    let data = store.machine(0).data.join("metad");
+    let scratch = data.join("rebuilding");
+    let marker = data.join("ullage-metad");
+    // A rebuild that ends before the signal arrives is attempted again.
+    settle::until(settle::deadline(), async || {
+        store.lose_data(0)?;
+        let command = store.machine(0).command()?;
+        store.machine(0).daemon.spawn(command)?;
+        while !scratch.join("state").exists() && !marker.exists() {
+            ensure!(!store.machine(0).daemon.has_exited()?, "the node has exited");
+            tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        }
+        store.kill(0)?;
+        ensure!(!marker.exists(), "the rebuild was not interrupted");
+        Ok(())
+    })
+    .await?;
+    restart(&mut store, &mut ledger).await?;
+
+    // This is what a crash leaves when only the log has been moved into place.
+    wait_for_mirrors(&store, 1, None).await?;
+    ledger.put(&s3(&store), INLINE_BYTES).await?;
+    store.kill(0)?;
+    fs::create_dir(&scratch)?;
+    fs::rename(data.join("state"), scratch.join("state"))?;
+    fs::remove_file(&marker)?;
+    restart(&mut store, &mut ledger).await?;
+    ensure!(!scratch.exists());
+    store.admin(0).wait_until_healthy(settle::deadline()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn mirrors_the_first_write_and_reports_a_missing_mirror() -> anyhow::Result<()> {
     let mut store =
         DiskStore::plan_in_memory(1, &[Medium::Directory])?.context("directories are always available")?;

@@ -11,7 +11,7 @@ mod continuous_backup;
 mod disk_faults;
 mod disks;
 mod five_nodes;
-mod fixture;
+pub mod fixture;
 mod joining;
 mod lifecycle_clock;
 mod maintenance;

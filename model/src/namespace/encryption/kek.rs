@@ -123,7 +123,7 @@ pub(super) fn history(rows: &dyn Read) -> Result<Option<KekHistory>, StoreError>
     rows.row(Column::System, HISTORY)
 }
 
-pub(super) fn status(rows: &dyn Read) -> Result<KekStatus, StoreError> {
+pub fn status(rows: &dyn Read) -> Result<KekStatus, StoreError> {
     Ok(KekStatus {
         gateways: gateways(rows)?,
         progress: rewrap::progress(rows)?,

@@ -4,10 +4,11 @@
 use super::Store;
 use crate::error::Error;
 use ullage_model::admin::AdminCommand;
+use ullage_model::admin::lost_objects::LostVersion;
 use ullage_model::command::SessionCommand;
 use ullage_model::fat::prices::Prices;
 use ullage_model::ids::UserId;
-use ullage_model::levels::ADMIN_LEVEL;
+use ullage_model::levels::{ADMIN_LEVEL, RESTORE_CHECK_LEVEL};
 use ullage_model::rejection::check_level;
 use ullage_model::typed::{Request, admin_command, query, session_command};
 
@@ -61,6 +62,18 @@ impl Store {
         let reply = self.submit_admin(admin_command::DeleteUser(user)).await;
         self.engine.settings.invalidate_user(user);
         reply
+    }
+
+    /// Deletes an object version if its data is lost, and returns whether it did.
+    ///
+    /// # Errors
+    /// Rejected below format level 8, if the version is locked, or if its bucket is being imported.
+    pub async fn delete_lost(&self, version: LostVersion) -> Result<bool, Error> {
+        if self.view().format_level < RESTORE_CHECK_LEVEL {
+            Box::pin(self.refresh()).await?;
+            check_level(self.view().format_level, RESTORE_CHECK_LEVEL)?;
+        }
+        self.submit(admin_command::DeleteLost(version), None).await
     }
 
     async fn submit_admin<C: Request<SessionCommand>>(&self, command: C) -> Result<C::Response, Error> {

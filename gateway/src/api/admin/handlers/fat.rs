@@ -1,5 +1,6 @@
 //! Queries of the FAT by vendor, object or user, and of a vendor's local FAT.
 
+use super::lost_objects::delete as delete_lost;
 use super::objects::{
     SpanPages, find_object, invalid_position, object_position, parse_position, too_many_chunks,
 };
@@ -8,8 +9,8 @@ use crate::api::admin::call::{Call, Handler, handler};
 use crate::api::admin::error::Result;
 use crate::api::limits::{ADMIN_PAGE_COPIES, ADMIN_PAGE_OBJECTS, FAT_CHUNKS_SHOWN_MAX};
 use ullage_admin_api::fat::{
-    FatChunk, FatCopyPage, FatObject, GetFatObject, Lease, ListFatCopies, ListLeases, ListLocalCopies,
-    ListLostObjects, ListUserObjects, ListedObject, LocalCopy, LocalCopyPage, ObjectPage,
+    DeleteLostObjects, FatChunk, FatCopyPage, FatObject, GetFatObject, Lease, ListFatCopies, ListLeases,
+    ListLocalCopies, ListLostObjects, ListUserObjects, ListedObject, LocalCopy, LocalCopyPage, ObjectPage,
 };
 use ullage_model::ids::CopyId;
 use ullage_model::namespace::lookup::UserObjectsCursor;
@@ -18,6 +19,7 @@ pub(super) const HANDLERS: &[Handler] = &[
     handler!(GetFatObject => object),
     handler!(ListUserObjects => user_objects),
     handler!(ListLostObjects => lost_objects),
+    handler!(DeleteLostObjects => delete_lost),
     handler!(ListFatCopies => fat_copies),
     handler!(ListLocalCopies => local_copies),
     handler!(ListLeases => leases),
@@ -108,7 +110,7 @@ async fn leases(call: &Call, _: ListLeases) -> Result<Vec<Lease>> {
 }
 
 /// Parses the pagination cursor of an object listing.
-fn after_object(after: Option<String>) -> Result<Option<UserObjectsCursor>> {
+pub(super) fn after_object(after: Option<String>) -> Result<Option<UserObjectsCursor>> {
     after
         .map(|text| parse_position(&text).ok_or_else(invalid_position))
         .transpose()

@@ -1,0 +1,63 @@
+//! `restore_in_place`: moves a replica aside, so that the node restores an earlier time as an empty one would.
+//!
+//! The setting may be left on, so the data directory lists every `restore_until` that it has been started with, and
+//! each takes effect only once. An empty directory lists it too: otherwise a node that joins later would discard its
+//! replica at its first restart.
+
+use super::directory::{RECOVERED, lock};
+use super::files::{make_directory, read_text, sync_directory, write_temporary};
+use super::marker::check_format;
+use super::quarantine::{REPLICA_ENTRIES, move_entries};
+use crate::config::MetadFile;
+use crate::error::Error;
+use std::fs;
+use std::path::Path;
+
+const APPLIED: &str = "restored-in-place";
+
+/// Moves the replica in `data` into a subdirectory if `settings` request that. An interrupted call can be repeated.
+///
+/// # Errors
+/// Fails if the other `restore_` settings are missing, the directory is in use or too new, or on a disk error.
+pub fn prepare_restore_in_place(settings: &MetadFile, data: &Path) -> Result<(), Error> {
+    if !settings.restore_in_place {
+        return Ok(());
+    }
+    let (Some(_), Some(until)) = (&settings.restore_from, &settings.restore_until) else {
+        return Err(Error::Setting {
+            key: "restore_in_place",
+            reason: "it needs restore_from and restore_until".to_owned(),
+        });
+    };
+    let until = until.replace(|it: char| !it.is_ascii_alphanumeric() && it != '+', "-");
+    check_format(data)?;
+    make_directory(data)?;
+    let _lock = lock(data)?;
+    let file = data.join(APPLIED);
+    let applied = read_text(&file)?.unwrap_or_default();
+    if applied.lines().any(|line| line == until) {
+        tracing::warn!(
+            "restore_in_place has already been applied for this restore_until; remove both settings once the restore has succeeded"
+        );
+        return Ok(());
+    }
+    let kept = data.join(format!("before-restore-{until}"));
+    let mut entries = [&REPLICA_ENTRIES[..], &[RECOVERED]].concat();
+    entries.retain(|name| data.join(name).exists());
+    if entries.iter().any(|name| kept.join(name).exists()) {
+        return Err(Error::Setting {
+            key: "restore_in_place",
+            reason: format!(
+                "{} is left from an earlier restore to this time; remove the setting, or move that directory away",
+                kept.display()
+            ),
+        });
+    }
+    if !entries.is_empty() {
+        move_entries(data, &kept, &entries)?;
+        tracing::warn!(directory = %kept.display(), "moved the current metadata aside; keep it until the restore has succeeded");
+    }
+    let temporary = write_temporary(&file, format!("{applied}{until}\n").as_bytes())?;
+    fs::rename(&temporary, &file).map_err(Error::io("rename", &temporary))?;
+    sync_directory(data)
+}
