@@ -321,8 +321,9 @@ async fn keep_free_reclaims_deleted_data_from_that_vendor_only() -> anyhow::Resu
     disk.owner_appends(disk.free()? - KEEP_FREE + 16 * MIB)?;
     settle::until(TIMEOUT, async || {
         let delay = show()?;
+        ensure!(admin.status()?.finding(BELOW_KEEP_FREE).is_none());
         ensure!(
-            disk.free()? >= KEEP_FREE && delay["retained_bytes"].as_u64() < Some(2 * DELETED),
+            disk.free()? >= KEEP_FREE + KEEP_FREE / 4 && delay["retained_bytes"].as_u64() < Some(2 * DELETED),
             "{delay}"
         );
         Ok(())

@@ -35,7 +35,10 @@ impl ExpectedLedger {
         if now.is_some() {
             for (row, spaces) in query::vendors(rows).unwrap() {
                 if row.state != VendorState::Revoked {
-                    let occupied = spaces.iter().map(|(_, space)| space.used + space.deleting).sum();
+                    let occupied = spaces
+                        .iter()
+                        .map(|(_, space)| space.used + space.retained + space.deleting)
+                        .sum();
                     self.occupied.insert(row.vendor, occupied);
                 }
             }

@@ -19,7 +19,7 @@ use crate::codec::versioned;
 use crate::fat::garbage::{self, Referrers};
 use crate::fat::query::{self, DeletionPermit};
 use crate::fat::rows::{ChunkLocation, GarbageEntry, StoredChunk};
-use crate::fat::{checkout, chunks, ledger};
+use crate::fat::{checkout, ledger};
 use crate::ids::{BlobId, VendorId};
 use crate::levels::DELETION_DELAY_LEVEL;
 use crate::reply::Reply;
@@ -162,24 +162,6 @@ pub fn blob(rows: &dyn Read, id: BlobId) -> Result<Option<RetainedBlob>, StoreEr
     rows.row(Column::Blobs, &keys::blob(id))
 }
 
-/// Returns whether a blob of `count` chunks can be revived, and all its chunks are readable. It reads every chunk row.
-pub fn is_recoverable(rows: &dyn Read, id: BlobId, count: u32) -> Result<bool, StoreError> {
-    if revivable(rows, id, count)?.is_none() {
-        return Ok(false);
-    }
-    for index in 0..count {
-        let chunk = chunks::get(rows, ChunkLocation { blob: id, index })?;
-        if !chunk.is_some_and(|chunk| chunks::is_readable(&chunk.row)) {
-            return Ok(false);
-        }
-    }
-    Ok(true)
-}
-
-fn revivable(rows: &dyn Read, id: BlobId, count: u32) -> Result<Option<RetainedBlob>, StoreError> {
-    Ok(blob(rows, id)?.filter(|row| !row.is_erased && row.chunks == count))
-}
-
 /// Returns the row of the chunk's blob if the chunk is marked, and the blob has not been revived since.
 pub(crate) fn blob_of_chunk(
     rows: &dyn Read,
@@ -276,7 +258,9 @@ pub(crate) fn enqueue_blob(step: &mut Step<'_>, id: BlobId, chunks: u32) -> Resu
 /// Ends the retention of a blob of `chunks` chunks, which the same command must reference. Changes three rows, or
 /// returns `false` if the blob is not retained as a whole.
 pub(crate) fn revive(step: &mut Step<'_>, id: BlobId, chunks: u32) -> Result<bool, StoreError> {
-    let Some(RetainedBlob { deletion, .. }) = revivable(step, id, chunks)? else {
+    let Some(RetainedBlob { deletion, .. }) =
+        blob(step, id)?.filter(|row| !row.is_erased && row.chunks == chunks)
+    else {
         return Ok(false);
     };
     step.delete(Column::Blobs, keys::blob(id));

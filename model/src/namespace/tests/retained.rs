@@ -146,7 +146,7 @@ fn reclaiming_erases_one_vendors_oldest_copies_without_waiting_for_later_reads()
         released_before: ClusterTime(0),
     };
     for vendor in [VendorId(1), VendorId(2)] {
-        assert!(retained::is_recoverable(&world.rows, blobs[0], 3).unwrap());
+        assert!(!retained::blob(&world.rows, blobs[0]).unwrap().unwrap().is_erased);
         assert_eq!(horizon(&world), 0);
         let (device_class, space) = query::spaces(&world.rows, vendor).unwrap().remove(0);
         let oldest = erasing::oldest_copies(&world.rows, (vendor, &device_class), None, space.retained / 2);
@@ -164,8 +164,8 @@ fn reclaiming_erases_one_vendors_oldest_copies_without_waiting_for_later_reads()
         assert_eq!(orders.len(), 2);
         assert!(orders.iter().all(|(index, _)| *index >= cursor));
     }
-    assert!(!retained::is_recoverable(&world.rows, blobs[0], 3).unwrap());
-    assert!(retained::is_recoverable(&world.rows, blobs[1], 3).unwrap());
+    assert!(retained::blob(&world.rows, blobs[0]).unwrap().unwrap().is_erased);
+    assert!(!retained::blob(&world.rows, blobs[1]).unwrap().unwrap().is_erased);
     assert_eq!(horizon(&world), DATE);
     assert_eq!(chunks_at(&mut world, 1100), 0);
 }
