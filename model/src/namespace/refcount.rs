@@ -134,8 +134,8 @@ pub(crate) fn add_manifest_reference(
 }
 
 /// Returns the row of a manifest, which must have at least one reference.
-pub(super) fn referenced_manifest(step: &Step<'_>, manifest: ManifestId) -> Result<ManifestRow, StoreError> {
-    step.row::<ManifestRow>(Column::Manifests, &keys::manifest(manifest))?
+pub(super) fn referenced_manifest(rows: &dyn Read, manifest: ManifestId) -> Result<ManifestRow, StoreError> {
+    rows.row::<ManifestRow>(Column::Manifests, &keys::manifest(manifest))?
         .filter(|row| row.references > 0)
         .ok_or_else(|| {
             StoreError::Inconsistent(format!("{manifest} is referenced, but has no reference count"))

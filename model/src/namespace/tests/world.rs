@@ -248,7 +248,7 @@ impl World {
     /// Returns the bucket's current reference and the documents that requests are evaluated against.
     pub fn bucket_named(&self, name: &str) -> (BucketRef, Vec<(BucketDocumentKind, String)>) {
         match self.query(&Query::Bucket(name.to_owned())) {
-            QueryResponse::Bucket(Some(found)) => {
+            QueryResponse::Bucket(Some(found)) | QueryResponse::BucketWithFeatures(found, _) => {
                 let BucketRow {
                     bucket,
                     settings_version,
