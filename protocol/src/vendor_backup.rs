@@ -128,8 +128,6 @@ pub enum BackupOrder {
         /// The key of a keyed BLAKE3 hash, which a vendor cannot compute in advance. `None` requests a plain hash.
         key: Option<[u8; 32]>,
     },
-    /// Shortens the file to at most `bytes`. Returns [`BackupOutcome::Stored`].
-    Truncate { name: BackupName, bytes: u64 },
     /// Returns [`BackupOutcome::Deleted`], also if the file does not exist.
     Delete { name: BackupName },
 }
@@ -138,10 +136,7 @@ impl BackupOrder {
     /// Whether the order changes a file, which only the current leader may do.
     #[must_use]
     pub fn is_mutating(&self) -> bool {
-        matches!(
-            self,
-            Self::Append { .. } | Self::Truncate { .. } | Self::Delete { .. }
-        )
+        matches!(self, Self::Append { .. } | Self::Delete { .. })
     }
 }
 

@@ -31,7 +31,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("gateway", &["model", "protocol", "settings", "transport", "admin-api", "s3/select", "s3/policy", "s3/protocol", "s3/client", "s3/translate", "gateway/core"]),
     ("cli", &["model", "protocol", "settings", "transport", "admin-api", "s3/protocol", "s3/policy", "s3/client", "s3/translate", "metad", "vendor-agent", "gateway/core", "gateway"]),
     ("integration", &["model", "protocol", "admin-api", "s3/protocol", "s3/client"]),
-    ("bench", &["model", "protocol", "transport", "admin-api", "s3/protocol", "s3/client", "gateway/core", "integration"]),
+    ("bench", &["model", "protocol", "transport", "admin-api", "s3/protocol", "s3/client", "gateway/core", "metad", "integration"]),
 ];
 
 /// Names that pure code must not use: I/O, threads, clocks and randomness.
@@ -235,7 +235,7 @@ fn agent_is_layered() {
             &["environment", "network"],
             &["membership"],
             &["data_path"],
-            &["maintenance"],
+            &["backup", "maintenance"],
             &["heartbeat"],
             &["agent"],
             &["http", "show"],

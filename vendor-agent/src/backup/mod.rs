@@ -192,7 +192,7 @@ impl Backups {
             return Err(BackupRejection::NotLeader);
         }
         let following = *self.following.borrow();
-        let deletes = !matches!(order, BackupOrder::Append { .. });
+        let deletes = matches!(order, BackupOrder::Delete { .. });
         if deletes && (following.suspends_deletion || following.is_overdue_by(DELETION_GRACE)) {
             return Err(BackupRejection::DeletionSuspended);
         }

@@ -49,9 +49,7 @@ pub(super) fn read(files: &dyn BackupFiles, order: &BackupOrder) -> BackupResult
             digest(files, name, offset..offset.saturating_add(bytes), hasher)
         }
         BackupOrder::Read { .. } | BackupOrder::Digest { .. } => Err(BackupRejection::TooLarge),
-        BackupOrder::Append { .. } | BackupOrder::Truncate { .. } | BackupOrder::Delete { .. } => {
-            Err(BackupRejection::NotLeader)
-        }
+        BackupOrder::Append { .. } | BackupOrder::Delete { .. } => Err(BackupRejection::NotLeader),
     }
 }
 

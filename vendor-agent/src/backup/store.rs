@@ -149,7 +149,6 @@ impl BackupStore {
                 self.call(device, move |files| reading::read(files, &order)).await
             }
             BackupOrder::Append { name, offset, data } => self.append(name, offset, data).await,
-            BackupOrder::Truncate { name, bytes } => self.truncate(name, bytes).await,
             BackupOrder::Delete { name } => self.delete(name).await,
         };
         if result.is_err() {
@@ -287,16 +286,6 @@ impl BackupStore {
         chosen
             .filter(|device| has_space(device, growth))
             .ok_or(BackupRejection::NoSpace)
-    }
-
-    async fn truncate(&self, name: BackupName, limit: u64) -> BackupResult {
-        let mut result = Err(BackupRejection::NotFound);
-        for (device, _) in self.copies(name) {
-            let bytes = self.call(device, move |files| files.shorten(name, limit)).await?;
-            self.update(device, |content| content.files.insert(name, bytes));
-            result = Ok(BackupOutcome::Stored { bytes });
-        }
-        result
     }
 
     async fn delete(&self, name: BackupName) -> BackupResult {

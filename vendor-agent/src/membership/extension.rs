@@ -71,7 +71,7 @@ async fn request(enroller: &Enroller, stored: &StoredCredentials) -> Option<Cred
     while let Some(result) = calls.next().await {
         match result.and_then(|reply| decode(stored, reply)) {
             Ok(extended) => {
-                tracing::info!("a metadata node that is restoring has extended this vendor's certificate");
+                tracing::warn!("a metadata node that is restoring has extended this vendor's certificate");
                 return Some(extended);
             }
             Err(error) => tracing::debug!(error, "the certificate was not extended"),

@@ -3,6 +3,7 @@ mod after_restore;
 mod bucket;
 mod backup;
 mod deletion_delay;
+mod expired_certificates;
 mod nodes;
 mod restore;
 mod standalone;

@@ -224,9 +224,12 @@ async fn restores_deleted_objects_across_a_rotation_of_the_secret() -> anyhow::R
     }
     store.run(&["secret", "rotate"]).await?;
     wait_for_full_backups(&store, 2).await?;
+    // An unfinished rotation continues after a restore.
+    restore(&mut store, None).await?;
+    wait_for_full_backups(&store, 1).await?;
     store.run(&["secret", "retire"]).await?;
-    wait_for_full_backups(&store, 3).await?;
-    store.store_during(Fault::Restart, 1).await?;
+    wait_for_full_backups(&store, 2).await?;
+    store.store_during(Fault::Restore, 1).await?;
     wait_for_copies(&store, 1).await?;
 
     // Both secrets are still in the file, and the newest full backup is damaged.
@@ -246,7 +249,7 @@ async fn restores_deleted_objects_across_a_rotation_of_the_secret() -> anyhow::R
     );
     expect_keys(&store, &store.keys[3..]).await?;
 
-    // The new secret alone opens the history before the rotation and before that restore.
+    // The new secret alone opens the history before the rotation and before both restores.
     fs::write(&secret_file, new_secret)?;
     restore(&mut store, Some(&before_deletion)).await?;
     store.keys.pop();
@@ -273,7 +276,7 @@ async fn restores_deleted_objects_across_a_rotation_of_the_secret() -> anyhow::R
 }
 
 /// Destroys all metadata nodes, and configures them to restore at their next start.
-fn lose_metadata(cluster: &mut Cluster, until: Option<&str>) -> anyhow::Result<()> {
+pub(super) fn lose_metadata(cluster: &mut Cluster, until: Option<&str>) -> anyhow::Result<()> {
     for node in &mut cluster.metads {
         if node.daemon.is_started() {
             node.kill()?;
@@ -297,7 +300,7 @@ async fn restore(store: &mut Fixture, until: Option<&str>) -> anyhow::Result<Str
     Ok(log)
 }
 
-async fn start_until_logged(node: &mut Node, text: &str) -> anyhow::Result<String> {
+pub(super) async fn start_until_logged(node: &mut Node, text: &str) -> anyhow::Result<String> {
     let logged = node.daemon.log().unwrap_or_default().len();
     node.spawn()?;
     let deadline = Instant::now() + TIMEOUT;
@@ -313,7 +316,7 @@ async fn start_until_logged(node: &mut Node, text: &str) -> anyhow::Result<Strin
 }
 
 /// Waits until `count` vendors have every write so far.
-async fn wait_for_copies(store: &Fixture, count: usize) -> anyhow::Result<()> {
+pub(super) async fn wait_for_copies(store: &Fixture, count: usize) -> anyhow::Result<()> {
     settle::until(TIMEOUT, async || {
         let backup = wait_for_backup(&store.admin)?;
         ensure!(

@@ -266,6 +266,7 @@ async fn join_unreachable_and_get_revoked(cluster: &Cluster, taken_name: &str) -
     let name = status["name"].as_str().context("no name")?;
     ensure!(name.starts_with(&format!("{taken_name}-")), "{status:#}");
     ensure!(has_problem(&status, "no_gateway_port"), "{status:#}");
+    ensure!(status["backup"]["stored_bytes"].is_u64(), "{status:#}");
     ensure!(status["probation_audits_left"].as_u64() > Some(0), "{status:#}");
     cluster.admin(0).run(&["vendor", "revoke", name])?;
     machine

@@ -38,9 +38,6 @@ pub trait BackupFiles {
     /// Writes at an offset that is not beyond the end of the file, and returns the file's length.
     fn write(&self, name: BackupName, offset: u64, data: &[u8]) -> Result<u64, BackupRejection>;
 
-    /// Shortens the file to at most `bytes`, and returns its length.
-    fn shorten(&self, name: BackupName, bytes: u64) -> Result<u64, BackupRejection>;
-
     /// Succeeds if the file does not exist.
     fn remove(&self, name: BackupName) -> Result<(), BackupRejection>;
 
@@ -164,18 +161,6 @@ impl BackupFiles for BackupDirectory {
             Ok(length.max(offset + data.len() as u64))
         };
         write().map_err(|error| rejection("write", &path, &error))
-    }
-
-    fn shorten(&self, name: BackupName, bytes: u64) -> Result<u64, BackupRejection> {
-        let path = self.path_of(name);
-        let shorten = || -> io::Result<u64> {
-            let file = File::options().write(true).open(&path)?;
-            let length = file.metadata()?.len().min(bytes);
-            file.set_len(length)?;
-            file.sync_all()?;
-            Ok(length)
-        };
-        shorten().map_err(|error| rejection("truncate", &path, &error))
     }
 
     fn remove(&self, name: BackupName) -> Result<(), BackupRejection> {

@@ -73,10 +73,6 @@ impl BackupFiles for DirectoryDevice {
         self.change_backup(name, |directory| directory.write(name, offset, data))
     }
 
-    fn shorten(&self, name: BackupName, bytes: u64) -> Result<u64, BackupRejection> {
-        self.change_backup(name, |directory| directory.shorten(name, bytes))
-    }
-
     fn remove(&self, name: BackupName) -> Result<(), BackupRejection> {
         self.change_backup(name, |directory| directory.remove(name).map(|()| 0))
             .map(drop)

@@ -83,17 +83,6 @@ impl BackupFiles for MemoryDevice {
         Ok(file.len() as u64)
     }
 
-    fn shorten(&self, name: BackupName, bytes: u64) -> Result<u64, BackupRejection> {
-        let mut state = self.writable_state()?;
-        let file = state
-            .backups
-            .files
-            .get_mut(&name)
-            .ok_or(BackupRejection::NotFound)?;
-        file.truncate(to_index(bytes));
-        Ok(file.len() as u64)
-    }
-
     fn remove(&self, name: BackupName) -> Result<(), BackupRejection> {
         self.writable_state()?.backups.files.remove(&name);
         Ok(())
