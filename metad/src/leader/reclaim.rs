@@ -1,11 +1,22 @@
-//! Requests to reclaim retained space, from the writes, moves and backups that are waiting for it.
+//! Determines when retained space is needed, and holds the requests of the writes, moves and backups that wait for it.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use ullage_model::cluster_time::MonotonicTime;
+use ullage_model::fat::query;
+use ullage_model::fat::rows::SpaceRow;
 use ullage_model::ids::VendorId;
+use ullage_model::store::{Read, StoreError};
+use ullage_protocol::agent::Heartbeat;
+use ullage_protocol::repair::VendorPressure;
 
+/// The headroom takes the writes that arrive while a vendor erases copies, which is a matter of seconds.
+const HEADROOM_BYTES_MAX: u64 = 16 << 30;
+/// The headroom is at most 1/N of the capacity.
+const HEADROOM_DIVISOR: u64 = 8;
+/// The default of the vendors' `high_water_percent`, which they do not report.
+const HIGH_WATER_PERCENT: u128 = 90;
 /// Callers repeat their request while they wait. It counts once in this time, in which a vendor can receive its
 /// deletion orders and acknowledge them.
 const REQUEST_INTERVAL: Duration = Duration::from_secs(3);
@@ -35,5 +46,50 @@ impl ReclaimRequests {
             now.since(request.at) < REQUEST_INTERVAL
         });
         taken
+    }
+}
+
+/// Returns the bytes that are kept writable by reclaiming ahead of need.
+pub(crate) fn headroom(space: &SpaceRow) -> u64 {
+    (space.capacity / HEADROOM_DIVISOR).min(HEADROOM_BYTES_MAX)
+}
+
+/// Drops the offload request of a vendor that only retained data has filled, because that space counts as free.
+pub(crate) fn drop_needless_offload(rows: &dyn Read, heartbeat: &mut Heartbeat) -> Result<(), StoreError> {
+    let is_full = heartbeat
+        .offload
+        .as_ref()
+        .is_some_and(|request| request.reason == VendorPressure::Full);
+    let is_below_keep_free = heartbeat.disks.devices.iter().any(|disk| disk.offloading);
+    if is_full && !is_below_keep_free && is_filled_by_retained(&query::spaces(rows, heartbeat.vendor)?) {
+        heartbeat.offload = None;
+    }
+    Ok(())
+}
+
+fn is_filled_by_retained(spaces: &[(String, SpaceRow)]) -> bool {
+    let is_full =
+        |space: &SpaceRow| u128::from(space.used) * 100 > u128::from(space.capacity) * HIGH_WATER_PERCENT;
+    spaces.iter().any(|(_, space)| space.retained > 0) && !spaces.iter().any(|(_, space)| is_full(space))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{SpaceRow, headroom, is_filled_by_retained};
+
+    #[test]
+    fn large_delete_on_a_nearly_full_disk_causes_neither_reclaiming_nor_offloading() {
+        let disk = |used: u64, retained: u64| SpaceRow {
+            capacity: 20 << 40,
+            used: used << 40,
+            retained: retained << 40,
+            ..SpaceRow::default()
+        };
+        assert!(disk(4, 15).writable() > headroom(&disk(4, 15)));
+        assert!(disk(5, 15).writable() < headroom(&disk(5, 15)));
+        let is_ignored = |space| is_filled_by_retained(&[("hdd".to_owned(), space)]);
+        assert!(is_ignored(disk(4, 15)));
+        assert!(!is_ignored(disk(19, 1)));
+        assert!(!is_ignored(disk(10, 0)), "the owner may have set a lower mark");
     }
 }

@@ -25,6 +25,7 @@ use ullage_model::command::Command;
 use ullage_model::fat::query::{self, DeletionPermit};
 use ullage_model::fat::query::{CompareReply, CompareRequest};
 use ullage_model::fat::query::{CopyVerdict, CopyVerdictReply, CopyVerdictRequest};
+use ullage_model::fat::retained::erasing;
 use ullage_model::fat::rows::{DeviceReport, DeviceState};
 use ullage_model::fat::rows::{VendorRow, VendorState};
 use ullage_model::fat::vendor::RegisterRequest;
@@ -129,7 +130,7 @@ impl Metad {
     /// Fails if the vendor is unknown or revoked, the report exceeds the size limits, or the store or a
     /// proposal fails. The vendor must then send the same outcomes again, which is harmless for those that
     /// were already committed.
-    pub async fn heartbeat(&self, heartbeat: Heartbeat) -> Result<HeartbeatReply, MetadError> {
+    pub async fn heartbeat(&self, mut heartbeat: Heartbeat) -> Result<HeartbeatReply, MetadError> {
         let leadership = self.leading().await?;
         let vendor = heartbeat.vendor;
         self.reject_agent_of_cloned_cluster(&heartbeat)?;
@@ -144,6 +145,8 @@ impl Metad {
         }
         let row = self.admitted_vendor(vendor)?;
         check_report(&heartbeat)?;
+        crate::leader::reclaim::drop_needless_offload(&**self.stale(), &mut heartbeat)
+            .map_err(unavailable)?;
         if let Some(mark) = &heartbeat.backup.earlier_mark {
             self.check_earlier_mark(&row, mark).map_err(unavailable)?;
         }
@@ -579,7 +582,7 @@ impl Leadership {
             _ => query::deletion_orders_from(rows, vendor, known, &DeletionPermit::ALL, 1)?.pop(),
         };
         // Garbage at the index that is being collected may still add orders ahead of the existing ones.
-        let next_possible = (query::collected_index(rows)?, CopyId::default());
+        let next_possible = (erasing::lowest_new_order(rows)?, CopyId::default());
         soft.no_order_before(
             vendor,
             first.map_or(next_possible, |first| first.min(next_possible)),

@@ -12,6 +12,7 @@
 use super::unavailable;
 use crate::access_tokens::TokenScope;
 use crate::leader::leadership::Leadership;
+use crate::leader::reclaim::headroom;
 use crate::node::Metad;
 use std::time::Duration;
 use ullage_model::cluster_time::{ClusterTime, MonotonicTime};
@@ -209,7 +210,10 @@ impl Metad {
                 if missing > 0 && placement::check_row(&class, &row, &device_class).is_ok() {
                     leadership.reclaim.request(
                         row.vendor,
-                        missing.saturating_sub(space.deleting).max(request.min_bytes),
+                        missing
+                            .max(headroom(&space))
+                            .saturating_sub(space.deleting)
+                            .max(request.min_bytes),
                         self.clock().now(),
                     );
                 }

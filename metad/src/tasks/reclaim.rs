@@ -2,13 +2,14 @@
 //!
 //! Erasing takes a few heartbeats, so the task works ahead of need: it keeps a *headroom* of each vendor's capacity
 //! writable beyond its leases and reservations. That also covers a capacity that shrinks. It reclaims more when a write,
-//! a move or a backup is waiting, and while a vendor reports a full device or one below `keep_free`. Only that vendor's
+//! a move or a backup is waiting, and while a vendor reports a device below `keep_free`. Only that vendor's
 //! copies are erased, so a small or dishonest vendor cannot shorten the history that others keep.
 //!
 //! A drain moves retained copies after all others. If it makes no progress with them, they are erased instead.
 
 use super::{Task, TaskAction, TaskContext};
 use crate::error::Error;
+use crate::leader::reclaim::headroom;
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -19,14 +20,8 @@ use ullage_model::fat::retained::{self, RetainedCommand, erasing};
 use ullage_model::fat::rows::{DeviceState, SpaceRow, VendorRow, VendorState};
 use ullage_model::ids::VendorId;
 use ullage_model::store::Read;
-use ullage_protocol::repair::VendorPressure;
 
-/// The headroom is 1/N of the capacity, which is a little more than the free space at which a vendor requests
-/// offloading by default.
-const HEADROOM_DIVISOR: u64 = 8;
-/// While a vendor reports a full device, each request reclaims at least 1/N of its retained bytes.
-const PRESSURE_DIVISOR: u64 = 64;
-/// The minimum size of such a request.
+/// The minimum that each request reclaims while a device is below `keep_free`.
 const PRESSURE_BYTES_MIN: u64 = 16 << 20;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a drain that has only retained copies left may make no progress.
@@ -44,11 +39,6 @@ pub(super) struct SpaceReclaimer {
     cursors: BTreeMap<Pool, Bytes>,
     /// The retained bytes of each drain that has nothing else left, and since when they are unchanged.
     drains: BTreeMap<VendorId, (u64, MonotonicTime)>,
-}
-
-/// Returns the bytes that are kept writable.
-pub(super) fn headroom(space: &SpaceRow) -> u64 {
-    space.capacity / HEADROOM_DIVISOR
 }
 
 impl Task for SpaceReclaimer {
@@ -90,7 +80,7 @@ impl Task for SpaceReclaimer {
 impl SpaceReclaimer {
     /// Finds the pools that need space.
     fn poll(&mut self, context: &TaskContext<'_>, rows: &impl Read, now: MonotonicTime) -> Result<(), Error> {
-        request_for_full_devices(context, rows, now)?;
+        request_for_keep_free(context, rows, now)?;
         let requests = context.leadership.reclaim.take(now);
         let mut needed = BTreeMap::new();
         let drains = std::mem::take(&mut self.drains);
@@ -166,30 +156,31 @@ fn shortfall(row: &VendorRow, device_class: &str, space: &SpaceRow) -> u64 {
     wanted.saturating_sub(space.capacity)
 }
 
-fn request_for_full_devices(
+fn request_for_keep_free(
     context: &TaskContext<'_>,
     rows: &impl Read,
     now: MonotonicTime,
 ) -> Result<(), Error> {
     let leadership = context.leadership;
-    for (vendor, request) in leadership.soft.offload_requests() {
-        if request.reason != VendorPressure::Full {
-            continue;
-        }
+    for (vendor, _) in leadership.soft.offload_requests() {
         let disks = leadership.soft.vendor(vendor).unwrap_or_default().disks;
         let below = disks.devices.iter().filter(|disk| disk.offloading);
-        let missing = below
-            .map(|disk| disk.keep_free.saturating_sub(disk.file_system_free))
-            .max();
-        let spaces = query::spaces(rows, vendor)?;
-        let retained: u64 = spaces.iter().map(|(_, space)| space.retained).sum();
-        let deleting: u64 = spaces.iter().map(|(_, space)| space.deleting).sum();
-        let bytes = missing
-            .unwrap_or(0)
-            .max(retained / PRESSURE_DIVISOR)
-            .max(PRESSURE_BYTES_MIN);
-        if bytes > deleting {
-            leadership.reclaim.request(vendor, bytes - deleting, now);
+        // A device accepts data again when it is a quarter above `keep_free`.
+        let missing = below.map(|disk| {
+            disk.keep_free
+                .saturating_add(disk.keep_free / 4)
+                .saturating_sub(disk.file_system_free)
+        });
+        let Some(missing) = missing.max() else {
+            continue;
+        };
+        let deleting: u64 = query::spaces(rows, vendor)?
+            .iter()
+            .map(|(_, space)| space.deleting)
+            .sum();
+        let bytes = missing.max(PRESSURE_BYTES_MIN).saturating_sub(deleting);
+        if bytes > 0 {
+            leadership.reclaim.request(vendor, bytes, now);
         }
     }
     Ok(())

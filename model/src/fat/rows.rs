@@ -33,8 +33,8 @@ pub use ledger::{
 };
 pub use placement_history::{EventRow, HistorySubject, PlacementChange, PlacementHistoryRow};
 pub use repair::{
-    ChunkCounts, Health, Maintenance, MoveReason, MoveRecord, PlacementScanRow, SalvageSource, StoredChunk,
-    UnhealthyRow, VendorPlan, VendorScan,
+    ChunkCounts, Deletion, Health, Maintenance, MoveReason, MoveRecord, PlacementScanRow, SalvageSource,
+    StoredChunk, UnhealthyRow, VendorPlan, VendorScan,
 };
 pub use reservation::{LeaseOriginRow, ReservationRow, VendorReservation};
 pub use selection::{ChunkNote, EvaluatedVendor, Selection, Verdict};

@@ -5,8 +5,8 @@ use super::{BLOB, LEASE, check};
 use ullage_model::cluster_time::{ClusterTime, WallTime};
 use ullage_model::command::Command;
 use ullage_model::fat::query::DeletionPermit;
-use ullage_model::fat::retained::{DelayRow, Deletion, ExpiryEntry, RetainedBlob, RetainedCommand};
-use ullage_model::fat::rows::{ChunkLocation, GarbageEntry, Health, SpaceRow, StoredChunk};
+use ullage_model::fat::retained::{DelayRow, ExpiryEntry, RetainedBlob, RetainedCommand};
+use ullage_model::fat::rows::{ChunkLocation, Deletion, GarbageEntry, Health, SpaceRow, StoredChunk};
 use ullage_model::ids::VendorId;
 
 #[test]

@@ -70,7 +70,7 @@ async fn new_store_retains_deleted_data_and_reclaims_it_for_writes_and_reservati
     s3.delete(BUCKET, "key").await?;
     let kept = wait_until_collected(&admin).await?.total;
     ensure!(
-        kept.retained_bytes > CAPACITY / 2,
+        kept.retained_bytes > CAPACITY / 4,
         "too much was reclaimed: {kept:?}"
     );
     ensure!(kept.complete_since_ms > Some(0), "{kept:?}");

@@ -40,13 +40,6 @@ impl MovePlanner {
         for (vendor, request) in requests {
             let disks = soft.vendor(vendor).unwrap_or_default().disks;
             let urgent = disks.devices.iter().any(|disk| disk.offloading);
-            // Reclaiming retained space needs no transfers, so it comes first.
-            let has_retained = vendors
-                .get(vendor)
-                .is_some_and(|view| view.spaces.iter().any(|(_, space)| space.retained > 0));
-            if has_retained && !urgent && full.contains(&vendor) {
-                continue;
-            }
             // Moving a copy within a full file system frees no space there.
             let neighbours = match request.reason {
                 VendorPressure::Full => soft.space.sharing_full_file_systems(&disks),

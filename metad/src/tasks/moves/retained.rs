@@ -5,7 +5,7 @@ use super::send::{MoveRoute, SendOutcome};
 use super::{MovePlanner, PendingMoveCommand, PlanOutcome, PlannerInputs, RESCAN_INTERVAL};
 use crate::error::Error;
 use crate::leader::moves::Inner;
-use crate::tasks::reclaim::headroom;
+use crate::leader::reclaim::headroom;
 use std::time::Duration;
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::command::Command;

@@ -118,13 +118,11 @@ pub(super) fn garbage_range(rows: &dyn Read) -> Result<KeyRange, StoreError> {
     Ok(cursor.map_or_else(KeyRange::all, |key| KeyRange::all().from(Bound::Included(key))))
 }
 
-/// Returns a garbage index below which the queue is empty, and such that no deletion order with a lower index can
-/// still appear. Returns 0 if nothing has been collected yet.
+/// Returns the garbage index below which the queue is empty, so that no deletion order with a lower index can
+/// still come from it. Returns 0 if nothing has been collected yet.
 pub fn collected_index(rows: &dyn Read) -> Result<u64, StoreError> {
     let cursor = rows.get(Column::System, keys::GARBAGE_CURSOR)?;
-    let collected = cursor.map_or(Ok(0), |key| garbage_index(&key))?;
-    let floor = crate::fat::retained::state(rows)?.order_floor;
-    Ok(floor.map_or(collected, |floor| floor.min(collected)))
+    cursor.map_or(Ok(0), |key| garbage_index(&key))
 }
 
 /// Parses the garbage index from a key of the garbage queue.

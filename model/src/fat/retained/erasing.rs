@@ -10,7 +10,7 @@ use super::{DelayRow, ExpiryEntry, RetainedBlob, keys, state, update};
 use crate::cluster_time::ClusterTime;
 use crate::fat::chunks;
 use crate::fat::garbage::{self, Referrers};
-use crate::fat::query::DeletionPermit;
+use crate::fat::query::{self, DeletionPermit};
 use crate::fat::rows::{ChunkLocation, CopyRow, CopyState};
 use crate::fat::space::SpaceBatch;
 use crate::ids::VendorId;
@@ -55,6 +55,12 @@ pub fn oldest_copies(
         }
     }
     Ok(found)
+}
+
+/// Returns the lowest garbage index that a deletion order can still get.
+pub fn lowest_new_order(rows: &dyn Read) -> Result<u64, StoreError> {
+    let floor = state(rows)?.order_floor.unwrap_or(u64::MAX);
+    Ok(query::collected_index(rows)?.min(floor))
 }
 
 /// Returns when the oldest retained blob expires.

@@ -18,7 +18,7 @@ use crate::cluster_time::{ClusterTime, WallTime};
 use crate::codec::versioned;
 use crate::fat::garbage::{self, Referrers};
 use crate::fat::query::{self, DeletionPermit};
-use crate::fat::rows::{ChunkLocation, GarbageEntry, StoredChunk};
+use crate::fat::rows::{ChunkLocation, Deletion, GarbageEntry, StoredChunk};
 use crate::fat::{checkout, ledger};
 use crate::ids::{BlobId, VendorId};
 use crate::levels::DELETION_DELAY_LEVEL;
@@ -51,7 +51,7 @@ pub struct DelayRow {
     pub(crate) expired_below: u64,
     /// The lowest garbage index that a new deletion order of a retained copy can have: see [`erasing`]. `None` until
     /// the store has a delay for the first time.
-    pub(super) order_floor: Option<u64>,
+    order_floor: Option<u64>,
 }
 
 impl DelayRow {
@@ -66,16 +66,6 @@ impl DelayRow {
     pub fn was_enabled(&self) -> bool {
         self.order_floor.is_some()
     }
-}
-
-/// Identifies the moment at which a blob lost its last reference.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Deletion {
-    /// With `number`, the key of the blob's entry in the garbage queue.
-    pub index: u64,
-    pub number: u32,
-    pub time: ClusterTime,
-    pub date: WallTime,
 }
 
 /// An unreferenced blob whose delay has not ended.

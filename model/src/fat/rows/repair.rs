@@ -2,7 +2,7 @@
 //! plan for each vendor. All of them exist from format level 3 on.
 
 use super::{ChunkRow, CopyState, Selection, VendorRow, VendorState};
-use crate::cluster_time::ClusterTime;
+use crate::cluster_time::{ClusterTime, WallTime};
 use crate::ids::{CopyId, Digest, VendorId};
 use serde::{Deserialize, Serialize};
 
@@ -29,8 +29,18 @@ pub struct StoredChunk {
     pub salvage: Vec<SalvageSource>,
     /// The margin under which the chunk is counted, in a store with disks.
     pub margin: Option<crate::fat::margin::Margin>,
-    /// Set while the chunk is marked as retained: see [`crate::fat::retained`].
-    pub retained: Option<crate::fat::retained::Deletion>,
+    /// Set while the chunk is marked as retained for the deletion delay.
+    pub retained: Option<Deletion>,
+}
+
+/// Identifies the moment at which a blob lost its last reference.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Deletion {
+    /// With `number`, the key of the blob's entry in the garbage queue.
+    pub index: u64,
+    pub number: u32,
+    pub time: ClusterTime,
+    pub date: WallTime,
 }
 
 /// A quarantined copy or shard that, according to its vendor, a conversion of a lost chunk has written.

@@ -151,7 +151,7 @@ fn reclaiming_erases_one_vendors_oldest_copies_without_waiting_for_later_reads()
         let (device_class, space) = query::spaces(&world.rows, vendor).unwrap().remove(0);
         let oldest = erasing::oldest_copies(&world.rows, (vendor, &device_class), None, space.retained / 2);
         let places = oldest.unwrap().places;
-        let cursor = query::collected_index(&world.rows).unwrap();
+        let cursor = erasing::lowest_new_order(&world.rows).unwrap();
         run(
             &mut world,
             RetainedCommand::Reclaim {

@@ -8,7 +8,7 @@ use ullage_model::command::SessionCommand;
 use ullage_model::namespace::edit::{Append, EditCommand, Rename, RenameEntry, fingerprint};
 use ullage_model::namespace::grants::{GrantsCommand, SetObjectGrants};
 use ullage_model::namespace::request::Body;
-use ullage_model::namespace::rows::{Grantee, OWNER_GRANT, Permission, VersionEntry, VersionRow};
+use ullage_model::namespace::rows::{Content, Grantee, OWNER_GRANT, Permission, VersionEntry, VersionRow};
 use ullage_model::namespace::version;
 
 #[derive(Clone, Debug)]
@@ -70,10 +70,16 @@ impl Cluster {
         ) {
             assert!(self.versions(from).is_empty());
             let new = self.only_version(to);
+            // A renamed blob becomes shared, so that the old key can be recovered.
+            let content = match old.content.clone() {
+                Content::Single(extent) => Content::Shared(extent),
+                other => other,
+            };
             assert_eq!(
                 new,
                 VersionRow {
                     version: new.version,
+                    content,
                     ..old
                 }
             );
