@@ -15,7 +15,7 @@ use ullage_model::checksum::Etag;
 use ullage_model::codec::{decode, encode};
 use ullage_model::fat::rows::{ChunkLocation, StoredChunk};
 use ullage_model::ids::{BlobId, BucketId, CopyId, Digest, VendorId, VersionId};
-use ullage_model::namespace::rows::{Content, Extent, LiveRow, VersionEntry, VersionRow};
+use ullage_model::namespace::rows::{Content, Extent, LiveRow, NullRow, VersionRow};
 use ullage_model::store::{Change, Column, Direction, KeyRange, Overlay, Read, StoreError, Visit};
 use ullage_model::{fat, namespace};
 
@@ -65,7 +65,7 @@ impl Synthetic {
                 .with_context(|| format!("the backup has no row in {}", column.name()))
         };
         let (key, live) = first(Column::Live)?;
-        let VersionEntry::Object(version) = decode(first(Column::Versions)?.1)? else {
+        let NullRow::Here(version) = decode(first(Column::Versions)?.1)? else {
             bail!("the template is not an object")
         };
         let Content::Single(extent) = version.content.clone() else {
@@ -143,7 +143,7 @@ impl Synthetic {
         extent.blob = self.blob(self.serial(position));
         let random = (4..).flat_map(|stream| hash(position, stream).to_be_bytes());
         extent.key.bytes = random.take(extent.key.bytes.len()).collect();
-        let key = namespace::keys::version(self.bucket, &key(position, self.objects), live.version);
+        let key = namespace::keys::null_version(self.bucket, &key(position, self.objects));
         let row = VersionRow {
             version: live.version,
             etag: live.etag,
@@ -151,7 +151,7 @@ impl Synthetic {
             content: Content::Single(extent),
             ..self.version.clone()
         };
-        (key, encode(&VersionEntry::Object(Box::new(row))))
+        (key, encode(&NullRow::Here(Box::new(row))))
     }
 
     /// Returns the order in which the key at `position` would have been written.

@@ -142,7 +142,7 @@ pub enum Defect {
     ForgetsWitness,
     /// Copies that the FAT does not list are erased without the operator's approval.
     ErasesUnlistedCopies,
-    /// A restore from vendors omits the last seconds that the backup has confirmed.
+    /// A restore from vendors omits writes that the backup has confirmed.
     RestoresOlderState,
 }
 
@@ -265,10 +265,7 @@ impl Plan {
         if shape == Shape::Storage {
             plan.add_incident();
         }
-        if matches!(plan.disaster(), Some(recovery::Disaster::Mistake { .. })) {
-            // With versions, nothing would be retained.
-            plan.versioned = false;
-        }
+        plan.adapt_to_disaster();
         plan.events.sort_by_key(|event| event.at_ms);
         plan
     }

@@ -47,9 +47,14 @@ impl Driver<'_, ClusterScenario> {
     }
 
     fn lose_metadata(&mut self, disturbs_restore: bool) -> anyhow::Result<()> {
+        let until = (self.plan.defect == Some(Defect::RestoresOlderState)).then(|| wall_time(self.now()));
         self.store_confirmed_canaries()?;
         self.progress.request_canaries();
         let began = self.run_random_faults()?;
+        if disturbs_restore {
+            // The restore then needs the files of every leader so far. Otherwise it finds them as the faults have left them.
+            self.wait_for_backup(wall_time(self.now()))?;
+        }
         let backup = self.progress.operator().backup.clone().context("no backup")?;
         let mut confirmed = backup.time.context("the backup has no time")?;
         let holder = backup.holders.iter().max_by_key(|holder| holder.is_current);
@@ -58,7 +63,7 @@ impl Driver<'_, ClusterScenario> {
 
         let destroyed = self.history.instant();
         let began = self.sim.elapsed();
-        self.destroy_metadata(confirmed)?;
+        self.destroy_metadata(until)?;
         self.inject(&Fault::Death(vendor));
         if disturbs_restore {
             self.run_random_faults()?;
@@ -104,9 +109,7 @@ impl Driver<'_, ClusterScenario> {
         })
     }
 
-    fn destroy_metadata(&mut self, confirmed: WallTime) -> anyhow::Result<()> {
-        let until =
-            (self.plan.defect == Some(Defect::RestoresOlderState)).then(|| confirmed.minus(LAG_MS_MAX));
+    fn destroy_metadata(&mut self, until: Option<WallTime>) -> anyhow::Result<()> {
         let hosts: Vec<Host> = (0..METADS).map(Host::Metad).collect();
         self.crash(&hosts);
         for host in &self.scenario.metads {

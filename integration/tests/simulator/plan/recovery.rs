@@ -28,6 +28,15 @@ impl Plan {
             .then(|| DISASTERS[self.seed.wrapping_sub(1) as usize % DISASTERS.len()])
     }
 
+    pub(super) fn adapt_to_disaster(&mut self) {
+        if matches!(self.disaster(), Some(Disaster::Mistake { .. })) {
+            // With versions, nothing would be retained.
+            self.versioned = false;
+            // A log of a few KiB is purged before it is backed up, and the times in such a gap cannot be recovered.
+            self.log_bytes.1 = 1 << 30;
+        }
+    }
+
     pub fn deletion_delay_ms(&self) -> u64 {
         match self.shape {
             Shape::Recovery => 24 * 3600 * 1000,
