@@ -12,13 +12,12 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         return Ok(());
     };
     let cause = format!(
-        "the metadata was restored to {}, but vendor {} has since shown that the backup had reached {}",
+        "the metadata was restored to {}, but vendor {} has returned, and holds or knows of a newer backup",
         format_time(restored.origin.time),
         newer.name,
-        format_time(newer.time)
     );
     let next_step = format!(
-        "To get those writes back, and lose the ones since the restore, restore again with `--restore-from vendors --restore-until {}`. \
+        "To get the later writes back, and lose the ones since the restore, restore again with `--restore-from vendors --restore-until {}`. \
          To keep the current state, run `ullage admin vendor delete-quarantined --yes`.",
         format_time(WallTime(restored.founded).minus(1))
     );

@@ -49,6 +49,7 @@ pub(super) async fn watch_quorum(metad: Arc<Metad>) {
         let stalled = progressed.elapsed();
         let lacks_quorum = stalled >= NO_QUORUM_AFTER;
         let has_changed = metad.lacks_quorum.swap(lacks_quorum, Ordering::Relaxed) != lacks_quorum;
+        let has_changed = has_changed && !metad.is_restoring_from_vendors();
         if has_changed && lacks_quorum {
             tracing::warn!(
                 "no Raft quorum: reads and writes fail until a majority of the metadata nodes is reachable"

@@ -37,7 +37,6 @@ pub(crate) struct VendorBackups {
 pub(crate) struct NewerBackup {
     pub(crate) vendor: VendorId,
     pub(crate) name: String,
-    pub(crate) time: WallTime,
 }
 
 impl VendorBackups {
@@ -125,30 +124,25 @@ impl Metad {
             return Ok(());
         };
         let origin = &restored.origin;
-        let Some(newest_seen) = origin.newest_seen else {
+        let Some(newest_seen) = origin.newest_seen.filter(|(_, index)| *index < u64::MAX) else {
             return Ok(());
         };
         let position = (WallTime(mark.founded), mark.index);
-        // The operator may have accepted the loss only because this holder was missing.
+        // The operator may have accepted a loss only because this holder was missing. Its files can be ahead of its saved mark.
+        let has_accepted_loss = newest_seen.0 == origin.founded && newest_seen.1 > origin.index;
         let was_missed = mark.holders.contains(&vendor.vendor) && origin.unasked.contains(&vendor.name);
-        let known = if was_missed {
-            (origin.founded, origin.index)
-        } else {
-            newest_seen
-        };
-        if position > known
+        if (position > newest_seen || (has_accepted_loss && was_missed))
             && mark.founded < restored.founded
             && mark.cluster == self.cluster()
             && self.backup_keys().is_authentic(mark)
         {
-            let mut newer = self.vendor_backups.newer.lock();
-            if newer.as_ref().is_none_or(|newer| newer.time < mark.time) {
-                *newer = Some(NewerBackup {
+            self.vendor_backups
+                .newer
+                .lock()
+                .get_or_insert_with(|| NewerBackup {
                     vendor: vendor.vendor,
                     name: vendor.name.clone(),
-                    time: mark.time,
                 });
-            }
         }
         Ok(())
     }

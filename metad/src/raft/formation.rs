@@ -53,6 +53,8 @@ pub(super) async fn run(core: Arc<Core>, first: Vec<String>) {
         tokio::time::sleep(POLL_INTERVAL).await;
         let settled = core.leader().is_some() && !has_moved(&core);
         if settled {
+            // A leader may have adopted this node just as its own restore finished.
+            core.restored().take();
             leader_seen = Instant::now();
             warned = leader_seen;
             continue;

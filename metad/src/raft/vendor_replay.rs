@@ -9,6 +9,13 @@ use std::sync::Arc;
 
 pub(crate) type OnProgress<'a> = &'a mut (dyn FnMut(&Replayed) + Send);
 
+pub(super) struct VendorReplay {
+    pub(super) seed: Seed,
+    pub(super) replayed: Replayed,
+    /// The log continues beyond the requested time, so no vendor can have more of what precedes it.
+    pub(super) is_cut: bool,
+}
+
 /// Loads the newest readable full backup of `plan`, and applies its log. `purpose` names the database's directory.
 ///
 /// # Errors
@@ -18,7 +25,7 @@ pub(super) fn replay<'a>(
     states: &'a Arc<States>,
     purpose: &'static str,
     progress: OnProgress<'a>,
-) -> BoxFuture<'a, Result<(Seed, Replayed), String>> {
+) -> BoxFuture<'a, Result<VendorReplay, String>> {
     Box::pin(async move {
         let mut first_damage = None;
         for full in &plan.fulls {
@@ -73,7 +80,7 @@ async fn apply_log(
     mut replay: Replay,
     plan: &Plan,
     progress: OnProgress<'_>,
-) -> Result<(Seed, Replayed), String> {
+) -> Result<VendorReplay, String> {
     let mut log = LogReader::new(plan, replay.progress().header.log_index);
     let mut batch = log.next_batch().await;
     while !batch.is_empty() {
@@ -88,5 +95,10 @@ async fn apply_log(
     if !log.is_cut {
         plan.check_end(&replay.progress().header, log.damage)?;
     }
-    replay.finish()
+    let (seed, replayed) = replay.finish()?;
+    Ok(VendorReplay {
+        seed,
+        replayed,
+        is_cut: log.is_cut,
+    })
 }

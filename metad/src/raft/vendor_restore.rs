@@ -9,7 +9,7 @@ use super::backup_log::Replayed;
 use super::link::Link;
 use super::restore::{self, RestoreFrom, RestoredState};
 use super::restore_ca::RestoreCa;
-use super::vendor_replay;
+use super::vendor_replay::{self, VendorReplay};
 use crate::backup::vendors::{
     BackupKeys, Catalog, Exchange, INVENTORY_TIMEOUT, Inventories, Inventory, Plan,
 };
@@ -77,6 +77,7 @@ struct Candidate {
     plan: Plan,
     seed: Seed,
     replayed: Replayed,
+    is_cut: bool,
     vendors: Vec<VendorRow>,
 }
 
@@ -212,6 +213,9 @@ impl Restoring<'_> {
                     .filter(|row| row.state != VendorState::Dead)
                     .map(|row| row.vendor),
             );
+            for vendor in self.read_locally(&candidate.vendors) {
+                missing.remove(&vendor);
+            }
         }
         let mut logged = Instant::now();
         while Instant::now() < deadline + INVENTORY_TIMEOUT + POLL_INTERVAL {
@@ -248,8 +252,11 @@ impl Restoring<'_> {
 
     async fn replay(&self, catalog: &Catalog) -> Result<Candidate, String> {
         let (cluster, plan) = self.plan(catalog)?;
-        let (seed, replayed) =
-            vendor_replay::replay(&plan, self.states, "restore", &mut restore::log_progress()).await?;
+        let VendorReplay {
+            seed,
+            replayed,
+            is_cut,
+        } = vendor_replay::replay(&plan, self.states, "restore", &mut restore::log_progress()).await?;
         let mut vendors = query::vendor_rows(seed.rows()).map_err(|error| error.to_string())?;
         vendors.retain(|row| row.state != VendorState::Revoked);
         Ok(Candidate {
@@ -257,6 +264,7 @@ impl Restoring<'_> {
             plan,
             seed,
             replayed,
+            is_cut,
             vendors,
         })
     }
@@ -275,7 +283,10 @@ impl Restoring<'_> {
                 .map(|cluster| catalog.holders(cluster))
                 .unwrap_or_default();
             known.extend(holders.iter().map(|vendor| (*vendor, None)));
-            known.extend(rows.iter().map(|row| (row.vendor, Some(row.name.clone()))));
+        }
+        known.extend(rows.iter().map(|row| (row.vendor, Some(row.name.clone()))));
+        for vendor in self.read_locally(rows) {
+            known.remove(&vendor);
         }
         let unasked = known
             .into_iter()
@@ -283,6 +294,11 @@ impl Restoring<'_> {
         unasked
             .map(|(vendor, name)| name.unwrap_or_else(|| self.vendors.exchange.describe(vendor)))
             .collect()
+    }
+
+    fn read_locally(&self, rows: &[VendorRow]) -> Vec<VendorId> {
+        let is_local = |row: &&VendorRow| self.vendors.exchange.has_read_locally(&row.name);
+        rows.iter().filter(is_local).map(|row| row.vendor).collect()
     }
 
     async fn finish(
@@ -303,12 +319,15 @@ impl Restoring<'_> {
             cluster,
             seed,
             replayed,
+            is_cut,
             ..
         } = candidate;
         let reached = (replayed.header.founded_ms, replayed.header.log_index);
+        let (founded, index) = catalog.newest_position(cluster).max(reached);
         let origin = RestoreOrigin {
             unasked,
-            newest_seen: Some(catalog.newest_position(cluster).max(reached)),
+            // The highest index records that everything later was left out on purpose.
+            newest_seen: Some((founded, if is_cut { u64::MAX } else { index })),
             ..RestoreOrigin::default()
         };
         run_blocking(self.states.blocks(), move || {

@@ -182,7 +182,10 @@ impl Metad {
                 seed: Arc::clone(owner.insert(Arc::new(seed))),
                 index: replayed.header.log_index,
             },
-            Err(reason) => failed(format!("cannot read the metadata backup of that time: {reason}")),
+            Err(reason) => failed(format!(
+                "cannot read the metadata backup of that time: {}",
+                reason.replace("restore_until", "--at")
+            )),
         }
     }
 

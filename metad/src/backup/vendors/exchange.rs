@@ -34,6 +34,9 @@ const NAMES_MAX: usize = 20;
 pub trait LocalVendor: fmt::Debug + fmt::Display + Send + Sync {
     /// Executes an order that lists or reads.
     fn call(&self, order: BackupOrder) -> BoxFuture<'_, BackupResult>;
+
+    /// Returns the name of the vendor that the disk belongs to, once the disk has been read.
+    fn vendor_name(&self) -> Option<&str>;
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -232,6 +235,11 @@ impl Exchange {
     /// Returns the IDs under which the local disks are called.
     pub(crate) fn local_disks(&self) -> Vec<VendorId> {
         self.local.keys().copied().collect()
+    }
+
+    /// Whether a disk of the vendor with this name has been read directly. A standalone store's vendors never poll during a restore.
+    pub(crate) fn has_read_locally(&self, name: &str) -> bool {
+        self.local.values().any(|disk| disk.vendor_name() == Some(name))
     }
 
     pub(super) fn is_local(&self, source: VendorId) -> bool {

@@ -173,7 +173,7 @@ fn format_is_stable_and_detects_any_changed_byte_or_name() {
     let (mut sealer, preamble) = FileSealer::create(&keys, &name(Log, 2), 1, [9; 32]).unwrap();
     let bytes = [preamble, sealer.seal(b"content", true).unwrap().remove(0)].concat();
     let with_tag = [bytes.clone(), witness(&keys, 2).marks.remove(0).tag].concat();
-    assert_eq!(&blake3::hash(&with_tag).to_hex()[..16], "GOLDEN");
+    assert_eq!(&blake3::hash(&with_tag).to_hex()[..16], "cc2c1c09e99ce499");
     let open = |name: BackupName, bytes: Vec<u8>| {
         let bytes = Bytes::from(bytes);
         let key = FileKey::open(&keys, &name, &bytes)?;

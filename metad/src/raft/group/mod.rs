@@ -103,7 +103,8 @@ impl Group {
         purpose: &'static str,
         progress: super::vendor_replay::OnProgress<'_>,
     ) -> Result<(crate::store::Seed, super::Replayed), String> {
-        super::vendor_replay::replay(plan, &self.core.states, purpose, progress).await
+        let done = super::vendor_replay::replay(plan, &self.core.states, purpose, progress).await?;
+        Ok((done.seed, done.replayed))
     }
 
     /// Waits until the node can serve requests: it belongs to a cluster, has re-applied its own log, knows a

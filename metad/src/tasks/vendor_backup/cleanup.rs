@@ -88,7 +88,8 @@ impl Writer<'_> {
     /// Whether `name` belongs to an earlier incarnation that need no longer be restorable.
     fn is_superseded(&self, name: &BackupName, needs_space: bool) -> bool {
         let age_ms = self.metad.clock().wall().since(WallTime(self.founded));
-        name.founded < self.founded && (needs_space || age_ms > EARLIER_INCARNATIONS_KEPT_MS)
+        let is_settled = matches!(self.metad.newer_backup(), Ok(None));
+        name.founded < self.founded && is_settled && (needs_space || age_ms > EARLIER_INCARNATIONS_KEPT_MS)
     }
 
     pub(super) async fn keep_cleaning_former_holders(&self) {
