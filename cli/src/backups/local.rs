@@ -6,14 +6,20 @@ use crate::detached::{self, unless_hung};
 use crate::keygen::node::read_keks;
 use futures::future::BoxFuture;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use ullage_metad::backup::vendors::{LocalVendor, WrappingKey};
 use ullage_protocol::vendor_backup::{BackupOrder, BackupOutcome, BackupRejection, BackupResult};
 use ullage_vendor_agent::backup::read_device;
+use ullage_vendor_agent::vendor_name_on;
 
 /// Returns a reader for each device directory. Only a restore uses them.
 pub fn readers(devices: Vec<PathBuf>) -> Vec<Arc<dyn LocalVendor>> {
-    let reader = |path| Arc::new(LocalDevice(path)) as Arc<dyn LocalVendor>;
+    let reader = |path| {
+        Arc::new(LocalDevice {
+            path,
+            vendor_name: OnceLock::new(),
+        }) as Arc<dyn LocalVendor>
+    };
     devices.into_iter().map(reader).collect()
 }
 
@@ -52,21 +58,40 @@ pub fn has_backups(device: &Path) -> Option<bool> {
 }
 
 #[derive(Debug)]
-struct LocalDevice(PathBuf);
+struct LocalDevice {
+    path: PathBuf,
+    vendor_name: OnceLock<String>,
+}
 
 impl std::fmt::Display for LocalDevice {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}", self.0.display())
+        write!(f, "{}", self.path.display())
     }
 }
 
 impl LocalVendor for LocalDevice {
+    fn vendor_name(&self) -> Option<&str> {
+        self.vendor_name.get().map(String::as_str)
+    }
+
     fn call(&self, order: BackupOrder) -> BoxFuture<'_, BackupResult> {
-        let path = self.0.clone();
-        let failed = |cause: String| BackupRejection::Device(format!("{}: {cause}", self.0.display()));
+        let path = self.path.clone();
+        let needs_name = self.vendor_name.get().is_none();
+        let read = move || {
+            Ok((
+                read_device(&path, &order),
+                needs_name.then(|| vendor_name_on(&path)),
+            ))
+        };
+        let failed = move |cause: String| BackupRejection::Device(format!("{self}: {cause}"));
         Box::pin(async move {
-            match unless_hung(detached::run(move || Ok(read_device(&path, &order)))).await {
-                Some(Ok(result)) => result,
+            match unless_hung(detached::run(read)).await {
+                Some(Ok((result, name))) => {
+                    if let Some(name) = name.flatten() {
+                        self.vendor_name.get_or_init(|| name);
+                    }
+                    result
+                }
                 Some(Err(error)) => Err(failed(error.to_string())),
                 None => Err(failed("its file system does not respond".to_owned())),
             }

@@ -24,6 +24,8 @@ pub(super) const RESTORE: &str = "--restore-from=vendors";
 pub(super) const HINT: &str = "--restore-from vendors";
 /// An inline object, whole copies, and a stripe if the class has shards.
 const LENGTHS: [u64; 3] = [1000, 40_000, 600_000];
+/// A restore waits this long for missing vendors.
+const DEAD_MS: u64 = 10_000;
 const LAG_MAX: Duration = Duration::from_secs(10);
 const LOAD_PAUSE: Duration = Duration::from_millis(100);
 const LEGAL_HOLD: &[u8] = b"<LegalHold><Status>ON</Status></LegalHold>";
@@ -49,6 +51,7 @@ async fn three_nodes_lose_all_metadata_and_the_first_machine_under_load() -> any
     for machine in &mut nodes.machines {
         machine.daemon.kill()?;
         machine.arguments.push(RESTORE.to_owned());
+        machine.arguments.push(format!("--vendors-dead-ms={DEAD_MS}"));
     }
     fs::remove_dir_all(&nodes.machines[0].data)?;
     fs::remove_dir_all(layout::metad(&nodes.machines[1].data))?;
@@ -203,7 +206,7 @@ async fn disk_init_keeps_a_disk_whose_removal_a_restore_can_undo() -> anyhow::Re
     store.nodes.wait_until_serving([0]).await?;
     admin.wait_until_healthy(settle::deadline()).await?;
     forget(&store, 2).await?;
-    admin.run(&["backup", "disable"])?;
+    admin.run(&["backup", "disable", "--yes"])?;
     ensure_rejected(&mut init(&store, 2)?, "the last metadata backups")?;
     admin.run(&["backup", "enable"])?;
     let output = settle::until(settle::deadline(), async || {
@@ -245,8 +248,10 @@ pub(super) fn keep_only(directory: &Path, names: &[&str]) -> anyhow::Result<()> 
 }
 
 fn directories(machines: usize, disks: usize) -> anyhow::Result<DiskStore> {
-    DiskStore::plan_in_memory(machines, &vec![Medium::Directory; disks])?
-        .context("directories are always available")
+    let mut store = DiskStore::plan_in_memory(machines, &vec![Medium::Directory; disks])?
+        .context("directories are always available")?;
+    store.set_flag_on_all("--vendors-dead-ms", DEAD_MS);
+    Ok(store)
 }
 
 fn init(store: &DiskStore, disk: usize) -> anyhow::Result<Command> {
@@ -275,7 +280,7 @@ async fn forget(store: &DiskStore, disk: usize) -> anyhow::Result<()> {
     .await
 }
 
-async fn create_reader_and_locked_object(s3: &S3, admin: &Admin) -> anyhow::Result<Credentials> {
+pub(super) async fn create_reader_and_locked_object(s3: &S3, admin: &Admin) -> anyhow::Result<Credentials> {
     let bucket = Request::object("PUT", BUCKET, "").headers(&[("x-amz-bucket-object-lock-enabled", "true")]);
     s3.send(&bucket, Body::Bytes(b"")).await?.expect(200)?;
     s3.put(BUCKET, "held", Body::Bytes(b"evidence")).await?;

@@ -49,6 +49,10 @@ async fn store_is_restored_elsewhere_from_two_vendors_and_its_rotated_key() -> a
     let mut store = Standalone::start(restoring(&data)).await?;
     check(&mut ledger, &store.s3()?).await?;
     ensure!(
+        store.log()?.contains(r#"vendors="v3""#),
+        "the missing vendor is not reported"
+    );
+    ensure!(
         !vendors.join("v3").exists(),
         "a vendor was created in place of the missing one"
     );
@@ -86,6 +90,7 @@ async fn cluster_restores_the_backups_of_the_standalone_store_that_it_grew_from(
         check(&mut ledger, &nodes.s3(0))
             .await
             .with_context(|| format!("restored from {place}"))?;
+        ensure!(!nodes.machines[0].daemon.log()?.contains("could not be queried"));
         nodes.machines[0].daemon.kill()?;
         nodes.machines[0].arguments.pop();
         fs::remove_dir_all(layout::metad(store.data()))?;
