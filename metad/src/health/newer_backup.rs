@@ -17,7 +17,8 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         newer.name,
     );
     let next_step = format!(
-        "To get the later writes back, and lose the ones since the restore, restore again with `--restore-from vendors --restore-until {}`. \
+        "To get the later writes back, and lose the ones since the restore, stop all metadata nodes and start them with \
+         `--restore-in-place --restore-from vendors --restore-until {}`. \
          To keep the current state, run `ullage admin vendor delete-quarantined --yes`.",
         format_time(WallTime(restored.founded).minus(1))
     );

@@ -26,6 +26,7 @@ use ullage_model::address;
 const ABSENT_PEER_TIMEOUT: Duration = Duration::from_secs(20);
 /// How often a restoring node checks that its peers are still empty.
 const PEER_POLL_INTERVAL: Duration = Duration::from_secs(1);
+const START_AGAIN: &str = "move the data directories of the waiting nodes (for `ullage node`, only DATA/metad) away and restart them";
 
 #[derive(Debug)]
 pub(super) struct PendingRestore {
@@ -81,6 +82,13 @@ impl PendingRestore {
         if let Some(obstacle) = self.failure().or_else(|| self.obstacle(mine, first, &absent)) {
             return Ok(Some(obstacle));
         }
+        // An absent founder may have adopted this node. A second state under its group's ID could be mixed with the first.
+        if core.me.cluster().is_some() && !absent.is_empty() {
+            return Ok(Some(format!(
+                "waiting for {}, which may have restored the metadata already. If it is lost, {START_AGAIN}",
+                absent.join(", ")
+            )));
+        }
         if core.restored().is_none() {
             self.restore(core, link, first, &absent).await;
             // The peers may have changed meanwhile, so the next step bootstraps.
@@ -92,6 +100,11 @@ impl PendingRestore {
         core.adopt(core.me.cluster().unwrap_or(core.data.fresh_cluster()))
             .await?;
         core.bootstrap(members).await?;
+        // Raft silently ignores a snapshot from a lower term than its vote, so the restore would repeat forever.
+        if !core.initialised().await? {
+            let reason = format!("this node has a Raft vote from an interrupted restore; {START_AGAIN}");
+            self.failure.get_or_init(|| self.from.error(reason).to_string());
+        }
         Ok(None)
     }
 
