@@ -76,10 +76,10 @@ impl Space {
         self.low.load(Ordering::Relaxed)
     }
 
-    /// Whether free space is within twice the watermark.
+    /// Whether free space is less than a quarter above the watermark.
     #[must_use]
     pub fn is_nearly_low(&self) -> bool {
-        self.free_bytes() / 2 < self.watermark
+        self.free_bytes() < self.watermark + self.watermark / 4
     }
 
     /// Whether free space is so near the watermark that temporary databases must make way for writes.

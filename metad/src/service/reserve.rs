@@ -187,7 +187,7 @@ impl Metad {
         let is_short = state.short_bytes > 0;
         Ok(if is_recallable || returns {
             MetadError::Unavailable(format!(
-                "the remaining space of {id} is leased to gateways; it becomes available when their uploads finish or their leases end"
+                "the remaining space of {id} is leased to gateways; it becomes available when their uploads finish or their leases end, or when deleted data has been erased from it"
             ))
         } else if is_short && level >= SHORT_LEVEL {
             MetadError::Refused(ReservationProblem::Short.of(id))

@@ -33,7 +33,9 @@ impl Task for DeletionDelay {
             return Ok(TaskAction::Idle);
         };
         let is_early = now < expiry;
-        if is_early && !metad.space.is_nearly_low() && metad.admit_data().is_ok() {
+        let needs_space = metad.space.is_nearly_low() || metad.admit_data().is_err();
+        // During a hold, it may be the scratch database of a recovery that fills the disk.
+        if is_early && (!needs_space || now < retained::state(&rows)?.held_until) {
             return Ok(TaskAction::Idle);
         }
         self.idle = None;

@@ -21,8 +21,11 @@ use ullage_model::fat::rows::{DeviceState, SpaceRow, VendorRow, VendorState};
 use ullage_model::ids::VendorId;
 use ullage_model::store::Read;
 
-/// The minimum that each request reclaims while a device is below `keep_free`.
-const PRESSURE_BYTES_MIN: u64 = 16 << 20;
+/// Reclaimed beyond the shortfall of a device below `keep_free`, because only whole blocks are freed.
+const KEEP_FREE_MARGIN_BYTES: u64 = 16 << 20;
+/// Some file systems show erased copies as free space only after a compaction, so the same shortfall below `keep_free` is
+/// reclaimed once in this time.
+const KEEP_FREE_INTERVAL: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a drain that has only retained copies left may make no progress.
 const DRAIN_STALL_TIMEOUT: Duration = Duration::from_secs(15);
@@ -39,6 +42,8 @@ pub(super) struct SpaceReclaimer {
     cursors: BTreeMap<Pool, Bytes>,
     /// The retained bytes of each drain that has nothing else left, and since when they are unchanged.
     drains: BTreeMap<VendorId, (u64, MonotonicTime)>,
+    /// The bytes that were recently reclaimed for `keep_free`, and since when.
+    keep_free: BTreeMap<VendorId, (u64, MonotonicTime)>,
 }
 
 impl Task for SpaceReclaimer {
@@ -80,8 +85,8 @@ impl Task for SpaceReclaimer {
 impl SpaceReclaimer {
     /// Finds the pools that need space.
     fn poll(&mut self, context: &TaskContext<'_>, rows: &impl Read, now: MonotonicTime) -> Result<(), Error> {
-        request_for_keep_free(context, rows, now)?;
-        let requests = context.leadership.reclaim.take(now);
+        let mut requests = context.leadership.reclaim.take(now);
+        self.add_keep_free(context, rows, &mut requests, now)?;
         let mut needed = BTreeMap::new();
         let drains = std::mem::take(&mut self.drains);
         for row in candidates(context, rows, &requests)? {
@@ -115,6 +120,44 @@ impl SpaceReclaimer {
             *bytes = needed.remove(pool).unwrap_or(0).max(*bytes);
         }
         self.due.extend(needed);
+        Ok(())
+    }
+
+    /// Adds the bytes that devices below `keep_free` lack to `requests`.
+    fn add_keep_free(
+        &mut self,
+        context: &TaskContext<'_>,
+        rows: &impl Read,
+        requests: &mut BTreeMap<VendorId, u64>,
+        now: MonotonicTime,
+    ) -> Result<(), Error> {
+        let soft = &context.leadership.soft;
+        self.keep_free
+            .retain(|_, (_, since)| now.since(*since) < KEEP_FREE_INTERVAL);
+        for (vendor, _) in soft.offload_requests() {
+            let disks = soft.vendor(vendor).unwrap_or_default().disks;
+            let below = disks.devices.iter().filter(|disk| disk.offloading);
+            // A device accepts data again when it is a quarter above `keep_free`.
+            let missing = below.map(|disk| {
+                disk.keep_free
+                    .saturating_add(disk.keep_free / 4)
+                    .saturating_sub(disk.file_system_free)
+            });
+            let Some(missing) = missing.max() else {
+                continue;
+            };
+            let deleting: u64 = query::spaces(rows, vendor)?
+                .iter()
+                .map(|(_, space)| space.deleting)
+                .sum();
+            let (reclaimed, _) = self.keep_free.entry(vendor).or_insert((deleting, now));
+            if missing > *reclaimed {
+                let bytes = (missing - *reclaimed).saturating_add(KEEP_FREE_MARGIN_BYTES);
+                *reclaimed = reclaimed.saturating_add(bytes);
+                let requested = requests.entry(vendor).or_default();
+                *requested = bytes.max(*requested);
+            }
+        }
         Ok(())
     }
 }
@@ -154,34 +197,4 @@ fn shortfall(row: &VendorRow, device_class: &str, space: &SpaceRow) -> u64 {
     let parts = [space.stored(), space.leased, space.reserved];
     let wanted = parts.into_iter().fold(headroom(space), u64::saturating_add);
     wanted.saturating_sub(space.capacity)
-}
-
-fn request_for_keep_free(
-    context: &TaskContext<'_>,
-    rows: &impl Read,
-    now: MonotonicTime,
-) -> Result<(), Error> {
-    let leadership = context.leadership;
-    for (vendor, _) in leadership.soft.offload_requests() {
-        let disks = leadership.soft.vendor(vendor).unwrap_or_default().disks;
-        let below = disks.devices.iter().filter(|disk| disk.offloading);
-        // A device accepts data again when it is a quarter above `keep_free`.
-        let missing = below.map(|disk| {
-            disk.keep_free
-                .saturating_add(disk.keep_free / 4)
-                .saturating_sub(disk.file_system_free)
-        });
-        let Some(missing) = missing.max() else {
-            continue;
-        };
-        let deleting: u64 = query::spaces(rows, vendor)?
-            .iter()
-            .map(|(_, space)| space.deleting)
-            .sum();
-        let bytes = missing.max(PRESSURE_BYTES_MIN).saturating_sub(deleting);
-        if bytes > 0 {
-            leadership.reclaim.request(vendor, bytes, now);
-        }
-    }
-    Ok(())
 }

@@ -71,7 +71,7 @@ pub fn enqueue_upload(step: &mut Step<'_>, upload: UploadId) {
     enqueue(step, &GarbageEntry::Upload { upload, released });
 }
 
-pub(super) fn enqueue(step: &mut Step<'_>, item: &GarbageEntry) -> u32 {
+fn enqueue(step: &mut Step<'_>, item: &GarbageEntry) -> u32 {
     let number = step.next_garbage_number();
     step.put(
         Column::GarbageQueue,
@@ -102,6 +102,11 @@ pub(crate) fn collect(
         return Ok(Reply::Progress { more: false });
     }
     retained::erasing::raise_order_floor(step, permit)?;
+    if retained::marking::collect_revived(step)? {
+        return Ok(Reply::Progress {
+            more: query::may_collect(step, permit)?,
+        });
+    }
     let items = query::garbage_entries(step, CHUNKS_PER_GC_STEP)?;
     let mut spaces = SpaceBatch::default();
     let mut budget = CHUNKS_PER_GC_STEP;

@@ -18,6 +18,10 @@ pub const INLINE: &[u8] = b"inline";
 /// `Column::System`: the garbage collection cursor, a key of `Column::GarbageQueue`. No entries exist before
 /// it and none can be added, because later garbage has a greater index.
 pub const GARBAGE_CURSOR: &[u8] = b"drained";
+/// `Column::Blobs`: prefix of the queue of revived blobs, followed by a key like those of the garbage queue.
+pub const REVIVED: &[u8] = b"u";
+/// `Column::System`: the cursor of that queue.
+pub const REVIVED_CURSOR: &[u8] = b"revived";
 /// `Column::System`: prefix of KEK check values, followed by the KEK id.
 pub const KEK_CHECK: &[u8] = b"kek/";
 /// `Column::System`: prefix of members, followed by the node's id.

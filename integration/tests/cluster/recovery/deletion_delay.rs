@@ -35,11 +35,12 @@ async fn wait_until_collected(admin: &Admin) -> anyhow::Result<DeletionDelay> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_store_retains_deleted_data_and_reclaims_it_for_writes_and_reservations() -> anyhow::Result<()> {
-    const CAPACITY: u64 = 256 * MIB;
-    const OBJECT_BYTES: u64 = 16 * MIB;
+    // The smallest device offers about half of its size.
+    const CAPACITY: u64 = 128 * MIB;
+    const OBJECT_BYTES: u64 = 8 * MIB;
     let seed = seed::announce("new_store_retains_deleted_data_and_reclaims_it_for_writes_and_reservations");
     let store = Standalone::start(Options {
-        device_capacity: Some(CAPACITY),
+        device_capacity: Some(2 * CAPACITY),
         wrapper: with_default_deletion_delay(),
         ..Options::single()
     })
@@ -86,10 +87,10 @@ async fn new_store_retains_deleted_data_and_reclaims_it_for_writes_and_reservati
     ensure!(admin.run(&["status"])?.contains("Deleted data:"));
     ensure!(store.metrics().await?.contains("ullage_metad_retained_bytes{"));
 
-    let reservation = admin.reservation(&["reserve", "create", "--size", "96MiB", "--for", "1h"])?;
+    let reservation = admin.reservation(&["reserve", "create", "--size", "48MiB", "--for", "1h"])?;
     let headers = [("x-ullage-reservation", reservation.reservation.as_str())];
     let request = Request::object("PUT", BUCKET, "reserved").headers(&headers);
-    let reserved = Content::new(seed, "reserved", 96 * MIB);
+    let reserved = Content::new(seed, "reserved", 48 * MIB);
     s3.send(&request, Body::Content(reserved)).await?.expect(200)?;
     s3.check(BUCKET, "reserved", reserved).await
 }

@@ -96,12 +96,25 @@ pub fn garbage_entries(rows: &dyn Read, limit: usize) -> Result<Vec<(Bytes, Garb
     rows.rows(Column::GarbageQueue, &garbage_range(rows)?, limit)
 }
 
-/// Returns whether the entry at the front of the garbage queue may be collected.
+/// Returns the first `limit` revived blobs whose chunks are still marked. They have a queue of their own, because live
+/// data must not wait behind a manifest's readers.
+pub fn revived_entries(rows: &dyn Read, limit: usize) -> Result<Vec<(Bytes, GarbageEntry)>, StoreError> {
+    let mut range = KeyRange::prefix(keys::REVIVED);
+    if let Some(cursor) = rows.get(Column::System, keys::REVIVED_CURSOR)? {
+        range = range.from(Bound::Included(cursor));
+    }
+    rows.rows(Column::Blobs, &range, limit)
+}
+
+/// Returns whether there is a revived blob, or the entry at the front of the garbage queue may be collected.
 ///
 /// A manifest's pages locate an object's data, and the inline data that they reference is deleted with them.
 /// Like copies, they must therefore stay until no reader can request them. Entries behind a blocked manifest
 /// were queued later, so their copies would have to wait anyway.
 pub fn may_collect(rows: &dyn Read, permit: &DeletionPermit) -> Result<bool, StoreError> {
+    if !revived_entries(rows, 1)?.is_empty() {
+        return Ok(true);
+    }
     match garbage_entries(rows, 1)?.pop() {
         Some((key, GarbageEntry::Manifest { released, .. })) => {
             Ok(permit.allows(garbage_index(&key)?, released))

@@ -21,7 +21,7 @@ pub use cluster::{
 };
 pub use garbage::{
     DeletionPermit, collected_index, deletion_orders, deletion_orders_from, garbage_entries, garbage_index,
-    may_collect, parse_deletion_order_key,
+    may_collect, parse_deletion_order_key, revived_entries,
 };
 pub use leases::{
     ClosedLeases, CopyVerdict, CopyVerdictReply, CopyVerdictRequest, LeaseWithRows, closed_leases,

@@ -3,14 +3,33 @@
 
 use super::{Deletion, ExpiryEntry, keys};
 use crate::fat::cluster::STANDARD;
+use crate::fat::keys::REVIVED_CURSOR;
 use crate::fat::rows::{ChunkLocation, ChunkRow, CopyRow, CopyState, GarbageEntry};
 use crate::fat::space::{Holder, SpaceBatch};
 use crate::fat::{chunks, query};
+use crate::limits::CHUNKS_PER_GC_STEP;
 use crate::step::Step;
 use crate::store::{Column, StoreError};
 use bytes::Bytes;
 
-/// Processes the garbage queue's entry of a retained or revived blob for up to `budget` chunks. Returns whether they
+/// Runs one bounded step of unmarking revived blobs. Returns `false` if there are none.
+pub(crate) fn collect_revived(step: &mut Step<'_>) -> Result<bool, StoreError> {
+    let mut spaces = SpaceBatch::default();
+    let mut budget = CHUNKS_PER_GC_STEP;
+    for (key, entry) in query::revived_entries(step, budget)? {
+        if collect(step, &mut spaces, &key, entry, &mut budget)? {
+            step.delete(Column::Blobs, key.clone());
+        }
+        step.put_bytes(Column::System, Bytes::from_static(REVIVED_CURSOR), key);
+        if budget == 0 {
+            break;
+        }
+    }
+    spaces.write(step);
+    Ok(budget < CHUNKS_PER_GC_STEP)
+}
+
+/// Processes the queue entry of a retained or revived blob for up to `budget` chunks. Returns whether they
 /// were the last ones.
 pub(crate) fn collect(
     step: &mut Step<'_>,
@@ -37,7 +56,12 @@ pub(crate) fn collect(
         *budget -= 1;
     }
     if *next < *chunks {
-        step.put(Column::GarbageQueue, key.clone(), &entry);
+        let column = if is_revived {
+            Column::Blobs
+        } else {
+            Column::GarbageQueue
+        };
+        step.put(column, key.clone(), &entry);
         return Ok(false);
     }
     if let Some(deletion) = mark {

@@ -7,7 +7,7 @@
 //! space ([`erasing`]).
 //!
 //! [`revive`] deletes the row, which protects the whole blob at once, and leaves the marks to garbage collection.
-//! The garbage queue is first in, first out, so the marks are gone before a second deletion of the blob is
+//! It takes revived blobs before any garbage, so the marks are gone before a second deletion of the blob is
 //! collected. A mark alone therefore never allows a chunk to be erased: its blob's row must have the same [`Deletion`].
 
 pub mod erasing;
@@ -44,7 +44,7 @@ pub struct DelayRow {
     /// Until this time, the delay should still cover data that has been erased or lost.
     pub short_until: ClusterTime,
     /// Nothing expires before this time.
-    held_until: ClusterTime,
+    pub held_until: ClusterTime,
     /// When the metadata was last restored. Earlier deletions count their delay from here.
     restored: ClusterTime,
     /// The expiry queue is empty below this garbage index.
@@ -259,8 +259,10 @@ pub(crate) fn revive(step: &mut Step<'_>, id: BlobId, chunks: u32) -> Result<boo
         Some(_) => step.delete(Column::GarbageQueue, queued),
         None => step.delete(Column::Blobs, keys::expiry(&deletion)),
     }
-    garbage::enqueue(
-        step,
+    let position = super::keys::garbage_entry(step.at.index, step.next_garbage_number());
+    step.put(
+        Column::Blobs,
+        [super::keys::REVIVED, &position].concat().into(),
         &GarbageEntry::Revived {
             blob: id,
             chunks,

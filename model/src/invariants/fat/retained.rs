@@ -53,7 +53,7 @@ fn check_blobs(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
 }
 
 fn check_marks(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
-    let garbage = fat::query::garbage_entries(rows, usize::MAX)?;
+    let pending = fat::query::revived_entries(rows, usize::MAX)?;
     let mut copies = 0;
     for (&(blob, index), chunk) in chunks {
         let Some(deletion) = &chunk.retained else {
@@ -62,7 +62,7 @@ fn check_marks(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
         let place = ChunkLocation { blob, index };
         let unmarks = |entry: &GarbageEntry| matches!(entry, GarbageEntry::Revived { blob: revived, next, .. } if *revived == blob && *next <= index);
         let is_explained = retained::blob_of_chunk(rows, place, chunk)?.is_some()
-            || garbage.iter().any(|(_, entry)| unmarks(entry));
+            || pending.iter().any(|(_, entry)| unmarks(entry));
         ensure(is_explained, || {
             format!("chunk {index} of {blob} is marked, but is neither retained nor revived")
         })?;
