@@ -90,11 +90,11 @@ fn apply(world: &mut World, history: &mut usize) {
 #[test]
 fn every_short_history_is_recovered_without_losing_a_version() {
     let current = |world: &World| world.object("a").map(|it| it.version.etag);
-    for mut history in 0..5_usize.pow(5) {
+    for mut history in 0_usize..5_usize.pow(5) {
         let name = format!("history {history}");
         let mut world = world();
         world.checks_invariants = false;
-        if history % 2 == 0 {
+        if history.is_multiple_of(2) {
             let noncurrent_expiration = Some(Noncurrent {
                 days: Some(1),
                 newer: Some(1),
