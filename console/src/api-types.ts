@@ -101,6 +101,18 @@ export interface AuditCounts {
   wrong: number;
 }
 
+/** A vendor that stores a copy of the metadata's backup. */
+export interface BackupHolder {
+  /** The size of its backup files, including those from before a restore. */
+  bytes: number;
+  /** Whether it is online, and its copy is complete. */
+  current: boolean;
+  /** The vendor's name. */
+  name: string;
+  /** The vendor's ID. */
+  vendor: Id;
+}
+
 /** The progress of a continuous backup. */
 export interface BackupProgress {
   /** Whether the last attempt to take a full backup, or to delete expired files, failed. */
@@ -379,6 +391,28 @@ export interface DeletedClass {
   deleted: boolean;
   /** The class's name. */
   name: string;
+}
+
+/** The deleted data that has not been erased yet. */
+export interface DeletedData {
+  /** All data that was deleted after this Unix time is still stored, except checked-out objects. It is 0 if nothing has been erased yet, and null without a delay. */
+  complete_since_ms: number | null;
+  /** How long deleted data is kept if its space is not needed. */
+  delay_ms: number;
+  /** The space that it occupies on all vendors. This is part of the free space. */
+  retained_bytes: number;
+}
+
+/** The deletion delay, and the deleted data on each vendor. */
+export interface DeletionDelay {
+  /** All data that was deleted after this Unix time is still stored, except checked-out objects. It is 0 if nothing has been erased yet, and null without a delay. */
+  complete_since_ms: number | null;
+  /** How long deleted data is kept if its space is not needed. */
+  delay_ms: number;
+  /** The space that it occupies on all vendors. This is part of the free space. */
+  retained_bytes: number;
+  /** The vendors that keep deleted data. */
+  vendors: RetainedOnVendor[];
 }
 
 /** The desired state of a group. */
@@ -1004,7 +1038,7 @@ export interface ListedObject {
   length: number;
   /** A description of how it is stored, such as `inline` or `3 chunks`. */
   place: string;
-  /** `lost` or `unreadable`. Present only in the listing of lost objects. */
+  /** `lost` or `unreadable` in the listing of lost objects. `deleted`, `locked`, `importing` or `skipped` (not lost) after their deletion. Otherwise absent. */
   state?: string | null;
   /** The version ID. */
   version: string;
@@ -1126,6 +1160,12 @@ export interface NewAccount {
   name: string;
   /** The secret key of its root user. */
   secret_key: string;
+}
+
+/** A new deletion delay. */
+export interface NewDeletionDelay {
+  /** At most 30 days. With 0, deleted data is erased at once. */
+  delay_ms: Quantity;
 }
 
 /** An import to start. */
@@ -1383,6 +1423,56 @@ export interface RecordedBackup {
   noted: boolean;
 }
 
+/** A version that a real run would recover. */
+export interface RecoverableObject {
+  /** The object's key. */
+  key: string;
+  /** Its version ID at that time. */
+  version: string;
+}
+
+/** What to recover. */
+export interface RecoveryOptions {
+  /** The time at which the objects still existed, such as `2026-12-20T14:00:00Z` or `3h ago`. */
+  at: string;
+  /** The `next` of the previous step. It includes the time, so that a relative time does not move. */
+  cursor?: string | null;
+  /** Only reports what would happen. */
+  dry_run?: boolean;
+  /** Replaces objects that were written after that time. */
+  overwrite?: boolean;
+  /** Recovers only the keys that start with this. */
+  prefix?: string;
+  /** The name of a new bucket for the objects. By default they return to their own. */
+  to?: string | null;
+}
+
+/** The result of one step. The counts and lists cover only this step. */
+export interface RecoveryStep {
+  /** The requested time in RFC 3339 format. */
+  at: string;
+  /** Whether this step created the destination bucket. */
+  created_bucket: boolean;
+  /** While loading, the bytes of the full backup that have been read. */
+  loaded_bytes: number;
+  /** While loading, the number of log segments that have been replayed. */
+  loaded_segments: number;
+  /** The cursor of the next step, or null when the recovery is done. */
+  next: string | null;
+  /** In a dry run, the versions that would be recovered. */
+  recoverable: RecoverableObject[];
+  /** The number of versions that were recovered, or would be in a dry run. */
+  recovered: number;
+  /** Their plaintext bytes. */
+  recovered_bytes: number;
+  /** The versions that were not recovered. */
+  skipped: SkippedObject[];
+  /** `waiting` for another recovery, `loading` the backup, `recovering` or `done`. */
+  state: string;
+  /** The number of versions that the destination has already. */
+  unchanged: number;
+}
+
 /** The health of the cluster and the progress of repair and rebalancing. */
 export interface RepairOverview {
   /** No problem is known, but a placement scan is running, so the chunk counts are incomplete. */
@@ -1413,6 +1503,8 @@ export interface RepairOverview {
   summary: string;
   /** Whether a placement scan of all chunks is running. */
   surveying: boolean;
+  /** The backup of the metadata on the store's own vendors. Absent while it is disabled. */
+  vendor_backup?: VendorBackup | null;
   /** The plan and progress of each vendor. */
   vendors: VendorPlanStatus[];
   /** The chunks that cannot be moved now, by reason. */
@@ -1533,6 +1625,16 @@ export interface Resync {
 export interface ResyncRequest {
   /** Sends every version again, for a destination that has lost them. */
   all?: boolean;
+}
+
+/** The deleted data on one vendor. */
+export interface RetainedOnVendor {
+  /** The vendor's name. */
+  name: string;
+  /** The space that deleted data occupies on it. */
+  retained_bytes: number;
+  /** The vendor's ID. */
+  vendor: Id;
 }
 
 /** The result of revoking a vendor. */
@@ -1668,6 +1770,18 @@ export interface SettlementPage {
 /** A fraction in a request: a number from 0 to 1, or a percentage such as `99.9%`. */
 export type Share = number | string;
 
+/** A version that was not recovered. */
+export interface SkippedObject {
+  /** The object's key. */
+  key: string;
+  /** The reason in words, with the next step if there is one. */
+  message: string;
+  /** `newer`, `erased`, `lost`, `checked_out`, `expired`, `noncurrent`, `needs_lock`, `damaged` or `rejected`. */
+  reason: string;
+  /** Its version ID at that time. */
+  version: string;
+}
+
 /** Storage space by state. */
 export interface SpaceByState {
   /** The total in bytes. */
@@ -1708,6 +1822,8 @@ export interface Status {
   cluster_time_ms: number;
   /** The progress of conversion between whole copies and shards. Absent if no chunk awaits it. */
   conversion?: ConversionState | null;
+  /** The deleted data that is kept during the deletion delay. Absent if there is neither a delay nor such data. */
+  deleted_data?: DeletedData | null;
   /** The names of vendors that failed repeated audits. Absent if there are none. */
   distrusted?: string[];
   /** The cluster's incarnation, which a restore from a backup increases. */
@@ -1762,6 +1878,8 @@ export interface Status {
   surveying?: boolean;
   /** The Raft term. */
   term: number;
+  /** The backup of the metadata on the store's own vendors. Absent while it is disabled. */
+  vendor_backup?: VendorBackup | null;
   /** The plan and progress of each vendor. */
   vendors?: VendorPlanStatus[];
   /** The chunks that cannot be moved now, by reason. */
@@ -1951,6 +2069,42 @@ export interface VendorAudits {
   wrong: number;
 }
 
+/** The backup of the metadata on the store's own vendors. Times are in milliseconds since 1970, and are null until the first backup is complete. */
+export interface VendorBackup {
+  /** The size of one complete copy. */
+  bytes: number;
+  /** A restore of any time since this one also finds all data. Null if deleted data is erased at once. */
+  complete_since_ms: number | null;
+  /** The number of machines with a current copy. In a store on one machine, it counts vendors. */
+  domains: number;
+  /** The number that should have one. */
+  domains_wanted: number;
+  /** The number of full backups that are kept. */
+  full_backups: number;
+  /** The vendors that store a copy. */
+  holders: BackupHolder[];
+  /** How long ago that was, in milliseconds. */
+  lag_ms: number | null;
+  /** The metadata of any time since this one can be restored. */
+  oldest_ms: number | null;
+  /** The backup includes every write that was acknowledged before this time. */
+  time_ms: number | null;
+  /** The bytes that the current leader has sent to all vendors. */
+  written_bytes: number;
+}
+
+/** The setting of the backup on vendors. */
+export interface VendorBackupSetting {
+  /** Whether the store backs its metadata up to its own vendors. */
+  enabled: boolean;
+}
+
+/** The result of enabling or disabling the backup on vendors. */
+export interface VendorBackupState {
+  /** Whether the backup is now enabled. */
+  enabled: boolean;
+}
+
 /** How a vendor was evaluated across all chunks of an object. */
 export interface VendorExplanation {
   /** The number of chunks of which it stores a copy or a shard now. */
@@ -2130,6 +2284,11 @@ export interface Routes {
     body: BackupProgress;
     response: RecordedBackup;
   };
+  /** Enables or disables the backup of the metadata on the store's own vendors */
+  "PUT /v1/backup/vendors": {
+    body: VendorBackupSetting;
+    response: VendorBackupState;
+  };
   /** Lists all buckets with their usage */
   "GET /v1/buckets": {
     query: {
@@ -2150,6 +2309,11 @@ export interface Routes {
   "PUT /v1/buckets/{bucket}/quota": {
     body: BucketQuota;
     response: BucketDetails;
+  };
+  /** Runs one step of recovering a bucket's deleted and overwritten objects */
+  "POST /v1/buckets/{bucket}/recover": {
+    body: RecoveryOptions;
+    response: RecoveryStep;
   };
   /** Lists all storage classes */
   "GET /v1/classes": {
@@ -2178,6 +2342,15 @@ export interface Routes {
     body: MoveChange;
     response: ConversionState;
   };
+  /** Returns the deletion delay and the space that deleted data occupies */
+  "GET /v1/deletion-delay": {
+    response: DeletionDelay;
+  };
+  /** Sets the deletion delay, also for data that is already deleted */
+  "PUT /v1/deletion-delay": {
+    body: NewDeletionDelay;
+    response: DeletionDelay;
+  };
   /** Lists the disks of all nodes, and the `--disk` paths that have no working disk */
   "GET /v1/disks": {
     response: Disk[];
@@ -2194,6 +2367,14 @@ export interface Routes {
       version?: string;
     };
     response: HistoryEntry[];
+  };
+  /** Deletes one page of the object versions whose data is lost, and returns the outcome for each */
+  "DELETE /v1/fat/lost": {
+    query: {
+      after?: string;
+      forced?: boolean;
+    };
+    response: ObjectPage;
   };
   /** Lists the object versions that have a chunk without a readable copy */
   "GET /v1/fat/lost": {
