@@ -203,7 +203,7 @@ enum Command {
     /// them one at a time; (2) run `rotate`; (3) run `retire`; (4) remove the old secret from the files, and restart again.
     #[command(subcommand)]
     Secret(secret::SecretCommand),
-    /// Show bucket usage and set bucket quotas.
+    /// Show bucket usage, set bucket quotas, and recover deleted objects.
     #[command(subcommand)]
     Bucket(BucketCommand),
     /// Import buckets, users and keys from MinIO or another S3 store.

@@ -210,7 +210,9 @@ fn summary(options: &Recover, at: &str, totals: &Totals) -> String {
     };
     let noun = if *recovered == 1 { "object" } else { "objects" };
     let bytes = format_bytes(totals.recovered_bytes);
-    let advice = if *destination != options.bucket && !options.dry_run {
+    let advice = if totals.checked() == 0 {
+        "No objects matched at that time. Try another --at or --prefix.\n"
+    } else if *destination != options.bucket && !options.dry_run {
         "Only the root keys can use this bucket until its bucket policy is replaced or deleted.\n"
     } else if totals.created_bucket {
         "The bucket was created again, with public access blocked. Its lifecycle, replication, notification, inventory and logging settings were not restored.\n"

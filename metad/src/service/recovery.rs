@@ -4,6 +4,7 @@
 //! is in use, and deletes it when it is idle, the disk gets full or the leadership ends. The next leader simply loads it again.
 
 use super::unavailable;
+use crate::backup::format_time;
 use crate::node::Metad;
 use crate::node::scratch::{Scratch, ScratchState};
 use crate::raft::Replayed;
@@ -14,8 +15,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::command::Command;
-use ullage_model::fat::query;
 use ullage_model::fat::retained::RetainedCommand;
+use ullage_model::fat::{query, vendor_backup};
 use ullage_model::limits::CHECKOUT_KEPT_MS;
 use ullage_model::namespace::recovery::{self, Past, Plan, PlanError};
 use ullage_protocol::metad::MetadError;
@@ -49,7 +50,7 @@ impl Metad {
             self.check_history().await?;
             let at = request.at;
             if let Some(reason) = self.unrecoverable_time(at)? {
-                return Ok(RecoveryResponse::Failed(reason.to_owned()));
+                return Ok(RecoveryResponse::Failed(reason));
             }
             let (seed, index) = match self.use_scratch(at) {
                 ScratchState::Requested => return Ok(RecoveryResponse::NotReady(NOT_STARTED)),
@@ -75,24 +76,40 @@ impl Metad {
             }
             match planned {
                 Ok(plan) => Ok(RecoveryResponse::Plan(plan)),
+                Err(error @ PlanError::NoSuchBucket(_)) => Ok(RecoveryResponse::Failed(format!(
+                    "at {}, {error}",
+                    format_time(at)
+                ))),
                 Err(PlanError::Store(error)) => Err(unavailable(error)),
                 Err(error) => Ok(RecoveryResponse::Failed(error.to_string())),
             }
         })
     }
 
-    /// In both cases the store cannot know which objects were checked out since.
-    fn unrecoverable_time(&self, at: WallTime) -> Result<Option<&'static str>, MetadError> {
+    /// Returns why the store cannot go back to `at`.
+    fn unrecoverable_time(&self, at: WallTime) -> Result<Option<String>, MetadError> {
         let founded = query::incarnation(&**self.stale()).map_err(unavailable)?.founded;
-        Ok(if at.0 < founded {
-            Some(
-                "that time is before the store was last restored; choose a later time, or restore the whole store again with restore_until",
-            )
-        } else if at.0.saturating_add(CHECKOUT_KEPT_MS) < self.clock().wall().0 {
-            Some("that time is more than 30 days ago; choose a later time")
-        } else {
-            None
-        })
+        let files = vendor_backup::files(&**self.stale()).map_err(unavailable)?;
+        let oldest = files.iter().map(|file| file.created).min();
+        // In the last two cases the store cannot know which objects were checked out since.
+        let cause = match oldest {
+            Some(oldest) if at < oldest => format!(
+                "before the oldest metadata backup, which is from {}",
+                format_time(oldest)
+            ),
+            _ if at.0 < founded => format!(
+                "before the store was restored at {}",
+                format_time(WallTime(founded))
+            ),
+            _ if at.0.saturating_add(CHECKOUT_KEPT_MS) < self.clock().wall().0 => {
+                "more than 30 days ago".to_owned()
+            }
+            _ => return Ok(None),
+        };
+        Ok(Some(format!(
+            "{} is {cause}; choose a later time",
+            format_time(at)
+        )))
     }
 
     /// Returns the state of the database for `at`, and requests it if the node has no other in use.

@@ -472,6 +472,14 @@ async fn recovered_objects_are_never_more_widely_readable() -> anyhow::Result<()
     for key in ["open", "secret"] {
         owner.delete(BUCKET, key).await?.expect(204)?;
     }
+    expect_refusal(
+        recover(&admin, &at, &["--to", "Not_Valid"]),
+        "not a valid bucket name",
+    )?;
+    expect_refusal(
+        recover(&admin, "1h ago", &[]),
+        "before the oldest metadata backup",
+    )?;
     let tenant = Admin::new(cluster.admin_address(0), owner.credentials().clone());
     expect_refusal(recover(&tenant, &at, &[]), "root keys")?;
     configure(&owner, "policy", &policy("Allow")).await?;

@@ -129,7 +129,9 @@ impl Page {
 
 #[derive(Debug, thiserror::Error)]
 pub enum PlanError {
-    #[error("bucket {0} did not exist at that time; check the name, and choose a time before it was deleted")]
+    #[error(
+        "bucket {0} did not exist; check the name, and choose a time after its creation and before its deletion"
+    )]
     NoSuchBucket(String),
     #[error(
         "cannot recover into bucket {bucket}: {cause}, so the objects could become more widely readable than they were. Use --to with the name of a new bucket"

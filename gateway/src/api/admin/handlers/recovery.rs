@@ -39,9 +39,11 @@ async fn recover(call: &Call, request: RecoverBucket) -> Result<RecoveryStep> {
 }
 
 fn parse(RecoverBucket { bucket, body }: RecoverBucket, now: UnixMs) -> Result<RecoveryRequest> {
-    check_bucket_name(&bucket)?;
+    check_bucket_name(&bucket).map_err(|_| invalid_name(&bucket))?;
     if let Some(to) = &body.to {
-        check_new_bucket_name(to)?;
+        check_bucket_name(to)
+            .and_then(|()| check_new_bucket_name(to))
+            .map_err(|_| invalid_name(to))?;
     }
     if body.prefix.len() > KEY_BYTES_MAX {
         return Err(AdminError::invalid(format!(
@@ -62,6 +64,12 @@ fn parse(RecoverBucket { bucket, body }: RecoverBucket, now: UnixMs) -> Result<R
         overwrite: body.overwrite,
         cursor,
     })
+}
+
+fn invalid_name(name: &str) -> AdminError {
+    AdminError::invalid(format!(
+        "{name:?} is not a valid bucket name: use 3 to 63 lowercase letters, digits, dots and hyphens, without s3://. To select keys, use --prefix"
+    ))
 }
 
 fn parse_time(text: &str, now: UnixMs) -> Result<WallTime> {
