@@ -3,7 +3,6 @@
 
 use crate::BadConfiguration;
 use crate::detached::{self, unless_hung};
-use crate::keygen::node::read_keks;
 use futures::future::BoxFuture;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -23,10 +22,11 @@ pub fn readers(devices: Vec<PathBuf>) -> Vec<Arc<dyn LocalVendor>> {
     devices.into_iter().map(reader).collect()
 }
 
-/// Derives the keys of a standalone store's backups from the KEKs in `file`, newest first. A rotation appends the new KEK.
-pub fn keys(file: &Path) -> Result<Vec<WrappingKey>, BadConfiguration> {
+/// Derives the keys of a standalone store's backups from the KEKs of a file, in lower-case hexadecimal. Returns the newest
+/// first. A rotation appends the new KEK.
+pub fn keys(keks: &[String]) -> Vec<WrappingKey> {
     let derive = |kek: &String| WrappingKey::derive(kek.as_bytes());
-    Ok(read_keks(file)?.iter().rev().map(derive).collect())
+    keks.iter().rev().map(derive).collect()
 }
 
 /// Returns the first of the `devices` that has backup files, skipping those that fail or hang. Blocks.

@@ -166,7 +166,7 @@ pub(super) fn surroundings(
         high_water: Some(config.data.join(HIGH_WATER_FILE)),
         cluster_data: disk_data.or_else(|| vendor_data(config)),
         disks: roster.map(Roster::subscribe),
-        kek_keys: local::keys(&config.secret_file)?,
+        kek_keys: local::keys(&read_keks(&config.secret_file)?),
         local_vendors: local::readers(devices),
         ..Surroundings::default()
     })

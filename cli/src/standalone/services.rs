@@ -8,6 +8,7 @@ use super::vendors;
 use crate::admin::StandaloneEndpoint;
 use crate::backups::local;
 use crate::direct_agents::DirectAgents;
+use crate::keygen::node::read_keks;
 use crate::{BadConfiguration, process_metrics};
 use anyhow::{Context, bail};
 use prometheus::Registry;
@@ -292,7 +293,7 @@ async fn start_metad(
         first_copies: settings.store.redundancy()?.losses_survived() + 1,
         restore_from: crate::backups::source::from_settings(&settings.metad)?,
         surroundings: Surroundings {
-            kek_keys: local::keys(&layout.kek())?,
+            kek_keys: local::keys(&read_keks(&layout.kek())?),
             local_vendors: local::readers(found.map(|it| it.devices(&layout.root)).unwrap_or_default()),
             ..super::damage::surroundings(&layout.root)
         },
