@@ -89,7 +89,7 @@ pub enum Error {
     #[error(
         "the metadata in {} is unusable ({reason}), and cannot be rebuilt from the mirror without risking acknowledged writes: \
          {obstacle}. Mount the missing disks, and start the node again. If they are lost, run the same command with --recover-alone \
-         to see what is left, or restore a backup",
+         to see what is left, or restore a backup, for example with --restore-from vendors",
         path.display()
     )]
     NoCurrentMirror {
