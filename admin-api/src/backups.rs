@@ -24,7 +24,7 @@ routes! {
     ClearBackupProgress = DELETE "/v1/backup/progress", Root -> RecordedBackup;
 
     /// Enables or disables the backup of the metadata on the store's own vendors. Disabling it deletes that backup.
-    SetVendorBackup = PUT "/v1/backup/vendors", Root, body(VendorBackupSetting = json) -> VendorBackupSetting;
+    SetVendorBackup = PUT "/v1/backup/vendors", Root, body(VendorBackupSetting = json) -> VendorBackupState;
 
     /// Lets vendors delete the copies from earlier epochs that are not in the metadata.
     EndQuarantine = DELETE "/v1/quarantine", Root, query(
@@ -58,8 +58,18 @@ pub struct BackupProgress {
 /// The setting of the backup on vendors.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
 pub struct VendorBackupSetting {
     /// Whether the store backs its metadata up to its own vendors.
+    pub enabled: bool,
+}
+
+/// The result of enabling or disabling the backup on vendors.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct VendorBackupState {
+    /// Whether the backup is now enabled.
     pub enabled: bool,
 }
 

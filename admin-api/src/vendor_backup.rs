@@ -58,7 +58,7 @@ impl VendorBackup {
             false => format!("{} (not current)", holder.name),
         });
         let (Some(lag_ms), Some(oldest_ms)) = (self.lag_ms, self.oldest_ms) else {
-            return vec![("lag", "no backup is complete yet".to_owned())];
+            return vec![("lag", "no complete copy is online".to_owned())];
         };
         let complete = match self.complete_since_ms {
             Some(since) => format!("any time since {}", timestamp(WallTime(since))),

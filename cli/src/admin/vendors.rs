@@ -228,7 +228,9 @@ pub(super) async fn run(client: &Client, command: &VendorCommand, out: Printer) 
             client.call_raw(&RemoveVendor { vendor, body }).await?.json
         }
         VendorCommand::DeleteQuarantined { force, .. } => {
-            client.call_raw(&EndQuarantine { forced: *force }).await?.json
+            let facts = client.call_raw(&EndQuarantine { forced: *force }).await?.json;
+            let note = "The quarantined copies are being deleted in the background. `ullage admin status` shows what remains.";
+            return out.report(&facts, "", &Table::facts(&facts), note);
         }
         VendorCommand::ApprovePrice { vendor, price } => {
             let vendor = name_or_number(client, vendor).await?;

@@ -11,8 +11,8 @@ use ullage_model::store::{Read, StoreError};
 
 /// A problem is reported once this leader has seen it for so long, which outlasts a start, an election or a vendor's restart.
 const GRACE: Duration = Duration::from_secs(30);
-const NEXT_STEP: &str = "Check that the holders in `ullage admin status` are online, and have free space and traffic left, or add a \
-    vendor. The backup continues automatically.";
+const NEXT_STEP: &str = "Check that the holders in `ullage admin status` are online, and have free space and traffic left, or add \
+    storage. The backup continues automatically.";
 
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
     if !vendor_backup::get(inputs.rows)?.enabled {
@@ -25,16 +25,22 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
     }
     let state = inputs.leadership.backup.lock();
     let mut report = |code, predicate: String| {
-        let cause = format!("the backup of the metadata on the vendors {predicate}");
+        let cause = format!("the store's own backup of its metadata {predicate}");
         findings.push(Finding::new(code, Subject::Cluster, cause, NEXT_STEP));
     };
-    if state.started.is_some_and(|started| started.elapsed() > GRACE) {
-        let now = inputs.metad.clock().wall();
+    let now = inputs.metad.clock().wall();
+    let was_current = state
+        .covered
+        .is_some_and(|covered| Duration::from_millis(now.since(covered.time)) <= GRACE);
+    if !was_current && state.started.is_some_and(|started| started.elapsed() > GRACE) {
         match state
             .restorable_time()
             .map(|time| Duration::from_millis(now.since(time)))
         {
-            None => report(Code::VendorBackupLagging, "has no complete copy yet".to_owned()),
+            None => report(
+                Code::VendorBackupLagging,
+                "has no complete copy online".to_owned(),
+            ),
             Some(lag) if lag > GRACE => report(
                 Code::VendorBackupLagging,
                 format!("is {} behind", duration(lag.as_secs())),
@@ -93,7 +99,7 @@ fn disabled(rows: &impl Read) -> Result<Finding, StoreError> {
     Ok(Finding::new(
         Code::VendorBackupDisabled,
         Subject::Cluster,
-        "the metadata is not backed up to the vendors, so their disks alone cannot restore the store",
+        "the store does not back up its own metadata, so its data disks alone cannot restore it",
         next_step,
     ))
 }

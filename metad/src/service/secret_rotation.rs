@@ -50,7 +50,7 @@ impl Metad {
             RotationRequest::Retire { force } => self.plan_retirement(&leadership, row, force)?,
         };
         if let Some(CaChange::Finish(_)) = change {
-            self.wait_for_backup_under_new_secret(&leadership).await?;
+            self.require_backup_under_new_secret(&leadership)?;
         }
         if let Some(change) = change
             && let Reply::Refused(rejection) = self.propose(&Command::ChangeCa(change)).await?

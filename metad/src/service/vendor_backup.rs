@@ -1,8 +1,9 @@
 //! The calls that concern the backup on vendors: its part of heartbeats and of the status, and waiting for it.
 
 use super::unavailable;
+use crate::backup::format_time;
 use crate::leader::leadership::Leadership;
-use crate::leader::vendor_backup::{HolderCopy, LogPosition, State};
+use crate::leader::vendor_backup::{Catalog, HolderCopy, LogPosition, State};
 use crate::node::Metad;
 use crate::raft::applied_position;
 use crate::tasks::vendor_backup::key_set;
@@ -43,7 +44,7 @@ impl Metad {
     /// Like [`Metad::flush_vendor_backup`], and keeps all files for a reader. Does not wait if the files reach beyond `until`.
     ///
     /// # Errors
-    /// The same.
+    /// The same, and `Refused` if `until` is in a gap of the history.
     pub async fn pin_vendor_backup(&self, until: WallTime) -> Result<BackupPin, MetadError> {
         let leadership = self.leading().await?;
         let row = vendor_backup::get(&**self.stale()).map_err(unavailable)?;
@@ -58,7 +59,15 @@ impl Metad {
         };
         let files = vendor_backup::files(&**self.stale()).map_err(unavailable)?;
         if files.iter().any(|file| file.until > until) {
-            return Ok(pin);
+            let idle = leadership.backup.lock().log.map_or(row.idle, LogPosition::idle);
+            return match Catalog::new(files).gap_around(until, idle) {
+                None => Ok(pin),
+                Some(gap) => Err(MetadError::Refused(Rejection::Invalid(format!(
+                    "the backup of the metadata lacks the changes between {} and {}; choose a time outside that gap",
+                    format_time(gap.start),
+                    format_time(gap.end)
+                )))),
+            };
         }
         let index = applied_position(&self.stale().snapshot())?.index;
         leadership
@@ -95,28 +104,18 @@ impl Metad {
         }
     }
 
-    /// Waits until each configured secret alone can restore the backup, if there is one.
-    pub(super) async fn wait_for_backup_under_new_secret(
-        &self,
-        leadership: &Leadership,
-    ) -> Result<(), MetadError> {
+    /// Fails unless each configured secret alone can restore the backup, if there is one. The gateway retries for a while.
+    pub(super) fn require_backup_under_new_secret(&self, leadership: &Leadership) -> Result<(), MetadError> {
         let keys = key_set(&self.backup_keys());
-        let has_backup = !vendor_backup::files(&**self.stale())
-            .map_err(unavailable)?
-            .is_empty();
-        if !has_backup
-            || wait_until(leadership, |state| {
-                state.current_chain().is_some_and(|chain| chain.has_keys(keys))
-            })
-            .await
-        {
+        let chain = leadership.backup.lock().current_chain();
+        let files = vendor_backup::files(&**self.stale()).map_err(unavailable)?;
+        if files.is_empty() || chain.is_some_and(|chain| chain.has_keys(keys)) {
             return Ok(());
         }
-        Err(MetadError::Refused(Rejection::Invalid(
+        Err(unavailable(
             "the vendors have no backup of the metadata under the new cluster secret yet. It is taken automatically: \
-             check `ullage admin status`, and run this command again"
-                .to_owned(),
-        )))
+             check `ullage admin status`, and run this command again",
+        ))
     }
 
     /// Records a vendor's report, and returns its orders.

@@ -7,9 +7,11 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime};
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
+use ullage_integration::daemon::ullage;
 use ullage_integration::http1::Body;
 use ullage_integration::vendor_backup::wait_for_backup;
 use ullage_integration::{metrics, settle};
+use ullage_protocol::vendor_backup::BackupName;
 
 const BUCKET: &str = "confidential-bucket";
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -22,7 +24,7 @@ async fn copies_stay_current_and_are_repaired_and_drained() -> anyhow::Result<()
     let holders = identical_copies(&cluster, 3).await?;
     let text = admin.run(&["status"])?;
     ensure!(
-        text.contains("complete restore") && !text.contains("backed up"),
+        text.contains("complete restore") && !text.contains("backup_"),
         "{text}"
     );
     for content in copy_of(&cluster, holders[0])?.values() {
@@ -48,6 +50,25 @@ async fn copies_stay_current_and_are_repaired_and_drained() -> anyhow::Result<()
     ensure!(
         wait_for_backup(&admin)?["full_backups"] == 1,
         "the new leader did not continue the chain"
+    );
+
+    // Another vendor takes over while all holders are offline, and their history must survive that.
+    let oldest = wait_for_backup(&admin)?["oldest_ms"].take();
+    for holder in &holders {
+        cluster.agents[*holder].pause()?;
+    }
+    settle::until(TIMEOUT, async || {
+        ensure!((0..4).all(|agent| !files(&cluster, agent, "full").is_empty()));
+        Ok(())
+    })
+    .await?;
+    for holder in &holders {
+        cluster.agents[*holder].resume()?;
+    }
+    let holders = identical_copies(&cluster, 3).await?;
+    ensure!(
+        wait_for_backup(&admin)?["oldest_ms"] == oldest,
+        "the history was lost"
     );
 
     damage(&cluster, holders[0], "full")?;
@@ -77,7 +98,7 @@ async fn copies_stay_current_and_are_repaired_and_drained() -> anyhow::Result<()
     admin.run(&["vendor", "scrub", &cluster.agents[spare].name])?;
     settle::until(TIMEOUT, async || {
         ensure!(
-            files(&cluster, spare, "full").len() > 1,
+            files(&cluster, spare, "full").len() > 2,
             "a backup without an intact copy was not replaced"
         );
         Ok(())
@@ -89,7 +110,7 @@ async fn copies_stay_current_and_are_repaired_and_drained() -> anyhow::Result<()
 async fn churn_is_bounded_and_an_idle_store_writes_nothing() -> anyhow::Result<()> {
     let small = AgentPlan {
         devices: 1,
-        device_capacity: 64 << 20,
+        device_capacity: 192 << 20,
         ..AgentPlan::default()
     };
     let mut cluster = start(1, vec![small; 2], "").await?;
@@ -112,7 +133,7 @@ async fn churn_is_bounded_and_an_idle_store_writes_nothing() -> anyhow::Result<(
             before["written_bytes"] == after["written_bytes"],
             "{before} became {after}"
         );
-        ensure!(stored_bytes(&cluster)? < 8 << 20, "{after}");
+        ensure!(stored_bytes(&cluster)? < 20 << 20, "{after}");
         Ok(())
     })
     .await?;
@@ -140,7 +161,7 @@ async fn churn_is_bounded_and_an_idle_store_writes_nothing() -> anyhow::Result<(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reports_an_outage_and_continues_after_the_log_was_purged() -> anyhow::Result<()> {
+async fn outage_of_all_holders_is_reported_and_delays_a_rotation() -> anyhow::Result<()> {
     let short_log = "raft.keep_log_bytes = 64000\nraft.snapshot_after_bytes = 32000";
     let mut cluster = start(1, vec![AgentPlan::default(); 2], short_log).await?;
     let admin = cluster.admin(0);
@@ -154,9 +175,41 @@ async fn reports_an_outage_and_continues_after_the_log_was_purged() -> anyhow::R
         })
         .await
     };
+    settle::until(TIMEOUT, async || admin.run(&["secret", "status"])).await?;
     for agent in &mut cluster.agents {
         agent.kill()?;
     }
+    let new_secret = cluster.cluster_secret().with_extension("new");
+    ensure!(
+        ullage(&[])?
+            .arg("keygen")
+            .arg(&new_secret)
+            .output()?
+            .status
+            .success()
+    );
+    let both = [
+        std::fs::read_to_string(cluster.cluster_secret())?,
+        std::fs::read_to_string(new_secret)?,
+    ];
+    std::fs::write(
+        cluster.cluster_secret(),
+        format!("{}\n{}", both[0].trim(), both[1]),
+    )?;
+    for node in cluster.metads.iter_mut().chain(&mut cluster.gateways) {
+        node.stop().await?;
+        node.restart().await?;
+    }
+    settle::until(TIMEOUT, async || admin.run(&["secret", "rotate", "--force"])).await?;
+    let retire = ["secret", "retire", "--force"];
+    let rejection = admin
+        .run(&retire)
+        .err()
+        .context("the backup's only key was retired")?;
+    ensure!(
+        rejection.to_string().contains("under the new cluster secret"),
+        "{rejection}"
+    );
     expect_findings(&["vendor_backup_lagging", "vendor_backup_degraded"]).await?;
     write(&cluster, 100).await?;
     settle::until(TIMEOUT, async || {
@@ -173,7 +226,8 @@ async fn reports_an_outage_and_continues_after_the_log_was_purged() -> anyhow::R
         after["oldest_ms"].as_u64() > before["time_ms"].as_u64(),
         "the status hides the gap: {after}"
     );
-    expect_findings(&[]).await
+    expect_findings(&[]).await?;
+    admin.run(&retire).map(drop)
 }
 
 async fn start(metads: usize, agents: Vec<AgentPlan>, settings: &str) -> anyhow::Result<Cluster> {
@@ -267,7 +321,10 @@ fn stored_bytes(cluster: &Cluster) -> anyhow::Result<usize> {
 }
 
 fn damage(cluster: &Cluster, agent: usize, extension: &str) -> anyhow::Result<()> {
-    let path = files(cluster, agent, extension).pop().context("no file")?;
+    let path = files(cluster, agent, extension)
+        .into_iter()
+        .max_by_key(|path| BackupName::parse(path.file_name()?.to_str()?))
+        .context("no file")?;
     let mut content = std::fs::read(&path)?;
     let middle = content.len() / 2;
     content[middle] ^= 1;

@@ -22,6 +22,8 @@ use ullage_protocol::vendor_backup::{
 
 /// How long a vendor has to fetch an order and to report its outcome.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// A transfer gets more time at this rate, which is half of the lowest limit that an owner can set.
+const BYTES_PER_SECOND_MIN: u64 = 16_000;
 /// How long a vendor keeps polling after its last order.
 const LINGER: Duration = Duration::from_secs(60);
 /// Names come from the vendors, and are shortened to this many characters.
@@ -113,13 +115,19 @@ impl Exchange {
         let mailbox = self.mailbox(vendor);
         let _turn = mailbox.turn.lock().await;
         let _withdrawal = Withdrawal(&mailbox);
-        mailbox.activity.lock().wanted_until = Some(Instant::now() + LINGER);
+        let bytes = match &order {
+            BackupOrder::Read { bytes, .. } => u64::from(*bytes),
+            BackupOrder::Append { data, .. } => data.len() as u64,
+            _ => 0,
+        };
+        let transfer_time = Duration::from_secs(bytes / BYTES_PER_SECOND_MIN);
+        mailbox.activity.lock().wanted_until = Some(Instant::now() + LINGER + transfer_time);
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let (result, received) = oneshot::channel();
         mailbox
             .pending
             .send_replace(Some(PendingOrder { id, order, result }));
-        match timeout(CALL_TIMEOUT, received).await {
+        match timeout(CALL_TIMEOUT + transfer_time, received).await {
             Ok(Ok(result)) => Ok(result?),
             _ => Err(CallError::Timeout),
         }

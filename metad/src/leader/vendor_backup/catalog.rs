@@ -1,5 +1,6 @@
 //! Evaluates a set of backup files: what they can restore, when a full backup is due, and which history has expired.
 
+use std::ops::Range;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::vendor_backup::{BackupFileRow, IdleLog};
 use ullage_model::ids::Digest;
@@ -26,6 +27,11 @@ pub(crate) struct FileChain {
 }
 
 impl Catalog {
+    pub(crate) fn new(mut files: Vec<BackupFileRow>) -> Self {
+        files.sort_unstable_by_key(|row| (row.after, row.last, row.created));
+        Self(files)
+    }
+
     pub(crate) fn fulls(&self) -> impl DoubleEndedIterator<Item = &BackupFileRow> {
         self.0.iter().filter(|file| file.is_full)
     }
@@ -58,6 +64,19 @@ impl Catalog {
         self.fulls()
             .find(|full| full.last >= start)
             .map(|full| full.until)
+    }
+
+    /// Returns the nearest times that can be restored if writes around `time` were purged from the log before they were stored.
+    pub(crate) fn gap_around(&self, time: WallTime, idle: IdleLog) -> Option<Range<WallTime>> {
+        let next = self.fulls().find(|full| full.until > time)?;
+        let mut end = self.fulls().rfind(|full| full.until <= time)?;
+        for file in &self.0 {
+            if (file.idle_after..file.last).contains(&end.last) {
+                end = file;
+            }
+        }
+        let is_idle = idle.after <= end.last && next.last <= idle.last;
+        (!is_idle && end.last < next.last && end.until < time).then_some(end.until..next.until)
     }
 
     /// Returns the index of the oldest full backup to keep. The history reaches back to `since` if that fits in `bytes_max`, and
@@ -146,7 +165,13 @@ mod tests {
             files.oldest_time(IdleLog { after: 20, last: 28 }),
             Some(WallTime(10))
         );
+        let gap = |files: &Catalog, time| files.gap_around(WallTime(time), IdleLog::default());
+        assert_eq!(
+            [20, 25, 30].map(|time| gap(&files, time)),
+            [None, Some(WallTime(20)..WallTime(30)), None]
+        );
         files.0[2].idle_after = 20;
+        assert_eq!(gap(&files, 25), None);
         assert_eq!(files.oldest_time(IdleLog::default()), Some(WallTime(10)));
     }
 

@@ -21,6 +21,8 @@ use ullage_protocol::vendor_backup::{BackupMark, BackupName, BackupReport};
 
 /// The longest wait for a change, after which timers and the FAT are checked again.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// A holder that has failed for this long is no longer waited for, and is replaced if possible.
+const FAILURE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Records that a quorum has stored stay in memory for slower holders up to this size. Beyond it, they are read back.
 const BUFFER_BYTES: u64 = 16 * 1024 * 1024;
 
@@ -124,9 +126,7 @@ impl State {
             .files
             .values()
             .filter(|file| file.row.bytes > 0 && self.is_readable(file.row.id));
-        let mut rows = Vec::from_iter(readable.map(|file| file.row));
-        rows.sort_unstable_by_key(|row| (row.after, row.last, row.created));
-        Catalog(rows)
+        Catalog::new(readable.map(|file| file.row).collect())
     }
 
     /// Returns the newest chain if it reaches the end of the stored log.
@@ -139,8 +139,9 @@ impl State {
 
     /// Returns the time up to which the backup includes all writes.
     pub(crate) fn restorable_time(&self) -> Option<WallTime> {
-        let chain_end = || Some(self.catalog().newest_chain()?.end().until);
-        self.covered.map(|covered| covered.time).or_else(chain_end)
+        let end = *self.catalog().newest_chain()?.end();
+        let covered = self.covered.filter(|covered| covered.stored <= end.last);
+        Some(covered.map_or(end.until, |covered| covered.time))
     }
 
     /// Whether every record of the file is in memory or on a reachable holder.
@@ -192,13 +193,24 @@ impl State {
                 .all(|row| !is_needed_from(row, start) || copy.has(row))
     }
 
-    /// Whether the backup is current, and every chosen holder that is online has all of it.
+    /// Whether the backup is current, and complete on at least half of the chosen holders and on all that can store it.
     pub(crate) fn is_replicated(&self) -> bool {
         let catalog = self.catalog();
-        let mut online = self.chosen().filter(|copy| copy.is_online).peekable();
+        let (complete, incomplete): (Vec<&HolderCopy>, Vec<&HolderCopy>) =
+            self.chosen().partition(|copy| Self::is_complete(copy, &catalog));
         self.current_chain().is_some()
-            && online.peek().is_some()
-            && online.all(|copy| Self::is_complete(copy, &catalog))
+            && complete.len() >= incomplete.len().max(1)
+            && incomplete
+                .iter()
+                .all(|copy| !copy.is_online || copy.keeps_failing())
+    }
+
+    /// Whether a former holder may have a recorded file that no chosen holder has.
+    pub(crate) fn may_have_only_copy(&self, copy: &HolderCopy) -> bool {
+        self.files.values().any(|file| {
+            !self.chosen().any(|chosen| chosen.has(&file.row))
+                && (!copy.is_reachable() || copy.has(&file.row) && file.read_failures < READ_ATTEMPTS)
+        })
     }
 
     /// Frees the buffered records that no working holder needs, and those beyond [`BUFFER_BYTES`] that a quorum has.
@@ -240,6 +252,14 @@ impl LogPosition {
 impl HolderCopy {
     pub(crate) fn is_reachable(&self) -> bool {
         self.is_online && self.listed.is_some()
+    }
+
+    pub(crate) fn keeps_failing(&self) -> bool {
+        self.loses_data
+            || self
+                .failure
+                .as_ref()
+                .is_some_and(|failure| failure.duration >= FAILURE_TIMEOUT)
     }
 
     pub(crate) fn is_working(&self) -> bool {

@@ -61,7 +61,9 @@ impl Writer<'_> {
         let chain = state
             .current_chain()
             .filter(|chain| copy.is_out_of_space || chain.files().all(|row| copy.has(row)));
-        let is_replaced = state.holders.leaving.contains(&vendor) && state.is_replicated();
+        let is_replaced = state.holders.leaving.contains(&vendor)
+            && state.is_replicated()
+            && !state.may_have_only_copy(copy);
         let cluster = self.metad.cluster();
         let is_obsolete = |name: &BackupName| {
             if name.founded != self.founded {
@@ -155,6 +157,10 @@ impl Writer<'_> {
             .await
         {
             Ok(_) => {}
+            // It must not block the vendor's other devices. The next listing shows the file again.
+            Err(CallError::Rejected(BackupRejection::Device(error))) => {
+                tracing::warn!(%vendor, file = %name, error, "cannot delete an expired file of the metadata backup");
+            }
             Err(CallError::Rejected(BackupRejection::DeletionSuspended)) => return Ok(false),
             Err(error) => return Err(error.into()),
         }

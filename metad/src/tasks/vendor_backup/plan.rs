@@ -18,13 +18,14 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// Choosing reads every vendor, so a large cluster does it less often.
 const LARGE_CHOICE_INTERVAL: Duration = Duration::from_secs(10);
 const HOLDERS_MIN: u32 = 3;
-/// A holder that is online but has failed for this long is replaced, and avoided for [`AVOIDED_FOR`].
-const REPLACE_AFTER: Duration = Duration::from_secs(30);
+/// How long a holder that kept failing is not chosen again.
 const AVOIDED_FOR: Duration = Duration::from_secs(3600);
 /// The history that is kept even without a deletion delay.
 const HISTORY_MS_MIN: u64 = 3_600_000;
 /// A holder drops old history beyond its capacity divided by this.
 const CAPACITY_PER_HISTORY: u64 = 10;
+/// A vendor stores this share without taking space from chunks.
+const CAPACITY_PER_HISTORY_WHEN_FULL: u64 = 128;
 /// Between two full backups of a small store, the log grows to the smallest holder's capacity divided by this, within the bounds below.
 const CAPACITY_PER_LOG: u64 = 1024;
 const LOG_BYTES_MIN: u64 = 128 * 1024;
@@ -123,11 +124,7 @@ impl Writer<'_> {
             if capacity > 0 {
                 log_bytes = log_bytes.min(capacity / CAPACITY_PER_LOG);
             }
-            let budget = if capacity > 0 {
-                capacity / CAPACITY_PER_HISTORY
-            } else {
-                u64::MAX
-            };
+            let budget = self.history_budget(&**rows, vendor, capacity)?;
             if let Some(start) = catalog.retention_start(since, budget).filter(|_| may_delete) {
                 // While older files are unreachable, the oldest one in the catalog is not the start of the history.
                 if catalog
@@ -151,17 +148,36 @@ impl Writer<'_> {
         Ok(())
     }
 
+    /// Returns the space for a holder's history. It shrinks as chunks fill the vendor, so that old history causes no rejected write.
+    fn history_budget(&self, rows: &dyn Read, vendor: VendorId, capacity: u64) -> Result<u64, StoreError> {
+        let stored = self
+            .backup
+            .reports
+            .lock()
+            .get(&vendor)
+            .filter(|it| it.is_present)
+            .map(|it| it.stored_bytes);
+        let spaces = query::spaces(rows, vendor)?;
+        let Some(stored) = stored.filter(|_| spaces.iter().any(|(_, space)| space.capacity > 0)) else {
+            return Ok(u64::MAX);
+        };
+        // Leases are mostly unused, and dropped history does not come back.
+        let unused = spaces
+            .iter()
+            .map(|(_, space)| space.free().saturating_add(space.leased));
+        let half = unused.fold(stored, u64::saturating_add) / 2;
+        Ok(half.clamp(
+            capacity / CAPACITY_PER_HISTORY_WHEN_FULL,
+            capacity / CAPACITY_PER_HISTORY,
+        ))
+    }
+
     async fn choose_holders(&self, planner: &mut Planner) -> Result<Holders, WriteError> {
         let (present, avoided) = {
             let state = self.backup.lock();
             planner.avoided.retain(|_, since| since.elapsed() < AVOIDED_FOR);
             for (vendor, copy) in &state.copies {
-                if copy.loses_data
-                    || copy
-                        .failure
-                        .as_ref()
-                        .is_some_and(|failure| failure.duration >= REPLACE_AFTER)
-                {
+                if copy.keeps_failing() {
                     planner.avoided.insert(*vendor, Instant::now());
                 }
             }
@@ -176,7 +192,7 @@ impl Writer<'_> {
         let before = present.chosen.clone();
         let choice = move || choose(&rows.snapshot(), &leadership, &before, &avoided);
         let chosen = self.metad.run_blocking(choice).await??;
-        if !self.backup.reports.lock().is_empty() {
+        if !present.chosen.is_empty() || !self.backup.reports.lock().is_empty() {
             self.backup.lock().started.get_or_insert_with(Instant::now);
         }
         if chosen.is_empty() {
@@ -195,9 +211,16 @@ impl Writer<'_> {
         };
         let mut leaving = Vec::new();
         for vendor in present.all().filter(|vendor| !chosen.contains(vendor)) {
-            let is_member = query::vendor(&**self.metad.stale(), vendor)?
-                .is_some_and(|row| row.state != VendorState::Revoked);
-            if is_member && (!is_replaced || state.copies.get(&vendor).is_some_and(is_deleting)) {
+            let rows = self.metad.stale();
+            let Some(row) = query::vendor(&**rows, vendor)?.filter(|row| row.state != VendorState::Revoked)
+            else {
+                continue;
+            };
+            let plan = query::vendor_plan(&**rows, vendor)?;
+            let may_return = row.state != VendorState::Dead || plan.drain.is_none();
+            let is_needed =
+                |copy: &HolderCopy| is_deleting(copy) || may_return && state.may_have_only_copy(copy);
+            if !is_replaced || state.copies.get(&vendor).is_some_and(is_needed) {
                 leaving.push(vendor);
             }
         }

@@ -81,6 +81,7 @@ impl Writer<'_> {
         let Some((row, mut offset)) = self.next_missing(vendor, transfer) else {
             return Ok(false);
         };
+        self.check_accepts(vendor, row.id, offset)?;
         let buffered = self
             .backup
             .lock()
@@ -105,7 +106,34 @@ impl Writer<'_> {
             let batch = self.read_batch(&mut reader, row.id, offset..end).await?;
             offset = self.send(vendor, &row, offset, batch).await?;
         }
+        if let Some(file) = self.backup.lock().files.get_mut(&row.id) {
+            file.read_failures = 0;
+        }
         Ok(true)
+    }
+
+    /// Fails if the vendor's report shows that it would reject the next batch. Sending it would still use up the owner's traffic.
+    fn check_accepts(&self, vendor: VendorId, id: u64, offset: u64) -> Result<(), CallError> {
+        let report = self
+            .backup
+            .reports
+            .lock()
+            .get(&vendor)
+            .cloned()
+            .unwrap_or_default();
+        let state = self.backup.lock();
+        let missing = state
+            .files
+            .get(&id)
+            .map_or(0, |file| file.length.saturating_sub(offset));
+        let is_out_of_space = state.copies.get(&vendor).is_some_and(|copy| copy.is_out_of_space);
+        if report.is_traffic_limited {
+            Err(BackupRejection::TrafficLimit.into())
+        } else if is_out_of_space && report.free_bytes < missing.min(BATCH_BYTES as u64) {
+            Err(BackupRejection::NoSpace.into())
+        } else {
+            Ok(())
+        }
     }
 
     async fn list_if_changed(&self, vendor: VendorId) -> Result<(), WriteError> {
@@ -134,14 +162,10 @@ impl Writer<'_> {
             for (id, file) in &state.files {
                 let found = listed.get(&self.name(&file.row)).copied().unwrap_or(0);
                 // What follows the last acknowledged append may be torn, and a shorter copy may end within a record.
-                let expected = copy
-                    .lengths
-                    .get(id)
-                    .copied()
-                    .filter(|known| *known > 0)
-                    .unwrap_or(file.row.bytes);
-                copy.lengths
-                    .insert(*id, if found >= expected { expected } else { 0 });
+                let expected = copy.lengths.remove(id).unwrap_or(file.row.bytes);
+                if found >= expected {
+                    copy.lengths.insert(*id, expected);
+                }
             }
             copy.names = listed.into_keys().collect();
             copy.listed = revision;
@@ -223,7 +247,13 @@ impl Writer<'_> {
                 copy.failure = Some(Failure::after(copy.failure.as_ref(), error.to_string()));
                 copy.is_out_of_space = is_out_of_space;
                 if !is_out_of_space {
-                    copy.listed = None;
+                    // After any other failure, the content of the copy is unknown.
+                    if !matches!(
+                        error,
+                        WriteError::Vendor(CallError::Rejected(BackupRejection::TrafficLimit))
+                    ) {
+                        copy.listed = None;
+                    }
                 } else if !self.is_pinned() {
                     // It drops the older half of its history.
                     let kept = Vec::from_iter(catalog.fulls().filter(|full| full.last >= copy.history_start));

@@ -141,7 +141,7 @@ impl Writer<'_> {
         }
         if let Some(copy) = state.copies.get_mut(&vendor) {
             copy.lengths.insert(row.id, offset);
-            copy.loses_data = is_repaired.is_ok();
+            copy.loses_data |= is_repaired.is_ok();
         }
         is_repaired.map(drop)
     }

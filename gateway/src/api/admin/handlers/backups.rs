@@ -7,7 +7,7 @@ use futures::StreamExt as _;
 use http::{HeaderValue, Response, header};
 use ullage_admin_api::backups::{
     ClearBackupProgress, EndQuarantine, EndedQuarantine, GetBackup, GetBackupLog, RecordBackup,
-    RecordBackupProgress, RecordedBackup, SetVendorBackup, VendorBackupSetting,
+    RecordBackupProgress, RecordedBackup, SetVendorBackup, VendorBackupState,
 };
 use ullage_admin_api::{ReceivedRequest, Request as _};
 use ullage_gateway_core::cluster::metad_client::BackupBytes;
@@ -84,9 +84,11 @@ async fn record(call: &Call, request: RecordBackup) -> Result<RecordedBackup> {
     Ok(RecordedBackup { noted })
 }
 
-async fn set_vendor_backup(call: &Call, request: SetVendorBackup) -> Result<VendorBackupSetting> {
+async fn set_vendor_backup(call: &Call, request: SetVendorBackup) -> Result<VendorBackupState> {
     call.store.set_vendor_backup(request.body.enabled).await?;
-    Ok(request.body)
+    Ok(VendorBackupState {
+        enabled: request.body.enabled,
+    })
 }
 
 async fn end_quarantine(call: &Call, request: EndQuarantine) -> Result<EndedQuarantine> {
