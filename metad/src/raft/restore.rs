@@ -161,6 +161,10 @@ pub(super) async fn prepare(
         match recovery_file {
             // The node was interrupted after the group had been bootstrapped.
             Some(done) => remove(&done)?,
+            None if from.source.until().is_some() => tracing::warn!(
+                "ignoring restore_until: this node already has data. To return to that time, stop all metadata nodes and add \
+                 --restore-in-place. If the restore is done, remove the restore settings"
+            ),
             None => tracing::info!(
                 backup = %from.source,
                 "ignoring restore_from: this node already has data"
@@ -203,7 +207,8 @@ pub(super) async fn prepare(
     let missing = restored.is_none().then_some(path);
     if let Some(path) = &missing {
         if peers.is_none() {
-            return Err(restore_error(path, "it does not exist".to_owned()));
+            let reason = "it does not exist. For the backup on the store's own vendors, use `vendors`";
+            return Err(restore_error(path, reason.to_owned()));
         }
         tracing::warn!(backup = %path.display(), "the restore_from file does not exist; this node will join an existing cluster but will not create one");
     }

@@ -7,7 +7,7 @@ use super::{Environment, rebuild, secret_error};
 use crate::config::MetadFile;
 use crate::error::Error;
 use crate::raft::FoundMirrors;
-use crate::store::{Pace, RECOVERED, run_blocking};
+use crate::store::{Pace, RECOVERED, before_restore, run_blocking};
 use ullage_transport::cluster_cas::ClusterCas;
 
 /// A disk that keeps damaging the replica of one process needs an operator.
@@ -80,7 +80,16 @@ fn replaces_restore(
         tracing::warn!(obstacle, "{MIRROR_UNUSABLE}");
         return Ok(false);
     }
-    if file.restore_until.is_some() {
+    if let Some(until) = environment.backup.as_ref().and_then(|source| source.until()) {
+        // Unless the replica was just moved aside, `--data` was lost, and the setting may be left over from an earlier restore.
+        if !before_restore(&file.data, until).exists() {
+            return Err(Error::Setting {
+                key: "restore_until",
+                reason: "the disks hold a current mirror of the metadata, which the restore would overwrite. Start without \
+                         --restore-until to keep every write. To return to that time anyway, add --metadata-mirror false for \
+                         this one start".to_owned(),
+            });
+        }
         tracing::warn!(
             "restore_until is set, so the restored state will replace the newer metadata mirror on the disks"
         );

@@ -8,28 +8,25 @@ use super::directory::{RECOVERED, lock};
 use super::files::{make_directory, read_text, sync_directory, write_temporary};
 use super::marker::check_format;
 use super::quarantine::{REPLICA_ENTRIES, move_entries};
-use crate::config::MetadFile;
 use crate::error::Error;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use ullage_model::cluster_time::WallTime;
 
 const APPLIED: &str = "restored-in-place";
 
-/// Moves the replica in `data` into a subdirectory if `settings` request that. An interrupted call can be repeated.
+/// Returns the directory that keeps the replica which a restore to `until` has replaced.
+pub(crate) fn before_restore(data: &Path, until: WallTime) -> PathBuf {
+    data.join(format!("before-restore-{}", until.0))
+}
+
+/// Moves the replica in `data` into a subdirectory, unless that was done for `until`. An interrupted call can be repeated.
 ///
 /// # Errors
-/// Fails if the other `restore_` settings are missing, the directory is in use or too new, or on a disk error.
-pub fn prepare_restore_in_place(settings: &MetadFile, data: &Path) -> Result<(), Error> {
-    if !settings.restore_in_place {
-        return Ok(());
-    }
-    let (Some(_), Some(until)) = (&settings.restore_from, &settings.restore_until) else {
-        return Err(Error::Setting {
-            key: "restore_in_place",
-            reason: "it needs restore_from and restore_until".to_owned(),
-        });
-    };
-    let until = until.replace(|it: char| !it.is_ascii_alphanumeric() && it != '+', "-");
+/// Fails if the replica's group still `has_leader`, the directory is in use or too new, or on a disk error.
+pub fn prepare_restore_in_place(data: &Path, until: WallTime, has_leader: bool) -> Result<(), Error> {
+    let kept = before_restore(data, until);
+    let until = until.0.to_string();
     check_format(data)?;
     make_directory(data)?;
     let _lock = lock(data)?;
@@ -41,7 +38,6 @@ pub fn prepare_restore_in_place(settings: &MetadFile, data: &Path) -> Result<(),
         );
         return Ok(());
     }
-    let kept = data.join(format!("before-restore-{until}"));
     let mut entries = [&REPLICA_ENTRIES[..], &[RECOVERED]].concat();
     entries.retain(|name| data.join(name).exists());
     if entries.iter().any(|name| kept.join(name).exists()) {
@@ -54,6 +50,12 @@ pub fn prepare_restore_in_place(settings: &MetadFile, data: &Path) -> Result<(),
         });
     }
     if !entries.is_empty() {
+        if has_leader {
+            return Err(Error::Setting {
+                key: "restore_in_place",
+                reason: "the other metadata nodes are still running; stop all of them first".to_owned(),
+            });
+        }
         move_entries(data, &kept, &entries)?;
         tracing::warn!(directory = %kept.display(), "moved the current metadata aside; keep it until the restore has succeeded");
     }

@@ -228,6 +228,10 @@ async fn refuses_changes_without_its_disks_and_a_restore_over_a_current_mirror()
     store.machine(0).arguments = arguments;
 
     store.lose_data(0)?;
+    store.set_flag(0, "--restore-from", "vendors");
+    store.set_flag(0, "--restore-until", "1s ago");
+    expect_refusal(&mut store, "Start without --restore-until")?;
+    store.remove_flag(0, "--restore-until");
     store.set_flag(0, "--restore-from", backup.display());
     expect_refusal(&mut store, "--metadata-mirror false")?;
     store.set_flag(0, "--metadata-mirror", false);

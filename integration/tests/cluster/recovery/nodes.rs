@@ -196,6 +196,7 @@ async fn disk_init_keeps_a_disk_whose_removal_a_restore_can_undo() -> anyhow::Re
     store.machine(0).arguments.retain(|it| *it != flag);
     store.set_flag(0, "--restore-from", "vendors");
     store.set_flag(0, "--restore-until", until.iso8601());
+    store.set_flag(0, "--metadata-mirror", false);
     store.start_machine(0).await?;
     check(&mut ledger, &store.s3(0)).await?;
     ensure_rejected(&mut init(&store, 2)?, "does not list it as removed")?;
