@@ -329,8 +329,16 @@ async fn keep_free_reclaims_deleted_data_from_that_vendor_only() -> anyhow::Resu
         Ok(())
     })
     .await?;
-    s3.put(BUCKET, "key", Body::Content(Content::new(seed, "new", MIB)))
-        .await?;
+    // A lease from before the disk shrank may still cause a 503.
+    settle::during(Fault::FullDisk, TIMEOUT, async || {
+        let request = Request::object("PUT", BUCKET, "key");
+        let response = s3
+            .send(&request, Body::Content(Content::new(seed, "new", MIB)))
+            .await?;
+        assert_ne!(response.status(), 507, "{}", response.text());
+        response.expect(200)
+    })
+    .await?;
     let delay = show()?;
     ensure!(delay["complete_since_ms"] == 0, "{delay}");
     Ok(())
