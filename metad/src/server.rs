@@ -81,8 +81,7 @@ pub fn run<'a>(
         let mut rebuilds = 0;
         while !stop.is_cancelled() {
             let mut environment = environment()?;
-            // `environment` has validated the other restore settings.
-            crate::store::prepare_restore_in_place(file, &file.data)?;
+            Box::pin(restore_in_place(file, &mut environment)).await?;
             let damage = failure.as_ref().and_then(|error| rebuild::damage(file, error));
             if failure.is_none() || (damage.is_some() && rebuilds < from_mirror::REBUILDS_MAX) {
                 let rebuilding = Box::pin(from_mirror::run(file, &mut environment, damage));
@@ -101,6 +100,18 @@ pub fn run<'a>(
         }
         failure.map_or(Ok(()), |error| rebuild::reason(file, error).map(drop))
     })
+}
+
+async fn restore_in_place(file: &MetadFile, environment: &mut Environment) -> Result<(), Error> {
+    let until = environment.backup.as_ref().and_then(|source| source.until());
+    let Some(until) = until.filter(|_| file.restore_in_place) else {
+        return Ok(());
+    };
+    let cas = ClusterCas::read(&file.cluster_secret_file).map_err(secret_error)?;
+    let node = environment.random.next_u64();
+    let client = rebuild::client(&cas, node, &environment.network, &environment.wall)?;
+    let has_leader = rebuild::has_leader(file, &client, node).await;
+    crate::store::prepare_restore_in_place(&file.data, until, has_leader)
 }
 
 async fn run_replica(

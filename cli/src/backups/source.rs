@@ -34,6 +34,9 @@ pub struct Source {
 pub fn from_settings(settings: &MetadFile) -> Result<Option<Arc<dyn BackupSource>>, BadConfiguration> {
     let until = settings.restore_until.as_deref().map(parse_time).transpose();
     let until = until.map_err(|reason| BadConfiguration(format!("restore_until: {reason}")))?;
+    if settings.restore_in_place {
+        check_in_place(settings.restore_until.as_deref().zip(until))?;
+    }
     match settings.restore_from.clone() {
         Some(location) if means_vendors(&location) => Ok(Some(Arc::new(FromVendors {
             until: until.map(|until| WallTime(until.0)),
@@ -46,6 +49,22 @@ pub fn from_settings(settings: &MetadFile) -> Result<Option<Arc<dyn BackupSource
         None if until.is_some() => Err(BadConfiguration("restore_until needs restore_from".to_owned())),
         None => Ok(None),
     }
+}
+
+/// Rejects a mistake before the working metadata is moved. A relative time would be a new request at every start.
+fn check_in_place(until: Option<(&str, UnixMs)>) -> Result<(), BadConfiguration> {
+    let needed = match until {
+        None => "restore_from and restore_until".to_owned(),
+        Some((_, time)) if time.0 > system_time().0 => format!(
+            "a restore_until in the past, but {} is in the future. A time without a zone is in UTC",
+            time.iso8601()
+        ),
+        Some((text, time)) if !parse_time_span(text, UnixMs(0)).is_ok_and(|span| span.first.0 == time.0) => {
+            format!("a restore_until with a date: use {}", time.iso8601())
+        }
+        Some(_) => return Ok(()),
+    };
+    Err(BadConfiguration(format!("restore_in_place needs {needed}")))
 }
 
 /// Earlier releases read `vendors` as a relative path, which it remains if that is a file or holds backups.
@@ -70,6 +89,10 @@ impl fmt::Display for Source {
 }
 
 impl BackupSource for Source {
+    fn until(&self) -> Option<WallTime> {
+        self.until.map(|until| WallTime(until.0))
+    }
+
     fn open(&self) -> Result<Option<Chain>, String> {
         if !self.is_s3() && !self.location.try_exists().map_err(|error| error.to_string())? {
             return Ok(None);

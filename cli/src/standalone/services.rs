@@ -299,7 +299,10 @@ async fn start_metad(
         },
         ..settings.metad.apply_to(MetadConfig::new(layout.metad()))
     };
-    ullage_metad::store::prepare_restore_in_place(&settings.metad, &config.data)?;
+    let until = config.restore_from.as_ref().and_then(|source| source.until());
+    if let Some(until) = until.filter(|_| settings.metad.restore_in_place) {
+        ullage_metad::store::prepare_restore_in_place(&config.data, until, false)?;
+    }
     let budget = match settings.metad.metadata_memory {
         Some(_) => Budget::new(config.cache_bytes, config.write_buffer_bytes),
         None => Budget::shared(memory.cache.clone(), memory.write_buffers.clone()),

@@ -12,6 +12,11 @@ pub trait BackupSource: fmt::Debug + fmt::Display + Send + Sync {
     /// A message for the operator.
     fn open(&self) -> Result<Option<Chain>, String>;
 
+    /// Returns the time in `restore_until`.
+    fn until(&self) -> Option<ullage_model::cluster_time::WallTime> {
+        self.vendors()?.until
+    }
+
     /// Returns the settings of a restore from the vendors, which the node performs instead of calling [`Self::open`].
     fn vendors(&self) -> Option<super::vendors::FromVendors> {
         None

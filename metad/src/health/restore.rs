@@ -2,6 +2,7 @@
 
 use super::Inputs;
 use super::text::{chunks_have, duration};
+use crate::backup::format_time;
 use crate::leader::restore_check::RestoreStage;
 use ullage_model::fat::restore::{self, RestoreRow};
 use ullage_model::fat::rows::{VendorRow, VendorState};
@@ -99,6 +100,11 @@ fn progress(inputs: &Inputs<'_, impl Read>, stage: RestoreStage) -> Result<Findi
                 row.name
             )
         }
+        Some(row) if inputs.leadership.soft.last_heartbeat(row.vendor).is_none() => format!(
+            "Check that {} is running or mounted, because it has not reported yet. If it is gone, this finding shows how to continue \
+             once it counts as offline.",
+            row.name
+        ),
         None if stage == RestoreStage::Converting => {
             "Wait, and follow any other findings. `ullage admin conversion status` shows the progress.".to_owned()
         }
@@ -122,10 +128,10 @@ fn review(
 ) -> Result<Finding, StoreError> {
     let origin = &restored.origin;
     let age = duration(inputs.metad.clock().wall().0.saturating_sub(restored.founded) / 1000);
-    let gap = duration(restored.founded.saturating_sub(origin.time.0) / 1000);
+    let time = format_time(origin.time);
     let mut cause = match origin.is_recovery {
         true => format!("the metadata was recovered from one node {age} ago, and may lack the last changes"),
-        false => format!("the metadata was restored {age} ago, to its state of {gap} earlier"),
+        false => format!("the metadata was restored {age} ago, to its state of {time}"),
     };
     if !origin.unasked.is_empty() {
         cause += &format!(

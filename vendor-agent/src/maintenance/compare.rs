@@ -127,7 +127,12 @@ impl Comparer {
             pause = match self.compare_once().await {
                 Ok(Some(summary)) => {
                     if summary.missing + summary.deleted > 0 {
-                        tracing::warn!(?summary, "the local FAT differed from the FAT");
+                        tracing::warn!(
+                            missing = summary.missing,
+                            deleted = summary.deleted,
+                            quarantined = summary.quarantined,
+                            "the local FAT differed from the FAT"
+                        );
                     }
                     // Unknown copies are never offered, so they need no earlier comparison.
                     let unknown = self.quarantine.totals.lock().unknown;

@@ -4,11 +4,15 @@ use crate::operations::fixture::{BUCKET, Fixture, TIMEOUT, json, lost_keys, metr
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use std::fs;
+use std::process::Command;
 use ullage_integration::admin_json::{Admin, Finding, Status};
+use ullage_integration::clients::repository;
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::daemon::{output_within, ready_deadline, ullage};
 use ullage_integration::disks::{DiskStore, Ledger, Medium};
+use ullage_integration::http1::Body;
 use ullage_integration::retry::Fault;
+use ullage_integration::s3::{Request, content_md5};
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::vendor_backup::wait_for_backup;
 use ullage_integration::{layout, seed, settle};
@@ -16,6 +20,9 @@ use ullage_s3_client::signing::system_time;
 
 const CHECKING: &str = "restore_checking";
 const REVIEW: &str = "restore_needs_review";
+const VERSIONING: &str = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+const OBJECT_LOCK: &str =
+    "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>";
 const DELETE_LOST: [&str; 3] = ["fat", "delete-lost", "--yes"];
 const COMPLETE: [&str; 3] = ["vendor", "delete-quarantined", "--yes"];
 
@@ -109,13 +116,29 @@ async fn is_never_healthy_before_the_check_and_deletes_only_what_stays_lost() ->
     store.cluster.agents[1].restart().await?;
     ensure!(store.admin.status()?.finding("copies_quarantined").is_some());
 
+    let hold = |status: &str| format!("<LegalHold><Status>{status}</Status></LegalHold>");
+    configure(&store, "", "versioning", VERSIONING).await?;
+    configure(&store, "", "object-lock", OBJECT_LOCK).await?;
+    configure(&store, &deleted, "legal-hold", &hold("ON")).await?;
+    store.expect_rejection(&DELETE_LOST, "they are locked").await?;
+    configure(&store, &deleted, "legal-hold", &hold("OFF")).await?;
     ensure!(store.run(&DELETE_LOST).await?["deleted"] == 1);
     store.s3.get(BUCKET, &deleted).await?.expect(404)?;
     store.run(&["kek", "rotate"]).await?;
     store.run(&COMPLETE).await?;
     store.admin.wait_until_healthy(TIMEOUT).await?;
     ensure!(store.admin.status()?.finding(REVIEW).is_none());
-    store.read_all_during(Fault::Restart).await
+    store.read_all_during(Fault::Restart).await?;
+
+    // A rolling restart cannot restore in place.
+    let follower = (store.cluster.wait_for_leader(0).await? + 1) % 3;
+    let node = &mut store.cluster.metads[follower];
+    node.kill()?;
+    node.arguments
+        .extend(["--restore-until=2020-01-01", "--restore-in-place"].map(str::to_owned));
+    let error = node.restart().await.err().context("the node has started")?;
+    ensure!(format!("{error:#}").contains("stop all of them"), "{error:#}");
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -132,7 +155,6 @@ async fn restores_in_place_only_once_and_replaces_a_disk_again() -> anyhow::Resu
     store
         .admin(0)
         .run(&["backup", &backups.path().to_string_lossy()])?;
-    let until = system_time().iso8601();
     s3.create_bucket("later").await?;
     store.kill(0)?;
     store.disk(0, 0).replace(Medium::Directory)?;
@@ -145,7 +167,7 @@ async fn restores_in_place_only_once_and_replaces_a_disk_again() -> anyhow::Resu
 
     store.kill(0)?;
     store.set_flag(0, "--restore-from", backups.path().display());
-    store.set_flag(0, "--restore-until", until);
+    store.set_flag(0, "--restore-until", system_time().iso8601());
     store.machine(0).arguments.push("--restore-in-place".into());
     store.start_machine(0).await?;
     let admin = store.admin(0);
@@ -180,10 +202,14 @@ async fn failed_restore_in_place_can_be_undone_and_repeated() -> anyhow::Result<
     wait_for_backup(&Admin::for_standalone(&store)?)?;
     store.kill()?;
 
+    for (until, reason) in [("10m ago", "with a date"), ("2100-01-01", "in the future")] {
+        let error = Standalone::start(restore(until)).await.err().context(until)?;
+        ensure!(format!("{error:#}").contains(reason), "{error:#}");
+    }
     ensure!(Standalone::start(restore("2020-01-01")).await.is_err());
     let failed = directory.path().join("failed");
     fs::rename(layout::metad(&data), &failed)?;
-    fs::rename(failed.join("before-restore-2020-01-01"), layout::metad(&data))?;
+    fs::rename(failed.join("before-restore-1577836800000"), layout::metad(&data))?;
     let mut store = Standalone::start(Options::default().at(&data)).await?;
     store.s3()?.list_keys(BUCKET, "").await?;
     wait_for_backup(&Admin::for_standalone(&store)?)?;
@@ -194,6 +220,40 @@ async fn failed_restore_in_place_can_be_undone_and_repeated() -> anyhow::Result<
     admin.wait_until_healthy(TIMEOUT).await?;
     ensure!(admin.status()?.finding(REVIEW).is_some());
     store.s3()?.list_keys(BUCKET, "").await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_keeps_an_old_format_level_and_reports_one_that_is_too_old() -> anyhow::Result<()> {
+    for (release, level) in [("18f8af2", 6), ("816675d", 7)] {
+        let directory = tempfile::tempdir()?;
+        let archive = repository().join(format!("integration/tests/released/{release}/data.tar.gz"));
+        let mut tar = Command::new("tar");
+        tar.args(["--no-same-owner", "-xzf"]).arg(archive);
+        ensure!(tar.current_dir(&directory).status()?.success(), "{tar:?} failed");
+        let data = directory.path().join("data");
+        let backup = directory.path().join("backup").display().to_string();
+        let mut store = Standalone::start(Options::default().at(&data)).await?;
+        Admin::for_standalone(&store)?.run(&["backup", &backup])?;
+        store.kill()?;
+        fs::remove_dir_all(layout::metad(&data))?;
+
+        let options = Options {
+            arguments: vec!["--restore-from".to_owned(), backup],
+            ..Options::default().at(&data)
+        };
+        let store = Standalone::start(options).await?;
+        let admin = Admin::for_standalone(&store)?;
+        if level == 7 {
+            admin.wait_until_healthy(TIMEOUT).await?;
+        } else {
+            wait_for(&admin, "restore_needs_upgrade").await?;
+        }
+        let marker = fs::read_to_string(layout::metad(&data).join("ullage-metad"))?;
+        ensure!(marker.contains(&format!("format {level}\n")), "{marker}");
+        admin.run(&["upgrade", "finalize"])?;
+        admin.wait_until_healthy(TIMEOUT).await?;
+    }
+    Ok(())
 }
 
 /// Waits until the check shows `progress`. Every response until then must report the check, and no final loss.
@@ -220,6 +280,20 @@ async fn wait_for(admin: &Admin, code: &str) -> anyhow::Result<Finding> {
             .with_context(|| format!("no {code}: {status:?}"))
     })
     .await
+}
+
+async fn configure(store: &Fixture, key: &str, resource: &str, document: &str) -> anyhow::Result<()> {
+    let digest = content_md5(document.as_bytes());
+    let headers = [("content-md5", digest.as_str())];
+    let query = [(resource, "")];
+    let request = Request::object("PUT", BUCKET, key)
+        .query(&query)
+        .headers(&headers);
+    let s3 = store.s3.retrying(Fault::Restart);
+    s3.send(&request, Body::Bytes(document.as_bytes()))
+        .await?
+        .expect(200)
+        .map(drop)
 }
 
 async fn add_vendor(cluster: &mut Cluster) -> anyhow::Result<()> {
