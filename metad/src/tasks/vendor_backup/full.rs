@@ -1,7 +1,7 @@
 //! Takes a full backup when the log has outgrown the last one, the keys have changed, or the stored log continues no full backup.
 
 use super::{OpenFile, SLOW_BACKOFF, WriteError, Writer, key_set};
-use crate::leader::vendor_backup::HolderCopy;
+use crate::leader::vendor_backup::{HolderCopy, READ_ATTEMPTS};
 use bytes::Bytes;
 use futures::TryStreamExt as _;
 use futures::stream::BoxStream;
@@ -44,7 +44,13 @@ impl Writer<'_> {
             return false;
         }
         if let Some(chain) = state.current_chain() {
-            return !chain.has_keys(keys) || chain.is_outgrown(state.log_bytes_min);
+            // The chain may start at an older full backup, which some holders have already dropped.
+            let mut newer = state
+                .files
+                .values()
+                .filter(|file| file.row.is_full && file.row.last > chain.full.last);
+            let is_newest_lost = newer.any(|file| file.read_failures >= READ_ATTEMPTS);
+            return is_newest_lost || !chain.has_keys(keys) || chain.is_outgrown(state.log_bytes_min);
         }
         *broken_since = Some(since);
         !state.files.values().any(|file| file.row.is_full) || since.elapsed() >= MISSING_FILE_GRACE
