@@ -2,6 +2,7 @@
 
 use super::client::{Client, Raw};
 use super::print::{Printer, Table, ToCell as _};
+use super::rotation::call_after_backup;
 use crate::escape;
 use crate::progress::{Measure, Progress};
 use anyhow::ensure;
@@ -94,7 +95,7 @@ pub(super) async fn kek(client: &Client, command: &KekCommand, out: Printer) -> 
 async fn rotate(client: &Client) -> anyhow::Result<Raw<Kek>> {
     let mut progress = Progress::new("Rewrapping", Measure::Count("keys"));
     loop {
-        let response = client.call_raw(&RotateKek {}).await?;
+        let response = call_after_backup(client, &RotateKek {}).await?;
         let kek = &response.typed;
         if kek.rotation == "done" {
             ensure!(

@@ -33,6 +33,7 @@ mod print;
 mod proof;
 mod recover;
 mod reserve;
+mod rotation;
 mod scrub;
 mod secret;
 mod settlement;

@@ -2,6 +2,7 @@
 
 use super::client::{Client, Raw};
 use super::print::{Printer, Table, ToCell as _};
+use super::rotation::call_after_backup;
 use crate::escape;
 use crate::progress::{Measure, Progress};
 use anyhow::ensure;
@@ -46,7 +47,7 @@ pub(super) async fn run(client: &Client, command: &SecretCommand, out: Printer) 
         }
         SecretCommand::Retire { force } => {
             let body = SecretRotationOptions { force };
-            client.call_raw(&RetireSecret { body }).await?;
+            call_after_backup(client, &RetireSecret { body }).await?;
             wait(client, "Retiring the old secret", |it| {
                 matches!(it.uses.as_str(), "both" | "unknown")
             })

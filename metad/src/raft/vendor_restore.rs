@@ -315,6 +315,13 @@ impl Restoring<'_> {
         if !unasked.is_empty() {
             tracing::warn!(target: LOG_TARGET, vendors = unasked.join(", "), "these vendors could not be queried, and may hold a newer backup");
         }
+        let header = &candidate.replayed.header;
+        if let Some(end) = candidate.plan.gap_end(header).filter(|_| !candidate.is_cut) {
+            tracing::warn!(
+                target: LOG_TARGET, gap_start = format_time(header.time_ms), gap_end = format_time(end),
+                "restore_until is in a gap of the backup, so the older state at gap_start is restored. Unless the store was idle, writes before restore_until are missing. To include all writes of the gap, restore again with restore_until set to gap_end"
+            );
+        }
         let Candidate {
             cluster,
             seed,

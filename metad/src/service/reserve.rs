@@ -15,9 +15,9 @@ use std::collections::BTreeMap;
 use ullage_model::fat::choice::{ChosenRows, VendorLoad, choose_reserved_rows};
 use ullage_model::fat::reservation::spread::{self, ReservationPlacement, Search};
 use ullage_model::fat::reservation::{self, NewReservation, ReservationState};
-use ullage_model::fat::rows::ClassRow;
+use ullage_model::fat::rows::{ClassRow, VendorState};
 use ullage_model::fat::shortage::Shortage;
-use ullage_model::fat::{capacity, query};
+use ullage_model::fat::{capacity, placement, query, retained};
 use ullage_model::ids::{LeaseId, ReservationId, UserId, VendorId};
 use ullage_model::levels::SHORT_LEVEL;
 use ullage_model::rejection::{Rejection, ReservationProblem};
@@ -32,7 +32,7 @@ impl Metad {
     ///
     /// # Errors
     /// [`MetadError::NoSpace`] if the vendors that the class allows still lack the space after leases were
-    /// recalled.
+    /// recalled. `Unavailable` if the copies that they are erasing may free enough.
     pub async fn reserve(&self, request: ReserveRequest) -> Result<SubmitReply, MetadError> {
         self.admit_data()?;
         let leadership = self.leading().await?;
@@ -48,9 +48,42 @@ impl Metad {
                 .wait_for_space(&leadership, &mut recalled, recallable)
                 .await?
             {
-                return Err(short);
+                return Err(match self.may_fit_after_erasing(&leadership, &request.new)? {
+                    true => MetadError::Unavailable(
+                        "vendors are still erasing deleted data to free space; try again".to_owned(),
+                    ),
+                    false => short,
+                });
             }
         }
+    }
+
+    /// Retained space counts as free, except while it is being erased. This estimate is optimistic, but only until the vendors
+    /// have acknowledged their deletions.
+    fn may_fit_after_erasing(
+        &self,
+        leadership: &Leadership,
+        new: &NewReservation,
+    ) -> Result<bool, MetadError> {
+        let state = self.stale();
+        let rows = state.snapshot();
+        if !retained::state(&rows).map_err(unavailable)?.was_enabled() {
+            return Ok(false);
+        }
+        let (class, _, now) = choose(&rows, leadership, new, false)?;
+        let (_, _, after_recall) = choose(&rows, leadership, new, true)?;
+        let mut deleting = 0_u64;
+        for (row, spaces) in query::vendors(&rows).map_err(unavailable)? {
+            for (device_class, space) in spaces {
+                if row.state == VendorState::Healthy
+                    && placement::check_row(&class, &row, &device_class).is_ok()
+                {
+                    deleting = deleting.saturating_add(space.deleting);
+                }
+            }
+        }
+        // The last deletions may have been acknowledged since the attempt.
+        Ok(now.shortfall == 0 || deleting >= after_recall.shortfall.max(1))
     }
 
     /// Like [`Metad::reserve`], but uses only the space that is free now. The inner error means that there is

@@ -8,6 +8,8 @@ use std::time::Duration;
 use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::Command;
 use ullage_model::fat::query;
+use ullage_model::fat::retained::RetainedCommand;
+use ullage_model::fat::vendor_backup::VendorBackupChange;
 use ullage_protocol::metad::{EmptyMessage, MetadError};
 use ullage_transport::client::{CallError, Target};
 use ullage_transport::identity::{Expect, Identity};
@@ -19,6 +21,8 @@ const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub(super) struct Members {
     has_warned: bool,
+    /// The commands to propose once the level is raised.
+    defaults: Vec<Command>,
 }
 
 impl Task for Members {
@@ -39,8 +43,19 @@ impl Task for Members {
             tracing::info!(node = format!("{node:016x}"), "metadata node left the cluster");
             return Ok(TaskAction::Propose(Command::RemoveMember { node }));
         }
+        if query::cluster(&**state)?.is_some_and(|row| row.format_level >= FORMAT_LEVEL) {
+            return Ok(TaskAction::maybe(self.defaults.pop()));
+        }
         match metad.first_level()? {
             FirstLevel::Due => {
+                // If a member was late, the new cluster is already in use, and `RaiseFormat` treats it as an upgraded one.
+                if metad.bootstrapped_cluster() && !query::is_unused(&**state)? {
+                    let delay_ms = metad.config().first_deletion_delay_ms;
+                    self.defaults = vec![
+                        Command::ChangeVendorBackup(VendorBackupChange::SetEnabled(true)),
+                        Command::Retained(RetainedCommand::SetDelay { delay_ms }),
+                    ];
+                }
                 tracing::info!(
                     level = FORMAT_LEVEL,
                     "raising the format level of the new cluster"

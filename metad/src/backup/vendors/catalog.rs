@@ -44,6 +44,8 @@ pub(crate) struct Plan {
     pub(crate) without_full: String,
     /// The latest file up to `until` that needs another secret.
     locked: Option<BackupName>,
+    /// The first full backup after `until`.
+    next_full: Option<BackupName>,
 }
 
 /// An authentic statement that the backup of an incarnation had reached `index` by `time`.
@@ -240,6 +242,10 @@ impl Catalog {
             required_index,
             without_full,
             locked: locked.max_by_key(|name| name.time).copied(),
+            next_full: fulls()
+                .filter(|file| is_usable(file) && file.name().time > until)
+                .map(CatalogFile::name)
+                .min(),
         })
     }
 
@@ -326,6 +332,13 @@ impl CatalogFile {
 }
 
 impl Plan {
+    /// Returns when the backup resumes, if its log ends at `reached` and the requested time is in the gap after that. The files do
+    /// not show whether the missing entries were idle.
+    pub(crate) fn gap_end(&self, reached: &Header) -> Option<WallTime> {
+        let next = self.next_full?;
+        (reached.time_ms < self.until && reached.log_index < next.first_index).then_some(next.time)
+    }
+
     /// Fails if a log that ends at `reached` lacks writes from before the requested time. `damage` is why it ends.
     pub(crate) fn check_end(&self, reached: &Header, damage: Option<String>) -> Result<(), String> {
         let time = format_time(reached.time_ms);

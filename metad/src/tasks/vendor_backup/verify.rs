@@ -2,7 +2,8 @@
 //!
 //! The leader reads and authenticates one copy. Every holder then hashes the same bytes from its disk with a new random key, so it
 //! cannot pass without storing them. A range that differs is written again. A file that no holder has intact counts as lost, and if
-//! the newest chain needs it, a full backup becomes due.
+//! the newest chain needs it, a full backup becomes due. Damage is known only in memory, so while any remains, the FAT records that
+//! the next leader must verify at once.
 
 use super::{SLOW_BACKOFF, WriteError, Writer};
 use crate::backup::vendors::CallError;
@@ -18,6 +19,8 @@ use ullage_protocol::vendor_backup::{BackupOrder, BackupOutcome, BackupRejection
 const INTERVAL_MS: u64 = 24 * 3_600_000;
 /// The interval while a file counts as lost, which a network fault can also cause.
 const LOST_INTERVAL_MS: u64 = 3_600_000;
+/// Recorded instead of the time while damage remains. It is far from any clock, so a verification is due.
+const DAMAGE_REMAINS: WallTime = WallTime::MAX;
 
 impl Writer<'_> {
     pub(super) async fn keep_verifying(&self, mut verified: WallTime) {
@@ -26,16 +29,39 @@ impl Writer<'_> {
             let Some(files) = self.files_to_verify(verified) else {
                 continue;
             };
+            let mut is_damage_recorded = false;
             for row in &files {
                 self.verify_with_retries(row).await;
+                if !is_damage_recorded && self.may_have_damage() {
+                    self.record_verified(DAMAGE_REMAINS).await;
+                    is_damage_recorded = true;
+                }
             }
             verified = self.metad.clock().wall();
-            while !self.report(
-                "record a verification",
-                self.commit(VendorBackupChange::RecordVerified(verified)).await,
-            ) {
-                sleep(SLOW_BACKOFF.first).await;
+            if !self.may_have_damage() {
+                self.record_verified(verified).await;
             }
+        }
+    }
+
+    fn may_have_damage(&self) -> bool {
+        let state = self.backup.lock();
+        state
+            .files
+            .values()
+            .any(|file| file.read_failures >= READ_ATTEMPTS)
+            || state
+                .copies
+                .values()
+                .any(|copy| copy.loses_data || copy.failure.is_some())
+    }
+
+    async fn record_verified(&self, time: WallTime) {
+        while !self.report(
+            "record a verification",
+            self.commit(VendorBackupChange::RecordVerified(time)).await,
+        ) {
+            sleep(SLOW_BACKOFF.first).await;
         }
     }
 
