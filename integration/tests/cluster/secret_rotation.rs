@@ -344,6 +344,8 @@ async fn offline_vendor_and_earlier_backup_return_under_the_new_secret() -> anyh
     ])?)?;
     wait_for_log(&owner, "Joined the cluster").await?;
     step(&admin, &["status"]).await?;
+    // All vendors are offline during the rotation, so none could store a backup under the new secret.
+    admin.run(&["backup", "disable", "--yes"])?;
     let late = cluster.add_agent(&AgentPlan::default())?;
     let mut late = cluster.agents.remove(late);
     admin.run(&["backup", &before])?;

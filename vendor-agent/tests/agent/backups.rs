@@ -193,6 +193,8 @@ async fn keeps_the_newest_mark_of_each_incarnation_without_polling() {
     let metad = FakeMetad::new(1);
     metad.with(|state| state.backup.mark = Some(mark(0, 7)));
     let running = support::start(dir.path(), 1, &metad).await;
+    // A vendor probes until it has its first heartbeat response.
+    metad.exchange(&running.agent).await;
     let polls = metad.with(|state| state.backup_polls);
     until("the first mark is saved", || saved() == [mark(0, 7)]).await;
     for index in [9, 8] {

@@ -260,6 +260,8 @@ async fn restore_keeps_an_old_format_level_and_reports_one_that_is_too_old() -> 
 async fn while_checking(admin: &Admin, progress: &str) -> anyhow::Result<Status> {
     settle::until(TIMEOUT, async || {
         let status = admin.status()?;
+        // The gateway omits all health fields if it loses the leader during the request.
+        ensure!(!status.summary.is_empty(), "the leader reports no health");
         assert!(
             !status.healthy && status.finding("data_lost").is_none(),
             "{status:?}"

@@ -1,5 +1,6 @@
 //! The leader keeps the backup on the vendors current, replicated and bounded.
 
+use crate::operations::fixture::wait_for_metric;
 use anyhow::{Context as _, ensure};
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde_json::Value;
@@ -76,8 +77,8 @@ async fn copies_stay_current_and_are_repaired_and_drained() -> anyhow::Result<()
     let name = cluster.agents[holders[0]].name.clone();
     admin.run(&["vendor", "scrub", &name])?;
     identical_copies(&cluster, 3).await?;
-    let page = cluster.metads[cluster.leader(0)?].daemon.metrics().await?;
-    ensure!(metrics::sum(&page, "ullage_metad_vendor_backup_repaired_bytes_total", "") > Some(0.0));
+    let repaired = "ullage_metad_vendor_backup_repaired_bytes_total";
+    wait_for_metric(&cluster.metads[cluster.leader(0)?], repaired, "").await?;
 
     admin.run(&["vendor", "drain", &name, "--wait"])?;
     ensure!(
@@ -115,7 +116,7 @@ async fn churn_is_bounded_and_an_idle_store_writes_nothing() -> anyhow::Result<(
     };
     let mut cluster = start(1, vec![small; 2], "").await?;
     let admin = cluster.admin(0);
-    wait_for_backup(&admin)?;
+    identical_copies(&cluster, 2).await?;
     let first = files(&cluster, 0, "full").pop().context("no full backup")?;
     settle::until(TIMEOUT, async || {
         write(&cluster, 200).await?;

@@ -109,7 +109,13 @@ async fn disks_of_three_machines_are_restored_on_new_machines() -> anyhow::Resul
     store.start().await?;
     let mut ledger = write_objects(&store.s3(0), seed).await?;
     store.admin(0).wait_until_replicated(settle::deadline()).await?;
-    wait_for_backup(&store.admin(0))?;
+    // The first holders may all be on the machine that started first.
+    settle::until(settle::deadline(), async || {
+        let backup = wait_for_backup(&store.admin(0))?;
+        ensure!(backup["domains"] == 3, "{backup}");
+        Ok(())
+    })
+    .await?;
     (0..3).try_for_each(|machine| store.lose_data(machine))?;
     // The first machine gets no old disk, so it has to fetch the backup from the others' vendors.
     store.swap((1, 0), (2, 1))?;
