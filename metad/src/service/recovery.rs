@@ -91,15 +91,15 @@ impl Metad {
         let founded = query::incarnation(&**self.stale()).map_err(unavailable)?.founded;
         let files = vendor_backup::files(&**self.stale()).map_err(unavailable)?;
         let oldest = files.iter().map(|file| file.created).min();
-        // In the last two cases the store cannot know which objects were checked out since.
+        // In the first and last cases the store cannot know which objects were checked out since.
         let cause = match oldest {
-            Some(oldest) if at < oldest => format!(
-                "before the oldest metadata backup, which is from {}",
-                format_time(oldest)
-            ),
             _ if at.0 < founded => format!(
                 "before the store was restored at {}",
                 format_time(WallTime(founded))
+            ),
+            Some(oldest) if at < oldest => format!(
+                "before the oldest metadata backup, which is from {}",
+                format_time(oldest)
             ),
             _ if at.0.saturating_add(CHECKOUT_KEPT_MS) < self.clock().wall().0 => {
                 "more than 30 days ago".to_owned()

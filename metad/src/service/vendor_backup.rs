@@ -114,7 +114,8 @@ impl Metad {
         }
         Err(unavailable(
             "the vendors have no backup of the metadata under the new cluster secret yet. It is taken automatically: \
-             check `ullage admin status`, and run this command again",
+             check `ullage admin status`, and run this command again. To continue without any backup, run \
+             `ullage admin backup disable --yes`",
         ))
     }
 
