@@ -138,6 +138,17 @@ async fn flags_and_variables_override_data_directory() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn json_and_status_keep_all_stable_fields() -> anyhow::Result<()> {
     let store = store_with_data().await?;
+    // A new store has no finding whose fields could be checked.
+    check(&mut admin_for(&store, "backup disable --yes")?, 0, &[])?;
+    settle::until(settle::deadline(), async || {
+        let status = json(&store, "status")?;
+        ensure!(
+            status["findings"][0].is_object() && status.get("vendor_backup").is_none(),
+            "{status}"
+        );
+        Ok(())
+    })
+    .await?;
     for line in FIELDS.lines() {
         let parts: Vec<&str> = line.split('|').collect();
         let response = json(&store, parts[0])?;
@@ -158,6 +169,7 @@ async fn json_and_status_keep_all_stable_fields() -> anyhow::Result<()> {
             "surveying" => "placement_scan",
             "oldest_ms" => "oldest_under_replicated_ms",
             "leaving" => "shutting_down",
+            "deleted_data" => "Deleted",
             other => other,
         };
         let has_line = text

@@ -33,6 +33,8 @@ use ullage_model::units::max_disk_space;
 
 /// The maximum number of lease requests that one chunk may cause.
 const LEASE_REQUESTS_MAX: u32 = 3;
+/// The maximum while other chunks use up each new lease. Leases are that small while space is being reclaimed.
+const CONTENDED_LEASE_REQUESTS_MAX: u32 = 32;
 /// If too few vendors have space for a class, another lease is requested after this long, in case more
 /// vendors have become available.
 const MORE_VENDORS_RETRY_AFTER: Duration = Duration::from_secs(5);
@@ -158,7 +160,15 @@ pub async fn place(
     let space = max_disk_space(plaintext_bytes, class.pieces);
     let changed = lease_pool.mark_in_use(&class.name, engine.context.clock.monotonic());
     let deadline = tokio::time::Instant::now() + SPACE_WAIT_TIMEOUT;
-    for _ in 0..LEASE_REQUESTS_MAX {
+    let is_used_up = || {
+        plan.session
+            .vendors_with_space(lease_pool, class, space)
+            .is_empty()
+    };
+    for requests in 0..CONTENDED_LEASE_REQUESTS_MAX {
+        if requests >= LEASE_REQUESTS_MAX && !is_used_up() {
+            break;
+        }
         // Subscribe before checking, so that a lease that arrives in between is not missed.
         let mut notified = std::pin::pin!(changed.notified());
         notified.as_mut().enable();
