@@ -201,7 +201,14 @@ fn deposed_leader_does_not_mistake_stale_response_for_a_new_one() {
     };
     let nodes = world.cluster(3);
     let leader_index = leader(&nodes);
-    nodes[leader_index].put_with_retry("key", "old");
+    // A write needs only one follower. Until the other has responded too, the leader does not stream entries to it.
+    for value in ["older", "old"] {
+        nodes[leader_index].put_with_retry("key", value);
+        let index = nodes[leader_index].group.applied_index();
+        eventually("both followers have applied the write", || {
+            nodes.iter().all(|node| node.group.applied_index() >= index)
+        });
+    }
     let others = [(leader_index + 1) % 3, (leader_index + 2) % 3];
     for other in others {
         world.faults.pause_responses(other, leader_index);
