@@ -77,6 +77,7 @@ test("the overview shows health, capacity, metadata nodes and traffic", () =>
         .getByRole("figure", { name })
         .getByText(/Peak .*[1-9]/)
         .waitFor();
+    await eventually(() => admin(cluster, "PUT", "backup/vendors", { body: { enabled: false } }));
     await page.getByText(`--keep 14 --endpoint ${new URL(page.url()).origin}`).waitFor();
     await checkAppearance(page, "overview");
   }));

@@ -104,7 +104,7 @@ impl Metad {
         }
     }
 
-    /// Fails unless each configured secret alone can restore the backup, if there is one. The gateway retries for a while.
+    /// Fails unless each configured secret alone can restore the backup, if there is one. `secret retire` waits and retries.
     pub(super) fn require_backup_under_new_secret(&self, leadership: &Leadership) -> Result<(), MetadError> {
         let keys = key_set(&self.backup_keys());
         let chain = leadership.backup.lock().current_chain();
@@ -112,11 +112,11 @@ impl Metad {
         if files.is_empty() || chain.is_some_and(|chain| chain.has_keys(keys)) {
             return Ok(());
         }
-        Err(unavailable(
+        Err(MetadError::Refused(Rejection::Invalid(
             "the vendors have no backup of the metadata under the new cluster secret yet. It is taken automatically: \
              check `ullage admin status`, and run this command again. To continue without any backup, run \
-             `ullage admin backup disable --yes`",
-        ))
+             `ullage admin backup disable --yes`".to_owned(),
+        )))
     }
 
     /// Records a vendor's report, and returns its orders.

@@ -74,11 +74,15 @@ async fn start(metads: usize, agents: usize) -> anyhow::Result<Cluster> {
 }
 
 /// Returns a time that is after all earlier writes and before all later ones.
-async fn mark_time(admin: &Admin) -> anyhow::Result<String> {
+pub(super) async fn mark_instant(admin: &Admin) -> anyhow::Result<UnixMs> {
     wait_for_backup(admin)?;
     let now = UnixMs(u64::try_from(SystemTime::UNIX_EPOCH.elapsed()?.as_millis())?);
     tokio::time::sleep(Duration::from_millis(10)).await;
-    Ok(now.iso8601())
+    Ok(now)
+}
+
+pub(super) async fn mark_time(admin: &Admin) -> anyhow::Result<String> {
+    Ok(mark_instant(admin).await?.iso8601())
 }
 
 /// Runs the command, checks its exit code against its output, and returns that.

@@ -1,5 +1,6 @@
 //! Returns a working cluster to an earlier time with `--restore-in-place`.
 
+use super::bucket::{mark_instant, mark_time};
 use super::nodes::{RESTORE, check, write_objects};
 use crate::operations::fixture::{TIMEOUT, lost_keys};
 use anyhow::{Context as _, ensure};
@@ -13,7 +14,6 @@ use ullage_integration::nodes::Nodes;
 use ullage_integration::retry::Fault;
 use ullage_integration::vendor_backup::wait_for_backup;
 use ullage_integration::{layout, seed, settle};
-use ullage_s3_client::signing::system_time;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_get_deleted_objects_back_and_tolerate_erased_retained_data() -> anyhow::Result<()> {
@@ -32,8 +32,7 @@ async fn three_nodes_get_deleted_objects_back_and_tolerate_erased_retained_data(
     s3.put(BUCKET, "erased", other).await?;
     s3.delete(BUCKET, "erased").await?;
     wait_for_deleted_data(&admin, |it| it.retained_bytes > 0).await?;
-    wait_for_backup(&admin)?;
-    let until = system_time();
+    let until = mark_instant(&admin).await?;
     let at = until.iso8601();
 
     // The restored metadata will list retained copies that no vendor has any longer.
@@ -71,13 +70,15 @@ async fn three_nodes_get_deleted_objects_back_and_tolerate_erased_retained_data(
     })
     .await?;
 
-    wait_for_backup(&admin)?;
-    let after_restore = system_time().iso8601();
+    let after_restore = mark_time(&admin).await?;
     let recover = |time: &str| admin.run(&["bucket", "recover", BUCKET, "--at", time]);
     let error = recover(&at)
         .err()
         .context("a time before the restore was accepted")?;
-    ensure!(error.to_string().contains("choose a later time"), "{error}");
+    ensure!(
+        error.to_string().contains("before the store was restored"),
+        "{error}"
+    );
     for key in &keys {
         s3.delete(BUCKET, key).await?;
     }

@@ -128,7 +128,7 @@ async fn disks_of_three_machines_are_restored_on_new_machines() -> anyhow::Resul
     }
     store.machine(1).spawn()?;
     store.wait_for_log(1, HINT).await?;
-    store.stop(1).await?;
+    store.kill(1)?;
     store.set_flag_on_all("--restore-from", "vendors");
     store.start().await?;
     check(&mut ledger, &store.s3(0)).await

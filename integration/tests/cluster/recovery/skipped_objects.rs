@@ -1,5 +1,6 @@
 //! The reasons for which `bucket recover` skips an object, and the documented remedy for each.
 
+use super::bucket::mark_time;
 use crate::operations::fixture::plan;
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
@@ -9,8 +10,6 @@ use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::{Request, S3, content_md5};
 use ullage_integration::seed;
-use ullage_integration::vendor_backup::wait_for_backup;
-use ullage_s3_client::signing::system_time;
 
 const BUCKET: &str = "cellar";
 /// The objects are recovered in this order, so the last one exceeds the quota.
@@ -45,8 +44,7 @@ async fn recovery_respects_locks_quotas_lifecycle_rules_and_checkouts() -> anyho
     }
     configure(&s3, "locked", "retention", RETENTION).await?;
     s3.put(BUCKET, "taken", Body::Content(content("taken"))).await?;
-    wait_for_backup(&admin)?;
-    let at = system_time().iso8601();
+    let at = mark_time(&admin).await?;
 
     let directory = tempfile::tempdir()?;
     let file = directory.path().join("taken").display().to_string();
