@@ -1,5 +1,6 @@
 //! What a store does and reports between a restore and the operator's last command.
 
+use super::bucket::mark_time;
 use crate::operations::fixture::{BUCKET, Fixture, TIMEOUT, json, lost_keys, metric, plan};
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
@@ -16,7 +17,6 @@ use ullage_integration::s3::{Request, content_md5};
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::vendor_backup::wait_for_backup;
 use ullage_integration::{layout, seed, settle};
-use ullage_s3_client::signing::system_time;
 
 const CHECKING: &str = "restore_checking";
 const REVIEW: &str = "restore_needs_review";
@@ -165,9 +165,10 @@ async fn restores_in_place_only_once_and_replaces_a_disk_again() -> anyhow::Resu
     store.start().await?;
     store.admin(0).wait_until_healthy(TIMEOUT).await?;
 
+    let until = mark_time(&store.admin(0)).await?;
     store.kill(0)?;
     store.set_flag(0, "--restore-from", backups.path().display());
-    store.set_flag(0, "--restore-until", system_time().iso8601());
+    store.set_flag(0, "--restore-until", until);
     store.machine(0).arguments.push("--restore-in-place".into());
     store.start_machine(0).await?;
     let admin = store.admin(0);
@@ -212,10 +213,10 @@ async fn failed_restore_in_place_can_be_undone_and_repeated() -> anyhow::Result<
     fs::rename(failed.join("before-restore-1577836800000"), layout::metad(&data))?;
     let mut store = Standalone::start(Options::default().at(&data)).await?;
     store.s3()?.list_keys(BUCKET, "").await?;
-    wait_for_backup(&Admin::for_standalone(&store)?)?;
+    let until = mark_time(&Admin::for_standalone(&store)?).await?;
     store.kill()?;
 
-    let store = Standalone::start(restore(&system_time().iso8601())).await?;
+    let store = Standalone::start(restore(&until)).await?;
     let admin = Admin::for_standalone(&store)?;
     admin.wait_until_healthy(TIMEOUT).await?;
     ensure!(admin.status()?.finding(REVIEW).is_some());
