@@ -55,7 +55,7 @@ pub fn from_settings(settings: &MetadFile) -> Result<Option<Arc<dyn BackupSource
 fn check_in_place(until: Option<(&str, UnixMs)>) -> Result<(), BadConfiguration> {
     let needed = match until {
         None => "restore_from and restore_until".to_owned(),
-        Some((_, time)) if time.0 > system_time().0 => format!(
+        Some((_, time)) if time.seconds() > system_time().seconds() => format!(
             "a restore_until in the past, but {} is in the future. A time without a zone is in UTC",
             time.iso8601()
         ),
