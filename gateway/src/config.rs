@@ -98,8 +98,10 @@ settings! {
         #[setting(Size, standalone, shown_default = "the cluster's setting")]
         pub inline_bytes: u64 = INLINE_BYTES_MAX,
         /// Memory for bodies that are being uploaded. When it is used up, clients get 503 SlowDown.
-        #[setting(Size, standalone)]
-        pub upload_memory: u64 = UPLOAD_MEMORY_DEFAULT,
+        ///
+        /// See [memory](../operating/capacity-planning.md#memory).
+        #[setting(Size, standalone, shown_default = "256MiB, scaled to the machine")]
+        pub upload_memory: u64 = ullage_transport::resources::buffer_bytes(UPLOAD_MEMORY_DEFAULT),
         /// Whether S3 accepts Signature Version 2, which older clients and boto3's presigned URLs use, in addition to Version 4.
         ///
         /// Older POST forms use it too. Set it to `false` if no client needs it: it relies on SHA-1, covers neither bodies nor the

@@ -46,6 +46,8 @@ const MACHINE_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Environment {
     /// The network to the other services. The client listeners always use real sockets.
     pub network: Arc<dyn Network>,
+    /// How many connections each channel may open to one service.
+    pub connections_per_target: usize,
     pub clock: Arc<dyn Clock>,
     pub random: Arc<dyn Randomness>,
     pub registry: Registry,
@@ -67,6 +69,7 @@ impl Environment {
             random: Arc::new(SystemRandomness),
             registry: Registry::new(),
             root_keys: None,
+            connections_per_target: ullage_transport::resources::connections_per_target(),
             local_agents: None,
             machine: None,
         }
@@ -286,6 +289,7 @@ pub fn connect(
     let credentials = credentials.with_wall_clock(Arc::new(move || wall(&*validity_clock)));
     let limits = ClientLimits {
         connect: CONNECT_TIMEOUT,
+        connections_per_target: environment.connections_per_target,
         ..ClientLimits::default()
     };
     let client = Client::new(Arc::clone(&environment.network), credentials.clone(), limits);

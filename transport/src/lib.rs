@@ -28,6 +28,7 @@ pub mod network;
 pub mod public_tls;
 pub mod rate_limiter;
 mod read_ahead;
+pub mod resources;
 pub mod reverse;
 pub mod rocksdb_records;
 pub mod secret_file;

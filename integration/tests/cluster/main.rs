@@ -56,6 +56,7 @@ mod scrubs;
 mod secret_rotation;
 mod settlement;
 mod shared_disks;
+mod spinning;
 mod tenant_limits;
 mod unreachable;
 mod vendor;

@@ -93,6 +93,7 @@ pub async fn run(host: GatewayHost) -> anyhow::Result<()> {
     let start = count_start(&host.starts);
     let mut random = sub_generator(host.plan.seed, 10_000 * (host.number as u64 + 1) + start);
     let environment = Environment {
+        connections_per_target: 2,
         network: Arc::new(SimulatedNetwork::default()),
         clock: Arc::new(HostClock::starting(
             host.plan.drift_permille(Host::Gateway(host.number)),

@@ -12,6 +12,7 @@ mod closed_output;
 mod command_line;
 mod common_clients;
 mod config;
+mod container_limits;
 mod crash;
 mod doctor;
 mod durability_strace;
