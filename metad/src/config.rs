@@ -111,6 +111,8 @@ pub struct MetadConfig {
     pub ballast_bytes: u64,
     /// Whether the backup may have been taken under another cluster secret.
     pub restore_after_rotation: bool,
+    /// Whether a majority of empty peers may restore from the vendors while the others are unreachable.
+    pub restore_without_peers: bool,
     /// The backup to restore if this node has no data and bootstraps the cluster.
     pub restore_from: Option<Arc<dyn BackupSource>>,
 }
@@ -138,7 +140,8 @@ impl MetadConfig {
     /// Applies the larger memory limits of a node that runs as its own process.
     #[must_use]
     pub fn for_dedicated_process(self) -> Self {
-        self.with_memory(MEMORY_BYTES_DEFAULT)
+        let half = ullage_transport::resources::memory_bytes() / 2;
+        self.with_memory(half.clamp(MEMORY_BYTES_MIN, MEMORY_BYTES_DEFAULT))
     }
 
     /// Sizes the caches and memtables so that the whole node uses at most `bytes`.
@@ -183,6 +186,7 @@ impl MetadConfig {
             free_mark_bytes: 256 * 1024 * 1024,
             ballast_bytes: 64 * 1024 * 1024,
             restore_after_rotation: false,
+            restore_without_peers: false,
             restore_from: None,
         }
     }
@@ -222,6 +226,11 @@ settings! {
         /// See [restoring after a rotation](../operating/key-rotation.md#restore-after-a-rotation).
         #[setting(Switch)]
         pub restore_after_rotation: bool = false,
+        /// Restore from the vendors although a minority of the peers is unreachable. Writes that only those peers have are lost.
+        ///
+        /// See [restoring from the vendors](../operating/disaster-recovery.md#restore-from-the-vendors).
+        #[setting(Switch)]
+        pub restore_without_peers: bool = false,
         /// File with the join key, created by `ullage keygen`. Vendor agents that have the same key need no join token.
         ///
         /// The file is read whenever a vendor joins, so a new [join key](../operating/scaling.md#add-capacity) takes effect at once.
@@ -261,7 +270,7 @@ settings! {
         /// Memory for the metadata service, at least 512 MiB. Most of it is used as a cache.
         ///
         /// See [metadata at scale](../operating/metadata-at-scale.md#sizing).
-        #[setting(Size, standalone, shown_default = "1 GiB; a standalone store uses small caches")]
+        #[setting(Size, standalone, shown_default = "1 GiB, or less below 2 GiB of memory; a standalone store uses small caches")]
         pub metadata_memory: Option<u64>,
         /// Whether an `ullage node` that is the only voter mirrors the metadata to its disks, and rebuilds its data directory from them.
         ///
@@ -539,6 +548,7 @@ impl MetadFile {
         config.first_deletion_delay_ms = self.initial_deletion_delay_ms.unwrap_or(DELAY_MS_DEFAULT);
         config.lifecycle_day_ms = self.lifecycle_day_ms;
         config.restore_after_rotation = self.restore_after_rotation;
+        config.restore_without_peers = self.restore_without_peers;
         let vendors = &self.vendors;
         config.heartbeat_ms = vendors.heartbeat_ms.unwrap_or(config.heartbeat_ms);
         config.stale_ms = vendors.stale_ms.unwrap_or(config.stale_ms);

@@ -32,6 +32,7 @@ const METAD_AND_STANDALONE: &str = r#"
 
 const METAD_AND_NODE: &str = r#"
     restore_after_rotation = true
+    restore_without_peers = true
     [raft]
     heartbeat_ms = 100
     election_min_ms = 400

@@ -64,6 +64,7 @@ impl VendorBackups {
                 .map(|(ca, key)| (ca, key.id()))
                 .collect(),
             wait: Duration::from_millis(config.dead_ms),
+            allows_absent_peers: config.restore_without_peers,
         })
     }
 }

@@ -1,7 +1,8 @@
 //! Decides which empty node restores from the vendors, and when.
 //!
 //! The restore starts only while no peer has data, and is abandoned as soon as one has, so the setting can stay on. A disaster may
-//! have taken whole machines, so a majority of empty peers is enough after a while. The first of them restores, and gives each
+//! have taken whole machines, but an unreachable peer may also have later writes than the backup. A majority of empty peers is
+//! therefore enough only with the operator's confirmation. The first of them restores, and gives each
 //! absent peer a voter's place under an ID that no node has. A node joins only one group, so two founders can never both have
 //! a quorum. Automatic promotion hands such a place to the node that later appears at its address.
 
@@ -112,6 +113,13 @@ impl PendingRestore {
         let mut absence = self.absence.lock();
         absence.take_if(|(before, _)| before.as_slice() != absent);
         let (_, since) = absence.get_or_insert_with(|| (absent.to_vec(), Instant::now()));
+        if !absent.is_empty() && !self.vendors.allows_absent_peers {
+            return Some(format!(
+                "waiting for {} before restoring from the vendors, because an unreachable peer may have later writes. If it is lost, \
+                 restart the other peers with --restore-without-peers",
+                absent.join(", ")
+            ));
+        }
         if !absent.is_empty() && (2 * absent.len() >= first.len() || since.elapsed() < ABSENT_PEER_TIMEOUT) {
             return Some(format!(
                 "waiting for {} before restoring from the vendors; a majority of the peers must be running and empty",

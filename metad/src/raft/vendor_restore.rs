@@ -51,6 +51,8 @@ pub struct VendorRestore {
     pub until: Option<WallTime>,
     /// How long to wait for missing vendors, from when the first backup or mark is found.
     pub wait: Duration,
+    /// The operator has confirmed that unreachable peers are lost.
+    pub allows_absent_peers: bool,
 }
 
 /// One run of a restore.

@@ -64,8 +64,15 @@ async fn three_nodes_lose_all_metadata_and_the_first_machine_under_load() -> any
     nodes.machines[2].arguments.push(RESTORE.to_owned());
     nodes.machines[1].spawn()?;
     nodes.machines[2].spawn()?;
+    // The missing machine might have later writes, so the operator must confirm that it is lost.
+    for machine in &mut nodes.machines[1..] {
+        wait_for_log(&machine.daemon, "--restore-without-peers").await?;
+        machine.daemon.kill()?;
+        machine.arguments.push("--restore-without-peers".to_owned());
+        machine.spawn()?;
+    }
     // Each of these waits includes a timeout for the missing machine.
-    wait_for_log(&nodes.machines[1].daemon, "restoring").await?;
+    wait_for_log(&nodes.machines[1].daemon, "starting the restored cluster without").await?;
     nodes.wait_until_serving([1, 2]).await?;
 
     let s3 = nodes.s3(2).retrying(Fault::Restore);
