@@ -1,12 +1,15 @@
 //! When the metadata disk fills up, commands that add data are rejected and commands that free space still
 //! work. Normal operation resumes once there is free space again.
 
-use crate::fakes::{GIB, Gateway, Node, Vendor, eventually};
+use crate::fakes::{GIB, Gateway, Node, Vendor, eventually, rows};
 use std::fs::File;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use ullage_model::command::SessionCommand;
+use ullage_model::fat::retained::{DELAY_MS_DEFAULT, erasing};
+use ullage_model::limits::CHUNKS_PER_SCAN_STEP;
 use ullage_model::reply::Reply;
 use ullage_protocol::metad::MetadError;
 
@@ -175,4 +178,45 @@ async fn full_disk_rejects_writes_but_accepts_deletes_until_space_is_freed() {
     .await;
     eventually("the ballast file is recreated", async || ballast.exists()).await;
     node.stop(&data_dir).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn full_disk_erases_the_oldest_retained_data_but_spares_what_would_free_no_space() {
+    let Some(disk) = SmallDisk::new(512) else {
+        return;
+    };
+    let node = Node::start_with(&disk.data(), |config| {
+        // This spares 245 chunks.
+        config.free_mark_bytes = 24 * MIB;
+        config.first_deletion_delay_ms = DELAY_MS_DEFAULT;
+    })
+    .await;
+    let a = Vendor::register(&node, "a", GIB).await;
+    let b = Vendor::register(&node, "b", GIB).await;
+    a.heartbeat(&node).await;
+    b.heartbeat(&node).await;
+    let gateway = Gateway::open(&node).await;
+    let fat = gateway.allocate(&node, 600 * MIB).await;
+    for _ in 0..=400 {
+        gateway.put(&node, "overwritten", fat.lease, &[&a, &b]).await;
+    }
+    let retained_bytes = async || {
+        gateway.renew(&node, u64::MAX).await.unwrap();
+        node.metric("ullage_metad_retained_bytes", &[])
+            .unwrap_or_default()
+    };
+    disk.fill(20 * MIB);
+    // Garbage collection starts with the first renewal, and the leader erases a whole step as soon as it can spare one.
+    eventually("erasing starts", async || {
+        retained_bytes().await > 0.0 && node.vendors().await[0].2.deleting > 0
+    })
+    .await;
+    let start = Instant::now();
+    while start.elapsed() < Duration::from_millis(node.metad.config().tick_ms) * 5 {
+        assert!(retained_bytes().await > 0.0);
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    node.stop(&disk.data()).await;
+    let left = erasing::waiting_chunks(&rows(&disk.data()), 1000).unwrap();
+    assert_eq!(left, 400 - CHUNKS_PER_SCAN_STEP);
 }

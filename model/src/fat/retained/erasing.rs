@@ -70,6 +70,15 @@ pub fn next_expiry(rows: &dyn Read) -> Result<Option<ClusterTime>, StoreError> {
     Ok(oldest.map(|(_, row)| expiry(&state, &row)))
 }
 
+/// Returns how many chunks wait for their expiry, counting no more than `limit`.
+pub fn waiting_chunks(rows: &dyn Read, limit: usize) -> Result<usize, StoreError> {
+    let blobs = oldest_blobs(rows, &state(rows)?, limit)?;
+    let waiting = blobs
+        .iter()
+        .map(|(entry, row)| row.chunks.saturating_sub(entry.next).max(1) as usize);
+    Ok(waiting.sum::<usize>().min(limit))
+}
+
 fn expiry(state: &DelayRow, row: &RetainedBlob) -> ClusterTime {
     let start = row.deletion.time.max(state.restored);
     start.plus(state.delay_ms).max(state.held_until)
