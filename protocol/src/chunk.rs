@@ -2,6 +2,7 @@
 //! receipts and reads. This module defines only the values and their signed forms. Each service decides how
 //! to transport them.
 
+use crate::sequence::Sequence;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use ullage_model::cluster_time::ClusterTime;
@@ -91,8 +92,11 @@ pub struct ChunkHeader {
     pub pieces: u32,
     /// The plaintext length in bytes. The header is followed by `units::stored_bytes` of this length.
     pub plaintext_bytes: u64,
-    /// For tracing only.
+    /// The same for all chunks of an upload, and 0 for background work.
     pub request_id: u64,
+    /// Set if the upload has several chunks. It is sent beside the encoded header.
+    #[serde(skip)]
+    pub sequence: Option<Sequence>,
 }
 
 /// The stream that follows a header: the stored bytes in order, and then their digest, which ends the chunk.

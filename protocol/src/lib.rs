@@ -38,5 +38,6 @@ pub mod registration;
 pub mod repair;
 pub mod routes;
 pub mod scrub;
+pub mod sequence;
 pub mod vendor_backup;
 pub mod witness;

@@ -12,6 +12,8 @@ pub const DEADLINE_MS: &str = "x-ullage-deadline-ms";
 pub const FORMAT_LEVEL: &str = "x-ullage-format-level";
 /// The header with a request's id as 16 hexadecimal digits, for tracing only.
 pub const REQUEST_ID: &str = "x-ullage-request-id";
+/// The optional header of [`CHUNK_PUT`] with the chunk's [`crate::sequence::Sequence`].
+pub const SEQUENCE: &str = "x-ullage-sequence";
 
 /// Served by the metadata service for gateways: `OpenSessionRequest` → `OpenSessionReply`.
 pub const SESSION_OPEN: &str = "/v1/session/open";

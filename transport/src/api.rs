@@ -13,6 +13,7 @@ use http_body_util::{BodyExt, LengthLimitError, Limited};
 use std::sync::Arc;
 use ullage_model::codec::{self, DecodeError, FORMAT_LEVEL, Versioned};
 use ullage_protocol::routes;
+use ullage_protocol::sequence::Sequence;
 
 /// One route: `POST <path>`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -199,6 +200,20 @@ pub fn level_of(headers: &HeaderMap) -> u32 {
         .get(routes::FORMAT_LEVEL)
         .and_then(|header| header.to_str().ok());
     header.and_then(|header| header.parse().ok()).unwrap_or(1)
+}
+
+/// Returns the header for a chunk's position in its upload, if it has one.
+#[must_use]
+pub fn sequence_header(sequence: Option<Sequence>) -> HeaderMap {
+    let value = sequence.and_then(|it| http::HeaderValue::try_from(it.to_string()).ok());
+    let name = http::HeaderName::from_static(routes::SEQUENCE);
+    value.map(|value| (name, value)).into_iter().collect()
+}
+
+/// Reads [`sequence_header`]. A value that this release does not understand is ignored, because it is only advice.
+#[must_use]
+pub fn sequence_of(headers: &HeaderMap) -> Option<Sequence> {
+    Sequence::parse(headers.get(routes::SEQUENCE)?.to_str().ok()?)
 }
 
 /// Builds a 409 response with an application error, encoded for a caller that supports format `level`.

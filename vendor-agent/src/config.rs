@@ -101,24 +101,24 @@ settings! {
         pub device: Vec<DeviceConfig>,
         /// Memory for chunks that are being received or written. When it is used up, further chunks are
         /// rejected.
-        #[setting(Size)]
-        pub intake_memory: u64 = 256 * 1024 * 1024,
+        #[setting(Size, shown_default = "256MiB, scaled to the machine")]
+        pub intake_memory: u64 = ullage_transport::resources::buffer_bytes(256 * 1024 * 1024),
         /// Memory for the cache and the write buffers of the index.
         #[setting(Size)]
         pub index_memory: usize = 64 * 1024 * 1024,
         /// Bytes per second that compaction moves when it is not urgent.
         #[setting(Size)]
         pub compact_rate: u64 = 64 * 1024 * 1024,
-        /// Bytes per second that the scrubber reads; 0 disables it.
-        #[setting(Size)]
-        pub scrub_rate: u64 = 16 * 1024 * 1024,
+        /// Bytes per second, for all devices together, that periodic scrubs read; 0 disables them.
+        #[setting(Size, shown_default = "daily bursts that cover each device in 13 days")]
+        pub scrub_rate: Option<u64>,
         /// Time between the end of one scrub and the start of the next.
         #[setting(Seconds)]
         pub scrub_pause_s: u64 = 24 * 3600,
         /// Bytes per second, for all devices together, that a scrub reads after damage was found or for `ullage admin vendor scrub`;
         /// 0 disables both.
-        #[setting(Size)]
-        pub urgent_scrub_rate: u64 = 128 * 1024 * 1024,
+        #[setting(Size, shown_default = "256MiB for each device")]
+        pub urgent_scrub_rate: Option<u64>,
         /// How long a device must be missing before its copies are reported lost.
         ///
         /// Until then reads use other copies, and nothing is re-replicated, because the mount may return.

@@ -3,7 +3,7 @@
 //!
 //! # In a simulation
 //! To run in one process, on one thread and on the runtime's clock, set:
-//! - `workers` to [`Workers::Tasks`]. Device writers, compactors and the signer then run as tasks on the
+//! - `workers` to [`Workers::Tasks`]. Device writers and compactors then run as tasks on the
 //!   caller's runtime, and blocking work runs inline. A write group takes `flush` to become durable: half of
 //!   it before its bytes are on the device and half before completion is reported, so that a crash can hit
 //!   either case.

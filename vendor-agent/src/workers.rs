@@ -7,7 +7,7 @@ use std::time::Duration;
 /// How the agent runs work that may block.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Workers {
-    /// Dedicated threads for the long-running workers (device writers, compactors and the signer), and the
+    /// Dedicated threads for the long-running workers (device writers and compactors), and the
     /// runtime's blocking pool for everything else.
     #[default]
     Threads,

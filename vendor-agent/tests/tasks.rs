@@ -26,6 +26,7 @@ use tokio::runtime::Runtime;
 use tokio::time::Instant;
 use ullage_model::ids::{DeviceId, LeaseId, VendorId};
 use ullage_protocol::chunk::{ChunkPart, ChunkRejection, HopReport};
+use ullage_protocol::sequence::{Sequence, WaitFor};
 use ullage_vendor_agent::storage::device::Device;
 use ullage_vendor_agent::storage::device::memory::MemoryDevice;
 use ullage_vendor_agent::storage::local_fat::{IndexBackend, MemoryIndex};
@@ -98,7 +99,7 @@ fn workers() -> usize {
         tasks.map(|task| std::fs::read_to_string(task.unwrap().path().join("comm")).unwrap_or_default());
     names
         .filter(|name| {
-            ["writer-", "compactor-", "signer"]
+            ["writer-", "compactor-"]
                 .iter()
                 .any(|kind| name.starts_with(kind))
         })
@@ -254,4 +255,69 @@ fn copy_kept_and_deleted_in_the_same_batch_leaves_nothing_behind() {
         assert_eq!(left, [other]);
         running.stop().await;
     });
+}
+
+/// Sends chunk `index` of an upload's four after `delay_ms`, and returns how long its receipt took.
+async fn put_in_sequence(running: &RunningAgent, upload: u32, index: u32, delay_ms: u32) -> Duration {
+    tokio::time::sleep(Duration::from_millis(delay_ms.into())).await;
+    let mut header = header(VendorId(1), copy(1, 10 * upload + index), PLAINTEXT, 2);
+    let wait_for = if index < 3 {
+        WaitFor::Next
+    } else {
+        WaitFor::Earlier
+    };
+    header.request_id = upload.into();
+    header.sequence = Some(Sequence { index, wait_for });
+    let parts = support::parts(&support::generate_chunk(PLAINTEXT, 1), 100_000);
+    let started = Instant::now();
+    let reports: Vec<HopReport> = running.agent.put_chunk(header, parts).await.collect().await;
+    assert!(matches!(reports[..], [HopReport::Stored { .. }]), "{reports:?}");
+    started.elapsed()
+}
+
+#[test]
+fn slow_device_keeps_uploads_apart_and_fast_device_never_waits() {
+    for flush in [FLUSH, FLUSH / 4] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut machine = Machine {
+            flush,
+            ..Machine::new()
+        };
+        machine.devices.truncate(1);
+        runtime().block_on(async {
+            let running = machine.start(dir.path()).await;
+            for counter in 0..2 {
+                put_ok(&running.agent, copy(1, counter), PLAINTEXT, 1).await;
+            }
+            // Upload 1 stalls, and the last chunk of upload 3 overtakes its predecessor.
+            let arrivals = [
+                (1, 0),
+                (2, 0),
+                (3, 0),
+                (2, 1),
+                (3, 1),
+                (2, 2),
+                (3, 3),
+                (2, 3),
+                (3, 2),
+            ];
+            let puts = (0..)
+                .zip(arrivals)
+                .map(|(turn, (upload, index))| put_in_sequence(&running, upload, index, 20 * turn));
+            let times = futures::future::join_all(puts).await;
+            if flush < FLUSH {
+                assert_eq!(times, [flush; 9]);
+                return;
+            }
+            assert_eq!(times[7], flush, "a complete upload waits only for its sync");
+            assert!(times[0] < Duration::from_millis(500), "{times:?}");
+            let mut copies = running.agent.list_copies(None, 100).await.unwrap();
+            copies.sort_by_key(|it| (it.pieces[0].segment, it.pieces[0].offset));
+            let order = copies
+                .iter()
+                .map(|it| it.copy.chunk.counter)
+                .filter(|counter| *counter >= 20);
+            assert_eq!(order.collect::<Vec<_>>(), [20, 21, 22, 23, 30, 31, 32, 33]);
+        });
+    }
 }

@@ -8,7 +8,7 @@ use ullage_protocol::backoff::Backoff;
 
 /// The default memory budget for chunks being uploaded, in plaintext bytes.
 pub const UPLOAD_MEMORY_DEFAULT: u64 = 256 * 1024 * 1024;
-/// The memory budget for read-ahead, in plaintext bytes.
+/// The memory budget for read-ahead on an ordinary machine, in plaintext bytes.
 pub const READ_MEMORY: u64 = 128 * 1024 * 1024 - DECODE_MEMORY;
 /// The memory for decoding shards while [`READ_MEMORY`] is used up. Without it, the reads that hold that memory
 /// would wait for each other.
@@ -33,6 +33,13 @@ pub const THROTTLE_BYTES_PER_S_MIN: u64 = 64 * 1024;
 /// The maximum number of chunks of one body in flight. Every upload has memory for one, and borrows it for
 /// the others.
 pub const CHUNKS_IN_FLIGHT: usize = 4;
+/// The number of consecutive chunks that a slow disk may sync together. While memory is plentiful, this many more
+/// may be in flight, so that the client keeps sending during that sync.
+pub const CHUNKS_PER_SYNC: usize = 4;
+/// A vendor on the local network is pinged this often while a write waits for it.
+pub const WRITE_PING_INTERVAL: Duration = Duration::from_millis(250);
+/// If the ping gets no response for this long, the copy is also sent to a spare vendor.
+pub const WRITE_PING_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a client may go without sending any of a request body.
 pub const BODY_IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The same timeout while other requests are waiting for the memory that the upload holds.
@@ -186,28 +193,23 @@ pub const SPACE_WAIT_TIMEOUT: Duration = SUBMIT_TIMEOUT.saturating_add(RESOLVE_T
 /// The maximum length of each of the queues of leftover blobs and of damage reports that are waiting to be
 /// sent.
 pub const LEFTOVERS_MAX: usize = 65_536;
-/// Plaintext bytes fetched by one read request: `short` at the start of a long read and on slow or unmeasured
-/// links, and `long` on fast links when memory allows.
+/// Plaintext bytes fetched by one read request when memory allows: `short` on slow or unmeasured links, `whole` (a chunk of the
+/// default size) where links are not the limit, and otherwise `long`.
 pub const READ_BLOCK_BYTES: BlockSizes = BlockSizes {
     short: 8 * FRAME_BYTES,
     long: 32 * FRAME_BYTES,
+    whole: 128 * FRAME_BYTES,
 };
 pub struct BlockSizes {
     pub short: u64,
     pub long: u64,
+    pub whole: u64,
 }
 /// How far one read may run ahead of its client, in chunks of its object.
 pub const READ_AHEAD_CHUNKS: u64 = 2;
-/// Upper limits on the read-ahead in plaintext bytes: the normal one, and the one for links whose
-/// bandwidth-delay product needs more.
-pub const READ_AHEAD_BYTES: ReadAheadLimits = ReadAheadLimits {
-    normal: 8 * READ_BLOCK_BYTES.long,
-    max: READ_MEMORY / 4,
-};
-pub struct ReadAheadLimits {
-    pub normal: u64,
-    pub max: u64,
-}
+/// The upper limit on the read-ahead in plaintext bytes. Links with a large bandwidth-delay product get up to a quarter of the
+/// read memory instead.
+pub const READ_AHEAD_BYTES: u64 = 2 * READ_BLOCK_BYTES.whole;
 /// The maximum number of blocks of one read in flight.
 pub const READ_BLOCKS_IN_FLIGHT: usize = 64;
 /// How long a read waits for memory while the reads that hold it wait for slow vendors. It is below the 60 s
@@ -252,6 +254,8 @@ pub struct HedgeLimits {
 /// How long a read request may wait for its next frame while the vendor serves other requests, in addition to
 /// the time that those need.
 pub const READ_STARVATION_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a block is retried while its vendors are online but time out, as they do while their disks spin up.
+pub const READ_SPIN_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How many times the locations of one block are looked up again.
 pub const RELOCATIONS: u32 = 2;
 /// A read older than this registers again, before the metadata service stops waiting for it.

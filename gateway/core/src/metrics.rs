@@ -3,7 +3,8 @@
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry};
 
 /// The values of the `reason` label for resent copies.
-const RESEND_REASONS: [&str; 13] = [
+const RESEND_REASONS: [&str; 14] = [
+    "unresponsive",
     "relay",
     "receipt",
     "grant",

@@ -291,6 +291,14 @@ impl AgentClient for SimulatedLinks {
         (distance * 100).min(Duration::from_secs(6))
     }
 
+    fn ping(&self, to: VendorId, _timeout: Duration) -> Option<BoxFuture<'static, Result<bool, String>>> {
+        let agents = Arc::clone(&self.vendors.0);
+        Some(Box::pin(async move {
+            agents.wait_while_stopped(to).await;
+            Ok(true)
+        }))
+    }
+
     fn probe(&self, to: VendorId) -> Option<BoxFuture<'static, Result<PathMeasurement, ChunkRejection>>> {
         let round_trip = self.wires[&to].link().round_trip;
         let echo = PathMeasurement {

@@ -2,6 +2,7 @@
 //! choice of chains, and the grace period.
 
 use super::network_links::{NetworkLink, Progress, SimulatedLinks};
+use crate::support::agents::Fault;
 use crate::support::harness::{Harness, Setup, parts};
 use crate::support::metad::{MetadFaults, classes, copies_in_fat};
 use std::sync::Arc;
@@ -311,7 +312,95 @@ async fn slower_vendor_receives_less_data_but_still_some() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn frozen_vendor_delays_write_by_five_seconds_on_fast_network() {
+async fn spare_vendor_replaces_a_frozen_one_within_a_second() {
+    for (data_shards, bytes) in [(None, 10_000), (None, MIB), (Some(2), MIB)] {
+        let harness = start_with_spare(3, 0, data_shards).await;
+        harness.agents.set_stopped(THIRD, true);
+        let took = put(&harness, "key", 12, bytes).await;
+        assert!(
+            took < Duration::from_secs(1),
+            "{data_shards:?}, {bytes}: {took:?}"
+        );
+        let raced = races(&harness);
+        assert!(raced > 0);
+        put(&harness, "later", 4, bytes).await;
+        assert_eq!(races(&harness), raced, "later writes should avoid the vendor");
+        harness.agents.set_stopped(THIRD, false);
+        harness.wait_until_consistent().await;
+        assert_eq!(harness.copies_stored(), 16 * 3);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_disk_that_responds_to_pings_is_not_raced() {
+    let harness = start_with_spare(3, 0, None).await;
+    harness.agents.set_faulty(THIRD, Fault::Slow);
+    assert!(put(&harness, "key", 8, 10_000).await >= Duration::from_secs(3));
+    assert_eq!(harness.agents.sent().len(), 8 * 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn paused_vendor_keeps_its_copy_if_the_spare_fails_or_is_slower() {
+    for fault in [Fault::Overloaded, Fault::Slow] {
+        let harness = start_with_spare(3, 0, None).await;
+        harness.agents.set_stopped(THIRD, true);
+        tokio::join!(put(&harness, "key", 8, 10_000), async {
+            sleep(Duration::from_millis(500)).await;
+            harness.agents.set_write_faults(100, &[fault]);
+            sleep(Duration::from_millis(500)).await;
+            harness.agents.set_write_faults(0, &[]);
+            harness.agents.set_stopped(THIRD, false);
+        });
+        assert!(races(&harness) > 0);
+        assert_eq!(copies_at(&harness, THIRD) as u64, races(&harness), "{fault:?}");
+        harness.wait_until_consistent().await;
+        assert_eq!(harness.copies_stored(), 8 * 3);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn spare_vendor_in_the_wrong_zone_is_not_used() {
+    let harness = start_with_spare(2, 2, None).await;
+    harness.agents.set_stopped(VendorId(2), true);
+    tokio::join!(put(&harness, "key", 4, MIB), async {
+        sleep(Duration::from_secs(2)).await;
+        harness.agents.set_stopped(VendorId(2), false);
+    });
+    assert_eq!(races(&harness), 0);
+    assert_eq!(copies_at(&harness, VendorId(2)), 4);
+}
+
+/// Starts one vendor more than the class needs, and lets the gateway probe them.
+async fn start_with_spare(copies: u32, zones: u32, data_shards: Option<u32>) -> Harness {
+    let class = ClassRow {
+        name: CLASS.to_owned(),
+        copies,
+        write_quorum: copies,
+        zones,
+        chunk_bytes: CHUNK,
+        data_shards,
+        ..classes().remove(0)
+    };
+    let set_class = async |harness: &Harness| {
+        let command = AdminCommand::SetClass(Box::new(class));
+        harness.store.administer(command).await.unwrap();
+    };
+    let links = vec![NetworkLink::LOCAL; copies as usize + 1];
+    let harness = start_with(&links, (copies, copies), Setup::default(), set_class).await;
+    sleep(Duration::from_secs(3)).await;
+    harness
+}
+
+fn races(harness: &Harness) -> u64 {
+    harness
+        .metrics
+        .copies_resent
+        .with_label_values(&["unresponsive"])
+        .get()
+}
+
+#[tokio::test(start_paused = true)]
+async fn frozen_vendor_without_a_spare_delays_write_by_five_seconds() {
     let harness = start(&[NetworkLink::LOCAL; 3], 3, 2).await;
     for round in 0..20 {
         put(&harness, &format!("warm-{round}"), 1, 10_000 + round % 2 * MIB).await;

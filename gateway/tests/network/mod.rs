@@ -374,6 +374,7 @@ fn header(vendor: VendorId, bytes: u64) -> ChunkHeader {
         pieces: 1,
         plaintext_bytes: bytes,
         request_id: 1,
+        sequence: None,
     }
 }
 

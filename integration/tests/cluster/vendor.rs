@@ -167,7 +167,7 @@ async fn upload_survives_unreachable_vendor() -> anyhow::Result<()> {
     upload_through_failure(&mut cluster, &s3, seed, Failure::Unreachable).await
 }
 
-/// Prints how long the slowest request took. The goal on an idle machine is 5 s; the limit allows for a busy
+/// Prints how long the slowest request took. The goal on an idle machine is 1 s; the limit allows for a busy
 /// one.
 #[tokio::test(flavor = "multi_thread")]
 async fn frozen_vendor_delays_requests_by_a_few_seconds() -> anyhow::Result<()> {

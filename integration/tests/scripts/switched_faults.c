@@ -2,6 +2,7 @@
  * environment variable names. It makes system calls directly, because dlsym can deadlock while the allocator starts. */
 #define _GNU_SOURCE
 #include <errno.h>
+#include <fcntl.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -39,11 +40,28 @@ int clock_gettime(clockid_t clock, struct timespec *now)
     return 0;
 }
 
-/* The disk stalls while STALL_FILE is not empty. */
+/* A direct read of any file fails if it covers the offset that is the length of BAD_SECTOR_FILE. */
+ssize_t pread64(int file, void *buffer, size_t bytes, off64_t offset)
+{
+    long bad = length_of("BAD_SECTOR_FILE");
+    if (bad > 0 && offset <= bad && bad < offset + (long)bytes && (fcntl(file, F_GETFL) & O_DIRECT)) {
+        errno = EIO;
+        return -1;
+    }
+    return syscall(SYS_pread64, file, buffer, bytes, offset);
+}
+
+/* The disk stalls while STALL_FILE is not empty. Each byte in SLOW_SYNC_FILE adds a millisecond to a sync. */
 int fdatasync(int file)
 {
+    long delay_ms = length_of("SLOW_SYNC_FILE");
+    if (delay_ms > 0) {
+        usleep(delay_ms * 1000);
+    }
     while (length_of("STALL_FILE") > 0) {
         usleep(20000);
     }
+    /* Each byte in SYNC_DELAY_FILE adds a millisecond. */
+    usleep((useconds_t)length_of("SYNC_DELAY_FILE") * 1000);
     return (int)syscall(SYS_fdatasync, file);
 }

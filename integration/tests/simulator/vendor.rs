@@ -125,9 +125,10 @@ pub async fn run(host: VendorHost) -> anyhow::Result<()> {
         join_token_file: Some(token),
         zone: name.clone(),
         outbound_only: connectivity.outbound_only,
-        scrub_rate: if host.plan.storage.is_some() { 16 << 20 } else { 0 },
+        scrub_rate: Some(if host.plan.storage.is_some() { 16 << 20 } else { 0 }),
         scrub_pause_s: 15,
         lost_after_s: 2,
+        intake_memory: 256 << 20,
         ..Config::new(host.data.clone(), name, Vec::new())
     };
     let environment = RunEnvironment {

@@ -45,6 +45,7 @@ pub(super) fn order() -> RebuildOrder {
             pieces: 1,
             plaintext_bytes: 1 << 20,
             request_id: 0,
+            sequence: None,
         },
         digest: Digest([2; 32]),
         code: ErasureCode::CauchyGf256,

@@ -15,7 +15,7 @@ use ullage_model::levels::PROGRESS_LEVEL;
 use ullage_model::units;
 use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRejection};
 use ullage_transport::api::{
-    StreamRequest, StreamResponse, error_response, level_of, streaming_response, text_response,
+    StreamRequest, StreamResponse, error_response, level_of, sequence_of, streaming_response, text_response,
 };
 use ullage_transport::frame::{FrameReader, framed};
 use ullage_transport::identity::{Identity, Peer};
@@ -36,10 +36,11 @@ pub(super) async fn put(agent: Arc<Agent>, peer: Peer, request: StreamRequest) -
             level,
         );
     }
+    let sequence = sequence_of(request.headers());
     let mut reader = FrameReader::new(request.into_body());
     let header: ChunkHeader = match reader.message(HEADER_BYTES_MAX).await {
         Ok(Some(message)) => match codec::decode(&message) {
-            Ok(header) => header,
+            Ok(header) => ChunkHeader { sequence, ..header },
             Err(error) => return text_response(StatusCode::BAD_REQUEST, &error.to_string()),
         },
         Ok(None) => return text_response(StatusCode::BAD_REQUEST, "the request has no chunk header"),

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt as _, StreamExt as _};
-use http::{HeaderMap, StatusCode};
+use http::StatusCode;
 use http_body::Frame;
 use http_body_util::{BodyExt as _, Limited, StreamBody};
 use std::io;
@@ -23,6 +23,7 @@ use ullage_model::ids::VendorId;
 use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRejection, HopReport};
 use ullage_protocol::rebuild::ShardReadRequest;
 use ullage_protocol::routes;
+use ullage_transport::api::sequence_header;
 use ullage_transport::client::{Client, IncomingBody, Target};
 use ullage_transport::frame::{FrameError, framed, messages};
 use ullage_transport::identity::Expect;
@@ -69,10 +70,8 @@ impl NetworkPeers {
         for target in others {
             let (release, deferred) = oneshot::channel::<ChunkParts>();
             let deferred = futures::stream::once(deferred).filter_map(|parts| std::future::ready(parts.ok()));
-            match self
-                .send(target.clone(), vendor, header, deferred.flatten().boxed())
-                .await
-            {
+            let sending = self.send(target.clone(), vendor, header, deferred.flatten().boxed());
+            match self.routes.relayed_sends.open(&target, sending.boxed()).await {
                 Ok(reports) => {
                     // If the stream was reset in the meantime, the reports contain the error.
                     let _ = release.send(parts);
@@ -85,7 +84,8 @@ impl NetworkPeers {
                 Err(refusal) => return Err(refusal),
             }
         }
-        self.send(last, vendor, header, parts).await
+        let sending = self.send(last.clone(), vendor, header, parts);
+        self.routes.relayed_sends.open(&last, sending.boxed()).await
     }
 
     /// Sends a chunk for `vendor` to `target`, which is either that vendor or a relaying gateway.
@@ -97,12 +97,11 @@ impl NetworkPeers {
         parts: ChunkParts,
     ) -> Result<HopReports, ChunkRejection> {
         let progress = Arc::new(Progress::default());
+        let headers = sequence_header(header.sequence);
         let header = codec::encode_at(header, self.client.level(&target));
         let bytes = body(&header, parts, Arc::clone(&progress));
         let body = StreamBody::new(bytes.map(|bytes| bytes.map(Frame::data))).boxed_unsync();
-        let opened = self
-            .client
-            .open(&target, routes::CHUNK_PUT, HeaderMap::new(), body);
+        let opened = self.client.open(&target, routes::CHUNK_PUT, headers, body);
         let mut opened = std::pin::pin!(opened);
         let mut response = timeout(RESPONSE_TIMEOUT, opened.as_mut()).await;
         let allowance = match response {

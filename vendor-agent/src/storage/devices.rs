@@ -9,7 +9,10 @@ use crate::storage::capacity::SpaceUsage;
 use crate::storage::compact::{Compactor, SegmentsExist};
 use crate::storage::device::monitor::{Monitor, RetiredDevice};
 use crate::storage::device::{Device, Fault, Location, Space};
+use crate::storage::idleness::Idleness;
 use crate::storage::local_fat::LocalFat;
+use crate::storage::move_reader::MoveReader;
+use crate::storage::move_writer::MoveWriter;
 use crate::storage::signer::Signer;
 use crate::storage::worker::Worker;
 use crate::storage::writer::{DeviceWriter, WriterListener};
@@ -56,6 +59,8 @@ pub struct OpenDevice {
     pub monitor: Arc<Monitor>,
     pub writer: Arc<DeviceWriter>,
     pub compactor: Arc<Compactor>,
+    pub(super) move_reader: Arc<MoveReader>,
+    pub(super) move_writer: Arc<MoveWriter>,
     workers: Mutex<Vec<Worker>>,
 }
 
@@ -87,6 +92,7 @@ pub struct Devices {
     offline_causes: Mutex<BTreeMap<DeviceId, String>>,
     /// The bytes that the leader has reserved for backups of the metadata.
     backup_reserved: AtomicU64,
+    pub(crate) idleness: Idleness,
     parts: DeviceParts,
 }
 
@@ -114,7 +120,7 @@ impl DeviceLinks {
 
 impl WriterListener for DeviceLinks {
     fn group_ended(&self) {
-        self.signer.wake();
+        self.signer.sign_pending();
     }
 
     fn records_died(&self, locations: Vec<(DeviceId, Location)>) {
@@ -126,6 +132,12 @@ impl WriterListener for DeviceLinks {
             if let Some(opened) = self.opened(device) {
                 opened.compactor.queue_dead(locations);
             }
+        }
+    }
+
+    fn segment_started(&self, device: DeviceId) {
+        if let Some(opened) = self.opened(device) {
+            opened.compactor.kick();
         }
     }
 
@@ -179,6 +191,7 @@ impl Devices {
             retired: Mutex::default(),
             offline_causes: Mutex::default(),
             backup_reserved: AtomicU64::new(0),
+            idleness: Idleness::default(),
             parts,
         };
         // Compactors query each other's devices. The segments of a device that is not linked yet are assumed
@@ -233,6 +246,7 @@ impl Devices {
             .inspect_err(|_| device_writer.stop())?;
         let compactor = Arc::new(Compactor::new(
             Arc::clone(&device),
+            Arc::clone(&monitor),
             Arc::clone(&device_writer),
             Arc::clone(&parts.fat),
             Arc::clone(&self.links) as Arc<dyn SegmentsExist>,
@@ -247,6 +261,8 @@ impl Devices {
         Ok(Arc::new(OpenDevice {
             device,
             writer: device_writer,
+            move_reader: Arc::default(),
+            move_writer: Arc::default(),
             compactor,
             workers: Mutex::new(vec![
                 compactor_worker.on_device(&monitor),
@@ -308,6 +324,7 @@ impl Devices {
         let others = slots.iter().filter(|slot| slot.id != id).cloned().collect();
         *slots = Arc::new(others);
         drop(slots);
+        self.record_activity();
         self.parts.metrics.forget_device(id);
         self.parts.report.notify_one();
     }
@@ -476,6 +493,7 @@ impl Devices {
         slot.free.store(free, Ordering::Relaxed);
         let usable = space.fault.is_none() && self.can_index(opened);
         slot.usable.store(usable, Ordering::Relaxed);
+        opened.compactor.space_polled(space);
     }
 
     /// Queries the space and state of every device.
@@ -506,15 +524,38 @@ impl Devices {
     /// Polls every device, updates the metrics, and returns a report for each.
     #[must_use]
     pub fn reports(&self) -> Vec<DeviceReport> {
-        let reports = self.poll_reports();
+        let reports = self.reports_of(self.poll());
         for report in &reports {
             self.parts.metrics.set_device_state(report.device, report.state);
         }
         reports
     }
 
-    fn poll_reports(&self) -> Vec<DeviceReport> {
-        let fresh = capacity::with_reservation(self.poll(), self.backup_reserved.load(Ordering::Relaxed));
+    /// Returns the reports without blocking if all devices are idle, and suspends or resumes the polling tasks.
+    pub(crate) fn idle_reports(&self) -> Option<Vec<DeviceReport>> {
+        let idle_space = |slot: &Arc<Slot>| {
+            let opened = slot.opened.as_ref()?;
+            let space = opened.monitor.idle_space()?;
+            self.can_index(opened).then_some((slot.id, space))
+        };
+        let slots = self.slots();
+        // Every device is visited, because this is what notices that an idle one hangs.
+        let spaces: BTreeMap<_, _> = slots.iter().filter_map(idle_space).collect();
+        let is_idle = !slots.is_empty() && spaces.len() == slots.len();
+        self.idleness.set(is_idle);
+        is_idle.then(|| self.reports_of(spaces))
+    }
+
+    /// Resumes the polling tasks for a while, because one of them has work.
+    pub(crate) fn record_activity(&self) {
+        for opened in self.slots().iter().filter_map(|slot| slot.opened.as_ref()) {
+            opened.monitor.record_activity();
+        }
+        self.idleness.set(false);
+    }
+
+    fn reports_of(&self, spaces: BTreeMap<DeviceId, Space>) -> Vec<DeviceReport> {
+        let fresh = capacity::with_reservation(spaces, self.backup_reserved.load(Ordering::Relaxed));
         self.slots()
             .iter()
             .map(|slot| {
@@ -633,7 +674,7 @@ impl Devices {
         opened.flat_map(|opened| opened.stop()).collect()
     }
 
-    /// Waits until a writer, a compactor or the signer panics. All waiting writes then fail, because a compactor
+    /// Waits until a writer or a compactor panics. All waiting writes then fail, because a compactor
     /// that waits for a dead writer would block the shutdown.
     pub async fn worker_failure(&self) -> AgentError {
         let failure = self.parts.supervisor.failed().await;

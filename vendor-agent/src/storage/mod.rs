@@ -13,8 +13,11 @@ pub(crate) mod delete;
 pub mod device;
 pub(crate) mod devices;
 pub(crate) mod disk_opening;
+pub(crate) mod idleness;
 pub(crate) mod listing;
 pub mod local_fat;
+mod move_reader;
+pub(crate) mod move_writer;
 pub(crate) mod opening;
 pub(crate) mod scrub_inbox;
 pub(crate) mod signer;
@@ -28,6 +31,7 @@ use damage::Damage;
 use device::Wait;
 use device::data_dir::DataDir;
 use device::record::RecordBody;
+use device::time_share::{Priority, Turn};
 use devices::{DeviceParts, DeviceToStart, Devices};
 use local_fat::{CopyEntry, IndexUpdate, LocalFat, LookupError};
 use parking_lot::Mutex;
@@ -52,16 +56,16 @@ pub(crate) struct Storage {
     pub(crate) devices: Devices,
     pub(crate) signer: Arc<Signer>,
     pub(crate) damage: Damage,
+    pub(crate) arrivals: Arc<move_writer::Arrivals>,
     /// The epoch that is written into new records.
     pub(crate) epoch: Arc<AtomicU16>,
     pub(crate) workers: Workers,
     report: Arc<Notify>,
     metrics: Arc<Metrics>,
-    signer_worker: Mutex<Option<Worker>>,
 }
 
 impl Storage {
-    /// Starts the signer and the workers of `devices`, which must already have been replayed into `fat`.
+    /// Starts the workers of `devices`, which must already have been replayed into `fat`.
     /// `report` requests a heartbeat.
     pub(crate) fn start(
         data_dir: DataDir,
@@ -74,8 +78,7 @@ impl Storage {
     ) -> Result<Self, AgentError> {
         let identity = data_dir.identity()?;
         let supervisor = Supervisor::default();
-        let (signer, signer_worker) =
-            Signer::start(data_dir.key().clone(), Arc::clone(&metrics), workers, &supervisor)?;
+        let signer = Arc::new(Signer::new(data_dir.key().clone(), Arc::clone(&metrics)));
         if let Some((cluster, vendor)) = identity {
             signer.set_identity(cluster, vendor);
         }
@@ -91,16 +94,16 @@ impl Storage {
             workers,
         };
         Ok(Self {
-            devices: Devices::start(devices, parts).inspect_err(|_| signer.stop())?,
+            devices: Devices::start(devices, parts)?,
             data_dir: Mutex::new(data_dir),
             fat,
             signer,
+            arrivals: Arc::default(),
             damage: Damage::new(Arc::clone(&report), Arc::clone(&metrics)),
             epoch,
             workers,
             report,
             metrics,
-            signer_worker: Mutex::new(Some(signer_worker)),
         })
     }
 
@@ -198,6 +201,13 @@ impl Storage {
         entry.map_err(|error| AgentError::Index(error.to_string()))
     }
 
+    /// Waits for a routine turn on the first device of `copy`. If there is no such device, the read reports why.
+    pub(crate) async fn turn_to_read(self: &Arc<Self>, copy: CopyId) -> Option<Turn> {
+        let device = self.lookup(copy).await.ok()??.pieces.first()?.1.device;
+        let monitor = Arc::clone(&self.devices.get(device).ok()?.monitor);
+        Some(monitor.time_share.turn(Priority::Routine).await)
+    }
+
     /// Queues a control record, which is any record other than a piece. Pass the result to [`wait_control`].
     pub(crate) fn submit_control(
         &self,
@@ -216,19 +226,12 @@ impl Storage {
     /// Stops the workers after they have written all queued records, and flushes the index. Blocks.
     pub(crate) fn close(&self) {
         self.devices.stop().into_iter().for_each(Worker::join);
-        self.signer.stop();
-        if let Some(worker) = self.signer_worker.lock().take() {
-            worker.join();
-        }
         self.fat.flush();
     }
 
     /// Like [`Storage::close`], for callers that must not block.
     pub(crate) async fn shut_down(self: &Arc<Self>) -> Result<(), AgentError> {
         self.join_workers(self.devices.stop()).await?;
-        self.signer.stop();
-        let signer = self.signer_worker.lock().take();
-        self.join_workers(signer).await?;
         self.blocking(|storage| storage.fat.flush()).await
     }
 
@@ -253,7 +256,6 @@ impl Drop for Storage {
             // A drop without a shutdown simulates a crash, so nothing more is written.
             Workers::Tasks { .. } => {
                 self.devices.stop();
-                self.signer.stop();
             }
         }
     }

@@ -1,24 +1,23 @@
-//! The signer: one worker that signs receipts, with one signature per group and session, and passes the
-//! signed list to every upload that is waiting for it. The ingest path decides the contents of a receipt.
+//! Signs receipts, with one signature per group and session, and passes the signed list to every upload that is
+//! waiting for it. Each device's writer signs on its own thread, so signing scales with the number of devices.
 
-use crate::error::{AgentError, DeviceError};
+use crate::error::DeviceError;
 use crate::metrics::Metrics;
-use crate::storage::worker::Worker;
-use crate::workers::Workers;
 use bytes::Bytes;
 use ed25519_dalek::{Signer as _, SigningKey};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::oneshot;
 use ullage_model::codec;
 use ullage_model::ids::{ClusterId, DeviceId, SessionId, VendorId};
 use ullage_model::signature::{PublicKey, Signature};
 use ullage_protocol::chunk::{RECEIPTS_CONTEXT, Receipt, ReceiptList, SignedReceipts};
-use ullage_transport::supervisor::Supervisor;
 
 /// The maximum number of receipts in one signed list.
 const RECEIPTS_PER_LIST: usize = 256;
+/// The same for moved copies, because the leader receives and verifies the whole list once for each of them.
+const MOVED_RECEIPTS_PER_LIST: usize = 16;
 
 /// The outcome of writing the pieces of one copy.
 #[derive(Debug)]
@@ -50,40 +49,22 @@ pub struct PendingReceipt {
 #[derive(Default)]
 struct Queue {
     pending: Vec<PendingReceipt>,
-    woken: bool,
-    stopping: bool,
     identity: Option<(ClusterId, VendorId)>,
 }
 
 pub struct Signer {
     key: SigningKey,
     queue: Mutex<Queue>,
-    wake: Notify,
     metrics: Arc<Metrics>,
 }
 
 impl Signer {
-    /// Starts the signer's worker.
-    ///
-    /// # Errors
-    /// Fails if the worker cannot be started.
-    pub fn start(
-        key: SigningKey,
-        metrics: Arc<Metrics>,
-        workers: Workers,
-        supervisor: &Supervisor,
-    ) -> Result<(Arc<Self>, Worker), AgentError> {
-        let signer = Arc::new(Self {
+    pub fn new(key: SigningKey, metrics: Arc<Metrics>) -> Self {
+        Self {
             key,
             queue: Mutex::default(),
-            wake: Notify::new(),
             metrics,
-        });
-        let runner = Arc::clone(&signer);
-        let worker = Worker::start(workers, supervisor, "signer".to_owned(), async move {
-            runner.run().await
-        })?;
-        Ok((signer, worker))
+        }
     }
 
     pub(crate) fn public_key(&self) -> PublicKey {
@@ -103,61 +84,37 @@ impl Signer {
         self.queue.lock().identity = Some((cluster, vendor));
     }
 
-    /// Queues a receipt. It is signed after the next [`Signer::wake`].
+    /// Queues a receipt. It is signed by the next [`Signer::sign_pending`].
     pub fn push(&self, pending: PendingReceipt) {
         self.queue.lock().pending.push(pending);
     }
 
-    /// Wakes the worker to sign the queued receipts.
-    pub fn wake(&self) {
+    /// Signs the queued receipts on the calling thread.
+    pub fn sign_pending(&self) {
         let mut queue = self.queue.lock();
-        if !queue.pending.is_empty() {
-            queue.woken = true;
-            drop(queue);
-            self.wake.notify_one();
+        let pending = std::mem::take(&mut queue.pending);
+        // No chunks are accepted before registration, so nothing is waiting for a signature.
+        let Some((cluster, vendor)) = queue.identity else {
+            return;
+        };
+        drop(queue);
+        let mut sessions: BTreeMap<SessionId, Vec<PendingReceipt>> = BTreeMap::new();
+        for receipt in pending {
+            sessions.entry(receipt.session).or_default().push(receipt);
         }
-    }
-
-    /// Signals the worker to stop.
-    pub fn stop(&self) {
-        self.queue.lock().stopping = true;
-        self.wake.notify_one();
-    }
-
-    /// Waits for the next receipts to sign, and returns them with the vendor's identity. Returns `None` once
-    /// the signer is stopped and the queue is empty.
-    async fn next(&self) -> Option<(Vec<PendingReceipt>, Option<(ClusterId, VendorId)>)> {
-        loop {
-            {
-                let mut queue = self.queue.lock();
-                if queue.stopping && queue.pending.is_empty() {
-                    return None;
-                }
-                if queue.woken || queue.stopping {
-                    queue.woken = false;
-                    return Some((std::mem::take(&mut queue.pending), queue.identity));
-                }
-            }
-            self.wake.notified().await;
-        }
-    }
-
-    async fn run(&self) {
-        while let Some((pending, identity)) = self.next().await {
-            // No chunks are accepted before registration, so nothing is waiting for a signature.
-            let Some((cluster, vendor)) = identity else {
-                continue;
+        for (session, mut receipts) in sessions {
+            let are_moved = receipts
+                .iter()
+                .all(|it| it.receipt.copy.lease != it.receipt.copy.chunk.lease);
+            let per_list = if are_moved {
+                MOVED_RECEIPTS_PER_LIST
+            } else {
+                RECEIPTS_PER_LIST
             };
-            let mut sessions: BTreeMap<SessionId, Vec<PendingReceipt>> = BTreeMap::new();
-            for receipt in pending {
-                sessions.entry(receipt.session).or_default().push(receipt);
-            }
-            for (session, mut receipts) in sessions {
-                while !receipts.is_empty() {
-                    let rest = receipts.split_off(receipts.len().min(RECEIPTS_PER_LIST));
-                    self.sign(cluster, vendor, session, receipts);
-                    receipts = rest;
-                }
+            while !receipts.is_empty() {
+                let rest = receipts.split_off(receipts.len().min(per_list));
+                self.sign(cluster, vendor, session, receipts);
+                receipts = rest;
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The long-running workers of the storage layer: device writers, compactors and the signer.
+//! The long-running workers of the storage layer: device writers and compactors.
 
 use super::device::monitor::Monitor;
 use crate::error::AgentError;

@@ -7,28 +7,26 @@
 //! add to the index. If the device hangs, [`DeviceWriter::abort`] fails all jobs, including those that are
 //! being written, so that their callers can use another device.
 
+mod schedule;
+
 use super::devices::DeviceParts;
 use crate::error::{AgentError, DeviceError};
 use crate::metrics::{DeviceErrorKind, Metrics};
 use crate::storage::device::monitor::{Monitor, unresponsive};
 use crate::storage::device::record::{PieceHeader, Record, RecordBody};
-use crate::storage::device::{Device, DurableBatch, Location, Wait, WritePurpose};
+use crate::storage::device::{Device, DurableBatch, Location, WritePurpose};
 use crate::storage::local_fat::{IndexUpdate, LocalFat};
 use crate::storage::worker::Worker;
 use crate::workers::Workers;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use std::collections::VecDeque;
+use schedule::Schedule;
+pub use schedule::UploadChunk;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 use ullage_model::ids::{DeviceId, Epoch};
-
-/// The maximum payload size of one group.
-const GROUP_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// The maximum number of jobs in one group.
-const GROUP_JOBS_MAX: usize = 1024;
 
 /// Called by the writer with the result of writing a piece. It must not block.
 pub type PutCallback = Box<dyn FnOnce(Result<Location, DeviceError>) + Send>;
@@ -70,7 +68,7 @@ pub enum WriteJob {
 
 #[derive(Default)]
 struct Queue {
-    jobs: VecDeque<WriteJob>,
+    schedule: Schedule,
     /// The completions of the group that is being written. They are kept here so that [`DeviceWriter::abort`]
     /// can reach them.
     writing: Option<Vec<Completion>>,
@@ -83,6 +81,8 @@ pub trait WriterListener: Send + Sync + 'static {
     fn group_ended(&self);
     /// The records at these locations are dead, so their devices may free the space.
     fn records_died(&self, locations: Vec<(DeviceId, Location)>);
+    /// The device has started a new segment, and the previous one is completely in the index.
+    fn segment_started(&self, device: DeviceId);
     /// The device failed.
     fn failed(&self, device: DeviceId);
 }
@@ -97,6 +97,7 @@ pub struct DeviceWriter {
     wake: Notify,
     workers: Workers,
     queued_bytes: AtomicU64,
+    stored_bytes: AtomicU64,
     index_failure: Mutex<Option<String>>,
     listener: Arc<dyn WriterListener>,
     metrics: Arc<Metrics>,
@@ -123,6 +124,7 @@ impl DeviceWriter {
             wake: Notify::new(),
             workers: parts.workers,
             queued_bytes: AtomicU64::new(0),
+            stored_bytes: AtomicU64::new(0),
             index_failure: Mutex::default(),
             listener,
             metrics: Arc::clone(&parts.metrics),
@@ -137,15 +139,21 @@ impl DeviceWriter {
     /// Queues a job. The queue has no limit of its own: pieces are limited by the ingest memory, and other
     /// jobs by the protocol's batch sizes.
     pub fn submit(&self, job: WriteJob) {
-        let bytes = job_bytes(&job) as u64;
+        self.submit_all(vec![job], None);
+    }
+
+    /// Queues jobs of one kind, which are written contiguously and share a sync. If they are the pieces of an
+    /// upload's `chunk`, they are stored next to its other chunks where possible.
+    pub fn submit_all(&self, jobs: Vec<WriteJob>, chunk: Option<UploadChunk>) {
+        let bytes: usize = jobs.iter().map(job_bytes).sum();
         let mut queue = self.queue.lock();
         if queue.stopping {
             drop(queue);
-            reject(job, &self.stopped());
+            jobs.into_iter().for_each(|job| reject(job, &self.stopped()));
             return;
         }
-        self.queued_bytes.fetch_add(bytes, Ordering::Relaxed);
-        queue.jobs.push_back(job);
+        self.queued_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        queue.schedule.push(jobs, chunk);
         drop(queue);
         self.wake.notify_one();
     }
@@ -154,6 +162,12 @@ impl DeviceWriter {
     #[must_use]
     pub fn queued_bytes(&self) -> u64 {
         self.queued_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns the total size of the new pieces that this writer has written.
+    #[must_use]
+    pub fn stored_bytes(&self) -> u64 {
+        self.stored_bytes.load(Ordering::Relaxed)
     }
 
     /// Returns the index error that has stopped this writer, if any. A full disk is not such an error: the
@@ -175,13 +189,15 @@ impl DeviceWriter {
     pub fn abort(&self) {
         let mut queue = self.queue.lock();
         queue.stopping = true;
-        let (jobs, writing) = (std::mem::take(&mut queue.jobs), queue.writing.take());
+        let mut schedule = std::mem::take(&mut queue.schedule);
+        let writing = queue.writing.take();
         drop(queue);
         let error = self.stopped();
         for done in writing.into_iter().flatten() {
             done.complete(Err(error.clone()));
         }
-        for job in jobs {
+        schedule.release_all();
+        for job in std::iter::from_fn(|| schedule.take_group()).flatten() {
             self.queued_bytes
                 .fetch_sub(job_bytes(&job) as u64, Ordering::Relaxed);
             reject(job, &error);
@@ -226,16 +242,24 @@ impl DeviceWriter {
     /// Waits for the next group of jobs. Returns `None` once the writer is stopped and the queue is empty.
     async fn next_group(&self) -> Option<Vec<WriteJob>> {
         loop {
-            {
+            let due = {
                 let mut queue = self.queue.lock();
-                if !queue.jobs.is_empty() {
-                    return Some(take_group(&mut queue));
-                }
                 if queue.stopping {
-                    return None;
+                    queue.schedule.release_all();
                 }
+                let due = queue.schedule.release_overdue(Instant::now());
+                let group = queue.schedule.take_group();
+                if group.is_some() || queue.stopping {
+                    return group;
+                }
+                due
+            };
+            match due {
+                Some(due) => tokio::time::timeout_at(due, self.wake.notified())
+                    .await
+                    .unwrap_or_default(),
+                None => self.wake.notified().await,
             }
-            self.wake.notified().await;
         }
     }
 
@@ -328,7 +352,13 @@ impl DeviceWriter {
         self.simulate_flush_delay().await;
         let durable = self.monitor.write(|| self.device.put_batch(records, purpose))?;
         self.simulate_flush_delay().await;
-        self.metrics.group_written(records.len(), started_at.elapsed());
+        let took = started_at.elapsed();
+        let bytes = durable.locations.iter().map(|it| u64::from(it.bytes)).sum();
+        self.queue.lock().schedule.group_written(bytes, took);
+        if purpose == WritePurpose::Store {
+            self.stored_bytes.fetch_add(bytes, Ordering::Relaxed);
+        }
+        self.metrics.group_written(records.len(), took);
         Ok(Some(durable))
     }
 
@@ -338,6 +368,9 @@ impl DeviceWriter {
             Ok(dead) => {
                 if !dead.is_empty() {
                     self.listener.records_died(dead);
+                }
+                if durable.locations.iter().any(|location| location.offset == 0) {
+                    self.listener.segment_started(self.device.id());
                 }
                 Ok(durable.locations)
             }
@@ -362,42 +395,12 @@ impl DeviceWriter {
     }
 
     fn is_current(&self, piece: &MovedPiece) -> bool {
-        match self.fat.lookup(piece.header.copy, Wait::ForMedium) {
-            Ok(entry) => entry
-                .iter()
-                .flat_map(|entry| &entry.pieces)
-                .any(|(first_frame, row)| {
-                    *first_frame == piece.header.first_frame
-                        && row.device == self.device.id()
-                        && row.location() == piece.from
-                }),
-            // At worst the move was wasted. The check that matters is made when the old segment is removed.
-            Err(_) => false,
-        }
+        // After an error the piece stays where it is, which keeps its segment from being removed.
+        matches!(
+            self.fat.is_live(self.device.id(), piece.from, &piece.header),
+            Ok(true)
+        )
     }
-}
-
-/// Takes the jobs at the head of the queue that can be written together. Pieces are grouped only with pieces,
-/// and control records only with control records.
-fn take_group(queue: &mut Queue) -> Vec<WriteJob> {
-    let mut group = Vec::new();
-    let mut bytes = 0;
-    while let Some(job) = queue.jobs.front() {
-        bytes += job_bytes(job);
-        let joins = match (group.first(), job) {
-            (None, _) => true,
-            (Some(WriteJob::Put { .. }), WriteJob::Put { .. })
-            | (Some(WriteJob::Control { .. }), WriteJob::Control { .. }) => {
-                bytes <= GROUP_BYTES_MAX && group.len() < GROUP_JOBS_MAX
-            }
-            _ => false,
-        };
-        if !joins {
-            break;
-        }
-        group.extend(queue.jobs.pop_front());
-    }
-    group
 }
 
 enum Completion {
@@ -417,7 +420,7 @@ impl Completion {
     }
 }
 
-fn reject(job: WriteJob, error: &DeviceError) {
+pub(crate) fn reject(job: WriteJob, error: &DeviceError) {
     match job {
         WriteJob::Put { done, .. } => done(Err(error.clone())),
         WriteJob::Control { done, .. } | WriteJob::Move { done, .. } => {

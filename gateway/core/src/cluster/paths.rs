@@ -10,11 +10,12 @@
 //! if no other vendor is available. Failures decay and slow measurements expire, because a vendor that is
 //! never used would never be measured again.
 //!
-//! This module does no I/O. Callers pass in the time.
+//! Only `liveness.rs` does I/O. Callers pass in the time.
 
 mod averages;
 mod chains;
 mod distance;
+mod liveness;
 mod ranking;
 mod score;
 
@@ -138,6 +139,8 @@ struct Path {
     busy_since: Option<MonotonicTime>,
     cooldown_until: MonotonicTime,
     read_last_until: MonotonicTime,
+    write_last_until: MonotonicTime,
+    last_ping: liveness::LastPing,
     in_flight: u32,
     relay_trouble_until: MonotonicTime,
     last_direct_transfer: Option<MonotonicTime>,
@@ -176,6 +179,7 @@ impl Path {
         self.busy_since = None;
         self.cooldown_until = MonotonicTime::ORIGIN;
         self.read_last_until = MonotonicTime::ORIGIN;
+        self.write_last_until = MonotonicTime::ORIGIN;
     }
 
     /// Whether the vendor is online but temporarily busy. One that stays busy is treated as offline.
@@ -209,6 +213,9 @@ impl Path {
                 })
             }
             VendorState::Healthy if direction == Direction::Read && self.read_last_until > now => {
+                Some(AvoidReason::Busy)
+            }
+            VendorState::Healthy if direction == Direction::Write && self.write_last_until > now => {
                 Some(AvoidReason::Busy)
             }
             VendorState::Healthy if !is_fresh => None,

@@ -58,12 +58,6 @@ impl Chunker {
         }
     }
 
-    /// Whether [`Chunker::fill`] must be called before the next byte can be pushed.
-    #[must_use]
-    pub fn needs_buffer(&self) -> bool {
-        self.filling.is_none()
-    }
-
     /// Returns the number of plaintext bytes pushed so far.
     #[must_use]
     pub fn total(&self) -> u64 {
@@ -87,7 +81,7 @@ impl Chunker {
     /// Only for a frame of the wrong length; see [`BlobKey::seal`].
     ///
     /// # Panics
-    /// If [`Chunker::needs_buffer`] is true.
+    /// If [`Chunker::fill`] was not called for this chunk.
     pub fn push(&mut self, data: &mut Bytes) -> Result<Option<SealedChunk>, CryptError> {
         while data.has_remaining() {
             let filling = self
@@ -190,7 +184,7 @@ mod tests {
         for part in body.chunks(step.max(1)) {
             let mut part = Bytes::copy_from_slice(part);
             while !part.is_empty() {
-                if chunker.needs_buffer() {
+                if chunker.filling.is_none() {
                     chunker.fill(pool.take(1024, None));
                 }
                 chunks.extend(chunker.push(&mut part).unwrap());

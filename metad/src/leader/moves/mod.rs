@@ -4,7 +4,9 @@
 //! order is repeated in every heartbeat response to the source vendor until that vendor reports the result.
 //! The leader then verifies the target's receipt (`service/moves/`), and commits the new copy with
 //! `Command::AddSelectedCopy` (`Command::AddCopy` below format level 5). A chunk has at most one move in
-//! flight. A move that stalls is aborted (`progress.rs`), and after a failure that pair of vendors is avoided
+//! flight, or one for each shard that is rebuilt from the same read.
+//!
+//! A move that stalls is aborted (`progress.rs`), and after a failure that pair of vendors is avoided
 //! for a while.
 //!
 //! A lost shard has no source to send it. Its target is ordered to rebuild it from other shards instead
@@ -14,6 +16,7 @@
 //! first move, or when it expires. Unfinished moves are then cleaned up like the unfinished writes of any
 //! session. The FAT still shows which chunks need a move.
 
+mod estimate;
 mod leases;
 mod links;
 mod order;
@@ -21,15 +24,18 @@ mod progress;
 mod rebuilders;
 mod tally;
 
+use estimate::RepairEstimate;
+use links::Load;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use tokio::sync::Semaphore;
 use ullage_model::cluster_time::MonotonicTime;
-use ullage_model::fat::rows::{ChunkLocation, MoveReason, Selection};
+use ullage_model::fat::rows::{ChunkCounts, ChunkLocation, MoveReason, Selection};
 use ullage_model::ids::{ChunkId, CopyId, SessionId, VendorId};
-use ullage_model::limits::SENDS_PER_REPLY;
+use ullage_model::units::stored_bytes;
 use ullage_protocol::rebuild::RebuildOrder;
-use ullage_protocol::repair::{MoveStatistics, SendOrder, SendResult};
+use ullage_protocol::repair::{MoveHints, MoveStatistics, SendOrder, SendResult};
 
 pub(crate) use leases::{MoveLeases, MovePlacement};
 pub(crate) use links::{Candidate, VendorLinks};
@@ -38,10 +44,14 @@ pub(crate) use progress::Progress;
 pub(crate) use rebuilders::Rebuilders;
 pub(crate) use tally::Tally;
 
-/// The limit on moves in flight in a small cluster. `Roster::move_scale` multiplies it.
-pub(crate) const IN_FLIGHT_MAX: usize = 256;
-/// The limit on moves in flight from one vendor, and to one vendor. A slow link gets fewer (`links.rs`).
+/// The limit on moves in flight in the cluster, which bounds the memory and the work of each planning step.
+pub(crate) const IN_FLIGHT_MAX: usize = 4096;
+/// The limit on moves in flight from a vendor without a window, and to it. A slow link gets fewer (`links.rs`).
 const IN_FLIGHT_PER_VENDOR: usize = 16;
+/// A vendor with a window remains the preferred source for this many bytes, so that it reads neighbouring records.
+const RUN_BYTES: u64 = 32 * 1024 * 1024;
+/// See [`Moves::commits`].
+const COMMITS_MAX: usize = 256;
 /// After a move between two vendors fails, that pair is avoided for this long.
 const FAILURE_BACKOFF: Duration = Duration::from_secs(15);
 
@@ -73,10 +83,32 @@ pub(crate) struct InFlight {
     pub(crate) is_committing: bool,
 }
 
+/// The part of a heartbeat response that concerns moves.
+#[derive(Default)]
+pub(crate) struct VendorOrders {
+    pub(crate) send: Vec<SendOrder>,
+    pub(crate) rebuild: Vec<RebuildOrder>,
+    /// The chunks on their last copy that the vendor must send, receive or rebuild. The sources of a rebuild
+    /// learn of its urgency from the access token.
+    pub(crate) urgent: Vec<ChunkId>,
+    pub(crate) hints: MoveHints,
+}
+
 /// All moves that the leader has in flight.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Moves {
     inner: Mutex<Inner>,
+    /// Limits the results that are committed at once, so that proposal slots remain for clients.
+    pub(crate) commits: Semaphore,
+}
+
+impl Default for Moves {
+    fn default() -> Self {
+        Self {
+            inner: Mutex::default(),
+            commits: Semaphore::new(COMMITS_MAX),
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -84,9 +116,11 @@ pub(crate) struct Inner {
     /// The session that holds the leases.
     pub(crate) session: Option<SessionId>,
     pub(crate) leases: MoveLeases,
-    in_flight: BTreeMap<ChunkLocation, InFlight>,
-    /// The keys of `in_flight` for each of [`InFlight::vendors`].
-    by_vendor: BTreeMap<VendorId, BTreeSet<ChunkLocation>>,
+    /// By [`InFlight::id`].
+    in_flight: BTreeMap<ChunkId, InFlight>,
+    /// The number of moves of each chunk.
+    by_place: BTreeMap<ChunkLocation, usize>,
+    by_vendor: BTreeMap<VendorId, VendorMoves>,
     /// When a move last failed, by source and target. A rebuilder that failed is both.
     failed: BTreeMap<(VendorId, VendorId), MonotonicTime>,
     /// The vendors' transfer rates.
@@ -94,16 +128,27 @@ pub(crate) struct Inner {
     pub(crate) rebuilders: Rebuilders,
     /// Statistics of finished moves.
     pub(crate) tally: Tally,
+    pub(crate) estimate: RepairEstimate,
     /// The number of chunks that the last complete pass skipped, by reason.
     pub(crate) waiting: BTreeMap<String, u64>,
     /// The number of chunks whose repair is postponed because vendors are expected back, from the same pass.
     pub(crate) postponed: u64,
 }
 
+#[derive(Debug, Default)]
+struct VendorMoves {
+    /// The moves that have the vendor among their [`InFlight::vendors`].
+    ids: BTreeSet<ChunkId>,
+    sending: Load,
+    receiving: Load,
+    /// When one of the moves that it carries out was last committed.
+    finished_at: Option<MonotonicTime>,
+}
+
 impl Inner {
     /// Whether the chunk at `place` has a move in flight.
     pub(crate) fn is_moving(&self, place: ChunkLocation) -> bool {
-        self.in_flight.contains_key(&place)
+        self.by_place.contains_key(&place)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -116,18 +161,63 @@ impl Inner {
 
     /// Returns the moves that `vendor` sends or receives, or that replace its copy.
     pub(crate) fn involving(&self, vendor: VendorId) -> impl Iterator<Item = &InFlight> {
-        let places = self.by_vendor.get(&vendor).into_iter().flatten();
-        places.filter_map(|place| self.in_flight.get(place))
+        let ids = self
+            .by_vendor
+            .get(&vendor)
+            .into_iter()
+            .flat_map(|moves| &moves.ids);
+        ids.filter_map(|id| self.in_flight.get(id))
     }
 
-    /// Returns the number of moves in flight from `vendor`, and the number to it.
-    pub(crate) fn of_vendor(&self, vendor: VendorId) -> (usize, usize) {
-        let from = self.involving(vendor).filter(|it| it.is_sent_by(vendor)).count();
-        let to = self
-            .involving(vendor)
-            .filter(|it| it.placed.vendor == vendor)
-            .count();
-        (from, to)
+    /// Returns the moves in flight from `vendor`.
+    pub(crate) fn sending(&self, vendor: VendorId) -> Load {
+        self.by_vendor
+            .get(&vendor)
+            .map(|moves| moves.sending)
+            .unwrap_or_default()
+    }
+
+    fn receiving(&self, vendor: VendorId) -> Load {
+        self.by_vendor
+            .get(&vendor)
+            .map(|moves| moves.receiving)
+            .unwrap_or_default()
+    }
+
+    /// Ranks equally good sources, least busy first. Alternating between disks would make each skip records, so
+    /// their load counts in whole runs, and ties are always broken in the same way.
+    pub(crate) fn source_rank(&self, vendor: VendorId) -> (u64, Option<VendorId>) {
+        let load = self.sending(vendor);
+        match self.links.window(vendor) {
+            Some(_) => (load.bytes / RUN_BYTES, Some(vendor)),
+            None => (load.moves as u64, None),
+        }
+    }
+
+    /// Whether `vendor` has a window and completed a move within `period`, so that more orders are likely.
+    pub(crate) fn expects_orders(&self, vendor: VendorId, period: Duration, now: MonotonicTime) -> bool {
+        let finished_at = self.by_vendor.get(&vendor).and_then(|moves| moves.finished_at);
+        self.links.window(vendor).is_some() && finished_at.is_some_and(|at| now.since(at) < period)
+    }
+
+    /// Estimates the time to repair the chunks that are neither blocked nor postponed.
+    pub(crate) fn time_left_ms(&self, counts: &ChunkCounts, now: MonotonicTime) -> Option<u64> {
+        self.estimate
+            .time_left_ms(counts, self.postponed + self.waiting.values().sum::<u64>(), now)
+    }
+
+    /// Records a committed move.
+    pub(crate) fn succeed(&mut self, copy: &InFlight, now: MonotonicTime) {
+        self.tally.moved(
+            copy.reason,
+            copy.source.1,
+            copy.order.header().plaintext_bytes,
+            now,
+        );
+        self.by_vendor.entry(copy.executor()).or_default().finished_at = Some(now);
+        if copy.reason == MoveReason::Repair {
+            self.estimate.record_copy(copy.since, now);
+        }
     }
 
     /// Whether a move between these vendors failed recently.
@@ -152,19 +242,42 @@ impl Inner {
 
     /// Starts a move.
     pub(crate) fn begin(&mut self, copy: InFlight) {
-        self.remove(copy.place);
+        self.remove(copy.id());
         for vendor in copy.vendors() {
-            self.by_vendor.entry(vendor).or_default().insert(copy.place);
+            self.by_vendor.entry(vendor).or_default().ids.insert(copy.id());
         }
-        self.in_flight.insert(copy.place, copy);
+        self.change_loads(&copy, |load, bytes| {
+            load.moves += 1;
+            load.bytes += bytes;
+        });
+        *self.by_place.entry(copy.place).or_default() += 1;
+        self.in_flight.insert(copy.id(), copy);
     }
 
-    fn remove(&mut self, place: ChunkLocation) -> Option<InFlight> {
-        let copy = self.in_flight.remove(&place)?;
+    fn remove(&mut self, id: ChunkId) -> Option<InFlight> {
+        let copy = self.in_flight.remove(&id)?;
         for vendor in copy.vendors() {
-            self.by_vendor.entry(vendor).or_default().remove(&place);
+            self.by_vendor.entry(vendor).or_default().ids.remove(&id);
+        }
+        self.change_loads(&copy, |load, bytes| {
+            load.moves -= 1;
+            load.bytes -= bytes;
+        });
+        if let Some(moves) = self.by_place.remove(&copy.place).filter(|moves| *moves > 1) {
+            self.by_place.insert(copy.place, moves - 1);
         }
         Some(copy)
+    }
+
+    /// Calls `change` for the load of each sender and of the target, with the bytes that it transfers.
+    fn change_loads(&mut self, copy: &InFlight, change: fn(&mut Load, u64)) {
+        let bytes = stored_bytes(copy.order.header().plaintext_bytes);
+        for (_, from) in copy.senders() {
+            change(&mut self.by_vendor.entry(from).or_default().sending, bytes);
+        }
+        let target = self.by_vendor.entry(copy.placed.vendor).or_default();
+        // A rebuilder needs orders beyond those that fill its memory, so not all sources count.
+        change(&mut target.receiving, copy.order.transfer_bytes().min(2 * bytes));
     }
 }
 
@@ -173,39 +286,31 @@ impl Moves {
         self.inner.lock()
     }
 
-    /// Returns the orders for the copies that `vendor` must send.
-    pub(crate) fn orders(&self, vendor: VendorId) -> Vec<SendOrder> {
-        self.orders_of(vendor, |order| match order {
-            Order::Send(order) => Some(order.clone()),
-            Order::Rebuild(_) => None,
-        })
-    }
-
-    /// Returns the orders for the shards that `vendor` must rebuild.
-    pub(crate) fn rebuild_orders(&self, vendor: VendorId) -> Vec<RebuildOrder> {
-        self.orders_of(vendor, |order| match order {
-            Order::Send(_) => None,
-            Order::Rebuild(order) => Some(order.clone()),
-        })
-    }
-
-    fn orders_of<T>(&self, vendor: VendorId, select: impl Fn(&Order) -> Option<T>) -> Vec<T> {
+    /// Returns the orders for `vendor`. They are read under one lock, so that the hints cover all of them.
+    pub(crate) fn orders(&self, vendor: VendorId) -> VendorOrders {
         let inner = self.lock();
-        let open = inner
+        let mut orders = VendorOrders::default();
+        let is_repair = inner
             .involving(vendor)
-            .filter(|it| it.executor() == vendor && !it.is_committing);
-        open.filter_map(|it| select(&it.order))
-            .take(SENDS_PER_REPLY)
-            .collect()
-    }
-
-    /// Returns the chunks on their last copy that `vendor` must send, receive or rebuild. The sources of a
-    /// rebuild learn of its urgency from the access token.
-    pub(crate) fn urgent(&self, vendor: VendorId) -> Vec<ChunkId> {
-        let inner = self.lock();
-        let urgent = inner.involving(vendor).filter(|it| it.is_urgent);
-        let own = urgent.filter(|it| it.executor() == vendor || it.placed.vendor == vendor);
-        own.map(|it| it.order.header().chunk).collect()
+            .map(|it| it.reason == MoveReason::Repair)
+            .max();
+        orders.hints.is_routine = is_repair == Some(false);
+        for copy in inner.involving(vendor) {
+            if copy.is_urgent && (copy.executor() == vendor || copy.placed.vendor == vendor) {
+                orders.urgent.push(copy.id());
+            }
+            if copy.executor() != vendor || copy.is_committing {
+                continue;
+            }
+            match &copy.order {
+                Order::Send(order) => orders.send.push(order.clone()),
+                Order::Rebuild(order) | Order::Forward(order) => orders.rebuild.push(order.clone()),
+            }
+            if copy.vendors().all(|vendor| inner.links.window(vendor).is_some()) {
+                orders.hints.batched.push(copy.id());
+            }
+        }
+        orders
     }
 
     /// Returns the counts of finished and in-flight moves, by reason.
@@ -230,25 +335,26 @@ impl Moves {
     /// is already being committed. The move stays in flight until the returned guard is dropped, so that no
     /// second move starts for the chunk in the meantime.
     pub(crate) fn begin_commit(&self, vendor: VendorId, sent: &SendResult) -> Option<MoveCommitGuard<'_>> {
-        self.begin_commit_of(|it| {
-            !it.is_rebuild()
-                && it.source == (sent.copy, vendor)
-                && it.placed.vendor == sent.to
-                && it.placed.lease == sent.lease
+        self.begin_commit_of(sent.copy.chunk, |it| {
+            it.is_send((sent.copy, vendor), (sent.to, sent.lease))
         })
     }
 
-    /// Like [`Moves::begin_commit`], for the rebuild of the new copy `copy` at `vendor`.
+    /// Like [`Moves::begin_commit`], for the rebuild of the new copy `copy` by `vendor`.
     pub(crate) fn begin_rebuild_commit(&self, vendor: VendorId, copy: CopyId) -> Option<MoveCommitGuard<'_>> {
-        self.begin_commit_of(|it| it.is_rebuild() && it.placed.vendor == vendor && it.new_copy() == copy)
+        self.begin_commit_of(copy.chunk, |it| it.is_decoded_by(vendor, copy))
     }
 
-    fn begin_commit_of(&self, is_reported: impl Fn(&InFlight) -> bool) -> Option<MoveCommitGuard<'_>> {
+    fn begin_commit_of(
+        &self,
+        id: ChunkId,
+        is_reported: impl Fn(&InFlight) -> bool,
+    ) -> Option<MoveCommitGuard<'_>> {
         let mut inner = self.lock();
         let copy = inner
             .in_flight
-            .values_mut()
-            .find(|it| !it.is_committing && is_reported(it))?;
+            .get_mut(&id)
+            .filter(|it| !it.is_committing && is_reported(it))?;
         copy.is_committing = true;
         let copy = copy.clone();
         Some(MoveCommitGuard { moves: self, copy })
@@ -266,8 +372,8 @@ impl Drop for MoveCommitGuard<'_> {
     fn drop(&mut self) {
         let mut inner = self.moves.lock();
         let same = |it: &InFlight| it.placed == self.copy.placed && it.since == self.copy.since;
-        if inner.in_flight.get(&self.copy.place).is_some_and(same) {
-            inner.remove(self.copy.place);
+        if inner.in_flight.get(&self.copy.id()).is_some_and(same) {
+            inner.remove(self.copy.id());
             inner.leases.finish(&self.copy.placed);
         }
     }
@@ -305,6 +411,7 @@ mod tests {
             pieces: 1,
             plaintext_bytes: 4 << 20,
             request_id: 0,
+            sequence: None,
         };
         moves.lock().begin(InFlight {
             place: PLACE,
@@ -348,7 +455,7 @@ mod tests {
             moves.begin_commit(FROM, &sent).is_none(),
             "the result is already being committed"
         );
-        assert!(moves.orders(FROM).is_empty());
+        assert!(moves.orders(FROM).send.is_empty());
         drop(guard);
         assert!(!moves.lock().is_moving(PLACE));
     }

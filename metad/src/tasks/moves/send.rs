@@ -56,6 +56,8 @@ pub(super) struct Destination {
     /// The header under which the target stores the copy.
     pub(super) header: ChunkHeader,
     pub(super) selection: Selection,
+    /// The bytes that were taken from the lease.
+    pub(super) space: u64,
 }
 
 impl MovePlanner {
@@ -177,7 +179,13 @@ impl MovePlanner {
             lease: placed.lease,
             access_token: inputs.sign_token(session, placed.vendor, action),
         };
+        let good = chunk.row.count_distinct(|copy| copy.state.is_readable());
+        let wanted = u64::from(class.rule_for(chunk.row.shape()).copies);
+        inner
+            .estimate
+            .record_chunk(chunk.health, wanted.saturating_sub(good as u64));
         Ok(Ok(Destination {
+            space: bytes_needed,
             header: ChunkHeader {
                 owner: session,
                 chunk: contents.chunk,
@@ -185,6 +193,7 @@ impl MovePlanner {
                 pieces: class.pieces,
                 plaintext_bytes: contents.plaintext_bytes,
                 request_id: 0,
+                sequence: None,
             },
             selection: selection::explain_move(inputs.vendors, &class, chunk, placed.vendor),
             placed,
@@ -242,7 +251,7 @@ fn choose_endpoints(
     inner.links.keep_best(&mut best, now);
     let mut sources = route.sources.clone();
     sources.retain(|(_, from)| best.iter().any(|it| it.vendor == *from) && inner.can_send(*from, now));
-    sources.sort_by_cached_key(|(_, from)| inner.of_vendor(*from).0);
+    sources.sort_by_cached_key(|(_, from)| inner.source_rank(*from));
     for source in sources {
         let free: Vec<VendorId> = reachable(source.1)
             .filter(|to| inner.can_receive(*to, now))

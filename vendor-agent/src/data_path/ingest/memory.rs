@@ -30,6 +30,7 @@ const AGENT_SHARE: u64 = 4;
 pub(crate) struct SharedIntake {
     permits: Arc<Semaphore>,
     bytes: u64,
+    agents: Arc<AtomicU64>,
 }
 
 impl SharedIntake {
@@ -37,16 +38,18 @@ impl SharedIntake {
         Self {
             permits: Arc::new(Semaphore::new(permits_in(bytes) as usize)),
             bytes,
+            agents: Arc::default(),
         }
     }
 
     /// Returns the budget of one agent, whose usage is exported in `gauge`.
     pub(crate) fn part(&self, gauge: IntGauge) -> Intake {
-        Intake {
-            shared: Some(Arc::clone(&self.permits)),
-            spare_slots: (0..=COPIES_MAX).map(|_| Arc::new(Semaphore::new(1))).collect(),
-            ..Intake::new(self.bytes / AGENT_SHARE, gauge)
-        }
+        self.agents.fetch_add(1, Ordering::Relaxed);
+        let mut part = Intake::new(self.bytes / AGENT_SHARE, gauge);
+        part.shared = Some(Arc::clone(&self.permits));
+        part.agents = Arc::clone(&self.agents);
+        part.spare_slots = (0..=COPIES_MAX).map(|_| Arc::new(Semaphore::new(1))).collect();
+        part
     }
 }
 
@@ -62,6 +65,8 @@ pub(crate) struct Intake {
     permits: Arc<Semaphore>,
     total: u32,
     shared: Option<Arc<Semaphore>>,
+    /// The number of agents that share the budget.
+    agents: Arc<AtomicU64>,
     /// Indexed by the length of the remaining route. Empty without a shared budget.
     spare_slots: Vec<Arc<Semaphore>>,
     waiters: Arc<Semaphore>,
@@ -75,10 +80,22 @@ pub(crate) struct Intake {
 pub(crate) struct MemoryPermit {
     bytes: u64,
     gauge: IntGauge,
-    _permits: Permits,
+    permits: Permits,
 }
 
 impl MemoryPermit {
+    /// Releases all but `bytes`.
+    pub(crate) fn shrink_to(&mut self, bytes: u64) {
+        let released = self.bytes.saturating_sub(bytes);
+        self.bytes -= released;
+        self.gauge.sub(released.cast_signed());
+        let kept = usize::try_from(self.bytes.div_ceil(BYTES_PER_PERMIT)).unwrap_or(usize::MAX);
+        let (own, shared) = &mut self.permits;
+        for permit in std::iter::once(own).chain(shared) {
+            drop(permit.split(permit.num_permits().saturating_sub(kept)));
+        }
+    }
+
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -90,6 +107,12 @@ impl Drop for MemoryPermit {
     }
 }
 
+impl Drop for Intake {
+    fn drop(&mut self) {
+        self.agents.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
 impl Intake {
     /// Creates a budget of `bytes`, whose usage is exported in `gauge`.
     pub(crate) fn new(bytes: u64, gauge: IntGauge) -> Self {
@@ -98,6 +121,7 @@ impl Intake {
             permits: Arc::new(Semaphore::new(total as usize)),
             total,
             shared: None,
+            agents: Arc::new(AtomicU64::new(1)),
             spare_slots: Vec::new(),
             waiters: Arc::new(Semaphore::new(WAITERS_MAX)),
             gauge,
@@ -110,9 +134,23 @@ impl Intake {
         self.arrived.fetch_add(bytes, Ordering::Relaxed) + bytes
     }
 
+    /// Returns how much of the budget moves may fill: half of the agent's, and three quarters of a shared one for
+    /// all its agents together. The rest is left to clients.
+    pub(crate) fn move_bytes(&self) -> u64 {
+        let own = u64::from(self.total) * BYTES_PER_PERMIT;
+        let agents = self.agents.load(Ordering::Relaxed).max(1);
+        (own / 2).min(own * AGENT_SHARE * 3 / 4 / agents)
+    }
+
     /// Returns the bytes currently reserved.
     pub(crate) fn in_use(&self) -> u64 {
         self.gauge.get().cast_unsigned()
+    }
+
+    /// Returns whether less than a quarter of this agent's budget is available to it.
+    pub(super) fn is_scarce(&self) -> bool {
+        let mut budgets = self.shared.iter().chain([&self.permits]);
+        budgets.any(|budget| budget.available_permits() < self.total as usize / 4)
     }
 
     /// Reserves `bytes` of memory, in order of arrival. A request larger than the whole budget gets the whole
@@ -138,7 +176,7 @@ impl Intake {
         Ok(MemoryPermit {
             bytes,
             gauge: self.gauge.clone(),
-            _permits: taken,
+            permits: taken,
         })
     }
 

@@ -17,11 +17,11 @@ use crate::membership::Membership;
 use crate::metrics::Metrics;
 use crate::storage::Storage;
 use crate::storage::local_fat::CopyEntry;
+use crate::storage::move_writer::Arrival;
 use crate::storage::signer::{CopyWriteOutcome, PendingReceipt};
 use bytes::Bytes;
 use futures::StreamExt as _;
-use memory::MemoryPermit;
-pub(crate) use memory::{Intake, SharedIntake};
+pub(crate) use memory::{Intake, MemoryPermit, SharedIntake};
 use reports::Reports;
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -31,6 +31,7 @@ use ullage_model::units;
 use ullage_protocol::chunk::{
     ChunkHeader, ChunkPart, ChunkRejection, HopReport, PieceReceipt, Receipt, SignedReceipts, TokenAction,
 };
+use ullage_protocol::sequence::Sequence;
 
 /// Whether the agent computes a chunk's digest to compare it with the sender's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,6 +54,8 @@ struct AdmittedChunk {
     admission: Admission,
     /// Shared with the task that forwards the chunk.
     memory: Arc<MemoryPermit>,
+    /// Set for a copy that the leader moves.
+    arrival: Option<Arrival>,
 }
 
 /// An admitted chunk whose bytes have not been received yet.
@@ -196,6 +199,10 @@ impl Ingest {
         if let Some(existing) = self.storage.lookup(copy).await? {
             return self.existing_copy(&admitted, &received, &existing).await;
         }
+        // Chunks that wait for their successors must leave memory for those, and for other uploads.
+        if self.intake.is_scarce() {
+            admitted.header.sequence = admitted.header.sequence.map(Sequence::without_waiting);
+        }
         let pieces = rechunk::cut(&admitted.header, copy, admitted.pieces, &received);
         let signed = write::write(&self.storage, &admitted, received.digest, pieces).await?;
         admitted.admission.mark_stored();
@@ -264,7 +271,10 @@ impl Ingest {
         if header.request_id != 0 {
             self.clients.record();
         }
+        // Imports and conversions have none either, but their copies use the lease that named the chunk.
+        let is_moved = header.request_id == 0 && lease != header.chunk.lease;
         Ok(AdmittedChunk {
+            arrival: is_moved.then(|| self.storage.arrivals.begin(self.clients.move_priority())),
             local_vendor: context.vendor,
             copy,
             device_class,
@@ -334,7 +344,7 @@ impl Ingest {
             receipt,
             done,
         });
-        self.storage.signer.wake();
+        self.storage.signer.sign_pending();
         match signed.await {
             Ok(CopyWriteOutcome::Signed(receipts)) => Ok(receipts),
             // The copy is stored, so its space remains in use.

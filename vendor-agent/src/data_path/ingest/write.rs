@@ -6,9 +6,10 @@ use super::rechunk::Piece;
 use crate::error::DeviceError;
 use crate::storage::device::Location;
 use crate::storage::signer::{CopyWriteOutcome, PendingReceipt, PieceFailure, Signer};
-use crate::storage::writer::WriteJob;
+use crate::storage::writer::{UploadChunk, WriteJob, reject};
 use crate::storage::{Storage, delete};
 use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 use ullage_model::ids::{DeviceId, Digest, SessionId};
@@ -82,15 +83,15 @@ pub(super) async fn write(
     let mut todo: Vec<usize> = (0..pieces.len()).collect();
     let mut failed: Vec<PieceFailure> = Vec::new();
     loop {
-        let placed = choose_devices(storage, &admitted.device_class, &pieces, &todo, &receipt, &failed);
-        let Ok(placed) = placed else {
+        let devices = choose_devices(storage, &admitted.device_class, &pieces, &todo, &receipt, &failed);
+        if devices.is_empty() {
             abandon(storage, admitted, todo.len() < pieces.len()).await;
             return Err(refusal(&pieces, failed));
-        };
+        }
         let (done, written) = oneshot::channel();
         let state = State {
             receipt: receipt.clone(),
-            waiting: placed.len(),
+            waiting: todo.len(),
             failures: Vec::new(),
             done: Some(done),
         };
@@ -99,8 +100,27 @@ pub(super) async fn write(
             session: admitted.header.owner,
             state: Mutex::new(state),
         });
-        for (piece, device) in placed {
-            submit(storage, &copy_write, &pieces[piece], piece, device);
+        let chunk = admitted.header.sequence.map(|sequence| UploadChunk {
+            upload: (admitted.header.owner, admitted.header.request_id),
+            // With devices to spare, the upload's next chunk goes to another one.
+            sequence: match devices.len() <= todo.len() && failed.is_empty() {
+                true => sequence,
+                false => sequence.without_waiting(),
+            },
+        });
+        let mut jobs: BTreeMap<DeviceId, Vec<WriteJob>> = BTreeMap::new();
+        for (&index, &device) in todo.iter().zip(devices.iter().cycle()) {
+            let piece = &pieces[index];
+            let copy_write = Arc::clone(&copy_write);
+            storage.devices.debit(device, piece_space(piece));
+            jobs.entry(device).or_default().push(WriteJob::Put {
+                header: piece.header,
+                payload: piece.payload.clone(),
+                done: Box::new(move |result| copy_write.complete_piece(index, device, result)),
+            });
+        }
+        for (device, jobs) in jobs {
+            submit(storage, admitted, device, jobs, chunk);
         }
         match written.await {
             Ok(CopyWriteOutcome::Signed(receipts)) => return Ok(receipts),
@@ -133,20 +153,24 @@ async fn recheck_devices(storage: &Arc<Storage>, failures: &[PieceFailure]) -> R
         .map_err(|error| ChunkRejection::Devices(error.to_string()))
 }
 
-fn submit(storage: &Storage, copy_write: &Arc<CopyWrite>, piece: &Piece, index: usize, device: DeviceId) {
-    let write_state = Arc::clone(copy_write);
-    storage.devices.debit(device, piece_space(piece));
-    match storage.devices.get(device) {
-        Ok(opened) => opened.writer.submit(WriteJob::Put {
-            header: piece.header,
-            payload: piece.payload.clone(),
-            done: Box::new(move |result| write_state.complete_piece(index, device, result)),
-        }),
-        Err(error) => write_state.complete_piece(index, device, Err(error)),
+fn submit(
+    storage: &Storage,
+    admitted: &AdmittedChunk,
+    device: DeviceId,
+    jobs: Vec<WriteJob>,
+    chunk: Option<UploadChunk>,
+) {
+    match (storage.devices.get(device), &admitted.arrival) {
+        (Ok(opened), Some(arrival)) => arrival.submit(&opened, jobs),
+        (Ok(opened), None) => {
+            opened.monitor.time_share.record_client();
+            opened.writer.submit_all(jobs, chunk);
+        }
+        (Err(error), _) => jobs.into_iter().for_each(|job| reject(job, &error)),
     }
 }
 
-/// Chooses a device for each piece to be written. A device that failed for this copy is not tried again, and
+/// Returns the devices for the pieces, best first. A device that failed for this copy is not tried again, and
 /// devices that have none of its pieces yet are preferred.
 fn choose_devices(
     storage: &Storage,
@@ -155,7 +179,7 @@ fn choose_devices(
     todo: &[usize],
     receipt: &Receipt,
     failed: &[PieceFailure],
-) -> Result<Vec<(usize, DeviceId)>, ()> {
+) -> Vec<DeviceId> {
     let excluded: Vec<DeviceId> = failed.iter().map(|failure| failure.device).collect();
     let largest = todo
         .iter()
@@ -169,15 +193,7 @@ fn choose_devices(
         .collect();
     let (fresh, used): (Vec<DeviceId>, Vec<DeviceId>) =
         usable.into_iter().partition(|device| !taken.contains(device));
-    let order: Vec<DeviceId> = fresh.into_iter().chain(used).collect();
-    if order.is_empty() {
-        return Err(());
-    }
-    Ok(todo
-        .iter()
-        .enumerate()
-        .map(|(turn, piece)| (*piece, order[turn % order.len()]))
-        .collect())
+    fresh.into_iter().chain(used).collect()
 }
 
 fn piece_space(piece: &Piece) -> u64 {

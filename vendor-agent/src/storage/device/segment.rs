@@ -40,20 +40,24 @@ pub(super) fn parse_name(name: &str) -> Option<u64> {
     u64::from_str_radix(stem, 16).ok()
 }
 
-/// Creates a segment file and preallocates `bytes`, which may be 0. Everything except its directory entry is
-/// durable afterwards.
+/// Creates a segment file and preallocates `bytes`, which may be 0. Nothing is synced, because the
+/// first sync of its records also makes the allocation durable.
 ///
 /// The file's blocks are newly allocated. Overwriting old blocks would sync faster, but emptied segments are
 /// full of holes, and filling a new one in advance would write everything twice.
-pub(super) fn create(path: &Path, bytes: u64, reclaim: Reclaim) -> io::Result<WritableSegment> {
+pub(super) fn create(
+    path: &Path,
+    bytes: u64,
+    reclaim: Reclaim,
+    among_holes: bool,
+) -> io::Result<WritableSegment> {
     let file = File::options()
         .read(true)
         .write(true)
         .create_new(true)
         .open(path)?;
     let created = reclaim
-        .preallocate(&file, bytes)
-        .and_then(|()| file.sync_all())
+        .preallocate(&file, bytes, among_holes)
         .and_then(|()| direct::open(path));
     match created {
         Ok(direct) => Ok(WritableSegment {
@@ -267,15 +271,18 @@ pub(super) struct FileSource<'a> {
     pub(super) device: DeviceId,
     pub(super) segment: u64,
     pub(super) file: &'a File,
-    /// Reads that start at or after this offset return nothing.
+    /// Nothing is read at or after this offset.
     pub(super) end: u64,
 }
 
 impl Source for FileSource<'_> {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<usize, DeviceError> {
         let mut read = 0;
-        while offset < self.end && read < buffer.len() {
-            match self.file.read_at(&mut buffer[read..], offset + read as u64) {
+        let wanted = usize::try_from(self.end.saturating_sub(offset))
+            .unwrap_or(usize::MAX)
+            .min(buffer.len());
+        while read < wanted {
+            match self.file.read_at(&mut buffer[read..wanted], offset + read as u64) {
                 Ok(0) => break,
                 Ok(bytes) => read += bytes,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}

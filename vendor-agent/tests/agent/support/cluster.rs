@@ -284,8 +284,8 @@ impl Cluster {
         let mut config = Config::new(self.dir.join(name), name.to_owned(), vec![device]);
         config.listen = "127.0.0.1:0".to_owned();
         config.admin_listen = "127.0.0.1:0".to_owned();
-        config.scrub_rate = 0;
-        config.urgent_scrub_rate = 0;
+        config.scrub_rate = Some(0);
+        config.urgent_scrub_rate = Some(0);
         config.lost_after_s = 0;
         config
     }
@@ -419,6 +419,7 @@ pub fn header_with_route(copy: CopyId, plaintext_bytes: u64, vendors: &[VendorId
         pieces: 1,
         plaintext_bytes,
         request_id: 1,
+        sequence: None,
     }
 }
 

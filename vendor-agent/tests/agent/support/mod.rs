@@ -352,6 +352,7 @@ impl MetadClient for FakeMetad {
                 rebuild: state.rebuild.clone(),
                 lost_chunks: state.lost_chunks,
                 compare_delay_ms: 0,
+                moves: Default::default(),
                 backup: state.backup.clone(),
                 witness: state.witness.clone(),
             })
@@ -470,8 +471,8 @@ pub fn config(data: &Path, devices: usize) -> Config {
         })
         .collect();
     let mut config = Config::new(data.join("agent"), "test".to_owned(), devices);
-    config.scrub_rate = 0;
-    config.urgent_scrub_rate = 0;
+    config.scrub_rate = Some(0);
+    config.urgent_scrub_rate = Some(0);
     config.lost_after_s = 0;
     config
 }
@@ -616,6 +617,7 @@ pub fn header(vendor: VendorId, copy: CopyId, plaintext_bytes: u64, pieces: u32)
         pieces,
         plaintext_bytes,
         request_id: 1,
+        sequence: None,
     }
 }
 

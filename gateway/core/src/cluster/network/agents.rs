@@ -8,7 +8,7 @@
 use super::vendor_port::PortState;
 use super::{CHANNEL_CALLS, CHANNEL_READS, CHANNEL_WRITES, probing, put};
 use crate::cluster::agent_client::{
-    AgentClient, ChunkStream, PathMeasurement, ReportStream, StoredStream, VendorLookup,
+    AgentClient, ChunkStream, PathMeasurement, PlainStream, ReportStream, StoredStream, VendorLookup,
 };
 use crate::cluster::local_fats::{LocalCopies, LocalCopy, LocalFatError, LocalFats};
 use crate::environment::{Clock, Randomness};
@@ -27,10 +27,12 @@ use ullage_model::codec;
 use ullage_model::ids::{CopyId, DeviceId, VendorId};
 use ullage_model::limits::{COPIES_PER_BATCH, FRAME_BYTES, FRAME_TAG_BYTES};
 use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, ListCopiesReply, ListCopiesRequest, ReadRequest};
+use ullage_protocol::frames::CopyKey;
 use ullage_protocol::metad::{EmptyMessage, VendorInfo};
 use ullage_protocol::probe::ProbeCookie;
 use ullage_protocol::proof::{ProveReply, ProveRequest};
 use ullage_protocol::routes;
+use ullage_transport::api::sequence_header;
 use ullage_transport::client::{CallError, Client, IncomingBody, Target};
 use ullage_transport::identity::{Expect, Identity};
 use ullage_transport::network::Network;
@@ -145,7 +147,8 @@ impl AgentClient for NetworkAgents {
         let target = self.known_target(to, CHANNEL_WRITES);
         let client = self.client.clone();
         async move {
-            let headers = headers(header.request_id);
+            let mut headers = headers(header.request_id);
+            headers.extend(sequence_header(header.sequence));
             let target = target?;
             let body = put::body(&header, client.level(&target), parts);
             let response = client.open(&target, routes::CHUNK_PUT, headers, body).await;
@@ -175,6 +178,10 @@ impl AgentClient for NetworkAgents {
             Ok(stored_stream(response, max_bytes))
         }
         .boxed()
+    }
+
+    fn read_plain(&self, to: VendorId, request: &ReadRequest, key: CopyKey) -> Option<PlainStream> {
+        self.local(to)?.read_plain(to, request, key)
     }
 
     fn prove(

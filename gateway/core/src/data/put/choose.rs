@@ -225,6 +225,18 @@ pub async fn place(
     }
 }
 
+/// Like [`place`] for a single copy, but only from the leases that exist.
+pub(super) fn place_now(
+    engine: &Engine,
+    plan: &Plan,
+    plaintext_bytes: u64,
+    needed: CopiesNeeded<'_>,
+) -> Option<Placement> {
+    let space = max_disk_space(plaintext_bytes, plan.class.pieces);
+    let (mut placements, _) = try_place(engine, plan, space, needed, Leases::Final)?;
+    placements.pop()
+}
+
 /// Whether the next lease should be requested now. That is the case if little space is left in total, or if
 /// the vendors with space for two more copies are too few or in too few zones.
 fn runs_low(plan: &Plan, space: u64) -> bool {

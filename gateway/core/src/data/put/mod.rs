@@ -32,7 +32,7 @@ use crate::error::Error;
 use crate::kek::ObjectKey;
 use crate::limits::{
     BODY_BYTES_PER_S_MIN, BODY_IDLE_TIMEOUT, BODY_IDLE_TIMEOUT_UNDER_PRESSURE, CHUNKS_IN_FLIGHT,
-    PRESSURE_POLL_INTERVAL, SLICE_AGE_MAX, STALE_SETTINGS_RETRIES,
+    CHUNKS_PER_SYNC, PRESSURE_POLL_INTERVAL, SLICE_AGE_MAX, STALE_SETTINGS_RETRIES,
 };
 use crate::memory::{Budget, MemoryPermit};
 use crate::tenant;
@@ -50,6 +50,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use ullage_model::limits::CHUNKS_PER_SLICE;
 use ullage_model::rejection::Rejection;
+use ullage_protocol::sequence::{Sequence, WaitFor};
 use validate::ValidatedChunk;
 
 /// The caller's side of a PUT. It supplies the body, and decides how the body is finalized.
@@ -229,18 +230,17 @@ async fn put_multi_chunk<U: Upload>(
         return Err(Error::UnexpectedResponse("the read of a body's first chunk").into());
     };
     let mut multi = MultiChunkUpload::new(engine, &plan);
-    multi.start(&plan, chunk, Memory::Own);
+    let mut full = Some(chunk);
     loop {
-        if chunker.needs_buffer() {
-            let memory = multi.memory(&mut plan).await?;
+        if let Some(chunk) = full.take() {
+            let memory = multi.start_and_continue(&mut plan, chunk).await?;
             let bytes = plan.next_chunk_bytes(plan.class.chunk_bytes, chunker.total());
             chunker.fill(engine.pool.take(Plan::capacity(bytes), memory.permit(&plan)));
             multi.filling = Some(memory);
             multi.timer = BodyTimer::of::<U>(bytes);
         }
-        if let Some(chunk) = chunker.push(&mut data).map_err(Error::from)? {
-            let memory = multi.filling.take().unwrap_or(Memory::Own);
-            multi.start(&plan, chunk, memory);
+        full = chunker.push(&mut data).map_err(Error::from)?;
+        if full.is_some() {
             continue;
         }
         plan.check_length(chunker.total())?;
@@ -252,8 +252,7 @@ async fn put_multi_chunk<U: Upload>(
     }
     plan.check_final_length(chunker.total())?;
     if let Some(chunk) = chunker.finish().map_err(Error::from)? {
-        let memory = multi.filling.take().unwrap_or(Memory::Own);
-        multi.start(&plan, chunk, memory);
+        multi.start(&plan, chunk, WaitFor::Earlier);
     }
     multi.wait_for_all().await?;
     let finish = upload.finish(false).await.map_err(PutError::Rejected)?;
@@ -308,19 +307,44 @@ impl<'a> MultiChunkUpload<'a> {
             stored: BTreeMap::new(),
             oldest: None,
             committed: 0,
-            own_memory_free: true,
+            own_memory_free: false,
             filling: None,
             timer: BodyTimer::begin(0),
             abandon: AbandonOnDrop::new(&plan.session, plan.blob),
         }
     }
 
-    fn start(&mut self, plan: &Plan, chunk: SealedChunk, memory: Memory) {
-        self.own_memory_free &= !matches!(memory, Memory::Own);
+    /// Starts sending a chunk that is not the last, and returns the memory for the next one.
+    async fn start_and_continue(&mut self, plan: &mut Plan, chunk: SealedChunk) -> Result<Memory, Error> {
+        let mut memory = self.try_memory(plan, self.in_flight.len() + 1);
+        // Vendors must not wait for a chunk that needs this one's memory, or delay memory that other uploads need.
+        let may_wait = memory.is_some()
+            && !self.engine.upload_memory.is_scarce()
+            && !(chunk.index as usize + 1).is_multiple_of(CHUNKS_PER_SYNC);
+        self.start(
+            plan,
+            chunk,
+            if may_wait { WaitFor::Next } else { WaitFor::Earlier },
+        );
+        loop {
+            if let Some(memory) = memory {
+                return Ok(memory);
+            }
+            if let Some(finished) = self.in_flight.next().await {
+                self.chunk_finished(finished)?;
+            }
+            self.commit_due_slice(plan).await?;
+            memory = self.try_memory(plan, self.in_flight.len());
+        }
+    }
+
+    fn start(&mut self, plan: &Plan, chunk: SealedChunk, wait_for: WaitFor) {
+        let memory = self.filling.take().unwrap_or(Memory::Own);
         let engine = self.engine;
-        let plan = plan.clone();
+        let index = chunk.index;
+        let mut plan = plan.clone();
+        plan.sequence = (plan.request_id != 0).then_some(Sequence { index, wait_for });
         self.in_flight.push(Box::pin(async move {
-            let index = chunk.index;
             let stored = send::send(engine, &plan, &chunk).await;
             (index, memory, stored)
         }));
@@ -333,34 +357,22 @@ impl<'a> MultiChunkUpload<'a> {
         Ok(())
     }
 
-    /// Returns memory for the next chunk. Uses the body's own memory if it is free, and otherwise borrows
-    /// some or waits for chunks in flight to finish.
-    async fn memory(&mut self, plan: &mut Plan) -> Result<Memory, Error> {
-        loop {
-            if self.own_memory_free {
-                self.own_memory_free = false;
-                return Ok(Memory::Own);
-            }
-            if self.in_flight.len() < CHUNKS_IN_FLIGHT
-                && let Some(borrowed) = self.borrow(plan.class.chunk_bytes + plan.parity_bytes)
-            {
-                return Ok(Memory::Borrowed(Arc::new(borrowed)));
-            }
-            if let Some(finished) = self.in_flight.next().await {
-                self.chunk_finished(finished)?;
-            }
-            self.commit_due_slice(plan).await?;
+    /// Returns memory for one more chunk beside those `in_flight`: the body's own if it is free, or else borrowed.
+    /// While chunks queue for slow vendors it would be held for long, so half of the budget then stays free for new
+    /// uploads.
+    fn try_memory(&mut self, plan: &Plan, in_flight: usize) -> Option<Memory> {
+        if std::mem::take(&mut self.own_memory_free) {
+            return Some(Memory::Own);
         }
-    }
-
-    /// Memory for one more chunk in flight. While chunks queue for slow vendors it would be held for long, so
-    /// half of the budget then stays free for new uploads.
-    fn borrow(&self, bytes: u64) -> Option<MemoryPermit> {
-        if self.engine.context.metrics.transfers_queued.get() > 0 {
-            self.engine.upload_memory.try_borrow(bytes)
-        } else {
-            self.engine.upload_memory.try_reserve(bytes)
-        }
+        let budget = &self.engine.upload_memory;
+        let bytes = plan.class.chunk_bytes + plan.parity_bytes;
+        let borrowed = match self.engine.context.metrics.transfers_queued.get() > 0 {
+            true if in_flight < CHUNKS_IN_FLIGHT => budget.try_borrow(bytes),
+            false if in_flight < CHUNKS_IN_FLIGHT => budget.try_reserve(bytes),
+            false if in_flight < CHUNKS_IN_FLIGHT + CHUNKS_PER_SYNC => budget.try_borrow(bytes),
+            _ => None,
+        };
+        borrowed.map(|permit| Memory::Borrowed(Arc::new(permit)))
     }
 
     /// Waits for the body's next bytes, and meanwhile collects finished chunks and commits the slices that

@@ -16,6 +16,7 @@ use ullage_model::ids::{BlobId, KekId};
 use ullage_model::namespace::rows::WrappedKey;
 use ullage_model::rejection::{Rejection, ReservationProblem};
 use ullage_model::units::stored_bytes;
+use ullage_protocol::sequence::Sequence;
 
 /// The parameters of a write that are known before its first byte.
 #[derive(Clone, Debug)]
@@ -26,7 +27,7 @@ pub struct PutRequest {
     pub bytes: Option<u64>,
     /// The reservation to take space from, if any.
     pub reserved: Option<ReservationUse>,
-    /// For tracing only.
+    /// Identifies the upload in traces, and to vendors.
     pub request_id: u64,
 }
 
@@ -57,8 +58,9 @@ pub struct Plan {
     data_key: WrappedKey,
     /// The largest plaintext size that is stored inline; 0 disables inlining.
     pub inline_bytes: u64,
-    /// For tracing only.
     pub request_id: u64,
+    /// The position of the chunk that is being sent, if the body has several.
+    pub sequence: Option<Sequence>,
     /// The declared plaintext size.
     pub announced: Option<u64>,
     /// The part of each chunk's memory that is reserved for its parity.
@@ -107,6 +109,7 @@ impl Plan {
             key,
             inline_bytes,
             request_id: request.request_id,
+            sequence: None,
             announced: request.bytes,
             parity_bytes,
             permit,
@@ -143,6 +146,7 @@ impl Plan {
             data_key: no_key,
             inline_bytes: 0,
             request_id: 0,
+            sequence: None,
             announced: None,
             parity_bytes,
             session,

@@ -4,7 +4,8 @@
 //! A copy that gets no valid receipt is sent to the next best vendor, up to `RESENDS_PER_CHUNK` times. A copy
 //! that was lost between two vendors of a chain is first resent directly under the same copy ID, which is
 //! safe because a vendor that already has it returns the same receipt. If the replacements fail too, the
-//! whole chunk is sent again under a new chunk ID, without chains, up to `CHUNK_RESTARTS` times.
+//! whole chunk is sent again under a new chunk ID, without chains, up to `CHUNK_RESTARTS` times. A copy whose
+//! vendor has stopped responding is sent to a spare vendor even before it fails (`send/race.rs`).
 //!
 //! A chunk can be stored with fewer copies than its class requires, but never with fewer than the write
 //! quorum. Once the quorum is stored, slow copies get only a grace period (`grace.rs`). A copy that cannot be
@@ -19,6 +20,7 @@
 
 pub mod complete;
 mod failures;
+mod race;
 
 use crate::cluster::flow::Permit;
 use crate::cluster::leases::Placement;
@@ -31,7 +33,7 @@ use crate::data::put::grace::{Grace, is_quorum};
 use crate::data::put::layout::{self, EncodedChunk};
 use crate::data::put::plan::Plan;
 use crate::data::put::selection_record::SelectionInput;
-use crate::data::put::transfer::{Event, Events, Payload, WriteTransfer};
+use crate::data::put::transfer::{Event, Events, Payload, WriteTransfer, has_headroom};
 use crate::data::put::validate::{ValidatedChunk, ValidatedCopy, validate};
 use crate::data::put::{machines, zones};
 use crate::error::Error;
@@ -47,6 +49,7 @@ use ullage_model::ids::{ChunkId, CopyId, VendorId};
 use ullage_model::rejection::{Rejection, ReservationProblem};
 use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, Hop, HopReport, SignedReceipts};
 use ullage_protocol::receipt_verifier::{ReceiptFault, SentCopy};
+use ullage_protocol::sequence::Sequence;
 
 /// Stores all copies of `chunk`, or at least its write quorum if vendors are offline or slow.
 ///
@@ -91,6 +94,7 @@ async fn send_as_planned(engine: &Engine, plan: &Plan, chunk: &SealedChunk) -> R
         // Shards differ from each other, so they cannot be sent along a chain.
         let direct = restarts > 0 || shards > 0;
         let mut sender = ChunkSender::new(engine, plan, &encoded, placed.chunk);
+        sender.is_last_attempt = restarts == CHUNK_RESTARTS;
         let error = match sender.run(placed, direct).await {
             Ok(validated) => return Ok(validated),
             Err(error) => error,
@@ -144,6 +148,9 @@ struct ChunkSender<'a> {
     last_fault: String,
     /// The width of the next attempt, if this stripe would not survive the loss of a zone or machine.
     narrow_to: Option<u32>,
+    race: Option<race::Race>,
+    races_started: usize,
+    is_last_attempt: bool,
 }
 
 /// A copy that has no receipt yet.
@@ -179,6 +186,9 @@ impl<'a> ChunkSender<'a> {
             ranking: Ranking::default(),
             last_fault: String::new(),
             narrow_to: None,
+            race: None,
+            races_started: 0,
+            is_last_attempt: false,
         }
     }
 
@@ -207,8 +217,16 @@ impl<'a> ChunkSender<'a> {
                 Err(_) => self.fail_overdue(),
             }
             self.abandon_slow_copies(began);
-            self.transfers
-                .retain(|transfer| self.pending.iter().any(|it| it.transfer == transfer.number));
+            self.update_race();
+            let raced = self.race.as_ref().map(|race| &race.original);
+            self.transfers.retain(|transfer| {
+                self.pending
+                    .iter()
+                    .chain(raced)
+                    .any(|it| it.transfer == transfer.number)
+            });
+            self.events
+                .extend(self.transfers.iter_mut().filter_map(WriteTransfer::ping_if_due));
             self.replace_missing().await?;
         }
         if self.copies < self.plan.class.copies as usize {
@@ -280,13 +298,13 @@ impl<'a> ChunkSender<'a> {
         vendors
     }
 
-    /// Returns the time until the next transfer is overdue or a grace period ends.
+    /// Returns the time until the next transfer is overdue, a ping is due or a grace period ends.
     fn next_timeout(&self) -> Option<Duration> {
         let now = self.now();
         let due = self
             .transfers
             .iter()
-            .filter_map(|transfer| transfer.deadline(now));
+            .flat_map(|transfer| transfer.deadline(now).into_iter().chain(transfer.ping_at()));
         let grace_ends = self
             .pending
             .iter()
@@ -349,14 +367,20 @@ impl<'a> ChunkSender<'a> {
 
     /// Sends the chunk along `placements`, as soon as the first vendor's link has capacity.
     fn start_transfer(&mut self, placements: Vec<Placement>) {
+        self.start_shard_transfer(placements, self.next_shard());
+    }
+
+    fn start_shard_transfer(&mut self, placements: Vec<Placement>, shard: Option<u8>) {
         let number = self.transfers_started;
         self.transfers_started += 1;
         let route: Vec<VendorId> = placements.iter().map(|it| it.vendor).collect();
-        let shard = self.next_shard();
         let bytes = self.chunk.stored(shard).len() as u64;
         let Some(mut transfer) = WriteTransfer::new(&self.engine.context, number, &route, bytes) else {
             return;
         };
+        if self.is_last_attempt {
+            transfer.allow_spin_up();
+        }
         let now = self.now();
         for placement in placements {
             if !self.tried.contains(&placement.vendor) {
@@ -422,6 +446,8 @@ impl<'a> ChunkSender<'a> {
                 .any(|info| info.row.characteristics.disk().is_some())
         });
         let contents = self.row.contents_of(shard);
+        // A vendor may wait for the upload's other chunks only if they will reach it, and soon.
+        let may_wait = self.ranking.chosen.len() <= self.copies && has_headroom(&permit.load());
         let header = ChunkHeader {
             owner: self.plan.session.id,
             chunk: contents.chunk,
@@ -429,6 +455,10 @@ impl<'a> ChunkSender<'a> {
             pieces: self.plan.class.pieces,
             plaintext_bytes: contents.plaintext_bytes,
             request_id: self.plan.request_id,
+            sequence: match may_wait {
+                true => self.plan.sequence,
+                false => self.plan.sequence.map(Sequence::without_waiting),
+            },
         };
         self.events
             .push(transfer.send(permit, header, payload, contents.digest));
@@ -456,12 +486,14 @@ impl<'a> ChunkSender<'a> {
                 self.refresh_access_tokens(transfer);
                 self.send_transfer(transfer, permit);
             }
+            Event::Pinged(transfer, unresponsive) => self.pinged(transfer, unresponsive),
             Event::Refused(transfer, refusal) => self.fail_transfer(transfer, &refusal),
             Event::Ended(transfer) => self.fail_transfer(transfer, &ChunkRejection::Cut),
         }
     }
 
     fn handle_receipt(&mut self, vendor: VendorId, receipts: &SignedReceipts) {
+        self.cancel_spare_of(vendor);
         // Ignore a receipt from a vendor whose copy was already aborted, or that was never sent one.
         let Some(at) = self.position(vendor) else { return };
         let view = self.plan.session.view();

@@ -14,7 +14,7 @@ use crate::cluster::flow::{Load, Permit, RATE_MIN};
 use crate::cluster::paths::Direction;
 use crate::cluster::session::GatewayContext;
 use crate::data::put::chain::is_near;
-use crate::limits::FRAMES_PER_MESSAGE;
+use crate::limits::{FRAMES_PER_MESSAGE, WRITE_PING_INTERVAL};
 use crate::memory::Budget;
 use bytes::Bytes;
 use futures::stream::{self, AbortHandle, BoxStream};
@@ -47,6 +47,19 @@ const DISTANT_ALLOWANCE: Duration = Duration::from_millis(500);
 /// A link of a chain is slow if its receiver lags behind its sender by this long, and by as long as the
 /// sender took.
 const LAG_MIN: Duration = Duration::from_secs(2);
+/// The disks of a vendor that has been unused for this long may be asleep.
+const MAY_SLEEP_AFTER: Duration = Duration::from_secs(30);
+/// Together with the timeouts of a chunk's attempts, this gives a disk 30 s to spin up.
+const SPIN_UP_ALLOWANCE: Duration = Duration::from_secs(15);
+/// A hop that is still receiving reports its progress well within this time.
+const PROGRESS_EXPECTED_WITHIN: Duration = Duration::from_secs(2);
+/// On a link below this rate, in bytes per second, the link and not the disk limits an upload.
+const DISK_BOUND_RATE_MIN: u64 = 12_500_000;
+
+/// Whether a link can afford a vendor's delaying a receipt, during which the chunk counts as in flight.
+pub(super) fn has_headroom(load: &Load) -> bool {
+    load.has_capacity() && load.rate >= Some(DISK_BOUND_RATE_MIN)
+}
 
 /// An event of the transfer with the given number.
 pub(super) enum Event {
@@ -56,6 +69,8 @@ pub(super) enum Event {
     Report(usize, HopReport),
     /// The first hop rejected the chunk before accepting any of it.
     Refused(usize, ChunkRejection),
+    /// The hops were pinged, and this is the first that did not respond, if any.
+    Pinged(usize, Option<VendorId>),
     /// No more reports will arrive.
     Ended(usize),
 }
@@ -101,6 +116,7 @@ pub(super) struct WriteTransfer {
     /// The extra time allowed for the first vendor's distance. It is looked up only when the transfer seems
     /// overdue.
     allowance: Duration,
+    ping_at: Option<MonotonicTime>,
     abort: Option<AbortHandle>,
 }
 
@@ -146,8 +162,17 @@ impl WriteTransfer {
             accepted_at: Arc::default(),
             stall_timeout,
             allowance: Duration::ZERO,
+            ping_at: Some(context.clock.monotonic() + WRITE_PING_INTERVAL),
             abort: None,
         })
+    }
+
+    /// Extends the stall timeout if the first vendor's disks may have been asleep.
+    pub(super) fn allow_spin_up(&mut self) {
+        let used_at = self.context.paths.last_direct_transfer(self.first);
+        if used_at.is_none_or(|at| self.now().since(at) >= MAY_SLEEP_AFTER) {
+            self.stall_timeout += SPIN_UP_ALLOWANCE;
+        }
     }
 
     /// Takes capacity on the first vendor's link, if there is any.
@@ -194,6 +219,61 @@ impl WriteTransfer {
         let (events, abort) = stream::abortable(events);
         self.abort = Some(abort);
         events.boxed()
+    }
+
+    /// Returns when the hops are next pinged, or `None` during a ping.
+    pub(super) fn ping_at(&self) -> Option<MonotonicTime> {
+        self.ping_at
+    }
+
+    pub(super) fn schedule_ping(&mut self) {
+        self.ping_at = Some(self.now() + WRITE_PING_INTERVAL);
+    }
+
+    /// Pings the hops on which the transfer depends. A distant or slow link can delay a ping by seconds, so its
+    /// vendor is left to the stall timeout.
+    pub(super) fn ping_if_due(&mut self) -> Option<Events> {
+        let now = self.now();
+        self.ping_at.take_if(|at| *at <= now)?;
+        let context = Arc::clone(&self.context);
+        let number = self.number;
+        let last = match self.is_queued() {
+            true => 0,
+            false => self
+                .hops
+                .iter()
+                .rposition(|hop| matches!(hop.outcome, HopOutcome::Pending))?,
+        };
+        let mut vendors: Vec<VendorId> = self.hops[..=last].iter().map(|hop| hop.vendor).collect();
+        vendors.retain(|vendor| is_near(&context, *vendor) && !context.agents.is_local(*vendor));
+        let pinged = async move {
+            for vendor in vendors {
+                if !context
+                    .paths
+                    .responds(vendor, &*context.agents, &*context.clock)
+                    .await
+                {
+                    return Event::Pinged(number, Some(vendor));
+                }
+            }
+            Event::Pinged(number, None)
+        };
+        Some(stream::once(pinged).boxed())
+    }
+
+    /// Whether bytes are reaching `vendor`, in which case a ping may merely be queued behind them.
+    pub(super) fn is_moving(&self, vendor: VendorId) -> bool {
+        if self.is_queued() {
+            return self.context.flows.load(vendor, Direction::Write).stalled_for < WRITE_PING_INTERVAL;
+        }
+        self.receiving_at(vendor)
+            .is_some_and(|at| self.now().since(at) < PROGRESS_EXPECTED_WITHIN)
+    }
+
+    /// Returns the hops that get the chunk through `vendor`.
+    pub(super) fn hops_behind(&self, vendor: VendorId) -> Vec<VendorId> {
+        let route = self.hops.iter().map(|hop| hop.vendor);
+        route.skip_while(|hop| *hop != vendor).skip(1).collect()
     }
 
     /// Whether it still waits for capacity.

@@ -8,7 +8,7 @@
 //! | `ullage-device` | marker: format, device id, and the public key of the vendor that owns it; written and synced once |
 //! | `ullage-device-copy` | a copy of the marker, from which a damaged marker is restored |
 //! | `ullage-reserve` | zeros; becomes a segment for tombstones when the file system is full |
-//! | `segments/<16 hex digits>.seg` | the segment with that id, a sequence of [`super::record`]s |
+//! | `segments/<16 hex digits>.seg` | the segment with that id, a sequence of [`super::record`]s and then its summary |
 //! | `tails/<16 hex digits>.tail` | the unreadable end of that segment, which was truncated at startup |
 //! | `backup/` | backups of the metadata: see [`super::backup_files`] |
 //! | `segments/*.tmp` | a preallocated segment whose predecessor is not sealed yet; removed at startup |
@@ -23,6 +23,8 @@ mod checks;
 mod fault;
 mod reserve;
 mod roll;
+mod summaries;
+mod table;
 mod tails;
 mod wipe;
 
@@ -31,10 +33,12 @@ use super::direct::StagingBuffer;
 use super::file_system::{FileSystem, is_out_of_space};
 use super::owner_space::{OwnerGuard, OwnerSpace};
 use super::probe::BlockDevice;
+use super::read_ahead::ReadAhead;
 use super::reclaim::Reclaim;
 use super::record::{HEADER_BYTES, Record, RecordBody, is_aligned, record_span};
 use super::scan::{PayloadCheck, ScanSummary, ScannedRecord, walk};
 use super::segment::{self, Batch, FileSource};
+use super::summary::trailer_start;
 use super::write_rate::WriteRate;
 use super::{Device, DurableBatch, Fault, Location, Position, SegmentInfo, Space, Wait, WritePurpose};
 use crate::error::{AgentError, DeviceError};
@@ -48,17 +52,18 @@ use roll::ActiveSegment;
 use rustix::fs::StatVfsMountFlags;
 use rustix::io::{Errno, ReadWriteFlags};
 use rustix::process::{Resource, getrlimit};
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::fs::File;
+use std::collections::{BTreeSet, HashMap};
+use std::fs::{DirEntry, File, Metadata};
 use std::io::{self, IoSliceMut};
-use std::ops::Range;
-use std::os::unix::fs::MetadataExt;
+use std::ops::{Range, RangeInclusive};
+use std::os::unix::fs::{DirEntryExt as _, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
+use table::{SegmentSize, SegmentTable};
 use ullage_model::ids::{CopyId, DeviceId};
-use ullage_model::limits::SEGMENT_BYTES;
+use ullage_model::limits::{BLOCK_BYTES, SEGMENT_BYTES};
 use ullage_transport::fsync;
 
 /// The maximum number of files kept open for reading, per device.
@@ -123,22 +128,12 @@ pub struct DirectoryDevice {
     /// The time and the error of the last shortage of file descriptors or memory.
     shortage: Mutex<Option<(Instant, String)>>,
     block_device: Option<BlockDevice>,
+    is_solid_state: bool,
+    read_ahead: ReadAhead,
     last_marker_read: LastCheck,
     last_trial_write: LastCheck,
     backups: Mutex<BackupDirectory>,
     backup_bytes: AtomicU64,
-}
-
-#[derive(Default)]
-struct SegmentTable {
-    /// The bytes that each segment occupies. The active segment counts with its full preallocated size.
-    allocated: BTreeMap<u64, u64>,
-    /// The length of each segment file when the device was opened.
-    initial_lengths: BTreeMap<u64, u64>,
-    active: Option<u64>,
-    next: u64,
-    /// The newest segment at startup, whose tail may not have been synced.
-    unsynced: Option<u64>,
 }
 
 impl DirectoryDevice {
@@ -188,6 +183,7 @@ impl DirectoryDevice {
             .transpose()
             .map_err(AgentError::file("open", &marker))?;
         let metadata = std::fs::metadata(&marker).map_err(AgentError::file("stat", &marker))?;
+        let block_device = BlockDevice::of(metadata.dev());
         let device = Self {
             id,
             file_system,
@@ -204,7 +200,9 @@ impl DirectoryDevice {
             files: Mutex::default(),
             fault: Mutex::default(),
             shortage: Mutex::default(),
-            block_device: BlockDevice::of(metadata.dev()),
+            is_solid_state: block_device.as_ref().is_some_and(BlockDevice::is_solid_state),
+            block_device,
+            read_ahead: ReadAhead::of(metadata.dev()),
             last_marker_read: LastCheck::default(),
             last_trial_write: LastCheck::default(),
             backups: Mutex::new(BackupDirectory::of(path)),
@@ -230,32 +228,52 @@ impl DirectoryDevice {
 
     fn load(&self) -> Result<(), AgentError> {
         let mut table = self.table.lock();
-        let entries =
-            std::fs::read_dir(&self.segments_path).map_err(AgentError::file("list", &self.segments_path))?;
+        let entries: io::Result<Vec<DirEntry>> =
+            std::fs::read_dir(&self.segments_path).and_then(Iterator::collect);
+        let mut entries = entries.map_err(AgentError::file("list", &self.segments_path))?;
+        // In the order of the listing, every `stat` could cost a seek.
+        entries.sort_by_key(DirEntry::ino);
         for entry in entries {
-            let path = entry
-                .map_err(AgentError::file("list", &self.segments_path))?
-                .path();
+            let path = entry.path();
             let name = path
                 .file_name()
                 .and_then(|name| name.to_str())
                 .unwrap_or_default();
             if let Some(segment) = segment::parse_name(name) {
                 let metadata = std::fs::metadata(&path).map_err(AgentError::file("stat", &path))?;
-                table.allocated.insert(segment, self.reclaim.allocated(&metadata));
-                table.initial_lengths.insert(segment, metadata.len());
+                table.set_size(segment, self.size_of(&metadata));
+                if trailer_start(metadata.len()).is_none() {
+                    table.request_summary(segment);
+                }
             } else if name.ends_with(".tmp") {
                 std::fs::remove_file(&path).map_err(AgentError::file("remove", &path))?;
             }
         }
-        let newest = table.allocated.last_key_value().map(|(segment, _)| *segment);
+        let newest = table.newest();
         table.next = newest.map_or(1, |newest| newest + 1);
         table.unsynced = newest;
         Ok(())
     }
 
-    fn allocated(&self, file: &File) -> io::Result<u64> {
-        Ok(self.reclaim.allocated(&file.metadata()?))
+    /// A summary is not garbage, so it counts like the other files on the file system.
+    fn size_of(&self, file: &Metadata) -> SegmentSize {
+        let length = trailer_start(file.len()).unwrap_or(file.len());
+        let summary_bytes = (file.len() - length).next_multiple_of(BLOCK_BYTES);
+        let with_summary = self.reclaim.allocated(file);
+        // Only a file without any blocks may count as empty.
+        let allocated = with_summary
+            .saturating_sub(summary_bytes)
+            .max(with_summary.min(BLOCK_BYTES));
+        let holes = if self.is_solid_state {
+            0
+        } else {
+            length.saturating_sub(allocated)
+        };
+        SegmentSize {
+            length,
+            allocated,
+            holes,
+        }
     }
 
     fn cache_file(&self, segment: u64, file: &Arc<File>) {
@@ -287,16 +305,21 @@ impl DirectoryDevice {
         Ok(file)
     }
 
-    fn flush(&self, active: &mut ActiveSegment, batch: Batch) -> Result<(), DeviceError> {
+    fn write_unsynced(&self, active: &mut ActiveSegment, batch: Batch) -> Result<(), DeviceError> {
         let grows = !self.file_system.preallocates;
         match batch.write(&mut active.output, &mut self.staging.lock()) {
-            Ok(()) => {}
-            Err(error) if grows && is_out_of_space(&error) => return Err(self.discard_batch(active)),
-            Err(error) => return Err(self.write_fault("write a segment file", &error)),
+            Ok(()) => Ok(()),
+            Err(error) if grows && is_out_of_space(&error) => Err(self.discard_batch(active)),
+            Err(error) => Err(self.write_fault("write a segment file", &error)),
         }
+    }
+
+    fn flush(&self, active: &mut ActiveSegment, batch: Batch) -> Result<(), DeviceError> {
+        let grows = !self.file_system.preallocates;
+        self.write_unsynced(active, batch)?;
         // Never retry a failed sync: the kernel may have dropped the pages, and would then report success.
         match active.output.file.sync_data() {
-            Ok(()) => Ok(()),
+            Ok(()) => self.sync_name(active),
             Err(error) if grows && is_out_of_space(&error) => Err(self.discard_batch(active)),
             Err(error) => Err(self.io_fault("sync a segment file", &error)),
         }
@@ -353,7 +376,10 @@ impl DirectoryDevice {
         }
         active.at = at;
         if !self.file_system.preallocates {
-            self.table.lock().allocated.insert(active.segment, at);
+            self.table.lock().set_active(active.segment, at);
+        }
+        for (location, record) in locations.iter().zip(records) {
+            self.table.lock().add_recent(*location, record);
         }
         Ok(DurableBatch {
             locations,
@@ -367,15 +393,10 @@ impl DirectoryDevice {
     /// Returns how many bytes of records are missing just before `indexed`, because its segment was truncated or
     /// replaced with an older version.
     fn missing_bytes(&self, indexed: Position) -> Result<u64, DeviceError> {
-        let Some(length) = self.table.lock().initial_lengths.get(&indexed.segment).copied() else {
+        let Some(length) = self.table.lock().size(indexed.segment).map(|size| size.length) else {
             return Ok(0);
         };
-        match self.scan_file(
-            indexed.segment,
-            0..indexed.offset,
-            PayloadCheck::Trusted,
-            &mut |_| Ok(()),
-        ) {
+        match self.list_records(indexed.segment, 0..indexed.offset, &mut |_| Ok(())) {
             Ok(found) => Ok(indexed.offset.saturating_sub(found.end.min(length))),
             // A bad sector must not keep the whole device offline. The scrub finds the copies that it affects.
             Err(DeviceError::Read { .. }) => Ok(indexed.offset),
@@ -429,6 +450,21 @@ impl Device for DirectoryDevice {
         written
     }
 
+    fn prefetch(&self, segment: u64, needed: Range<u64>, likely_end: u64) -> bool {
+        let load = |file: Arc<File>| {
+            let loaded = self.read_ahead.load(&file, needed, likely_end);
+            loaded.unwrap_or_else(|error| {
+                tracing::debug!(device = %self.id, segment, %error, "cannot prefetch a record");
+                false
+            })
+        };
+        !self.file_system.is_remote() && self.file(segment).is_ok_and(load)
+    }
+
+    fn is_spinning(&self) -> bool {
+        self.read_ahead.is_spinning()
+    }
+
     fn read_into(
         &self,
         segment: u64,
@@ -473,13 +509,17 @@ impl Device for DirectoryDevice {
                     Some(Errno::NOSPC | Errno::DQUOT) => self.set_full(),
                     _ => self.io_fault("punch a hole in a segment file", &error),
                 })?;
-            let allocated = self.allocated(&file).ok();
+            let metadata = file
+                .metadata()
+                .map_err(|error| self.read_fault(location.segment, &error))?;
+            let size = self.size_of(&metadata);
             let mut table = self.table.lock();
-            if table.active != Some(location.segment)
-                && let (Some(known), Some(allocated)) =
-                    (table.allocated.get_mut(&location.segment), allocated)
-            {
-                *known = allocated;
+            // The segment may have been sealed or removed since the query.
+            let is_current = table
+                .size(location.segment)
+                .is_some_and(|known| size.allocated < known.allocated);
+            if is_current && table.active != Some(location.segment) {
+                table.set_size(location.segment, size);
             }
             released += bytes;
         }
@@ -487,10 +527,11 @@ impl Device for DirectoryDevice {
     }
 
     fn wipe(&self, segment: u64, copies: &BTreeSet<CopyId>) -> Result<(), DeviceError> {
-        if self.file_system.punches || !self.has_segment(segment) {
+        let only_compaction_erases = self.file_system.punches && self.reclaim == Reclaim::RewriteSegments;
+        if only_compaction_erases || !self.has_segment(segment) {
             return Ok(());
         }
-        self.overwrite(segment, copies)
+        self.erase(segment, copies)
     }
 
     fn scan(
@@ -504,31 +545,26 @@ impl Device for DirectoryDevice {
             // The newest segments may have been removed, but their ids must not be reused. Records in a
             // reused id would come before the position up to which the index is complete.
             table.next = table.next.max(from.segment.saturating_add(1));
-            let segments: Vec<u64> = table.allocated.range(from.segment..).map(|(id, _)| *id).collect();
-            (segments, table.unsynced)
+            (table.list(from.segment..=u64::MAX), table.unsynced)
         };
         let mut summary = ScanSummary {
             damaged_bytes: self.missing_bytes(from)?,
             ..ScanSummary::default()
         };
-        for segment in segments {
+        for SegmentInfo { segment, .. } in segments {
             let start = if segment == from.segment { from.offset } else { 0 };
-            let payloads = if unsynced == Some(segment) {
-                let file = self.file(segment)?;
-                segment::drop_cached(&file).map_err(|error| self.io_fault("sync a segment file", &error))?;
-                PayloadCheck::Verified
-            } else {
-                PayloadCheck::Trusted
-            };
-            let found = self.scan_file(segment, start..u64::MAX, payloads, each)?;
-            if unsynced == Some(segment) {
-                // The records that were found may be only in the page cache. Seal the segment, because they
-                // count as durable from now on.
-                let file = self.file(segment)?;
-                self.keep_tail(segment, &file, found.end);
-                self.seal(segment, &file, found.end)?;
-                self.table.lock().unsynced = None;
+            if unsynced != Some(segment) {
+                summary.add(self.list_records(segment, start..u64::MAX, each)?);
+                continue;
             }
+            let file = self.file(segment)?;
+            segment::drop_cached(&file).map_err(|error| self.io_fault("sync a segment file", &error))?;
+            let found = self.scan_file(segment, start..u64::MAX, PayloadCheck::Verified, each)?;
+            // The records that were found may be only in the page cache. Seal the segment, because they
+            // count as durable from now on.
+            self.keep_tail(segment, &file, found.end);
+            self.seal(segment, &file, found.end)?;
+            self.table.lock().unsynced = None;
             summary.add(found);
         }
         // Do this after sealing, which may have freed the only space on a full file system.
@@ -541,7 +577,7 @@ impl Device for DirectoryDevice {
         segment: u64,
         each: &mut dyn FnMut(ScannedRecord) -> Result<(), DeviceError>,
     ) -> Result<ScanSummary, DeviceError> {
-        self.scan_file(segment, 0..u64::MAX, PayloadCheck::Trusted, each)
+        self.list_records(segment, 0..u64::MAX, each)
     }
 
     fn remove_segment(&self, segment: u64) -> Result<(), DeviceError> {
@@ -550,30 +586,35 @@ impl Device for DirectoryDevice {
         let directory = self.open_directory()?;
         let removed = std::fs::remove_file(&path).and_then(|()| fsync::open_directory(&directory));
         removed.map_err(|error| self.io_fault("remove a segment file", &error))?;
-        self.table.lock().allocated.remove(&segment);
+        self.table.lock().remove(segment);
         Ok(())
     }
 
     fn segments(&self) -> Vec<SegmentInfo> {
-        let table = self.table.lock();
-        table
-            .allocated
-            .iter()
-            .map(|(&segment, &allocated)| SegmentInfo {
-                segment,
-                allocated,
-                sealed: table.active != Some(segment),
-            })
-            .collect()
+        self.segments_in(0..=u64::MAX)
+    }
+
+    fn segments_in(&self, ids: RangeInclusive<u64>) -> Vec<SegmentInfo> {
+        self.table.lock().list(ids)
+    }
+
+    fn next_unsummarized(&self) -> Option<u64> {
+        self.table.lock().next_unsummarized()
+    }
+
+    fn summarize(&self, segment: u64) -> Result<u64, DeviceError> {
+        self.write_summary(segment)
     }
 
     fn has_segment(&self, segment: u64) -> bool {
-        self.table.lock().allocated.contains_key(&segment)
+        self.has_segment_of(segment, 0)
     }
 
     fn has_segment_of(&self, segment: u64, bytes: u64) -> bool {
-        let length = self.table.lock().initial_lengths.get(&segment).copied();
-        self.has_segment(segment) && length.is_none_or(|length| length >= bytes)
+        self.table
+            .lock()
+            .size(segment)
+            .is_some_and(|size| size.length >= bytes)
     }
 
     fn recent_shortage(&self) -> Option<String> {
@@ -582,7 +623,7 @@ impl Device for DirectoryDevice {
     }
 
     fn space(&self) -> Space {
-        let allocated = self.table.lock().allocated.values().sum();
+        let allocated = self.table.lock().allocated();
         let found = rustix::fs::statvfs(&self.segments_path);
         if found
             .as_ref()

@@ -102,12 +102,9 @@ impl DirectoryDevice {
             output: to,
             bytes,
             at: 0,
+            unsynced_directory: Some(directory),
         };
-        Ok(Some(PreparedSegment {
-            path,
-            directory,
-            active,
-        }))
+        Ok(Some(PreparedSegment { path, active }))
     }
 }
 

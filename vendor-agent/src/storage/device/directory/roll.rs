@@ -17,8 +17,6 @@ use ullage_transport::fsync;
 /// A segment that is preallocated but still has its temporary name.
 pub(super) struct PreparedSegment {
     pub(super) path: PathBuf,
-    /// Opened in advance, so that a shortage of descriptors cannot interrupt the rollover.
-    pub(super) directory: File,
     pub(super) active: ActiveSegment,
 }
 
@@ -30,6 +28,9 @@ pub(super) struct ActiveSegment {
     pub(super) bytes: u64,
     /// The offset of the next record.
     pub(super) at: u64,
+    /// Its directory, until its name is durable. That is opened in advance, so that a shortage of descriptors cannot
+    /// interrupt the rollover.
+    pub(super) unsynced_directory: Option<File>,
 }
 
 impl DirectoryDevice {
@@ -52,7 +53,7 @@ impl DirectoryDevice {
             let mut table = self.table.lock();
             let segment = table.next;
             table.next += 1;
-            (segment, table.allocated.values().sum::<u64>())
+            (segment, table.allocated())
         };
         // Compaction needs a segment to write to before it can free one.
         let reserve = if purpose == WritePurpose::Store {
@@ -82,9 +83,10 @@ impl DirectoryDevice {
             .join(segment::file_name(segment))
             .with_extension("tmp");
         let directory = self.open_directory()?;
+        let among_holes = self.is_fragmented();
         let to = loop {
             let preallocated = if self.file_system.preallocates { bytes } else { 0 };
-            match segment::create(&path, preallocated, self.reclaim) {
+            match segment::create(&path, preallocated, self.reclaim, among_holes) {
                 Ok(to) => break to,
                 Err(error) => match Errno::from_io_error(&error) {
                     Some(Errno::NOSPC | Errno::DQUOT)
@@ -105,12 +107,16 @@ impl DirectoryDevice {
             output: to,
             bytes,
             at: 0,
+            unsynced_directory: Some(directory),
         };
-        Ok(PreparedSegment {
-            path,
-            directory,
-            active,
-        })
+        Ok(PreparedSegment { path, active })
+    }
+
+    /// Returns whether holes make up more than an eighth of the free space.
+    fn is_fragmented(&self) -> bool {
+        let holes = self.table.lock().holes();
+        holes > 0
+            && rustix::fs::statvfs(&self.segments_path).is_ok_and(|it| holes > it.f_bavail * it.f_frsize / 8)
     }
 
     /// Opens the directory of the segments, in order to sync it after a change.
@@ -119,15 +125,10 @@ impl DirectoryDevice {
             .map_err(|error| self.preparation_fault("open the segment directory", &error))
     }
 
-    /// Durably renames a prepared segment into place.
+    /// Renames a prepared segment into place. [`Self::sync_name`] makes that durable.
     fn open_segment(&self, prepared: PreparedSegment) -> Result<ActiveSegment, DeviceError> {
-        let PreparedSegment {
-            path,
-            directory,
-            active,
-        } = prepared;
-        let renamed = std::fs::rename(&path, path.with_extension("seg"))
-            .and_then(|()| fsync::open_directory(&directory));
+        let PreparedSegment { path, active } = prepared;
+        let renamed = std::fs::rename(&path, path.with_extension("seg"));
         renamed.map_err(|error| self.io_fault("rename a segment file", &error))?;
         self.cache_file(active.segment, &active.output.file);
         let allocated = if self.file_system.preallocates {
@@ -135,10 +136,17 @@ impl DirectoryDevice {
         } else {
             0
         };
-        let mut table = self.table.lock();
-        table.allocated.insert(active.segment, allocated);
-        table.active = Some(active.segment);
+        self.table.lock().set_active(active.segment, allocated);
         Ok(active)
+    }
+
+    /// Makes the name of `active` durable. After the sync of its first records, a journaling file system has nothing
+    /// left to commit for this.
+    pub(super) fn sync_name(&self, active: &mut ActiveSegment) -> Result<(), DeviceError> {
+        let Some(directory) = active.unsynced_directory.take() else {
+            return Ok(());
+        };
+        fsync::open_directory(&directory).map_err(|error| self.io_fault("sync the segment directory", &error))
     }
 
     /// Flushes and seals the active segment, and then makes `next` the active one.
@@ -150,7 +158,12 @@ impl DirectoryDevice {
         next: PreparedSegment,
     ) -> Result<(), DeviceError> {
         if let Some(full) = slot.as_mut() {
-            let complete = batch.map_or(Ok(()), |batch| self.flush(full, batch));
+            let complete = match batch {
+                // Sealing syncs the batch. A growing file needs its own sync, which may run out of space.
+                Some(batch) if self.file_system.preallocates => self.write_unsynced(full, batch),
+                Some(batch) => self.flush(full, batch),
+                None => Ok(()),
+            };
             let complete = complete.and_then(|()| self.seal(full.segment, &full.output.file, at));
             if let Err(error) = complete {
                 // Free the preallocated space. If this fails, the next startup removes the file.
@@ -167,10 +180,11 @@ impl DirectoryDevice {
         let sealed = file
             .set_len(end)
             .and_then(|()| file.sync_all())
-            .and_then(|()| self.allocated(file));
-        let allocated = sealed.map_err(|error| self.io_fault("seal a segment file", &error))?;
+            .and_then(|()| file.metadata());
+        let metadata = sealed.map_err(|error| self.io_fault("seal a segment file", &error))?;
         let mut table = self.table.lock();
-        table.allocated.insert(segment, allocated);
+        table.set_size(segment, self.size_of(&metadata));
+        table.request_summary(segment);
         if table.active == Some(segment) {
             table.active = None;
         }

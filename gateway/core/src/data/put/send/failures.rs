@@ -22,8 +22,7 @@ impl ChunkSender<'_> {
         refusal: &ChunkRejection,
     ) {
         // An aborted transfer may still report on copies that have since moved to another transfer.
-        let in_transfer = |it: &PendingCopy| it.transfer == transfer && it.placement.vendor == vendor;
-        let Some(at) = self.pending.iter().position(in_transfer) else {
+        let Some(at) = self.position_in(transfer, vendor) else {
             return;
         };
         let pending = self.pending.remove(at);
@@ -43,7 +42,7 @@ impl ChunkSender<'_> {
     }
 
     /// Resends a copy directly after it was lost or damaged between two vendors.
-    fn resend_directly(&mut self, pending: PendingCopy, cause: &dyn std::fmt::Display) {
+    pub(super) fn resend_directly(&mut self, pending: PendingCopy, cause: &dyn std::fmt::Display) {
         self.update_transfer(pending.transfer, |transfer| {
             transfer.lost(pending.placement.vendor, cause)
         });
