@@ -45,7 +45,7 @@ export JEMALLOC_SYS_WITH_LG_PAGE := 16
 endif
 
 .NOTPARALLEL:
-.PHONY: help run build build-needs setup test test-all test-tools test-build test-rust test-fat test-unit test-cluster test-simulator test-console test-upgrade test-damage test-install test-compatibility test-kubernetes lint fmt docs scripts alerts chart console console-tools console-check clippy deny advisories bench bench-peers dist package image release release-version test-release test-image workflows
+.PHONY: help run build build-needs setup test test-all test-tools test-build test-rust test-fat test-unit test-cluster test-simulator test-console test-upgrade test-damage test-install test-compatibility test-kubernetes lint fmt docs scripts alerts chart console console-tools console-check clippy deny advisories bench bench-peers bench-spinning peer-programs dist package image release release-version test-release test-image workflows
 
 help: ## Show this list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "%-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -183,9 +183,15 @@ bench: build-needs ## Build the benchmark, target/release/bench (see docs/intern
 	$(CARGO) build $(FLAGS) --bin ullage --bin bench
 	target/release/bench --help
 
-bench-peers: build-needs test-tools ## Compare with MinIO, SeaweedFS and Garage, which micromamba installs into target/peers (ARGS='--setups single' for a part).
+peer-programs:
 	@test -x target/peers/bin/minio || command -v micromamba > /dev/null \
 		|| { echo 'Install micromamba, or put the programs minio, weed and garage into target/peers/bin.' >&2; exit 1; }
 	test -x target/peers/bin/minio || micromamba create --yes --prefix $(CURDIR)/target/peers --channel conda-forge $(PEERS)
+
+bench-spinning: build-needs peer-programs ## Count seeks and flushes on modelled spinning disks; needs root (ARGS='--rows get --size 128MiB' for a part).
+	$(CARGO) build $(FLAGS) --bin ullage --bin bench
+	target/release/bench spinning --directory target/spinning-data $(ARGS)
+
+bench-peers: build-needs test-tools peer-programs ## Compare with MinIO, SeaweedFS and Garage, which micromamba installs into target/peers (ARGS='--setups single' for a part).
 	$(CARGO) build $(FLAGS) --bin ullage --bin bench
 	target/release/bench peers --directory target/peers-data $(ARGS)

@@ -96,6 +96,10 @@ pub enum Commands {
     },
     /// Start Ullage, MinIO, SeaweedFS and Garage on loopback, and compare them in single-node, replicated and erasure-coded setups.
     Peers(crate::peers::Options),
+    /// Count the seeks, flushes and busy time of Ullage and other stores on modelled spinning disks. Needs root.
+    Spinning(crate::spinning::Options),
+    /// Mount one modelled spinning disk for experiments, until Ctrl-C. Needs root.
+    SpinningDisk(crate::modelled_disk::server::Options),
     /// Measure the cost of the metadata mirror on one machine with six disks.
     Mirror {
         #[command(flatten)]

@@ -92,7 +92,7 @@ impl BenchClient {
     /// Connects in advance, so that connection setup is not part of the measurement.
     pub async fn connect(&mut self) -> anyhow::Result<()> {
         if self.connection.is_none() {
-            self.connection = Some(Connection::open(self.context.target.address).await?);
+            self.connection = Some(self.context.target.connect().await?);
         }
         Ok(())
     }
@@ -166,6 +166,20 @@ impl BenchClient {
         let (head, body) = self.exchange(&call).await?;
         ensure!(head.status == 200, "{}", unexpected(&call, head.status, &body));
         Ok(())
+    }
+
+    /// Makes SSE-S3 the bucket's default encryption.
+    pub async fn enable_sse_s3(&mut self) -> Result<(), Failure> {
+        let xml = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256</SSEAlgorithm>\
+                   </ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>";
+        let call = Call {
+            method: "PUT",
+            key: "",
+            query: "encryption=",
+            unsigned: "",
+            body: Body::Bytes(xml.as_bytes()),
+        };
+        self.expect(&call, 200).await.map(drop)
     }
 
     /// Uploads the key's content and returns its length. Fails on any status but 200 and, when verifying, on

@@ -94,6 +94,7 @@ impl Garage {
             bucket: BUCKET.to_owned(),
             pids: self.nodes.iter().map(Child::id).collect(),
             data: Some(self.directory.path().to_owned()),
+            tls: None,
         }
     }
 

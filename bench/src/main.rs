@@ -15,12 +15,14 @@ mod disk;
 mod erasure;
 mod garage;
 mod links;
+mod modelled_disk;
 mod objects;
 mod peers;
 mod repair;
 mod report;
 mod restore;
 mod run;
+mod spinning;
 mod stats;
 mod table;
 mod target;
@@ -179,6 +181,8 @@ fn run(command: Commands) -> anyhow::Result<()> {
         }
         Commands::Objects(options) => runtime(1)?.block_on(objects::run(&options)),
         Commands::Peers(options) => peers::run(&options),
+        Commands::Spinning(options) => spinning::run(&options),
+        Commands::SpinningDisk(options) => runtime(1)?.block_on(modelled_disk::server::run(&options)),
         Commands::Mirror { options, output } => finish(
             &output,
             Some(&options.directory),

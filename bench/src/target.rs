@@ -6,7 +6,10 @@ use std::path::PathBuf;
 use anyhow::{Context as _, bail};
 use ullage_integration::cluster::Cluster;
 use ullage_integration::credentials::Credentials;
+use ullage_integration::http1::Connection;
+use ullage_integration::s3::S3;
 use ullage_integration::standalone::read_credentials;
+use ullage_transport::trusted_cas::TrustedCas;
 
 #[derive(Clone, Debug)]
 pub struct Target {
@@ -24,6 +27,8 @@ pub struct Target {
     pub pids: Vec<u32>,
     /// The server's data directory, for measuring disk usage.
     pub data: Option<PathBuf>,
+    /// The server's certificate, if it serves HTTPS.
+    pub tls: Option<TrustedCas>,
 }
 
 impl Target {
@@ -53,6 +58,7 @@ impl Target {
             bucket: "bench".to_owned(),
             pids: Vec::new(),
             data: None,
+            tls: None,
         };
         for part in parts {
             match part.split_once('=') {
@@ -73,6 +79,24 @@ impl Target {
         Ok(target)
     }
 
+    pub async fn connect(&self) -> anyhow::Result<Connection> {
+        let Some(trusted) = &self.tls else {
+            return Connection::open(self.address).await;
+        };
+        let failed = || format!("cannot connect to https://{}", self.address);
+        let stream = tokio::net::TcpStream::connect(self.address)
+            .await
+            .with_context(failed)?;
+        stream.set_nodelay(true)?;
+        let handshake = Box::pin(trusted.connect(self.address.ip().to_string(), stream)?);
+        Ok(Connection::over(Box::new(handshake.await.with_context(failed)?)))
+    }
+
+    /// Returns a general client, which supports only plain HTTP.
+    pub fn s3(&self) -> S3 {
+        S3::in_region(self.address, self.credentials.clone(), &self.region)
+    }
+
     /// Returns the first gateway of a multi-process cluster as a target. Fails if any of the cluster's
     /// processes is not running.
     pub fn from_cluster(cluster: &mut Cluster) -> anyhow::Result<Self> {
@@ -87,6 +111,7 @@ impl Target {
             bucket: "bench".to_owned(),
             pids: pids?,
             data: None,
+            tls: None,
         })
     }
 }

@@ -291,7 +291,7 @@ pub(crate) fn shut_down(directory: &File) -> rustix::io::Result<()> {
     }
 }
 
-pub(crate) fn run(command: &mut Command) -> anyhow::Result<()> {
+pub fn run(command: &mut Command) -> anyhow::Result<()> {
     // The mount tools are in directories that may be missing from the user's PATH.
     let path = std::env::var("PATH").unwrap_or_default();
     let output = command.env("PATH", format!("{path}:/usr/sbin:/sbin")).output();

@@ -1,11 +1,12 @@
 //! A minimal HTTP/1.1 client for one TCP connection, without TLS. It is low-level enough that a test can send
 //! half a request, read at its own pace or disconnect midway, and cheap enough for the load generator.
 
+use std::any::Any;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
 
 use crate::content::Content;
@@ -89,8 +90,13 @@ impl Head {
     }
 }
 
+/// A TCP stream, or a layer such as TLS on top of one.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin + Any {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin + Any> Stream for T {}
+
 pub struct Connection {
-    stream: TcpStream,
+    stream: Box<dyn Stream>,
     buffer: Vec<u8>,
     start: usize,
     end: usize,
@@ -121,13 +127,24 @@ impl Connection {
 
     fn from_stream(stream: TcpStream) -> anyhow::Result<Self> {
         stream.set_nodelay(true).context("set TCP_NODELAY")?;
-        Ok(Self {
+        Ok(Self::over(Box::new(stream)))
+    }
+
+    /// Uses an established stream. Socket options are set only if it is plain TCP.
+    #[must_use]
+    pub fn over(stream: Box<dyn Stream>) -> Self {
+        Self {
             stream,
             buffer: vec![0; READ_BUFFER_BYTES],
             start: 0,
             end: 0,
             handed_out: 0,
-        })
+        }
+    }
+
+    fn plain_tcp(&self) -> Option<&TcpStream> {
+        let stream: &dyn Any = &*self.stream;
+        stream.downcast_ref()
     }
 
     /// Sends bytes unmodified.
@@ -144,7 +161,9 @@ impl Connection {
     pub fn reset(self) {
         // A linger time of zero turns the close into a reset. If setting it fails, the connection is just
         // closed normally.
-        let _ = rustix::net::sockopt::set_socket_linger(&self.stream, Some(Duration::ZERO));
+        if let Some(tcp) = self.plain_tcp() {
+            let _ = rustix::net::sockopt::set_socket_linger(tcp, Some(Duration::ZERO));
+        }
     }
 
     /// Sends a request. It is not an error if the server responds and closes the connection while the body is
@@ -175,7 +194,7 @@ impl Connection {
             Body::Content(content) => self.send_content(&head, content).await,
         };
         match sent {
-            Ok(()) => Ok(()),
+            Ok(()) => self.stream.flush().await.context("send a request"),
             // An early response may already be in the receive buffer.
             Err(_) if self.fill().await.unwrap_or(0) > 0 => Ok(()),
             Err(error) => Err(error).context("send a request"),
@@ -215,7 +234,9 @@ impl Connection {
         self.release();
         // `TCP_QUICKACK` is not permanent: the kernel reverts to delayed acknowledgements automatically. If
         // it is not supported, requests are only slower.
-        let _ = rustix::net::sockopt::set_tcp_quickack(&self.stream, true);
+        if let Some(tcp) = self.plain_tcp() {
+            let _ = rustix::net::sockopt::set_tcp_quickack(tcp, true);
+        }
         let mut searched = 0;
         loop {
             let have = &self.buffer[self.start..self.end];
@@ -348,8 +369,8 @@ impl Connection {
     /// response.
     #[must_use]
     pub fn is_idle(&self) -> bool {
-        let result = self.stream.try_read(&mut [0]);
-        result.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
+        let error = self.plain_tcp().and_then(|tcp| tcp.try_read(&mut [0]).err());
+        error.is_some_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
     }
 
     async fn fill(&mut self) -> anyhow::Result<usize> {

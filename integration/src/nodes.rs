@@ -2,7 +2,7 @@
 
 use crate::admin_json::Admin;
 use crate::credentials::Credentials;
-use crate::daemon::{Daemon, output_within, ready_deadline, ullage};
+use crate::daemon::{Daemon, binary, isolated_command, output_within, ready_deadline, ullage};
 use crate::http1::http_get;
 use crate::s3::S3;
 use crate::settle;
@@ -29,13 +29,15 @@ pub struct Machine {
     pub data: PathBuf,
     /// The command line, except `--data` and the gateway's listeners.
     pub arguments: Vec<String>,
+    /// The `ullage` binary for the next start.
+    pub binary: PathBuf,
     pub daemon: Daemon,
 }
 
 impl Machine {
     /// Returns the command that starts the process.
     pub fn command(&self) -> anyhow::Result<Command> {
-        let mut command = ullage(&[])?;
+        let mut command = isolated_command(&[], &self.binary);
         command.args(&self.arguments).arg("--data").arg(&self.data);
         command.arg(format!("--listen={}:{S3_PORT}", self.ip));
         command.arg(format!("--admin-listen={}:{ADMIN_PORT}", self.ip));
@@ -61,7 +63,7 @@ pub struct Nodes {
 impl Nodes {
     /// Creates the secret file, and defines `count` nodes without starting them. The first takes over the `standalone` store.
     pub fn plan(count: usize, standalone: Option<&Path>) -> anyhow::Result<Self> {
-        Self::plan_in(&std::env::temp_dir(), count, standalone)
+        Self::plan_in(&tempfile::env::temp_dir(), count, standalone)
     }
 
     pub(crate) fn plan_in(parent: &Path, count: usize, standalone: Option<&Path>) -> anyhow::Result<Self> {
@@ -139,6 +141,7 @@ impl Nodes {
             ip,
             data,
             arguments,
+            binary: binary()?,
             daemon,
         }))
     }

@@ -128,13 +128,24 @@ impl TrustedCas {
         Ok(config)
     }
 
+    /// Starts a TLS handshake with the server `host` on `stream`. The caller must apply a timeout.
+    ///
+    /// # Errors
+    /// Fails if `host` is invalid or no certificate is usable.
+    pub fn connect<S: crate::network::Stream>(
+        &self,
+        host: String,
+        stream: S,
+    ) -> io::Result<tokio_rustls::Connect<S>> {
+        let name = ServerName::try_from(host).map_err(io::Error::other)?;
+        Ok(TlsConnector::from(Arc::new(self.client_config()?)).connect(name, stream))
+    }
+
     /// Verifies the server `host` on `stream`, and keeps only the certificates that its chain refers to. The caller must apply a
     /// timeout.
     pub fn needed_for(mut self, host: String, stream: BoxStream) -> BoxFuture<'static, io::Result<Self>> {
         Box::pin(async move {
-            let name = ServerName::try_from(host).map_err(io::Error::other)?;
-            let connector = TlsConnector::from(Arc::new(self.client_config()?));
-            let stream = connector.connect(name, stream).await?;
+            let stream = self.connect(host, stream)?.await?;
             let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
             self.supplied.retain(|it| {
                 chain

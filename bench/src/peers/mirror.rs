@@ -31,8 +31,9 @@ pub struct Options {
 pub fn measure(options: &Options) -> anyhow::Result<Vec<Comparison>> {
     super::use_directory(&options.directory)?;
     let runtime = tokio::runtime::Runtime::new().context("cannot start the Tokio runtime")?;
-    let mut on = runtime.block_on(six_disks(Mirror::On))?;
-    let mut off = runtime.block_on(six_disks(Mirror::Off))?;
+    let binary = ullage_integration::daemon::binary()?;
+    let mut on = runtime.block_on(six_disks(Mirror::On, &binary))?;
+    let mut off = runtime.block_on(six_disks(Mirror::Off, &binary))?;
     "two mirrors".clone_into(&mut on.target.label);
     "no mirror".clone_into(&mut off.target.label);
     let compare = |(name, size, connections)| {

@@ -8,15 +8,15 @@ mod aws_cli;
 pub mod backup;
 mod chart;
 mod disk_limit;
+mod encryption;
 pub mod import;
 pub mod mirror;
 mod results;
 mod rows;
-mod stores;
+pub mod stores;
 
 use crate::run::PreparedWorkload;
 use crate::stats::Summary;
-use crate::target::Target;
 use crate::workload::{Limit, Spec, Workload};
 use anyhow::{Context as _, bail, ensure};
 use clap::ValueEnum as _;
@@ -46,7 +46,7 @@ pub struct Options {
     #[arg(
         long,
         value_delimiter = ',',
-        default_value = "single,one-client,six-disks,replicated,remote,erasure"
+        default_value = "single,one-client,six-disks,replicated,remote,erasure,single-encrypted,erasure-encrypted"
     )]
     setups: Vec<Setup>,
     /// The stores to measure.
@@ -55,6 +55,9 @@ pub struct Options {
     /// Run only the rows whose names contain one of these texts, such as "GET 16" [default: all rows].
     #[arg(long, value_delimiter = ',')]
     rows: Vec<String>,
+    /// Another `ullage` binary, such as an earlier release, which takes turns with the stores [default: none].
+    #[arg(long, conflicts_with = "results")]
+    baseline: Option<PathBuf>,
     /// Number of rounds.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
@@ -108,6 +111,12 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
             let store = runtime.block_on(product.start(setup, &options.programs))?;
             subjects.push(Subject {
                 store,
+                objects: BTreeMap::new(),
+            });
+        }
+        if let Some(binary) = options.baseline.as_ref().filter(|_| !rows.is_empty()) {
+            subjects.push(Subject {
+                store: runtime.block_on(stores::baseline(setup, binary))?,
                 objects: BTreeMap::new(),
             });
         }
@@ -228,7 +237,7 @@ impl Subject {
             Method::AwsCli => {
                 return aws_cli::copy(&options.aws, &self.store.target, row, &objects.first_key());
             }
-            Method::Cold => evict(&self.store.target)?,
+            Method::Cold => evict(self.store.target.data.as_deref().context("no data directory")?)?,
             Method::Warm => {}
         }
         objects.run_as(row.spec(options.seconds))
@@ -236,12 +245,9 @@ impl Subject {
 }
 
 /// Drops the store's files from the page cache. Its own caches, and those of a hypervisor, stay warm.
-fn evict(target: &Target) -> anyhow::Result<()> {
+pub fn evict(directory: &Path) -> anyhow::Result<()> {
     let mut files = Vec::new();
-    visit_files(
-        target.data.as_deref().context("no data directory")?,
-        &mut |path| files.push(path.to_owned()),
-    );
+    visit_files(directory, &mut |path| files.push(path.to_owned()));
     for path in files.iter().filter(|path| path.is_file()) {
         match File::open(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => {}

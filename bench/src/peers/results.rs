@@ -9,6 +9,8 @@ use clap::ValueEnum as _;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 
+/// The name of the store that runs the binary of `--baseline`.
+pub(super) const BASELINE: &str = "baseline";
 const HEADING: &str = "| workload | Ullage | MinIO | SeaweedFS | Garage | ratio to the fastest | range | goal | CPU: Ullage, fastest |\n\
                        |---|---|---|---|---|---|---|---|---|\n";
 
@@ -74,7 +76,10 @@ impl RowResult {
     /// Returns the fastest other store, and Ullage's median ratio to it.
     pub(super) fn fastest_peer(&self) -> Option<(&StoreResult, f64)> {
         let ullage = self.store(Product::Ullage)?;
-        let peers = self.stores.iter().filter(|store| store.name != ullage.name);
+        let peers = self
+            .stores
+            .iter()
+            .filter(|store| store.name != ullage.name && store.name != BASELINE);
         peers
             .map(|peer| (peer, median(&ullage.ratios_to(peer))))
             .min_by(|a, b| a.1.total_cmp(&b.1))
@@ -92,6 +97,18 @@ impl RowResult {
             return Some(format!("{goal} × Garage: {} ({ratio:.2})", verdict(ratio)));
         }
         Some(format!("{goal}: {}", verdict(ratio)))
+    }
+
+    fn baseline_comparison(&self) -> Option<String> {
+        let baseline = self.stores.iter().find(|store| store.name == BASELINE)?;
+        let ratios = self.store(Product::Ullage)?.ratios_to(baseline);
+        Some(format!(
+            " ({:.2} × {BASELINE}, {:.2}–{:.2}; its CPU {})",
+            median(&ratios),
+            ratios.first()?,
+            ratios.last()?,
+            format_time(median(&baseline.cpu_us_per_request) / 1e6)
+        ))
     }
 
     pub(super) fn table_row(&self) -> String {
@@ -120,6 +137,9 @@ impl RowResult {
                     .join(", "),
             ),
         ]);
+        if let (Some(cell), Some(comparison)) = (&mut cells[0], self.baseline_comparison()) {
+            cell.push_str(&comparison);
+        }
         let cells: Vec<&str> = cells.iter().map(|cell| cell.as_deref().unwrap_or("–")).collect();
         format!("| {} | {} |\n", self.name, cells.join(" | "))
     }

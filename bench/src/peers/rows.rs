@@ -24,6 +24,10 @@ pub enum Setup {
     Remote,
     /// Six nodes with four data and two parity shards.
     Erasure,
+    /// One node, and MinIO encrypts stored data (SSE-S3).
+    SingleEncrypted,
+    /// Six nodes at 4+2, and MinIO uses SSE-S3 and TLS. Its nodes and clients share a port, so both stores serve HTTPS.
+    ErasureEncrypted,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,7 +88,25 @@ impl Setup {
             Self::Replicated => "Three nodes, three copies",
             Self::Remote => "Three copies, through a gateway that stores nothing",
             Self::Erasure => "Six nodes, erasure coding 4+2",
+            Self::SingleEncrypted => "One node, MinIO with SSE-S3",
+            Self::ErasureEncrypted => "Six nodes, 4+2, HTTPS, MinIO with SSE-S3",
         }
+    }
+
+    pub fn nodes(self) -> u8 {
+        match self {
+            Self::Single | Self::SingleEncrypted | Self::OneClient | Self::SixDisks => 1,
+            Self::Replicated | Self::Remote => 3,
+            Self::Erasure | Self::ErasureEncrypted => 6,
+        }
+    }
+
+    pub fn disks(self) -> u8 {
+        if self == Self::SixDisks { 6 } else { self.nodes() }
+    }
+
+    pub fn encrypts_peer(self) -> bool {
+        matches!(self, Self::SingleEncrypted | Self::ErasureEncrypted)
     }
 
     /// Reads come first, so that they meet the same number of objects in every store.
@@ -143,6 +165,9 @@ impl Setup {
                 warm(Put, 16 * MIB, 8),
             ],
             Self::Remote => vec![goal(Get, MIB, 16, 1.1), goal(Get, 16 * MIB, 8, 1.1)],
+            Self::SingleEncrypted | Self::ErasureEncrypted => {
+                vec![goal(Get, 16 * MIB, 8, 1.5), goal(Put, 16 * MIB, 8, 1.5)]
+            }
             Self::Erasure => vec![
                 goal(Get, 16 * MIB, 8, 1.2),
                 cold(16 * MIB, 8),

@@ -1,9 +1,12 @@
 //! Starts the stores of a setup. The other stores keep their defaults, except that they listen only on loopback and neither check
 //! for updates nor send telemetry.
 
+use super::encryption::{Certificate, check_minio_files};
 use super::rows::Setup;
+use crate::client::{BenchClient, Context, retry_while_throttled};
 use crate::garage::{Garage, Layout};
 use crate::target::Target;
+use crate::workload::{Spec, Workload};
 use anyhow::{Context as _, ensure};
 use std::any::Any;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -11,15 +14,17 @@ use std::path::Path;
 use std::process::Command;
 use tempfile::TempDir;
 use ullage_integration::credentials::Credentials;
-use ullage_integration::daemon::{Daemon, ready_deadline};
+use ullage_integration::daemon::{Daemon, binary, ready_deadline};
 use ullage_integration::disks::{DiskStore, Medium};
-use ullage_integration::http1::Body;
 use ullage_integration::nodes::Nodes;
 use ullage_integration::process::visit_files;
 use ullage_integration::retry::Fault;
-use ullage_integration::s3::{Request, S3};
+use ullage_integration::s3::S3;
 use ullage_integration::settle;
 use ullage_integration::standalone::{Options, Standalone};
+
+/// A name and 32 bytes in Base64. The key protects only generated data.
+const MINIO_KMS_KEY: &str = "bench:AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Product {
@@ -65,18 +70,25 @@ impl Product {
         !matches!(
             (self, setup),
             (Self::Minio, Setup::Replicated | Setup::Remote)
-                | (Self::Seaweedfs | Self::Garage, Setup::SixDisks | Setup::Erasure)
+                | (
+                    Self::Seaweedfs | Self::Garage,
+                    Setup::SixDisks | Setup::Erasure | Setup::SingleEncrypted | Setup::ErasureEncrypted
+                )
         )
     }
 
     /// Starts the store, and waits until it has accepted an object.
     pub async fn start(self, setup: Setup, programs: &Path) -> anyhow::Result<Store> {
-        let nodes = match setup {
-            Setup::Single | Setup::OneClient | Setup::SixDisks => 1,
-            Setup::Replicated | Setup::Remote => 3,
-            Setup::Erasure => 6,
-        };
-        let disks = if setup == Setup::SixDisks { 6 } else { nodes };
+        self.start_in(&tempfile::env::temp_dir(), setup, programs).await
+    }
+
+    /// Starts a single node with its files under `parent`.
+    pub async fn start_single_in(self, parent: &Path, programs: &Path) -> anyhow::Result<Store> {
+        self.start_in(parent, Setup::Single, programs).await
+    }
+
+    async fn start_in(self, parent: &Path, setup: Setup, programs: &Path) -> anyhow::Result<Store> {
+        let nodes = setup.nodes();
         let program = |name: &str| {
             let path = std::path::absolute(programs.join(name))?;
             ensure!(
@@ -87,18 +99,16 @@ impl Product {
             Ok(path)
         };
         let mut store = match self {
-            Self::Ullage if setup == Setup::SixDisks => six_disks(Mirror::On).await?,
-            Self::Ullage if nodes == 1 => standalone().await?,
-            Self::Ullage => cluster(setup, nodes.into()).await?,
-            Self::Minio => minio(&program("minio")?, nodes, disks)?,
-            Self::Seaweedfs => seaweedfs(&program("weed")?, nodes, setup == Setup::Remote)?,
+            Self::Ullage => Box::pin(ullage(&binary()?, parent, setup)).await?,
+            Self::Minio => minio(&program("minio")?, parent, setup).await?,
+            Self::Seaweedfs => seaweedfs(&program("weed")?, parent, nodes, setup == Setup::Remote)?,
             Self::Garage => {
                 let layout = Layout {
                     copies: nodes.into(),
                     has_gateway: setup == Setup::Remote,
                     fsync: false,
                 };
-                let garage = Garage::start(&program("garage")?, &tempfile::env::temp_dir(), layout)?;
+                let garage = Garage::start(&program("garage")?, parent, layout)?;
                 Store {
                     target: garage.target(),
                     _processes: Box::new(garage),
@@ -106,17 +116,18 @@ impl Product {
             }
         };
         self.name().clone_into(&mut store.target.label);
-        let Target {
-            address,
-            credentials,
-            bucket,
-            ..
-        } = &store.target;
-        let s3 = S3::new(*address, credentials.clone());
+        Box::pin(self.wait_for_first_object(store, setup)).await
+    }
+
+    async fn wait_for_first_object(self, store: Store, setup: Setup) -> anyhow::Result<Store> {
+        let context = Context::new(&store.target, &Spec::new(Workload::Put, 1 << 20, 1), "");
         let accepted = settle::during(Fault::Restart, ready_deadline(), async || {
-            // The bucket may exist already, so only the object's status counts.
-            s3.send(&Request::object("PUT", bucket, ""), Body::Empty).await?;
-            s3.put(bucket, "first", Body::Bytes(&vec![1; 1 << 20])).await?;
+            let mut client = BenchClient::new(&context);
+            client.ensure_bucket().await?;
+            if self == Self::Minio && setup.encrypts_peer() {
+                retry_while_throttled(async || client.enable_sse_s3().await).await?;
+            }
+            retry_while_throttled(async || client.put("first").await).await?;
             // SeaweedFS fails concurrent PUTs until it has created its first set of volumes.
             let (mut volumes, mut drives) = (0, 0);
             if let Some(data) = &store.target.data {
@@ -130,7 +141,7 @@ impl Product {
                 "only {volumes} volumes exist"
             );
             ensure!(
-                self != Self::Minio || drives == disks,
+                self != Self::Minio || drives == setup.disks(),
                 "only {drives} drives are online"
             );
             Ok(())
@@ -138,6 +149,9 @@ impl Product {
         accepted
             .await
             .with_context(|| format!("{} did not start", self.name()))?;
+        if let (Self::Minio, Some(data)) = (self, &store.target.data) {
+            check_minio_files(data, context.content("first"), setup.encrypts_peer())?;
+        }
         Ok(store)
     }
 }
@@ -152,14 +166,35 @@ pub(super) fn target(s3: &S3, pids: Vec<u32>, data: &Path) -> Target {
         bucket: "bench".to_owned(),
         pids,
         data: Some(data.to_owned()),
+        tls: None,
     }
 }
 
-async fn standalone() -> anyhow::Result<Store> {
-    let store = Standalone::start(Options::single()).await?;
+/// Starts Ullage from another binary than the one under test.
+pub(super) async fn baseline(setup: Setup, binary: &Path) -> anyhow::Result<Store> {
+    let mut store = Box::pin(ullage(binary, &tempfile::env::temp_dir(), setup)).await?;
+    super::results::BASELINE.clone_into(&mut store.target.label);
+    Box::pin(Product::Ullage.wait_for_first_object(store, setup)).await
+}
+
+async fn ullage(binary: &Path, parent: &Path, setup: Setup) -> anyhow::Result<Store> {
+    match setup {
+        Setup::SixDisks => six_disks(Mirror::On, binary).await,
+        _ if setup.nodes() == 1 => standalone(binary, parent).await,
+        _ => cluster(binary, setup).await,
+    }
+}
+
+async fn standalone(binary: &Path, parent: &Path) -> anyhow::Result<Store> {
+    let directory = tempfile::tempdir_in(parent)?;
+    let options = Options {
+        binary: Some(binary.to_owned()),
+        ..Options::single().at(&directory.path().join("data"))
+    };
+    let store = Standalone::start(options).await?;
     Ok(Store {
         target: target(&store.s3()?, vec![store.pid()?], store.data()),
-        _processes: Box::new(store),
+        _processes: Box::new((store, directory)),
     })
 }
 
@@ -171,9 +206,10 @@ pub(super) enum Mirror {
 }
 
 /// The disks are directories on one file system, like MinIO's drives.
-pub(super) async fn six_disks(mirror: Mirror) -> anyhow::Result<Store> {
+pub(super) async fn six_disks(mirror: Mirror, binary: &Path) -> anyhow::Result<Store> {
     let mut store = DiskStore::plan(1, &[Medium::Directory; 6])?.context("cannot create the disks")?;
     store.set_flag(0, "--metadata-mirror", mirror == Mirror::On);
+    binary.clone_into(&mut store.machine(0).binary);
     store.start().await?;
     settle::until(ready_deadline(), async || {
         let protection = &store.admin(0).health()?["protection"];
@@ -192,14 +228,25 @@ pub(super) async fn six_disks(mirror: Mirror) -> anyhow::Result<Store> {
     })
 }
 
-async fn cluster(setup: Setup, count: usize) -> anyhow::Result<Store> {
+async fn cluster(binary: &Path, setup: Setup) -> anyhow::Result<Store> {
+    let count = setup.nodes().into();
     let mut nodes = Nodes::plan(count, None)?;
     if setup == Setup::Remote {
         nodes.add_gateway()?;
     }
+    let certificate = certificate(setup, nodes.directory())?;
+    for machine in &mut nodes.machines {
+        binary.clone_into(&mut machine.binary);
+        if let Some(Certificate { file, key_file, .. }) = &certificate {
+            machine.arguments.extend([
+                format!("--tls-cert-file={}", file.display()),
+                format!("--tls-key-file={}", key_file.display()),
+            ]);
+        }
+    }
     nodes.start(count).await?;
     let class: &[&str] = match setup {
-        Setup::Erasure => &["--data-shards=4", "--parity-shards=2"],
+        Setup::Erasure | Setup::ErasureEncrypted => &["--data-shards=4", "--parity-shards=2"],
         _ => &["--copies=3"],
     };
     nodes
@@ -208,9 +255,18 @@ async fn cluster(setup: Setup, count: usize) -> anyhow::Result<Store> {
     let pids: anyhow::Result<Vec<u32>> = nodes.machines.iter().map(|it| it.daemon.pid()).collect();
     let s3 = nodes.s3(nodes.machines.len() - 1);
     Ok(Store {
-        target: target(&s3, pids?, nodes.directory()),
+        target: Target {
+            tls: certificate.map(|it| it.trusted),
+            ..target(&s3, pids?, nodes.directory())
+        },
         _processes: Box::new(nodes),
     })
+}
+
+fn certificate(setup: Setup, directory: &Path) -> anyhow::Result<Option<Certificate>> {
+    (setup == Setup::ErasureEncrypted)
+        .then(|| Certificate::create(directory))
+        .transpose()
 }
 
 /// The processes of another store, which run in its directory.
@@ -221,14 +277,14 @@ struct Processes {
 }
 
 impl Processes {
-    fn new(address: SocketAddr) -> anyhow::Result<Self> {
+    fn new(parent: &Path, address: SocketAddr) -> anyhow::Result<Self> {
         let credentials = Credentials {
             access_key: "benchmark".to_owned(),
             secret_key: hex::encode(rand::random::<[u8; 16]>()),
         };
         Ok(Self {
             daemons: Vec::new(),
-            directory: tempfile::tempdir()?,
+            directory: tempfile::tempdir_in(parent)?,
             s3: S3::new(address, credentials),
         })
     }
@@ -255,19 +311,23 @@ impl Processes {
     }
 }
 
-/// The `disks` either all belong to one node, or each to its own.
-fn minio(program: &Path, nodes: u8, disks: u8) -> anyhow::Result<Store> {
+/// The disks either all belong to one node, or each to its own.
+async fn minio(program: &Path, parent: &Path, setup: Setup) -> anyhow::Result<Store> {
+    let nodes = setup.nodes();
+    let disks = setup.disks();
     let ports = crate::commits::etcd::free_ports(nodes.into())?;
-    let mut processes = Processes::new((Ipv4Addr::LOCALHOST, ports[0]).into())?;
+    let mut processes = Processes::new(parent, (Ipv4Addr::LOCALHOST, ports[0]).into())?;
     let directory = processes.directory.path().display().to_string();
     ensure!(
         nodes == 1 || !directory.contains(' '),
         "a MinIO cluster needs a --directory without spaces"
     );
+    let certificate = certificate(setup, &processes.directory.path().join(".minio/certs"))?;
+    let scheme = if certificate.is_some() { "https" } else { "http" };
     // In a container, MinIO rejects drives at 127.0.0.1. Linux connects 0.0.0.0 to the same address.
     let drives: Vec<String> = ports
         .iter()
-        .map(|port| format!("http://0.0.0.0:{port}{directory}/{port}"))
+        .map(|port| format!("{scheme}://0.0.0.0:{port}{directory}/{port}"))
         .collect();
     let drives = match (nodes, disks) {
         (1, 1) => "drive".to_owned(),
@@ -288,7 +348,10 @@ fn minio(program: &Path, nodes: u8, disks: u8) -> anyhow::Result<Store> {
         // Without the second variable, erasure coding rejects drives on the root file system.
         variables.extend([("MINIO_STORAGE_CLASS_STANDARD", "EC:2"), ("MINIO_CI_CD", "on")]);
     }
-    for port in ports {
+    if setup.encrypts_peer() {
+        variables.push(("MINIO_KMS_SECRET_KEY", MINIO_KMS_KEY));
+    }
+    for port in &ports {
         let own = format!("0.0.0.0:{port}");
         let variables = [&variables[..], &[("_MINIO_SERVER_LOCAL", own.as_str())]].concat();
         processes.spawn(
@@ -297,15 +360,23 @@ fn minio(program: &Path, nodes: u8, disks: u8) -> anyhow::Result<Store> {
             &variables,
         )?;
     }
-    processes.into_store()
+    let mut store = processes.into_store()?;
+    store.target.tls = certificate.map(|it| it.trusted);
+    // A node has only this port, so a handshake shows that the other nodes must use TLS too.
+    for port in ports {
+        let mut node = store.target.clone();
+        node.address.set_port(port);
+        settle::until(ready_deadline(), async || node.connect().await).await?;
+    }
+    Ok(store)
 }
 
 /// One process has the master, the filer, the S3 gateway and, unless it `stores_nothing`, a volume server. The
 /// others are volume servers.
-fn seaweedfs(program: &Path, nodes: u8, stores_nothing: bool) -> anyhow::Result<Store> {
+fn seaweedfs(program: &Path, parent: &Path, nodes: u8, stores_nothing: bool) -> anyhow::Result<Store> {
     // SeaweedFS needs many ports, so it gets its own address.
     let ip = Ipv4Addr::new(127, 251, rand::random(), 1);
-    let mut processes = Processes::new((ip, 8333).into())?;
+    let mut processes = Processes::new(parent, (ip, 8333).into())?;
     let Credentials {
         access_key,
         secret_key,

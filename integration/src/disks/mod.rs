@@ -35,7 +35,7 @@ impl DiskStore {
     /// Mounts the disks of `machines` equal machines, without starting them. A single machine gets no `--peers`.
     /// Returns `None`, and reports the test as skipped, if the disks cannot be created here.
     pub fn plan(machines: usize, media: &[Medium]) -> anyhow::Result<Option<Self>> {
-        Self::plan_in(&std::env::temp_dir(), machines, media)
+        Self::plan_in(&tempfile::env::temp_dir(), machines, media)
     }
 
     /// As [`DiskStore::plan`], but in memory if there is enough, for tests that rely on a metadata mirror staying current. On the real
