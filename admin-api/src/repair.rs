@@ -88,6 +88,9 @@ pub struct RepairOverview {
     pub distrusted: Vec<String>,
     /// The age of the oldest under-replicated chunk, in milliseconds.
     pub oldest_ms: Option<u64>,
+    /// The estimated time until repair has finished, in milliseconds. Absent unless a repair is making progress.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub repair_time_left_ms: Option<u64>,
     /// When the last metadata backup began (RFC 3339). Absent if there never was one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_backup: Option<String>,
@@ -302,6 +305,7 @@ impl RepairOverview {
             leaving,
             distrusted,
             oldest_ms: reply.oldest_ms,
+            repair_time_left_ms: reply.repair_time_left_ms,
             last_backup: reply.backup.map(timestamp),
             vendor_backup: reply.vendor_backup.map(Into::into),
             quarantined_copies: Some(quarantined.copies).filter(|copies| *copies > 0),

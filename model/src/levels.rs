@@ -97,6 +97,8 @@ pub const DATED_TICK_LEVEL: u32 = 8;
 pub const DELETION_DELAY_LEVEL: u32 = 8;
 /// A vendor can be one disk of a machine, and nodes report their disks.
 pub const DISKS_LEVEL: u32 = 8;
+/// A rebuilder can decode several shards from one read, and forward them.
+pub const FORWARDED_SHARDS_LEVEL: u32 = 8;
 /// An import's sealed secret may include a session token and options.
 pub const IMPORT_OPTIONS_LEVEL: u32 = 8;
 /// The lineage of the metadata is recorded. Vendors report their instance and signed history positions.

@@ -53,8 +53,10 @@ pub const REGIONS_PER_CLASS: usize = 32;
 pub const CHUNKS_PER_SCAN_STEP: usize = 96;
 /// Copies in one offload request from a vendor.
 pub const COPIES_PER_OFFLOAD_REQUEST: usize = 64;
-/// Send orders in one heartbeat reply.
+/// Running moves, running rebuilds and results of rebuilds in one heartbeat, each.
 pub const SENDS_PER_REPLY: usize = 64;
+/// Moves in flight from one vendor on a fast link, and to it.
+pub const BATCHED_MOVES_MAX: usize = 512;
 /// The instance number of the session that the leader uses to move copies. Each new leader's session
 /// therefore ends the previous one. No gateway picks this number.
 pub const MOVER_INSTANCE: u64 = u64::MAX;

@@ -8,7 +8,9 @@ use crate::link::LinkReport;
 use crate::outbound::GatewayPorts;
 use crate::rebuild::{RebuildOrder, RebuildReport};
 use crate::registration::AgentInstance;
-use crate::repair::{OffloadRequest, QuarantineUsage, ScrubState, SendOrder, SendResult, ShutdownApproval};
+use crate::repair::{
+    MoveHints, OffloadRequest, QuarantineUsage, ScrubState, SendOrder, SendResult, ShutdownApproval,
+};
 use crate::scrub::{ScrubAges, ScrubOrders, ScrubReport};
 use crate::vendor_backup::{BackupOrders, BackupReport};
 use crate::witness::{WitnessOrders, WitnessReport};
@@ -121,6 +123,9 @@ pub struct Heartbeat {
     pub instance: Option<AgentInstance>,
     /// The backups of the metadata that it stores. Empty before format level 8.
     pub backup: BackupReport,
+    /// The bytes of batched moves that it can have in flight in each direction, or 0 on a slow or limited link.
+    /// `None` before format level 8; such a vendor cannot rebuild shards for other vendors either.
+    pub move_window: Option<u64>,
 }
 
 impl Heartbeat {
@@ -155,6 +160,7 @@ impl Heartbeat {
             witness: WitnessReport::default(),
             instance: None,
             backup: BackupReport::default(),
+            move_window: None,
         }
     }
 }
@@ -213,7 +219,7 @@ pub struct HeartbeatReply {
     /// The leader's node id, or 0 if it is not reported, as at format level 1. Two nodes may lead in the same
     /// term, the one with the greater id second, because openraft orders leaders by (term, node).
     pub leader: u64,
-    /// Copies to send to other vendors; at most `limits::SENDS_PER_REPLY`.
+    /// Copies to send to other vendors; at most `limits::BATCHED_MOVES_MAX`.
     pub send: Vec<SendOrder>,
     /// Whether the vendor may shut down, if it requested approval. Nodes that do not support the request
     /// return `None`.
@@ -237,7 +243,7 @@ pub struct HeartbeatReply {
     pub gateways: GatewayPorts,
     /// The chunks that the vendor must send or receive and that are down to their last copy.
     pub urgent: Vec<ChunkId>,
-    /// Shards to rebuild and store; at most `limits::SENDS_PER_REPLY`.
+    /// Shards to rebuild and store; at most twice `limits::BATCHED_MOVES_MAX`.
     pub rebuild: Vec<RebuildOrder>,
     /// The number of lost chunks, if the vendor has quarantined copies. It offers them again when this rises.
     pub lost_chunks: u64,
@@ -247,6 +253,8 @@ pub struct HeartbeatReply {
     pub witness: WitnessOrders,
     /// The vendor's part in the backup of the metadata. Empty before format level 8.
     pub backup: BackupOrders,
+    /// How to schedule the moves. Empty before format level 8.
+    pub moves: MoveHints,
 }
 
 versioned!(

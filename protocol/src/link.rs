@@ -6,6 +6,8 @@ use ullage_model::ids::{CopyId, LeaseId, VendorId};
 
 /// The maximum that the leader adds to a timeout because a vendor reports a slow link.
 pub const ALLOWANCE_MAX: Duration = Duration::from_secs(30);
+/// A vendor with at least this allowance is not on the local network.
+pub const DISTANT_ALLOWANCE: Duration = Duration::from_millis(500);
 /// A move is aborted when less than [`MOVE_STEP_BYTES`] of it arrive in this time.
 pub const MOVE_STALL_TIMEOUT: Duration = Duration::from_secs(120);
 /// The bytes that count as progress of a move. A vendor cannot hold a chunk forever by reporting a trickle.

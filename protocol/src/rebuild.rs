@@ -3,6 +3,9 @@
 //! The leader sends a [`RebuildOrder`] to the vendor that will store the shard, the *rebuilder*. The rebuilder
 //! reads enough other shards from their vendors, decodes the missing one, and reports a [`RebuildResult`].
 //! All of this works on ciphertext, so no vendor needs a key.
+//!
+//! If a chunk lacks several shards, one rebuilder gets an order for each, all with the same sources. It reads
+//! these once, and forwards the additional shards to their vendors.
 
 use crate::chunk::{AccessToken, ChunkHeader, ChunkRejection, SignedReceipts};
 use serde::{Deserialize, Serialize};
@@ -14,7 +17,7 @@ use ullage_model::ids::{CopyId, Digest, SessionId, VendorId};
 /// the vendor reports its result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RebuildOrder {
-    /// The header under which the shard is stored. Its route contains only the rebuilder, and its owner is
+    /// The header under which the shard is stored. Its route contains only the shard's vendor, and its owner is
     /// the leader's session.
     pub header: ChunkHeader,
     /// The BLAKE3 digest of the shard, as recorded when the chunk was written.
@@ -90,7 +93,7 @@ pub struct RebuildResult {
     pub copy: CopyId,
     /// The sources that could not be used, by shard number. The leader cannot verify these claims.
     pub faults: Vec<(u8, SourceFault)>,
-    /// The rebuilder's signed receipt, or the reason why there is none.
+    /// The signed receipt of the shard's vendor, or the reason why there is none.
     pub result: Result<SignedReceipts, RebuildFailure>,
 }
 

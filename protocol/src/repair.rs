@@ -12,7 +12,7 @@ use ullage_model::fat::lost_after::LostAfter;
 use ullage_model::fat::query::{UnderReplicatedChunk, UnderReplicatedCursor};
 use ullage_model::fat::rows::{ChunkCounts, MoveReason, VendorPlan};
 use ullage_model::health::HealthReport;
-use ullage_model::ids::{ClusterIncarnation, CopyId, Digest, LeaseId, VendorId};
+use ullage_model::ids::{ChunkId, ClusterIncarnation, CopyId, Digest, LeaseId, VendorId};
 use ullage_model::traffic::TrafficReport;
 
 /// The leader's response to a vendor that requests approval to shut down.
@@ -36,6 +36,15 @@ pub struct SendOrder {
     /// The BLAKE3 digest of the chunk's stored bytes, as recorded in the FAT. Data that does not match it is
     /// not sent.
     pub digest: Digest,
+}
+
+/// How a vendor schedules the moves in which it takes part.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MoveHints {
+    /// The chunks and shards of the orders whose vendors all have fast links, so that many may run at once.
+    pub batched: Vec<ChunkId>,
+    /// The vendor takes part in moves, but none of them restores redundancy.
+    pub is_routine: bool,
 }
 
 /// The result of a [`SendOrder`].
@@ -180,6 +189,8 @@ pub struct RepairStatusReply {
     pub protection: Option<crate::protection::ProtectionReport>,
     /// `None` while the backup on vendors is disabled.
     pub vendor_backup: Option<crate::backup::VendorBackupStatus>,
+    /// The estimated time until no chunk is under-replicated, in ms. `None` unless a repair is making progress.
+    pub repair_time_left_ms: Option<u64>,
 }
 
 versioned!(OfferRequest, OfferReply,);

@@ -13,6 +13,7 @@ use crate::metrics::Metrics;
 use crate::storage::Storage;
 use crate::storage::device::clone_marker;
 use crate::storage::device::record::ClosedState;
+use crate::storage::device::time_share::{Priority, TURN_BYTES};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -22,7 +23,7 @@ use ullage_model::fat::rows::{DeviceReport, DeviceState};
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::{ClusterIncarnation, CopyId, Epoch, LeaseId, VendorId};
 use ullage_protocol::agent::{Heartbeat, HeartbeatReply};
-use ullage_protocol::link::LinkReport;
+use ullage_protocol::link::{DISTANT_ALLOWANCE, LinkReport};
 
 /// The response timeout on a local network.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -30,6 +31,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 const HEARTBEAT_PAUSE_MIN: Duration = Duration::from_millis(2);
 /// The pause after a heartbeat that got no response.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// Enough for each stage of a move to have a batch: reading, sending, writing and committing.
+const MOVE_WINDOW_PER_DEVICE: u64 = 8 * TURN_BYTES;
 
 /// The items that a heartbeat carries, which are cleared when it is acknowledged.
 struct ReportedItems {
@@ -149,13 +152,15 @@ impl Heartbeats {
                 return Ok(());
             };
             let started = Instant::now();
-            // Checking the devices may block on their file systems.
-            let this = Arc::clone(self);
-            let building = self.storage.workers.blocking(move || this.heartbeat(vendor));
-            let Ok((reported, heartbeat)) = building.await else {
+            let Ok((reported, heartbeat)) = self.next_heartbeat(vendor).await else {
                 return Ok(());
             };
-            let pause = match timeout(self.response_timeout(), self.metad.heartbeat(heartbeat)).await {
+            let response = timeout(self.response_timeout(), self.metad.heartbeat(heartbeat)).await;
+            if !matches!(response, Ok(Ok(_))) {
+                // A node may be restoring the metadata, and need this vendor's backups.
+                self.storage.devices.record_activity();
+            }
+            let pause = match response {
                 Ok(Ok(reply)) => {
                     is_responding = true;
                     self.membership.registration.mark_known();
@@ -198,7 +203,7 @@ impl Heartbeats {
                 }
                 Err(_) => RETRY_PAUSE,
             };
-            sleep(HEARTBEAT_PAUSE_MIN).await;
+            let earliest = Instant::now() + HEARTBEAT_PAUSE_MIN;
             // A heartbeat can also be triggered while the service is not responding, but no faster than the
             // retries.
             let triggered = async {
@@ -213,6 +218,7 @@ impl Heartbeats {
                 () = triggered => {}
                 () = self.peers.address_needed(), if is_responding => {}
             }
+            tokio::time::sleep_until(earliest).await;
         }
     }
 
@@ -226,9 +232,21 @@ impl Heartbeats {
         }
     }
 
+    async fn next_heartbeat(
+        self: &Arc<Self>,
+        vendor: VendorId,
+    ) -> Result<(ReportedItems, Heartbeat), AgentError> {
+        if let Some(devices) = self.storage.devices.idle_reports() {
+            return Ok(self.heartbeat(vendor, devices));
+        }
+        // Checking the devices may block on their file systems.
+        let this = Arc::clone(self);
+        let build = move || this.heartbeat(vendor, this.storage.devices.reports());
+        self.storage.workers.blocking(build).await
+    }
+
     /// Builds the next heartbeat, and returns it with a record of the pending items that it carries.
-    fn heartbeat(&self, vendor: VendorId) -> (ReportedItems, Heartbeat) {
-        let mut devices = self.storage.devices.reports();
+    fn heartbeat(&self, vendor: VendorId, mut devices: Vec<DeviceReport>) -> (ReportedItems, Heartbeat) {
         self.update_space_metrics(&devices);
         // This is read first, so that `quarantined` and `damaged` include all that the comparison found.
         let compared = self.maintenance.quarantine.compared();
@@ -255,6 +273,7 @@ impl Heartbeats {
             .offline_copies()
             .max(self.maintenance.comparer.may_miss_copies().into());
         let faults = self.storage.faults(&devices, offline_copies);
+        let move_window = self.move_window(devices.len());
         let in_flight_bytes = self.data_path.intake.in_use();
         (
             reported,
@@ -289,8 +308,24 @@ impl Heartbeats {
                 witness,
                 instance: None,
                 backup: self.backups.report(),
+                move_window: Some(move_window),
             },
         )
+    }
+
+    /// See [`Heartbeat::move_window`].
+    fn move_window(&self, devices: usize) -> u64 {
+        if self.metad.allowance() >= DISTANT_ALLOWANCE
+            || self.data_path.traffic.report().has_limits()
+            || self.maintenance.sender.window.is_link_slow()
+            || self.maintenance.rebuilder.window.is_link_slow()
+        {
+            return 0;
+        }
+        self.data_path
+            .intake
+            .move_bytes()
+            .min(devices as u64 * MOVE_WINDOW_PER_DEVICE)
     }
 
     fn update_space_metrics(&self, devices: &[DeviceReport]) {
@@ -402,6 +437,32 @@ impl Heartbeats {
             || reply.closed.open.iter().any(is_reopened)
     }
 
+    fn apply_move_orders(&self, reply: &mut HeartbeatReply) {
+        let DataPath {
+            traffic,
+            clients,
+            intake,
+            ..
+        } = &*self.data_path;
+        let Maintenance {
+            sender, rebuilder, ..
+        } = &*self.maintenance;
+        clients.set_move_priority(match (reply.urgent.is_empty(), reply.moves.is_routine) {
+            (false, _) => Priority::Urgent,
+            (true, false) => Priority::Repair,
+            (true, true) => Priority::Routine,
+        });
+        traffic.set_urgent(std::mem::take(&mut reply.urgent));
+        for window in [&sender.window, &rebuilder.window] {
+            window.set_batched(&reply.moves.batched, intake.move_bytes());
+        }
+        sender.queue.set_orders(std::mem::take(&mut reply.send), traffic);
+        let vendor = self.membership.vendor().unwrap_or_default();
+        rebuilder
+            .queue
+            .set_orders(std::mem::take(&mut reply.rebuild), vendor, traffic);
+    }
+
     /// Applies a response. Returns false, and ignores it, if a later leader has already responded.
     fn apply_reply(&self, mut reply: HeartbeatReply, reported: &ReportedItems) -> bool {
         // A leader that was rolled back can have an earlier term, and its verdicts still reach this vendor.
@@ -412,21 +473,25 @@ impl Heartbeats {
         self.backups.follow(&reply);
         self.membership.time.advance_to(reply.cluster_time);
         self.membership.findings.report(&reply.findings);
-        self.data_path.access.tokens.set_issuers(reply.issuers);
-        self.membership.services.set_revoked(reply.revoked);
-        if let Some(directory) = reply.directory {
+        self.data_path
+            .access
+            .tokens
+            .set_issuers(std::mem::take(&mut reply.issuers));
+        self.membership
+            .services
+            .set_revoked(std::mem::take(&mut reply.revoked));
+        if let Some(directory) = reply.directory.take() {
             self.peers.set_addresses(&directory.vendors);
             self.metad.set_addresses(&directory.metad);
             self.membership.services.set_directory(directory);
         }
-        self.peers.set_gateways(reply.gateways.addresses);
+        self.peers
+            .set_gateways(std::mem::take(&mut reply.gateways.addresses));
         if reply.scrubs.request > 0 && reply.lost_chunks > 0 {
             self.maintenance.lost_devices.search_all(reply.scrubs.request);
         }
         self.maintenance.comparer.set_delay(reply.compare_delay_ms);
-        self.data_path.traffic.set_urgent(reply.urgent);
-        self.maintenance.sender.queue.set_orders(reply.send);
-        self.maintenance.rebuilder.queue.set_orders(reply.rebuild);
+        self.apply_move_orders(&mut reply);
         self.maintenance.auditor.audits.set_orders(reply.audits);
         self.storage
             .damage

@@ -27,6 +27,7 @@ const GROUPS: [(&str, &[&str]); 4] = [
             "chunks.unreadable",
             "chunks",
             "oldest_ms",
+            "repair_time_left_ms",
             "checking",
             "surveying",
         ],

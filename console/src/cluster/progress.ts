@@ -8,6 +8,10 @@ import type { Status } from "../api-types";
  * action.
  */
 export function timeLeftMs(status: Status): number | undefined {
+  // The leader's estimate is better, but covers only repair.
+  if (status.repair_time_left_ms && !status.chunks?.moving && !status.waiting?.length) {
+    return 1000 * Math.ceil(status.repair_time_left_ms / 1000);
+  }
   const copies = sum(status.moves, (it) => it.copies);
   const [left, speed] = [chunksLeft(status), movingSpeed(status)];
   if (!copies || !left || !speed || status.waiting?.length) return undefined;

@@ -250,7 +250,9 @@ impl Metad {
         }
         if offline && !steady {
             reply.interval_ms = reply.interval_ms.min(self.config().stale_ms / 4).max(1);
-        } else if busy && all_accepted && !(reply.deletions.is_empty() && reply.close.is_empty()) {
+        } else if (busy && all_accepted && !(reply.deletions.is_empty() && reply.close.is_empty()))
+            || self.expects_orders(&leadership, vendor)
+        {
             reply.interval_ms = BUSY_MS.min(reply.interval_ms);
         } else if may_wait && reply.send.is_empty() && reply.rebuild.is_empty() {
             reply.interval_ms +=
@@ -514,10 +516,16 @@ impl Metad {
         // Orders that are waiting for a missing device do not justify faster heartbeats.
         let busy =
             deletions.len() == COPIES_PER_BATCH && !has_missing_device || close.len() == CLOSES_PER_REPLY;
-        let send = leadership.moves.orders(vendor);
-        let rebuild = leadership.moves.rebuild_orders(vendor);
-        let directory = directory_for(&rows, &common, row, traffic, (&send, &rebuild), needs_all_peers)
-            .map_err(unavailable)?;
+        let orders = leadership.moves.orders(vendor);
+        let directory = directory_for(
+            &rows,
+            &common,
+            row,
+            traffic,
+            (&orders.send, &orders.rebuild),
+            needs_all_peers,
+        )
+        .map_err(unavailable)?;
         let reply = HeartbeatReply {
             epoch: common.incarnation.epoch,
             term: leadership.term,
@@ -530,9 +538,10 @@ impl Metad {
             deletions: deletions.into_iter().map(|(_, copy)| copy).collect(),
             interval_ms: self.config().heartbeat_ms,
             leader: self.node(),
-            urgent: leadership.moves.urgent(vendor),
-            send,
-            rebuild,
+            urgent: orders.urgent,
+            send: orders.send,
+            rebuild: orders.rebuild,
+            moves: orders.hints,
             lost_chunks: 0,
             witness,
             backup: ullage_protocol::vendor_backup::BackupOrders::default(),

@@ -23,9 +23,11 @@ pub(super) fn directory_for(
     (sends, rebuilds): (&[SendOrder], &[RebuildOrder]),
     needs_all_peers: bool,
 ) -> Result<Directory, StoreError> {
+    let forwarded = rebuilds.iter().flat_map(|order| &order.header.route);
     let hops = sends
         .iter()
         .flat_map(|order| &order.header.route)
+        .chain(forwarded.filter(|hop| hop.vendor != vendor.vendor))
         .map(|hop| hop.vendor);
     let sources = rebuilds
         .iter()

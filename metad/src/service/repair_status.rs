@@ -5,10 +5,11 @@ use crate::leader::leadership::Leadership;
 use crate::node::Metad;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use ullage_model::fat::lost_after::{self, LostAfter, Timeouts};
-use ullage_model::fat::query;
 use ullage_model::fat::rows::{ChunkCounts, Health, VendorPlan};
+use ullage_model::fat::{move_controls, query};
 use ullage_model::ids::VendorId;
 use ullage_model::levels::REPAIR_LEVEL;
 use ullage_model::store::{Read, StoreError};
@@ -26,6 +27,7 @@ impl Metad {
     /// Fails if this node is not the leader, or the state cannot be read.
     pub async fn repair_status(self: &Arc<Self>) -> Result<RepairStatusReply, MetadError> {
         let leadership = self.leading().await?;
+        self.is_checkpoint_requested.store(true, Ordering::Relaxed);
         leadership.health.warmed_up().await;
         if leadership.roster().is_none() {
             return self.read_repair_status(&leadership);
@@ -57,7 +59,7 @@ impl Metad {
                     Some(_) => moves.tally.drain_rate(now) / drained.max(1),
                     None => moves.tally.rate(vendor, now),
                 },
-                in_flight: moves.of_vendor(vendor).0 as u64,
+                in_flight: moves.sending(vendor).moves as u64,
                 scrub: seen.scrub,
                 pressure: seen.offload_request.map(|request| request.reason),
                 release: releases.get(&vendor).cloned().unwrap_or_default(),
@@ -83,6 +85,8 @@ impl Metad {
             let counts = query::chunk_counts(&rows)?;
             // A separate statement, so that the lock is released before the health checks take it.
             let waiting = leadership.moves.lock().waiting.clone();
+            let repair_time_left_ms = leadership.moves.lock().time_left_ms(&counts, now);
+            let is_paused = move_controls::get(&rows)?.repair.paused;
             // A large cluster is too expensive to evaluate for each request.
             let health = match leadership.roster().and(leadership.health.current_report(counts)) {
                 Some(report) => Arc::unwrap_or_clone(report),
@@ -104,6 +108,7 @@ impl Metad {
                     .traffic(|report| *report != TrafficReport::default()),
                 lost_after: own_timeouts(&rows, self.config().vendor_timeouts())?,
                 quarantine_holders,
+                repair_time_left_ms: repair_time_left_ms.filter(|_| !is_paused),
                 protection: self.protection(leadership, &rows)?,
                 vendor_backup: self.vendor_backup_status(leadership, &rows)?,
             })

@@ -18,7 +18,7 @@ use crate::fat::rows::{
 use crate::fat::space::SpaceBatch;
 use crate::fat::{ledger, query, retained, vendor};
 use crate::ids::{CopyId, SessionId, VendorId};
-use crate::levels::REPAIR_LEVEL;
+use crate::levels::{FORWARDED_SHARDS_LEVEL, REPAIR_LEVEL};
 use crate::limits::{CHUNKS_PER_SCAN_STEP, COPIES_MAX, MOVER_INSTANCE, MOVES_KEPT};
 use crate::planted::{Defect, is_planted};
 use crate::rejection::{ChunkReason, ClusterReason, PlacementReason, Rejection};
@@ -58,7 +58,8 @@ pub(crate) fn check_level(step: &Step<'_>) -> Result<(), Rejection> {
 
 /// Adds a copy for which its vendor has signed a receipt, and deletes the copies that become surplus. How the
 /// vendor was selected is recorded for as long as the copy exists. For a rebuilt shard, `other_sources` are the
-/// vendors besides `add.source` whose shards were read.
+/// vendors besides `add.source` whose shards were read. If a rebuilder decoded the shard along with its own and
+/// forwarded it, both name only that rebuilder.
 ///
 /// # Errors
 /// Rejected if the chunk or the source copy is gone, if the target already has a copy, is offline or is not
@@ -119,7 +120,9 @@ pub fn add(
     copy.state = query::vendor_plan(step, to)?.copy_state(&row);
     let mut settling = ChunkCommit::default();
     settling.commit_copy(step, (add.session, &class), &chunk.row, &copy, add.place)?;
-    for from in std::iter::once(&add.source.1).chain(other_sources) {
+    let is_forwarded = step.level >= FORWARDED_SHARDS_LEVEL && other_sources == [add.source.1];
+    let other_senders = if is_forwarded { &[] } else { other_sources };
+    for from in std::iter::once(&add.source.1).chain(other_senders) {
         record_move_in_ledgers(step, *from, &chunk.row, &copy)?;
     }
     if let Some(deletion) = &chunk.retained {

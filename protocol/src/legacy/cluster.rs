@@ -118,7 +118,7 @@ pub struct RepairStatusReply3 {
 
 extends!(RepairStatusReply3 {
     chunks, scanning, vendors, moves, waiting, oldest_ms, backup, health, space, scrubs, traffic, lost_after, quarantine_holders
-} by RepairStatusReply { protection: None, vendor_backup: None });
+} by RepairStatusReply { protection: None, vendor_backup: None, repair_time_left_ms: None });
 
 /// [`RepairStatusReply`] at format level 4.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

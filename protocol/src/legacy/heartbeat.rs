@@ -7,7 +7,9 @@ use crate::disks::DiskReport;
 use crate::link::LinkReport;
 use crate::outbound::GatewayPorts;
 use crate::rebuild::{RebuildOrder, RebuildReport};
-use crate::repair::{OffloadRequest, QuarantineUsage, ScrubState, SendOrder, SendResult, ShutdownApproval};
+use crate::repair::{
+    MoveHints, OffloadRequest, QuarantineUsage, ScrubState, SendOrder, SendResult, ShutdownApproval,
+};
 use crate::scrub::{ScrubAges, ScrubOrders, ScrubReport};
 use crate::vendor_backup::{BackupOrders, BackupReport};
 use crate::witness::{WitnessOrders, WitnessReport};
@@ -297,7 +299,7 @@ extends!(Heartbeat7 {
     leaving, quarantined, incarnation, audits, disks, scrubs, traffic, line, rebuilds, compared, is_unready
 } by Heartbeat {
     faults: DeviceFaultReport::default(), scrub_ages: ScrubAges::default(), witness: WitnessReport::default(),
-    instance: None, backup: BackupReport::default()
+    instance: None, backup: BackupReport::default(), move_window: None
 });
 follows!(Heartbeat after Heartbeat7, level LINEAGE_LEVEL);
 
@@ -306,6 +308,6 @@ extends!(HeartbeatReply7 {
     send, leave, quarantine_ends, founded, audits, receipts, findings, scrubs, gateways, urgent, rebuild,
     lost_chunks, compare_delay_ms
 } by HeartbeatReply {
-    witness: WitnessOrders::default(), backup: BackupOrders::default()
+    witness: WitnessOrders::default(), backup: BackupOrders::default(), moves: MoveHints::default()
 });
 follows!(HeartbeatReply after HeartbeatReply7, level LINEAGE_LEVEL);

@@ -25,6 +25,7 @@ fn report(devices: usize, cause: &str) -> DeviceFaultReport {
 fn heartbeat() {
     let without_faults = Heartbeat::new(VendorId(300), Vec::new());
     let heartbeat = Heartbeat {
+        move_window: Some(300),
         faults: report(1, "Input/output error"),
         ..without_faults.clone()
     };

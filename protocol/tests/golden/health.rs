@@ -159,6 +159,10 @@ fn heartbeat_reply() {
     assert_eq!(decode::<HeartbeatReply5>(&encode_at(&new, 6)).unwrap(), old);
     let witnessed = HeartbeatReply {
         witness: super::witness::orders(),
+        moves: ullage_protocol::repair::MoveHints {
+            batched: vec![CopyId::default().chunk],
+            is_routine: true,
+        },
         ..new.clone().into()
     };
     check("witness", &witnessed);

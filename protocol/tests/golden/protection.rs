@@ -67,6 +67,7 @@ fn rows_command_and_report() {
         },
         checking: true,
     });
+    reply.repair_time_left_ms = Some(300);
     reply.vendor_backup = Some(VendorBackupStatus {
         time: Some(WallTime(9)),
         lag_ms: Some(1),

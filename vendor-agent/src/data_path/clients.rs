@@ -1,27 +1,24 @@
-//! Background work yields to clients: while they read or write, it pauses after each copy.
+//! Whether clients are using the vendor's link, and how important its moves are in comparison.
 
+use crate::storage::device::time_share::Priority;
 use parking_lot::Mutex;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 /// Clients are considered active for this long after their last read or write.
 const CLIENT_ACTIVITY_WINDOW: Duration = Duration::from_millis(200);
-/// While clients are active, background work on a copy is followed by a pause this many times as long.
-const PAUSE_FACTOR: u32 = 3;
-/// The maximum length of that pause.
-const PAUSE_MAX: Duration = Duration::from_secs(2);
 
-/// When a client last read or wrote.
 #[derive(Default)]
 pub(crate) struct ClientActivity {
     last: Mutex<Option<Instant>>,
-    /// A device is below `keep_free`, so background work does not yield.
+    /// A device is below `keep_free`, so moves do not yield the link.
     urgent: Mutex<bool>,
+    move_priority: Mutex<Priority>,
 }
 
 impl ClientActivity {
     /// Records a client's read or write.
-    pub(super) fn record(&self) {
+    pub(crate) fn record(&self) {
         *self.last.lock() = Some(Instant::now());
     }
 
@@ -30,7 +27,7 @@ impl ClientActivity {
         *self.urgent.lock() = urgent;
     }
 
-    /// Whether background work must yield now.
+    /// Whether moves must yield a slow link now.
     pub(crate) fn has_priority(&self) -> bool {
         !*self.urgent.lock()
             && self
@@ -39,10 +36,17 @@ impl ClientActivity {
                 .is_some_and(|last| last.elapsed() < CLIENT_ACTIVITY_WINDOW)
     }
 
-    /// Pauses after work on a copy that began at `started`, if clients have priority.
-    pub(crate) async fn yield_after(&self, started: Instant) {
-        if self.has_priority() {
-            sleep((started.elapsed() * PAUSE_FACTOR).min(PAUSE_MAX)).await;
+    /// Sets the priority of the most important move in the leader's latest response.
+    pub(crate) fn set_move_priority(&self, priority: Priority) {
+        *self.move_priority.lock() = priority;
+    }
+
+    /// Returns the priority with which moves use the devices.
+    pub(crate) fn move_priority(&self) -> Priority {
+        if *self.urgent.lock() {
+            Priority::Urgent
+        } else {
+            *self.move_priority.lock()
         }
     }
 }

@@ -1,7 +1,13 @@
-//! Reads the stored bytes of a copy. Only the requested frames are read, and each is verified before it is
-//! sent.
+//! Reads the stored bytes of a copy. Only the requested frames are sent, and each is verified first.
+//!
+//! Frames are read from the page cache in small parts, as the receiver takes them. At the first miss, one call on the device's
+//! threads loads the rest of the request into the cache.
+//!
+//! For a gateway in the same process, frames are decrypted in the buffer into which they were read. Authentication is stronger
+//! than the checksum, which is then checked only after a failure, to find out whether the device is at fault.
 
 mod buffers;
+mod window;
 
 use super::access::Access;
 use super::clients::ClientActivity;
@@ -11,23 +17,24 @@ use crate::error::DeviceError;
 use crate::membership::Membership;
 use crate::metrics::Metrics;
 use crate::storage::Storage;
-use crate::storage::device::record::{FRAME_STRIDE, HEADER_BYTES, PieceHeader, finish, frame_crc, read_u32};
-use crate::storage::device::{Device, Location, Wait};
+use crate::storage::device::time_share::Priority;
+use crate::storage::device::{Device, Wait};
 use crate::storage::local_fat::CopyEntry;
 pub(super) use buffers::Buffers;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::collections::VecDeque;
-use std::io::IoSliceMut;
 use std::sync::Arc;
 use ullage_model::ids::{CopyId, DeviceId};
 use ullage_model::limits::{FRAME_BYTES, FRAME_TAG_BYTES};
 use ullage_model::units;
 use ullage_protocol::chunk::{ChunkRejection, ReadRequest};
+use ullage_protocol::frames::{CopyKey, CryptError};
 use ullage_protocol::rebuild::ShardReadRequest;
+use window::{Window, WindowError, read_frames};
 
-/// The number of frames in one disk read: 1 MiB.
+/// The number of frames in one blocking read from a device that cannot prefetch: 1 MiB.
 const WINDOW_FRAMES: u32 = 32;
 /// The number of frames sent together, because a few large parts are cheaper than many small ones. If the
 /// frames are in the page cache, this many are read inline on the caller's thread, so they are still in the
@@ -38,51 +45,11 @@ const PART_FRAMES: u32 = 8;
 const PART_BYTES: usize = (PART_FRAMES as u64 * (FRAME_BYTES + FRAME_TAG_BYTES)) as usize;
 /// How many times a read is attempted if compaction keeps moving the copy.
 const READ_ATTEMPTS: u32 = 3;
+/// Half of the time that a rebuilder waits for a response.
+const SHARD_PREFETCH_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
-/// Frames of one piece that are read together.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Window {
-    device: DeviceId,
-    location: Location,
-    piece: PieceHeader,
-    first_frame: u32,
-    frames: u32,
-}
-
-impl Window {
-    fn offset(&self) -> u64 {
-        let skipped = u64::from(self.first_frame - self.piece.first_frame) * FRAME_STRIDE;
-        u64::from(self.location.offset) + HEADER_BYTES as u64 + skipped
-    }
-
-    /// Returns the window's frame numbers within the chunk.
-    fn frames(&self) -> std::ops::Range<u32> {
-        self.first_frame..self.first_frame + self.frames
-    }
-
-    /// Returns the stored size of one frame.
-    fn frame_bytes(&self, frame: u32) -> usize {
-        usize::try_from(self.piece.frame_bytes(frame)).unwrap_or(usize::MAX)
-    }
-
-    /// Returns the window truncated to at most `frames` frames.
-    fn truncate(self, frames: u32) -> Self {
-        Self {
-            frames: self.frames.min(frames),
-            ..self
-        }
-    }
-
-    /// Returns the window's size on disk, in bytes.
-    fn bytes(&self) -> usize {
-        let frames = PieceHeader {
-            first_frame: self.first_frame,
-            frames: self.frames,
-            ..self.piece
-        };
-        usize::try_from(frames.payload_bytes()).unwrap_or(usize::MAX)
-    }
-}
+/// Verified plaintext in whole frames. The inner error is a frame that fails authentication although its checksum is correct.
+pub(crate) type PlainBytes = BoxStream<'static, Result<Result<Bytes, CryptError>, ChunkRejection>>;
 
 struct CopyRead {
     reader: Arc<Reader>,
@@ -92,6 +59,10 @@ struct CopyRead {
     end_frame: u32,
     entry: CopyEntry,
     failed: bool,
+    is_for_client: bool,
+    /// Decrypts the frames for a gateway in this process.
+    key: Option<CopyKey>,
+    has_prefetched: bool,
 }
 
 /// Reads and verifies copies, for clients and for background tasks.
@@ -111,10 +82,31 @@ impl Reader {
         self: &Arc<Self>,
         request: ReadRequest,
     ) -> Result<BoxStream<'static, Result<Bytes, ChunkRejection>>, ChunkRejection> {
-        let result = self.begin_read(&request).await;
+        Ok(self
+            .traffic
+            .pace_read(self.begin_counted(&request).await?.into_stream()))
+    }
+
+    /// See [`crate::Agent::read_plain`].
+    pub(crate) fn read_plain(self: &Arc<Self>, request: &ReadRequest, key: CopyKey) -> Option<PlainBytes> {
+        if self.traffic.paces_reads() {
+            return None;
+        }
+        let reader = Arc::clone(self);
+        let request = request.clone();
+        let parts = futures::stream::once(async move {
+            let mut reading = reader.begin_counted(&request).await?;
+            reading.key = Some(key);
+            Ok::<_, ChunkRejection>(reading.into_parts())
+        });
+        Some(parts.try_flatten().boxed())
+    }
+
+    async fn begin_counted(self: &Arc<Self>, request: &ReadRequest) -> Result<CopyRead, ChunkRejection> {
+        let result = self.begin_read(request).await;
         let outcome = if result.is_ok() { "ok" } else { "refused" };
         self.metrics.reads.with_label_values(&[outcome]).inc();
-        Ok(self.traffic.pace_read(result?.into_stream()))
+        result
     }
 
     /// See [`crate::Agent::read_shard`].
@@ -124,6 +116,17 @@ impl Reader {
     ) -> Result<StoredBytes, ChunkRejection> {
         let is_urgent = self.access.check_shard_read(&request).await?;
         self.traffic.check_upload(is_urgent)?;
+        let priority = if is_urgent {
+            Priority::Urgent
+        } else {
+            self.clients.move_priority()
+        };
+        // After a timeout, the shard is read outside the device's turns.
+        let _ = tokio::time::timeout(
+            SHARD_PREFETCH_TIMEOUT,
+            self.storage.prefetch(request.copy, priority),
+        )
+        .await;
         let stored = self.read_own(request.copy).await.inspect_err(|refusal| {
             if matches!(refusal, ChunkRejection::NotFound(_)) {
                 // The token shows that the FAT relies on this copy, so the leader must learn that it is missing.
@@ -164,6 +167,9 @@ impl Reader {
             end_frame: frames.end,
             entry,
             failed: false,
+            is_for_client: false,
+            key: None,
+            has_prefetched: false,
         }
     }
 
@@ -181,7 +187,10 @@ impl Reader {
             ));
         }
         self.clients.record();
-        Ok(self.reading(request.copy, entry, request.first_frame..end_frame))
+        Ok(CopyRead {
+            is_for_client: true,
+            ..self.reading(request.copy, entry, request.first_frame..end_frame)
+        })
     }
 
     /// Returns the copy's entry if it is stored here and none of its pieces is being deleted.
@@ -192,16 +201,9 @@ impl Reader {
         }
     }
 
-    /// Reads and verifies the first frames of `window` if they are in the page cache, or else the whole
-    /// window. Returns the number of frames read, and their data in parts, without checksums.
-    async fn read_some(&self, window: Window) -> Result<(u32, Vec<Bytes>), WindowError> {
-        let first = window.truncate(PART_FRAMES);
-        let opened = self.storage.devices.get(window.device)?;
-        match read_frames(&*opened.device, &first, Wait::Never, &self.buffers) {
-            Err(WindowError::Device(DeviceError::WouldWait { .. })) => {}
-            read => return Ok((first.frames, read?)),
-        }
-        Ok((window.frames, self.read_window(window, Wait::ForMedium).await?))
+    async fn prefetch(&self, window: Window) -> Result<bool, DeviceError> {
+        let monitor = Arc::clone(&self.storage.devices.get(window.device)?.monitor);
+        monitor.call(move |device| Ok(window.prefetch(device))).await
     }
 
     /// Reads and verifies a window in a context that may block on the disk.
@@ -209,7 +211,7 @@ impl Reader {
         let monitor = Arc::clone(&self.storage.devices.get(window.device)?.monitor);
         let buffers = Arc::clone(&self.buffers);
         monitor
-            .call(move |device| read_frames(device, &window, wait, &buffers))
+            .call(move |device| read_frames(device, &window, wait, &buffers, None))
             .await
     }
 
@@ -234,7 +236,9 @@ impl Reader {
                 };
                 match self.read_window(window, Wait::BypassCache).await {
                     Ok(_) => bytes += window.bytes() as u64,
-                    Err(WindowError::Damaged) => return Err((row.device, false)),
+                    Err(WindowError::Damaged | WindowError::Unauthentic(_)) => {
+                        return Err((row.device, false));
+                    }
                     // The state of the data on an offline device is unknown.
                     Err(WindowError::Device(DeviceError::Gone { .. } | DeviceError::Shortage { .. })) => {
                         return Ok(bytes);
@@ -249,17 +253,15 @@ impl Reader {
     }
 }
 
-/// The reason why a window could not be read.
-#[derive(Debug, thiserror::Error)]
-enum WindowError {
-    #[error(transparent)]
-    Device(#[from] DeviceError),
-    #[error("frame checksum mismatch")]
-    Damaged,
-}
-
 impl CopyRead {
     fn into_stream(self) -> BoxStream<'static, Result<Bytes, ChunkRejection>> {
+        let damaged = ChunkRejection::CopyDamaged(self.copy);
+        self.into_parts()
+            .map(move |part| part?.map_err(|_| damaged.clone()))
+            .boxed()
+    }
+
+    fn into_parts(self) -> PlainBytes {
         futures::stream::unfold(self, |mut reading| async move {
             let item = reading.next().await?;
             Some((item, reading))
@@ -267,34 +269,47 @@ impl CopyRead {
         .boxed()
     }
 
-    async fn next(&mut self) -> Option<Result<Bytes, ChunkRejection>> {
-        let needs_fill = self.ready.is_empty() && !self.failed && self.next_frame < self.end_frame;
-        if needs_fill && let Err(refusal) = self.fill().await {
-            self.failed = true;
-            self.reader.metrics.reads.with_label_values(&["failed"]).inc();
-            return Some(Err(refusal));
+    async fn next(&mut self) -> Option<Result<Result<Bytes, CryptError>, ChunkRejection>> {
+        if self.ready.is_empty() && !self.failed && self.next_frame < self.end_frame {
+            let failure = match self.fill().await {
+                Ok(Ok(())) => None,
+                Ok(Err(unauthentic)) => Some(Ok(Err(unauthentic))),
+                Err(refusal) => Some(Err(refusal)),
+            };
+            if failure.is_some() {
+                self.failed = true;
+                self.reader.metrics.reads.with_label_values(&["failed"]).inc();
+                return failure;
+            }
         }
-        let frame = self.ready.pop_front()?;
-        self.reader.metrics.bytes_read.inc_by(frame.len() as u64);
-        Some(Ok(frame))
+        let part = self.ready.pop_front()?;
+        let bytes = part.len() as u64;
+        let stored = if self.key.is_some() {
+            units::stored_bytes(bytes)
+        } else {
+            bytes
+        };
+        self.reader.metrics.bytes_read.inc_by(stored);
+        Some(Ok(Ok(part)))
     }
 
-    async fn fill(&mut self) -> Result<(), ChunkRejection> {
+    async fn fill(&mut self) -> Result<Result<(), CryptError>, ChunkRejection> {
         for _ in 0..READ_ATTEMPTS {
-            let Some(window) = self.window() else {
+            let Some(window) = self.window_at(self.next_frame) else {
                 self.reader.storage.damage.record_damaged(self.copy, true);
                 return Err(ChunkRejection::CopyDamaged(self.copy));
             };
-            match self.reader.read_some(window).await {
+            match self.read_some(window).await {
                 Ok((frames, parts)) => {
                     self.next_frame = window.first_frame + frames;
                     self.ready.extend(parts);
-                    return Ok(());
+                    return Ok(Ok(()));
                 }
+                Err(WindowError::Unauthentic(error)) => return Ok(Err(error)),
                 Err(error) => {
                     // Compaction may have moved the copy, or a deletion order may have removed it.
                     self.entry = self.reader.find_live_copy(self.copy).await?;
-                    if self.window() == Some(window) {
+                    if self.window_at(self.next_frame) == Some(window) {
                         if let WindowError::Device(
                             error @ (DeviceError::Gone { .. } | DeviceError::Shortage { .. }),
                         ) = error
@@ -317,69 +332,64 @@ impl CopyRead {
         Err(ChunkRejection::Overloaded)
     }
 
-    /// Returns the next contiguous frames.
-    fn window(&self) -> Option<Window> {
-        let (first_frame, row) = self.entry.pieces.iter().find(|(first_frame, piece)| {
-            (*first_frame..first_frame + piece.frames).contains(&self.next_frame)
-        })?;
-        let end = self
-            .end_frame
-            .min(first_frame + row.frames)
-            .min(self.next_frame + WINDOW_FRAMES);
-        Some(Window {
+    /// Reads and verifies the first frames of `window`. Returns their number, and their data in parts.
+    async fn read_some(&mut self, window: Window) -> Result<(u32, Vec<Bytes>), WindowError> {
+        let opened = self.reader.storage.devices.get(window.device)?;
+        if self.is_for_client {
+            opened.monitor.time_share.record_client();
+        }
+        let prefetches = !self.has_prefetched && window.frames >= PART_FRAMES;
+        // Even a read that does not wait starts the kernel's read-ahead, which would cost a spinning disk another seek.
+        if !(prefetches && window.frames > WINDOW_FRAMES && opened.device.is_spinning()) {
+            let first = window.truncate(PART_FRAMES);
+            match read_frames(
+                &*opened.device,
+                &first,
+                Wait::Never,
+                &self.reader.buffers,
+                self.key.as_ref(),
+            ) {
+                Err(WindowError::Device(DeviceError::WouldWait { .. })) => {}
+                read => return Ok((first.frames, read?)),
+            }
+        }
+        // The later pieces are on other devices, which can work at the same time.
+        let mut later = Vec::new();
+        if prefetches {
+            self.has_prefetched = true;
+            later.extend(
+                std::iter::successors(Some(window), |last| self.window_at(last.frames().end)).skip(1),
+            );
+        }
+        let monitor = Arc::clone(&opened.monitor);
+        drop(opened);
+        let buffers = Arc::clone(&self.reader.buffers);
+        let key = self.key.clone();
+        let read = move |device: &dyn Device| {
+            let is_cached = prefetches && window.prefetch(device);
+            let first = window.truncate(if is_cached { PART_FRAMES } else { WINDOW_FRAMES });
+            read_frames(device, &first, Wait::ForMedium, &buffers, key.as_ref())
+                .map(|parts| (first.frames, parts))
+        };
+        let later = futures::future::join_all(later.into_iter().map(|window| self.reader.prefetch(window)));
+        // A device that fails to prefetch reports its error when its piece is read.
+        futures::future::join(monitor.call(read), later).await.0
+    }
+
+    /// Returns the requested frames from `frame` to the end of its piece.
+    fn window_at(&self, frame: u32) -> Option<Window> {
+        let (first_frame, row) = self
+            .entry
+            .pieces
+            .iter()
+            .find(|(first_frame, piece)| (*first_frame..first_frame + piece.frames).contains(&frame))?;
+        let end = self.end_frame.min(first_frame + row.frames);
+        (frame < end).then(|| Window {
             device: row.device,
             location: row.location(),
             piece: row.header(self.copy, *first_frame),
-            first_frame: self.next_frame,
-            frames: end - self.next_frame,
+            first_frame: frame,
+            frames: end - frame,
         })
     }
-}
-
-/// The size of a frame's checksum on disk.
-const CHECKSUM_BYTES: usize = 4;
-
-/// Reads the frames of a window, scattering the interleaved checksums into a separate buffer, and verifies
-/// every frame.
-fn read_frames(
-    device: &dyn Device,
-    window: &Window,
-    wait: Wait,
-    buffers: &Arc<Buffers>,
-) -> Result<Vec<Bytes>, WindowError> {
-    let mut parts: Vec<_> = (window.first_frame..window.first_frame + window.frames)
-        .step_by(PART_FRAMES as usize)
-        .map(|first| {
-            let frames = first..window.frames().end.min(first.saturating_add(PART_FRAMES));
-            let bytes = frames.clone().map(|frame| window.frame_bytes(frame)).sum();
-            (frames, buffers.take(bytes))
-        })
-        .collect();
-    let mut sums = vec![0; window.frames as usize * CHECKSUM_BYTES];
-    let mut slices = Vec::with_capacity(2 * window.frames as usize);
-    let mut sums_left = sums.as_mut_slice();
-    for (frames, part) in &mut parts {
-        let mut left = part.as_mut();
-        for frame in frames.clone() {
-            let (bytes, rest) = left.split_at_mut(window.frame_bytes(frame).min(left.len()));
-            let (sum, others) = sums_left.split_at_mut(CHECKSUM_BYTES.min(sums_left.len()));
-            slices.extend([IoSliceMut::new(bytes), IoSliceMut::new(sum)]);
-            (left, sums_left) = (rest, others);
-        }
-    }
-    device.read_into(window.location.segment, window.offset(), &mut slices, wait)?;
-    let mut sums = sums.chunks_exact(CHECKSUM_BYTES);
-    for (frames, part) in &parts {
-        let mut left = part.as_ref();
-        for (frame, sum) in frames.clone().zip(&mut sums) {
-            let (bytes, rest) = left.split_at(window.frame_bytes(frame).min(left.len()));
-            let mut crc = frame_crc(window.piece.copy, frame);
-            crc.update(bytes);
-            if finish(&crc) != read_u32(sum, 0) {
-                return Err(WindowError::Damaged);
-            }
-            left = rest;
-        }
-    }
-    Ok(parts.into_iter().map(|(_, part)| part.into()).collect())
 }

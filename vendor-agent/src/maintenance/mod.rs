@@ -9,6 +9,7 @@ mod deletion;
 mod lease_closing;
 mod leftovers;
 mod lost_devices;
+mod move_window;
 mod offering;
 mod offload;
 mod orders;
@@ -28,6 +29,7 @@ use compare::Comparer;
 use deletion::Deleter;
 use lease_closing::LeaseCloser;
 use lost_devices::LostDevices;
+use move_window::MoveWindow;
 use offering::Offers;
 use offload::Offload;
 use orders::Orders;
@@ -35,7 +37,7 @@ use parking_lot::Mutex;
 use quarantine::Quarantine;
 use rebuilding::Rebuilder;
 use scrub::{ScrubTiming, Scrubber};
-use sending::{SendQueue, Sender};
+use sending::{PACED_SENDS, SendQueue, Sender};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, AtomicU64};
 use std::time::Duration;
@@ -126,7 +128,6 @@ impl Maintenance {
                 },
                 storage,
                 membership,
-                reader,
                 &comparer,
                 metrics,
                 report,
@@ -140,6 +141,7 @@ impl Maintenance {
             },
             sender: Sender {
                 queue: SendQueue::default(),
+                window: MoveWindow::new(PACED_SENDS, clients),
                 storage: Arc::clone(storage),
                 reader: Arc::clone(reader),
                 traffic: Arc::clone(traffic),
@@ -153,7 +155,6 @@ impl Maintenance {
                 audits: Audits::default(),
                 storage: Arc::clone(storage),
                 reader: Arc::clone(reader),
-                clients: Arc::clone(clients),
                 metrics: Arc::clone(metrics),
                 report: Arc::clone(report),
             },

@@ -1,6 +1,5 @@
 //! Sends copies to other vendors on the leader's orders, for repair and rebalancing. Each copy is read,
-//! verified, and sent through the target vendor's normal write path. No client waits for these transfers, so
-//! client reads and writes have priority.
+//! verified, and sent through the target vendor's normal write path. `move_window` decides how many run at once.
 //!
 //! Each heartbeat response replaces the orders that have not started, and urgent chunks are sent first. An
 //! outcome is repeated in heartbeats until it is acknowledged, and its order is not started again before
@@ -9,27 +8,33 @@
 //! A transfer has no overall timeout, and is aborted only when the target stops making progress. If the local
 //! copy turns out to be missing or damaged, that is reported to the leader as well.
 
+use super::move_window::{MoveSlot, MoveWindow, start_order};
 use crate::data_path::clients::ClientActivity;
 use crate::data_path::read::Reader;
 use crate::data_path::traffic::Traffic;
 use crate::environment::{ChunkParts, HopReports, PeerSender};
 use crate::metrics::Metrics;
 use crate::storage::Storage;
-use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 use ullage_model::ids::{CopyId, Digest, LeaseId, VendorId};
+use ullage_model::limits::SENDS_PER_REPLY;
 use ullage_model::units::stored_bytes;
 use ullage_protocol::chunk::{ChunkPart, ChunkRejection, HopReport, SignedReceipts};
 use ullage_protocol::link::{MOVE_STALL_TIMEOUT, MOVE_STEP_BYTES, SendProgress};
 use ullage_protocol::repair::{SendOrder, SendResult};
 
-/// The number of concurrent transfers while no client is active.
-const CONCURRENT_SENDS: usize = 4;
+/// The number of concurrent transfers over slow links while no client is active.
+pub(super) const PACED_SENDS: usize = 4;
+/// The number of outcomes that the leader accepts in one heartbeat.
+const OUTCOMES_MAX: usize = 4 * SENDS_PER_REPLY;
+/// Keeps a heartbeat with that many receipts within its size limit, whatever the targets return.
+const RECEIPTS_BYTES_MAX: usize = 16 * 1024;
 
 /// Identifies an order: the copy, its target, and the lease of the new copy.
 type OrderKey = (CopyId, VendorId, LeaseId);
@@ -48,7 +53,7 @@ pub(crate) struct SendQueue {
 
 #[derive(Default)]
 struct Inner {
-    waiting: BTreeMap<OrderKey, SendOrder>,
+    waiting: Vec<(OrderKey, SendOrder)>,
     /// Orders that are in flight, or finished but not acknowledged yet.
     started: BTreeSet<OrderKey>,
     /// Orders in flight, with the bytes that the target has received.
@@ -60,10 +65,11 @@ struct Inner {
 impl SendQueue {
     /// Replaces the orders with the leader's latest list. Orders that it no longer lists and that have not
     /// started are dropped.
-    pub(crate) fn set_orders(&self, orders: Vec<SendOrder>) {
+    pub(crate) fn set_orders(&self, mut orders: Vec<SendOrder>, traffic: &Traffic) {
+        orders.sort_by_cached_key(|order| start_order(traffic, order.header.chunk));
         let mut inner = self.inner.lock();
         let orders = orders.into_iter().filter_map(|order| Some((key(&order)?, order)));
-        let waiting: BTreeMap<OrderKey, SendOrder> =
+        let waiting: Vec<(OrderKey, SendOrder)> =
             orders.filter(|(key, _)| !inner.started.contains(key)).collect();
         let any = !waiting.is_empty();
         inner.waiting = waiting;
@@ -75,7 +81,13 @@ impl SendQueue {
 
     /// Returns the outcomes for the next heartbeat.
     pub(crate) fn outcomes(&self) -> Vec<SendResult> {
-        self.inner.lock().outcomes.clone()
+        self.inner
+            .lock()
+            .outcomes
+            .iter()
+            .take(OUTCOMES_MAX)
+            .cloned()
+            .collect()
     }
 
     /// Returns the progress of the moves in flight.
@@ -86,46 +98,11 @@ impl SendQueue {
             lease,
             received_bytes,
         };
-        self.inner.lock().progress.iter().map(report).collect()
-    }
-
-    /// Waits for the outcome of the move `key` of `length` stored bytes, for as long as its target reports
-    /// progress.
-    async fn outcome(
-        &self,
-        key: OrderKey,
-        length: u64,
-        mut reports: HopReports,
-    ) -> Result<SignedReceipts, ChunkRejection> {
-        let (to, mut step_bytes, mut step_at) = (key.1, 0, Instant::now());
-        loop {
-            let Ok(report) = timeout_at(step_at + MOVE_STALL_TIMEOUT, reports.next()).await else {
-                let waited = MOVE_STALL_TIMEOUT.as_secs();
-                return Err(ChunkRejection::Link(format!(
-                    "the move to {to} made no progress for {waited} s"
-                )));
-            };
-            match report {
-                Some(HopReport::Stored { vendor, receipts }) if vendor == to => return Ok(receipts),
-                Some(HopReport::Failed { vendor, refusal, .. }) if vendor == to => return Err(refusal),
-                Some(HopReport::Progress {
-                    vendor,
-                    received_bytes,
-                }) if vendor == to => {
-                    let bytes = received_bytes.min(length);
-                    self.inner.lock().progress.insert(key, bytes);
-                    if bytes >= step_bytes + MOVE_STEP_BYTES {
-                        (step_bytes, step_at) = (bytes, Instant::now());
-                    }
-                }
-                Some(_) => {}
-                None => {
-                    return Err(ChunkRejection::Link(
-                        "the target vendor closed the stream without reporting an outcome".to_owned(),
-                    ));
-                }
-            }
-        }
+        let mut reports: Vec<SendProgress> = self.inner.lock().progress.iter().map(report).collect();
+        // Only moves that take longer than a second have progress, and only they need to report it.
+        reports.sort_by_key(|report| report.received_bytes == 0);
+        reports.truncate(SENDS_PER_REPLY);
+        reports
     }
 
     /// Drops the first `number` outcomes, which the leader has acknowledged.
@@ -137,21 +114,40 @@ impl SendQueue {
         }
     }
 
-    /// Takes the next order, an urgent one if there is any.
-    fn next(&self, traffic: &Traffic) -> Option<SendOrder> {
+    /// Takes the orders for which `window` has space.
+    fn start<'a>(&self, window: &'a MoveWindow) -> Vec<(OrderKey, SendOrder, MoveSlot<'a>)> {
         let mut inner = self.inner.lock();
-        let waiting = inner.waiting.iter();
-        let (&key, _) = waiting.min_by_key(|(_, order)| !traffic.is_urgent(order.header.chunk))?;
-        let order = inner.waiting.remove(&key)?;
-        inner.started.insert(key);
-        inner.progress.insert(key, 0);
-        Some(order)
+        let mut started = Vec::new();
+        for (key, order) in std::mem::take(&mut inner.waiting) {
+            match window.try_start(order.header.chunk, stored_bytes(order.header.plaintext_bytes)) {
+                Some(slot) => {
+                    inner.started.insert(key);
+                    inner.progress.insert(key, 0);
+                    started.push((key, order, slot));
+                }
+                None => inner.waiting.push((key, order)),
+            }
+        }
+        started
+    }
+
+    fn finish(&self, key: OrderKey, result: Result<SignedReceipts, ChunkRejection>) {
+        let (copy, to, lease) = key;
+        let mut inner = self.inner.lock();
+        inner.progress.remove(&key);
+        inner.outcomes.push(SendResult {
+            copy,
+            to,
+            lease,
+            result,
+        });
     }
 }
 
 /// Sends copies to other vendors for repair and rebalancing.
 pub(crate) struct Sender {
     pub(crate) queue: SendQueue,
+    pub(crate) window: MoveWindow,
     pub(super) storage: Arc<Storage>,
     pub(super) reader: Arc<Reader>,
     pub(super) traffic: Arc<Traffic>,
@@ -166,48 +162,34 @@ impl Sender {
     pub(crate) async fn run(&self) {
         let mut in_flight = FuturesUnordered::new();
         loop {
-            let limit = if self.clients.has_priority() {
-                1
-            } else {
-                CONCURRENT_SENDS
-            };
-            while in_flight.len() < limit
-                && let Some(order) = self.queue.next(&self.traffic)
-            {
-                in_flight.push(self.send_copy(order));
+            for (key, order, slot) in self.queue.start(&self.window) {
+                in_flight.push(self.send_copy(key, order, slot));
             }
             tokio::select! {
                 biased;
-                Some(sent) = in_flight.next(), if !in_flight.is_empty() => {
-                    let mut inner = self.queue.inner.lock();
-                    inner.progress.remove(&(sent.copy, sent.to, sent.lease));
-                    inner.outcomes.push(sent);
-                    drop(inner);
-                    self.report.notify_one();
-                }
+                Some(()) = in_flight.next(), if !in_flight.is_empty() => {}
                 () = self.queue.work.notified() => {}
             }
+            // The moves of a batch finish together, and the next batch starts together.
+            while in_flight.next().now_or_never().flatten().is_some() {}
         }
     }
 
-    async fn send_copy(&self, order: SendOrder) -> SendResult {
-        let started = Instant::now();
-        let (copy, hop) = (order.copy, order.header.route.first());
-        let (to, lease) = hop.map_or_else(Default::default, |hop| (hop.vendor, hop.lease));
-        let result = self.transfer(order, (copy, to, lease)).await;
+    async fn send_copy(&self, key: OrderKey, order: SendOrder, slot: MoveSlot<'_>) {
+        let is_urgent = self.traffic.is_urgent(order.header.chunk);
+        let result = self.transfer(order, key).await.inspect(|_| slot.record_success());
         let outcome = if result.is_ok() { "sent" } else { "failed" };
         self.metrics.copies_sent.with_label_values(&[outcome]).inc();
-        self.clients.yield_after(started).await;
-        SendResult {
-            copy,
-            to,
-            lease,
-            result,
-        }
+        self.queue.finish(key, result);
+        self.report.notify_one();
+        slot.finish(is_urgent).await;
     }
 
     async fn transfer(&self, order: SendOrder, key: OrderKey) -> Result<SignedReceipts, ChunkRejection> {
         self.traffic.check_move(order.header.chunk)?;
+        self.storage
+            .prefetch(order.copy, self.clients.move_priority())
+            .await;
         // Records a problem with the local copy, which the target sees only as a truncated stream.
         let fault = Arc::new(Mutex::default());
         let parts = match self.verified_parts(order.copy, order.digest, &fault).await {
@@ -221,7 +203,10 @@ impl Sender {
         let length = stored_bytes(order.header.plaintext_bytes);
         let parts = self.traffic.pace_upload(order.header.chunk, parts);
         let reports = self.peers.move_chunk(key.1, order.header, parts).await;
-        let outcome = self.queue.outcome(key, length, reports).await;
+        let record = |bytes| {
+            self.queue.inner.lock().progress.insert(key, bytes);
+        };
+        let outcome = wait_for_outcome(key.1, length, reports, record).await;
         outcome.map_err(|refusal| fault.lock().take().unwrap_or(refusal))
     }
 
@@ -263,16 +248,59 @@ impl Sender {
     }
 }
 
+/// Waits for the outcome of a move of `length` stored bytes, for as long as its target reports progress.
+pub(super) async fn wait_for_outcome(
+    to: VendorId,
+    length: u64,
+    mut reports: HopReports,
+    mut record_progress: impl FnMut(u64) + Send,
+) -> Result<SignedReceipts, ChunkRejection> {
+    let (mut step_bytes, mut step_at) = (0, Instant::now());
+    loop {
+        let Ok(report) = timeout_at(step_at + MOVE_STALL_TIMEOUT, reports.next()).await else {
+            let waited = MOVE_STALL_TIMEOUT.as_secs();
+            return Err(ChunkRejection::Link(format!(
+                "the move to {to} made no progress for {waited} s"
+            )));
+        };
+        match report {
+            Some(HopReport::Stored { receipts, .. })
+                if receipts.body.len() + receipts.signature.0.len() > RECEIPTS_BYTES_MAX =>
+            {
+                return Err(ChunkRejection::Link(format!("the receipt of {to} is too long")));
+            }
+            Some(HopReport::Stored { vendor, receipts }) if vendor == to => return Ok(receipts),
+            Some(HopReport::Failed { vendor, refusal, .. }) if vendor == to => return Err(refusal),
+            Some(HopReport::Progress {
+                vendor,
+                received_bytes,
+            }) if vendor == to => {
+                let bytes = received_bytes.min(length);
+                record_progress(bytes);
+                if bytes >= step_bytes + MOVE_STEP_BYTES {
+                    (step_bytes, step_at) = (bytes, Instant::now());
+                }
+            }
+            Some(_) => {}
+            None => {
+                return Err(ChunkRejection::Link(
+                    "the target vendor closed the stream without reporting an outcome".to_owned(),
+                ));
+            }
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use super::{ChunkRejection, CopyId, HopReport, Instant, LeaseId, SendQueue, VendorId};
+    use super::{ChunkRejection, HopReport, Instant, VendorId, wait_for_outcome};
     use futures::StreamExt as _;
     use std::time::Duration;
     use tokio::time::sleep;
 
     /// The seconds until a move of 1 MiB is aborted, if its target reports `bytes_per_s` forever.
     async fn aborted_after(bytes_per_s: u64) -> u64 {
-        let (sending, vendor, began) = (SendQueue::default(), VendorId(2), Instant::now());
+        let (vendor, began) = (VendorId(2), Instant::now());
         let reports = futures::stream::iter(1..).then(move |second: u64| async move {
             sleep(Duration::from_secs(1)).await;
             let received_bytes = second * bytes_per_s;
@@ -281,10 +309,10 @@ mod tests {
                 received_bytes,
             }
         });
-        let key = (CopyId::default(), vendor, LeaseId(1));
-        let outcome = sending.outcome(key, 1 << 20, reports.boxed()).await;
+        let mut received = 0;
+        let outcome = wait_for_outcome(vendor, 1 << 20, reports.boxed(), |bytes| received = bytes).await;
         assert!(matches!(outcome, Err(ChunkRejection::Link(_))));
-        assert!(sending.progress()[0].received_bytes > 0);
+        assert!(received > 0);
         began.elapsed().as_secs()
     }
 

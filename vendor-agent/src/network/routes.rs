@@ -4,11 +4,15 @@
 //! A gateway relays to vendors that have no address because they are outbound-only, and to vendors whose
 //! address this agent cannot reach, such as one in the cluster's private network.
 
+use futures::StreamExt as _;
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, timeout};
 use ullage_model::fat::rows::OUTBOUND_ONLY_ADDRESS;
 use ullage_model::ids::VendorId;
@@ -26,6 +30,38 @@ const AVOID_FOR: Duration = Duration::from_secs(60);
 const ROUTES_MAX: usize = 3;
 /// Chunks do not share their connections with other traffic.
 const CHUNK_CHANNEL: u8 = 0;
+/// A batch of moves can use all streams of a connection, so clients' chunks must not depend on the same one.
+const MOVE_CHANNEL: u8 = 1;
+/// Relayed sends, and relayed reads, that run at once. Together they are what a gateway allows one vendor.
+const RELAYS_MAX: usize = 4;
+
+/// Queues the relayed transfers that a gateway would reject.
+pub(super) struct RelaySlots(Arc<Semaphore>);
+
+impl Default for RelaySlots {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(RELAYS_MAX)))
+    }
+}
+
+impl RelaySlots {
+    /// Runs `open`. If `route` is a gateway, first waits for a slot, which the stream then holds.
+    pub(super) async fn open<T: 'static>(
+        &self,
+        route: &Target,
+        open: BoxFuture<'_, Result<BoxStream<'static, T>, ChunkRejection>>,
+    ) -> Result<BoxStream<'static, T>, ChunkRejection> {
+        if route.expect != Expect::AnyGateway {
+            return open.await;
+        }
+        let slot = Arc::clone(&self.0).acquire_owned().await;
+        let stream = open.await?.map(move |item| {
+            let _held = &slot;
+            item
+        });
+        Ok(stream.boxed())
+    }
+}
 
 #[derive(Default)]
 pub(super) struct Routes {
@@ -40,6 +76,8 @@ pub(super) struct Routes {
     failures: Mutex<BTreeMap<(VendorId, String), Instant>>,
     /// Distributes relayed copies over the gateways in round-robin order.
     next_gateway: AtomicUsize,
+    pub(super) relayed_sends: RelaySlots,
+    pub(super) relayed_reads: RelaySlots,
 }
 
 impl Routes {
@@ -90,7 +128,11 @@ impl Routes {
             expect: Expect::AnyGateway,
             channel: CHUNK_CHANNEL,
         });
-        let mut routes: Vec<Target> = self.direct_now(vendor).into_iter().chain(relayed).collect();
+        let direct = self.direct_now(vendor).map(|route| Target {
+            channel: MOVE_CHANNEL,
+            ..route
+        });
+        let mut routes: Vec<Target> = direct.into_iter().chain(relayed).collect();
         let mut failures = self.failures.lock();
         failures.retain(|_, at| at.elapsed() < AVOID_FOR);
         routes.sort_by_key(|route| failures.get(&(vendor, route.address.clone())).copied());

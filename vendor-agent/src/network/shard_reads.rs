@@ -23,7 +23,11 @@ pub(super) async fn read_by_any_route(
     let vendor = request.source;
     let (last, others) = routes.all(vendor).await?;
     for target in others {
-        match read(client, &target, request).await {
+        match routes
+            .relayed_reads
+            .open(&target, Box::pin(read(client, &target, request)))
+            .await
+        {
             Err(refusal) if should_try_another_route(&refusal, &target) => {
                 tracing::debug!(%vendor, via = target.address, %refusal, "trying another route for a shard");
                 routes.failed(vendor, &target);
@@ -31,7 +35,10 @@ pub(super) async fn read_by_any_route(
             result => return result,
         }
     }
-    read(client, &last, request).await
+    routes
+        .relayed_reads
+        .open(&last, Box::pin(read(client, &last, request)))
+        .await
 }
 
 async fn read(

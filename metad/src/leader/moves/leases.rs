@@ -8,8 +8,9 @@
 
 use std::time::Duration;
 use ullage_model::cluster_time::{ClusterTime, MonotonicTime};
+use ullage_model::fat::rows::{CopyKind, CopyRow, CopyState};
 use ullage_model::ids::{LeaseId, VendorId};
-use ullage_model::limits::LEASE_MS;
+use ullage_model::limits::{LEASE_MS, LEASES_PER_SESSION};
 
 /// A lease is not used for new moves once it has less than this time left, because a copy must arrive and be
 /// committed before its lease closes.
@@ -23,6 +24,21 @@ pub(crate) struct MovePlacement {
     pub(crate) vendor: VendorId,
     pub(crate) lease: LeaseId,
     pub(crate) device_class: String,
+}
+
+impl MovePlacement {
+    /// Returns the row of the copy, or of `shard`, once it is stored here.
+    pub(crate) fn copy_row(&self, shard: Option<u8>, pieces: u32) -> CopyRow {
+        CopyRow {
+            vendor: self.vendor,
+            lease: self.lease,
+            device_class: self.device_class.clone(),
+            pieces,
+            score: 0,
+            state: CopyState::Good,
+            kind: shard.map_or(CopyKind::Whole, CopyKind::Shard),
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -95,6 +111,16 @@ impl MoveLeases {
         }
     }
 
+    /// Returns the `bytes` that were taken for a move that was never ordered.
+    pub(crate) fn put_back(&mut self, placed: &MovePlacement, bytes: u64) {
+        self.finish(placed);
+        let lease = self.leases.iter_mut().filter(|entry| entry.lease == placed.lease);
+        let mut rows = lease.flat_map(|entry| &mut entry.rows);
+        if let Some(row) = rows.find(|row| row.0 == placed.vendor && row.1 == placed.device_class) {
+            row.2 += bytes;
+        }
+    }
+
     /// Records that no space was found for `class` at any of `targets`.
     pub(crate) fn record_rejection(&mut self, class: &str, targets: Vec<VendorId>, now: MonotonicTime) {
         self.rejections
@@ -132,8 +158,10 @@ impl MoveLeases {
     /// expire, or any such lease if there is nothing to move (`idle`).
     pub(crate) fn take_unused(&mut self, now: ClusterTime, idle: bool) -> Option<LeaseId> {
         self.leases.retain(|entry| entry.deadline > now);
+        // A fast repair uses up leases faster than they expire.
+        let has_many = self.leases.len() > LEASES_PER_SESSION / 2;
         let is_unused = |entry: &MoveLease| {
-            entry.outstanding == 0 && (idle || entry.deadline.since(now) < REMAINING_MS_MIN)
+            entry.outstanding == 0 && (idle || has_many || entry.deadline.since(now) < REMAINING_MS_MIN)
         };
         let at = self.leases.iter().position(is_unused)?;
         Some(self.leases.remove(at).lease)

@@ -10,11 +10,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::ids::VendorId;
+use ullage_model::limits::BATCHED_MOVES_MAX;
 use ullage_model::traffic::TrafficReport;
 use ullage_protocol::agent::Heartbeat;
+use ullage_protocol::link::DISTANT_ALLOWANCE;
 
-/// A vendor that reports at least this allowance is not on the local network.
-const DISTANT_ALLOWANCE: Duration = Duration::from_millis(500);
 /// At or above this rate, in bytes per second, all vendors count as equally fast: 100 Mbit/s.
 const FAST_RATE: u64 = 12_500_000;
 /// The rate, in bytes per second, that is assumed for a distant vendor until it is measured.
@@ -30,6 +30,8 @@ const QUEUED_SECONDS: u64 = 10;
 /// The number of moves that any vendor may have in flight, so that its link is not idle between two
 /// heartbeats.
 const IN_FLIGHT_MIN: usize = 2;
+/// Limits the window that a vendor can claim.
+const WINDOW_BYTES_MAX: u64 = 1 << 30;
 /// A source is not used when another is more than this many times as fast.
 const SLOWER_FACTOR: u64 = 4;
 
@@ -64,6 +66,7 @@ impl Meter {
 #[derive(Debug, Default)]
 struct VendorLink {
     is_distant: bool,
+    move_window: Option<u64>,
     traffic: TrafficReport,
     sent: Meter,
     received: Meter,
@@ -81,11 +84,15 @@ impl VendorLink {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Load {
     pub(crate) moves: usize,
-    /// Bytes that have not arrived yet.
+    /// Bytes that have not arrived yet or, within a window, that are not committed yet.
     pub(crate) bytes: u64,
 }
 
 impl Load {
+    pub(super) fn fits_window(self, window: u64) -> bool {
+        self.moves < BATCHED_MOVES_MAX && self.bytes < window
+    }
+
     fn fits(self, rate: u64) -> bool {
         rate >= FAST_RATE || self.moves < IN_FLIGHT_MIN || self.bytes < rate * QUEUED_SECONDS
     }
@@ -109,6 +116,18 @@ impl VendorLinks {
         let link = self.0.entry(heartbeat.vendor).or_default();
         link.is_distant = heartbeat.line.allowance() >= DISTANT_ALLOWANCE;
         link.traffic = heartbeat.traffic;
+        link.move_window = heartbeat.move_window;
+    }
+
+    /// Returns the bytes that `vendor` may have in flight in each direction, if its moves can be batched.
+    pub(crate) fn window(&self, vendor: VendorId) -> Option<u64> {
+        let bytes = self.0.get(&vendor)?.move_window?;
+        (bytes > 0).then_some(bytes.min(WINDOW_BYTES_MAX))
+    }
+
+    /// Whether the release of `vendor` can rebuild shards for other vendors.
+    pub(crate) fn can_forward(&self, vendor: VendorId) -> bool {
+        self.0.get(&vendor).is_some_and(|link| link.move_window.is_some())
     }
 
     /// Records that another `bytes` have arrived for a move that was planned at `since`.

@@ -2,7 +2,7 @@
 //! sources.
 
 use super::InFlight;
-use ullage_model::ids::{CopyId, Digest, VendorId};
+use ullage_model::ids::{ChunkId, CopyId, Digest, LeaseId, VendorId};
 use ullage_model::units::stored_bytes;
 use ullage_protocol::chunk::ChunkHeader;
 use ullage_protocol::rebuild::{RebuildOrder, RebuildSource};
@@ -14,6 +14,9 @@ pub(crate) enum Order {
     Send(SendOrder),
     /// Sent to the target.
     Rebuild(RebuildOrder),
+    /// Sent to the rebuilder of another shard of the chunk, which decodes this one from the same read. From then
+    /// on it is a send, whose source is the rebuilder's new shard.
+    Forward(RebuildOrder),
 }
 
 impl Order {
@@ -21,7 +24,7 @@ impl Order {
     pub(crate) fn header(&self) -> &ChunkHeader {
         match self {
             Self::Send(order) => &order.header,
-            Self::Rebuild(order) => &order.header,
+            Self::Rebuild(order) | Self::Forward(order) => &order.header,
         }
     }
 
@@ -29,14 +32,14 @@ impl Order {
     pub(crate) fn digest(&self) -> Digest {
         match self {
             Self::Send(order) => order.digest,
-            Self::Rebuild(order) => order.digest,
+            Self::Rebuild(order) | Self::Forward(order) => order.digest,
         }
     }
 
     /// The sources of a rebuild, including the spares. Empty for a send order.
     pub(crate) fn rebuild_sources(&self) -> &[RebuildSource] {
         match self {
-            Self::Send(_) => &[],
+            Self::Send(_) | Self::Forward(_) => &[],
             Self::Rebuild(order) => &order.sources,
         }
     }
@@ -44,7 +47,7 @@ impl Order {
     /// The number of copies that are read if none fails.
     pub(crate) fn reads(&self) -> usize {
         match self {
-            Self::Send(_) => 1,
+            Self::Send(_) | Self::Forward(_) => 1,
             Self::Rebuild(order) => usize::from(order.shape.data_shards),
         }
     }
@@ -61,7 +64,7 @@ impl Order {
 
     fn bytes_of_sources(&self, count: usize) -> u64 {
         match self {
-            Self::Send(order) => stored_bytes(order.header.plaintext_bytes),
+            Self::Send(_) | Self::Forward(_) => stored_bytes(self.header().plaintext_bytes),
             Self::Rebuild(order) => {
                 let sources = order.sources.iter().take(count);
                 sources.map(|source| stored_bytes(source.plaintext_bytes)).sum()
@@ -83,6 +86,27 @@ impl InFlight {
         matches!(self.order, Order::Rebuild(_))
     }
 
+    pub(crate) fn is_forward(&self) -> bool {
+        matches!(self.order, Order::Forward(_))
+    }
+
+    /// Identifies the move: the chunk or shard that gets a new copy.
+    pub(crate) fn id(&self) -> ChunkId {
+        self.order.header().chunk
+    }
+
+    /// Whether this is the send of `source` to the vendor and lease of `target`.
+    pub(super) fn is_send(&self, source: (CopyId, VendorId), target: (VendorId, LeaseId)) -> bool {
+        matches!(self.order, Order::Send(_))
+            && self.source == source
+            && (self.placed.vendor, self.placed.lease) == target
+    }
+
+    /// Whether `vendor` was ordered to decode the new copy `copy` in this move.
+    pub(super) fn is_decoded_by(&self, vendor: VendorId, copy: CopyId) -> bool {
+        (self.is_rebuild() || self.is_forward()) && self.executor() == vendor && self.new_copy() == copy
+    }
+
     /// The id of the new copy.
     pub(crate) fn new_copy(&self) -> CopyId {
         CopyId {
@@ -94,7 +118,7 @@ impl InFlight {
     /// The vendor that receives the order and reports its progress and result.
     pub(super) fn executor(&self) -> VendorId {
         match self.order {
-            Order::Send(_) => self.source.1,
+            Order::Send(_) | Order::Forward(_) => self.source.1,
             Order::Rebuild(_) => self.placed.vendor,
         }
     }

@@ -5,8 +5,7 @@ use super::{IN_FLIGHT_PER_VENDOR, InFlight, Inner};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use ullage_model::cluster_time::MonotonicTime;
-use ullage_model::fat::rows::ChunkLocation;
-use ullage_model::ids::VendorId;
+use ullage_model::ids::{ChunkId, VendorId};
 use ullage_protocol::agent::Heartbeat;
 use ullage_protocol::link::{MOVE_STALL_TIMEOUT, MOVE_STEP_BYTES};
 
@@ -33,39 +32,25 @@ impl Inner {
     pub(crate) fn heartbeat(&mut self, heartbeat: &Heartbeat, now: MonotonicTime) {
         self.links.heartbeat(heartbeat);
         for report in &heartbeat.line.sending {
-            let is_reported = |it: &&InFlight| {
-                !it.is_rebuild()
-                    && it.source == (report.copy, heartbeat.vendor)
-                    && (it.placed.vendor, it.placed.lease) == (report.to, report.lease)
-            };
-            let place = self
-                .involving(heartbeat.vendor)
-                .find(is_reported)
-                .map(|it| it.place);
-            if let Some(place) = place {
-                self.advance(place, report.received_bytes, now);
+            let copy = self.in_flight.get(&report.copy.chunk);
+            if copy.is_some_and(|it| it.is_send((report.copy, heartbeat.vendor), (report.to, report.lease))) {
+                self.advance(report.copy.chunk, report.received_bytes, now);
             }
         }
         self.rebuilders
             .set_capable(heartbeat.vendor, heartbeat.rebuilds.is_some());
         for report in heartbeat.rebuilds.iter().flat_map(|rebuilds| &rebuilds.running) {
-            let is_reported = |it: &&InFlight| {
-                it.is_rebuild() && (it.placed.vendor, it.new_copy()) == (heartbeat.vendor, report.copy)
-            };
-            let place = self
-                .involving(heartbeat.vendor)
-                .find(is_reported)
-                .map(|it| it.place);
-            if let Some(place) = place {
-                self.advance(place, report.received_bytes, now);
+            let copy = self.in_flight.get(&report.copy.chunk);
+            if copy.is_some_and(|it| it.is_decoded_by(heartbeat.vendor, report.copy)) {
+                self.advance(report.copy.chunk, report.received_bytes, now);
             }
         }
     }
 
-    /// Records that `bytes` of the move at `place` have arrived in total. Bytes beyond its length do not
+    /// Records that `bytes` of the move `id` have arrived in total. Bytes beyond its length do not
     /// count.
-    pub(crate) fn advance(&mut self, place: ChunkLocation, bytes: u64, now: MonotonicTime) {
-        let Some(copy) = self.in_flight.get_mut(&place) else {
+    pub(crate) fn advance(&mut self, id: ChunkId, bytes: u64, now: MonotonicTime) {
+        let Some(copy) = self.in_flight.get_mut(&id) else {
             return;
         };
         let length = copy.order.transfer_bytes_max();
@@ -90,6 +75,9 @@ impl Inner {
 
     /// Whether `vendor` may be given another move to send.
     pub(crate) fn can_send(&self, vendor: VendorId, now: MonotonicTime) -> bool {
+        if let Some(window) = self.links.window(vendor) {
+            return self.sending(vendor).fits_window(window);
+        }
         let mut load = Load::default();
         for copy in self.involving(vendor).filter(|it| it.is_sent_by(vendor)) {
             load.moves += 1;
@@ -100,6 +88,9 @@ impl Inner {
 
     /// Whether `vendor` may be given another move to receive.
     pub(crate) fn can_receive(&self, vendor: VendorId, now: MonotonicTime) -> bool {
+        if let Some(window) = self.links.window(vendor) {
+            return self.receiving(vendor).fits_window(window);
+        }
         let (mut load, mut sources) = (Load::default(), BTreeMap::new());
         for copy in self.involving(vendor).filter(|it| it.placed.vendor == vendor) {
             load.moves += 1;
@@ -114,6 +105,15 @@ impl Inner {
 
     /// Aborts the moves that have made no progress for too long.
     pub(crate) fn abort_stalled(&mut self, now: MonotonicTime, is_online: impl Fn(VendorId) -> bool) {
+        // A forwarded shard cannot make progress before the rebuild that decodes it has read its sources.
+        let rebuild_step = |it: &InFlight| self.in_flight.get(&it.source.0.chunk)?.progress.step;
+        let forwards = self.in_flight.values().filter(|it| it.is_forward());
+        for (id, (_, at)) in Vec::from_iter(forwards.filter_map(|it| Some((it.id(), rebuild_step(it)?)))) {
+            if let Some(forward) = self.in_flight.get_mut(&id) {
+                let (_, step_at) = forward.progress.step.get_or_insert((0, at));
+                *step_at = at.max(*step_at);
+            }
+        }
         let is_overdue = |it: &&InFlight| {
             let timeout = match is_online(it.executor()) && is_online(it.placed.vendor) {
                 true => MOVE_STALL_TIMEOUT,
@@ -122,7 +122,7 @@ impl Inner {
             now.since(it.progress.step.map_or(it.since, |(_, at)| at)) >= timeout
         };
         let overdue = self.in_flight.values().filter(is_overdue);
-        let overdue: Vec<ChunkLocation> = overdue.map(|it| it.place).collect();
+        let overdue: Vec<ChunkId> = overdue.map(InFlight::id).collect();
         if overdue.is_empty() {
             return;
         }
@@ -131,8 +131,8 @@ impl Inner {
             .values()
             .filter(|it| it.progress.is_started && !is_overdue(it));
         let busy: BTreeSet<VendorId> = progressing.map(InFlight::executor).collect();
-        for place in overdue {
-            let Some(aborted) = self.remove(place) else {
+        for id in overdue {
+            let Some(aborted) = self.remove(id) else {
                 continue;
             };
             // A move that was only queued behind others has not failed. It is planned again, preferably from
@@ -144,7 +144,7 @@ impl Inner {
                 self.tally.failed(aborted.reason);
             }
             self.leases.finish(&aborted.placed);
-            if has_failed || !aborted.is_rebuild() {
+            if has_failed || !(aborted.is_rebuild() || aborted.is_forward()) {
                 self.fail(&aborted, now);
             }
         }

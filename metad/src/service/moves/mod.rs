@@ -11,11 +11,13 @@
 mod rebuilt;
 
 use crate::error::Error;
-use crate::leader::moves::{InFlight, Moves};
+use crate::leader::leadership::Leadership;
+use crate::leader::moves::{InFlight, MoveCommitGuard, Moves};
 use crate::node::Metad;
+use futures::future::join_all;
+use std::time::Duration;
 use ullage_model::command::Command;
 use ullage_model::fat::copies::AddCopy;
-use ullage_model::fat::rows::{CopyKind, CopyRow, CopyState};
 use ullage_model::fat::{chunks, query};
 use ullage_model::ids::VendorId;
 use ullage_model::levels::NOTES_LEVEL;
@@ -23,6 +25,11 @@ use ullage_model::reply::Reply;
 use ullage_protocol::chunk::{ChunkRejection, SignedReceipts};
 use ullage_protocol::receipt_verifier::{SentCopy, VerifiedBatch};
 use ullage_protocol::repair::SendResult;
+
+/// How long a vendor polls for new orders after it has completed a move.
+const ORDER_POLL_PERIOD: Duration = Duration::from_secs(1);
+/// The same in a large cluster, whose leader can afford only one extra heartbeat.
+const LARGE_ORDER_POLL_PERIOD: Duration = Duration::from_millis(40);
 
 /// Why a moved copy was not committed.
 struct MoveFailure {
@@ -39,34 +46,56 @@ impl Metad {
         vendor: VendorId,
         sent: Vec<SendResult>,
     ) -> Result<(), Error> {
+        // The commands are proposed concurrently, so that they share the syncs of the Raft log.
+        let mut commits = Vec::new();
         for sent in sent {
-            let Some(finishing) = moves.begin_commit(vendor, &sent) else {
-                continue;
-            };
-            let copy = finishing.copy.clone();
-            if sent.result.is_ok() {
-                moves.lock().advance(copy.place, u64::MAX, self.clock().now());
+            if let Some(finishing) = moves.begin_commit(vendor, &sent) {
+                commits.push(self.commit_transfer(moves, finishing, sent.result));
             }
-            let outcome = match sent.result {
-                Ok(receipts) => {
-                    self.commit_stored_copy(moves, &copy, &receipts, Vec::new())
-                        .await?
-                }
-                Err(refusal) => Err(MoveFailure {
-                    reason: refusal.to_string(),
-                    // A problem with this copy says nothing about other copies.
-                    may_recur: !matches!(
-                        refusal,
-                        ChunkRejection::NotFound(_)
-                            | ChunkRejection::CopyDamaged(_)
-                            | ChunkRejection::Overloaded
-                    ),
-                }),
-            };
-            self.record_move_outcome(moves, &copy, outcome);
-            drop(finishing);
         }
+        let results = join_all(commits).await;
         self.wake();
+        results.into_iter().collect()
+    }
+
+    /// Whether `vendor` should send its next heartbeat early. The orders that replace finished moves are planned
+    /// after the response, and its disks must not idle for a whole interval.
+    pub(super) fn expects_orders(&self, leadership: &Leadership, vendor: VendorId) -> bool {
+        let period = if leadership.roster().is_some() {
+            LARGE_ORDER_POLL_PERIOD
+        } else {
+            ORDER_POLL_PERIOD
+        };
+        leadership
+            .moves
+            .lock()
+            .expects_orders(vendor, period, self.clock().now())
+    }
+
+    /// Ends a move whose copy one vendor has sent to another.
+    async fn commit_transfer(
+        &self,
+        moves: &Moves,
+        finishing: MoveCommitGuard<'_>,
+        result: Result<SignedReceipts, ChunkRejection>,
+    ) -> Result<(), Error> {
+        let copy = &finishing.copy;
+        let outcome = match result {
+            Ok(receipts) => {
+                moves.lock().advance(copy.id(), u64::MAX, self.clock().now());
+                let rebuilder = Vec::from_iter(copy.is_forward().then_some(copy.source.1));
+                self.commit_stored_copy(moves, copy, &receipts, rebuilder).await?
+            }
+            Err(refusal) => Err(MoveFailure {
+                reason: refusal.to_string(),
+                // A problem with this copy says nothing about other copies.
+                may_recur: !matches!(
+                    refusal,
+                    ChunkRejection::NotFound(_) | ChunkRejection::CopyDamaged(_) | ChunkRejection::Overloaded
+                ),
+            }),
+        };
+        self.record_move_outcome(moves, copy, outcome);
         Ok(())
     }
 
@@ -74,9 +103,7 @@ impl Metad {
         let (mut inner, now) = (moves.lock(), self.clock().now());
         let (from, to) = (copy.source.1, copy.placed.vendor);
         match outcome {
-            Ok(()) => inner
-                .tally
-                .moved(copy.reason, from, copy.order.header().plaintext_bytes, now),
+            Ok(()) => inner.succeed(copy, now),
             Err(MoveFailure { reason, may_recur }) => {
                 inner.tally.failed(copy.reason);
                 if may_recur {
@@ -101,6 +128,7 @@ impl Metad {
         receipts: &SignedReceipts,
         other_sources: Vec<VendorId>,
     ) -> Result<Result<(), MoveFailure>, Error> {
+        let _permit = moves.commits.acquire().await;
         let failed = |reason, may_recur| Ok(Err(MoveFailure { reason, may_recur }));
         let pieces = match self.verify_move_receipt(copy, receipts)? {
             Ok(pieces) => pieces,
@@ -130,21 +158,13 @@ impl Metad {
             session,
             place: copy.place,
             source: copy.source,
-            copy: CopyRow {
-                vendor: copy.placed.vendor,
-                lease: copy.placed.lease,
-                device_class: copy.placed.device_class.clone(),
-                pieces,
-                score: 0,
-                state: CopyState::Good,
-                kind: copy.shard.map_or(CopyKind::Whole, CopyKind::Shard),
-            },
+            copy: copy.placed.copy_row(copy.shard, pieces),
             reason: copy.reason,
             instead_of: copy.instead_of,
         };
         let level = query::cluster(&**self.stale())?.map_or(0, |row| row.format_level);
         let selection = copy.selection.clone();
-        let command = if copy.is_rebuild() {
+        let command = if copy.is_rebuild() || copy.is_forward() {
             Command::AddRebuiltShard {
                 add,
                 selection,

@@ -8,8 +8,9 @@
 use super::MoveFailure;
 use crate::error::Error;
 use crate::leader::leadership::Leadership;
-use crate::leader::moves::InFlight;
+use crate::leader::moves::{InFlight, MoveCommitGuard};
 use crate::node::Metad;
+use futures::future::join_all;
 use ullage_model::ids::VendorId;
 use ullage_protocol::chunk::ChunkRejection;
 use ullage_protocol::rebuild::{RebuildFailure, RebuildResult, RebuildSource, SourceFault};
@@ -24,44 +25,70 @@ impl Metad {
         results: Vec<RebuildResult>,
     ) -> Result<(), Error> {
         let moves = &leadership.moves;
-        for RebuildResult { copy, faults, result } in results {
-            let Some(finishing) = moves.begin_rebuild_commit(vendor, copy) else {
-                continue;
-            };
-            let mut rebuild = finishing.copy.clone();
-            let used = self.record_source_faults(leadership, &rebuild, &faults);
-            let outcome = match (result, used.split_first()) {
-                (Ok(receipts), Some((first, others))) if used.len() == rebuild.order.reads() => {
-                    let bytes = rebuild.order.transfer_bytes();
-                    moves.lock().advance(rebuild.place, bytes, self.clock().now());
-                    rebuild.source = (first.copy, first.vendor);
-                    let others = others.iter().map(|source| source.vendor).collect();
-                    self.commit_stored_copy(moves, &rebuild, &receipts, others)
-                        .await?
+        let mut rebuilds = Vec::new();
+        let mut forwards = Vec::new();
+        for result in results {
+            match moves.begin_rebuild_commit(vendor, result.copy) {
+                Some(finishing) if finishing.copy.is_forward() => {
+                    let sent = result.result.map_err(|failure| match failure {
+                        RebuildFailure::NotStored(refusal) => refusal,
+                        // The shard was never decoded, which says nothing about its target.
+                        RebuildFailure::TooFewSources | RebuildFailure::Decoding(_) => {
+                            ChunkRejection::NotFound(result.copy)
+                        }
+                    });
+                    forwards.push(self.commit_transfer(moves, finishing, sent));
                 }
-                (Ok(_), _) => Err(MoveFailure {
-                    reason: "the vendor reported a receipt, but too few usable sources".to_owned(),
-                    may_recur: true,
-                }),
-                (Err(failure), _) => Err(MoveFailure {
-                    reason: failure.to_string(),
-                    may_recur: affects_other_chunks(&failure),
-                }),
-            };
-            // The failure is recorded before the move ends, so that the chunk is not offered to the same
-            // vendor in between.
-            let (mut inner, now) = (moves.lock(), self.clock().now());
-            match &outcome {
-                Ok(()) => inner.rebuilders.succeeded(vendor),
-                // `Inner::fail` records it.
-                Err(failure) if failure.may_recur => {}
-                Err(_) => inner.rebuilders.failed(vendor, rebuild.place, now),
+                Some(finishing) => rebuilds.push(self.commit_rebuild(leadership, finishing, result)),
+                None => {}
             }
-            drop(inner);
-            self.record_move_outcome(moves, &rebuild, outcome);
-            drop(finishing);
         }
+        // The rebuilder's own shard must be in the FAT before it can be the source of another.
+        let mut results = join_all(rebuilds).await;
+        results.extend(join_all(forwards).await);
         self.wake();
+        results.into_iter().collect()
+    }
+
+    async fn commit_rebuild(
+        &self,
+        leadership: &Leadership,
+        finishing: MoveCommitGuard<'_>,
+        RebuildResult { faults, result, .. }: RebuildResult,
+    ) -> Result<(), Error> {
+        let moves = &leadership.moves;
+        let vendor = finishing.copy.placed.vendor;
+        let mut rebuild = finishing.copy.clone();
+        let used = self.record_source_faults(leadership, &rebuild, &faults);
+        let outcome = match (result, used.split_first()) {
+            (Ok(receipts), Some((first, others))) if used.len() == rebuild.order.reads() => {
+                let bytes = rebuild.order.transfer_bytes();
+                moves.lock().advance(rebuild.id(), bytes, self.clock().now());
+                rebuild.source = (first.copy, first.vendor);
+                let others = others.iter().map(|source| source.vendor).collect();
+                self.commit_stored_copy(moves, &rebuild, &receipts, others)
+                    .await?
+            }
+            (Ok(_), _) => Err(MoveFailure {
+                reason: "the vendor reported a receipt, but too few usable sources".to_owned(),
+                may_recur: true,
+            }),
+            (Err(failure), _) => Err(MoveFailure {
+                reason: failure.to_string(),
+                may_recur: affects_other_chunks(&failure),
+            }),
+        };
+        // The failure is recorded before the move ends, so that the chunk is not offered to the same
+        // vendor in between.
+        let (mut inner, now) = (moves.lock(), self.clock().now());
+        match &outcome {
+            Ok(()) => inner.rebuilders.succeeded(vendor),
+            // `Inner::fail` records it.
+            Err(failure) if failure.may_recur => {}
+            Err(_) => inner.rebuilders.failed(vendor, rebuild.place, now),
+        }
+        drop(inner);
+        self.record_move_outcome(moves, &rebuild, outcome);
         Ok(())
     }
 

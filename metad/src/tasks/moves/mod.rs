@@ -332,6 +332,7 @@ impl MovePlanner {
             // The recorded reasons for skipping chunks are out of date.
             (self.scan, self.lookahead, self.pass_ended) = (RepairQueueScan::default(), None, None);
             inner.waiting.clear();
+            inner.estimate.reset_rate();
         }
         self.controls = controls;
         self.repair_throttle
@@ -371,6 +372,9 @@ impl MovePlanner {
             (inner.postponed, self.scan.postponed) = (0, 0);
         }
         let counts = query::chunk_counts(inputs.rows)?;
+        if counts.last + counts.degraded == 0 {
+            inner.estimate.reset_rate();
+        }
         let pause = pause_between_passes(&counts, inner.postponed);
         if (self.pass_ended).is_some_and(|pass_ended| inputs.now.since(pass_ended) < pause) {
             return Ok(false);
@@ -400,7 +404,7 @@ impl MovePlanner {
             .into_iter()
             .chain(lost)
         {
-            if inner.len() >= IN_FLIGHT_MAX * scale {
+            if inner.len() >= IN_FLIGHT_MAX {
                 self.end_lookahead(inputs.now);
                 return Ok(PlanOutcome::Enough);
             }
@@ -408,7 +412,7 @@ impl MovePlanner {
                 continue;
             }
             let after = self.scan.after.get(&health).copied();
-            let page = query::unhealthy(inputs.rows, health, after, (PAGE / scale).max(PAGE_MIN))?;
+            let mut page = query::unhealthy(inputs.rows, health, after, (PAGE / scale).max(PAGE_MIN))?;
             let Some((last, _)) = page.last().copied() else {
                 self.scan.finish(health);
                 continue;
@@ -416,8 +420,9 @@ impl MovePlanner {
             let mut with_surplus = Vec::new();
             let (mut busy, mut throttled, mut postponed) = (false, false, 0);
             let waiting_before = self.scan.waiting.clone();
+            page.retain(|(place, _)| !inner.is_moving(*place));
             for (place, _) in page {
-                let Some(chunk) = chunks::get(inputs.rows, place)?.filter(|_| !inner.is_moving(place)) else {
+                let Some(chunk) = chunks::get(inputs.rows, place)? else {
                     continue;
                 };
                 if inputs.is_postponed(&chunk)? {

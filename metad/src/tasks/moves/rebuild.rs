@@ -3,15 +3,20 @@
 //!
 //! The order lists every readable shard, so that the target can replace a source that fails without another
 //! round trip. Only the best `k` count towards the load of their vendors.
+//!
+//! If the chunk lacks further shards, the same target decodes them too and forwards them, which saves `k` reads
+//! for each.
 
-use super::send::{MoveRoute, SendOutcome};
+use super::send::{Destination, MoveRoute, SendOutcome};
 use super::{MovePlanner, PlannerInputs};
 use crate::error::Error;
 use crate::leader::moves::{Candidate, InFlight, Inner, Order, Progress};
 use std::collections::{BTreeMap, BTreeSet};
-use ullage_model::fat::moves;
-use ullage_model::fat::rows::{ChunkLocation, MoveReason, StoredChunk, VendorState};
+use ullage_model::fat::moves::{self, Need};
+use ullage_model::fat::query;
+use ullage_model::fat::rows::{ChunkLocation, Health, MoveReason, StoredChunk, VendorState};
 use ullage_model::ids::{CopyId, VendorId};
+use ullage_model::levels::FORWARDED_SHARDS_LEVEL;
 use ullage_model::store::Read;
 use ullage_model::traffic::TrafficState;
 use ullage_protocol::chunk::TokenAction;
@@ -95,6 +100,10 @@ impl MovePlanner {
             Ok(destination) => destination,
             Err(outcome) => return Ok(outcome),
         };
+        let forwarded = match self.reserve_forwarded(inputs, inner, chunk, (route.shard, &destination))? {
+            Ok(forwarded) => forwarded,
+            Err(outcome) => return Ok(outcome),
+        };
         let (reader, is_urgent) = (destination.placed.vendor, inputs.is_urgent(chunk));
         sources.sort_by_key(|source| inner.has_failed(source.2, reader, now));
         let authorize = |&(shard, copy, vendor): &Source| {
@@ -113,22 +122,21 @@ impl MovePlanner {
                 access_token: inputs.sign_token(destination.header.owner, vendor, action),
             }
         };
-        let order = Order::Rebuild(RebuildOrder {
-            sources: sources.iter().map(authorize).collect(),
-            header: destination.header,
-            digest: contents.digest,
-            code: stripe.code,
-            shape: stripe.shape,
-            shard: route.shard,
-        });
-        let bytes = order.transfer_bytes();
-        inner.begin(InFlight {
+        let authorized: Vec<RebuildSource> = sources.iter().map(authorize).collect();
+        let plan = |shard, destination: Destination, source, kind: fn(RebuildOrder) -> Order| InFlight {
             place,
             chunk: chunk.row.chunk,
-            shard: Some(route.shard),
-            source: (sources[0].1, sources[0].2),
+            shard: Some(shard),
+            source,
             placed: destination.placed,
-            order,
+            order: kind(RebuildOrder {
+                sources: authorized.clone(),
+                header: destination.header,
+                digest: chunk.row.contents_of(Some(shard)).digest,
+                code: stripe.code,
+                shape: stripe.shape,
+                shard,
+            }),
             reason: route.reason,
             is_urgent,
             selection: destination.selection,
@@ -136,8 +144,88 @@ impl MovePlanner {
             since: now,
             progress: Progress::default(),
             is_committing: false,
-        });
+        };
+        let rebuild = plan(
+            route.shard,
+            destination,
+            (sources[0].1, sources[0].2),
+            Order::Rebuild,
+        );
+        let mut bytes = rebuild.order.transfer_bytes();
+        for (shard, destination) in forwarded {
+            let forward = plan(shard, destination, (rebuild.new_copy(), reader), Order::Forward);
+            bytes += forward.order.transfer_bytes();
+            inner.begin(forward);
+        }
+        inner.begin(rebuild);
         Ok(SendOutcome::Started { bytes })
+    }
+
+    /// Takes space for the other shards that `chunk` lacks besides `first`. If that needs a short wait, returns all
+    /// space including that of `first`, so that the whole chunk is planned again. A shard that has no target, or
+    /// would wait for a slow link, is left to a later rebuild.
+    fn reserve_forwarded(
+        &mut self,
+        inputs: &PlannerInputs<'_, impl Read>,
+        inner: &mut Inner,
+        chunk: &StoredChunk,
+        (first_shard, first): (u8, &Destination),
+    ) -> Result<Result<Vec<(u8, Destination)>, SendOutcome>, Error> {
+        let rebuilder = first.placed.vendor;
+        let mut forwarded: Vec<(u8, Destination)> = Vec::new();
+        let level = query::cluster(inputs.rows)?.map_or(0, |row| row.format_level);
+        if level < FORWARDED_SHARDS_LEVEL || !inner.links.can_forward(rebuilder) {
+            return Ok(Ok(forwarded));
+        }
+        // Each further target is chosen as if the earlier shards had been committed.
+        let mut planned = chunk.clone();
+        planned
+            .row
+            .copies
+            .push(first.placed.copy_row(Some(first_shard), first.header.pieces));
+        if planned.health == Health::Last {
+            planned.health = Health::Degraded;
+        }
+        while !inputs.is_postponed(&planned)?
+            && let Need::Rebuild {
+                shard, mut targets, ..
+            } = inputs.need(&planned)?
+            && shard != first_shard
+            && forwarded.iter().all(|(other, _)| *other != shard)
+        {
+            targets.retain(|to| !inner.has_failed(rebuilder, *to, inputs.now));
+            let is_fast = |vendor: &VendorId| inner.links.window(*vendor).is_some();
+            let is_worth_waiting = is_fast(&rebuilder) && targets.iter().any(is_fast);
+            targets.retain(|to| inner.can_receive(*to, inputs.now));
+            let reserved = if targets.is_empty() || !inner.can_send(rebuilder, inputs.now) {
+                Err(SendOutcome::Busy)
+            } else {
+                self.reserve(
+                    inputs,
+                    inner,
+                    (&planned, chunk.row.contents_of(Some(shard))),
+                    targets,
+                )?
+            };
+            match reserved {
+                Ok(next) => {
+                    planned
+                        .row
+                        .copies
+                        .push(next.placed.copy_row(Some(shard), next.header.pieces));
+                    forwarded.push((shard, next));
+                }
+                Err(SendOutcome::Busy) if !is_worth_waiting => break,
+                Err(outcome @ (SendOutcome::Busy | SendOutcome::NeedsCommand(..))) => {
+                    for taken in forwarded.iter().map(|(_, taken)| taken).chain([first]) {
+                        inner.leases.put_back(&taken.placed, taken.space);
+                    }
+                    return Ok(Err(outcome));
+                }
+                Err(_) => break,
+            }
+        }
+        Ok(Ok(forwarded))
     }
 }
 
@@ -196,7 +284,7 @@ fn rank_sources(
             is_near_limit,
             tier,
             is_busy,
-            inner.of_vendor(vendor).0,
+            inner.source_rank(vendor),
         )
     });
     let mut seen = BTreeSet::new();

@@ -4,12 +4,28 @@
 //! until it is acknowledged, and its order is not started again before then.
 
 use crate::data_path::traffic::Traffic;
+use crate::maintenance::move_window::start_order;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::Notify;
-use ullage_model::ids::CopyId;
+use ullage_model::ids::{CopyId, VendorId};
 use ullage_model::limits::SENDS_PER_REPLY;
-use ullage_protocol::rebuild::{RebuildOrder, RebuildProgress, RebuildReport, RebuildResult};
+use ullage_protocol::rebuild::{RebuildFailure, RebuildOrder, RebuildProgress, RebuildReport, RebuildResult};
+
+/// The orders for the missing shards of one chunk, with the ids of their new copies. They share one read.
+pub(super) struct Rebuild {
+    /// The shard that this vendor stores.
+    pub(super) copy: CopyId,
+    pub(super) order: RebuildOrder,
+    /// The shards that it forwards to other vendors.
+    pub(super) forwarded: Vec<(CopyId, RebuildOrder)>,
+}
+
+impl Rebuild {
+    pub(super) fn copies(&self) -> impl Iterator<Item = CopyId> {
+        std::iter::once(self.copy).chain(self.forwarded.iter().map(|(copy, _)| *copy))
+    }
+}
 
 /// Orders are identified by the id of the new copy.
 #[derive(Default)]
@@ -20,7 +36,7 @@ pub(crate) struct RebuildQueue {
 
 #[derive(Default)]
 struct Inner {
-    waiting: BTreeMap<CopyId, RebuildOrder>,
+    waiting: Vec<Rebuild>,
     /// The bytes that each running rebuild has received.
     running: BTreeMap<CopyId, u64>,
     /// Unacknowledged results, oldest first.
@@ -29,15 +45,38 @@ struct Inner {
 
 impl RebuildQueue {
     /// Replaces the waiting orders with the leader's latest list.
-    pub(crate) fn set_orders(&self, orders: Vec<RebuildOrder>) {
+    pub(crate) fn set_orders(&self, orders: Vec<RebuildOrder>, local: VendorId, traffic: &Traffic) {
         let mut inner = self.inner.lock();
-        let is_started = |copy: &CopyId| {
-            inner.running.contains_key(copy) || inner.finished.iter().any(|result| result.copy == *copy)
-        };
-        let orders = orders
+        let finished: BTreeSet<CopyId> = inner.finished.iter().map(|result| result.copy).collect();
+        let (own, others): (Vec<_>, Vec<_>) = orders
             .into_iter()
-            .filter_map(|order| Some((order.copy()?, order)));
-        inner.waiting = orders.filter(|(copy, _)| !is_started(copy)).collect();
+            .filter_map(|order| Some((order.copy()?, order)))
+            .filter(|(copy, _)| !inner.running.contains_key(copy) && !finished.contains(copy))
+            .partition(|(_, order)| order.header.route.iter().all(|hop| hop.vendor == local));
+        let first_source = |order: &RebuildOrder| order.sources.first().map(|source| source.copy);
+        let mut forwarded: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (copy, order) in others {
+            forwarded
+                .entry(first_source(&order))
+                .or_default()
+                .push((copy, order));
+        }
+        let rebuilds = own.into_iter().map(|(copy, order)| Rebuild {
+            copy,
+            forwarded: forwarded.remove(&first_source(&order)).unwrap_or_default(),
+            order,
+        });
+        inner.waiting = rebuilds.collect();
+        inner
+            .waiting
+            .sort_by_cached_key(|rebuild| start_order(traffic, rebuild.copy.chunk));
+        // The agent has restarted since it stored its own shard. The leader plans the others again.
+        let orphans = forwarded.into_values().flatten().map(|(copy, _)| RebuildResult {
+            copy,
+            faults: Vec::new(),
+            result: Err(RebuildFailure::TooFewSources),
+        });
+        inner.finished.extend(orphans);
         if !inner.waiting.is_empty() {
             self.work.notify_one();
         }
@@ -47,8 +86,11 @@ impl RebuildQueue {
     pub(crate) fn report(&self) -> RebuildReport {
         let inner = self.inner.lock();
         let progress = |(&copy, &received_bytes)| RebuildProgress { copy, received_bytes };
+        let mut running: Vec<RebuildProgress> = inner.running.iter().map(progress).collect();
+        running.sort_by_key(|report| report.received_bytes == 0);
+        running.truncate(SENDS_PER_REPLY);
         RebuildReport {
-            running: inner.running.iter().map(progress).collect(),
+            running,
             finished: inner.finished.iter().take(SENDS_PER_REPLY).cloned().collect(),
         }
     }
@@ -58,13 +100,20 @@ impl RebuildQueue {
         self.inner.lock().finished.drain(..number);
     }
 
-    /// Takes the next order, an urgent one if there is any.
-    pub(super) fn start_next(&self, traffic: &Traffic) -> Option<(CopyId, RebuildOrder)> {
+    /// Takes the rebuilds for which `admit` returns the resources.
+    pub(super) fn start<T>(&self, admit: impl Fn(&Rebuild) -> Option<T>) -> Vec<(Rebuild, T)> {
         let mut inner = self.inner.lock();
-        let waiting = inner.waiting.keys().copied();
-        let copy = waiting.min_by_key(|copy| !traffic.is_urgent(copy.chunk))?;
-        inner.running.insert(copy, 0);
-        inner.waiting.remove_entry(&copy)
+        let mut started = Vec::new();
+        for rebuild in std::mem::take(&mut inner.waiting) {
+            match admit(&rebuild) {
+                Some(resources) => {
+                    inner.running.extend(rebuild.copies().map(|copy| (copy, 0)));
+                    started.push((rebuild, resources));
+                }
+                None => inner.waiting.push(rebuild),
+            }
+        }
+        started
     }
 
     pub(super) fn count_received(&self, copy: CopyId, bytes: u64) {

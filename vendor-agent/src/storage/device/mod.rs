@@ -25,10 +25,13 @@ pub(crate) mod monitor;
 pub(crate) mod mounts;
 mod owner_space;
 mod probe;
+mod read_ahead;
 mod reclaim;
 pub mod record;
 pub mod scan;
 mod segment;
+pub(crate) mod summary;
+pub(crate) mod time_share;
 mod uncached;
 pub(crate) mod witness_record;
 mod write_rate;
@@ -42,6 +45,7 @@ use scan::{ScanSummary, ScannedRecord};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::io::IoSliceMut;
+use std::ops::RangeInclusive;
 use ullage_model::ids::{CopyId, DeviceId};
 
 /// The location of a record on its device.
@@ -91,8 +95,10 @@ pub enum WritePurpose {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentInfo {
     pub segment: u64,
-    /// The bytes that it currently occupies on disk, excluding holes.
+    /// The bytes that it currently occupies on disk, excluding holes and its summary.
     pub allocated: u64,
+    /// The bytes that were punched out of it. Always 0 on a medium that does not seek.
+    pub holes: u64,
     /// No more records will be added.
     pub sealed: bool,
 }
@@ -180,6 +186,17 @@ pub trait Device: Send + Sync + 'static {
         wait: Wait,
     ) -> Result<(), DeviceError>;
 
+    /// Loads the `needed` bytes of a segment into memory. A spinning disk continues up to `likely_end` in the background.
+    /// Returns whether they can now be read with [`Wait::Never`].
+    fn prefetch(&self, _segment: u64, _needed: std::ops::Range<u64>, _likely_end: u64) -> bool {
+        false
+    }
+
+    /// Returns whether the medium is known to be a spinning disk. Never blocks.
+    fn is_spinning(&self) -> bool {
+        false
+    }
+
     /// Reads `bytes` bytes of a segment starting at `offset`.
     ///
     /// # Errors
@@ -197,8 +214,8 @@ pub trait Device: Send + Sync + 'static {
     /// Fails on an I/O error.
     fn release(&self, locations: &[Location]) -> Result<u64, DeviceError>;
 
-    /// Durably overwrites the dead records of `copies` in `segment`, if [`Device::release`] cannot remove
-    /// their bytes on this medium. Idempotent.
+    /// Releases the dead records of `copies` in `segment` now, or durably overwrites them if this medium cannot
+    /// punch holes. Idempotent.
     ///
     /// # Errors
     /// Fails on an I/O error, or if the device accepts no writes.
@@ -216,7 +233,7 @@ pub trait Device: Send + Sync + 'static {
         each: &mut dyn FnMut(ScannedRecord) -> Result<(), DeviceError>,
     ) -> Result<ScanSummary, DeviceError>;
 
-    /// Reads all records of one sealed segment, in order.
+    /// Lists all records of one segment in order, from its summary if it has one.
     ///
     /// # Errors
     /// The same as [`Device::scan`].
@@ -235,9 +252,29 @@ pub trait Device: Send + Sync + 'static {
     /// Returns the device's segments, oldest first.
     fn segments(&self) -> Vec<SegmentInfo>;
 
+    /// Like [`Device::segments`], for a range of ids.
+    fn segments_in(&self, ids: RangeInclusive<u64>) -> Vec<SegmentInfo> {
+        let mut segments = self.segments();
+        segments.retain(|info| ids.contains(&info.segment));
+        segments
+    }
+
+    /// Returns the newest sealed segment that needs a summary. Never blocks.
+    fn next_unsummarized(&self) -> Option<u64> {
+        None
+    }
+
+    /// Makes one attempt to give that segment a summary. Returns the number of bytes that had to be scanned.
+    ///
+    /// # Errors
+    /// Fails if the segment cannot be read, or if the device accepts no writes.
+    fn summarize(&self, _segment: u64) -> Result<u64, DeviceError> {
+        Ok(0)
+    }
+
     fn has_segment(&self, segment: u64) -> bool;
 
-    /// Returns whether `segment` exists, and was at least `bytes` long if it existed when the device was opened.
+    /// Returns whether `segment` exists and is at least `bytes` long.
     fn has_segment_of(&self, segment: u64, _bytes: u64) -> bool {
         self.has_segment(segment)
     }

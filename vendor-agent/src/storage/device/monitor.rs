@@ -10,28 +10,45 @@
 //! counts its own ticks instead of elapsed time, so a process that was suspended or starved of CPU time does
 //! not blame its devices.
 //!
+//! A device becomes *idle* when it is healthy, is not written to and its space does not change. The watchdog
+//! then sleeps, and heartbeats start the queries, at longer intervals. Reads do not end that state unless they
+//! fail.
+//!
 //! With [`Workers::Tasks`] there are no threads and no watchdog: every call is made directly, and a
 //! simulation stays deterministic.
 
 use crate::error::{AgentError, DeviceError};
+use crate::storage::device::time_share::{Priority, TimeShare, Turn};
 use crate::storage::device::{Device, Fault, Space};
 use crate::workers::Workers;
 use futures::FutureExt as _;
 use parking_lot::Condvar;
 use parking_lot::Mutex;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+use std::thread::Thread;
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 use ullage_model::ids::DeviceId;
+use ullage_protocol::disks::FileSystemId;
 use ullage_transport::supervisor::Supervisor;
 
 /// The interval of the watchdog.
 pub(crate) const TICK: Duration = Duration::from_secs(1);
 /// A file system that completes nothing for this many ticks is hung.
 pub(crate) const HUNG_TICKS: u32 = 12;
+/// The same for a disk that may be asleep, and need up to 20 s to spin up.
+const SPIN_UP_TICKS: u32 = 30;
+/// A disk may be asleep this long after its last write.
+const SLEEPS_AFTER: Duration = Duration::from_secs(60);
+/// A device is idle after this many ticks without activity.
+const IDLE_TICKS: u32 = 10;
+/// The minimum time between two space queries of an idle device.
+const IDLE_QUERY_INTERVAL: Duration = Duration::from_millis(5500);
+/// A smaller change of the free space between two queries, such as that of a log file, is no activity.
+const IDLE_CHANGE_BYTES: u64 = 16 * 1024 * 1024;
 /// A group of writes that takes this many ticks is hung even if space queries succeed, as they do on a local
 /// file system whose block device is stuck. The kernel reports a hung task after the same time.
 const WRITE_TICKS: u32 = 120;
@@ -58,7 +75,9 @@ pub(crate) struct Monitor {
     calls: Arc<Semaphore>,
     state: Mutex<State>,
     changed: Condvar,
+    watchdog: OnceLock<Thread>,
     hung: CancellationToken,
+    pub(crate) time_share: TimeShare,
 }
 
 #[derive(Default)]
@@ -75,9 +94,19 @@ struct State {
     write_ticks: Option<u32>,
     /// Ticks without a completed write while a worker is being joined.
     join_ticks: Option<u32>,
+    /// Ticks since the last activity.
+    quiet_ticks: u32,
+    /// When the last space query began.
+    queried_at: Option<Instant>,
+    /// When the device was opened or its last write ended.
+    written_at: Option<Instant>,
 }
 
 impl State {
+    fn is_idle(&self) -> bool {
+        self.quiet_ticks >= IDLE_TICKS
+    }
+
     /// Counts a tick. Returns whether the device is hung.
     fn tick(&mut self) -> bool {
         if self.query.is_some() {
@@ -85,10 +114,28 @@ impl State {
         }
         self.write_ticks = self.write_ticks.map(|ticks| ticks + 1);
         self.join_ticks = self.join_ticks.map(|ticks| ticks + 1);
-        self.ticks_without_progress >= HUNG_TICKS
+        let is_waiting = self.ticks_without_progress > 1 || self.write_ticks.or(self.join_ticks).is_some();
+        self.quiet_ticks = if is_waiting {
+            0
+        } else {
+            self.quiet_ticks.saturating_add(1)
+        };
+        let may_be_asleep = self
+            .query
+            .zip(self.written_at)
+            .is_some_and(|(query, write)| query >= write + SLEEPS_AFTER);
+        self.ticks_without_progress >= if may_be_asleep { SPIN_UP_TICKS } else { HUNG_TICKS }
             || self.write_ticks >= Some(WRITE_TICKS)
             || self.join_ticks >= Some(JOIN_TICKS)
     }
+}
+
+/// Whether the result of a space query needs no attention.
+fn is_steady(before: &Space, now: &Space) -> bool {
+    now.fault.is_none()
+        && !now.owner.offloading
+        && now.allocated == before.allocated
+        && now.file_system_free.abs_diff(before.file_system_free) < IDLE_CHANGE_BYTES
 }
 
 /// Returns the error for a device that does not respond.
@@ -114,9 +161,14 @@ impl Monitor {
             device,
             threads: threads.map_err(|source| AgentError::Thread { name, source })?,
             calls: Arc::new(Semaphore::new(CALLS_MAX)),
-            state: Mutex::default(),
+            state: Mutex::new(State {
+                written_at: Some(Instant::now()),
+                ..State::default()
+            }),
+            watchdog: OnceLock::new(),
             changed: Condvar::new(),
             hung: CancellationToken::new(),
+            time_share: TimeShare::default(),
         }))
     }
 
@@ -142,8 +194,15 @@ impl Monitor {
                     tracing::error!(device = %monitor.device.id(), "the device's file system does not respond; the device is offline until it does");
                     return on_hang();
                 }
-                drop(state);
-                monitor.query_space();
+                if state.is_idle() {
+                    monitor.watchdog.get_or_init(std::thread::current);
+                    drop(state);
+                    drop(monitor);
+                    std::thread::park();
+                } else {
+                    drop(state);
+                    monitor.query_space();
+                }
             }
         };
         let name = format!("watchdog-{}", self.device.id().0);
@@ -157,6 +216,51 @@ impl Monitor {
             .map_err(|source| AgentError::Thread { name, source })
     }
 
+    /// Ends the device's idle state, or postpones it.
+    pub(crate) fn record_activity(&self) {
+        if std::mem::take(&mut self.state.lock().quiet_ticks) >= IDLE_TICKS {
+            self.wake_watchdog();
+        }
+    }
+
+    fn wake_watchdog(&self) {
+        if let Some(watchdog) = self.watchdog.get() {
+            watchdog.unpark();
+        }
+    }
+
+    /// Returns the result of the last space query if the device is idle, and starts the next query when it is due.
+    /// Never blocks.
+    pub(crate) fn idle_space(self: &Arc<Self>) -> Option<Space> {
+        let state = self.state.lock();
+        let space = state.space.clone().filter(|_| state.is_idle())?;
+        let is_overdue = state.query.is_some_and(|at| at.elapsed() > QUERY_WAIT);
+        let is_due = state
+            .queried_at
+            .is_none_or(|at| at.elapsed() >= IDLE_QUERY_INTERVAL);
+        drop(state);
+        if is_overdue {
+            self.record_activity();
+            return None;
+        }
+        if is_due {
+            self.query_space();
+        }
+        Some(space)
+    }
+
+    /// Returns the device's file system, if the last space query has identified it.
+    pub(crate) fn file_system(&self) -> Option<FileSystemId> {
+        self.state.lock().space.as_ref()?.owner.file_system
+    }
+
+    /// Waits for a turn. Returns `None` once the device is hung, because the current turn may then never end.
+    pub(crate) async fn turn(&self, priority: Priority) -> Option<Turn> {
+        self.hung
+            .run_until_cancelled(self.time_share.turn(priority))
+            .await
+    }
+
     pub(crate) fn is_hung(&self) -> bool {
         self.hung.is_cancelled()
     }
@@ -164,6 +268,7 @@ impl Monitor {
     /// Limits the wait for a worker, because the watchdog does not time the calls of a compactor.
     pub(crate) fn set_joining(&self, is_joining: bool) {
         self.state.lock().join_ticks = is_joining.then_some(0);
+        self.record_activity();
     }
 
     /// Returns whether the current write is taking unusually long.
@@ -179,6 +284,7 @@ impl Monitor {
             return;
         }
         state.query = Some(Instant::now());
+        state.queried_at = state.query;
         drop(state);
         let monitor = Arc::clone(self);
         threads.spawn_blocking(move || {
@@ -186,8 +292,15 @@ impl Monitor {
             let space = monitor.device.space();
             let mut state = monitor.state.lock();
             state.slow = started_at.elapsed() > QUERY_WAIT;
+            let has_changed = !state
+                .space
+                .as_ref()
+                .is_some_and(|before| is_steady(before, &space));
             (state.space, state.query, state.ticks_without_progress) = (Some(space), None, 0);
             drop(state);
+            if has_changed {
+                monitor.record_activity();
+            }
             monitor.changed.notify_all();
         });
     }
@@ -224,9 +337,11 @@ impl Monitor {
     /// Runs `write` on the calling thread, which must be the device writer's, while the watchdog times it.
     pub(crate) fn write<T>(&self, write: impl FnOnce() -> Result<T, DeviceError>) -> Result<T, DeviceError> {
         self.state.lock().write_ticks = Some(0);
+        self.record_activity();
         let written = write();
         let mut state = self.state.lock();
         state.write_ticks = None;
+        state.written_at = Some(Instant::now());
         if written.is_ok() {
             state.ticks_without_progress = 0;
             state.join_ticks = state.join_ticks.and(Some(0));
@@ -253,7 +368,9 @@ impl Monitor {
                 let _permit = permit;
                 let started_at = Instant::now();
                 let result = work(&*monitor.device);
-                if result.is_ok() && started_at.elapsed() >= MIN_UNCACHED_DURATION {
+                if result.is_err() {
+                    monitor.record_activity();
+                } else if started_at.elapsed() >= MIN_UNCACHED_DURATION {
                     monitor.state.lock().ticks_without_progress = 0;
                 }
                 result
@@ -283,6 +400,7 @@ impl Monitor {
 
 impl Drop for Monitor {
     fn drop(&mut self) {
+        self.wake_watchdog();
         // Dropping a runtime would wait for its threads, and this may be one of them.
         if let Some(threads) = self.threads.take() {
             threads.shutdown_background();
@@ -306,7 +424,7 @@ impl RetiredDevice {
 
 #[cfg(test)]
 mod tests {
-    use super::{HUNG_TICKS, Instant, JOIN_TICKS, State, WRITE_TICKS};
+    use super::{HUNG_TICKS, Instant, JOIN_TICKS, SLEEPS_AFTER, SPIN_UP_TICKS, State, WRITE_TICKS};
 
     fn ticks_until_hung(state: &mut State) -> Option<u32> {
         (1..=10 * WRITE_TICKS).find(|_| state.tick())
@@ -320,6 +438,13 @@ mod tests {
             ..State::default()
         };
         assert_eq!(ticks_until_hung(&mut querying), Some(HUNG_TICKS));
+        let mut waking = State {
+            written_at: Some(Instant::now()),
+            query: Some(Instant::now() + SLEEPS_AFTER),
+            ..State::default()
+        };
+        assert_eq!(ticks_until_hung(&mut waking), Some(SPIN_UP_TICKS));
+        assert!(!waking.is_idle());
         let mut writing = State {
             write_ticks: Some(0),
             ..State::default()

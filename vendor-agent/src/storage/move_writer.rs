@@ -1,0 +1,188 @@
+//! Collects the pieces of moved copies, and passes them to the device writer in batches: one turn and one sync
+//! each. Clients' pieces go to the writer directly, so they wait for at most one batch.
+//!
+//! No client waits for a move, so a batch that is not full waits for the moves that are still arriving. That
+//! wait is limited to a multiple of the device's last write, because a fast device gains little from it.
+
+use super::device::monitor::Monitor;
+use super::device::record::PieceHeader;
+use super::device::time_share::Priority;
+use super::devices::OpenDevice;
+use super::writer::{DeviceWriter, PutCallback, WriteJob};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+use tokio::sync::{Notify, mpsc};
+use tokio::time::{Instant, timeout_at};
+
+/// A batch waits for at most this many times the duration of the previous one, and at most [`WAIT_MAX`].
+const WAIT_FACTOR: u32 = 8;
+const WAIT_MAX: Duration = Duration::from_millis(750);
+
+/// Counts the moved copies that a vendor is receiving or rebuilding.
+#[derive(Default)]
+pub(crate) struct Arrivals {
+    count: AtomicUsize,
+    changed: Notify,
+}
+
+/// One of the [`Arrivals`], until it is submitted or dropped.
+pub(crate) struct Arrival {
+    arrivals: Arc<Arrivals>,
+    priority: Priority,
+    has_ended: AtomicBool,
+}
+
+/// A piece of a moved copy.
+struct ArrivedPiece {
+    header: PieceHeader,
+    payload: Vec<Bytes>,
+    done: PutCallback,
+}
+
+/// The pieces that wait for one device. The intake memory bounds them.
+#[derive(Default)]
+pub(super) struct MoveWriter(Mutex<Queue>);
+
+#[derive(Default)]
+struct Queue {
+    pieces: VecDeque<ArrivedPiece>,
+    bytes: u64,
+    last_write: Duration,
+    /// The priority of the latest piece, or `None` while the task is not running.
+    priority: Option<Priority>,
+}
+
+impl Arrivals {
+    pub(crate) fn begin(self: &Arc<Self>, priority: Priority) -> Arrival {
+        self.count.fetch_add(1, Ordering::SeqCst);
+        Arrival {
+            arrivals: Arc::clone(self),
+            priority,
+            has_ended: AtomicBool::new(false),
+        }
+    }
+}
+
+impl Arrival {
+    /// Queues the copy's pieces for the next batch of `device`.
+    pub(crate) fn submit(&self, device: &OpenDevice, jobs: Vec<WriteJob>) {
+        let mut queue = device.move_writer.0.lock();
+        for job in jobs {
+            match job {
+                WriteJob::Put {
+                    header,
+                    payload,
+                    done,
+                } => {
+                    queue.bytes += header.payload_bytes();
+                    queue.pieces.push_back(ArrivedPiece {
+                        header,
+                        payload,
+                        done,
+                    });
+                }
+                other => device.writer.submit(other),
+            }
+        }
+        if queue.priority.replace(self.priority).is_none() {
+            tokio::spawn(Arc::clone(&device.move_writer).run(
+                Arc::clone(&device.monitor),
+                Arc::clone(&device.writer),
+                Arc::clone(&self.arrivals),
+            ));
+        }
+        drop(queue);
+        self.end();
+    }
+
+    fn end(&self) {
+        if !self.has_ended.swap(true, Ordering::SeqCst) {
+            self.arrivals.count.fetch_sub(1, Ordering::SeqCst);
+            self.arrivals.changed.notify_waiters();
+        }
+    }
+}
+
+impl Drop for Arrival {
+    fn drop(&mut self) {
+        self.end();
+    }
+}
+
+impl MoveWriter {
+    async fn run(self: Arc<Self>, monitor: Arc<Monitor>, writer: Arc<DeviceWriter>, arrivals: Arc<Arrivals>) {
+        while let Some(priority) = self.priority_or_stop() {
+            self.wait_for_batch(&arrivals, monitor.time_share.turn_bytes())
+                .await;
+            // A hung device has no turns, and its writer rejects the batch.
+            let _turn = monitor.turn(priority).await;
+            let started_at = Instant::now();
+            let (unfinished, mut finished) = mpsc::channel(1);
+            writer.submit_all(
+                self.take_batch(monitor.time_share.turn_bytes(), &unfinished),
+                None,
+            );
+            drop(unfinished);
+            finished.recv().await;
+            self.0.lock().last_write = started_at.elapsed();
+        }
+    }
+
+    fn priority_or_stop(&self) -> Option<Priority> {
+        let mut queue = self.0.lock();
+        if queue.pieces.is_empty() {
+            queue.priority = None;
+        }
+        queue.priority
+    }
+
+    async fn wait_for_batch(&self, arrivals: &Arrivals, bytes: u64) {
+        let deadline = Instant::now() + (self.0.lock().last_write * WAIT_FACTOR).min(WAIT_MAX);
+        loop {
+            let changed = arrivals.changed.notified();
+            let is_ready = self.0.lock().bytes >= bytes || arrivals.count.load(Ordering::SeqCst) == 0;
+            if is_ready || timeout_at(deadline, changed).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Returns jobs for at most `limit` bytes, or for one piece. Each holds a clone of `unfinished` until it is done.
+    fn take_batch(&self, limit: u64, unfinished: &mpsc::Sender<()>) -> Vec<WriteJob> {
+        let mut queue = self.0.lock();
+        let mut bytes = 0;
+        let fitting = queue.pieces.iter().take_while(|piece| {
+            bytes += piece.header.payload_bytes();
+            bytes <= limit
+        });
+        let count = fitting.count().max(1).min(queue.pieces.len());
+        let mut pieces: Vec<ArrivedPiece> = queue.pieces.drain(..count).collect();
+        queue.bytes -= pieces
+            .iter()
+            .map(|piece| piece.header.payload_bytes())
+            .sum::<u64>();
+        drop(queue);
+        // This restores the order in which the chunks were uploaded, and in which clients read them.
+        pieces.sort_by_key(|piece| (piece.header.copy.chunk, piece.header.first_frame));
+        let job = |ArrivedPiece {
+                       header,
+                       payload,
+                       done,
+                   }| {
+            let unfinished = unfinished.clone();
+            WriteJob::Put {
+                header,
+                payload,
+                done: Box::new(move |result| {
+                    done(result);
+                    drop(unfinished);
+                }),
+            }
+        };
+        pieces.into_iter().map(job).collect()
+    }
+}
