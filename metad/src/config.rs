@@ -101,7 +101,7 @@ pub struct MetadConfig {
     pub audit_timeout_ms: u64,
     /// For trials only: the length of a day in lifecycle rules, instead of 24 hours.
     pub lifecycle_day_ms: Option<u64>,
-    /// The interval between cluster-time ticks.
+    /// The interval in which cluster time advances.
     pub tick_ms: u64,
     /// The space that must stay free on the file system of `data`, capped at an eighth of its size. Below
     /// this mark, writes are rejected but deletes continue. 0 disables the check.

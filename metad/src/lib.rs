@@ -8,6 +8,7 @@
 //! process.
 
 pub mod access_tokens;
+mod activity;
 pub mod backup;
 pub mod clock;
 pub mod config;

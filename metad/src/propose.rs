@@ -4,19 +4,28 @@
 //!
 //! Raft's core batches all proposals in its queue into one append, so another queue in front of it would only
 //! add a hop. Proposals that arrive together ([`Proposer::propose_batch`]) are handed over as one message.
+//!
+//! Cluster time advances only in memory while the log is idle (`tasks/clock.rs`). Until that time is committed, every
+//! proposal carries a tick in front of it, so that no command is decided at an earlier time than its caller has seen.
 
+use crate::activity::Activity;
+use crate::clock::{Clock, SystemClock};
 use crate::error::Error;
-use crate::raft::{Group, ProposalPermit, ProposalReplies, proposal_error};
+use crate::raft::{Group, ProposalPermit, ProposalReplies, ReplyReceiver, proposal_error};
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
+use ullage_model::cluster_time::ClusterTime;
 use ullage_model::codec::{decode, encode};
 use ullage_model::command::Command;
+use ullage_model::fat::query;
 use ullage_model::limits::COMMAND_BYTES_MAX;
 use ullage_model::reply::Reply;
+use ullage_model::store::Read as _;
 
 /// Limits on proposals.
 #[derive(Clone, Copy, Debug)]
@@ -51,6 +60,10 @@ pub struct Proposer {
     count: Arc<Semaphore>,
     bytes: Arc<Semaphore>,
     timeout: Duration,
+    clock: Arc<dyn Clock>,
+    pub(crate) activity: Arc<Activity>,
+    /// A command has been submitted that no tick follows yet.
+    has_undated: Arc<AtomicBool>,
 }
 
 impl Proposer {
@@ -62,7 +75,48 @@ impl Proposer {
             count: Arc::new(Semaphore::new(limits.count.min(Semaphore::MAX_PERMITS))),
             bytes: Arc::new(Semaphore::new(bytes)),
             timeout: limits.timeout,
+            clock: Arc::new(SystemClock::default()),
+            activity: Arc::default(),
+            has_undated: Arc::default(),
         }
+    }
+
+    /// Sets the clock that dates ticks.
+    pub(crate) fn with_clock(self, clock: Arc<dyn Clock>) -> Self {
+        Self { clock, ..self }
+    }
+
+    /// Returns whether a command was submitted since the last call.
+    pub(crate) fn take_undated(&self) -> bool {
+        self.has_undated.swap(false, Ordering::SeqCst)
+    }
+
+    /// Commits a `DatedTick`, which does not count as activity.
+    pub(crate) async fn propose_tick(&self, to: ClusterTime) -> Result<(), Error> {
+        let tick = self.tick(to);
+        let permit = self.admit(tick.len())?;
+        let reply = self.group.submit(tick, permit).await?;
+        self.wait_for_reply(reply).await.map(drop)
+    }
+
+    /// Returns the current cluster time if it is not committed yet.
+    pub(crate) fn time_to_commit(&self) -> Option<ClusterTime> {
+        let state = self.group.state();
+        let now = state.uncommitted_time();
+        // A superfluous tick is harmless, and the clock's task reports an unreadable row.
+        let is_committed = now.0 == 0 || query::committed_time(&**state).is_ok_and(|time| time >= now);
+        (!is_committed).then_some(now)
+    }
+
+    fn tick(&self, to: ClusterTime) -> Bytes {
+        let date = self.clock.wall();
+        encode(&Command::DatedTick { to, date })
+    }
+
+    /// Called once Raft has queued the commands, so that the tick that dates them cannot overtake them.
+    fn record_submission(&self) {
+        self.has_undated.store(true, Ordering::SeqCst);
+        self.activity.record();
     }
 
     /// Proposes `command` and waits until it is applied.
@@ -98,8 +152,17 @@ impl Proposer {
     }
 
     async fn submit(&self, command: Bytes) -> Result<(u64, Bytes), Error> {
+        if self.time_to_commit().is_some() {
+            let mut results = Box::pin(self.propose_batch(vec![command])).await;
+            return results.pop().unwrap_or(Err(Error::Overloaded));
+        }
         let permit = self.admit(command.len())?;
         let reply = self.group.submit(command, permit).await?;
+        self.record_submission();
+        self.wait_for_reply(reply).await
+    }
+
+    async fn wait_for_reply(&self, reply: ReplyReceiver) -> Result<(u64, Bytes), Error> {
         match tokio::time::timeout(self.timeout, reply).await {
             Ok(Ok(Ok(applied))) => Ok((applied.log_id.index, applied.data.0)),
             Ok(Ok(Err(error))) => Err(proposal_error(error)),
@@ -132,7 +195,11 @@ impl Proposer {
     /// Proposes commands that are known to be valid, as one message to Raft's core. Returns the log index and
     /// the encoded reply of each, in order. The commands are also admitted in order: once one exceeds the
     /// limits, none of the following ones is proposed.
-    pub async fn propose_batch(&self, commands: Vec<Bytes>) -> Vec<Result<(u64, Bytes), Error>> {
+    pub async fn propose_batch(&self, mut commands: Vec<Bytes>) -> Vec<Result<(u64, Bytes), Error>> {
+        let time = self.time_to_commit().filter(|_| !commands.is_empty());
+        if let Some(time) = time {
+            commands.insert(0, self.tick(time));
+        }
         let mut results = Vec::with_capacity(commands.len());
         let mut permits = Vec::with_capacity(commands.len());
         let mut admission_error = None;
@@ -153,6 +220,7 @@ impl Proposer {
         while results.len() < count {
             results.push(Err(admission_error.take().unwrap_or(Error::Overloaded)));
         }
+        results.drain(..usize::from(time.is_some()));
         results
     }
 
@@ -174,6 +242,7 @@ impl Proposer {
                 return;
             }
         };
+        self.record_submission();
         let mut in_flight = InFlight {
             applied,
             outstanding: count,

@@ -1,6 +1,7 @@
 //! Guards the free space on the metadata disk. Below a low watermark, commands that add data are rejected. If
 //! the disk fills up anyway, a ballast file is deleted so that deletes, which also write, can continue.
 
+use crate::activity::Activity;
 use crate::error::Error;
 use rustix::fs::statvfs;
 use std::fs::{self, File};
@@ -130,11 +131,11 @@ impl Space {
     }
 
     /// Checks the free space periodically until `stop` is set.
-    pub(crate) async fn watch(self: Arc<Self>, mut stop: watch::Receiver<bool>) {
+    pub(crate) async fn watch(self: Arc<Self>, activity: Arc<Activity>, mut stop: watch::Receiver<bool>) {
         loop {
             tokio::select! {
                 _ = stop.wait_for(|stopped| *stopped) => return,
-                () = tokio::time::sleep(POLL_INTERVAL) => {}
+                () = activity.pause(POLL_INTERVAL) => {}
             }
             let space = Arc::clone(&self);
             let result = tokio::task::spawn_blocking(move || space.refresh()).await;

@@ -318,7 +318,8 @@ pub enum Command {
     ChangeLineage(crate::fat::lineage::LineageChange),
     /// Sets `STANDARD`, unless a gateway has ever opened a session. Requires format level 8.
     SetFirstLayout(crate::fat::rows::ClassRow),
-    /// A `Tick` with the leader's wall-clock time, which dates the log for point-in-time recovery. Requires format level 8.
+    /// A `Tick` with the leader's wall-clock time, which dates the log for point-in-time recovery. It ends no sessions.
+    /// Requires format level 8.
     DatedTick { to: ClusterTime, date: WallTime },
     /// Enables, disables or records the backup on the store's own vendors. Requires format level 8.
     ChangeVendorBackup(VendorBackupChange),

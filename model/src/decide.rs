@@ -65,7 +65,8 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Transitio
             classes,
             inline,
         } => fat::cluster::initialise(step, *cluster, classes, inline),
-        Command::Tick { to } | Command::DatedTick { to, .. } => tick(step, *to),
+        Command::Tick { to } => tick(step, *to, SessionExpiry::ByTick),
+        Command::DatedTick { to, .. } => tick(step, *to, SessionExpiry::ByLeader),
         Command::CheckKek { kek, value } => fat::cluster::check_kek(step, *kek, value),
         Command::SetInline(settings) => fat::cluster::set_inline(step, settings),
         Command::RegisterVendor(request) => fat::vendor::register(step, request),
@@ -214,14 +215,38 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Transitio
     }
 }
 
+/// Returns whether a `DatedTick` to `to` would change more than the time.
+pub fn tick_has_work(rows: &dyn Read, to: ClusterTime) -> Result<bool, StoreError> {
+    let cluster_time = fat::query::committed_time(rows)?;
+    let at = LogPosition {
+        index: 0,
+        cluster_time,
+    };
+    let mut step = Step::new(rows, at, fat::member::supported_level(rows)?);
+    match tick(&mut step, to, SessionExpiry::ByLeader) {
+        Ok(_) => Ok(step.changed_rows() > usize::from(to > cluster_time)),
+        Err(TransitionError::Rejected(_)) => Ok(false),
+        Err(TransitionError::Store(error)) => Err(error),
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SessionExpiry {
+    ByTick,
+    /// From format level 8, only the leader knows an idle session's last renewal, and proposes `EndSession`.
+    ByLeader,
+}
+
 /// Advances cluster time and runs a bounded part of the work that is due. It closes overdue leases, ends
 /// expired reservations and unresponsive sessions, and prunes long-ended sessions, completed uploads, expired
 /// invitations and long-departed members. The next tick continues with any remaining work.
-fn tick(step: &mut Step<'_>, to: ClusterTime) -> Result<Reply, TransitionError> {
+fn tick(step: &mut Step<'_>, to: ClusterTime, expiry: SessionExpiry) -> Result<Reply, TransitionError> {
     let now = fat::cluster::advance_time(step, to)?;
     fat::close::close_overdue(step, now)?;
     fat::reservation::end_due(step, now)?;
-    fat::session::end_expired(step, now)?;
+    if expiry == SessionExpiry::ByTick {
+        fat::session::end_expired(step, now)?;
+    }
     session::prune_ended(step, now)?;
     namespace::refcount::expire_completed_uploads(step, now)?;
     namespace::recovery::staging::expire(step, now)?;

@@ -2,6 +2,7 @@
 //! overlay that applies changes on top of a store. [`Memory`] is the reference store. The RocksDB store in
 //! `metad` must behave identically for the same commands.
 
+use crate::cluster_time::ClusterTime;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
@@ -229,9 +230,19 @@ pub trait Read {
         direction: Direction,
         visit: &mut Visit<'_>,
     ) -> Result<(), StoreError>;
+
+    /// Returns the cluster time that an idle node has reached in memory, or 0. It differs between replicas, so an
+    /// [`Overlay`] hides it from `decide`.
+    fn uncommitted_time(&self) -> ClusterTime {
+        ClusterTime::default()
+    }
 }
 
 impl<R: Read + ?Sized> Read for &R {
+    fn uncommitted_time(&self) -> ClusterTime {
+        (**self).uncommitted_time()
+    }
+
     fn get(&self, column: Column, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         (**self).get(column, key)
     }

@@ -1,7 +1,7 @@
 //! A segment of the committed log, in the format that docs/internals/formats.md specifies.
 //!
-//! Most entries have no wall-clock time, but the leader appends a tick with its time every second. A restore up to a given time
-//! ends at the last tick before it, and so includes nothing that happened later.
+//! Most entries have no wall-clock time, but the leader appends a tick with its time within a second of each. A restore up to a
+//! given time ends at the last tick before it, and so includes nothing that happened later.
 //!
 //! Below format level 8, ticks have only the cluster time. A segment's header pairs one cluster time with a wall-clock time, which
 //! dates them. Cluster time stands still while there is no leader and never runs fast, so such a date can only be too late.
@@ -131,10 +131,16 @@ impl LogSegment {
 
     pub(crate) fn encode(&self) -> io::Result<Bytes> {
         let header = serde_json::to_vec(&self.header)?;
-        let content = postcard::to_stdvec(&(header, &self.entries)).map_err(io::Error::other)?;
-        let length = i32::try_from(content.len()).map_err(io::Error::other)?;
-        let packed = lz4::block::compress(&content, None, false)?;
-        let mut bytes = [FIRST_LINE, &length.to_be_bytes(), &packed].concat();
+        let value = (header, &self.entries);
+        // A segment has megabytes, so each buffer is allocated once.
+        let size = postcard::experimental::serialized_size(&value).map_err(io::Error::other)?;
+        let content = postcard::to_extend(&value, Vec::with_capacity(size)).map_err(io::Error::other)?;
+        let length = i32::try_from(size).map_err(io::Error::other)?;
+        let head = [FIRST_LINE, &length.to_be_bytes()].concat();
+        let mut bytes = vec![0; head.len() + lz4::block::compress_bound(size)? + blake3::OUT_LEN];
+        bytes[..head.len()].copy_from_slice(&head);
+        let packed = lz4::block::compress_to_buffer(&content, None, false, &mut bytes[head.len()..])?;
+        bytes.truncate(head.len() + packed);
         bytes.extend_from_slice(blake3::hash(&bytes).as_bytes());
         Ok(bytes.into())
     }

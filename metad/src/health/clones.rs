@@ -50,9 +50,10 @@ fn gateways(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Resu
     let known: BTreeMap<_, _> = std::mem::take(&mut *superseded);
     let pairs = sessions.iter().zip(sessions.iter().skip(1));
     for (older, newer) in pairs.filter(|(older, newer)| older.instance >> 32 == newer.instance >> 32) {
-        let renewed = known.get(&older.session).copied().unwrap_or(older.renewed);
+        let last = inputs.leadership.renewals.last(older);
+        let renewed = known.get(&older.session).copied().unwrap_or(last);
         superseded.insert(older.session, renewed);
-        if older.renewed > renewed {
+        if last > renewed {
             findings.push(Finding::new(
                 Code::GatewayCloned,
                 Subject::Cluster,

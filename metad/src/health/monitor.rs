@@ -96,7 +96,14 @@ async fn round(metad: &Arc<Metad>, leadership: &Arc<Leadership>, log: &mut Findi
         is_scanning = step_scans(metad, leadership, &wanted).await?;
         sleep((started.elapsed() * STEP_PAUSE_FACTOR).max(STEP_PAUSE_MIN)).await;
     }
-    tokio::time::sleep_until(next_round).await;
+    // Status requests of a large cluster rely on a recent report.
+    if is_scanning || vendors > 0 {
+        tokio::time::sleep_until(next_round).await;
+    } else {
+        metad
+            .pause(next_round.saturating_duration_since(Instant::now()))
+            .await;
+    }
     Ok(())
 }
 

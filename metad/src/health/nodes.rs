@@ -5,8 +5,8 @@
 //! with a full disk starts no election unless the group has stalled without it: it may be the only node that
 //! can win, and a full leader still serves reads and deletes.
 //!
-//! The leader commits a clock tick about once a second. If a node's applied index stops advancing, the quorum
-//! may therefore be lost, and only then does the node send a request to confirm it.
+//! An advancing applied index proves that there is a quorum. Only while it stands still does a node send requests
+//! to confirm the quorum.
 
 use super::metadata::Nodes;
 use crate::leader::leadership::Leadership;
@@ -40,7 +40,11 @@ const RECENT_MS: u64 = 1000;
 pub(super) async fn watch_quorum(metad: Arc<Metad>) {
     let (mut applied, mut progressed) = (metad.group.applied_index(), Instant::now());
     loop {
-        sleep(POLL_INTERVAL).await;
+        if metad.group.is_sole_voter_and_leader() {
+            metad.pause(POLL_INTERVAL).await;
+        } else {
+            sleep(POLL_INTERVAL).await;
+        }
         let before = std::mem::replace(&mut applied, metad.group.applied_index());
         let is_doubtful = progressed.elapsed() >= STALLED_AFTER;
         if applied != before || (is_doubtful && metad.group.read_index(CONFIRM_TIMEOUT).await.is_ok()) {
@@ -86,7 +90,7 @@ pub(super) async fn watch_disks(metad: Arc<Metad>) {
                 }
                 next_attempt = Instant::now() + HAND_OVER_RETRY_INTERVAL;
             }
-            sleep(POLL_INTERVAL).await;
+            metad.pause(POLL_INTERVAL).await;
         }
     }
 }

@@ -20,7 +20,7 @@ const BACKUP_OLD_MS: u64 = 26 * 3_600_000;
 const BACKUP_LAG_MS: u64 = 30_000;
 
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
-    findings.extend(no_gateway(inputs.rows)?);
+    findings.extend(no_gateway(inputs)?);
     backups(inputs, findings)?;
     findings.extend(quarantined(inputs));
     deliveries(inputs.rows, findings)?;
@@ -35,12 +35,13 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
     Ok(())
 }
 
-fn no_gateway(rows: &impl Read) -> Result<Option<Finding>, StoreError> {
+fn no_gateway(inputs: &Inputs<'_, impl Read>) -> Result<Option<Finding>, StoreError> {
+    let rows = inputs.rows;
     let now = query::cluster_time(rows)?;
     let is_serving = |session: &SessionRow| {
         session.state == SessionState::Live
             && session.instance != MOVER_INSTANCE
-            && now.since(session.renewed) < GATEWAY_SILENT_MS
+            && now.since(inputs.leadership.renewals.last(session)) < GATEWAY_SILENT_MS
     };
     Ok((!query::sessions(rows)?.iter().any(is_serving)).then(|| {
         Finding::new(

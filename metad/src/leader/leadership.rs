@@ -39,6 +39,7 @@ pub(crate) struct Leadership {
     pub(crate) since: MonotonicTime,
     /// The reports of vendors and sessions during this term.
     pub(crate) soft: SoftState,
+    pub(crate) renewals: super::renewals::Renewals,
     /// The moves in flight.
     pub(crate) moves: Moves,
     /// The open audits.

@@ -14,6 +14,7 @@ pub mod moves;
 pub(crate) mod pacing;
 pub(crate) mod reachability;
 pub(crate) mod reclaim;
+pub(crate) mod renewals;
 pub(crate) mod restore_check;
 pub(crate) mod roster;
 pub(crate) mod scrubs;

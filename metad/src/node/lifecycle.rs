@@ -113,7 +113,8 @@ impl Metad {
             ..group
         };
         let group = Arc::new(Group::start(&group, parts).await?);
-        let proposer = Proposer::new(Arc::clone(&group), ProposalLimits::default());
+        let proposer =
+            Proposer::new(Arc::clone(&group), ProposalLimits::default()).with_clock(Arc::clone(&clock));
         let reads = Reads::new(Arc::clone(&group), READ_TIMEOUT);
         Ok(Arc::new(Self {
             config,
@@ -144,6 +145,7 @@ impl Metad {
             is_kek_accepted: AtomicBool::new(false),
             is_established: AtomicBool::new(false),
             is_witnessed: AtomicBool::new(false),
+            is_checkpoint_requested: AtomicBool::new(false),
             wake: Notify::new(),
             stop: watch::Sender::new(false),
         }))
@@ -156,6 +158,9 @@ impl Metad {
             self.stop.send_replace(true);
             self.backup_exchange().close();
             self.tasks.join().await;
+            if self.group.is_sole_voter_and_leader() {
+                self.save_time_before_leaving().await;
+            }
             let Some(Self {
                 group,
                 proposer,

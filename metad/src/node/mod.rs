@@ -1,6 +1,7 @@
 //! One metadata node: its Raft group, the leader's state while it is the leader, and the limits that its
 //! calls share. The calls themselves are in [`crate::service`], which also starts the node.
 
+mod checkpoint;
 mod comparisons;
 mod first_level;
 mod lifecycle;
@@ -17,6 +18,7 @@ pub use lifecycle::MetadParts;
 pub(crate) use rollback::WITNESS_TIMEOUT;
 
 use crate::access_tokens::AccessTokenSigner;
+use crate::activity::Activity;
 use crate::clock::Clock;
 use crate::config::MetadConfig;
 use crate::error::Error;
@@ -105,6 +107,8 @@ pub struct Metad {
     is_witnessed: AtomicBool,
     /// Caches the success of [`Metad::reject_if_just_founded`].
     is_established: AtomicBool,
+    /// Makes an idle leader save the cluster time early, which tests its disk.
+    pub(crate) is_checkpoint_requested: AtomicBool,
     wake: Notify,
     pub(crate) stop: watch::Sender<bool>,
     pub(crate) tasks: Supervisor,
@@ -143,6 +147,7 @@ impl Metad {
             if self.group.leader_term().is_none() || self.group.is_sole_voter_and_leader() {
                 return;
             }
+            self.save_time_before_leaving().await;
             let successor = self
                 .active_leadership()
                 .and_then(|leadership| leadership.health.successor());
@@ -318,6 +323,15 @@ impl Metad {
 
     pub(crate) async fn lock_allocation(&self) -> Result<MutexGuard<'_, ()>, MetadError> {
         lock_with_timeout(&self.allocation).await
+    }
+
+    pub(crate) fn activity(&self) -> &Activity {
+        &self.proposer.activity
+    }
+
+    /// See [`Activity::pause`].
+    pub(crate) async fn pause(&self, interval: Duration) {
+        self.activity().pause(interval).await;
     }
 
     /// Wakes the background tasks, so that their next round starts immediately.

@@ -26,7 +26,7 @@ impl Metad {
             tokio::select! {
                 biased;
                 _ = stop.wait_for(|stopped| *stopped) => return,
-                () = tokio::time::sleep(pacing::pass_interval(vendors)) => {}
+                () = self.pause(pacing::pass_interval(vendors)) => {}
             }
         }
     }

@@ -8,6 +8,7 @@ use crate::leader::ca_reports::CaReports;
 use crate::leader::health::HealthState;
 use crate::leader::leadership::Leadership;
 use crate::leader::moves::Moves;
+use crate::leader::renewals::Renewals;
 use crate::leader::soft_state::SoftState;
 use std::sync::Arc;
 use std::time::Duration;
@@ -97,6 +98,7 @@ impl Metad {
         // acknowledged earlier.
         self.reads.linearizable().await?;
         self.initialise().await?;
+        self.load_saved_time().await?;
         let id = self.random();
         if let Some(command) = self.lineage_update(id, term)? {
             self.propose(&command).await?;
@@ -116,6 +118,7 @@ impl Metad {
             witnesses: Default::default(),
             restore_stage: Default::default(),
             since: self.clock().now(),
+            renewals: Renewals::new(query::cluster_time(&**self.stale())?),
             soft: SoftState::default(),
             moves: Moves::default(),
             audits: Audits::default(),

@@ -69,7 +69,7 @@ impl Machine for ModelMachine {
         })?;
         let at = LogPosition {
             index,
-            cluster_time: query::cluster_time(&state)?,
+            cluster_time: query::committed_time(&state)?,
         };
         let decided = catch_unwind(AssertUnwindSafe(|| decide(&state, at, &command)));
         let Decision { changes, reply } =

@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use std::cell::RefCell;
+use ullage_model::cluster_time::ClusterTime;
 use ullage_model::store::{Column, Direction, KeyRange, Read, StoreError, Visit};
 
 /// Maximum number of cached rows. It is small because they are searched linearly.
@@ -27,6 +28,10 @@ impl<'a, R: Read> BatchRowCache<'a, R> {
 }
 
 impl<R: Read> Read for BatchRowCache<'_, R> {
+    fn uncommitted_time(&self) -> ClusterTime {
+        self.below.uncommitted_time()
+    }
+
     fn get(&self, column: Column, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         if !column.is_hot() {
             return self.below.get(column, key);

@@ -58,7 +58,7 @@ impl CaKeeper {
         let mut last_probe = None;
         loop {
             match self.follow(&mut record, &mut last_probe).await {
-                Ok(()) => sleep(POLL_INTERVAL).await,
+                Ok(()) => self.metad.pause(POLL_INTERVAL).await,
                 Err(wrong @ Error::Setting { .. }) => return wrong,
                 Err(error) => {
                     tracing::warn!(%error, "cannot record the cluster's CA; retrying");

@@ -23,6 +23,7 @@ use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::rows::SessionState;
 use ullage_model::fat::{placement, query};
 use ullage_model::ids::{Epoch, KekId, SessionId};
+use ullage_model::levels::DATED_TICK_LEVEL;
 use ullage_model::limits::SESSION_MS;
 use ullage_model::namespace::grants::GrantsCommand;
 use ullage_model::namespace::lifecycle::LifecycleCommand;
@@ -39,8 +40,8 @@ use ullage_protocol::metad::{
     SubmitManyRequest, SubmitReply, SubmitRequest, SubmitResult, VendorInfo, VendorSelection,
 };
 
-/// A renewal is proposed to Raft once this much of the session's TTL has passed. In between, the gateway's
-/// reports only update the leader's soft state.
+/// A renewal is proposed to Raft once this much of the session's TTL has passed. In between, and while the
+/// session is idle, the gateway's reports only update the leader's soft state.
 const RENEWAL_INTERVAL_MS: u64 = SESSION_MS / 6;
 /// Maximum number of rows counted for `status`.
 const COUNTED_MAX: u64 = 10_000;
@@ -127,7 +128,15 @@ impl Metad {
         }
         let now = query::cluster_time(&**self.stale()).map_err(unavailable)?;
         let window_used = acknowledged_below.saturating_sub(row.window_start);
-        if now.since(row.renewed) >= RENEWAL_INTERVAL_MS
+        if !leadership.renewals.renew(session, now) {
+            return Err(MetadError::Refused(Rejection::SessionGone));
+        }
+        let cluster = query::cluster(&**self.stale()).map_err(unavailable)?;
+        // A proposal in flight may be stuck on a hung disk. The renewal then fails too, and the gateway stops being ready.
+        let needs_commit = row.forgotten_below < acknowledged_below
+            || self.group.metrics().proposals_in_flight.get() > 0
+            || cluster.is_none_or(|row| row.format_level < DATED_TICK_LEVEL);
+        if (needs_commit && now.since(row.renewed) >= RENEWAL_INTERVAL_MS)
             || window_used >= ullage_model::limits::SESSION_WINDOW / 4
         {
             let command = command::RenewSession {

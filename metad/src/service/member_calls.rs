@@ -149,6 +149,8 @@ impl Metad {
         } else {
             self.leading().await?;
             tracing::info!(?request, "membership change requested");
+            self.activity().record();
+            self.save_time_before_leaving().await;
             let changed = self
                 .group
                 .change_members(request, MEMBERSHIP_CHANGE_TIMEOUT)

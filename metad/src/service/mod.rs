@@ -145,6 +145,9 @@ impl Metad {
             health::register_metric(&metad, registry)?;
             let background_tasks = tasks::run(Arc::clone(&metad), metad.stop.subscribe());
             metad.tasks.spawn("leader tasks", background_tasks);
+            metad
+                .tasks
+                .spawn("cluster time", tasks::clock::run(Arc::clone(&metad)));
             let health = health::run(Arc::clone(&metad), metad.stop.subscribe());
             metad.tasks.spawn("health checks", health);
             let backup = tasks::vendor_backup::run(Arc::clone(&metad));
@@ -155,7 +158,8 @@ impl Metad {
             let scratch = Arc::clone(&metad).keep_scratch();
             metad.tasks.spawn("bucket recovery", scratch);
             if metad.space.is_enabled() {
-                let watch = Arc::clone(&metad.space).watch(metad.stop.subscribe());
+                let watch = Arc::clone(&metad.space)
+                    .watch(Arc::clone(&metad.proposer.activity), metad.stop.subscribe());
                 metad.tasks.spawn("free space watch", watch);
             }
             Ok(metad)

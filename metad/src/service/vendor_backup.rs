@@ -73,7 +73,7 @@ impl Metad {
         leadership
             .backup
             .update(|state| state.flush_index = state.flush_index.max(index));
-        match wait_until(&leadership, |state| {
+        match wait_until(self, &leadership, |state| {
             state.covered.is_some_and(|covered| covered.scanned >= index)
         })
         .await
@@ -95,7 +95,7 @@ impl Metad {
         }
         let finish = async {
             Box::pin(self.flush_vendor_backup()).await.is_ok()
-                && wait_until(&leadership, State::is_replicated).await
+                && wait_until(self, &leadership, State::is_replicated).await
         };
         if !timeout(SHUTDOWN_TIMEOUT, finish).await.unwrap_or(false) {
             tracing::info!(
@@ -200,13 +200,14 @@ impl Metad {
 }
 
 /// Returns false after a timeout.
-async fn wait_until(leadership: &Leadership, condition: impl Fn(&State) -> bool) -> bool {
+async fn wait_until(metad: &Metad, leadership: &Leadership, condition: impl Fn(&State) -> bool) -> bool {
     let deadline = Instant::now() + WAIT_TIMEOUT;
     while !condition(&leadership.backup.lock()) {
         if Instant::now() >= deadline {
             return false;
         }
-        leadership.backup.wait().await;
+        metad.activity().record();
+        leadership.backup.wait(metad.activity()).await;
     }
     true
 }

@@ -219,8 +219,10 @@ impl Metad {
     }
 
     fn signed_position(&self, leadership: &Leadership) -> Result<Option<SignedPosition>, Error> {
+        // An idle log grows only by checkpoints, for which no vendor should wake its disks.
+        let idle_since = self.activity().idle_since();
         if let Some((at, signed)) = &leadership.witnesses.lock().signed
-            && at.elapsed() < SIGNATURE_REUSE
+            && (at.elapsed() < SIGNATURE_REUSE || idle_since.is_some_and(|since| *at >= since))
         {
             return Ok(Some(signed.clone()));
         }

@@ -7,6 +7,7 @@
 //! DATA/high-water       how far the log was synced (see `high_water`)
 //! DATA/known-clones     the nodes of a cloned cluster (see `known_clones`)
 //! DATA/lock             held while a process uses the directory
+//! DATA/cluster-time     the cluster time of an idle node with mirrors
 //! DATA/mirror-view      which disks hold a current mirror
 //! DATA/quarantine       why the directory must not be used (text); created when its content is found to be bad
 //! DATA/raft-log/        log database

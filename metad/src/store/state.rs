@@ -4,30 +4,23 @@
 
 use super::memory::{Image, MemoryState};
 use super::options::{self, Budget, RAFT_COLUMN};
+use super::scan::scan;
 use super::stalls::{self, Stalls};
 use super::steps::{Step, Steps};
+use super::tombstones::Tombstones;
 use crate::error::{Error, is_damage_on_read};
 use bytes::Bytes;
 use rocksdb::{
-    ColumnFamily, DB, DBAccess, DBRawIteratorWithThreadMode, FlushOptions, ReadOptions, Snapshot, WriteBatch,
-    WriteOptions, checkpoint::Checkpoint, properties,
+    ColumnFamily, DB, FlushOptions, Snapshot, WriteBatch, WriteOptions, checkpoint::Checkpoint, properties,
 };
-use std::ops::Bound;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
+use ullage_model::cluster_time::ClusterTime;
 use ullage_model::fat::lineage::{self, RollbackRow};
 use ullage_model::store::{Change, Column, Direction, KeyRange, Read, StoreError, Visit};
 
-/// The readahead size for backward scans. Forward scans use RocksDB's automatic readahead.
-const READAHEAD_BYTES: usize = 256 * 1024;
-/// Maximum number of tombstones in a memtable that holds little else. Scanning them takes about a
-/// millisecond.
-const TOMBSTONES_ALONE_MAX: u64 = 4096;
-/// Maximum number of tombstones in a memtable that also holds live rows. Scanning them takes about ten times
-/// as long.
-const TOMBSTONES_AMONG_ROWS_MAX: u64 = 32_768;
 /// How long a checkpoint waits for a moment without flushes, and how often it checks.
 const FLUSH_WAIT: Duration = Duration::from_secs(10);
 const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -41,6 +34,8 @@ pub struct StateDatabase {
     /// False only while the state has no [`RollbackRow`]. It is set before that row is written, and installing a snapshot opens
     /// another database.
     may_have_rollback: AtomicBool,
+    uncommitted_time: AtomicU64,
+    pub(super) tombstones: Tombstones,
 }
 
 /// RocksDB, or the in-memory equivalent that simulations use.
@@ -112,6 +107,8 @@ impl StateDatabase {
             failed: OnceLock::new(),
             corrupt: OnceLock::new(),
             may_have_rollback: AtomicBool::new(true),
+            uncommitted_time: AtomicU64::new(0),
+            tombstones: Tombstones::default(),
         };
         // After an error, each caller reads the row and gets the error itself.
         if matches!(state.rollback(), Ok(None)) {
@@ -127,6 +124,19 @@ impl StateDatabase {
         } else {
             Ok(None)
         }
+    }
+
+    /// Advances [`Read::uncommitted_time`].
+    pub(crate) fn advance_time(&self, to: ClusterTime) {
+        self.uncommitted_time.fetch_max(to.0, Ordering::SeqCst);
+    }
+
+    /// Resets the uncommitted time if `committed` has reached it, which saves each proposal a read.
+    pub(crate) fn forget_time_up_to(&self, committed: ClusterTime) {
+        let reset = |time| (time <= committed.0).then_some(0);
+        let (Ok(_) | Err(_)) = self
+            .uncommitted_time
+            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, reset);
     }
 
     /// Whether operations on it may block; see [`super::run_blocking`].
@@ -233,7 +243,9 @@ impl StateDatabase {
         let mut options = WriteOptions::default();
         options.disable_wal(true);
         db.write_opt(batch, &options)
-            .map_err(|error| state_error("write", error))
+            .map_err(|error| state_error("write", error))?;
+        self.tombstones.record_write(&write.changes);
+        Ok(())
     }
 
     /// Returns one of Raft's own rows.
@@ -274,7 +286,7 @@ impl StateDatabase {
     /// Starts a flush and waits for it, or possibly only for an earlier flush that is in progress: RocksDB
     /// 11.8 confuses which memtable of which column it waits for (`DBImpl::AtomicFlushMemTables`). The data
     /// on disk is consistent either way.
-    fn flush_once(&self) -> Result<(), Error> {
+    pub(super) fn flush_once(&self) -> Result<(), Error> {
         let db = match &self.backend {
             Backend::Rocks(db) => db,
             Backend::Memory(state) => {
@@ -290,38 +302,6 @@ impl StateDatabase {
         options.set_wait(true);
         db.flush_cfs_opt(&families, &options)
             .map_err(|error| state_error("flush", error))
-    }
-
-    /// Flushes if any column's memtable has enough tombstones to slow down scans. On disk, their density then
-    /// triggers a compaction that removes them. Call this periodically. Returns whether it flushed.
-    pub fn flush_tombstones_if_needed(&self) -> Result<bool, Error> {
-        let Backend::Rocks(db) = &self.backend else {
-            return Ok(false);
-        };
-        for column in Column::ALL
-            .into_iter()
-            .filter(|column| options::is_scanned(*column))
-        {
-            let family = family(db, column.name())?;
-            let property = |name| {
-                let value = db.property_int_value_cf(family, name);
-                value
-                    .map(Option::unwrap_or_default)
-                    .map_err(|error| state_error("inspect", error))
-            };
-            let deletions = property(properties::NUM_DELETES_ACTIVE_MEM_TABLE)?;
-            let entries = property(properties::NUM_ENTRIES_ACTIVE_MEM_TABLE)?;
-            // Rows that are constantly overwritten leave one tombstone each. Flushing because of those would
-            // write the same rows over and over.
-            let mostly_tombstones = deletions > entries - entries / 4;
-            if deletions >= TOMBSTONES_AMONG_ROWS_MAX
-                || (deletions >= TOMBSTONES_ALONE_MAX && mostly_tombstones)
-            {
-                self.flush_once()?;
-                return Ok(true);
-            }
-        }
-        Ok(false)
     }
 
     /// Creates a checkpoint in `path`, which must not exist, by flushing and then hard-linking the files.
@@ -354,13 +334,19 @@ impl StateDatabase {
     /// exists.
     #[must_use]
     pub fn snapshot(&self) -> StateSnapshot<'_> {
-        match &self.backend {
-            Backend::Rocks(db) => StateSnapshot(View::Rocks {
+        let uncommitted_time = self.uncommitted_time();
+        let view = match &self.backend {
+            Backend::Rocks(db) => View::Rocks {
                 db,
                 snapshot: db.snapshot(),
                 corrupt: &self.corrupt,
-            }),
-            Backend::Memory(state) => StateSnapshot(View::Memory(state.image())),
+                tombstones: &self.tombstones,
+            },
+            Backend::Memory(state) => View::Memory(state.image()),
+        };
+        StateSnapshot {
+            view,
+            uncommitted_time,
         }
     }
 }
@@ -376,13 +362,17 @@ fn read_family(db: &DB, column: Column) -> Result<&ColumnFamily, StoreError> {
 }
 
 /// A consistent view of the state. Use one to read several rows that must be consistent with each other.
-pub struct StateSnapshot<'a>(View<'a>);
+pub struct StateSnapshot<'a> {
+    view: View<'a>,
+    uncommitted_time: ClusterTime,
+}
 
 enum View<'a> {
     Rocks {
         db: &'a DB,
         snapshot: Snapshot<'a>,
         corrupt: &'a OnceLock<String>,
+        tombstones: &'a Tombstones,
     },
     Memory(Arc<Image>),
 }
@@ -390,7 +380,7 @@ enum View<'a> {
 impl std::fmt::Debug for StateSnapshot<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let mut debug = f.debug_struct("StateSnapshot");
-        if let View::Rocks { snapshot, .. } = &self.0 {
+        if let View::Rocks { snapshot, .. } = &self.view {
             debug.field("sequence", &snapshot.sequence_number());
         }
         debug.finish_non_exhaustive()
@@ -400,7 +390,7 @@ impl std::fmt::Debug for StateSnapshot<'_> {
 impl StateSnapshot<'_> {
     /// Returns one of Raft's own rows as of the snapshot.
     pub fn raft_row(&self, name: &'static str) -> Result<Option<Bytes>, Error> {
-        match &self.0 {
+        match &self.view {
             View::Rocks { db, snapshot, .. } => {
                 let found = snapshot.get_cf(family(db, RAFT_COLUMN)?, name);
                 Ok(found
@@ -428,6 +418,10 @@ fn read_error(corrupt: &OnceLock<String>, column: Column, error: &rocksdb::Error
 }
 
 impl Read for StateDatabase {
+    fn uncommitted_time(&self) -> ClusterTime {
+        ClusterTime(self.uncommitted_time.load(Ordering::SeqCst))
+    }
+
     fn get(&self, column: Column, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         match &self.backend {
             Backend::Rocks(db) => {
@@ -451,9 +445,9 @@ impl Read for StateDatabase {
         }
         match &self.backend {
             Backend::Rocks(db) => {
-                let options = bounded(range, direction);
-                let rows = db.raw_iterator_cf_opt(read_family(db, column)?, options);
-                let scanned = scan(rows, range, direction, visit);
+                let family = read_family(db, column)?;
+                let scanned = scan(&db.snapshot(), family, range, direction, visit)
+                    .map(|gap| self.tombstones.record_scan(column, gap));
                 scanned.map_err(|error| read_error(&self.corrupt, column, &error))
             }
             Backend::Memory(state) => state.image().scan(column, range, direction, visit),
@@ -462,12 +456,17 @@ impl Read for StateDatabase {
 }
 
 impl Read for StateSnapshot<'_> {
+    fn uncommitted_time(&self) -> ClusterTime {
+        self.uncommitted_time
+    }
+
     fn get(&self, column: Column, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        match &self.0 {
+        match &self.view {
             View::Rocks {
                 db,
                 snapshot,
                 corrupt,
+                ..
             } => {
                 let found = snapshot.get_cf(read_family(db, column)?, key);
                 let found = found.map_err(|error| read_error(corrupt, column, &error))?;
@@ -487,65 +486,19 @@ impl Read for StateSnapshot<'_> {
         if range.is_empty() {
             return Ok(());
         }
-        match &self.0 {
+        match &self.view {
             View::Rocks {
                 db,
                 snapshot,
                 corrupt,
+                tombstones,
             } => {
-                let options = bounded(range, direction);
-                let rows = snapshot.raw_iterator_cf_opt(read_family(db, column)?, options);
-                let scanned = scan(rows, range, direction, visit);
+                let family = read_family(db, column)?;
+                let scanned = scan(snapshot, family, range, direction, visit)
+                    .map(|gap| tombstones.record_scan(column, gap));
                 scanned.map_err(|error| read_error(corrupt, column, &error))
             }
             View::Memory(image) => image.scan(column, range, direction, visit),
         }
     }
-}
-
-/// Returns read options whose bounds cover exactly the keys of `range`. The successor of a key in byte order
-/// is that key with a zero byte appended.
-fn bounded(range: &KeyRange, direction: Direction) -> ReadOptions {
-    let successor = |key: &Bytes| [key.as_ref(), &[0]].concat();
-    let mut options = ReadOptions::default();
-    match &range.start {
-        Bound::Included(key) => options.set_iterate_lower_bound(key.as_ref()),
-        Bound::Excluded(key) => options.set_iterate_lower_bound(successor(key)),
-        Bound::Unbounded => (),
-    }
-    match &range.end {
-        Bound::Included(key) => options.set_iterate_upper_bound(successor(key)),
-        Bound::Excluded(key) => options.set_iterate_upper_bound(key.as_ref()),
-        Bound::Unbounded => (),
-    }
-    if direction == Direction::Forward {
-        // Readahead grows with the scan up to RocksDB's limit, and stops at the upper bound.
-        options.set_auto_readahead_size(true);
-    } else {
-        options.set_readahead_size(READAHEAD_BYTES);
-    }
-    options
-}
-
-fn scan<D: DBAccess>(
-    mut rows: DBRawIteratorWithThreadMode<'_, D>,
-    range: &KeyRange,
-    direction: Direction,
-    visit: &mut Visit<'_>,
-) -> Result<(), rocksdb::Error> {
-    debug_assert!(!range.is_empty(), "an empty range has no bounds");
-    match direction {
-        Direction::Forward => rows.seek_to_first(),
-        Direction::Backward => rows.seek_to_last(),
-    }
-    while let Some((key, value)) = rows.item() {
-        if visit(key, value).is_break() {
-            return Ok(());
-        }
-        match direction {
-            Direction::Forward => rows.next(),
-            Direction::Backward => rows.prev(),
-        }
-    }
-    rows.status()
 }

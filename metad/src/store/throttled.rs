@@ -5,6 +5,7 @@
 use bytes::Bytes;
 use std::cell::Cell;
 use std::time::{Duration, Instant};
+use ullage_model::cluster_time::ClusterTime;
 use ullage_model::store::{Column, Direction, KeyRange, Read, StoreError, Visit};
 
 /// The scan works for this long between two pauses.
@@ -43,6 +44,10 @@ impl<R> Throttled<R> {
 }
 
 impl<R: Read> Read for Throttled<R> {
+    fn uncommitted_time(&self) -> ClusterTime {
+        self.rows.uncommitted_time()
+    }
+
     fn get(&self, column: Column, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         self.pause_if_due();
         self.rows.get(column, key)

@@ -5,13 +5,14 @@
 //! share of the round. A task that fails is retried in the next round and does not block the others. Tasks
 //! keep their state in memory, and are recreated for each term.
 //!
-//! [`vendor_backup`] waits for vendors, and therefore runs outside this loop.
+//! [`vendor_backup`] waits for vendors, and therefore runs outside this loop. So does [`clock`], which starts a
+//! round after each tick unless the node is idle.
 //!
 //! A follower runs no tasks. It only keeps its own member row up to date.
 
 mod audits;
 mod checkouts;
-mod clock;
+pub(crate) mod clock;
 mod deletion_delay;
 mod departures;
 mod drained;
@@ -38,7 +39,7 @@ use crate::leader::leadership::Leadership;
 use crate::node::Metad;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 use ullage_model::command::Command;
 use ullage_model::reply::Reply;
 
@@ -102,7 +103,6 @@ trait Task: Send {
 /// Creates the tasks for a new term, in the order in which they run. The names are metric label values.
 fn all() -> Vec<(&'static str, Box<dyn Task>)> {
     vec![
-        ("cluster_time", Box::<clock::ClusterClock>::default()),
         ("accounts", Box::<ledgers::LedgerSettlement>::default()),
         ("silent_vendors", Box::<vendors::UnresponsiveVendors>::default()),
         ("drained_vendors", Box::new(drained::DrainedVendors)),
@@ -129,13 +129,13 @@ fn all() -> Vec<(&'static str, Box<dyn Task>)> {
 pub(crate) async fn run(metad: Arc<Metad>, mut stop: tokio::sync::watch::Receiver<bool>) {
     let mut term = 0;
     let mut tasks = all();
-    let mut interval = tokio::time::interval(Duration::from_millis(metad.config().tick_ms.max(1)));
-    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    // Longer than a tick, so that it starts a round only if the clock does not.
+    let interval = Duration::from_millis(metad.config().tick_ms) * 2;
     let mut elections = metad.group.watch_leadership();
     loop {
         tokio::select! {
             _ = stop.wait_for(|stopped| *stopped) => return,
-            _ = interval.tick() => {}
+            () = metad.pause(interval) => {}
             () = metad.woken() => {}
             // The channel closes when the Raft group stops, which disables this branch.
             Ok(()) = elections.changed() => {}
@@ -211,12 +211,18 @@ async fn run_task(context: &TaskContext<'_>, name: &'static str, task: &mut dyn 
                 context.metad.wake();
             }
         }
+        Err(error) => report_failure(context.metad, name, &error),
+    }
+}
+
+fn report_failure(metad: &Metad, name: &'static str, error: &Error) {
+    match error {
         // Another node is the leader, or is about to be.
-        Err(error @ (Error::NotLeader { .. } | Error::LeaderNotReady)) => {
+        Error::NotLeader { .. } | Error::LeaderNotReady => {
             tracing::debug!(task = name, %error, "background task stopped because the leader is changing");
         }
-        Err(error) => {
-            states.change(name, |state| state.failures += 1);
+        _ => {
+            metad.task_states.change(name, |state| state.failures += 1);
             tracing::warn!(task = name, %error, "background task failed; retrying in the next round");
         }
     }

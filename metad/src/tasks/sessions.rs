@@ -1,5 +1,5 @@
-//! Cleans up ended sessions: their unfinished blobs are queued for garbage collection, and their leases are
-//! closed.
+//! Ends sessions that are no longer renewed, and cleans up ended sessions: their unfinished blobs are queued for
+//! garbage collection, and their leases are closed.
 
 use super::{Task, TaskAction, TaskContext};
 use crate::error::Error;
@@ -24,9 +24,18 @@ impl Task for EndedSessions {
             return Ok(TaskAction::Step(Command::AbandonStep { session }));
         }
         let state = context.metad.stale();
-        let ended = query::sessions(&**state)?.into_iter();
-        let ended = ended.filter(|row| matches!(row.state, SessionState::Ended { .. }));
-        let ended: BTreeSet<SessionId> = ended.map(|row| row.session).collect();
+        let now = query::cluster_time(&**state)?;
+        let renewals = &context.leadership.renewals;
+        let mut ended = BTreeSet::new();
+        for row in query::sessions(&**state)? {
+            let session = row.session;
+            if row.state != SessionState::Live {
+                renewals.forget(session);
+                ended.insert(session);
+            } else if renewals.expire_if_due(&row, now) {
+                return Ok(TaskAction::Propose(Command::EndSession { session }));
+            }
+        }
         self.abandoned.retain(|session| ended.contains(session));
         for session in ended {
             if self.abandoned.contains(&session) {

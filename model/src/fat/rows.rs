@@ -296,7 +296,7 @@ pub struct SessionRow {
     /// next session ends this one. 0 for a gateway in the same process.
     pub instance: u64,
     pub state: SessionState,
-    /// The time of the last renewal.
+    /// The time of the last committed renewal. The leader may know a later one.
     pub renewed: ClusterTime,
     /// Sequence numbers below this are finished, and a command that uses one is rejected.
     pub window_start: u64,

@@ -8,6 +8,9 @@ use ullage_model::cluster_time::{ClusterTime, MonotonicTime};
 /// The limit for extrapolating cluster time past the last heartbeat response. After that, the agent's cluster
 /// time stops by design.
 const MAX_EXTRAPOLATION_MS: u64 = 10_000;
+/// A leader that crashes continues from its last checkpoint. The agent stays at most this far ahead of it, because it would
+/// otherwise end up rejecting new access tokens as expired.
+const MAX_LEAD_MS: u64 = 600_000;
 
 /// This agent's estimate of cluster time.
 pub struct ClusterClock {
@@ -26,11 +29,11 @@ impl ClusterClock {
         }
     }
 
-    /// Updates the clock from a heartbeat response. Never moves it backwards.
+    /// Updates the clock from a heartbeat response. It moves backwards only to stay within `MAX_LEAD_MS`.
     pub fn advance_to(&self, time: ClusterTime) {
         let now = self.now();
         let mut last = self.last.lock();
-        *last = (time.max(now), self.clock.now());
+        *last = (now.clamp(time, time.plus(MAX_LEAD_MS)), self.clock.now());
     }
 
     /// Resets the clock to the time of a new incarnation of the metadata. That time may be much earlier if an

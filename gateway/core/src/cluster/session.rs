@@ -53,6 +53,7 @@ use ullage_model::fat::site::Site;
 use ullage_model::fat::site::TrustRules;
 use ullage_model::ids::{BlobId, ClusterId, Epoch, LeaseId, SessionId, VendorId};
 use ullage_model::levels::BUILT_IN_LEVEL;
+use ullage_model::limits::LEASE_MS;
 use ullage_model::namespace::rows::WrappedKey;
 use ullage_model::query::Query;
 use ullage_model::rejection::Rejection;
@@ -210,6 +211,9 @@ pub struct Session {
     context: Arc<GatewayContext>,
     blobs: AtomicU64,
     ended: AtomicBool,
+    /// A lease request may be waiting for deleted data to be erased. That happens only after a renewal has reported that
+    /// no read needs the data.
+    pub(super) awaits_space: AtomicBool,
     view: RwLock<Arc<ClusterView>>,
     deferred: Mutex<DeferredWork>,
 }
@@ -236,6 +240,7 @@ impl Session {
             vendors_in_use: vendors::VendorsInUse::default(),
             blobs: AtomicU64::new(0),
             ended: AtomicBool::new(false),
+            awaits_space: AtomicBool::new(false),
             view: RwLock::new(Arc::new(view)),
             deferred: Mutex::new(DeferredWork::default()),
         }
@@ -260,6 +265,17 @@ impl Session {
         Now {
             local,
             cluster: view.cluster_time.plus(u64::try_from(elapsed).unwrap_or(u64::MAX)),
+        }
+    }
+
+    /// Cluster time returns to the last checkpoint if an idle leader crashes. Until the next renewal, a new lease with this
+    /// `deadline` would then seem to have expired.
+    fn rewind_clock(&self, deadline: ClusterTime) {
+        let ahead_ms = self.now().cluster.plus(LEASE_MS).since(deadline);
+        if ahead_ms > LEASE_MS / 2 {
+            let mut view = self.view.write();
+            let time = &mut Arc::make_mut(&mut view).cluster_time;
+            time.0 = time.0.saturating_sub(ahead_ms);
         }
     }
 
@@ -539,6 +555,7 @@ impl Session {
             };
             match response.await {
                 Ok(fat) => {
+                    self.rewind_clock(fat.deadline);
                     // Writes treat unknown vendors as offline. If this fails, the keeper returns the lease.
                     let vendors: Vec<VendorId> = fat.rows.iter().map(|row| row.vendor).collect();
                     return self.use_vendors(&vendors).await.map(|_| fat);
@@ -558,6 +575,10 @@ impl Session {
                     backoff.wait(MetadError::Unavailable(reason)).await?;
                 }
                 Err(error @ (MetadError::Unavailable(_) | MetadError::Overloaded)) => {
+                    if matches!(error, MetadError::Unavailable(_)) {
+                        self.awaits_space.store(true, Ordering::Relaxed);
+                        self.wake.notify_one();
+                    }
                     backoff.wait(error).await?;
                 }
                 Err(MetadError::NoSpace(shortage)) => {

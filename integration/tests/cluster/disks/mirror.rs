@@ -12,7 +12,7 @@ use ullage_integration::http1::http_get;
 use ullage_integration::nodes::NODE_PORT;
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
-use ullage_integration::{faults, metrics, process, settle};
+use ullage_integration::{faults, metrics, process, seed, settle};
 
 const REBUILDING: &str = "rebuilding the metadata from its mirror";
 const DEGRADED: &str = "metadata_mirror_degraded";
@@ -296,6 +296,46 @@ async fn renews_a_mirror_on_a_full_disk() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn idle_node_saves_its_clock_without_writing_to_the_mirror() -> anyhow::Result<()> {
+    let (mut store, mut ledger) = start(1).await?;
+    ledger.put(&s3(&store), INLINE_BYTES).await?;
+    let reached = wait_while_mirror_is_unchanged(&store, 15_000).await?;
+    store.kill(0)?;
+    restart(&mut store, &mut ledger).await?;
+    // Status requests cause a checkpoint every 5 seconds.
+    let resumed = cluster_time_ms(&store)?;
+    assert!(resumed + 7000 >= reached, "{reached} became {resumed}");
+    store.lose_data(0)?;
+    restart(&mut store, &mut ledger).await?;
+    store.admin(0).wait_until_healthy(settle::deadline()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waits_for_a_mirror_that_spins_up() -> anyhow::Result<()> {
+    // A disk counts as asleep only after a minute.
+    if seed::ci_or_all(true, false) {
+        return Ok(());
+    }
+    let Some(mut store) = DiskStore::plan_in_memory(1, &[Medium::Fuse])? else {
+        return Ok(());
+    };
+    store.start().await?;
+    let client = store.s3(0);
+    let mut ledger = Ledger::create(&client, 1).await?;
+    wait_while_mirror_is_unchanged(&store, 61_000).await?;
+    let mirror = only_mirror(&store, 0).await?;
+    store.disk(0, 0).hang().await?;
+    let spin_up = async {
+        // Unlike a sleeping disk, this one blocks `statvfs` too, and is taken offline after 12 seconds.
+        tokio::time::sleep(std::time::Duration::from_millis(10_500)).await;
+        store.disk(0, 0).resume()
+    };
+    tokio::try_join!(ledger.put(&client, INLINE_BYTES), spin_up)?;
+    assert!(mirror.exists() && !store.log(0)?.contains("mirror has failed"));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn replaces_a_hung_mirror_and_a_drained_one() -> anyhow::Result<()> {
     let Some(mut store) = DiskStore::plan_in_memory(1, &[Medium::Fuse; 3])? else {
         return Ok(());
@@ -426,6 +466,33 @@ async fn start(disks: usize) -> anyhow::Result<(DiskStore, Ledger)> {
     .await?;
     let ledger = Ledger::create(&store.s3(0), 1).await?;
     Ok((store, ledger))
+}
+
+/// Waits until the mirror on the first disk has not been written for `duration_ms` of cluster time, and returns that time.
+async fn wait_while_mirror_is_unchanged(store: &DiskStore, duration_ms: u64) -> anyhow::Result<u64> {
+    let mut written = None;
+    let mut since = 0;
+    let limit = settle::deadline() + std::time::Duration::from_millis(2 * duration_ms);
+    settle::until(limit, async || {
+        let modified = fs::metadata(only_mirror(store, 0).await?.join("log"))?.modified()?;
+        let now = cluster_time_ms(store)?;
+        if written.replace(modified) != Some(modified) {
+            since = now;
+        }
+        ensure!(
+            now >= since + duration_ms,
+            "at {now}, the mirror was last written at {since}"
+        );
+        Ok(now)
+    })
+    .await
+}
+
+fn cluster_time_ms(store: &DiskStore) -> anyhow::Result<u64> {
+    let status: Value = store.admin(0).get("/v1/status")?;
+    status["cluster_time_ms"]
+        .as_u64()
+        .context("the status has no cluster time")
 }
 
 fn s3(store: &DiskStore) -> S3 {

@@ -8,12 +8,13 @@ pub use catalog::chain_entries_max;
 pub(crate) use catalog::{Catalog, FileChain, is_needed_from};
 pub(crate) use file::{BATCH_BYTES, File, READ_ATTEMPTS, name_of};
 
+use crate::activity::Activity;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::vendor_backup::{BackupFileRow, Holders, IdleLog};
 use ullage_model::ids::VendorId;
@@ -112,10 +113,12 @@ impl VendorBackup {
     }
 
     /// Waits for the next change, but not for long.
-    pub(crate) async fn wait(&self) {
-        timeout(POLL_INTERVAL, self.changed.notified())
-            .await
-            .unwrap_or_default();
+    pub(crate) async fn wait(&self, activity: &Activity) {
+        tokio::select! {
+            biased;
+            () = self.changed.notified() => {}
+            () = activity.pause(POLL_INTERVAL) => {}
+        }
     }
 }
 

@@ -17,6 +17,10 @@ use std::time::{Duration, Instant};
 pub(super) const COMMIT_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long all other work waits for a disk that makes no progress.
 pub(super) const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(10);
+/// A mirror's disk may have spun down after this long without a sync.
+const SLEEPS_AFTER: Duration = Duration::from_secs(60);
+/// Added to the timeouts of such a disk. A gateway keeps retrying a change for longer than the sum.
+const SPIN_UP: Duration = Duration::from_secs(20);
 const RESPONSES_AHEAD: usize = 4;
 const READ_BYTES: u64 = 256 * 1024;
 
@@ -28,6 +32,8 @@ pub(super) struct Disk {
     /// The `--disk` path.
     pub(super) path: String,
     abandoned: Arc<Mutex<Vec<Weak<()>>>>,
+    /// When its mirror was last synced. `None` without a current mirror.
+    pub(super) synced: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Disk {
@@ -130,6 +136,12 @@ impl<T> Call<T> {
 
     pub(super) fn wait_until(&self, deadline: Instant) -> io::Result<T> {
         let thread = self.thread.clone().map_err(io::Error::other)?;
+        let may_sleep = self
+            .disk
+            .synced
+            .lock()
+            .is_some_and(|at| at.elapsed() >= SLEEPS_AFTER);
+        let deadline = if may_sleep { deadline + SPIN_UP } else { deadline };
         match self
             .responses
             .recv_timeout(deadline.saturating_duration_since(Instant::now()))

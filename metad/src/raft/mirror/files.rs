@@ -31,6 +31,7 @@ pub(super) struct Files {
     /// The length of the log file, including the zeros.
     zeroed_bytes: u64,
     mark_synced: Instant,
+    is_mark_dirty: bool,
 }
 
 impl Files {
@@ -47,6 +48,7 @@ impl Files {
             extent,
             zeroed_bytes: extent.log_bytes,
             mark_synced: Instant::now(),
+            is_mark_dirty: false,
         };
         files.check_presence()?;
         files.log.set_len(extent.log_bytes)?;
@@ -81,6 +83,7 @@ impl Files {
     pub(super) fn sync_log(&mut self) -> io::Result<()> {
         self.log.sync_data()?;
         self.mark.write_all_at(&encode_record(&self.extent)?, 0)?;
+        self.is_mark_dirty = true;
         self.check_presence()
     }
 
@@ -92,15 +95,16 @@ impl Files {
     }
 
     pub(super) fn sync_mark_if_due(&mut self) -> io::Result<()> {
-        if self.mark_synced.elapsed() >= MARK_SYNC_INTERVAL {
+        if self.is_mark_dirty && self.mark_synced.elapsed() >= MARK_SYNC_INTERVAL {
             self.mark.sync_data()?;
+            self.is_mark_dirty = false;
             self.mark_synced = Instant::now();
         }
         Ok(())
     }
 
     /// Writes to an open file still succeed after it was deleted or lazily unmounted.
-    fn check_presence(&self) -> io::Result<()> {
+    pub(super) fn check_presence(&self) -> io::Result<()> {
         let log = fs::metadata(self.directory.join(LOG))?;
         let open = self.log.metadata()?;
         let is_present = (log.dev(), log.ino()) == (open.dev(), open.ino())

@@ -13,15 +13,18 @@ mod format;
 mod placement;
 mod rebuild;
 mod replay;
+mod saved_time;
 mod state;
 pub(super) mod tasks;
 mod view;
 mod writer;
 
 pub(crate) use rebuild::FoundMirrors;
+pub(crate) use saved_time::SavedTime;
 
 use super::health::Health;
 use super::metrics::Metrics;
+use crate::activity::Activity;
 use crate::error::Error;
 use crate::store::{DataDirectory, LogDatabase};
 use disk::Disk;
@@ -64,6 +67,8 @@ pub(super) struct Mirrors {
     /// Counts the calls of [`Self::invalidate`], which also affect a mirror that is still being written.
     invalidations: AtomicU64,
     status: Mutex<MirrorStatus>,
+    /// Records syncs and new views. The disks may spin down while there are none.
+    activity: Activity,
 }
 
 impl Mirrors {
@@ -141,6 +146,7 @@ impl Mirrors {
             state: Mutex::new(state),
             is_active: AtomicBool::new(false),
             invalidations: AtomicU64::new(0),
+            activity: Activity::default(),
             status: Mutex::new(MirrorStatus {
                 is_needed: is_enabled,
                 ..MirrorStatus::default()
@@ -155,6 +161,7 @@ impl Mirrors {
 
     /// Makes everything in `log` durable, there and in all mirrors that remain current.
     pub(super) fn sync(&self, log: &LogDatabase) -> Result<(), Error> {
+        self.activity.record();
         match self.is_active.load(Ordering::SeqCst) {
             true => self.update(|state| state.sync(log)),
             false => log.sync(),

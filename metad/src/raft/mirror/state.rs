@@ -103,6 +103,12 @@ impl State {
         for (vendor, error) in failed {
             self.drop_mirror(vendor, &error);
         }
+        for known in self.disks.values() {
+            *known.disk.synced.lock() = None;
+        }
+        for writer in self.writers.values() {
+            *writer.mirror.disk.synced.lock() = Some(Instant::now());
+        }
         if self.mirrors() != self.views.current.mirrors {
             self.publish()?;
         }
@@ -110,6 +116,18 @@ impl State {
             .mirror_wait_seconds
             .observe(since.elapsed().as_secs_f64());
         Ok(())
+    }
+
+    /// Drops the mirrors whose files have disappeared. The kernel caches what this reads, so the disks can sleep.
+    pub(super) fn check_presence(&mut self) {
+        let failed: Vec<_> = self
+            .writers
+            .iter_mut()
+            .filter_map(|(vendor, writer)| Some((*vendor, writer.check_presence().err()?)))
+            .collect();
+        for (vendor, error) in failed {
+            self.drop_mirror(vendor, &error);
+        }
     }
 
     /// Closes the mirror of `vendor`, if it has one. The next sync publishes that before it returns.

@@ -10,6 +10,7 @@ use crate::error::Error;
 use crate::raft::core::{Core, stopped};
 use crate::raft::types::StoredMembership;
 use crate::store::{LogDatabase, Pace};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::Ordering;
@@ -20,6 +21,7 @@ use ullage_model::fat::rows::ClassRow;
 use ullage_model::ids::VendorId;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// A verification is followed by a pause this many times as long, within the bounds below.
 const VERIFY_PAUSE_FACTOR: u32 = 100;
@@ -34,14 +36,21 @@ struct Tasks {
     core: Arc<Core>,
     mirrors: Arc<Mirrors>,
     log: Weak<LogDatabase>,
+    next_verification: Arc<Mutex<Instant>>,
 }
 
 /// Runs until it is dropped.
 pub(in crate::raft) async fn run(core: Arc<Core>, mirrors: Arc<Mirrors>, log: Weak<LogDatabase>) {
-    let tasks = Tasks { core, mirrors, log };
+    let tasks = Tasks {
+        core,
+        mirrors,
+        log,
+        next_verification: Arc::new(Mutex::new(Instant::now())),
+    };
     tokio::join!(
         tasks.repeat(Tasks::follow, Pace::default),
         tasks.repeat(Tasks::replenish, Pace::default),
+        tasks.repeat(Tasks::check_presence, Pace::default),
         tasks.repeat(Tasks::verify, Pace::background),
     );
 }
@@ -58,7 +67,7 @@ impl Tasks {
                     tracing::warn!(%error, "cannot maintain the metadata mirrors; retrying");
                     RETRY_DELAY
                 });
-            tokio::time::sleep(delay).await;
+            self.mirrors.activity.pause(delay).await;
         }
     }
 
@@ -107,10 +116,19 @@ impl Tasks {
             if state.view() == state.views.current {
                 Ok(())
             } else {
+                self.mirrors.activity.record();
                 state.publish()
             }
         })?;
         Ok(POLL_INTERVAL)
+    }
+
+    fn check_presence(&self, _: &mut Pace) -> Result<Duration, Error> {
+        self.mirrors.update(|state| {
+            state.check_presence();
+            Ok(())
+        })?;
+        Ok(CHECK_INTERVAL)
     }
 
     /// Writes one mirror that is missing or whose log has grown too long, and deletes those that were replaced.
@@ -222,6 +240,10 @@ impl Tasks {
     /// Reads all current mirrors and views, and drops those that are damaged.
     fn verify(&self, pace: &mut Pace) -> Result<Duration, Error> {
         let started = Instant::now();
+        // An idle store's disks may be asleep. It commits at least once a day, when it closes the ledgers.
+        if self.mirrors.activity.is_idle() || started < *self.next_verification.lock() {
+            return Ok(CHECK_INTERVAL);
+        }
         let vendors = self.mirrors.state.lock().views.current.disks.clone();
         for vendor in vendors {
             let state = self.mirrors.state.lock();
@@ -254,7 +276,9 @@ impl Tasks {
                 }
             })?;
         }
-        Ok((started.elapsed() * VERIFY_PAUSE_FACTOR).clamp(VERIFY_PAUSE_MIN, VERIFY_PAUSE_MAX))
+        let pause = (started.elapsed() * VERIFY_PAUSE_FACTOR).clamp(VERIFY_PAUSE_MIN, VERIFY_PAUSE_MAX);
+        *self.next_verification.lock() = Instant::now() + pause;
+        Ok(pause)
     }
 }
 

@@ -169,7 +169,7 @@ pub(super) fn scan(report: &MachineReport) -> Vec<(Disk, DiskView)> {
     found
 }
 
-fn overwrite(path: &Path, record: &[u8]) -> io::Result<()> {
+pub(super) fn overwrite(path: &Path, record: &[u8]) -> io::Result<()> {
     let mut file = open_private(path)?;
     let is_new = file.metadata()?.len() == 0;
     file.write_all(record)?;

@@ -1,6 +1,6 @@
 //! Feeds one mirror from the local log. Requests are queued for the disk's thread, so that all disks work at the same time.
 
-use super::disk::{BACKGROUND_TIMEOUT, Call};
+use super::disk::{BACKGROUND_TIMEOUT, COMMIT_TIMEOUT, Call};
 use super::files::Files;
 use super::format::{BATCH_BYTES, Base, Batch, Extent, Mirror, encode_record};
 use crate::backup::{self, Header};
@@ -140,6 +140,11 @@ impl Writer {
                 return Ok(());
             }
         }
+    }
+
+    pub(super) fn check_presence(&mut self) -> io::Result<()> {
+        self.send(Box::new(|files| files.check_presence()));
+        self.wait(Instant::now(), COMMIT_TIMEOUT)
     }
 
     /// Waits for all queued requests. The first `timeout` counts from `since`, and each response starts another.

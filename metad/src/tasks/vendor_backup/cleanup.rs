@@ -9,7 +9,7 @@ use crate::leader::vendor_backup::is_needed_from;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::VendorState;
@@ -97,7 +97,7 @@ impl Writer<'_> {
     pub(super) async fn keep_cleaning_former_holders(&self) {
         let mut next_visits: BTreeMap<VendorId, Instant> = BTreeMap::new();
         loop {
-            sleep(POLL_INTERVAL).await;
+            self.metad.pause(POLL_INTERVAL).await;
             let holders = self.backup.lock().holders.clone();
             next_visits.retain(|vendor, due| *due > Instant::now() && !holders.contains(*vendor));
             let is_due = |vendor: VendorId| !holders.contains(vendor) && !next_visits.contains_key(&vendor);

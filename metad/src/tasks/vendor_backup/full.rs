@@ -1,8 +1,9 @@
 //! Takes a full backup when the log has outgrown the last one, the keys have changed, or the stored log continues no full backup.
 
 use super::{OpenFile, SLOW_BACKOFF, WriteError, Writer, key_set};
+use crate::backup::vendors::RECORD_PLAINTEXT_BYTES;
 use crate::leader::vendor_backup::{HolderCopy, READ_ATTEMPTS};
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use futures::TryStreamExt as _;
 use futures::stream::BoxStream;
 use std::time::Duration;
@@ -24,7 +25,7 @@ impl Writer<'_> {
         loop {
             if !self.is_full_backup_due(&mut broken_since) {
                 self.report(ACTIVITY, Ok(()));
-                self.backup.wait().await;
+                self.wait().await;
             } else if self.report(ACTIVITY, Box::pin(self.take_full_backup()).await) {
                 failures = 0;
                 broken_since = None;
@@ -88,8 +89,14 @@ impl Writer<'_> {
     ) -> Result<(), WriteError> {
         let is_routine = self.backup.lock().current_chain().is_some();
         let mut started = Instant::now();
+        let mut unsealed = BytesMut::new();
         while let Some(block) = blocks.try_next().await? {
-            open = self.append(open, block, false).await?;
+            // A block is slightly longer than a record, and its remainder alone would cost every holder another sync.
+            unsealed.extend_from_slice(&block);
+            while unsealed.len() >= RECORD_PLAINTEXT_BYTES {
+                let record = unsealed.split_to(RECORD_PLAINTEXT_BYTES).freeze();
+                open = self.append(open, record, false).await?;
+            }
             if is_routine {
                 // Half a core at most, so that requests are not slowed down.
                 sleep(started.elapsed()).await;
@@ -99,7 +106,7 @@ impl Writer<'_> {
             started = Instant::now();
         }
         drop(blocks);
-        let row = self.append(open, Bytes::new(), true).await?.row;
+        let row = self.append(open, unsealed.freeze(), true).await?.row;
         self.wait_for_quorum(row.id, row.bytes).await?;
         self.record_file(row).await?;
         tracing::info!(
@@ -125,7 +132,7 @@ impl Writer<'_> {
             if progressed.elapsed() > STALL_TIMEOUT || !self.backup.lock().is_readable(id) {
                 return Err(WriteError::Other("too few holders accept it".to_owned()));
             }
-            self.backup.wait().await;
+            self.wait().await;
         }
     }
 }

@@ -49,7 +49,7 @@ impl Writer<'_> {
         loop {
             let result = self.advance_log(&mut cursor).await;
             if self.report("store the log", result) {
-                self.backup.wait().await;
+                self.wait().await;
             } else {
                 sleep(RETRY_DELAY).await;
             }

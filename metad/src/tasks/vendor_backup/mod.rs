@@ -93,7 +93,7 @@ pub(crate) async fn run(metad: Arc<Metad>) {
                 tracing::warn!(%error, "cannot read the state of the backup on vendors; retrying");
                 sleep(SLOW_BACKOFF.first).await;
             }
-            sleep(ROLE_POLL_INTERVAL).await;
+            metad.pause(ROLE_POLL_INTERVAL).await;
         }
     };
     tokio::select! {
@@ -140,7 +140,7 @@ async fn lead(metad: &Arc<Metad>, leadership: &Arc<Leadership>) -> Result<(), St
     let obsolete = obsolete.iter().map(|file| file.id).collect();
     let watch_role = async {
         while writer.may_run()? {
-            sleep(ROLE_POLL_INTERVAL).await;
+            metad.pause(ROLE_POLL_INTERVAL).await;
         }
         Ok::<(), StoreError>(())
     };
@@ -169,6 +169,10 @@ impl Writer<'_> {
             && self.metad.rollback()?.is_none()
             && !self.metad.backup_keys().ids().is_empty()
             && vendor_backup::get(&**self.metad.stale())?.enabled == self.is_enabled)
+    }
+
+    async fn wait(&self) {
+        self.backup.wait(self.metad.activity()).await;
     }
 
     fn name(&self, row: &BackupFileRow) -> BackupName {

@@ -7,7 +7,7 @@ use crate::leader::vendor_backup::{HolderCopy, State, is_needed_from};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use ullage_model::fat::rows::{DeviceState, VendorRow, VendorState};
 use ullage_model::fat::vendor_backup::{Holders, VendorBackupChange};
 use ullage_model::fat::{query, retained};
@@ -50,7 +50,7 @@ impl Writer<'_> {
         loop {
             let result = self.plan(&mut planner).await;
             self.report("update its holders or its catalog", result);
-            sleep(INTERVAL).await;
+            self.metad.pause(INTERVAL).await;
         }
     }
 
@@ -135,7 +135,9 @@ impl Writer<'_> {
                 }
             }
         }
-        state.log_bytes_min = log_bytes.max(LOG_BYTES_MIN);
+        // The next full backup would repeat all inline objects, so it saves nothing while the log is smaller than those.
+        let inline_bytes = query::inline(&**rows)?.used_bytes;
+        state.log_bytes_min = log_bytes.max(LOG_BYTES_MIN).max(inline_bytes);
         let fulls = state
             .files
             .values()

@@ -42,7 +42,7 @@ impl Writer<'_> {
             tokio::select! {
                 biased;
                 Some(vendor) = workers.next() => { running.remove(&vendor); }
-                () = self.backup.wait() => {}
+                () = self.wait() => {}
             }
         }
     }
@@ -62,7 +62,7 @@ impl Writer<'_> {
         while self.backup.lock().copies.contains_key(&vendor) {
             match self.send_next(vendor, transfer).await {
                 Ok(true) => failures = 0,
-                Ok(false) => self.backup.wait().await,
+                Ok(false) => self.wait().await,
                 Err(error) => {
                     self.record_failure(vendor, &error);
                     sleep(BACKOFF.delay(failures)).await;

@@ -25,7 +25,7 @@ const DAMAGE_REMAINS: WallTime = WallTime::MAX;
 impl Writer<'_> {
     pub(super) async fn keep_verifying(&self, mut verified: WallTime) {
         loop {
-            sleep(SLOW_BACKOFF.first).await;
+            self.metad.pause(SLOW_BACKOFF.first).await;
             let Some(files) = self.files_to_verify(verified) else {
                 continue;
             };

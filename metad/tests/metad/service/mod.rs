@@ -2,6 +2,7 @@
 //! orders. A restart in the middle of any of these must change nothing.
 
 mod audits;
+mod idle;
 mod rebuilds;
 mod reservations;
 

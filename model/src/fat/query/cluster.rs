@@ -24,8 +24,15 @@ pub fn cluster(rows: &dyn Read) -> Result<Option<ClusterRow>, StoreError> {
     rows.row(Column::System, keys::CLUSTER)
 }
 
-/// Returns the applied cluster time, or 0 before the cluster is initialised.
+/// Returns the current cluster time, or 0 before the cluster is initialised.
 pub fn cluster_time(rows: &dyn Read) -> Result<ClusterTime, StoreError> {
+    // It is read first, because it is reset once the row has caught up.
+    let uncommitted = rows.uncommitted_time();
+    Ok(committed_time(rows)?.max(uncommitted))
+}
+
+/// Returns the cluster time of the last applied tick.
+pub fn committed_time(rows: &dyn Read) -> Result<ClusterTime, StoreError> {
     Ok(rows.row(Column::System, keys::CLUSTER_TIME)?.unwrap_or_default())
 }
 

@@ -1,0 +1,41 @@
+//! The file in which a node with mirrors saves the cluster time while its log is idle.
+
+use super::format::{encode_record, read_record};
+use super::view::overwrite;
+use crate::error::Error;
+use serde::{Deserialize, Serialize};
+use std::fs::File;
+use std::io;
+use std::path::Path;
+use ullage_model::cluster_time::ClusterTime;
+
+const FILE: &str = "cluster-time";
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct SavedTime {
+    /// The time of the last tick, which ties the file to one state of the metadata.
+    pub(crate) committed: ClusterTime,
+    pub(crate) reached: ClusterTime,
+}
+
+impl SavedTime {
+    /// Returns `None` if the file is missing or damaged. Durations then end later, never earlier.
+    pub(crate) fn read(data: &Path) -> Option<Self> {
+        let path = data.join(FILE);
+        match File::open(&path).and_then(|mut file| read_record(&mut file)) {
+            Ok(saved) => Some(saved),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            Err(error) => {
+                tracing::warn!(%error, file = %path.display(), "cannot read the saved cluster time; continuing from the last tick in the log");
+                None
+            }
+        }
+    }
+
+    pub(crate) fn write(self, data: &Path) -> Result<(), Error> {
+        let path = data.join(FILE);
+        encode_record(&self)
+            .and_then(|record| overwrite(&path, &record))
+            .map_err(Error::io("write", &path))
+    }
+}
