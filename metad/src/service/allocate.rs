@@ -173,7 +173,7 @@ impl Metad {
                         self.reservation_shortage_error(leadership, space_request.request, id, &shortage)?
                     }
                     None if self
-                        .reclaim_for(leadership, space_request.request)
+                        .reclaim_for(leadership, space_request.request, &shortage)
                         .map_err(unavailable)? =>
                     {
                         MetadError::Unavailable(
@@ -186,13 +186,23 @@ impl Metad {
         }
     }
 
-    /// Has retained space reclaimed if that would satisfy `request`, and returns whether it would.
-    fn reclaim_for(&self, leadership: &Leadership, request: &AllocateRequest) -> Result<bool, StoreError> {
+    /// Returns whether erasing deleted data may satisfy `request`, and has retained space reclaimed if so.
+    fn reclaim_for(
+        &self,
+        leadership: &Leadership,
+        request: &AllocateRequest,
+        shortage: &Shortage,
+    ) -> Result<bool, StoreError> {
         let state = self.stale();
         let rows = state.snapshot();
         let load = |vendor| leadership.load_of(vendor);
-        if !retained::state(&rows)?.was_enabled() || !reclaiming_helps(&rows, &choice(request), &load)? {
-            return Ok(false);
+        if !reclaiming_helps(&rows, &choice(request), &load)? {
+            // Deleted data counts as used until it has passed the garbage queue.
+            let is_full = matches!(shortage, Shortage::InsufficientSpace { excluded, vendors_offline: false, .. } if excluded.full > 0);
+            return Ok(is_full && !query::garbage_entries(&rows, 1)?.is_empty());
+        }
+        if !retained::state(&rows)?.was_enabled() {
+            return Ok(true);
         }
         let Some(class) = query::class(&rows, &request.class)? else {
             return Ok(false);

@@ -1,45 +1,51 @@
-//! The compactor: one worker per device that reclaims the space of dead records. It punches holes where large
-//! dead records are, removes segments that contain nothing needed, and rewrites the needed records of
-//! segments that contain too much garbage.
+//! The compactor: one worker per device that maintains its sealed segments. It punches holes where large dead
+//! records are, removes segments that contain nothing needed, rewrites those with too much garbage, and appends
+//! summaries. It sleeps until a record dies, a segment is sealed or space runs short, and then examines only the
+//! segments that have changed.
 //!
-//! When the compactor is idle, at most a quarter of a sealed segment is garbage ([`GARBAGE_SHARE`]).
-//! Tombstones and other control records do not count as garbage until [`REMOVALS_TO_RECHECK`] segments have
-//! been removed since they were last checked. Each device needs two more segments as headroom: one for new
-//! writes and one for compaction. When a device is close to its capacity, the compactor also collects small
-//! amounts of garbage, and ignores its rate limit.
+//! When the compactor is idle, at most a quarter of a sealed segment is garbage (see [`candidates`]). Each device needs
+//! two more segments as headroom: one for new writes and one for compaction. When a device is close to its capacity,
+//! the compactor also collects small amounts of garbage, and ignores its rate limit.
 //!
-//! Live pieces are rewritten through the device writer, and the old segment is removed only when the index
-//! has no live bytes left in it. A tombstone is rewritten as long as another segment with a record that it
-//! deletes may still exist. A segment with damage between its records is not removed, because the index may
-//! still refer to those bytes.
+//! Holes return space at once, but a new segment that is built from small holes is slow on a spinning disk. When
+//! little other free space is left, the segments with the most holes are therefore rewritten too. That is done as late
+//! as possible, when the fewest live bytes must be copied, and only as fast as new data needs the space.
+//!
+//! A segment is removed only when the index has no live bytes left in it. A segment with damage between its records
+//! is not removed, because the index may still refer to those bytes.
+
+mod candidates;
+mod rewrite;
 
 use crate::error::{AgentError, DeviceError};
-use crate::storage::device::record::{ClosedState, HEADER_BYTES, PieceHeader, RecordBody, Tombstone};
-use crate::storage::device::scan::ScannedBody;
-use crate::storage::device::{Device, Location, SegmentInfo, Wait, segment_capacity};
-use crate::storage::local_fat::{IndexUpdate, LocalFat};
-use crate::storage::writer::{DeviceWriter, MovedPiece, WriteJob};
+use crate::storage::device::monitor::Monitor;
+use crate::storage::device::record::is_aligned;
+use crate::storage::device::scan::{ScannedBody, ScannedRecord};
+use crate::storage::device::time_share::{Priority, Turn};
+use crate::storage::device::{Device, Location, SegmentInfo, Space, segment_capacity};
+use crate::storage::local_fat::LocalFat;
+use crate::storage::writer::DeviceWriter;
+use candidates::Candidates;
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tokio::sync::{Notify, oneshot};
-use tokio::time::{sleep, timeout};
-use ullage_model::ids::{CopyId, DeviceId};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout_at};
+use tokio_util::sync::CancellationToken;
+use ullage_model::ids::DeviceId;
 
-/// One in this many bytes of a sealed segment may be garbage.
-pub const GARBAGE_SHARE: u64 = 4;
-/// A segment with less garbage than this is not compacted.
-const GARBAGE_BYTES_MIN: u64 = 16 * 1024;
-/// The control records of a segment are rechecked after this many segments have been removed.
-pub const REMOVALS_TO_RECHECK: u64 = 8;
-/// The number of bytes to move in one step.
-const MOVE_BYTES: usize = 1024 * 1024;
 /// The maximum number of dead records queued for hole punching. Any others are left to compaction.
 const DEAD_MAX: usize = 1 << 16;
-/// How often the compactor runs if it is not woken.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// The index is flushed once in this many segments. A start after a crash replays their summaries.
+const SEGMENTS_PER_FLUSH: u64 = 16;
+/// The free space outside small holes is kept above this many segments, and above a quarter of all free space.
+const CONTIGUOUS_SEGMENTS: u64 = 4;
+const CONTIGUOUS_SHARE: u64 = 4;
+/// The hole of a record of this size is worth a seek.
+const LARGE_RECORD_BYTES: u32 = 4 * 1024 * 1024;
 
 /// Checks whether a segment on any of this vendor's devices may still exist.
 pub trait SegmentsExist: Send + Sync + 'static {
@@ -50,30 +56,42 @@ pub trait SegmentsExist: Send + Sync + 'static {
 #[derive(Default)]
 struct Work {
     dead: Vec<Location>,
-    woken: bool,
+    /// The segments to examine again.
+    changed: BTreeSet<u64>,
 }
 
 /// Reclaims space on one device.
 pub struct Compactor {
     device: Arc<dyn Device>,
+    monitor: Arc<Monitor>,
     writer: Arc<DeviceWriter>,
     fat: Arc<LocalFat>,
     exists: Arc<dyn SegmentsExist>,
     rate_bytes: u64,
     work: Mutex<Work>,
+    /// The result of [`Compactor::is_short_of_space`] in the last step.
+    short_of_space: AtomicBool,
     wake: Notify,
-    stopping: AtomicBool,
+    stop: CancellationToken,
 }
 
-/// The compactor's state between rounds. It is not persisted, and is rebuilt by examining the segments.
+/// The compactor's state between steps. It is not persisted, and is rebuilt by examining the segments.
 #[derive(Default)]
 struct CompactorState {
-    removals: u64,
-    checked: BTreeMap<u64, u64>,
+    candidates: Candidates,
     /// Segments with bytes that belong to no valid record. They are left untouched, because something may
     /// refer to them.
     pinned: BTreeSet<u64>,
-    sealed: usize,
+    /// All segments before this one are sealed and completely in the index.
+    indexed: u64,
+    /// The index is flushed when this segment is sealed.
+    flush_at: u64,
+    /// [`DeviceWriter::stored_bytes`] at the last step.
+    stored_bytes: u64,
+    /// The bytes of holes that may still be merged on behalf of recent writes.
+    holes_allowance: u64,
+    /// When the rate limit allows the next summary.
+    next_summary_at: Option<Instant>,
 }
 
 impl Compactor {
@@ -81,6 +99,7 @@ impl Compactor {
     #[must_use]
     pub fn new(
         device: Arc<dyn Device>,
+        monitor: Arc<Monitor>,
         writer: Arc<DeviceWriter>,
         fat: Arc<LocalFat>,
         exists: Arc<dyn SegmentsExist>,
@@ -88,13 +107,15 @@ impl Compactor {
     ) -> Self {
         Self {
             device,
+            monitor,
             writer,
             fat,
             exists,
-            rate_bytes: rate_bytes.max(1),
+            rate_bytes,
             work: Mutex::default(),
+            short_of_space: AtomicBool::new(false),
             wake: Notify::new(),
-            stopping: AtomicBool::new(false),
+            stop: CancellationToken::new(),
         }
     }
 
@@ -103,95 +124,139 @@ impl Compactor {
         let mut work = self.work.lock();
         work.dead.extend(locations);
         work.dead.truncate(DEAD_MAX);
-        work.woken = true;
         drop(work);
+        self.kick();
+    }
+
+    /// Starts a step immediately.
+    pub fn kick(&self) {
         self.wake.notify_one();
     }
 
-    /// Starts a round immediately.
-    pub fn kick(&self) {
-        self.work.lock().woken = true;
-        self.wake.notify_one();
+    /// Wakes the compactor for the causes that its writer does not report: other files have used up the space, another
+    /// device has returned with tombstones, or a reader has found a damaged summary.
+    pub fn space_polled(&self, space: &Space) {
+        if self.is_short_of_space(space) != self.was_short_of_space()
+            || self.fat.has_shrunk_segments(self.device.id())
+            || self.next_unsummarized(space).is_some()
+        {
+            self.kick();
+        }
     }
 
     /// Signals [`Compactor::run`] to return.
     pub fn stop(&self) {
-        self.stopping.store(true, Ordering::Relaxed);
-        self.wake.notify_one();
+        self.stop.cancel();
+        self.kick();
     }
 
     /// Runs until [`Compactor::stop`] is called. It needs a dedicated worker.
     pub async fn run(&self) {
         let mut state = CompactorState::default();
-        while let Some(dead) = self.next_dead().await {
-            if let Err(error) = self.round(&mut state, &dead).await {
-                tracing::warn!(device = %self.device.id(), %error, "compaction cannot reclaim space");
-                // Other components learn of the failure from the device's state. Retry after a delay.
-                sleep(POLL_INTERVAL.min(Duration::from_millis(200))).await;
+        while !self.stop.is_cancelled() {
+            match self.step(&mut state).await {
+                Ok(()) | Err(AgentError::Stopped) => {}
+                Err(error) => {
+                    // Other components learn of the failure from the device's state.
+                    tracing::warn!(device = %self.device.id(), %error, "compaction cannot reclaim space");
+                    self.pause(RETRY_PAUSE).await;
+                }
             }
         }
     }
 
-    /// Waits for the next round, and returns the records that have become dead since the last one. Returns
-    /// `None` once the compactor is stopped.
-    async fn next_dead(&self) -> Option<Vec<Location>> {
-        if !self.work.lock().woken && !self.stopping.load(Ordering::Relaxed) {
-            // A round is due after either a wakeup or the timeout.
-            let _ = timeout(POLL_INTERVAL, self.wake.notified()).await;
+    /// Writes at most one summary and rewrites at most one segment, or waits until there may be work.
+    async fn step(&self, state: &mut CompactorState) -> Result<(), AgentError> {
+        self.release_dead()?;
+        self.examine_changes(state)?;
+        let space = self.device.space();
+        let urgent = self.is_short_of_space(&space);
+        self.short_of_space.store(urgent, Ordering::Relaxed);
+        // While the index is degraded, compaction keeps every tombstone, so rewriting them frees nothing.
+        let recheck = state
+            .candidates
+            .due_for_recheck(urgent)
+            .filter(|_| !self.fat.is_degraded());
+        let for_garbage = state.candidates.most_garbage(urgent).or(recheck);
+        // Merging holes frees nothing, and must not take the last space from new writes.
+        let for_holes = self.most_fragmented(state, &space).filter(|_| !urgent);
+        let priority = if urgent || for_holes.is_some() {
+            Priority::Urgent
+        } else {
+            Priority::Routine
+        };
+
+        state.next_summary_at.take_if(|at| *at <= Instant::now());
+        if let (Some(segment), None) = (self.next_unsummarized(&space), state.next_summary_at) {
+            let _turn = self.turn(priority).await?;
+            let scanned = self.device.summarize(segment)?;
+            state.next_summary_at = Some(Instant::now() + self.time_for(scanned));
         }
-        if self.stopping.load(Ordering::Relaxed) {
-            return None;
+        match (for_garbage.or(for_holes), state.next_summary_at) {
+            (Some(victim), _) => {
+                let compacted = self.compact(state, victim, for_garbage.is_none(), priority).await;
+                if matches!(compacted, Err(AgentError::Device(DeviceError::Read { .. }))) {
+                    // It is tried again when one of its pieces dies, as the unreadable one will after a scrub.
+                    state.candidates.skip(victim.segment);
+                }
+                compacted?;
+            }
+            (None, Some(at)) => timeout_at(at, self.wake.notified()).await.unwrap_or_default(),
+            (None, None) => self.wake.notified().await,
         }
+        Ok(())
+    }
+
+    /// Punching holes moves no data and frees space at once, so it takes no turn.
+    fn release_dead(&self) -> Result<(), DeviceError> {
         let mut work = self.work.lock();
-        work.woken = false;
-        Some(std::mem::take(&mut work.dead))
+        let mut dead = std::mem::take(&mut work.dead);
+        work.changed.extend(dead.iter().map(|location| location.segment));
+        drop(work);
+        dead.sort_unstable();
+        self.device.release(&dead).map(drop)
     }
 
-    async fn round(&self, state: &mut CompactorState, dead: &[Location]) -> Result<(), AgentError> {
-        self.device.release(dead)?;
-        self.flush_index(state);
-        while !self.stopping.load(Ordering::Relaxed) {
-            let segments = self.device.segments();
-            // Read the position before the rows, so that the rows include everything written to segments
-            // before `indexed`.
-            let indexed = self.fat.position(self.device.id())?.unwrap_or_default().segment;
-            let rows = self.fat.segment_rows(self.device.id());
-            for info in segments.iter().filter(|info| info.sealed) {
-                if state.pinned.contains(&info.segment) {
-                    continue;
-                }
-                if !rows.contains_key(&info.segment)
-                    && info.allocated > 0
-                    && self.is_unreadable(info.segment)?
-                {
-                    tracing::error!(device = %self.device.id(), segment = info.segment, "segment has no readable records and will not be removed");
-                    state.pinned.insert(info.segment);
-                    continue;
-                }
-                let row = rows.get(&info.segment).copied().unwrap_or_default();
-                if row.live == 0 && row.control == 0 && info.segment < indexed {
-                    self.remove(state, info.segment)?;
-                }
-            }
-            // List the segments again, without those that were just removed.
-            let segments = self.device.segments();
-            let urgent = self.is_short_of_space(&segments);
-            let Some(victim) = self.victim(state, &segments, urgent) else {
-                break;
-            };
-            // The latest writes to the segment may not be in the index yet, and must not be mistaken for
-            // garbage.
-            if victim >= indexed {
-                self.wait_for_writer().await?;
-                if self.victim(state, &segments, urgent) != Some(victim) {
-                    continue;
-                }
-            }
-            self.compact(state, victim, urgent).await?;
-            // Punching holes frees space at once, so it does not wait for the remaining segments.
-            let dead = std::mem::take(&mut self.work.lock().dead);
-            self.device.release(&dead)?;
+    fn examine_changes(&self, state: &mut CompactorState) -> Result<(), AgentError> {
+        // Read the position before the rows, so that the rows include everything written to earlier segments.
+        let indexed = self.fat.position(self.device.id())?.unwrap_or_default().segment;
+        let newer = self.device.segments_in(state.indexed..=u64::MAX);
+        state.indexed = indexed;
+        if let Some(last) = newer
+            .iter()
+            .rfind(|info| info.sealed && info.segment >= state.flush_at)
+        {
+            self.fat.flush();
+            state.flush_at = last.segment.saturating_add(SEGMENTS_PER_FLUSH);
         }
+        let mut changed = self.fat.take_shrunk_segments(self.device.id());
+        changed.extend(newer.iter().map(|info| info.segment));
+        changed.append(&mut self.work.lock().changed);
+        while let Some(&segment) = changed.first().filter(|_| !self.stop.is_cancelled()) {
+            if let Err(error) = self.examine(state, segment) {
+                self.work.lock().changed.append(&mut changed);
+                return Err(error);
+            }
+            changed.remove(&segment);
+        }
+        Ok(())
+    }
+
+    fn examine(&self, state: &mut CompactorState, segment: u64) -> Result<(), AgentError> {
+        let info = self.device.segments_in(segment..=segment).pop();
+        let Some(info) = info.filter(|info| info.sealed && !state.pinned.contains(&segment)) else {
+            return Ok(());
+        };
+        let row = self.fat.segment_row(self.device.id(), segment);
+        if row.is_none() && info.allocated > 0 && self.is_unreadable(segment)? {
+            self.pin(state, segment, "has no readable records");
+            return Ok(());
+        }
+        let row = row.unwrap_or_default();
+        if row.live == 0 && row.control == 0 && segment < state.indexed {
+            return self.remove(state, segment);
+        }
+        state.candidates.update(info, row);
         Ok(())
     }
 
@@ -203,230 +268,137 @@ impl Compactor {
         }
     }
 
-    /// Flushes the index after each sealed segment, because startup replays everything written since the last
-    /// flush.
-    fn flush_index(&self, state: &mut CompactorState) {
-        let sealed = self.device.segments().iter().filter(|info| info.sealed).count();
-        if sealed > state.sealed {
-            self.fat.flush();
-        }
-        state.sealed = sealed;
-    }
-
-    fn is_short_of_space(&self, segments: &[SegmentInfo]) -> bool {
-        let allocated: u64 = segments.iter().map(|info| info.allocated).sum();
-        let space = self.device.space();
+    fn is_short_of_space(&self, space: &Space) -> bool {
         let headroom = 2 * self.device.segment_bytes();
-        allocated + headroom > segment_capacity(space.capacity, space.backup_bytes)
+        space.allocated + headroom > segment_capacity(space.capacity, space.backup_bytes)
             || space.file_system_free.saturating_sub(space.owner.keep_free) < headroom
             || space.owner.offloading
             || space.fault.is_some()
     }
 
-    fn victim(&self, state: &mut CompactorState, segments: &[SegmentInfo], urgent: bool) -> Option<u64> {
-        let rows = self.fat.segment_rows(self.device.id());
-        let mut best = None;
-        for info in segments.iter().filter(|info| info.sealed) {
-            let last_checked = *state.checked.entry(info.segment).or_insert(state.removals);
-            if state.pinned.contains(&info.segment) {
-                continue;
-            }
-            let row = rows.get(&info.segment).copied().unwrap_or_default();
-            // While the index is degraded, compaction keeps every tombstone, so rewriting them frees nothing.
-            let recheck = !self.fat.is_degraded()
-                && state.removals >= last_checked + if urgent { 1 } else { REMOVALS_TO_RECHECK };
-            let needed = row.live + if recheck { 0 } else { row.control };
-            let garbage = info.allocated.saturating_sub(needed);
-            let share = if urgent { 64 } else { GARBAGE_SHARE };
-            if garbage >= GARBAGE_BYTES_MIN
-                && garbage * share > info.allocated
-                && best.is_none_or(|(most, _)| garbage > most)
-            {
-                best = Some((garbage, info.segment));
-            }
-        }
-        best.map(|(_, segment)| segment)
+    fn was_short_of_space(&self) -> bool {
+        self.short_of_space.load(Ordering::Relaxed)
+    }
+
+    /// Summaries take neither the owner's space nor the space that compaction needs.
+    fn next_unsummarized(&self, space: &Space) -> Option<u64> {
+        let spare = space.file_system_free.saturating_sub(space.owner.keep_free);
+        let has_space =
+            space.fault.is_none() && !space.owner.offloading && spare > self.device.segment_bytes();
+        self.device.next_unsummarized().filter(|_| has_space)
+    }
+
+    /// Returns the segment to rewrite if new segments would soon be built from small holes.
+    fn most_fragmented(&self, state: &mut CompactorState, space: &Space) -> Option<SegmentInfo> {
+        let reserve = CONTIGUOUS_SEGMENTS * self.device.segment_bytes();
+        let stored = self.writer.stored_bytes();
+        // Merging twice as much as is written lets a fragmented disk recover.
+        let earned = 2 * (stored - std::mem::replace(&mut state.stored_bytes, stored));
+        state.holes_allowance = (state.holes_allowance + earned).min(reserve);
+        let contiguous = space
+            .file_system_free
+            .saturating_sub(state.candidates.small_holes());
+        let is_fragmented = contiguous < reserve.max(space.file_system_free / CONTIGUOUS_SHARE);
+        state
+            .candidates
+            .most_holes()
+            .filter(|info| is_fragmented && info.holes <= state.holes_allowance)
     }
 
     async fn compact(
         &self,
-        compactor_state: &mut CompactorState,
-        segment: u64,
-        urgent: bool,
+        state: &mut CompactorState,
+        victim: SegmentInfo,
+        is_for_holes: bool,
+        priority: Priority,
     ) -> Result<(), AgentError> {
+        let segment = victim.segment;
+        // Punching may still remove its garbage.
+        if !is_for_holes
+            && self
+                .work
+                .lock()
+                .dead
+                .iter()
+                .any(|dead| dead.segment == segment && is_aligned(dead.bytes.into()))
+        {
+            return Ok(());
+        }
+        // The latest writes to the segment may not be in the index yet, and must not be mistaken for garbage.
+        if segment >= state.indexed {
+            self.wait_for_writer().await?;
+            if self.fat.position(self.device.id())?.unwrap_or_default().segment > state.indexed {
+                return Ok(());
+            }
+        }
         let mut records = Vec::new();
-        let summary = self.device.scan_segment(segment, &mut |scanned| {
-            records.push((scanned.location, scanned.body));
+        let turn = self.turn(priority).await?;
+        let scanned = self.device.scan_segment(segment, &mut |record| {
+            records.push(record);
             Ok(())
         })?;
-        compactor_state.checked.insert(segment, compactor_state.removals);
-        if summary.damaged_bytes > 0 {
-            tracing::error!(device = %self.device.id(), segment, bytes = summary.damaged_bytes, "segment has damaged bytes between its records and will not be compacted");
-            compactor_state.pinned.insert(segment);
+        drop(turn);
+        if scanned.damaged_bytes > 0 {
+            self.pin(state, segment, "has damaged bytes between its records");
+            return Ok(());
+        }
+        if is_for_holes && small_record_bytes(&records) < victim.holes / 2 {
+            state.candidates.ignore_holes(segment);
             return Ok(());
         }
         let has_tombstones = records
             .iter()
-            .any(|(_, body)| matches!(body, ScannedBody::Deleted(_)));
-        let mut moved = Vec::new();
-        let mut bytes = 0;
-        let mut dead = Vec::new();
-        for (location, body) in records {
-            if self.stopping.load(Ordering::Relaxed) {
-                return Ok(());
-            }
-            match body {
-                ScannedBody::Piece(header) => {
-                    if !self.is_live(&header, location)? {
-                        dead.push(location);
-                        continue;
-                    }
-                    let payload = self.device.read(
-                        segment,
-                        u64::from(location.offset) + HEADER_BYTES as u64,
-                        location.bytes as usize - HEADER_BYTES,
-                        Wait::ForMedium,
-                    )?;
-                    bytes += payload.len();
-                    moved.push(MovedPiece {
-                        header,
-                        from: location,
-                        payload,
-                    });
-                }
-                ScannedBody::Deleted(items) => self.rewrite_tombstones(location, items).await?,
-                ScannedBody::Kept(copies) => self.rewrite_keep_marks(copies).await?,
-                ScannedBody::Closed(state) => self.rewrite_closed_leases(location, state).await?,
-            }
-            if bytes >= MOVE_BYTES {
-                self.move_pieces(std::mem::take(&mut moved)).await?;
-                self.throttle(bytes, urgent).await;
-                bytes = 0;
-            }
-        }
-        self.move_pieces(moved).await?;
-        self.device.release(&dead)?;
-        let live = self
+            .any(|record| matches!(record.body, ScannedBody::Deleted(_)));
+        self.rewrite(records, priority).await?;
+        if self
             .fat
-            .segment_rows(self.device.id())
-            .get(&segment)
-            .copied()
-            .unwrap_or_default()
-            .live;
-        if live > 0 {
-            tracing::error!(device = %self.device.id(), segment, live, "segment has live pieces that the scan did not find and will not be removed");
-            compactor_state.pinned.insert(segment);
+            .segment_row(self.device.id(), segment)
+            .is_some_and(|row| row.live > 0)
+        {
+            self.pin(state, segment, "has live pieces that the scan did not find");
             return Ok(());
         }
         if has_tombstones {
             // A replay cannot repeat deletions whose tombstones are gone, and their copies would appear to be lost.
             self.fat.flush();
         }
-        self.remove(compactor_state, segment)
+        state.holes_allowance = state.holes_allowance.saturating_sub(victim.holes);
+        self.remove(state, segment)
     }
 
-    fn is_live(&self, header: &PieceHeader, location: Location) -> Result<bool, AgentError> {
-        let entry = self.fat.lookup(header.copy, Wait::ForMedium)?;
-        Ok(entry
-            .iter()
-            .flat_map(|entry| &entry.pieces)
-            .any(|(first_frame, row)| {
-                *first_frame == header.first_frame
-                    && row.device == self.device.id()
-                    && row.location() == location
-            }))
-    }
-
-    async fn rewrite_tombstones(&self, location: Location, items: Vec<Tombstone>) -> Result<(), AgentError> {
-        let own = |device: DeviceId, segment: u64| device == self.device.id() && segment == location.segment;
-        // The files of a degraded index still list the deleted pieces. After a restart only these tombstones
-        // remove them.
-        let keep_all = self.fat.is_degraded();
-        let (needed, done): (Vec<Tombstone>, Vec<Tombstone>) = items.into_iter().partition(|item| {
-            keep_all
-                || item
-                    .killed
-                    .iter()
-                    .any(|&(device, segment)| !own(device, segment) && self.exists.may_exist(device, segment))
-        });
-        if !needed.is_empty() {
-            let update = IndexUpdate::MovedTombstones(needed.clone(), location);
-            self.control(RecordBody::Deleted(needed), update).await?;
-        }
-        let copies: Vec<CopyId> = done.iter().map(|item| item.copy).collect();
-        self.fat.drop_tombstones(self.device.id(), location, &copies)
-    }
-
-    async fn rewrite_keep_marks(&self, copies: Vec<CopyId>) -> Result<(), AgentError> {
-        let mut needed = Vec::new();
-        for copy in copies {
-            let entry = self.fat.lookup(copy, Wait::ForMedium)?;
-            if entry.is_some_and(|entry| !entry.pieces.is_empty() && entry.kept.contains(&self.device.id())) {
-                needed.push(copy);
-            }
-        }
-        if needed.is_empty() {
-            return Ok(());
-        }
-        self.control(RecordBody::Kept(needed.clone()), IndexUpdate::Kept(needed))
-            .await
-    }
-
-    async fn rewrite_closed_leases(&self, location: Location, state: ClosedState) -> Result<(), AgentError> {
-        let newest = self.fat.closed_row(self.device.id())?;
-        if newest.is_some_and(|row| (row.segment, row.offset) == (location.segment, location.offset)) {
-            self.control(RecordBody::Closed(state.clone()), IndexUpdate::Closed(state))
-                .await?;
-        }
-        Ok(())
-    }
-
-    async fn control(&self, body: RecordBody, update: IndexUpdate) -> Result<(), AgentError> {
-        let (done, completion) = oneshot::channel();
-        self.writer.submit(WriteJob::Control { body, update, done });
-        self.wait(completion).await
-    }
-
-    async fn move_pieces(&self, pieces: Vec<MovedPiece>) -> Result<(), AgentError> {
-        if pieces.is_empty() {
-            return Ok(());
-        }
-        self.submit_move(pieces).await
-    }
-
-    /// Waits until all previously submitted jobs are durable and in the index, or have failed.
-    async fn wait_for_writer(&self) -> Result<(), AgentError> {
-        self.submit_move(Vec::new()).await
-    }
-
-    async fn submit_move(&self, pieces: Vec<MovedPiece>) -> Result<(), AgentError> {
-        let (done, completion) = oneshot::channel();
-        self.writer.submit(WriteJob::Move { pieces, done });
-        self.wait(completion).await
-    }
-
-    async fn wait(&self, completion: oneshot::Receiver<Result<(), DeviceError>>) -> Result<(), AgentError> {
-        match completion.await {
-            Ok(result) => Ok(result?),
-            Err(_) => Err(DeviceError::Gone {
-                device: self.device.id(),
-                reason: "its writer has stopped".to_owned(),
-            }
-            .into()),
-        }
-    }
-
-    async fn throttle(&self, bytes: usize, urgent: bool) {
-        if !urgent {
-            let seconds = bytes as f64 / self.rate_bytes as f64;
-            sleep(Duration::from_secs_f64(seconds.min(1.0))).await;
-        }
+    fn pin(&self, state: &mut CompactorState, segment: u64, cause: &str) {
+        tracing::error!(device = %self.device.id(), segment, "segment {cause} and will not be removed");
+        state.pinned.insert(segment);
+        state.candidates.skip(segment);
     }
 
     fn remove(&self, state: &mut CompactorState, segment: u64) -> Result<(), AgentError> {
         self.device.remove_segment(segment)?;
-        state.removals += 1;
-        state.checked.remove(&segment);
+        state.candidates.record_removal(segment);
         self.fat.forget_segment(self.device.id(), segment)
     }
+
+    async fn turn(&self, priority: Priority) -> Result<Turn, AgentError> {
+        let turn = self
+            .stop
+            .run_until_cancelled(self.monitor.time_share.turn(priority));
+        turn.await.ok_or(AgentError::Stopped)
+    }
+
+    async fn pause(&self, duration: Duration) {
+        self.stop.run_until_cancelled(sleep(duration)).await;
+    }
+
+    /// Returns how long `bytes` take at the rate limit, but at most a second per MiB.
+    fn time_for(&self, bytes: u64) -> Duration {
+        Duration::from_micros(bytes * 1_000_000 / self.rate_bytes.max(1 << 20))
+    }
+}
+
+fn small_record_bytes(records: &[ScannedRecord]) -> u64 {
+    let sizes = records.iter().map(|record| record.location.bytes);
+    sizes
+        .filter(|bytes| *bytes < LARGE_RECORD_BYTES)
+        .map(u64::from)
+        .sum()
 }

@@ -15,11 +15,11 @@ use crate::storage::device::marker::check_device;
 use crate::storage::device::monitor::unresponsive;
 use crate::storage::device::mounts::Mounts;
 use crate::storage::devices::DeviceToStart;
+use crate::storage::idleness::IDLE_POLL_INTERVAL;
 use crate::storage::local_fat::LocalFat;
-use crate::storage::opening::{identify, marker, open_devices, read_marker, replay_at};
+use crate::storage::opening::{identify, in_parallel, marker, open_devices, read_marker, replay_at};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::sleep;
 use ullage_model::fat::rows::DeviceState;
 use ullage_model::ids::DeviceId;
 
@@ -49,8 +49,10 @@ impl ConfiguredDevice {
             .collect();
         Self::export_paths(&all, metrics);
         let both = config.device.iter().zip(opened);
-        let replayed = both.map(|(device, start)| replay_at(&device.path, mounts, fat, start, metrics));
-        Ok((all, replayed.collect()))
+        let replayed = in_parallel(both, |(device, start)| {
+            replay_at(&device.path, mounts, fat, start, metrics)
+        });
+        Ok((all, replayed))
     }
 
     /// Exports the paths of `all` devices as metrics.
@@ -138,7 +140,11 @@ impl ConfiguredDevices {
     pub(crate) async fn watch_forever(&self, on_return: impl Fn() + Send) {
         let mut before = Vec::new();
         loop {
-            sleep(POLL_INTERVAL).await;
+            self.storage
+                .devices
+                .idleness
+                .pause(POLL_INTERVAL, IDLE_POLL_INTERVAL)
+                .await;
             self.recover_index().await;
             // Lock before the check, so that its result is still valid when it is acted on.
             let configured = self.configured.lock().await;

@@ -70,7 +70,7 @@ pub(crate) async fn remaining(
         .await?
 }
 
-/// Overwrites the records of the deleted `copies` on devices that cannot punch holes. Returns the copies for
+/// Punches out the records of the deleted `copies`, or overwrites them where that is impossible. Returns the copies for
 /// which that failed; no deletion receipt may be signed for them yet. The tombstones list the segments, so
 /// this also works after a restart, and for a device that was offline during the deletion.
 pub(crate) async fn wipe(

@@ -35,7 +35,7 @@ pub(crate) fn choose_identity(
 ) -> Result<Identity, AgentError> {
     let paths = || config.device.iter().map(|device| device.path.as_path());
     let mounts = Mounts::default();
-    for marker in read_markers(&config.device, &|device| read_marker(device, &mounts)) {
+    for marker in in_parallel(&config.device, |device| read_marker(device, &mounts)) {
         if let Err(error @ AgentError::Unresponsive(_)) = marker {
             return Err(error);
         }
@@ -59,15 +59,17 @@ pub(crate) fn read_marker(config: &DeviceConfig, mounts: &Mounts) -> MarkerResul
     mounts.run(&config.path, move || marker::read_marker(&path))
 }
 
-/// Reads all markers in parallel, so that several hung mounts delay startup only once.
-fn read_markers(
-    configs: &[DeviceConfig],
-    read: &(dyn Fn(&DeviceConfig) -> MarkerResult + Sync),
-) -> Vec<MarkerResult> {
+/// Runs `work` for all devices at once, so that slow disks and hung mounts delay startup only once.
+pub(super) fn in_parallel<D: Send, T: Send>(
+    devices: impl IntoIterator<Item = D>,
+    work: impl Fn(D) -> T + Sync,
+) -> Vec<T> {
+    let span = &tracing::Span::current();
+    let work = &work;
     std::thread::scope(|scope| {
-        let start = |config| scope.spawn(move || read(config));
-        let readers: Vec<_> = configs.iter().map(start).collect();
-        let results = readers.into_iter().map(std::thread::ScopedJoinHandle::join);
+        let start = |device| scope.spawn(move || span.in_scope(|| work(device)));
+        let threads: Vec<_> = devices.into_iter().map(start).collect();
+        let results = threads.into_iter().map(std::thread::ScopedJoinHandle::join);
         results
             .map(|result| result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
             .collect()
@@ -82,7 +84,7 @@ pub(crate) fn open_devices(
     data_dir: &mut DataDir,
     mounts: &Mounts,
 ) -> Result<Vec<DeviceToStart>, AgentError> {
-    let markers = read_markers(configs, &|config| {
+    let markers = in_parallel(configs, |config| {
         let path = config.path.clone();
         let vendor_key = hex_of(data_dir.key().verifying_key().as_bytes());
         let known = data_dir.known_device(&path);
@@ -91,11 +93,19 @@ pub(crate) fn open_devices(
         })
     });
     data_dir.reserve_device_ids(markers.iter().flatten().flatten().map(|marker| marker.device));
-    let mut devices: Vec<DeviceToStart> = Vec::new();
+    let mut identified = Vec::new();
     for (config, found) in configs.iter().zip(markers) {
-        let taken: Vec<DeviceId> = devices.iter().map(|start| start.id).collect();
-        devices.push(identify(name, config, found, data_dir, &taken)?.open(mounts)?);
+        let taken: Vec<DeviceId> = identified.iter().map(IdentifiedDevice::id).collect();
+        identified.push(identify(name, config, found, data_dir, &taken)?);
     }
+    // New devices are created in order, so that two paths to one directory cannot both succeed.
+    let opened: Result<Vec<DeviceToStart>, AgentError> = match identified.iter().any(|device| device.is_new) {
+        true => identified.into_iter().map(|device| device.open(mounts)).collect(),
+        false => in_parallel(identified, |device| device.open(mounts))
+            .into_iter()
+            .collect(),
+    };
+    let devices = opened?;
     data_dir.save_devices()?;
     Ok(devices)
 }

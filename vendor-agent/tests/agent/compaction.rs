@@ -24,8 +24,7 @@ use ullage_vendor_agent::storage::device::{
 /// compaction to run while the records are durable but not yet in the index.
 struct SlowResponseDevice(MemoryDevice);
 
-/// Longer than compaction's poll interval.
-const RESPONSE_DELAY: Duration = Duration::from_millis(1300);
+const RESPONSE_DELAY: Duration = Duration::from_millis(300);
 
 impl Device for SlowResponseDevice {
     fn backups(&self) -> &dyn BackupFiles {
@@ -82,6 +81,15 @@ impl Device for SlowResponseDevice {
         self.0.segments()
     }
 
+    /// A summary that is always due keeps the compactor awake.
+    fn next_unsummarized(&self) -> Option<u64> {
+        Some(0)
+    }
+
+    fn summarize(&self, _segment: u64) -> Result<u64, DeviceError> {
+        Ok(1 << 20)
+    }
+
     fn has_segment(&self, segment: u64) -> bool {
         self.0.has_segment(segment)
     }
@@ -127,6 +135,34 @@ async fn compaction_keeps_records_that_are_durable_but_not_yet_indexed() {
     let running = start_on(dir.path(), vec![restarted as Arc<dyn Device>], &metad).await;
     for name in &stored {
         check_copy(&running.agent, *name, 30_000).await;
+    }
+    running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn churn_leaves_contiguous_space_for_new_segments() {
+    const SEGMENT_BYTES: u64 = 1 << 20;
+    const COPIES: u32 = 100;
+    let dir = TempDir::new().unwrap();
+    let metad = FakeMetad::new(1);
+    let device = Arc::new(MemoryDevice::new(DeviceId(0), 18 * SEGMENT_BYTES, SEGMENT_BYTES));
+    let running = start_on(dir.path(), vec![device.clone() as Arc<dyn Device>], &metad).await;
+    for counter in 0..COPIES {
+        put_ok(&running.agent, copy(1, counter), 128 << 10, 1).await;
+    }
+    let deleted: Vec<CopyId> = (0..COPIES).step_by(2).map(|counter| copy(1, counter)).collect();
+    metad.delete_and_wait(&running.agent, &deleted).await;
+    let holes = || device.segments().iter().map(|info| info.holes).sum::<u64>();
+    for counter in 0..COPIES / 2 {
+        until("two segments fit outside the holes", || {
+            device.space().file_system_free >= holes() + 2 * SEGMENT_BYTES
+        })
+        .await;
+        metad.exchange(&running.agent).await;
+        put_ok(&running.agent, copy(2, counter), 128 << 10, 1).await;
+    }
+    for counter in (1..COPIES).step_by(2) {
+        check_copy(&running.agent, copy(1, counter), 128 << 10).await;
     }
     running.stop().await;
 }

@@ -22,5 +22,6 @@ mod moves;
 mod network;
 mod quarantine;
 mod rebuilds;
+mod summaries;
 mod support;
 mod traffic;

@@ -30,6 +30,7 @@ use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::Notify;
 use ullage_model::cluster_time::MonotonicTime;
@@ -349,7 +350,7 @@ impl SessionKeeper {
     }
 
     /// A wake-up may be meant only for the maintenance loop. A renewal is due if the interval has passed, too
-    /// many outcomes are unacknowledged, or the session has ended.
+    /// many outcomes are unacknowledged, a write waits for space, or the session has ended.
     async fn renew_if_due(&self) -> Result<(), Error> {
         let session = self.session();
         if session.has_ended() {
@@ -357,6 +358,8 @@ impl SessionKeeper {
         }
         if self.view_age() + Duration::from_millis(1) >= SESSION_RENEW_INTERVAL
             || session.sequences.should_renew_early()
+            || self.view_age() >= VIEW_REFRESH_INTERVAL_MIN
+                && session.awaits_space.swap(false, Ordering::Relaxed)
         {
             return self.renew().await;
         }

@@ -48,6 +48,15 @@ impl BlockDevice {
         Some(Self(entries.collect())).filter(|found| !found.0.is_empty())
     }
 
+    /// Virtual disks usually claim to rotate, so only `true` is reliable.
+    pub(super) fn is_solid_state(&self) -> bool {
+        let is_zero =
+            |flag: PathBuf| whole_file::read_text(&flag, whole_file::SMALL).is_ok_and(|it| it.trim() == "0");
+        self.0.last().is_some_and(|entry| {
+            is_zero(entry.join("queue/rotational")) || is_zero(entry.join("../queue/rotational"))
+        })
+    }
+
     pub(super) fn is_unplugged(&self) -> bool {
         let is_disabled = |state: PathBuf| {
             whole_file::read_text(&state, whole_file::SMALL)

@@ -18,6 +18,10 @@ use ullage_model::limits::BLOCK_BYTES;
 /// less than this remains allocated past its end.
 const EXTENT_BYTES: u64 = 1024 * 1024;
 
+/// The size of the extents that are preallocated among holes. If ext4 finds no free extent of the requested size, it
+/// takes the largest of the next 200, which are all small holes. It always finds a power of two that is available.
+const AMONG_HOLES_EXTENT_BYTES: u64 = 8 * 1024 * 1024;
+
 /// The method for freeing the space of a dead record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reclaim {
@@ -38,8 +42,9 @@ impl Reclaim {
     }
 
     /// Allocates the first `bytes` of the empty `file`.
-    pub(super) fn preallocate(self, file: &File, bytes: u64) -> io::Result<()> {
+    pub(super) fn preallocate(self, file: &File, bytes: u64, among_holes: bool) -> io::Result<()> {
         let step = match self {
+            Self::PunchHoles if among_holes => AMONG_HOLES_EXTENT_BYTES,
             Self::PunchHoles => bytes,
             Self::RewriteSegments => EXTENT_BYTES,
         };

@@ -1,4 +1,4 @@
-//! The layout, encoding and verification of records, which are the only contents of segments. Other modules
+//! The layout, encoding and verification of the records in segments. Other modules
 //! decide where records are written.
 //!
 //! # Layout, format 1
@@ -59,8 +59,8 @@ const _: () = assert!(HEADER_BYTES as u64 + RECORD_ALIGN <= RECORD_HEADER_BYTES 
 const _: () = assert!(CHUNK_BYTES_MAX / FRAME_BYTES * FRAME_STRIDE <= PAYLOAD_BYTES_MAX);
 const _: () = assert!(PAYLOAD_BYTES_MAX < u32::MAX as u64 / 2);
 
-/// The header fields that describe a piece.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The header fields that describe a piece. Summaries store them in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PieceHeader {
     pub copy: CopyId,
     /// The index of the piece within the copy, starting at 0.

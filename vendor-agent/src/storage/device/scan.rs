@@ -1,13 +1,14 @@
 //! Reads a segment record by record, on any medium. A torn tail ends the scan, and damage in the middle is
 //! skipped by searching for the next header. Records are not interpreted here.
 
-use super::record::{ClosedState, PieceHeader, Tombstone};
+use super::record::{ClosedState, PieceHeader, RecordBody, Tombstone};
 use super::record::{
     HEADER_BYTES, Header, KIND_CLOSED, KIND_DELETED, KIND_KEPT, KIND_PIECE, MAGIC, RECORD_ALIGN,
     parse_control, record_span, verify_payload,
 };
 use super::{Location, Position};
 use crate::error::DeviceError;
+use serde::{Deserialize, Serialize};
 use ullage_model::ids::CopyId;
 use ullage_model::limits::BLOCK_BYTES;
 
@@ -23,13 +24,57 @@ pub struct ScannedRecord {
     pub body: ScannedBody,
 }
 
-/// The contents of a scanned record.
-#[derive(Clone, Debug, PartialEq, Eq)]
+impl ScannedRecord {
+    /// Returns the record of `bytes` that directly follows one that ends at `at`.
+    pub(crate) fn after(segment: u64, at: u64, bytes: u32, body: ScannedBody) -> Option<Self> {
+        let (offset, end) = record_span(at, u64::from(bytes));
+        let offset = u32::try_from(offset).ok()?;
+        Some(Self {
+            location: Location {
+                segment,
+                offset,
+                bytes,
+            },
+            end: Position { segment, offset: end },
+            body,
+        })
+    }
+
+    pub(super) fn follows(&self, end: u64) -> bool {
+        record_span(end, u64::from(self.location.bytes)).0 == u64::from(self.location.offset)
+    }
+}
+
+/// The contents of a scanned record. Summaries store it, so the order of the variants is fixed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ScannedBody {
     Piece(PieceHeader),
     Deleted(Vec<Tombstone>),
     Kept(Vec<CopyId>),
     Closed(ClosedState),
+}
+
+impl ScannedBody {
+    /// Counts the record and the entries of its lists, as a measure of its memory.
+    pub(crate) fn items(&self) -> usize {
+        1 + match self {
+            Self::Piece(_) => 0,
+            Self::Deleted(items) => items.len(),
+            Self::Kept(copies) => copies.len(),
+            Self::Closed(state) => state.open.len() + state.closed.len(),
+        }
+    }
+}
+
+impl From<&RecordBody> for ScannedBody {
+    fn from(body: &RecordBody) -> Self {
+        match body {
+            RecordBody::Piece(header, _) => Self::Piece(*header),
+            RecordBody::Deleted(items) => Self::Deleted(items.clone()),
+            RecordBody::Kept(copies) => Self::Kept(copies.clone()),
+            RecordBody::Closed(state) => Self::Closed(state.clone()),
+        }
+    }
 }
 
 /// The totals of a scan.

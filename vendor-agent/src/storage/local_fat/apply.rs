@@ -46,7 +46,7 @@ impl IndexUpdate {
 }
 
 /// Returns the space that a record of this size uses in a segment, without the padding before it.
-fn padded_bytes(bytes: u32) -> u64 {
+pub(super) fn padded_bytes(bytes: u32) -> u64 {
     record_span(0, u64::from(bytes)).1
 }
 
@@ -99,7 +99,9 @@ impl LocalFat {
         // they count.
         let mut published = self.segments.lock();
         self.rows.write(batch)?;
-        published.extend(segments);
+        for ((device, segment), row) in segments {
+            published.entry(device).or_default().insert(segment, row);
+        }
         drop(published);
         // Update the counts after the rows, so that a reader of a count finds all the pieces that it covers.
         let mut arrivals = self.unevaluated.lock();
@@ -325,7 +327,7 @@ impl BatchBuilder<'_> {
     fn segment(&mut self, device: DeviceId, segment: u64, change: impl FnOnce(&mut SegmentRow)) {
         let key = (device, segment);
         let fat = self.fat;
-        let known = || fat.segments.lock().get(&key).copied().unwrap_or_default();
+        let known = || fat.segment_row(device, segment).unwrap_or_default();
         change(self.segments.entry(key).or_insert_with(known));
     }
 

@@ -9,6 +9,8 @@ use crate::storage::device::record::{
     ClosedState, HEADER_BYTES, Header, PieceHeader, Record, RecordBody, Tombstone, finish, frame_crc,
     parse_control, verify_payload,
 };
+use crate::storage::device::scan::{ScannedBody, ScannedRecord};
+use crate::storage::device::summary::{Summary, trailer_start};
 use bytes::Bytes;
 use std::fmt::Debug;
 use std::path::Path;
@@ -144,4 +146,32 @@ fn index_rows_match_golden_files() {
         state: closed(),
     };
     check_row("ClosedRow-1", &closed);
+}
+
+#[test]
+fn summary_matches_golden_file() {
+    let tombstone = Tombstone {
+        copy: COPY,
+        killed: vec![KILLED],
+    };
+    let bodies = [
+        ScannedBody::Piece(piece()),
+        ScannedBody::Deleted(vec![tombstone]),
+        ScannedBody::Kept(vec![COPY]),
+        ScannedBody::Closed(closed()),
+    ];
+    let record =
+        |(index, body): (u64, ScannedBody)| ScannedRecord::after(300, index * 136, 135, body).unwrap();
+    let summary = Summary::Records((0..).zip(bodies).map(record).collect());
+    let trailer = summary.encode(300, 4096).unwrap();
+    check("summary-1", &trailer);
+    assert_eq!(trailer_start(4096 + trailer.len() as u64), Some(4096));
+    assert!(
+        (0..1 << 16)
+            .step_by(8)
+            .all(|length| trailer_start(length).is_none())
+    );
+    assert_eq!(Summary::decode(&trailer, 301, 4096), None);
+    assert_eq!(Summary::decode(&trailer, 300, 8192), None);
+    assert_eq!(Summary::decode(&trailer, 300, 4096), Some(summary));
 }

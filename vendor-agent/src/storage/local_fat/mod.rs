@@ -10,7 +10,9 @@ mod apply;
 mod disk;
 #[cfg(test)]
 mod golden;
+mod replay;
 pub mod rows;
+mod segments;
 mod store;
 
 pub use apply::IndexUpdate;
@@ -18,8 +20,7 @@ pub use store::{IndexBackend, MemoryIndex};
 
 use crate::error::AgentError;
 use crate::storage::device::record::ClosedState;
-use crate::storage::device::scan::{ScanSummary, ScannedBody};
-use crate::storage::device::{Device, Position, Wait};
+use crate::storage::device::{Position, Wait};
 use disk::Disk;
 use parking_lot::Mutex;
 use rocksdb::{Cache, WriteBufferManager};
@@ -27,8 +28,8 @@ use rows::{
     ClosedRow, PieceRow, PositionRow, SegmentRow, TombstoneRow, copy_prefix, device_key, lease_key,
     parse_copy_key, segment_key,
 };
+use segments::DeviceSegments;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
 use std::path::Path;
 use store::{Batch, Store, Walk};
 use ullage_model::codec::decode;
@@ -131,7 +132,7 @@ pub struct LocalFat {
     /// acquired before the other locks, and only where the caller may block.
     write_lock: Mutex<()>,
     /// The needed bytes of each segment. Never held during a read.
-    segments: Mutex<BTreeMap<(DeviceId, u64), SegmentRow>>,
+    segments: Mutex<BTreeMap<DeviceId, DeviceSegments>>,
     /// The leases whose copies have not all been evaluated, each with the number of batches that added pieces
     /// under it. Held only briefly, so that async callers may lock it.
     unevaluated: Mutex<BTreeMap<LeaseId, u64>>,
@@ -175,7 +176,7 @@ impl LocalFat {
                 decode::<SegmentRow>(row).ok(),
             ) {
                 (Some(device), Some(segment), Some(row)) => {
-                    segments.insert((DeviceId(device), segment), row);
+                    segments.entry(DeviceId(device)).or_default().insert(segment, row);
                 }
                 _ => unreadable += 1,
             }
@@ -203,90 +204,6 @@ impl LocalFat {
             Ok(has_prefix)
         });
         Ok(walked?)
-    }
-
-    /// Replays the records of `device` that are not in the index yet.
-    ///
-    /// # Errors
-    /// Fails if the device or the index fails, and with [`AgentError::Stopped`] once `is_stopping`. The next replay continues from
-    /// there.
-    pub fn replay(
-        &self,
-        device: &dyn Device,
-        is_stopping: &dyn Fn() -> bool,
-    ) -> Result<ScanSummary, AgentError> {
-        let id = device.id();
-        let from = self.position(id)?;
-        if let Some(indexed) = from {
-            self.replay_unknown_segments(device, indexed)?;
-        }
-        let mut failed = None;
-        let scanned = device.scan(from, &mut |found| {
-            let location = found.location;
-            let end = found.end;
-            self.apply(id, &[(location, IndexUpdate::from_scan(found.body))], end)
-                .and_then(|_| {
-                    if is_stopping() {
-                        Err(AgentError::Stopped)
-                    } else {
-                        Ok(())
-                    }
-                })
-                .map_err(|error| {
-                    let reason = error.to_string();
-                    failed = Some(error);
-                    crate::error::DeviceError::Read {
-                        device: id,
-                        segment: location.segment,
-                        reason,
-                    }
-                })
-        });
-        if let Some(error) = failed {
-            return Err(error);
-        }
-        let summary = scanned?;
-        if summary.damaged_bytes > 0 {
-            self.damaged_devices.lock().insert(id);
-        }
-        Ok(summary)
-    }
-
-    /// Indexes the segments before `indexed` that were missing when the index was built. Compaction would
-    /// otherwise remove them as empty.
-    fn replay_unknown_segments(&self, device: &dyn Device, indexed: Position) -> Result<(), AgentError> {
-        let known = self.segment_rows(device.id());
-        let segments = device.segments().into_iter().map(|info| info.segment);
-        for segment in segments.filter(|segment| *segment < indexed.segment && !known.contains_key(segment)) {
-            let mut records = Vec::new();
-            let scanned = device.scan_segment(segment, &mut |found| {
-                // The index must keep the newest record of closed leases.
-                if !matches!(found.body, ScannedBody::Closed(_)) {
-                    records.push((found.location, IndexUpdate::from_scan(found.body)));
-                }
-                Ok(())
-            });
-            match scanned {
-                Ok(_) => drop(self.apply(device.id(), &records, indexed)?),
-                // The compactor keeps such a segment.
-                Err(error @ crate::error::DeviceError::Read { .. }) => {
-                    tracing::error!(%error, "cannot index a segment")
-                }
-                Err(error) => return Err(error.into()),
-            }
-        }
-        Ok(())
-    }
-
-    /// Marks `device` as damaged if a segment with pieces is missing or too short for them. All devices must have
-    /// been replayed, because one may have tombstones for another.
-    pub(crate) fn check_segments(&self, device: &dyn Device) {
-        let mut rows = self.segment_rows(device.id()).into_iter();
-        let missing = rows.find(|(segment, row)| row.live > 0 && !device.has_segment_of(*segment, row.live));
-        if let Some((segment, _)) = missing {
-            tracing::error!(device = %device.id(), "segments/{segment:016x}.seg is missing or truncated; scrubbing the device to find the lost copies");
-            self.damaged_devices.lock().insert(device.id());
-        }
     }
 
     /// Returns the error if the index has turned out to be damaged since it was opened.
@@ -441,44 +358,11 @@ impl LocalFat {
             .and_then(|row| decode(&row).ok()))
     }
 
-    /// Returns the needed bytes of each segment of `device`.
-    #[must_use]
-    pub fn segment_rows(&self, device: DeviceId) -> BTreeMap<u64, SegmentRow> {
-        let rows = self.segments.lock();
-        rows.range((device, 0)..=(device, u64::MAX))
-            .map(|((_, segment), row)| (*segment, *row))
-            .collect()
-    }
-
-    /// Returns the devices that have pieces.
-    #[must_use]
-    pub fn devices(&self) -> BTreeSet<DeviceId> {
-        let rows = self.segments.lock();
-        let mut devices = BTreeSet::new();
-        let mut from = Bound::Unbounded;
-        // A large disk has over 100,000 segments, so the rest of each device is skipped.
-        while let Some(((device, _), _)) = rows.range((from, Bound::Unbounded)).find(|(_, row)| row.live > 0)
-        {
-            devices.insert(*device);
-            from = Bound::Excluded((*device, u64::MAX));
-        }
-        devices
-    }
-
-    /// Returns the total size of the pieces on `device`.
-    #[must_use]
-    pub fn live_bytes(&self, device: DeviceId) -> u64 {
-        let rows = self.segments.lock();
-        rows.range((device, 0)..=(device, u64::MAX))
-            .map(|(_, row)| row.live)
-            .sum()
-    }
-
     /// Deletes the row of a segment that was removed.
     pub fn forget_segment(&self, device: DeviceId, segment: u64) -> Result<(), AgentError> {
         let _guard = self.write_lock.lock();
         let mut rows = self.segments.lock();
-        rows.remove(&(device, segment));
+        rows.entry(device).or_default().remove(segment);
         let mut batch = Batch::default();
         batch.delete(segment_key(device, segment));
         self.rows.write(batch)

@@ -217,6 +217,9 @@ fn options(memory: &IndexMemory, path: &Path) -> Result<Options, AgentError> {
     options.set_write_buffer_size(16 * 1024 * 1024);
     options.set_max_background_jobs(2);
     options.set_keep_log_file_num(2);
+    // Statistics in the log would wake the disk every ten minutes.
+    options.set_stats_dump_period_sec(0);
+    options.set_stats_persist_period_sec(0);
     options.set_compression_type(rocksdb::DBCompressionType::Lz4);
     Ok(options)
 }

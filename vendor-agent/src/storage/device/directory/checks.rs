@@ -90,7 +90,7 @@ impl DirectoryDevice {
         let path = self.segments_path.join("trial.tmp");
         let bytes = self.options.segment_bytes;
         let preallocated = if self.file_system.preallocates { bytes } else { 0 };
-        let file = segment::create(&path, preallocated, self.reclaim)?.file;
+        let file = segment::create(&path, preallocated, self.reclaim, false)?.file;
         let content = vec![0xff; usize::try_from(bytes / TRIAL_SHARE).unwrap_or_default()];
         let written = file.write_all_at(&content, 0).and_then(|()| file.sync_data());
         drop(file);

@@ -1,6 +1,7 @@
 //! Tests of a directory device in isolation: the order of segments, and mixes of large and small records.
 
 use super::super::record::PieceHeader;
+use super::super::summary::Summary;
 use super::*;
 use crate::storage::device::data_dir;
 use std::os::unix::fs::FileExt as _;
@@ -267,4 +268,36 @@ fn direct_writes_are_not_in_page_cache() {
     assert_eq!(read_cached(1), Err(DeviceError::WouldWait { device: device.id }));
     let read = device.read(location.segment, last, 1, Wait::ForMedium).unwrap();
     assert_eq!(read[0], content[content.len() - 1]);
+}
+
+#[test]
+fn summary_of_a_new_segment_needs_no_scan_and_equals_one() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let mut device = new_device(temp_dir.path());
+    device.options.segment_bytes = 2 << 20;
+    for (seed, frames) in (0..40).zip([1, 5, 1, 3].into_iter().cycle()) {
+        let (mut valid, _) = piece(seed, 0);
+        if let RecordBody::Piece(header, payload) = &mut valid.body {
+            header.frames = frames;
+            header.plaintext_bytes = u64::from(frames) * ullage_model::limits::FRAME_BYTES - 7;
+            *payload = vec![vec![1; usize::try_from(header.payload_bytes()).unwrap()].into()];
+        }
+        device
+            .put_batch(&[valid, record(1)], WritePurpose::Store)
+            .unwrap();
+    }
+    assert_eq!(device.next_unsummarized(), Some(1));
+    assert_eq!(device.summarize(1), Ok(0));
+    assert_eq!(device.next_unsummarized(), None);
+    // This is how earlier releases read the file.
+    let mut records = Vec::new();
+    let scanned = device.scan_file(1, 0..u64::MAX, PayloadCheck::Trusted, &mut |record| {
+        records.push(record);
+        Ok(())
+    });
+    assert_eq!(scanned.unwrap().damaged_bytes, 0);
+    let file = std::fs::read(device.segments_path.join(segment::file_name(1))).unwrap();
+    let start = trailer_start(file.len() as u64).unwrap();
+    let summary = Summary::decode(&file[usize::try_from(start).unwrap()..], 1, start);
+    assert_eq!(summary, Some(Summary::Records(records)));
 }

@@ -1,14 +1,14 @@
-//! Overwrites deleted records on a file system that cannot punch holes.
+//! Removes the bytes of deleted records for a deletion receipt, which cannot wait for the compactor.
 //!
-//! On such a file system the bytes of a deleted record stay in its segment until it is compacted, which may
+//! If a file system cannot punch holes, the bytes of a deleted record stay in its segment until it is compacted, which may
 //! never happen. Before the vendor signs a deletion receipt, the payloads are therefore overwritten with
 //! zeros. The headers are kept, so that a scan can still step from record to record.
 
 use super::DirectoryDevice;
 use crate::error::DeviceError;
 use crate::storage::device::record::HEADER_BYTES;
-use crate::storage::device::scan::{PayloadCheck, ScannedBody};
-use crate::storage::device::{Location, WritePurpose};
+use crate::storage::device::scan::ScannedBody;
+use crate::storage::device::{Device as _, Location, WritePurpose};
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
@@ -19,16 +19,19 @@ use ullage_model::ids::CopyId;
 const STEP_BYTES: usize = 256 * 1024;
 
 impl DirectoryDevice {
-    /// Durably overwrites the payload of every record of `copies` in `segment`.
-    pub(super) fn overwrite(&self, segment: u64, copies: &BTreeSet<CopyId>) -> Result<(), DeviceError> {
-        self.check_writable(WritePurpose::Maintenance)?;
+    /// Punches out or durably overwrites the payload of every record of `copies` in `segment`.
+    pub(super) fn erase(&self, segment: u64, copies: &BTreeSet<CopyId>) -> Result<(), DeviceError> {
         let mut records = Vec::new();
-        self.scan_file(segment, 0..u64::MAX, PayloadCheck::Trusted, &mut |found| {
+        self.list_records(segment, 0..u64::MAX, &mut |found| {
             if matches!(&found.body, ScannedBody::Piece(piece) if copies.contains(&piece.copy)) {
                 records.push(found.location);
             }
             Ok(())
         })?;
+        if self.file_system.punches {
+            return self.release(&records).map(drop);
+        }
+        self.check_writable(WritePurpose::Maintenance)?;
         // Use a separate descriptor. The kernel reports a write-back error once per open file, and the sync
         // here must not consume an error that the device writer has to see.
         let path = self.segments_path.join(super::segment::file_name(segment));

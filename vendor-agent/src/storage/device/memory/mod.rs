@@ -372,6 +372,7 @@ impl Device for MemoryDevice {
             .map(|(&segment, found)| SegmentInfo {
                 segment,
                 allocated: found.bytes.len() as u64 - found.released.min(found.bytes.len() as u64),
+                holes: found.released.min(found.bytes.len() as u64),
                 sealed: state.active != Some(segment),
             })
             .collect()
