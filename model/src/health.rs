@@ -192,6 +192,10 @@ codes! {
     MetadataNodeRebuilt = "metadata_node_rebuilt", Warning, unhealthy: false;
     /// A metadata node cannot scrub its replica, so damage in it may go unnoticed.
     MetadataScrubFailing = "metadata_scrub_failing", Warning, unhealthy: false;
+    /// Every recent sync of a metadata node's log was slow.
+    MetadataSyncSlow = "metadata_sync_slow", Warning, unhealthy: false;
+    /// A sync of a metadata node's log does not complete.
+    MetadataSyncStalled = "metadata_sync_stalled", Critical, unhealthy: true;
     /// Fewer disks hold a current mirror of the only voter's metadata than the classes in use require.
     MetadataMirrorDegraded = "metadata_mirror_degraded", Warning, unhealthy: true;
     /// Too few disks are reachable to record that a mirror of the metadata is out of date, so changes are refused.

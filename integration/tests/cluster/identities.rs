@@ -153,6 +153,7 @@ const METAD_RULES: &[(&str, PermittedCallers)] = &[
     ("/v1/raft/read-index", METAD),
     ("/v1/raft/committed", METAD),
     ("/v1/raft/condition", METAD),
+    ("/v1/raft/confirm", METAD),
     ("/v1/raft/digests", METAD),
     ("/v1/raft/odd", METAD),
 ];

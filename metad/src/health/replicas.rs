@@ -1,6 +1,7 @@
-//! Findings about damaged, rebuilt and cloned metadata replicas.
+//! Findings about slow, damaged, rebuilt and cloned metadata replicas.
 
 use super::Inputs;
+use crate::raft::SyncProblem;
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::store::Read;
 
@@ -11,6 +12,11 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         } else {
             &condition.address
         };
+        findings.extend(
+            condition
+                .sync_problem
+                .map(|problem| sync_finding(address, problem)),
+        );
         if let Some(clones) = &condition.clones {
             findings.push(Finding::new(
                 Code::MetadataCloned,
@@ -47,5 +53,30 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
                 "Read the cause in the file `quarantine` there, and check the disk. Delete that directory once the store is healthy.",
             ));
         }
+    }
+}
+
+fn sync_finding(address: &str, problem: SyncProblem) -> Finding {
+    let subject = Subject::MetadataNode(address.to_owned());
+    match problem {
+        SyncProblem::Slow { mean } => Finding::new(
+            Code::MetadataSyncSlow,
+            subject,
+            format!(
+                "metadata node {address} takes {} ms to sync its log, which can delay every write",
+                mean.as_millis()
+            ),
+            "Check its disk, and any disk with a metadata mirror, for errors and other load. If the disk is too busy, move the \
+             metadata to an SSD or a disk of its own.",
+        ),
+        SyncProblem::Stalled { running } => Finding::new(
+            Code::MetadataSyncStalled,
+            subject,
+            format!(
+                "metadata node {address} has waited {} s for a sync of its log, and cannot store writes",
+                running.as_secs()
+            ),
+            "Check its disk and the kernel log. If the disk has failed, replace the node.",
+        ),
     }
 }

@@ -4,6 +4,7 @@
 
 use super::link::Link;
 use super::network::{RaftRpcError, to_rpc_error, unreachable};
+use super::read_demand::ReadDemand;
 use super::types::{TypeConfig, decode, encode};
 use super::wire::{APPEND, AppendStreamResult, PeerError, RESPONSE_BYTES_MAX, StreamHead, encode_append};
 use bytes::Bytes;
@@ -27,6 +28,8 @@ type ResponseFrames = BoxStream<'static, Result<Bytes, FrameError>>;
 /// after the next response. More would not help: a follower that is syncing one request would not start on a
 /// third before it has synced the second.
 const IN_FLIGHT_MAX: u64 = 2;
+/// The maximum while a read on the follower is waiting. openraft accepts no more than this before it has responded.
+const IN_FLIGHT_FOR_READS_MAX: u64 = 64;
 
 /// How long a request is delayed if it has no entries and only advances the commit index. Under load, entries
 /// follow immediately and carry the commit index too.
@@ -44,6 +47,9 @@ struct Outgoing<S> {
     input: Option<S>,
     sent: u64,
     acknowledged: u64,
+    /// The index up to which the requests so far let the follower apply its log.
+    applicable: u64,
+    demand: Arc<ReadDemand>,
     /// Whether the first request has been sent. After it, a request without entries only carries the commit
     /// index.
     has_started: bool,
@@ -59,11 +65,13 @@ impl<S> Outgoing<S>
 where
     S: Stream<Item = Request> + Unpin,
 {
-    fn new(input: S) -> Self {
+    fn new(input: S, demand: Arc<ReadDemand>) -> Self {
         Self {
             input: Some(input),
             sent: 0,
             acknowledged: 0,
+            applicable: 0,
+            demand,
             has_started: false,
             delayed: None,
             until: Box::pin(tokio::time::sleep(COMMIT_ONLY_DELAY)),
@@ -72,7 +80,13 @@ where
     }
 
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Request>> {
-        if self.sent - self.acknowledged >= IN_FLIGHT_MAX {
+        let is_read_waiting = self.demand.watch(context.waker()) > self.applicable;
+        let limit = if is_read_waiting {
+            IN_FLIGHT_FOR_READS_MAX
+        } else {
+            IN_FLIGHT_MAX
+        };
+        if self.sent - self.acknowledged >= limit {
             self.waker = Some(context.waker().clone());
             return Poll::Pending;
         }
@@ -94,15 +108,24 @@ where
                     self.delayed.take()
                 }
                 Poll::Pending => {
-                    if self.delayed.is_some() {
-                        std::task::ready!(self.until.as_mut().poll(context));
-                    } else {
+                    if self.delayed.is_none() {
                         return Poll::Pending;
+                    }
+                    if !is_read_waiting {
+                        std::task::ready!(self.until.as_mut().poll(context));
                     }
                     self.delayed.take()
                 }
             };
-            self.sent += u64::from(next.is_some());
+            if let Some(request) = &next {
+                self.sent += 1;
+                let last = request
+                    .entries
+                    .last()
+                    .map(|entry| entry.log_id)
+                    .or(request.prev_log_id);
+                self.applicable = last.min(request.leader_commit).map_or(0, |log_id| log_id.index);
+            }
             return Poll::Ready(next);
         }
         Poll::Ready(None)
@@ -217,7 +240,8 @@ where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
     let head = encode(&StreamHead(link.head(to))).map_err(unreachable)?;
-    let outgoing = Shared(Arc::new(Mutex::new(Outgoing::new(input))));
+    let demand = link.read_demands.register_stream(to);
+    let outgoing = Shared(Arc::new(Mutex::new(Outgoing::new(input, demand))));
     let requests = Requests(outgoing.clone());
     let body = stream::once(std::future::ready(Ok(framed(&head)))).chain(requests);
     let body = StreamBody::new(body.map(|bytes| bytes.map(http_body::Frame::data))).boxed_unsync();
@@ -297,7 +321,7 @@ mod tests {
             let input = stream::poll_fn(move |context| receiver.poll_recv(context)).boxed();
             Self {
                 openraft: Some(openraft),
-                outgoing: Outgoing::new(input),
+                outgoing: Outgoing::new(input, std::sync::Arc::default()),
             }
         }
 

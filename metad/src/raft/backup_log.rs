@@ -263,7 +263,7 @@ pub(super) fn apply(
         };
         rows.write(&batch)?;
         hot.write_through(batch.changes);
-        rows.flush_tombstones_if_needed()?;
+        rows.remove_tombstones_if_needed()?;
     }
     Ok(digest)
 }

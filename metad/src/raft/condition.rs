@@ -37,6 +37,7 @@ pub(crate) struct Condition {
     pub(crate) damage: Option<String>,
     /// Why the last scrub could not be completed.
     pub(crate) scrub_error: Option<String>,
+    pub(crate) sync_problem: Option<super::SyncProblem>,
     /// The directories that hold its earlier replicas.
     pub(crate) replaced: Vec<String>,
     /// The addresses of two processes with one node ID, as a phrase; see [`super::divergence`].
@@ -166,6 +167,7 @@ impl Core {
             address: self.config.address.clone(),
             damage: self.health.damage(),
             scrub_error: known.scrub_error.clone(),
+            sync_problem: self.metrics.sync_watch.problem(),
             replaced: known
                 .replaced
                 .iter()

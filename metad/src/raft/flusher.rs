@@ -98,11 +98,13 @@ impl Flusher {
         let run = async move {
             while let Some(waiting) = worker_shared.take() {
                 let started = Instant::now();
+                metrics.sync_watch.start();
                 let appended = high_water.appended();
                 let synced = mirrors
                     .as_ref()
                     .map_or_else(|| log.sync(), |mirrors| mirrors.sync(&log))
                     .and_then(|()| high_water.record_sync(appended));
+                metrics.sync_watch.finish(started.elapsed());
                 complete(&metrics, started.elapsed(), &synced, waiting);
             }
         };

@@ -163,6 +163,7 @@ pub(super) struct Link {
     pub(super) granting: Arc<tokio::sync::RwLock<()>>,
     /// The checksums of the snapshot files that this node has offered.
     pub(super) checksums: Arc<Checksums>,
+    pub(super) read_demands: Arc<super::read_demand::ReadDemands>,
     pub(super) verifier: Arc<super::snapshot_sender::Verifier>,
 }
 

@@ -1,7 +1,9 @@
 //! Metrics of the log, the state machine and proposals. All names start with `ullage_metad_`.
 
+use super::sync_watch::SyncWatch;
 use crate::error::Error;
 use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounter, IntGauge, Registry, core::Collector};
+use std::sync::Arc;
 
 /// The metrics of one replication group.
 #[derive(Clone, Debug)]
@@ -13,6 +15,7 @@ pub struct Metrics {
     /// Syncs of the log's WAL for appended entries.
     pub syncs: IntCounter,
     pub sync_seconds: Histogram,
+    pub(super) sync_watch: Arc<SyncWatch>,
     /// Appends completed per sync.
     pub sync_appends: Histogram,
     pub append_entries: Histogram,
@@ -77,6 +80,7 @@ impl Metrics {
                 "Syncs of the Raft log for appended entries.",
             )?,
             sync_seconds: histogram(registry, "raft_sync_seconds", "Duration of a log sync.", &seconds)?,
+            sync_watch: Arc::default(),
             sync_appends: histogram(
                 registry,
                 "raft_sync_appends",

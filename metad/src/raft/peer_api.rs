@@ -70,6 +70,9 @@ where
     let api = addressed(api, HEARTBEAT, group.clone(), |core, _from, body| {
         Box::pin(heartbeat(core, body))
     });
+    let api = addressed(api, wire::CONFIRM, group.clone(), |core, _from, body| {
+        Box::pin(confirm(core, body))
+    });
     let api = addressed(api, TRANSFER, group.clone(), |core, _from, body| {
         Box::pin(transfer(core, body))
     });
@@ -213,6 +216,15 @@ async fn heartbeat(core: Arc<Core>, body: AppendBytes) -> Result<StreamAppendRes
         .map_err(failed)
 }
 
+async fn confirm(core: Arc<Core>, body: AppendBytes) -> Result<StreamAppendResult<TypeConfig>, PeerError> {
+    let vote = decode_append(body.0.clone()).map_err(failed)?.vote;
+    // openraft's metrics would not do: they are published after a vote has been granted.
+    if core.inspect(move |state| *state.vote_ref() == vote).await? {
+        return Ok(Ok(None));
+    }
+    heartbeat(core, body).await
+}
+
 async fn transfer(
     core: Arc<Core>,
     request: TransferLeaderRequest<TypeConfig>,
@@ -233,7 +245,11 @@ async fn read_index(core: Arc<Core>, from: u64, request: ReadIndexRequest) -> Re
         return Err(core.not_leader().into());
     }
     let timeout = Duration::from_millis(request.timeout_ms).min(READ_INDEX_TIMEOUT_MAX);
-    Ok(core.rounds.confirm(timeout).await?)
+    let index = core.rounds.confirm(timeout).await?;
+    if let Some(link) = &core.link {
+        link.read_demands.raise(from, index);
+    }
+    Ok(index)
 }
 
 /// Handles a stream of append requests. Each request holds a memory permit until its response is sent.

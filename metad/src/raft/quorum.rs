@@ -1,5 +1,8 @@
 //! Confirms that this node is still the leader before a linearizable read is served. A majority of voters
-//! must acknowledge a heartbeat that was sent after the read arrived.
+//! must report, in response to a request that was sent after the read arrived, that they have granted no later vote.
+//!
+//! A heartbeat would prove that too, but openraft responds to one only after all earlier entries are synced. The argument
+//! for responding earlier is in docs/internals/decisions/linearizable-reads.md.
 //!
 //! openraft tracks acknowledgements itself, and reads could rely on that. However, it counts the response to
 //! an entry as a response to every later message that ends at the same entry, such as the notification that
@@ -9,7 +12,7 @@
 use super::link::{ConnectionKind, Link};
 use super::rounds::ReadIndexError;
 use super::types::{LogId, StoredMembership, TypeConfig};
-use super::wire::{AppendBytes, HEARTBEAT, encode_append};
+use super::wire::{AppendBytes, CONFIRM, HEARTBEAT, encode_append};
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
@@ -19,9 +22,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
+use ullage_transport::client::CallError;
 
 /// Delay before an unreachable voter is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
+
+/// How long a voter that lacks [`CONFIRM`] gets heartbeats instead, before it is checked for an upgrade.
+const OLD_RELEASE_TTL: Duration = Duration::from_secs(10);
 
 /// How long a round queries only the voters of the last majority. This is the latency that a round loses if
 /// one of them fails.
@@ -108,6 +115,12 @@ impl LeaderState {
     }
 }
 
+#[derive(Default)]
+struct Voter {
+    /// When it was last found to run a release without [`CONFIRM`].
+    found_old: Option<Instant>,
+}
+
 /// Confirms leadership with a quorum of voters.
 pub(super) struct Quorum {
     /// This node's id.
@@ -118,7 +131,7 @@ pub(super) struct Quorum {
     lease: Duration,
     /// One lock per voter, held during a request. It limits each voter to one request at a time, however many
     /// are slow or lost.
-    voter_locks: Mutex<BTreeMap<u64, Arc<tokio::sync::Mutex<()>>>>,
+    voter_locks: Mutex<BTreeMap<u64, Arc<tokio::sync::Mutex<Voter>>>>,
     preferred_voters: Mutex<PreferredVoters>,
 }
 
@@ -185,7 +198,7 @@ impl Quorum {
         self.preferred_voters.lock()
     }
 
-    /// Sends heartbeats to `voter` until it responds. Returns its id and whether it still follows this
+    /// Queries `voter` until it responds. Returns its id and whether it still follows this
     /// leader.
     async fn query_voter(
         &self,
@@ -197,16 +210,20 @@ impl Quorum {
     ) -> (u64, bool) {
         let lock = self.voter_lock(voter);
         loop {
-            let lock = Arc::clone(&lock).lock_owned().await;
+            let mut known = Arc::clone(&lock).lock_owned().await;
             let (link, target) = (link.clone(), link.target(voter, address, ConnectionKind::Urgent));
             let (body, timeout) = (AppendBytes(heartbeat.clone()), deadline - Instant::now());
             // Spawned, so that the request completes even if the other voters form a majority first.
             // Cancelling a request resets its stream, and a connection with many resets is treated as an
             // attack and closed.
             let request = tokio::spawn(async move {
-                let response = link.call(voter, &target, HEARTBEAT, body, timeout).await;
-                drop(lock);
-                response
+                if known.found_old.is_none_or(|at| at.elapsed() >= OLD_RELEASE_TTL) {
+                    match link.call(voter, &target, CONFIRM, body.clone(), timeout).await {
+                        Err(CallError::Status { status: 404, .. }) => known.found_old = Some(Instant::now()),
+                        response => return response,
+                    }
+                }
+                link.call(voter, &target, HEARTBEAT, body, timeout).await
             });
             let response: Option<StreamAppendResult<TypeConfig>> = request.await.ok().and_then(Result::ok);
             match response {
@@ -217,7 +234,7 @@ impl Quorum {
         }
     }
 
-    fn voter_lock(&self, voter: u64) -> Arc<tokio::sync::Mutex<()>> {
+    fn voter_lock(&self, voter: u64) -> Arc<tokio::sync::Mutex<Voter>> {
         let mut voter_locks = self.voter_locks.lock();
         Arc::clone(voter_locks.entry(voter).or_default())
     }

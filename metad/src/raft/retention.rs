@@ -7,8 +7,6 @@
 //! still lacks. The extra log is limited by the free disk space, and by the size of the state: beyond that,
 //! a new snapshot is the shorter way. The exception is a member that is already receiving entries, for which
 //! openraft postpones the purge however slow it is.
-//!
-//! The same task flushes tombstones to keep scans of the state fast after mass deletions.
 
 use super::core::Core;
 use super::log_store::LogStore;
@@ -25,11 +23,9 @@ use openraft::{Raft, RaftMetrics};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Minimum time between two tombstone flushes. Each one writes an SST file for every column that it touches.
-const TOMBSTONE_FLUSH_INTERVAL: Duration = Duration::from_secs(2);
 /// A snapshot that was requested but not built is requested again after this long.
 const SNAPSHOT_RETRY_DELAY: Duration = Duration::from_secs(60);
 /// A snapshot links and syncs every file of the state. To keep that cost per commit constant, the log between
@@ -96,18 +92,12 @@ impl LogTrimmer {
     /// Runs until the group stops, or until `stop` is signalled or dropped. Work in progress is always
     /// finished first.
     pub(super) async fn run(self, mut stop: oneshot::Receiver<()>) {
-        let mut interval = tokio::time::interval(POLL_INTERVAL);
-        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut changes = self.raft.metrics();
         let mut requested: Option<(Option<u64>, Instant)> = None;
         let mut purged = None;
         let (mut measured, mut state_bytes) = (None, 0);
-        let mut last_flush = Instant::now();
         loop {
-            tokio::select! {
-                _ = interval.tick() => (),
-                _ = &mut stop => return,
-            }
-            let metrics = self.raft.metrics().borrow_watched().clone();
+            let metrics = changes.borrow_and_update().clone();
             if metrics.running_state.is_err() {
                 return;
             }
@@ -134,12 +124,14 @@ impl LogTrimmer {
                 tracing::error!(%error, "cannot purge the Raft log");
             }
             purged = now_purged;
-            if last_flush.elapsed() >= TOMBSTONE_FLUSH_INTERVAL {
-                match self.flush_tombstones().await {
-                    Ok(true) => last_flush = Instant::now(),
-                    Ok(false) => (),
-                    Err(error) => tracing::error!(%error, "cannot flush tombstones in the state database"),
-                }
+            let next_change = async {
+                tokio::time::sleep(POLL_INTERVAL).await;
+                changes.changed().await.is_ok()
+            };
+            tokio::select! {
+                biased;
+                _ = &mut stop => return,
+                true = next_change => (),
             }
         }
     }
@@ -162,11 +154,6 @@ impl LogTrimmer {
         }
         self.raft.trigger().snapshot().await.map_err(stopped)?;
         Ok(true)
-    }
-
-    async fn flush_tombstones(&self) -> Result<bool, Error> {
-        let state = self.states.current();
-        run_blocking(self.states.blocks(), move || state.flush_tombstones_if_needed()).await?
     }
 
     /// Purges entries beyond the retention size, in steps large enough to justify a sync, and deletes the

@@ -18,6 +18,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The high-water mark can be this far behind after a power cut.
 const HIGH_WATER_SYNC_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The minimum time between two removals of tombstones. Each one writes an SST file for every column that has changed.
+const TOMBSTONE_REMOVAL_INTERVAL: Duration = Duration::from_secs(2);
+const TOMBSTONE_CHECK_INTERVAL_MAX: Duration = Duration::from_secs(30);
+
 /// Publishes and counts leader changes, and keeps the members' addresses up to date.
 pub(super) async fn watch_leader(core: Arc<Core>, sender: watch::Sender<Leadership>) {
     let mut server = core.server.clone();
@@ -28,8 +32,11 @@ pub(super) async fn watch_leader(core: Arc<Core>, sender: watch::Sender<Leadersh
         {
             core.metrics.leader_changes.inc();
         }
+        let (newest, committed) = core.memberships();
+        // openraft's timer fires 50 times a second, and only starts elections and heartbeats.
+        let is_alone = newest.nodes().count() == 1 && committed.nodes().count() == 1;
+        core.raft.runtime_config().tick(!(is_alone && core.leads()));
         if let Some(link) = &core.link {
-            let (newest, committed) = core.memberships();
             link.update_membership(&newest, &committed);
         }
         let now = core.leadership();
@@ -53,9 +60,14 @@ pub(super) async fn watch_leader(core: Arc<Core>, sender: watch::Sender<Leadersh
 
 /// Finishes interrupted membership changes while this node is the leader.
 pub(super) async fn finish_membership_changes(core: Arc<Core>) {
+    let mut server = core.server.clone();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
+        drop(server.borrow_and_update());
         if !core.leads() || core.membership().get_joint_config().len() < 2 {
+            if server.changed().await.is_err() {
+                return;
+            }
             continue;
         }
         if let Err(error) = core.finish_change().await {
@@ -103,6 +115,7 @@ pub(super) async fn quarantine_on_failure(core: Arc<Core>) {
 /// Keeps the high-water mark durable.
 pub(super) async fn sync_high_water(core: Arc<Core>) {
     loop {
+        core.data.high_water().changed().await;
         tokio::time::sleep(HIGH_WATER_SYNC_INTERVAL).await;
         let high_water = Arc::clone(core.data.high_water());
         if let Err(error) = run_blocking(core.data.blocks(), move || high_water.sync())
@@ -112,6 +125,28 @@ pub(super) async fn sync_high_water(core: Arc<Core>) {
             // An older mark is still valid, and the next commit rewrites the whole record.
             tracing::error!(%error, "cannot sync the high-water mark of the Raft log; check the disk");
         }
+    }
+}
+
+/// Keeps scans of the state fast after deletions.
+pub(super) async fn remove_tombstones(core: Arc<Core>) {
+    loop {
+        // The timeout covers a state that a snapshot has replaced.
+        let due = core.states.current().tombstone_check_due();
+        tokio::time::timeout(TOMBSTONE_CHECK_INTERVAL_MAX, due)
+            .await
+            .unwrap_or_default();
+        // A shutdown waits for this reference.
+        let states = Arc::clone(&core.states);
+        let remove = move || states.current().remove_tombstones_if_needed();
+        match run_blocking(core.states.blocks(), remove).await.flatten() {
+            Ok(false) => continue,
+            Ok(true) => (),
+            Err(error) => {
+                tracing::error!(%error, "cannot remove tombstones from the state database; check the disk")
+            }
+        }
+        tokio::time::sleep(TOMBSTONE_REMOVAL_INTERVAL).await;
     }
 }
 

@@ -29,6 +29,8 @@ pub(super) const VOTE: &str = "/v1/raft/vote";
 pub(super) const PRE_VOTE: &str = "/v1/raft/pre-vote";
 /// `Addressed<AppendBytes>` → `PeerResponse<StreamAppendResult>`: heartbeats, one at a time.
 pub(super) const HEARTBEAT: &str = "/v1/raft/heartbeat";
+/// Like [`HEARTBEAT`], but confirms the leadership for a read without waiting for a sync; see [`super::quorum`].
+pub(super) const CONFIRM: &str = "/v1/raft/confirm";
 /// A stream of append requests; see [`StreamHead`] and [`AppendStreamResult`].
 pub(super) const APPEND: &str = "/v1/raft/append";
 /// A snapshot transfer; see [`SnapshotOffer`] and [`SnapshotReceiverMessage`].
@@ -67,6 +69,7 @@ pub const ROUTES: &[Route] = &[
     route(VOTE, SMALL_BYTES_MAX),
     route(PRE_VOTE, SMALL_BYTES_MAX),
     route(HEARTBEAT, APPEND_BYTES_MAX),
+    route(CONFIRM, SMALL_BYTES_MAX),
     route(APPEND, 0),
     route(SNAPSHOT, 0),
     route(TRANSFER, SMALL_BYTES_MAX),

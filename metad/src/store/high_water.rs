@@ -17,6 +17,7 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
+use tokio::sync::Notify;
 use ullage_transport::fsync;
 
 pub(super) const FILE: &str = "high-water";
@@ -58,6 +59,7 @@ pub struct HighWater {
     copies: Vec<Location>,
     state: Mutex<State>,
     is_dirty: AtomicBool,
+    became_dirty: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -205,6 +207,11 @@ impl HighWater {
         self.sync_copies()
     }
 
+    /// Waits until the mark needs a [`HighWater::sync`].
+    pub(crate) async fn changed(&self) {
+        self.became_dirty.notified().await;
+    }
+
     /// Makes the mark durable if it has changed.
     pub fn sync(&self) -> Result<(), Error> {
         match self.is_dirty.swap(false, Ordering::AcqRel) {
@@ -226,7 +233,9 @@ impl HighWater {
                 Location::Memory(disk) => disk.write_high_water(*mark),
             }
         }
-        self.is_dirty.store(true, Ordering::Release);
+        if !self.is_dirty.swap(true, Ordering::AcqRel) {
+            self.became_dirty.notify_one();
+        }
         Ok(())
     }
 

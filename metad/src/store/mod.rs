@@ -24,12 +24,14 @@ mod pointer;
 pub mod quarantine;
 mod replacement;
 mod salvage;
+mod scan;
 mod seed;
 mod stalls;
 mod state;
 mod states;
 mod steps;
 mod throttled;
+mod tombstones;
 mod verify;
 
 pub use blocking::run_blocking;

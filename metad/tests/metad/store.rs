@@ -231,12 +231,12 @@ fn scans_stay_fast_after_mass_deletes() {
         start.elapsed()
     };
     let first = list();
-    // In production, the task that compacts the log calls this periodically.
+    // In production, a background task calls this.
     assert!(
-        state.flush_tombstones_if_needed().unwrap(),
+        state.remove_tombstones_if_needed().unwrap(),
         "this many tombstones in the memtable must trigger a flush"
     );
-    assert!(!state.flush_tombstones_if_needed().unwrap());
+    assert!(!state.remove_tombstones_if_needed().unwrap());
     let deadline = Instant::now() + Duration::from_secs(30);
     loop {
         let took = list();
@@ -246,5 +246,66 @@ fn scans_stay_fast_after_mass_deletes() {
         }
         assert!(Instant::now() < deadline, "a listing still takes {took:?}");
         std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+#[test]
+fn repeated_scans_remove_the_tombstones_that_they_pass_over() {
+    for (rows, column, direction, is_flushed) in [
+        (1_000_u32, Column::Live, Direction::Forward, true),
+        (1_000, Column::Versions, Direction::Backward, true),
+        (10_000, Column::Live, Direction::Forward, false),
+        (10_000, Column::Copies, Direction::Backward, false),
+        (100_000, Column::Live, Direction::Forward, false),
+    ] {
+        let data_dir = tempfile::tempdir().unwrap();
+        let budget = Budget::new(32 << 20, 64 << 20);
+        let states = States::open(data_dir.path(), &budget, Steps::default(), &[]).unwrap();
+        let state = states.current();
+        let row = |at: u32, value: Option<&'static [u8]>| Change {
+            column,
+            key: Bytes::copy_from_slice(&at.to_be_bytes()),
+            value: value.map(Bytes::from_static),
+        };
+        // Too few of the rows are deleted for RocksDB to compact a small file automatically.
+        let is_deleted = |at: &u32| (250..rows + 250).contains(at) && *at != rows / 2;
+        write(
+            &state,
+            (0..rows + 500).map(|at| row(at, Some(b"value"))).collect(),
+        );
+        write(
+            &state,
+            (0..rows + 500)
+                .filter(is_deleted)
+                .map(|at| row(at, None))
+                .collect(),
+        );
+        if is_flushed {
+            state.flush().unwrap();
+        }
+        let mut expected = Vec::from_iter((0..rows + 500).filter(|at| !is_deleted(at)));
+        if direction == Direction::Backward {
+            expected.reverse();
+        }
+        let meets_gap = || {
+            let before = state.gaps_scanned();
+            let mut found = Vec::new();
+            let scanned = state.scan(column, &KeyRange::all(), direction, &mut |key, _| {
+                found.push(u32::from_be_bytes(key.try_into().unwrap()));
+                std::ops::ControlFlow::Continue(())
+            });
+            scanned.unwrap();
+            assert_eq!(found, expected);
+            state.gaps_scanned() > before
+        };
+        assert!(meets_gap());
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while meets_gap() {
+            assert!(
+                Instant::now() < deadline,
+                "{rows} tombstones remain in {column:?}"
+            );
+            state.remove_tombstones_if_needed().unwrap();
+        }
     }
 }

@@ -20,6 +20,7 @@ pub(crate) use inventory::{INVENTORY_TIMEOUT, Inventories, Inventory};
 pub use keys::{BackupKeys, WrappingKey};
 pub(crate) use log_reader::LogReader;
 pub use reader::{FileReader, ReadError};
+pub(crate) use records::RECORD_PLAINTEXT_BYTES;
 pub use records::{FileKey, FileSealer, RECORD_BYTES_MAX, Record};
 
 use super::{BackupSource, Chain};

@@ -12,6 +12,8 @@ use zeroize::Zeroizing;
 
 /// The size limit of a record as it is stored.
 pub const RECORD_BYTES_MAX: usize = 1024 * 1024;
+/// The plaintext of a record of that size.
+pub(crate) const RECORD_PLAINTEXT_BYTES: usize = RECORD_BYTES_MAX - HEAD_BYTES - TAG_BYTES;
 /// No preamble is longer, even with the most keys.
 pub(super) const PREAMBLE_BYTES_MAX: u32 = 2048;
 const FIRST_LINE: &[u8] = b"ullage vendor backup 1\n";
@@ -71,8 +73,7 @@ impl FileSealer {
     pub fn seal(&mut self, mut plaintext: &[u8], ends_message: bool) -> io::Result<Vec<Bytes>> {
         let mut records = Vec::new();
         loop {
-            let (part, rest) =
-                plaintext.split_at(plaintext.len().min(RECORD_BYTES_MAX - HEAD_BYTES - TAG_BYTES));
+            let (part, rest) = plaintext.split_at(plaintext.len().min(RECORD_PLAINTEXT_BYTES));
             let record = self
                 .key
                 .seal_record(self.length, part, ends_message && rest.is_empty())?;
@@ -186,8 +187,7 @@ impl FileKey {
     fn seal_record(&self, offset: u64, plaintext: &[u8], ends_message: bool) -> io::Result<Bytes> {
         let length = u32::try_from(HEAD_BYTES + plaintext.len() + TAG_BYTES).map_err(io::Error::other)?;
         let head = (length | if ends_message { ENDS_MESSAGE } else { 0 }).to_be_bytes();
-        let ciphertext = encrypt(&self.secret, offset, &head, plaintext)?;
-        Ok([&head[..], &ciphertext].concat().into())
+        encrypt(&self.secret, offset, &head, plaintext).map(Bytes::from)
     }
 }
 
@@ -216,14 +216,18 @@ fn slot_key(key: &WrappingKey, salt: &[u8; 32], name: &BackupName) -> [u8; 32] {
         .into()
 }
 
+/// Returns `head`, followed by the ciphertext and its tag.
 fn encrypt(key: &[u8; 32], offset: u64, head: &[u8], plaintext: &[u8]) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::with_capacity(plaintext.len() + TAG_BYTES);
+    let mut bytes = Vec::with_capacity(head.len() + plaintext.len() + TAG_BYTES);
+    bytes.extend_from_slice(head);
     bytes.extend_from_slice(plaintext);
-    UnboundKey::new(&AES_256_GCM, key)
+    let content = &mut bytes[head.len()..];
+    let tag = UnboundKey::new(&AES_256_GCM, key)
         .and_then(|key| {
-            LessSafeKey::new(key).seal_in_place_append_tag(nonce(offset), Aad::from(head), &mut bytes)
+            LessSafeKey::new(key).seal_in_place_separate_tag(nonce(offset), Aad::from(head), content)
         })
         .map_err(|_| io::Error::other("cannot encrypt the backup"))?;
+    bytes.extend_from_slice(tag.as_ref());
     Ok(bytes)
 }
 

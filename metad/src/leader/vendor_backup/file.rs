@@ -51,17 +51,23 @@ impl File {
     /// Returns the next records from `offset` on, if they are buffered.
     pub(crate) fn batch_at(&self, offset: u64) -> Option<Bytes> {
         let mut skipped = offset.checked_sub(self.buffered_from)?;
-        let mut batch = Vec::new();
+        let mut batch: Vec<Bytes> = Vec::new();
+        let mut bytes = 0;
         for record in &self.buffer {
             if skipped > 0 {
                 skipped = skipped.checked_sub(record.len() as u64)?;
-            } else if batch.is_empty() || batch.len() + record.len() <= BATCH_BYTES {
-                batch.extend_from_slice(record);
+            } else if batch.is_empty() || bytes + record.len() <= BATCH_BYTES {
+                bytes += record.len();
+                batch.push(record.clone());
             } else {
                 break;
             }
         }
-        (!batch.is_empty()).then(|| batch.into())
+        // All holders share the memory of a large record.
+        match batch.len() {
+            0 | 1 => batch.pop(),
+            _ => Some(batch.concat().into()),
+        }
     }
 
     /// Drops the buffered records that end at or before `offset`.

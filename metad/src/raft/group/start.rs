@@ -147,6 +147,7 @@ impl Group {
             granting: Arc::default(),
             divergence: Arc::default(),
             checksums: Arc::default(),
+            read_demands: Arc::default(),
             verifier: Arc::new(Verifier::new(health.clone())),
         });
         let network = Network::new(link.clone());
@@ -332,6 +333,10 @@ fn start_tasks(
             Box::pin(mirror::tasks::run(Arc::clone(core), mirrors, Weak::clone(&log))),
         );
     }
+    spawn(
+        "tombstone removal",
+        Box::pin(tasks::remove_tombstones(Arc::clone(core))),
+    );
     spawn("metadata scrub", Box::pin(scrub::run(Arc::clone(core), log)));
     spawn("replica condition", Box::pin(condition::run(Arc::clone(core))));
     if let Some(peers) = peers {

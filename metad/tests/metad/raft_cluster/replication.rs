@@ -390,3 +390,66 @@ fn accepts_heartbeat_response_until_the_next_heartbeat_is_due() {
         Duration::from_millis(silent.saturating_add(100)) < since.elapsed()
     });
 }
+
+#[test]
+fn reads_on_every_node_wait_for_no_sync() {
+    let mut world = World::default();
+    // A stream that waits for a stalled follower must stay open, however busy the machine is.
+    world.config.idle_ms = 60_000;
+    let stalls: [Arc<AtomicBool>; 3] = Default::default();
+    let peers = addresses(3);
+    let start = |number: usize| {
+        let stall = Arc::clone(&stalls[number]);
+        let steps = Steps::hooked(move |step| {
+            let started = Instant::now();
+            while step == Step::LogSync && stall.load(Ordering::SeqCst) && started.elapsed() < 2 * TIMEOUT {
+                std::thread::sleep(Duration::from_millis(5));
+            }
+            Ok(())
+        });
+        world.try_start(number, &peers[number], &peers, steps).unwrap()
+    };
+    let nodes = [0, 1, 2].map(start);
+    nodes.iter().for_each(Node::ready);
+    let leading = &nodes[leader(&nodes)];
+    let check = |value: &str| {
+        for node in &nodes {
+            assert_eq!(node.get("key").unwrap().unwrap(), value, "node {}", node.number);
+        }
+    };
+    leading.put_with_retry("key", "first");
+    let index = leading.group.applied_index();
+    eventually("the leader streams to both followers", || {
+        let members = leading.group.members().members;
+        members.iter().all(|member| member.matched_index >= Some(index))
+    });
+
+    // One follower serves writes that only the other two nodes have synced.
+    stalls[(leading.number + 1) % 3].store(true, Ordering::SeqCst);
+    for value in ["a", "b", "c", "d", "e", "committed"] {
+        leading.put_with_retry("key", value);
+        check(value);
+    }
+
+    for stall in &stalls {
+        stall.store(true, Ordering::SeqCst);
+    }
+    let last = leading.group.status().last_index;
+    let proposer = leading.proposer.clone();
+    let command = crate::support::put(b"key", b"pending");
+    let written = leading.spawn(async move { proposer.propose_bytes(command).await });
+    eventually("the other follower is syncing too", || {
+        nodes[(leading.number + 2) % 3].group.status().last_index > last
+    });
+    check("committed");
+    for other in [1, 2] {
+        world
+            .faults
+            .partition(leading.number, (leading.number + other) % 3);
+    }
+    assert!(leading.get("key").is_err(), "a partitioned leader served a read");
+    for stall in &stalls {
+        stall.store(false, Ordering::SeqCst);
+    }
+    written.abort();
+}
