@@ -9,6 +9,8 @@ use ullage_model::ids::{CopyId, DeviceId, VendorId};
 /// The maximum number of copies in [`ScrubOrders::damaged`]. One copy on each device is enough to start all
 /// scrubs that are needed.
 pub const DAMAGED_PER_ORDER: usize = 64;
+/// A scrub that has run for longer than this is late.
+pub const SCRUB_DAYS_MAX: u64 = 14;
 
 /// The progress or the result of the scrub of one device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,4 +98,6 @@ pub struct ScrubAge {
     /// The time since its last complete scrub or, if there was none, since it was first seen with data.
     pub age_s: u64,
     pub was_scrubbed: bool,
+    /// Its current scrub has run for more than [`SCRUB_DAYS_MAX`].
+    pub is_late: bool,
 }

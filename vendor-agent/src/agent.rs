@@ -4,6 +4,7 @@ use crate::backup::Backups;
 use crate::config::{Config, DeviceConfig};
 use crate::config_checks::check_config;
 use crate::data_path::ingest::DigestCheck;
+use crate::data_path::read::PlainBytes;
 use crate::data_path::{DataPath, SharedMemory};
 use crate::environment::{AgentEnvironment, ChunkParts, Environment, HopReports};
 use crate::error::{AgentError, DeviceFailure};
@@ -32,6 +33,7 @@ use tokio::time::{Instant, sleep};
 use ullage_model::ids::{ClusterId, CopyId, DeviceId, VendorId};
 use ullage_model::signature::PublicKey;
 use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, ReadRequest};
+use ullage_protocol::frames::CopyKey;
 use ullage_protocol::proof::{ProveReply, ProveRequest};
 use ullage_protocol::rebuild::ShardReadRequest;
 
@@ -270,6 +272,14 @@ impl Agent {
         self.data_path.reader.read(request).await
     }
 
+    /// Like [`Agent::read`], but streams verified plaintext in whole frames to a gateway in this process. The inner error is a
+    /// frame that fails authentication although its checksum is correct. Returns `None` if the owner limits the upload rate,
+    /// because pacing splits frames.
+    #[must_use]
+    pub fn read_plain(&self, request: &ReadRequest, key: CopyKey) -> Option<PlainBytes> {
+        self.data_path.reader.read_plain(request, key)
+    }
+
     /// Streams all stored bytes of a shard to a vendor that rebuilds another shard of its chunk. The caller
     /// must have checked that the request comes from its reader.
     ///
@@ -350,6 +360,12 @@ impl Agent {
     #[must_use]
     pub fn can_serve(&self) -> bool {
         self.is_ready() && self.storage.devices.is_any_online()
+    }
+
+    /// Whether all devices are healthy, and have not changed for a while. This does no disk I/O.
+    #[must_use]
+    pub fn is_idle(&self) -> bool {
+        self.storage.devices.idleness.is_idle()
     }
 
     /// Returns the state of the first device that had failed at the last poll. A full device has not failed. This does no disk I/O.

@@ -56,6 +56,10 @@ impl Vendor {
         self.agent().is_some_and(|agent| agent.can_serve())
     }
 
+    pub(super) fn is_idle(&self) -> bool {
+        self.agent().is_some_and(|agent| agent.is_idle())
+    }
+
     pub(super) fn retry_delay(&self, retries: u32) -> Duration {
         let max = match self.state.lock().has_registered {
             true => RESTART_DELAY_MAX,

@@ -168,7 +168,10 @@ mod tests {
             .options
             .settings()?;
         assert_eq!(settings.device[0].capacity, 1_500_000_000_000);
-        assert_eq!((settings.lost_after_s, settings.scrub_rate), (120, 16 << 20));
+        assert_eq!(
+            (settings.lost_after_s, settings.scrub_rate),
+            (120, Some(16 << 20))
+        );
         assert_eq!(settings.metad, ["a:1"]);
         let flags = [
             "--device",

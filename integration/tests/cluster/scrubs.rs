@@ -3,15 +3,17 @@
 
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context as _, ensure};
-use serde_json::Value;
+use serde_json::{Value, json};
 use ullage_integration::admin_json::Admin;
 use ullage_integration::clients::skip;
 use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan};
 use ullage_integration::content::Content;
-use ullage_integration::faults::{FileSystem, LoopFileSystem, corrupt_all_frames, flip_bit, written_blocks};
+use ullage_integration::faults::{
+    FileSystem, LoopFileSystem, corrupt_all_frames, flip_bit, switched_fault, written_blocks,
+};
 use ullage_integration::http1::Body;
 use ullage_integration::process::read_sparse;
 use ullage_integration::retry::Fault;
@@ -385,4 +387,120 @@ async fn periodic_scrubs_recover_from_an_unreadable_schedule_and_find_damage() -
     }
     wait_for_log(agent, "found a damaged copy; starting an urgent scrub").await?;
     wait_for_log(agent, "urgent scrub ended").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scrub_finds_a_bad_sector_a_deleted_segment_and_damage_in_compacted_copies() -> anyhow::Result<()> {
+    const FAULT: &str = "BAD_SECTOR_FILE";
+    const KEPT: u64 = 2;
+    let name = "scrub_finds_a_bad_sector";
+    let seed = seed::announce(name);
+    let directory = tempfile::tempdir()?;
+    let Some(environment) = switched_fault(directory.path(), FAULT)? else {
+        skip(name, "needs a C compiler");
+        return Ok(());
+    };
+    let mut cluster = Cluster::prepare(Plan {
+        metad_settings: "vendors.audits_per_day = 0\nvendors.heartbeat_ms = 300".to_owned(),
+        ..plan(1, FAST)
+    })?;
+    cluster.agents[0].environment.extend(environment);
+    cluster.start_all().await?;
+    store(&cluster, seed).await?;
+    let admin = cluster.admin(0);
+    let device = cluster.devices(0)[0].clone();
+
+    // One read covers all copies. This offset is in the middle of the second one.
+    std::fs::write(directory.path().join(FAULT), vec![0; 90_000])?;
+    let (copies, damaged) = scrub_and_wait(&admin)?;
+    ensure!(
+        copies >= OBJECTS && damaged == 1,
+        "{copies} copies, {damaged} damaged"
+    );
+    std::fs::remove_file(directory.path().join(FAULT))?;
+    admin.wait_until_healthy(settle::deadline()).await?;
+
+    // The restart seals the segment, so that it is compacted while the scrub waits at its first record.
+    let sealed = layout::segment_files(&device).remove(0);
+    restart_with(&mut cluster.agents[0], FAST, SLOW).await?;
+    settle::until(settle::deadline(), async || {
+        admin.run(&["vendor", "scrub", "vendor-1"])
+    })
+    .await?;
+    for number in KEPT..OBJECTS {
+        cluster.s3(0).delete(BUCKET, &format!("object-{number}")).await?;
+    }
+    cluster.settle(0).await?;
+    settle::until(settle::deadline(), async || {
+        ensure!(!sealed.exists(), "the segment was not compacted");
+        Ok(())
+    })
+    .await?;
+    for segment in layout::segment_files(&device) {
+        corrupt_all_frames(&segment, &mut seed::generator(seed, 1))?;
+    }
+    restart_with(&mut cluster.agents[0], SLOW, FAST).await?;
+    settle::until(settle::deadline(), async || {
+        let saved = saved_scrubs(&cluster.agents[0])?;
+        ensure!(saved["completed"][0]["damaged"] == KEPT, "{saved}");
+        Ok(())
+    })
+    .await?;
+    admin.wait_until_healthy(settle::deadline()).await?;
+    cluster.settle(0).await?;
+
+    // The agent still has the files open.
+    for segment in layout::segment_files(&device) {
+        std::fs::remove_file(segment)?;
+    }
+    let (_, damaged) = scrub_and_wait(&admin)?;
+    ensure!(damaged >= KEPT, "{damaged} damaged");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn periodic_scrub_is_reported_when_late_and_rests_when_ahead() -> anyhow::Result<()> {
+    const CRAWLING: &str = "scrub_rate = 100\nscrub_pause_s = 1\n";
+    const DAY_S: u64 = 86_400;
+    let mut cluster = Cluster::start(plan(1, CRAWLING)).await?;
+    store(&cluster, seed::announce("periodic_scrub_is_reported_when_late")).await?;
+    let admin = cluster.admin(0);
+    let agent = &mut cluster.agents[0];
+    let mut saved = settle::until(settle::deadline(), async || {
+        let saved = saved_scrubs(agent)?;
+        ensure!(saved["running"][0].is_object(), "{saved}");
+        Ok(saved)
+    })
+    .await?;
+    agent.stop().await?;
+    saved["running"][0]["started_s"] = json!(UNIX_EPOCH.elapsed()?.as_secs() - 15 * DAY_S);
+    std::fs::write(agent.data().join("scrubs"), saved.to_string())?;
+    agent.restart().await?;
+    settle::until(settle::deadline(), async || {
+        let status = admin.status()?;
+        let finding = status.finding(Code::ScrubOverdue.name());
+        ensure!(
+            finding.is_some_and(|it| it.cause.contains("within 14 days")),
+            "{status:?}"
+        );
+        Ok(())
+    })
+    .await?;
+
+    // The first of 13 bursts is complete, and the second is due in a few seconds.
+    agent.stop().await?;
+    let next_burst_s = UNIX_EPOCH.elapsed()?.as_secs() + 4;
+    saved["running"][0]["started_s"] = json!(next_burst_s - DAY_S);
+    saved["running"][0]["progress"]["bytes"] = json!(1_u64 << 40);
+    saved["running"][0]["progress"]["total_bytes"] = json!(13_u64 << 40);
+    std::fs::write(agent.data().join("scrubs"), saved.to_string())?;
+    agent.edit_settings(CRAWLING, "")?;
+    agent.restart().await?;
+    wait_for_first_scrub(agent).await?;
+    let saved = saved_scrubs(agent)?;
+    ensure!(
+        saved["schedule"][0]["since_s"].as_u64() >= Some(next_burst_s),
+        "{saved}"
+    );
+    Ok(())
 }

@@ -7,7 +7,7 @@ use ullage_model::fat::rows::{DeviceState, VendorRow, VendorState};
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::store::Read;
 use ullage_model::units::format_bytes;
-use ullage_protocol::scrub::ScrubAges;
+use ullage_protocol::scrub::{SCRUB_DAYS_MAX, ScrubAges};
 
 const DAY_S: u64 = 86_400;
 /// The alert `UllageScrubOld` has the same threshold.
@@ -53,11 +53,13 @@ fn check_ages(row: &VendorRow, ages: &ScrubAges, findings: &mut Vec<Finding>) {
     let argument = names::argument(row.vendor, name);
     for device in row.devices.iter().filter(|it| it.state != DeviceState::Gone) {
         let age = ages.devices.iter().find(|age| age.device == device.device);
-        let Some(age) = age.filter(|age| age.age_s > OVERDUE_S) else {
+        let Some(age) = age.filter(|age| age.is_late || age.age_s > OVERDUE_S) else {
             continue;
         };
         let days = age.age_s / DAY_S;
-        let history = if age.was_scrubbed {
+        let history = if age.is_late {
+            format!("has not completed its scrub within {SCRUB_DAYS_MAX} days")
+        } else if age.was_scrubbed {
             format!("was last scrubbed {days} days ago")
         } else {
             format!("has stored data for {days} days and was never scrubbed")
@@ -68,7 +70,7 @@ fn check_ages(row: &VendorRow, ages: &ScrubAges, findings: &mut Vec<Finding>) {
             format!("device {} of vendor {name} {history}, so bit rot may be undetected", age.device.0),
             format!(
                 "Run `ullage admin vendor scrub {argument}`. Then check that the vendor's `scrub_rate` and `scrub_pause_s` \
-                 allow a complete scrub every two weeks in the hours that it is running."
+                 allow a complete scrub every two weeks in the hours that it is running, and that the disk is not overloaded."
             ),
         ));
     }

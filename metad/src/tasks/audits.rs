@@ -13,10 +13,13 @@
 //! same copy again. Vendors that are revoked, declared lost or in maintenance are not audited. The schedule
 //! is not replicated, so a new leader picks new times.
 
+mod schedule;
+
 use super::vendor_pages::VendorPages;
 use super::{Task, TaskAction, TaskContext};
 use crate::error::Error;
 use crate::leader::audits::OpenAudit;
+use schedule::{Condition, Schedule, Timing};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use ullage_model::cluster_time::MonotonicTime;
@@ -41,8 +44,7 @@ const REQUESTED_AUDIT_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub(super) struct AuditScheduler {
     pages: VendorPages,
-    /// The time of each vendor's next audit, by the leader's clock.
-    due: BTreeMap<VendorId, MonotonicTime>,
+    schedule: Schedule,
     /// When each vendor's last requested audit started.
     last_requested: BTreeMap<VendorId, MonotonicTime>,
 }
@@ -148,16 +150,18 @@ impl AuditScheduler {
             audits.end(vendor, &open, outcome);
             return Ok(true);
         }
-        // Randomize the interval around its mean, so that the vendor cannot predict its next audit.
-        let mut next = || now + interval.mul_f64(2.0 * metad.random() as f64 / u64::MAX as f64);
-        if *self.due.entry(vendor).or_insert_with(&mut next) > now {
+        let timing = Timing {
+            now,
+            interval,
+            random: &|| metad.random(),
+        };
+        if !self.schedule.take_due(vendor, &timing, || condition(rows, row))? {
             // A scheduled audit comes first, so that a stream of accusations cannot shield a vendor from it.
             if is_online {
                 self.begin_requested_audit(context, rows, vendor)?;
             }
             return Ok(false);
         }
-        self.due.insert(vendor, next());
         let plan = query::vendor_plan(rows, vendor)?;
         let is_expected_online = !plan.declared_lost && !plan.in_maintenance(query::cluster_time(rows)?);
         let supports_audits = audits.supports_audits(vendor);
@@ -178,6 +182,19 @@ impl AuditScheduler {
         }
         Ok(!is_online || supports_audits == Some(false))
     }
+}
+
+fn condition(rows: &impl Read, row: &VendorRow) -> Result<Condition, StoreError> {
+    let is_watched = row.state != VendorState::Healthy
+        || query::standing(rows, row.vendor)?.points > 0
+        || query::probation(rows, row.vendor)?.is_some();
+    if is_watched {
+        return Ok(Condition::Watched);
+    }
+    let spaces = query::spaces(rows, row.vendor)?;
+    Ok(Condition::Trusted {
+        used_bytes: spaces.iter().map(|(_, space)| space.used).sum(),
+    })
 }
 
 /// Returns an audit of a random part of `copy`, which starts now.

@@ -38,6 +38,7 @@ fn heartbeat_with_scrub_ages() {
         device: DeviceId(3),
         age_s: 2_678_400,
         was_scrubbed: true,
+        is_late: true,
     };
     let heartbeat = Heartbeat {
         scrub_ages: ScrubAges { devices: vec![age] },

@@ -5,12 +5,13 @@
 //! election takes, and then probe less often than they retry their heartbeats.
 
 use super::Backups;
+use crate::storage::idleness::IDLE_POLL_INTERVAL;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 use ullage_protocol::vendor_backup::{BackupLeader, BackupPoll, BackupPollReply, FinishedOrder};
 
 const HOLDER_PROBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -35,11 +36,17 @@ impl Backups {
         let mut changes = self.following.subscribe();
         let mut next_probe = Instant::now() + HOLDER_PROBE_INTERVAL;
         loop {
+            let interval = next_probe.saturating_duration_since(Instant::now());
+            let extension = if self.should_probe(&sessions) {
+                Duration::ZERO
+            } else {
+                IDLE_POLL_INTERVAL
+            };
             tokio::select! {
                 biased;
                 Some(()) = running.next() => continue,
                 _ = changes.changed() => {}
-                () = sleep_until(next_probe) => {}
+                () = self.storage.devices.idleness.pause(interval, extension) => {}
             }
             next_probe = Instant::now() + self.probe_interval();
             if !self.should_probe(&sessions) {

@@ -14,15 +14,15 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use ullage_model::ids::DeviceId;
 use ullage_protocol::vendor_backup::{
     BackupListing, BackupMark, BackupName, BackupOrder, BackupOutcome, BackupRejection, BackupReport,
     BackupResult, FILES_MAX, TRANSFER_BYTES_MAX,
 };
 
-/// A device's watchdog does not notice a stuck sync of a backup file.
-const CALL_TIMEOUT: Duration = Duration::from_secs(20);
+/// A device's watchdog does not notice a stuck sync of a backup file. A disk may need 20 s to spin up.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often the store checks for changed devices and unsaved marks. The check itself does no I/O.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a vendor that stores files lists them again, and saves a mark that has advanced.
@@ -104,7 +104,11 @@ impl BackupStore {
             if is_due || self.have_holders_changed() {
                 self.save_marks().await;
             }
-            sleep(POLL_INTERVAL).await;
+            self.storage
+                .devices
+                .idleness
+                .pause(POLL_INTERVAL, HOLDER_INTERVAL)
+                .await;
         }
     }
 
@@ -135,6 +139,9 @@ impl BackupStore {
 
     pub(super) fn keep_mark(&self, mark: BackupMark) {
         self.state.lock().marks.merge(mark);
+        if self.have_holders_changed() {
+            self.storage.devices.record_activity();
+        }
     }
 
     pub(super) async fn execute(&self, order: BackupOrder) -> BackupResult {

@@ -106,8 +106,7 @@ impl DataPath {
         let prover = Prover {
             access: Arc::clone(&access),
             reader: Arc::clone(&reader),
-            clients: Arc::clone(&clients),
-            signer: Arc::clone(&storage.signer),
+            storage: Arc::clone(storage),
             wall: Arc::clone(&environment.wall),
             request_lock: tokio::sync::Mutex::default(),
         };

@@ -1,13 +1,11 @@
 //! Storage receipts on demand: the agent reads each requested copy in full and signs its digest.
 
 use super::access::Access;
-use super::clients::ClientActivity;
 use super::read::Reader;
-use crate::storage::signer::Signer;
+use crate::storage::Storage;
 use futures::StreamExt as _;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
-use tokio::time::Instant;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::codec;
 use ullage_model::ids::{CopyId, Digest};
@@ -21,8 +19,7 @@ use ullage_transport::credentials::WallClock;
 pub(crate) struct Prover {
     pub(super) access: Arc<Access>,
     pub(super) reader: Arc<Reader>,
-    pub(super) clients: Arc<ClientActivity>,
-    pub(super) signer: Arc<Signer>,
+    pub(super) storage: Arc<Storage>,
     pub(super) wall: WallClock,
     /// Held while copies are being read, so that one request is served at a time.
     pub(super) request_lock: tokio::sync::Mutex<()>,
@@ -45,12 +42,11 @@ impl Prover {
         let _guard = self.request_lock.lock().await;
         let (mut copies, mut missing) = (Vec::new(), Vec::new());
         for copy in request.copies {
-            let started = Instant::now();
+            let _turn = self.storage.turn_to_read(copy).await;
             match self.digest_of(copy).await {
                 Ok(read) => copies.push(read),
                 Err(refusal) => missing.push((copy, refusal)),
             }
-            self.clients.yield_after(started).await;
         }
         let now = (self.wall)().duration_since(UNIX_EPOCH).unwrap_or_default();
         let body = codec::encode(&StorageList {
@@ -60,7 +56,7 @@ impl Prover {
             time: WallTime(u64::try_from(now.as_millis()).unwrap_or(u64::MAX)),
             copies,
         });
-        let signature = self.signer.signature(STORAGE_CONTEXT, &body);
+        let signature = self.storage.signer.signature(STORAGE_CONTEXT, &body);
         Ok(ProveReply {
             body,
             signature,

@@ -8,7 +8,6 @@
 //! A copy that cannot be read in time, or whose device is offline, is reported as temporarily unavailable. A
 //! copy is reported missing only if all devices are online, because the index may be incomplete otherwise.
 
-use crate::data_path::clients::ClientActivity;
 use crate::data_path::read::Reader;
 use crate::metrics::Metrics;
 use crate::storage::Storage;
@@ -17,7 +16,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 use ullage_model::digest_tree::{Excerpt, ExcerptBuilder};
 use ullage_protocol::audit::{AuditOrder, AuditReadError, AuditResponse, ORDERS_MAX};
 use ullage_protocol::chunk::ChunkRejection;
@@ -82,7 +81,6 @@ pub(crate) struct Auditor {
     pub(crate) audits: Audits,
     pub(super) storage: Arc<Storage>,
     pub(super) reader: Arc<Reader>,
-    pub(super) clients: Arc<ClientActivity>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) report: Arc<Notify>,
 }
@@ -95,7 +93,6 @@ impl Auditor {
                 self.audits.work.notified().await;
                 continue;
             };
-            let started = Instant::now();
             let excerpt = timeout(AUDIT_TIMEOUT, self.read_excerpt(&order)).await;
             let result = excerpt.unwrap_or(Err(AuditReadError::NotNow));
             let outcome = if result.is_ok() { "shown" } else { "not_shown" };
@@ -105,7 +102,6 @@ impl Auditor {
                 result,
             });
             self.report.notify_one();
-            self.clients.yield_after(started).await;
         }
     }
 
@@ -118,6 +114,7 @@ impl Auditor {
             ChunkRejection::CopyDamaged(_) => AuditReadError::Damaged,
             _ => AuditReadError::NotNow,
         };
+        let _turn = self.storage.turn_to_read(order.copy).await;
         let mut bytes = self.reader.read_own(order.copy).await.map_err(to_audit_error)?;
         let mut excerpting = ExcerptBuilder::new(order.stored_bytes, order.at);
         while let Some(part) = bytes.next().await {

@@ -38,6 +38,8 @@ const INITIAL_DELAY: Duration = Duration::from_secs(30);
 const READY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval between two comparisons, unless the leader extends it.
 const COMPARE_INTERVAL: Duration = Duration::from_millis(COMPARE_INTERVAL_MS);
+/// How long an idle vendor postpones a routine comparison, because reading the index may wake a disk.
+const IDLE_DELAY: Duration = Duration::from_secs(23 * 3600);
 /// The delay after a comparison that could not be finished.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 /// The same while the leader waits for the comparison after a restore.
@@ -114,10 +116,15 @@ impl Comparer {
             self.quarantine.recount();
         }
         loop {
+            let extension = if pause >= COMPARE_INTERVAL {
+                IDLE_DELAY
+            } else {
+                Duration::ZERO
+            };
             tokio::select! {
                 biased;
                 () = self.quarantine.recount_requested.notified() => reoffer_delay = REOFFER_DELAY,
-                () = sleep(pause) => {}
+                () = self.storage.devices.idleness.pause(pause, extension) => {}
             }
             while !self.membership.is_ready() {
                 sleep(READY_POLL_INTERVAL).await;

@@ -16,6 +16,7 @@ use crate::error::AgentError;
 use crate::membership::Membership;
 use crate::storage::Storage;
 use crate::storage::damage::LOST_MAX;
+use crate::storage::idleness::IDLE_POLL_INTERVAL;
 use crate::storage::local_fat::CopyEntry;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -85,6 +86,9 @@ impl LostDevices {
         let mut state = self.state.lock();
         state.is_search_due |= state.search_request != request;
         state.search_request = request;
+        if state.is_search_due {
+            self.storage.devices.record_activity();
+        }
     }
 
     /// Durably schedules the verification of all devices, because a clone reports the copies that it lacks as lost.
@@ -102,7 +106,11 @@ impl LostDevices {
     pub(crate) async fn run(&self) {
         let mut offline_since: BTreeMap<DeviceId, Instant> = BTreeMap::new();
         loop {
-            sleep(POLL_INTERVAL).await;
+            self.storage
+                .devices
+                .idleness
+                .pause(POLL_INTERVAL, IDLE_POLL_INTERVAL)
+                .await;
             let Ok(gone) = self.storage.gone_devices().await else {
                 return;
             };

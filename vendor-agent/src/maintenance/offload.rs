@@ -4,11 +4,11 @@
 use crate::data_path::clients::ClientActivity;
 use crate::data_path::ingest::Intake;
 use crate::storage::Storage;
+use crate::storage::idleness::IDLE_POLL_INTERVAL;
 use crate::storage::local_fat::CopyEntry;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::sleep;
 use ullage_model::fat::rows::{DeviceReport, DeviceState};
 use ullage_model::ids::{CopyId, DeviceId};
 use ullage_model::limits::COPIES_PER_OFFLOAD_REQUEST;
@@ -70,12 +70,16 @@ impl Offload {
         let mut congested_polls = 0;
         let mut offloading: Vec<DeviceId> = Vec::new();
         loop {
-            sleep(if offloading.is_empty() {
+            let interval = if offloading.is_empty() {
                 POLL_INTERVAL
             } else {
                 POLL_INTERVAL_OFFLOADING
-            })
-            .await;
+            };
+            self.storage
+                .devices
+                .idleness
+                .pause(interval, IDLE_POLL_INTERVAL)
+                .await;
             let probe = |storage: &Storage| (storage.devices.reports(), storage.devices.disks());
             let Ok((devices, disks)) = self.storage.blocking(probe).await else {
                 return;

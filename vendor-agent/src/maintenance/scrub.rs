@@ -1,7 +1,8 @@
 //! The scrubber, which rereads and verifies the copies of each device.
 //!
 //! A device has at most one scrub at a time. A *periodic* scrub starts when the device's [`schedule`] says so.
-//! An *urgent* scrub replaces it and reads faster. Damage is seldom isolated, so one damaged copy starts an
+//! Unless the operator has set a rate, it reads in one burst a day, so that the disk can sleep in between.
+//! An *urgent* scrub replaces it and never rests. Damage is seldom isolated, so one damaged copy starts an
 //! urgent scrub of its device, and the other damaged copies are repaired before a second failure makes them the
 //! last ones. The operator can request an urgent scrub of all devices.
 //!
@@ -13,9 +14,9 @@
 mod schedule;
 mod state;
 mod step;
+mod verify;
 
 use super::compare::Comparer;
-use crate::data_path::read::Reader;
 use crate::error::AgentError;
 use crate::membership::Membership;
 use crate::metrics::Metrics;
@@ -24,8 +25,8 @@ use crate::storage::local_fat::CopyEntry;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use state::{KnownDamage, Pass, State, Step, StepEnd};
-use std::collections::{BTreeMap, BTreeSet};
+use state::{Cursor, KnownDamage, Pass, State, Step, StepEnd};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 use tokio::sync::Notify;
@@ -44,19 +45,33 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// A scrub covers this many leases beyond the last heartbeat's, which may be out of date. It skips later
 /// ones, because it would never end while clients write faster than it reads.
 const LEASE_MARGIN: u64 = 1024;
+/// The default limit for one device, in bytes per second. A spinning disk is no faster, and an SSD would use a
+/// whole core without it.
+const DEVICE_RATE: u64 = 256 * 1024 * 1024;
+/// The default limit is raised if a daily burst would take longer than this.
+const BURST_TIME_MAX_S: u64 = 6 * 3600;
 
 pub(super) struct ScrubTiming {
     /// Bytes per second for all periodic scrubs together; 0 disables them.
-    pub(super) periodic_rate: u64,
+    pub(super) periodic_rate: Option<u64>,
     /// Bytes per second for all urgent scrubs together; 0 disables them.
-    pub(super) urgent_rate: u64,
+    pub(super) urgent_rate: Option<u64>,
     /// The time between the end of a device's scrub and the start of its next periodic one.
     pub(super) pause: Duration,
     pub(super) wall: WallClock,
 }
 
 impl ScrubTiming {
-    fn rate_for(&self, pass: &Pass) -> u64 {
+    /// Returns the bytes per second for the next step of `pass`, or `None` until its next burst.
+    fn step_rate(&self, state: &State, pass: &Pass) -> Option<u64> {
+        match self.rate_for(pass) {
+            Some(shared) => Some((shared / state.sharing_rate_with(pass)).max(1)),
+            None if !pass.is_urgent() && !pass.progress.offline && pass.is_ahead(self.now_s()) => None,
+            None => Some(DEVICE_RATE.max(pass.burst_bytes() / BURST_TIME_MAX_S)),
+        }
+    }
+
+    fn rate_for(&self, pass: &Pass) -> Option<u64> {
         if pass.is_urgent() {
             self.urgent_rate
         } else {
@@ -72,13 +87,18 @@ impl ScrubTiming {
     }
 }
 
+/// The last write of the state.
+struct Saved {
+    at: Instant,
+    running: Vec<Pass>,
+}
+
 pub(crate) struct Scrubber {
     /// The state that heartbeats report.
     published: Mutex<State>,
     timing: ScrubTiming,
     storage: Arc<Storage>,
     membership: Arc<Membership>,
-    reader: Arc<Reader>,
     comparer: Arc<Comparer>,
     metrics: Arc<Metrics>,
     report: Arc<Notify>,
@@ -90,7 +110,6 @@ impl Scrubber {
         timing: ScrubTiming,
         storage: &Arc<Storage>,
         membership: &Arc<Membership>,
-        reader: &Arc<Reader>,
         comparer: &Arc<Comparer>,
         metrics: &Arc<Metrics>,
         report: &Arc<Notify>,
@@ -100,13 +119,15 @@ impl Scrubber {
             Some(State::after_loss())
         });
         let mut state: State = saved.unwrap_or_default();
-        state.running.retain(|pass| timing.rate_for(pass) > 0);
+        state.running.retain(|pass| timing.rate_for(pass) != Some(0));
+        for pass in &mut state.running {
+            pass.upgrade(timing.now_s());
+        }
         Self {
             published: Mutex::new(state),
             timing,
             storage: Arc::clone(storage),
             membership: Arc::clone(membership),
-            reader: Arc::clone(reader),
             comparer: Arc::clone(comparer),
             metrics: Arc::clone(metrics),
             report: Arc::clone(report),
@@ -116,11 +137,11 @@ impl Scrubber {
     /// The urgent scrubs, for the next heartbeat.
     pub(crate) fn urgent_scrubs(&self) -> ScrubReport {
         let report = match self.timing.urgent_rate {
-            0 => ScrubReport::default(),
+            Some(0) => ScrubReport::default(),
             _ => self.published.lock().report(),
         };
         ScrubReport {
-            rate: Some(self.timing.urgent_rate),
+            rate: Some(self.timing.urgent_rate.unwrap_or(DEVICE_RATE)),
             ..report
         }
     }
@@ -150,11 +171,16 @@ impl Scrubber {
         let mut steps = FuturesUnordered::new();
         // For each device with a step in `steps`, whether that step is urgent.
         let mut stepping = BTreeMap::new();
-        let mut saved = Instant::now();
+        // The successor of this step need not list the same segment again.
+        let mut previous: Option<Step> = None;
+        let mut saved = Saved {
+            at: Instant::now(),
+            running: state.running.clone(),
+        };
         let mut next_schedule_check = Instant::now();
         loop {
             let mut has_restarted = false;
-            if self.timing.urgent_rate > 0 {
+            if self.timing.urgent_rate != Some(0) {
                 has_restarted = self.accept_scrub_request(&mut state);
                 self.accept_damage(&mut state, &mut known).await;
             }
@@ -173,20 +199,26 @@ impl Scrubber {
             }
             self.publish(&state, &mut saved).await;
             for pass in &state.running {
-                if stepping.insert(pass.progress.device, pass.is_urgent()).is_none() {
-                    let rate = self.timing.rate_for(pass) / state.sharing_rate_with(pass);
-                    steps.push(self.scrub_step(*pass, rate.max(1)));
+                if let Some(rate) = self.timing.step_rate(&state, pass)
+                    && stepping.insert(pass.progress.device, pass.is_urgent()).is_none()
+                {
+                    let listed = previous
+                        .take_if(|step| pass.continues(step))
+                        .map(|step| step.listed);
+                    steps.push(self.scrub_step(*pass, rate, listed.unwrap_or_default()));
                 }
             }
+            previous = None;
             tokio::select! {
-                biased;
-                Some(step) = steps.next(), if !steps.is_empty() => {
-                    stepping.remove(&step.device);
-                    self.complete_step(&mut state, &mut known, &step);
-                }
-                // Every heartbeat response notifies this, so the schedule needs no timer.
-                () = self.storage.damage.scrubs.work.notified() => {}
-            }
+                            biased;
+                            Some(step) = steps.next(), if !steps.is_empty() => {
+                                stepping.remove(&step.device);
+                                self.complete_step(&mut state, &mut known, &step);
+            previous = Some(step);
+                            }
+                            // Every heartbeat response notifies this, so the schedule needs no timer.
+                            () = self.storage.damage.scrubs.work.notified() => {}
+                        }
         }
     }
 
@@ -194,7 +226,7 @@ impl Scrubber {
         let devices = self.storage.fat.devices();
         let now_s = self.timing.now_s();
         state.schedule.track(&devices, now_s);
-        if self.timing.periodic_rate == 0 {
+        if self.timing.periodic_rate == Some(0) {
             return;
         }
         let due = if std::mem::take(&mut state.was_lost) {
@@ -207,7 +239,7 @@ impl Scrubber {
         }
     }
 
-    async fn publish(&self, state: &State, saved: &mut Instant) {
+    async fn publish(&self, state: &State, saved: &mut Saved) {
         let (has_changed, has_new_dates) = {
             let published = self.published.lock();
             (
@@ -215,10 +247,11 @@ impl Scrubber {
                 state.schedule != published.schedule,
             )
         };
-        let is_advancing = state.running.iter().any(|pass| !pass.progress.offline);
-        if has_changed || has_new_dates || (is_advancing && saved.elapsed() >= SAVE_INTERVAL) {
+        let has_advanced = state.running != saved.running;
+        if has_changed || has_new_dates || (has_advanced && saved.at.elapsed() >= SAVE_INTERVAL) {
             self.save_scrubs(state.clone()).await;
-            *saved = Instant::now();
+            saved.at = Instant::now();
+            saved.running.clone_from(&state.running);
         }
         self.published.lock().clone_from(state);
         if has_changed {
@@ -244,7 +277,12 @@ impl Scrubber {
     fn new_pass(&self, device: DeviceId) -> Pass {
         let next_lease = self.storage.damage.scrubs.next_lease();
         let end = LeaseId(next_lease.0.saturating_add(LEASE_MARGIN));
-        Pass::new(device, self.storage.fat.live_bytes(device), end)
+        Pass::new(
+            device,
+            self.storage.fat.live_bytes(device),
+            end,
+            self.timing.now_s(),
+        )
     }
 
     /// Returns whether the operator's request has restarted all scrubs.
@@ -269,12 +307,12 @@ impl Scrubber {
             if !known.is_new(copy, Instant::now()) {
                 continue;
             }
-            let devices = match device {
-                Some(device) => BTreeSet::from([device]),
-                None => self.devices_of(copy).await,
-            };
-            for device in devices {
-                state.damage_found(device, copy, |device| self.new_pass(device));
+            let mut places = self.places_of(copy).await;
+            if let Some(device) = device {
+                places = BTreeMap::from([(device, places.remove(&device).unwrap_or_default())]);
+            }
+            for (device, at) in places {
+                state.damage_found(device, copy, at, |device| self.new_pass(device));
             }
         }
         for device in self.storage.fat.take_damaged_devices() {
@@ -282,16 +320,19 @@ impl Scrubber {
         }
     }
 
-    /// The devices that store `copy`: none if it was moved or deleted, and all if the index cannot be read.
-    async fn devices_of(&self, copy: CopyId) -> BTreeSet<DeviceId> {
+    /// Where `copy` is stored: nowhere if it was moved or deleted, and on all devices if the index cannot be read.
+    async fn places_of(&self, copy: CopyId) -> BTreeMap<DeviceId, Cursor> {
         match self.stored_copy(copy).await {
             Ok(entry) => {
                 let pieces = entry.into_iter().flat_map(|entry| entry.pieces);
-                pieces.map(|(_, piece)| piece.device).collect()
+                pieces
+                    .map(|(_, piece)| (piece.device, piece.location().into()))
+                    .collect()
             }
             Err(error) => {
                 tracing::warn!(%copy, %error, "cannot find the device of a damaged copy; scrubbing all devices");
-                self.storage.fat.devices()
+                let devices = self.storage.fat.devices().into_iter();
+                devices.map(|device| (device, Cursor::default())).collect()
             }
         }
     }

@@ -6,12 +6,12 @@
 
 use crate::storage::Storage;
 use crate::storage::device::witness_record::WitnessRecord;
+use crate::storage::idleness::IDLE_POLL_INTERVAL;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
-use tokio::time::timeout;
 use ullage_model::ids::{ClusterId, Epoch};
 use ullage_protocol::witness::{SignedPosition, WitnessReport};
 
@@ -77,7 +77,11 @@ impl Witness {
         let mut last_arrivals = Vec::new();
         let mut had_arrivals = false;
         loop {
-            let is_urgent = timeout(SAVE_INTERVAL, self.save_now.notified()).await.is_ok();
+            let is_urgent = tokio::select! {
+                biased;
+                () = self.save_now.notified() => true,
+                () = self.storage.devices.idleness.pause(SAVE_INTERVAL, IDLE_POLL_INTERVAL) => false,
+            };
             let leases = fat.unevaluated().into_iter();
             let arrivals: Vec<_> = leases.map(|lease| (lease, fat.arrivals(lease))).collect();
             let has_arrivals = arrivals != last_arrivals;

@@ -205,7 +205,7 @@ impl Storage {
     pub(crate) async fn turn_to_read(self: &Arc<Self>, copy: CopyId) -> Option<Turn> {
         let device = self.lookup(copy).await.ok()??.pieces.first()?.1.device;
         let monitor = Arc::clone(&self.devices.get(device).ok()?.monitor);
-        Some(monitor.time_share.turn(Priority::Routine).await)
+        monitor.turn(Priority::Routine).await
     }
 
     /// Queues a control record, which is any record other than a piece. Pass the result to [`wait_control`].

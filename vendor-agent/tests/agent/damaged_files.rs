@@ -68,7 +68,7 @@ impl Vendor {
 
     async fn start(&self) -> RunningAgent {
         let mut settings = config(self.dir.path(), 1);
-        settings.urgent_scrub_rate = 1 << 27;
+        settings.urgent_scrub_rate = Some(1 << 27);
         let peers = Arc::default();
         let environment = environment(Arc::clone(&self.metad), Arc::clone(&peers));
         start_with(settings, environment, Arc::clone(&self.metad), &peers).await

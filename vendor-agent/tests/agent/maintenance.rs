@@ -295,7 +295,7 @@ async fn corrupted_bytes_are_reported_and_never_served() {
     environment.wall = Arc::new(move || *time.borrow());
     let registry = environment.registry.clone();
     let mut config = support::config(dir.path(), 1);
-    config.scrub_rate = u64::MAX;
+    config.scrub_rate = Some(u64::MAX);
     config.scrub_pause_s = 0;
     let running = support::start_with(config, environment, Arc::clone(&metad), &peers).await;
     for counter in 0..10 {

@@ -25,6 +25,10 @@ use ullage_vendor_agent::{AgentError, Config as AgentConfig, DeviceConfig, Devic
 
 /// How often the agent's state is read. This needs no I/O.
 const AGENT_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The same while the agent is idle.
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The disk of an idle agent is inspected only after this many polls, because the agent checks it too.
+const IDLE_POLLS: u32 = 15;
 
 pub(in crate::node) struct Supervisor {
     pub(in crate::node) settings: DeviceConfig,
@@ -169,6 +173,11 @@ impl Supervisor {
         let mut was_read_only = disk.is_read_only;
         loop {
             sleep(TICK).await;
+            for _ in 0..IDLE_POLLS {
+                if vendor.is_some_and(Vendor::is_idle) {
+                    sleep(IDLE_POLL_INTERVAL).await;
+                }
+            }
             // A working disk is not read, so that it can spin down.
             let read = match vendor
                 .and_then(Vendor::agent)
@@ -215,7 +224,12 @@ impl Supervisor {
         let mut recorded = None;
         let mut counted = 0;
         loop {
-            sleep(AGENT_POLL_INTERVAL).await;
+            let interval = if vendor.is_idle() {
+                IDLE_POLL_INTERVAL
+            } else {
+                AGENT_POLL_INTERVAL
+            };
+            sleep(interval).await;
             let Some(agent) = vendor.agent().filter(|_| !self.stop.is_cancelled()) else {
                 continue;
             };

@@ -11,17 +11,23 @@ use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use ullage_transport::credentials::WallClock;
 
 /// How often the meter is read.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How much longer an idle vendor without a monthly limit waits.
+const IDLE_DELAY: Duration = Duration::from_secs(5);
 /// The shortest time between two writes of the file, with a monthly limit and without one.
 const SAVE_INTERVAL_WITH_LIMIT: Duration = Duration::from_secs(2);
 const SAVE_INTERVAL: Duration = Duration::from_secs(60);
-/// Less new traffic than this is not worth a write, so an idle agent leaves its disk alone.
+/// Less new traffic than this is not worth a write.
 const SAVE_BYTES_MIN: u64 = 1 << 20;
+/// Heartbeats and probes cause less traffic than this, in bytes per second. It is saved only when it adds up to
+/// [`UNSAVED_BYTES_MAX`], so that an idle disk can sleep.
+const IDLE_RATE: u64 = 8 * 1024;
+const UNSAVED_BYTES_MAX: u64 = 64 << 20;
 /// A clock that shows an earlier year has not been set since the machine started.
 const YEAR_MIN: u64 = 2025;
 
@@ -93,15 +99,16 @@ pub(crate) async fn record_usage(
     wall: WallClock,
     stop: CancellationToken,
 ) {
-    let interval = match traffic.limits.monthly_limit {
-        None => SAVE_INTERVAL,
-        Some(_) => SAVE_INTERVAL_WITH_LIMIT,
+    let (interval, extension) = match traffic.limits.monthly_limit {
+        None => (SAVE_INTERVAL, IDLE_DELAY),
+        Some(_) => (SAVE_INTERVAL_WITH_LIMIT, Duration::ZERO),
     };
     let (mut saved, mut saved_at) = (*traffic.usage.lock(), Instant::now());
     loop {
         let is_last = stop.is_cancelled();
         let usage = traffic.record(wall(), meter.take());
-        if is_last || (saved_at.elapsed() >= interval && usage.difference(&saved) >= SAVE_BYTES_MIN) {
+        let threshold = (IDLE_RATE * saved_at.elapsed().as_secs()).clamp(SAVE_BYTES_MIN, UNSAVED_BYTES_MAX);
+        if is_last || (saved_at.elapsed() >= interval && usage.difference(&saved) >= threshold) {
             saved_at = Instant::now();
             match storage.save(move |data_dir| data_dir.save_traffic(&usage)).await {
                 Ok(()) => saved = usage,
@@ -117,7 +124,7 @@ pub(crate) async fn record_usage(
         tokio::select! {
             biased;
             () = stop.cancelled() => {}
-            () = sleep(POLL_INTERVAL) => {}
+            () = storage.devices.idleness.pause(POLL_INTERVAL, extension) => {}
         }
     }
 }

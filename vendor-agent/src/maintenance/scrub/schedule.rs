@@ -47,6 +47,7 @@ impl Schedule {
             device: entry.device,
             age_s: now_s.saturating_sub(entry.since_s),
             was_scrubbed: entry.was_scrubbed,
+            is_late: false,
         })
     }
 

@@ -1,31 +1,64 @@
 //! The running scrubs and their progress. This module does no I/O.
 //!
-//! A scrub reads the copies of its device in the order of the local FAT. New damage ahead of an urgent scrub
+//! A scrub reads the copies of its device in the order of their records. New damage ahead of an urgent scrub
 //! needs no action, because the scrub will reach it. New damage behind it shows that the device is
 //! deteriorating, so one more scrub follows. Damage that is already known starts nothing: a copy that cannot
 //! be repaired would otherwise trigger a scrub each time a client reads it.
 
 use super::schedule::Schedule;
+use super::verify::LiveRecord;
+use crate::storage::device::Location;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 use tokio::time::Instant;
 use ullage_model::ids::{CopyId, DeviceId, LeaseId};
 use ullage_model::limits::DEVICES_PER_VENDOR;
-use ullage_protocol::scrub::{DeviceScrub, ScrubAges, ScrubReport};
+use ullage_protocol::scrub::{DeviceScrub, SCRUB_DAYS_MAX, ScrubAge, ScrubAges, ScrubReport};
 
 /// The maximum number of damaged copies that are remembered.
 const KNOWN_MAX: usize = 65_536;
 /// When the limit is reached, the set is cleared, but at most once in this interval, because each clearing
 /// may start a scrub.
 const OVERFLOW_PAUSE: Duration = Duration::from_secs(3600);
+const DAY_S: u64 = 86_400;
+/// The number of daily bursts in a periodic scrub. With the default pause, a device is scrubbed every two weeks.
+const BURSTS: u64 = SCRUB_DAYS_MAX - 1;
+/// A smaller burst is not worth waking a disk for. This takes a spinning disk about 8 minutes.
+const BURST_BYTES_MIN: u64 = 64 << 30;
+
+/// The position of a record on its device.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Cursor {
+    pub(super) segment: u64,
+    offset: u32,
+}
+
+impl Cursor {
+    pub(super) fn after_segment(segment: u64) -> Self {
+        Self {
+            segment: segment.saturating_add(1),
+            offset: 0,
+        }
+    }
+}
+
+impl From<Location> for Cursor {
+    fn from(Location { segment, offset, .. }: Location) -> Self {
+        Self { segment, offset }
+    }
+}
 
 /// The scrub of one device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Pass {
     pub(super) progress: DeviceScrub,
-    /// Copies up to this one are verified, and the leader knows which of them are damaged.
-    pub(super) after: Option<CopyId>,
+    /// The records before this are verified, and the leader knows which of them are damaged.
+    #[serde(default)]
+    next: Cursor,
+    /// By the wall clock. Earlier releases write neither this nor `next`.
+    #[serde(default)]
+    started_s: u64,
     /// Copies under this and later leases were written after the start, and are skipped.
     pub(super) end: LeaseId,
     /// Another scrub follows this one.
@@ -33,7 +66,7 @@ pub(super) struct Pass {
 }
 
 impl Pass {
-    pub(super) fn new(device: DeviceId, total_bytes: u64, end: LeaseId) -> Self {
+    pub(super) fn new(device: DeviceId, total_bytes: u64, end: LeaseId, started_s: u64) -> Self {
         Self {
             progress: DeviceScrub {
                 device,
@@ -45,10 +78,39 @@ impl Pass {
                 bytes: 0,
                 total_bytes,
             },
-            after: None,
+            next: Cursor::default(),
+            started_s,
             end,
             repeat: false,
         }
+    }
+
+    /// Restarts a scrub that an earlier release has saved, because that release read in another order.
+    pub(super) fn upgrade(&mut self, now_s: u64) {
+        if self.started_s == 0 {
+            self.started_s = now_s;
+            self.progress.copies = 0;
+            self.progress.bytes = 0;
+        }
+    }
+
+    /// The amount that must be read each day to finish in time.
+    pub(super) fn burst_bytes(&self) -> u64 {
+        self.progress.total_bytes.div_ceil(BURSTS).max(BURST_BYTES_MIN)
+    }
+
+    /// Whether the bursts up to today's are complete. The last one has no limit, because the data may have grown.
+    pub(super) fn is_ahead(&self, now_s: u64) -> bool {
+        // A start in the future comes from a wrong clock, and must not suspend the scrub.
+        let bursts = now_s
+            .checked_sub(self.started_s)
+            .map_or(BURSTS, |age_s| age_s / DAY_S + 1);
+        bursts < BURSTS && self.progress.bytes >= self.burst_bytes().saturating_mul(bursts)
+    }
+
+    /// Whether this scrub has advanced exactly to the end of `step`.
+    pub(super) fn continues(&self, step: &Step) -> bool {
+        self.progress.device == step.device && self.next == step.next
     }
 
     pub(super) fn is_urgent(&self) -> bool {
@@ -73,7 +135,9 @@ pub(super) enum StepEnd {
 #[derive(Debug)]
 pub(super) struct Step {
     pub(super) device: DeviceId,
-    pub(super) after: Option<CopyId>,
+    pub(super) next: Cursor,
+    /// The records from `next` to the end of its segment, if they have been listed.
+    pub(super) listed: VecDeque<LiveRecord>,
     pub(super) copies: u64,
     pub(super) bytes: u64,
     pub(super) damaged: Vec<CopyId>,
@@ -84,7 +148,8 @@ impl Step {
     pub(super) fn new(pass: &Pass) -> Self {
         Self {
             device: pass.progress.device,
-            after: pass.after,
+            next: pass.next,
+            listed: VecDeque::new(),
             copies: 0,
             bytes: 0,
             damaged: Vec::new(),
@@ -119,12 +184,17 @@ impl State {
 
     /// Omits the devices whose scrub waits for their return, because they are reported as failed.
     pub(super) fn ages(&self, now_s: u64) -> ScrubAges {
-        let is_offline = |device| {
-            self.running
+        let online = self.schedule.ages(now_s).filter_map(|age| {
+            let Some(pass) = self
+                .running
                 .iter()
-                .any(|pass| pass.progress.device == device && pass.progress.offline)
-        };
-        let online = self.schedule.ages(now_s).filter(|age| !is_offline(age.device));
+                .find(|pass| pass.progress.device == age.device)
+            else {
+                return Some(age);
+            };
+            let is_late = now_s.saturating_sub(pass.started_s) > SCRUB_DAYS_MAX * DAY_S;
+            (!pass.progress.offline).then_some(ScrubAge { is_late, ..age })
+        });
         ScrubAges {
             devices: online.take(DEVICES_PER_VENDOR).collect(),
         }
@@ -194,13 +264,12 @@ impl State {
         &mut self,
         device: DeviceId,
         copy: CopyId,
+        at: Cursor,
         new_pass: impl Fn(DeviceId) -> Pass,
     ) {
         if let Some(pass) = self.urgent_pass(device) {
             pass.progress.damage_found = true;
-            pass.repeat |= pass
-                .after
-                .is_some_and(|after| copy.to_bytes() <= after.to_bytes());
+            pass.repeat |= at < pass.next;
         } else {
             tracing::warn!(%device, %copy, "found a damaged copy; starting an urgent scrub of its device");
             self.start_after_damage(new_pass(device));
@@ -235,7 +304,7 @@ impl State {
             return;
         };
         let pass = &mut self.running[index];
-        pass.after = step.after;
+        pass.next = step.next;
         let is_urgent = pass.is_urgent();
         let scrub = &mut pass.progress;
         scrub.copies += step.copies;
@@ -309,12 +378,16 @@ mod tests {
     }
 
     fn new_pass(device: DeviceId) -> Pass {
-        Pass::new(device, 100, LeaseId(u64::MAX))
+        Pass::new(device, 100, LeaseId(u64::MAX), DAY_S)
+    }
+
+    fn damage_found(state: &mut State, segment: u64) {
+        state.damage_found(DEVICE, copy(segment), Cursor { segment, offset: 0 }, new_pass);
     }
 
     fn advance(state: &mut State, after: u64, damaged: &[CopyId], end: StepEnd) {
         let step = Step {
-            after: Some(copy(after)),
+            next: Cursor::after_segment(after),
             damaged: damaged.to_vec(),
             end,
             ..Step::new(&state.running[0])
@@ -326,9 +399,9 @@ mod tests {
     fn only_new_damage_behind_the_position_repeats_a_scrub() {
         for (damaged, scrubs_left) in [(6, 0), (5, 1)] {
             let mut state = State::default();
-            state.damage_found(DEVICE, copy(1), new_pass);
+            damage_found(&mut state, 1);
             advance(&mut state, 5, &[copy(1), copy(2)], StepEnd::More);
-            state.damage_found(DEVICE, copy(damaged), new_pass);
+            damage_found(&mut state, damaged);
             advance(&mut state, 9, &[], StepEnd::Finished);
             assert_eq!(state.running.len(), scrubs_left, "copy {damaged}");
         }
@@ -337,10 +410,10 @@ mod tests {
     #[test]
     fn request_restarts_scrub_and_does_not_wait_for_offline_device() {
         let mut state = State::default();
-        state.damage_found(DEVICE, copy(1), new_pass);
+        damage_found(&mut state, 1);
         advance(&mut state, 5, &[], StepEnd::More);
         state.start_requested(1, BTreeSet::from([DEVICE]), new_pass);
-        assert_eq!(state.running[0].after, None);
+        assert_eq!(state.running[0].next.segment, 0);
         advance(&mut state, 2, &[], StepEnd::Offline);
         let report = state.report();
         assert!(report.completed[0].offline);
@@ -355,17 +428,32 @@ mod tests {
         state.start_periodic(DEVICE, new_pass);
         advance(&mut state, 5, &[], StepEnd::Offline);
         state.start_periodic(DEVICE, new_pass);
-        assert_eq!((state.running.len(), state.running[0].after), (1, Some(copy(5))));
+        assert_eq!((state.running.len(), state.running[0].next.segment), (1, 6));
         assert!(state.report().running.is_empty());
-        state.damage_found(DEVICE, copy(7), new_pass);
-        assert_eq!((state.running.len(), state.running[0].after), (1, None));
+        damage_found(&mut state, 7);
+        assert_eq!((state.running.len(), state.running[0].next.segment), (1, 0));
         assert!(state.report().running[0].damage_found);
     }
 
     #[test]
-    fn reads_the_file_of_a_release_without_a_schedule() {
-        let state: State = serde_json::from_str(r#"{"request":3,"running":[],"completed":[]}"#).unwrap();
-        assert_eq!(state.request, 3);
+    fn large_device_is_read_in_daily_bursts_and_catches_up_after_an_outage() {
+        let mut pass = Pass::new(DEVICE, 13 << 40, LeaseId(1), DAY_S);
+        assert!(!pass.is_ahead(DAY_S));
+        pass.progress.bytes = 1 << 40;
+        assert!(pass.is_ahead(2 * DAY_S - 1) && !pass.is_ahead(2 * DAY_S) && !pass.is_ahead(0));
+        pass.progress.bytes = 4 << 40;
+        assert!(!pass.is_ahead(5 * DAY_S));
+        pass.progress.bytes = 20 << 40;
+        assert!(pass.is_ahead(12 * DAY_S) && !pass.is_ahead(13 * DAY_S));
+    }
+
+    #[test]
+    fn restarts_the_scrub_of_an_earlier_release() {
+        let saved = r#"{"request":3,"completed":[],"running":[{"after":null,"end":9,"repeat":false,"progress":
+            {"device":0,"requested":true,"damage_found":false,"offline":false,"copies":5,"damaged":0,"bytes":7,"total_bytes":9}}]}"#;
+        let mut state: State = serde_json::from_str(saved).unwrap();
+        state.running[0].upgrade(DAY_S);
+        assert_eq!((state.request, state.running[0].progress.bytes), (3, 0));
     }
 
     #[test]

@@ -1,47 +1,49 @@
-//! One step of a scrub: verifies the next copies of a device, and reports the damaged ones.
+//! One step of a scrub: verifies the next records of a device in disk order, and reports the damaged copies.
+//!
+//! The index determines what is read, so copies in a truncated or missing segment are found too. Compaction
+//! moves a copy only to the end of its device, and a scrub continues to that end, so it cannot miss the copy.
 
-use super::state::{Pass, Step, StepEnd};
+use super::state::{Cursor, Pass, Step, StepEnd};
+use super::verify::{LiveRecord, Verdict, verify};
 use super::{POLL_INTERVAL, Scrubber};
-use crate::error::AgentError;
+use crate::error::{AgentError, DeviceError};
 use crate::metrics::DeviceErrorKind;
 use crate::storage::damage::LOST_MAX;
+use crate::storage::device::Device;
+use crate::storage::device::time_share::{Priority, TURN_BYTES};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 use ullage_model::fat::rows::DeviceState;
 use ullage_model::ids::{CopyId, DeviceId};
 use ullage_transport::rate_limiter::RateLimiter;
 
-/// The number of copies that one step lists.
-const PAGE: usize = 256;
-/// A step starts no further copy after this time, so that progress is reported.
+/// A step starts no further read after this time, so that progress is reported.
 const STEP_TIME: Duration = Duration::from_secs(1);
 /// The pause before an offline device or a failing index is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// The pause before each step of a periodic scrub. The rate does not limit pages without copies on the device.
-const PERIODIC_STEP_PAUSE: Duration = Duration::from_millis(10);
-/// How often a copy is read if compaction keeps moving it.
-const READ_ATTEMPTS: usize = 3;
 
-/// The result of reading the pieces of one copy on one device.
-enum VerifyOutcome {
-    Intact,
-    /// It was deleted, or compaction keeps moving it.
-    Skipped,
-    Offline,
-    /// The device is online, but the agent is short of file descriptors or memory.
-    Postponed,
-    Damaged {
-        lost: bool,
-    },
-}
+/// One lock for each file system. Devices that share one, as all those of a standalone store do, would otherwise
+/// make its disk seek between their reads.
+static FILE_SYSTEMS: Mutex<BTreeMap<u64, Arc<tokio::sync::Mutex<()>>>> = Mutex::new(BTreeMap::new());
 
 impl Scrubber {
-    /// Verifies the next copies of `pass` at `rate` bytes per second.
-    pub(super) async fn scrub_step(&self, pass: Pass, rate: u64) -> Step {
-        let mut step = Step::new(&pass);
-        if let Err(error) = self.verify_page(&pass, rate, &mut step).await {
-            tracing::warn!(device = %step.device, %error, "cannot continue the scrub; retrying");
-            sleep(RETRY_INTERVAL).await;
+    /// Verifies the next records of `pass` at `rate` bytes per second. `listed` is empty, or what the previous step
+    /// has left.
+    pub(super) async fn scrub_step(&self, pass: Pass, rate: u64, listed: VecDeque<LiveRecord>) -> Step {
+        let mut step = Step {
+            listed,
+            ..Step::new(&pass)
+        };
+        if let Err(error) = self.verify_next(&pass, rate, &mut step).await {
+            if error.is_device_error() && matches!(self.is_offline(step.device).await, Ok(true)) {
+                step.end = StepEnd::Offline;
+            } else {
+                tracing::warn!(device = %step.device, %error, "cannot continue the scrub; retrying");
+                sleep(RETRY_INTERVAL).await;
+            }
         }
         self.wait_until_reported(&step.damaged).await;
         if step.end == StepEnd::Offline {
@@ -54,53 +56,115 @@ impl Scrubber {
         step
     }
 
-    async fn verify_page(&self, pass: &Pass, rate: u64, step: &mut Step) -> Result<(), AgentError> {
-        let (started, device) = (Instant::now(), step.device);
-        if !pass.is_urgent() {
-            sleep(PERIODIC_STEP_PAUSE).await;
+    async fn verify_next(&self, pass: &Pass, rate: u64, step: &mut Step) -> Result<(), AgentError> {
+        let started = Instant::now();
+        // It is never refilled, so its delay counts from the start of the step.
+        let mut limiter = RateLimiter::full(rate, Duration::ZERO);
+        while step.end == StepEnd::More && started.elapsed() < STEP_TIME {
+            let Some(&(first, _)) = step.listed.front() else {
+                self.list_next_segment(pass, step).await?;
+                continue;
+            };
+            let limit = u64::from(first.offset) + TURN_BYTES.min(rate);
+            let records = step.listed.iter().copied();
+            let run: Vec<_> = records
+                .take_while(|(at, _)| u64::from(at.offset) < limit)
+                .collect();
+            limiter.charge(run.iter().map(|(at, _)| u64::from(at.bytes)).sum());
+            if step.bytes > 0 && limiter.delay() > STEP_TIME {
+                break;
+            }
+            sleep_until(started + limiter.delay()).await;
+            for verdict in self
+                .in_turn(pass, move |device| Ok(verify(device, &run)?))
+                .await?
+            {
+                self.complete_record(step, verdict).await?;
+            }
         }
-        let mut page = self.storage.list(pass.after, PAGE).await?;
-        page.retain(|entry| entry.copy.lease < pass.end);
-        if page.is_empty() {
+        Ok(())
+    }
+
+    async fn list_next_segment(&self, pass: &Pass, step: &mut Step) -> Result<(), AgentError> {
+        let fat = Arc::clone(&self.storage.fat);
+        let Some(segment) = fat.next_live_segment(step.device, step.next.segment) else {
             if pass.progress.damage_found {
                 self.report_missing_copies().await?;
             }
             step.end = StepEnd::Finished;
-        }
-        // It is never refilled, so its delay counts from the start of the step.
-        let mut limiter = RateLimiter::full(rate, Duration::ZERO);
-        for entry in page {
-            let pieces = entry.pieces.iter().filter(|(_, piece)| piece.device == device);
-            let bytes: u64 = pieces.map(|(_, piece)| u64::from(piece.bytes)).sum();
-            if bytes > 0 && entry.tombstones.is_empty() {
-                limiter.charge(bytes);
-                let due = limiter.delay();
-                if step.copies > 0 && due.max(started.elapsed()) > STEP_TIME {
-                    break;
-                }
-                sleep_until(started + due).await;
-                match self.verify_on_device(device, entry.copy).await? {
-                    VerifyOutcome::Intact => step.copies += 1,
-                    VerifyOutcome::Skipped => {}
-                    VerifyOutcome::Postponed => {
-                        sleep(RETRY_INTERVAL).await;
-                        break;
-                    }
-                    VerifyOutcome::Offline => {
-                        step.end = StepEnd::Offline;
-                        break;
-                    }
-                    VerifyOutcome::Damaged { lost } => {
-                        self.report_scrubbed_damage(device, entry.copy, lost).await;
-                        step.copies += 1;
-                        step.damaged.push(entry.copy);
-                    }
-                }
-                step.bytes += bytes;
-            }
-            step.after = Some(entry.copy);
-        }
+            return Ok(());
+        };
+        let mut records = self
+            .in_turn(pass, move |device| fat.live_records(device, segment))
+            .await?;
+        records.retain(|(at, piece)| Cursor::from(*at) >= step.next && piece.copy.lease < pass.end);
+        step.next = records
+            .first()
+            .map_or(Cursor::after_segment(segment), |(at, _)| Cursor::from(*at));
+        step.listed = records.into();
         Ok(())
+    }
+
+    /// Runs `work` within the device's share of time for background work.
+    async fn in_turn<T: Send + 'static>(
+        &self,
+        pass: &Pass,
+        work: impl FnOnce(&dyn Device) -> Result<T, AgentError> + Send + 'static,
+    ) -> Result<T, AgentError> {
+        let monitor = Arc::clone(&self.storage.devices.get(pass.progress.device)?.monitor);
+        let lock = match monitor.file_system() {
+            Some(id) => Arc::clone(FILE_SYSTEMS.lock().entry(id.device).or_default()),
+            None => Arc::default(),
+        };
+        let _file_system = lock.lock().await;
+        let priority = if pass.is_urgent() {
+            Priority::Repair
+        } else {
+            Priority::Routine
+        };
+        let _turn = monitor.turn(priority).await;
+        monitor.call(work).await
+    }
+
+    /// Acts on the verdict for the first listed record, and moves past it.
+    async fn complete_record(&self, step: &mut Step, verdict: Verdict) -> Result<(), AgentError> {
+        let Some(&(location, piece)) = step.listed.front() else {
+            return Ok(());
+        };
+        let device = step.device;
+        let is_reported = step.damaged.last() == Some(&piece.copy);
+        if verdict == Verdict::Intact {
+            self.metrics.scrubbed_pieces.inc();
+        } else if !is_reported && self.is_still_live(device, (location, piece)).await? {
+            let lost = verdict == Verdict::Unreadable;
+            // Reads also fail on a mount that has just disappeared, and its copies may be intact when it
+            // returns.
+            if lost && self.is_offline(device).await? {
+                let reason = "it went offline during the scrub".to_owned();
+                return Err(DeviceError::Gone { device, reason }.into());
+            }
+            self.report_scrubbed_damage(device, piece.copy, lost).await;
+            step.damaged.push(piece.copy);
+        }
+        step.listed.pop_front();
+        let following = step.listed.front();
+        step.copies += u64::from(following.is_none_or(|(_, other)| other.copy != piece.copy));
+        step.bytes += u64::from(location.bytes);
+        step.next = following.map_or(Cursor::after_segment(location.segment), |(at, _)| {
+            Cursor::from(*at)
+        });
+        Ok(())
+    }
+
+    /// Returns false if the record was deleted or moved after it was listed.
+    async fn is_still_live(
+        &self,
+        device: DeviceId,
+        (location, piece): LiveRecord,
+    ) -> Result<bool, AgentError> {
+        let entry = self.stored_copy(piece.copy).await?;
+        let mut pieces = entry.into_iter().flat_map(|entry| entry.pieces);
+        Ok(pieces.any(|(_, row)| row.device == device && row.location() == location))
     }
 
     /// A record whose header is damaged drops out of the index when the device is replayed after a crash. The
@@ -140,41 +204,6 @@ impl Scrubber {
         while !self.storage.damage.try_queue_damaged(copy, lost, LOST_MAX) {
             sleep(POLL_INTERVAL).await;
         }
-    }
-
-    async fn verify_on_device(&self, device: DeviceId, copy: CopyId) -> Result<VerifyOutcome, AgentError> {
-        for _ in 0..READ_ATTEMPTS {
-            let Some(entry) = self.stored_copy(copy).await? else {
-                break;
-            };
-            let mut part = entry.clone();
-            part.pieces.retain(|(_, piece)| piece.device == device);
-            let headers = part
-                .pieces
-                .iter()
-                .map(|(first, piece)| piece.header(copy, *first));
-            let payload_bytes: u64 = headers.map(|header| header.payload_bytes()).sum();
-            let lost = match self.reader.verify_copy(&part).await {
-                Ok(read) if read < payload_bytes => {
-                    return Ok(match self.is_offline(device).await? {
-                        true => VerifyOutcome::Offline,
-                        false => VerifyOutcome::Postponed,
-                    });
-                }
-                Ok(_) => return Ok(VerifyOutcome::Intact),
-                Err((_, lost)) => lost,
-            };
-            if self.stored_copy(copy).await? != Some(entry) {
-                continue;
-            }
-            // Reads also fail on a mount that has just disappeared, and its copies may be intact when it
-            // returns.
-            if lost && self.is_offline(device).await? {
-                return Ok(VerifyOutcome::Offline);
-            }
-            return Ok(VerifyOutcome::Damaged { lost });
-        }
-        Ok(VerifyOutcome::Skipped)
     }
 
     async fn is_offline(&self, device: DeviceId) -> Result<bool, AgentError> {

@@ -23,13 +23,15 @@ const FOLIO_BYTES: u64 = 2 * 1024 * 1024;
 pub(super) fn read(path: &Path, file: &File, offset: u64, into: &mut [IoSliceMut<'_>]) -> io::Result<()> {
     let bytes: usize = into.iter().map(|slice| slice.len()).sum();
     let flags = i32::try_from(OFlags::DIRECT.bits()).unwrap_or_default();
-    // A failure to open, such as EMFILE, is no evidence of damage, so the file that is already open is used
-    // instead.
-    if let Ok(direct) = File::options().read(true).custom_flags(flags).open(path) {
-        match read_aligned(&direct, offset, bytes, into) {
+    match File::options().read(true).custom_flags(flags).open(path) {
+        Ok(direct) => match read_aligned(&direct, offset, bytes, into) {
             Err(error) if is_unsupported(&error) => {}
             result => return result,
-        }
+        },
+        // The data of a deleted file is lost as soon as the file is closed.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(error),
+        // Another failure, such as EMFILE, is no evidence of damage, so the file that is already open is used.
+        Err(_) => {}
     }
     let start = offset - offset % FOLIO_BYTES;
     let length = (offset + bytes as u64).next_multiple_of(FOLIO_BYTES) - start;

@@ -1,0 +1,129 @@
+//! The data disks of an idle node can sleep, and requests wait for them to spin up.
+
+use anyhow::ensure;
+use rustix::fs::{Advice, fadvise, major, minor, syncfs};
+use std::fs::File;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use ullage_integration::content::Content;
+use ullage_integration::disks::{BUCKET, Disk, DiskStore, Medium};
+use ullage_integration::http1::Body;
+use ullage_integration::{clients, layout, seed, settle};
+
+const DISKS: usize = 3;
+const SPIN_UP: Duration = Duration::from_secs(20);
+
+/// Returns the sectors that were read from and written to each disk, after writing back all dirty pages.
+fn sectors(store: &DiskStore) -> anyhow::Result<Vec<[u64; 2]>> {
+    let of_disk = |disk| {
+        let mount = File::open(store.path(0, disk))?;
+        syncfs(&mount)?;
+        let device = mount.metadata()?.dev();
+        let stat =
+            std::fs::read_to_string(format!("/sys/dev/block/{}:{}/stat", major(device), minor(device)))?;
+        let fields: Vec<&str> = stat.split_whitespace().collect();
+        Ok([fields[2].parse()?, fields[6].parse()?])
+    };
+    (0..DISKS).map(of_disk).collect()
+}
+
+fn drop_cached(path: &Path) -> anyhow::Result<()> {
+    Ok(fadvise(File::open(path)?, 0, None, Advice::DontNeed)?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idle_disks_see_no_io_and_their_death_is_reported() -> anyhow::Result<()> {
+    let seed = seed::announce("idle_disks_see_no_io");
+    // The short time exceeds the intervals of all probes and listings, and the long one that of the leader's checkpoints.
+    let quiet = Duration::from_secs(seed::ci_or_all(15, 330));
+    let Some(mut store) = DiskStore::plan(1, &[Medium::MOUNT; DISKS])? else {
+        return Ok(());
+    };
+    // The first audit of a vendor is never deferred.
+    store.set_flag(0, "--vendors-audits-per-day", 0);
+    store.start().await?;
+    store.admin(0).wait_until_healthy(settle::deadline()).await?;
+    let s3 = store.s3(0);
+    s3.create_bucket(BUCKET).await?;
+    let mut before = sectors(&store)?;
+    s3.put(BUCKET, "key", Body::Content(Content::new(seed, "key", 500_000)))
+        .await?;
+    ensure!(sectors(&store)? != before, "the counters do not show I/O");
+
+    let mut changed_at = Instant::now();
+    let deadline = changed_at + 2 * quiet + settle::deadline();
+    while changed_at.elapsed() < quiet {
+        sleep(Duration::from_secs(1)).await;
+        let now = sectors(&store)?;
+        if now != before {
+            println!("I/O after {:?}: {now:?}", changed_at.elapsed());
+            before = now;
+            changed_at = Instant::now();
+            ensure!(changed_at < deadline, "the disks never become quiet");
+        }
+    }
+    store.disk(0, 0).die()?;
+    store.disk(0, 1).unmount()?;
+    store.wait_for_disks(DISKS - 2).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn first_requests_wait_for_disks_to_spin_up() -> anyhow::Result<()> {
+    let name = "first_requests_wait_for_disks_to_spin_up";
+    let seed = seed::announce(name);
+    if let Some(reason) = Medium::Fuse.unavailable().or_else(|| Medium::MOUNT.unavailable()) {
+        clients::skip(name, &reason);
+        return Ok(());
+    }
+    let Some(mut store) = DiskStore::plan_in_memory(1, &[])? else {
+        return Ok(());
+    };
+    // While the file system with their images hangs, the disks serve only what is cached.
+    let mut images = Disk::create(store.nodes.directory().join("images"), Medium::Fuse)?;
+    for _ in 0..DISKS {
+        store.add_disk(0, Medium::MOUNT)?;
+    }
+    store.start().await?;
+    store.admin(0).wait_until_healthy(settle::deadline()).await?;
+    let s3 = store.s3(0);
+    s3.create_bucket(BUCKET).await?;
+    let small = Content::new(seed, "small", 20_000);
+    let large = Content::new(seed, "large", 2_000_000);
+    s3.put(BUCKET, "small", Body::Content(small)).await?;
+    s3.put(BUCKET, "large", Body::Content(large)).await?;
+    for segment in (0..DISKS).flat_map(|disk| layout::segment_files(&store.path(0, disk))) {
+        drop_cached(&segment)?;
+    }
+    for image in std::fs::read_dir(images.path())? {
+        drop_cached(&image?.path())?;
+    }
+
+    images.hang().await?;
+    let started = Instant::now();
+    let read = async |key, content| {
+        s3.check(BUCKET, key, content).await?;
+        ensure!(started.elapsed() >= SPIN_UP, "{key} was cached");
+        anyhow::Ok(())
+    };
+    let write = async |key, content| s3.put(BUCKET, key, Body::Content(content)).await.map(drop);
+    let results = tokio::join!(
+        Box::pin(read("small", small)),
+        Box::pin(read("large", large)),
+        Box::pin(write("new-inline", Content::new(seed, "inline", 10))),
+        Box::pin(write("new-small", small)),
+        Box::pin(write("new-large", large)),
+        async {
+            sleep(SPIN_UP).await;
+            images.resume()
+        }
+    );
+    let results = <[anyhow::Result<()>; 6]>::from(results);
+    ensure!(results.iter().all(Result::is_ok), "{results:#?}");
+    ensure!(
+        !store.log(0)?.contains("device is offline"),
+        "a disk was declared failed"
+    );
+    store.admin(0).wait_until_healthy(settle::deadline()).await
+}
