@@ -1,5 +1,6 @@
 //! Calls the vendor agents in this process directly, for `ullage standalone` and `ullage node`. The agents check access tokens,
-//! digests and checksums as they do for requests from the network, except as [`Agent::put_local_chunk`] describes.
+//! digests and checksums as they do for requests from the network, except as [`Agent::put_local_chunk`] and
+//! [`Agent::read_plain`] describe.
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -7,10 +8,13 @@ use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use parking_lot::RwLock;
 use std::fmt;
 use std::sync::Arc;
-use ullage_gateway_core::cluster::agent_client::{AgentClient, ChunkStream, ReportStream, StoredStream};
+use ullage_gateway_core::cluster::agent_client::{
+    AgentClient, ChunkStream, PlainStream, ReportStream, StoredStream,
+};
 use ullage_gateway_core::cluster::local_fats::{LocalCopies, LocalCopy, LocalFatError, LocalFats};
 use ullage_model::ids::{CopyId, DeviceId, VendorId};
 use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRejection, HopReport, ReadRequest};
+use ullage_protocol::frames::CopyKey;
 use ullage_protocol::proof::{ProveReply, ProveRequest};
 use ullage_protocol::rebuild::ShardReadRequest;
 use ullage_vendor_agent::{Agent, ChunkParts, HopReports, PeerSender};
@@ -156,6 +160,10 @@ impl AgentClient for DirectAgents {
     ) -> BoxFuture<'static, Result<StoredStream, ChunkRejection>> {
         let agent = self.agent(to);
         async move { agent?.read(request).await }.boxed()
+    }
+
+    fn read_plain(&self, to: VendorId, request: &ReadRequest, key: CopyKey) -> Option<PlainStream> {
+        self.agent(to).ok()?.read_plain(request, key)
     }
 
     fn prove(

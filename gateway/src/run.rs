@@ -23,6 +23,7 @@ use ullage_gateway_core::data::store::{Store, StoreParts};
 use ullage_gateway_core::environment::{Clock, Randomness, SystemClock, SystemRandomness};
 use ullage_gateway_core::error::Error;
 use ullage_gateway_core::kek::Kek;
+use ullage_gateway_core::limits::READ_MEMORY;
 use ullage_gateway_core::limits::{
     CONNECT_TIMEOUT, END_SESSION_TIMEOUT, STARTUP_LOG_INTERVAL, STARTUP_RETRY_DELAY,
 };
@@ -137,6 +138,7 @@ pub fn run(
             kek,
             metrics,
             upload_memory: config.upload_memory,
+            read_memory: ullage_transport::resources::buffer_bytes(READ_MEMORY),
             inline_bytes: config.inline_bytes,
         };
         tracing::info!(s3 = %config.listen, admin = %config.admin_listen, "the gateway is listening");

@@ -67,6 +67,29 @@ impl Key {
         }
     }
 
+    /// Like [`Key::open`], but decrypts `sealed` into `plain`, which must have the same length.
+    #[must_use]
+    pub(crate) fn open_into(
+        &self,
+        nonce: Nonce,
+        associated: &[u8],
+        sealed: &[u8],
+        tag: &Tag,
+        plain: &mut [u8],
+    ) -> bool {
+        match self {
+            Self::AwsLc(key) => {
+                let nonce = aws_lc::Nonce::assume_unique_for_key(nonce);
+                key.open_separate_gather(nonce, aws_lc::Aad::from(associated), sealed, tag, plain)
+                    .is_ok()
+            }
+            Self::Ring(_) => {
+                plain.copy_from_slice(sealed);
+                self.open(nonce, associated, plain, tag)
+            }
+        }
+    }
+
     /// Decrypts `data` in place, and returns whether it is authentic. If it is not, `data` must be discarded.
     #[must_use]
     pub(crate) fn open(&self, nonce: Nonce, associated: &[u8], data: &mut [u8], tag: &Tag) -> bool {
@@ -109,7 +132,11 @@ mod tests {
                 assert!(opener.open([1; 12], b"position", &mut opened, &tag));
                 assert_eq!(opened, plain);
                 assert!(!opener.open([1; 12], b"elsewhere", &mut sealed.clone(), &tag));
+                opened.fill(0);
+                assert!(opener.open_into([1; 12], b"position", &sealed, &tag, &mut opened));
+                assert_eq!(opened, plain);
                 sealed[length / 2] ^= 1;
+                assert!(!opener.open_into([1; 12], b"position", &sealed, &tag, &mut opened));
                 assert!(!opener.open([1; 12], b"position", &mut sealed, &tag));
             }
         }

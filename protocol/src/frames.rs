@@ -12,6 +12,7 @@
 pub use crate::aes_gcm::KEY_BYTES;
 use crate::aes_gcm::{Key, Library, Nonce};
 use std::fmt;
+use std::sync::Arc;
 use ullage_model::ids::BlobId;
 use ullage_model::limits::{FRAME_BYTES, FRAME_TAG_BYTES};
 use ullage_model::units::frames;
@@ -115,10 +116,7 @@ impl BlobKey {
         stored: &[u8],
         plain: &mut Vec<u8>,
     ) -> Result<(), CryptError> {
-        let damaged = CryptError::Damaged {
-            blob: self.blob,
-            frame: position.index,
-        };
+        let damaged = self.damaged(position);
         let (ciphertext, tag) = stored.split_last_chunk::<TAG>().ok_or(damaged)?;
         let start = plain.len();
         plain.extend_from_slice(ciphertext);
@@ -133,12 +131,66 @@ impl BlobKey {
         Ok(())
     }
 
+    /// Like [`BlobKey::open`], but overwrites `plain`, which saves a copy.
+    ///
+    /// # Errors
+    /// Fails if the data is not that frame, or `plain` does not have its length. `plain` must then be discarded.
+    pub fn open_into(
+        &self,
+        position: FramePosition,
+        stored: &[u8],
+        plain: &mut [u8],
+    ) -> Result<(), CryptError> {
+        let associated = self.associated_data(position);
+        let is_authentic = stored.split_last_chunk::<TAG>().is_some_and(|(sealed, tag)| {
+            sealed.len() == plain.len()
+                && self
+                    .key
+                    .open_into(nonce(position.index), &associated, sealed, tag, plain)
+        });
+        is_authentic.then_some(()).ok_or(self.damaged(position))
+    }
+
+    fn damaged(&self, position: FramePosition) -> CryptError {
+        CryptError::Damaged {
+            blob: self.blob,
+            frame: position.index,
+        }
+    }
+
     fn associated_data(&self, position: FramePosition) -> [u8; AAD_BYTES] {
         let mut bytes = [0; AAD_BYTES];
         bytes[..16].copy_from_slice(&self.blob.to_bytes());
         bytes[16..24].copy_from_slice(&position.index.to_be_bytes());
         bytes[24] = u8::from(position.last);
         bytes
+    }
+}
+
+/// Decrypts the frames of one copy or data shard. A gateway passes it to a vendor in its own process, so that frames are
+/// decrypted in the buffer into which they were read. It cannot be serialized.
+#[derive(Clone, Debug)]
+pub struct CopyKey {
+    pub key: Arc<BlobKey>,
+    /// The index in the blob of the copy's first frame.
+    pub first_frame: u64,
+    pub blob_frames: u64,
+}
+
+impl CopyKey {
+    /// Decrypts `data`, which is frame `frame` of the copy, in place.
+    ///
+    /// # Errors
+    /// Fails if the data is not that frame. `data` must then be discarded.
+    pub fn open(&self, frame: u32, data: &mut [u8], tag: &[u8; TAG]) -> Result<(), CryptError> {
+        let index = self.first_frame + u64::from(frame);
+        let position = FramePosition {
+            index,
+            last: index + 1 == self.blob_frames,
+        };
+        let associated = self.key.associated_data(position);
+        let is_authentic = self.key.key.open(nonce(index), &associated, data, tag);
+        is_authentic.then_some(()).ok_or(self.key.damaged(position))
     }
 }
 

@@ -30,6 +30,7 @@ use ullage_gateway::http::{Listeners, ServerParts, ServerSettings, ShutdownTimin
 use ullage_gateway_core::data::store::{Store, StoreParts};
 use ullage_gateway_core::environment::{SystemClock, SystemRandomness};
 use ullage_gateway_core::kek::Kek;
+use ullage_gateway_core::limits::READ_MEMORY;
 use ullage_gateway_core::metrics::Metrics;
 use ullage_metad::config::{MetadConfig, Surroundings};
 use ullage_metad::node::{DEFAULT_CLASS, Metad};
@@ -464,6 +465,7 @@ async fn start_store(
         kek,
         metrics: Metrics::register(registry).context("cannot set up the gateway's metrics")?,
         upload_memory: settings.gateway.upload_memory,
+        read_memory: ullage_transport::resources::buffer_bytes(READ_MEMORY),
         inline_bytes: settings.gateway.inline_bytes,
     };
     let failed = || {

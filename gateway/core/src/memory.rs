@@ -345,6 +345,15 @@ impl BufferPool {
     /// `permit` for as long as the buffer or any `Bytes` created from it exists.
     #[must_use]
     pub fn take(self: &Arc<Self>, capacity: usize, permit: Option<Arc<MemoryPermit>>) -> PooledBuffer {
+        let mut buffer = self.take_dirty(capacity, permit);
+        buffer.bytes.clear();
+        buffer
+    }
+
+    /// Like [`BufferPool::take`], but the buffer keeps the contents of its previous use, so it need not be zeroed before it is
+    /// overwritten. The caller must expose only bytes that it has written.
+    #[must_use]
+    pub fn take_dirty(self: &Arc<Self>, capacity: usize, permit: Option<Arc<MemoryPermit>>) -> PooledBuffer {
         PooledBuffer {
             bytes: self
                 .reuse(capacity)
@@ -374,11 +383,10 @@ impl BufferPool {
         Some(buffer)
     }
 
-    fn recycle(&self, mut buffer: Vec<u8>) {
+    fn recycle(&self, buffer: Vec<u8>) {
         if buffer.capacity() < POOLED_BUFFER_BYTES_MIN {
             return;
         }
-        buffer.clear();
         let mut idle = self.idle.lock();
         idle.bytes += buffer.capacity();
         idle.buffers.push_back(buffer);

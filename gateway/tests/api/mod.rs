@@ -71,6 +71,7 @@ use ullage_gateway_core::cluster::local_fats::{LocalCopies, LocalCopy, LocalFatE
 use ullage_gateway_core::data::store::{Store, StoreParts};
 use ullage_gateway_core::environment::{Clock, SystemClock, SystemRandomness};
 use ullage_gateway_core::kek::Kek;
+use ullage_gateway_core::limits::READ_MEMORY;
 use ullage_gateway_core::metrics::Metrics;
 use ullage_model::cluster_time::{MonotonicTime, WallTime};
 use ullage_model::ids::{CopyId, DeviceId, VendorId};
@@ -202,6 +203,7 @@ impl Gateway {
             metrics: Metrics::register(&registry).expect("metrics"),
             inline_bytes: INLINE_BYTES_MAX,
             upload_memory: 64 << 20,
+            read_memory: READ_MEMORY,
         });
         let store = Arc::new(store.await.expect("the store should start"));
         let listeners = Listeners {

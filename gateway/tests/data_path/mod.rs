@@ -80,8 +80,8 @@ async fn startup_fails_with_wrong_kek() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn short_object_takes_one_request_and_long_object_starts_with_short_block() {
-    let BlockSizes { short, long } = ullage_gateway_core::limits::READ_BLOCK_BYTES;
+async fn chunk_takes_one_request_and_long_object_is_streamed() {
+    let BlockSizes { short, long, .. } = ullage_gateway_core::limits::READ_BLOCK_BYTES;
     // With two vendors, the first read measures a link that can serve every later object. Unmeasured links
     // get short blocks.
     let harness = Harness::new(Setup {
@@ -93,7 +93,7 @@ async fn short_object_takes_one_request_and_long_object_starts_with_short_block(
         (short, short, 1),
         (short + 1, short + 1, 1),
         (long, long, 1),
-        (long + 1, short, 3),
+        (long + 1, short, 2),
     ] {
         let body = harness.body(bytes);
         harness.put("key", &body).await.unwrap();

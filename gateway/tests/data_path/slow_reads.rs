@@ -228,6 +228,46 @@ async fn prefers_nearby_copy_on_fast_network() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn chunks_are_read_whole_from_one_vendor_unless_links_are_the_limit() {
+    for (mbit_per_s, requests, vendors) in [(1000, 4, 1), (20, 64, 3)] {
+        let fixture = ReadFixture::new(&[symmetric_link(mbit_per_s, 1); 3], 3, 1, 16 * MIB).await;
+        sleep(15 * SECOND).await;
+        fixture.measure(1).await;
+        let reads_before = fixture.writer.agents.reads();
+        let sent_before = fixture.links.sent();
+        fixture.measure(1).await;
+        assert_eq!(fixture.writer.agents.reads() - reads_before, requests);
+        let sent = fixture.links.sent().into_iter().zip(sent_before);
+        assert_eq!(sent.filter(|(after, before)| after > before).count(), vendors);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_read_is_not_hedged_while_its_disk_seeks_and_outlasts_spin_up() {
+    for (copies, delay) in [(2, SECOND / 9), (1, 20 * SECOND)] {
+        let fixture = ReadFixture::new(&[symmetric_link(10_000, 1); 2], copies, 1, 4 * MIB).await;
+        for _ in 0..20 {
+            fixture.measure(1).await;
+        }
+        for vendor in [VendorId(1), VendorId(2)] {
+            let link = NetworkLink {
+                round_trip: delay,
+                ..symmetric_link(10_000, 1)
+            };
+            fixture.links.set_link(vendor, link);
+        }
+        let spinning = async {
+            sleep(delay).await;
+            for vendor in [VendorId(1), VendorId(2)] {
+                fixture.links.set_link(vendor, symmetric_link(10_000, 1));
+            }
+        };
+        tokio::join!(fixture.measure(1), spinning);
+        assert_eq!(fixture.metrics.hedges.get(), 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn frozen_vendor_barely_delays_long_read_on_fast_network() {
     for is_measured in [false, true] {
         let fixture = ReadFixture::new(&[symmetric_link(1000, 1); 2], 2, 1, 64 * MIB).await;

@@ -102,6 +102,13 @@ async fn damaged_copies_are_skipped_and_reported_and_never_returned() {
     harness.put("key", &body).await.unwrap();
     let vendors = harness.agents.vendors();
     harness.agents.damage_all(vendors[0]);
+    // All chunks may prefer the intact vendor, so it stalls until the damaged one has been tried.
+    harness.agents.set_stopped(vendors[1], true);
+    let (read, ()) = tokio::join!(harness.get("key"), async {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        harness.agents.set_stopped(vendors[1], false);
+    });
+    assert_eq!(read.unwrap().unwrap(), body);
     for _ in 0..4 {
         assert_eq!(harness.get("key").await.unwrap().unwrap(), body);
     }

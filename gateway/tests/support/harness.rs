@@ -18,6 +18,7 @@ use ullage_gateway_core::data::store::{DeleteRequest, Store, StoreParts};
 use ullage_gateway_core::environment::SystemClock;
 use ullage_gateway_core::error::Error;
 use ullage_gateway_core::kek::Kek;
+use ullage_gateway_core::limits::READ_MEMORY;
 use ullage_gateway_core::limits::UPLOAD_MEMORY_DEFAULT;
 use ullage_gateway_core::metrics::Metrics;
 use ullage_model::checksum::Etag;
@@ -73,6 +74,7 @@ pub fn parts(metad: &Arc<Metad>, agents: &Arc<Agents>, setup: &Setup) -> StorePa
         metrics: Metrics::register(&prometheus::Registry::new()).unwrap(),
         inline_bytes: INLINE_BYTES_MAX,
         upload_memory: setup.upload_memory,
+        read_memory: READ_MEMORY,
     }
 }
 

@@ -27,6 +27,7 @@ use ullage_gateway_core::data::settings::{Bucket, bucket_ref};
 use ullage_gateway_core::data::store::{Store, StoreParts};
 use ullage_gateway_core::error::Error;
 use ullage_gateway_core::kek::Kek;
+use ullage_gateway_core::limits::READ_MEMORY;
 use ullage_gateway_core::metrics::Metrics;
 use ullage_model::admin::AdminCommand;
 use ullage_model::fat::rows::VendorState;
@@ -131,6 +132,7 @@ pub async fn run(host: GatewayHost) -> anyhow::Result<()> {
         metrics: Metrics::register(&environment.registry)?,
         inline_bytes: if host.plan.inline { INLINE_BYTES_MAX } else { 0 },
         upload_memory: UPLOAD_MEMORY,
+        read_memory: READ_MEMORY,
     };
     let store = loop {
         match Store::start(parts.clone()).await {

@@ -8,12 +8,12 @@ use anyhow::ensure;
 use rand::seq::SliceRandom as _;
 use ullage_integration::admin_json::{Admin, Id};
 use ullage_integration::content::Content;
-use ullage_integration::faults::{corrupt_all_frames, flip_random_bit, written_blocks};
+use ullage_integration::faults::{corrupt_all_frames, flip_bit, flip_random_bit, written_blocks};
 use ullage_integration::http1::Body;
 use ullage_integration::layout;
 use ullage_integration::s3::{Request, S3};
-use ullage_integration::standalone::Standalone;
-use ullage_integration::{seed, settle};
+use ullage_integration::standalone::{Options, Standalone};
+use ullage_integration::{metrics, seed, settle};
 
 const BUCKET: &str = "flipped";
 /// Lengths that are stored on vendors. They cover packed and aligned records, and objects of one and of
@@ -147,6 +147,55 @@ async fn reads_bypass_corrupt_vendor_and_report_its_copies() -> anyhow::Result<(
             reported => return reported,
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn chunk_is_one_request_and_damage_within_it_is_attributed_to_the_device() -> anyhow::Result<()> {
+    let seed = seed::announce("chunk_is_one_request_and_damage_within_it_is_attributed_to_the_device");
+    let standalone = Standalone::start(Options::single()).await?;
+    let s3 = standalone.s3()?;
+    s3.create_bucket(BUCKET).await?;
+    let content = Content::new(seed, "large", 16 << 20);
+    s3.put(BUCKET, "large", Body::Content(content)).await?;
+    let count = async |name, labels| {
+        anyhow::Ok(metrics::sum(&standalone.metrics().await?, name, labels).unwrap_or(0.0))
+    };
+    // On a busy machine, the device may briefly seem too slow for whole chunks.
+    settle::until(settle::deadline(), async || {
+        let before = count("ullage_agent_reads_total", "").await?;
+        s3.check(BUCKET, "large", content)
+            .await
+            .expect("the object is intact");
+        let requests = count("ullage_agent_reads_total", "").await? - before;
+        ensure!(
+            (4.0..5.0).contains(&requests),
+            "{requests} requests for four chunks"
+        );
+        Ok(())
+    })
+    .await?;
+    let range = Request::object("GET", BUCKET, "large").headers(&[("range", "bytes=70001-9070000")]);
+    let body = s3.send(&range, Body::Empty).await?.expect(206)?.body;
+    assert_eq!((body.len(), content.check(70_001, &body)), (9_000_000, Ok(())));
+
+    for segment in written_segments(&layout::vendors(standalone.data()))? {
+        if segment.metadata()?.len() > 16 << 20 {
+            flip_bit(&segment, 6 << 20, 0)?;
+        }
+    }
+    let (mut connection, mut head) = s3
+        .open(&Request::object("GET", BUCKET, "large"), Body::Empty)
+        .await?;
+    let mut sent = 0;
+    while head.status == 200
+        && let Ok(Some(piece)) = connection.next_piece(&mut head).await
+    {
+        assert_eq!(content.check(sent, piece), Ok(()), "a wrong byte was sent");
+        sent += piece.len() as u64;
+    }
+    assert!(sent < content.length);
+    assert!(count("ullage_agent_device_errors_total", "kind=\"damaged\"").await? > 0.0);
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,6 +8,7 @@ use std::fmt;
 use std::time::Duration;
 use ullage_model::ids::VendorId;
 use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRejection, HopReport, ReadRequest};
+use ullage_protocol::frames::{CopyKey, CryptError};
 use ullage_protocol::metad::VendorInfo;
 use ullage_protocol::proof::{ProveReply, ProveRequest};
 
@@ -17,6 +18,8 @@ pub type ChunkStream = BoxStream<'static, Result<ChunkPart, ChunkRejection>>;
 pub type ReportStream = BoxStream<'static, HopReport>;
 /// The stored bytes of a read, in order, in buffers of any size.
 pub type StoredStream = BoxStream<'static, Result<Bytes, ChunkRejection>>;
+/// The verified plaintext of a read, in whole frames. The inner error is a frame that failed authentication.
+pub type PlainStream = BoxStream<'static, Result<Result<Bytes, CryptError>, ChunkRejection>>;
 
 /// The result of probing the path to a vendor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +48,12 @@ pub trait AgentClient: Send + Sync + fmt::Debug {
         to: VendorId,
         request: ReadRequest,
     ) -> BoxFuture<'static, Result<StoredStream, ChunkRejection>>;
+
+    /// Reads frames from a vendor in this process, and decrypts them in its buffers. `None` if [`AgentClient::read`] must be
+    /// used instead.
+    fn read_plain(&self, _to: VendorId, _request: &ReadRequest, _key: CopyKey) -> Option<PlainStream> {
+        None
+    }
 
     /// Requests a storage proof: `to` reads the copies in full and signs the result.
     fn prove(

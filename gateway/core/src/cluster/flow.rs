@@ -293,6 +293,7 @@ pub struct Permit {
     remaining: u64,
     /// Its position in the queue, if it had to wait.
     position: Option<QueuePosition>,
+    is_paused: bool,
 }
 
 impl Permit {
@@ -302,6 +303,7 @@ impl Permit {
             bytes,
             remaining: bytes,
             position,
+            is_paused: false,
         }
     }
 
@@ -319,6 +321,22 @@ impl Permit {
         state.admit_queued(now);
     }
 
+    /// Takes the transfer off the link while it waits for its receiver, so that the link seems neither slow nor stalled.
+    pub fn pause(&mut self) {
+        if !std::mem::replace(&mut self.is_paused, true) {
+            self.leave();
+        }
+    }
+
+    /// Continues a paused transfer, without waiting for admission again.
+    pub fn resume(&mut self) {
+        if std::mem::take(&mut self.is_paused) {
+            self.bytes = self.remaining;
+            let now = self.link.clock.monotonic();
+            self.link.state().start(self.bytes, now);
+        }
+    }
+
     /// The bytes that this transfer has yet to move.
     #[must_use]
     pub fn remaining(&self) -> u64 {
@@ -330,10 +348,8 @@ impl Permit {
     pub fn load(&self) -> Load {
         self.link.load()
     }
-}
 
-impl Drop for Permit {
-    fn drop(&mut self) {
+    fn leave(&self) {
         let now = self.link.clock.monotonic();
         let mut state = self.link.state();
         let was_queued = self.position.and_then(|position| state.queue.remove(&position));
@@ -347,6 +363,12 @@ impl Drop for Permit {
         state.admit_queued(now);
         state.transfers -= 1;
         state.admitted -= self.bytes;
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        self.pause();
     }
 }
 

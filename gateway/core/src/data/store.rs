@@ -71,7 +71,7 @@ use crate::cluster::transfers::TransferCounters;
 use crate::environment::{Clock, Randomness};
 use crate::error::Error;
 use crate::kek::Kek;
-use crate::limits::{DECODE_MEMORY, READ_MEMORY};
+use crate::limits::DECODE_MEMORY;
 use crate::memory::{Budget, BufferPool};
 use crate::metrics::Metrics;
 use futures::future::BoxFuture;
@@ -102,6 +102,8 @@ pub struct StoreParts {
     pub metrics: Metrics,
     /// The memory budget for incoming bodies, in bytes.
     pub upload_memory: u64,
+    /// The memory budget for read-ahead, in bytes.
+    pub read_memory: u64,
     /// This gateway's own size limit for inline blobs.
     pub inline_bytes: u64,
 }
@@ -112,6 +114,7 @@ pub struct Store {
     engine: Arc<Engine>,
     tasks: Arc<Supervisor>,
     import_changes: Arc<Notify>,
+    outbox_changes: Arc<Notify>,
 }
 
 impl Store {
@@ -137,7 +140,7 @@ impl Store {
             let engine = Arc::new(Engine {
                 settings: SettingsCache::new(Arc::clone(&context), Arc::clone(&keeper)),
                 upload_memory: Budget::new(parts.upload_memory, "the gateway's upload memory is exhausted"),
-                read_memory: Budget::new(READ_MEMORY, "the gateway's read memory is exhausted"),
+                read_memory: Budget::new(parts.read_memory, "the gateway's read memory is exhausted"),
                 decode_memory: Budget::new(DECODE_MEMORY, "the gateway's decoding memory is exhausted"),
                 hedge_budget: HedgeBudget::default(),
                 windows: Arc::default(),
@@ -162,6 +165,7 @@ impl Store {
                 engine,
                 tasks,
                 import_changes: Arc::default(),
+                outbox_changes: Arc::default(),
             })
         })
     }

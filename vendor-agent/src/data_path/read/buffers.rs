@@ -3,15 +3,19 @@
 use super::PART_BYTES;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use std::collections::VecDeque;
 use std::sync::Arc;
+use ullage_protocol::frames::{FRAME, STORED_FRAME};
 
 /// The maximum number of idle buffers: 8 MiB in total.
 const IDLE_MAX: usize = 32;
+/// Smaller buffers are not worth pooling.
+const POOLED_BYTES_MIN: usize = 4 * FRAME;
 
-/// Idle buffers of `PART_BYTES` each.
+/// Idle buffers of whole frames and at most `PART_BYTES`, oldest first.
 #[derive(Default)]
 pub(crate) struct Buffers {
-    idle: Mutex<Vec<Vec<u8>>>,
+    idle: Mutex<VecDeque<Vec<u8>>>,
 }
 
 /// A buffer for one part. It initially contains data from its previous use.
@@ -24,10 +28,17 @@ pub(super) struct Buffer {
 impl Buffers {
     /// Returns a buffer of length `bytes`.
     pub(super) fn take(self: &Arc<Self>, bytes: usize) -> Buffer {
-        // A small part would tie up a large buffer while it is in transit.
-        let is_large = (PART_BYTES / 2..=PART_BYTES).contains(&bytes);
-        let idle = if is_large { self.idle.lock().pop() } else { None };
-        let memory = idle.unwrap_or_else(|| vec![0; if is_large { PART_BYTES } else { bytes }]);
+        let memory = if bytes < POOLED_BYTES_MIN {
+            vec![0; bytes]
+        } else {
+            // A longer buffer would exceed the memory that a gateway in this process has reserved for the part.
+            let length = bytes.next_multiple_of(STORED_FRAME);
+            let mut idle = self.idle.lock();
+            let newest = idle.iter().rposition(|memory| memory.len() == length);
+            let reused = newest.and_then(|at| idle.remove(at));
+            drop(idle);
+            reused.unwrap_or_else(|| vec![0; length])
+        };
         Buffer {
             memory,
             bytes,
@@ -57,9 +68,12 @@ impl From<Buffer> for Bytes {
 impl Drop for Buffer {
     fn drop(&mut self) {
         let memory = std::mem::take(&mut self.memory);
-        let mut idle = self.pool.idle.lock();
-        if memory.len() == PART_BYTES && idle.len() < IDLE_MAX {
-            idle.push(memory);
+        if (POOLED_BYTES_MIN..=PART_BYTES).contains(&memory.len()) {
+            let mut idle = self.pool.idle.lock();
+            if idle.len() == IDLE_MAX {
+                idle.pop_front();
+            }
+            idle.push_back(memory);
         }
     }
 }

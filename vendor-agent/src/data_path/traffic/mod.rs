@@ -179,6 +179,10 @@ impl Traffic {
         pace_bytes(self.upload.as_ref(), stored, false)
     }
 
+    pub(crate) fn paces_reads(&self) -> bool {
+        self.upload.is_some()
+    }
+
     /// Applies the upload rate to a chunk that is sent to another vendor.
     pub(crate) fn pace_upload(&self, chunk: ChunkId, parts: ChunkParts) -> ChunkParts {
         self.pace_chunk(self.upload.as_ref(), chunk, parts)

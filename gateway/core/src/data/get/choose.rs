@@ -2,17 +2,19 @@
 //!
 //! Copies are ordered by the scores of their paths. The preferred copy is used unless another one would
 //! deliver the block clearly sooner. On a fast network backlogs are short, so near copies get the reads; on
-//! slow links the backlogs decide, so every uplink is used.
+//! slow links the backlogs decide, so every uplink is used. Unless links are the limit, a chunk is one block and
+//! consecutive chunks prefer the same vendor, whose disk then reads them sequentially.
 
-use super::fetch::{ReadBlock, run_index};
+use super::fetch::ReadBlock;
 use crate::cluster::flow::{Flows, Load, bytes_in};
 use crate::cluster::paths::{AvoidReason, Direction};
 use crate::cluster::session::Session;
 use crate::data::engine::Engine;
-use crate::limits::{READ_AHEAD_BYTES, READ_BLOCK_BYTES};
+use crate::limits::READ_BLOCK_BYTES;
 use std::time::Duration;
 use ullage_model::fat::rows::{ChunkRow, CopyKind, CopyRow, CopyState, VendorState};
 use ullage_model::ids::VendorId;
+use ullage_model::limits::FRAME_BYTES;
 
 /// Scores within this many points of the best count as equal, and the load is shared among those vendors. A
 /// vendor that is half as fast as the best loses about this many points. For smaller differences, it is worth
@@ -22,6 +24,12 @@ const SCORE_TOLERANCE: u16 = 100;
 /// A link with at least this many bytes per second counts as fast. A long block then takes an eighth of a
 /// second.
 const FAST_RATE: u64 = 8 * READ_BLOCK_BYTES.long;
+/// From this rate on, a near link is not the limit. It is above 100 Mbit/s, and below a disk that seeks for every long block.
+const WHOLE_CHUNK_RATE: u64 = 2 * FAST_RATE;
+/// The same for a vendor in this process. A slower device would seem stalled while it loads a chunk.
+const LOCAL_WHOLE_CHUNK_RATE: u64 = 2 * READ_BLOCK_BYTES.long;
+/// This many consecutive bytes of a blob prefer the same vendor, unless its chunks are split.
+const SAME_VENDOR_BYTES: u64 = 8 * READ_BLOCK_BYTES.whole;
 /// How much later than the soonest copy a preferred copy may deliver: on a slow link, and on a fast one.
 const PREFERENCE: Preference = Preference {
     slow: Duration::from_millis(50),
@@ -43,15 +51,23 @@ pub(super) struct Links {
     best_rate: Option<u64>,
     /// The sum of the long links' bandwidth-delay products, times [`READ_AHEAD_PRODUCTS`].
     products: u64,
+    /// A probe has measured a short round trip.
+    has_near: bool,
+    carry_whole_chunks: bool,
 }
 
 impl Links {
-    pub(super) fn of(flows: &Flows, row: &ChunkRow) -> Self {
+    pub(super) fn of(engine: &Engine, row: &ChunkRow) -> Self {
         let mut links = Self::default();
         for copy in &row.copies {
-            let load = flows.load(copy.vendor, Direction::Read);
+            let load = engine.context.flows.load(copy.vendor, Direction::Read);
             links.best_rate = links.best_rate.max(load.rate);
-            if load.round_trip >= LONG_ROUND_TRIP {
+            if engine.context.agents.is_local(copy.vendor) {
+                links.carry_whole_chunks |= load.rate.is_none_or(|rate| rate >= LOCAL_WHOLE_CHUNK_RATE);
+            } else if load.round_trip < LONG_ROUND_TRIP {
+                links.has_near |= !load.round_trip.is_zero();
+                links.carry_whole_chunks |= load.rate >= Some(WHOLE_CHUNK_RATE);
+            } else {
                 let product = bytes_in(load.round_trip * READ_AHEAD_PRODUCTS, load.rate.unwrap_or(0));
                 links.products = links.products.saturating_add(product);
             }
@@ -61,13 +77,25 @@ impl Links {
 
     /// Whether a link was measured and none is fast.
     pub(super) fn are_slow(self) -> bool {
-        self.best_rate.is_some_and(|rate| rate < FAST_RATE)
+        !self.carry_whole_chunks && self.best_rate.is_some_and(|rate| rate < FAST_RATE)
+    }
+
+    /// Whether a link was measured and none can carry whole chunks.
+    pub(super) fn are_the_limit(self) -> bool {
+        !self.carry_whole_chunks && self.best_rate.is_some()
+    }
+
+    /// Whether one short block would quickly show how to read the rest.
+    pub(super) fn are_worth_measuring(self) -> bool {
+        !self.carry_whole_chunks && self.has_near && self.best_rate.is_none()
     }
 
     /// Blocks are short unless a link is known to be fast, so that slow links finish at about the same
     /// time.
     pub(super) fn block_bytes(self) -> u64 {
-        if is_fast(self.best_rate) {
+        if self.carry_whole_chunks {
+            READ_BLOCK_BYTES.whole
+        } else if is_fast(self.best_rate) {
             READ_BLOCK_BYTES.long
         } else {
             READ_BLOCK_BYTES.short
@@ -76,7 +104,7 @@ impl Links {
 
     /// The read-ahead that keeps these links busy.
     pub(super) fn read_ahead(self) -> u64 {
-        self.products.min(READ_AHEAD_BYTES.max)
+        self.products
     }
 }
 
@@ -171,16 +199,17 @@ pub(super) fn soonest<'a>(
 }
 
 /// Returns the sort key of `vendor` among equally good vendors (rendezvous hashing). The order is
-/// pseudo-random, differs for the next run of the chunk, and is the same whenever these bytes are read.
+/// pseudo-random, differs for the next run of the blob, and is the same whenever these bytes are read.
 fn rendezvous_hash(block: &ReadBlock, vendor: VendorId) -> [u8; 32] {
     let mut hasher = blake3::Hasher::new();
-    let chunk = block.row.chunk;
-    for part in [
-        chunk.lease.0,
-        u64::from(chunk.counter),
-        run_index(block.span.first),
-        vendor.0,
-    ] {
+    let run_bytes = if block.is_split {
+        READ_BLOCK_BYTES.long
+    } else {
+        SAME_VENDOR_BYTES
+    };
+    let run = (block.chunk_start_frame() + block.span.first) * FRAME_BYTES / run_bytes;
+    hasher.update(&block.key.blob().to_bytes());
+    for part in [run, vendor.0] {
         hasher.update(&part.to_be_bytes());
     }
     *hasher.finalize().as_bytes()

@@ -9,7 +9,7 @@
 use super::fetch::ReadBlock;
 use super::gather::{Gather, Source, SourceCheck};
 use super::shards::DataShard;
-use super::verify::{FrameDecryptor, FrameSpan};
+use super::verify::{FrameDecryptor, FrameSpan, Plaintext};
 use crate::cluster::session::Session;
 use crate::data::engine::Engine;
 use crate::error::ReadError;
@@ -91,7 +91,7 @@ pub(super) async fn read_stripe(
     session: &Session,
     block: &ReadBlock,
     shape: StripeShape,
-    plain: &mut Vec<u8>,
+    plain: &mut impl Plaintext,
 ) -> Result<(), ReadError> {
     let gather = Gather {
         engine,
@@ -153,7 +153,7 @@ fn open_decoded(
     sources: &[Source],
     range: std::ops::Range<u64>,
     decryptor: &mut FrameDecryptor<'_>,
-    plain: &mut Vec<u8>,
+    plain: &mut impl Plaintext,
 ) -> Result<(), ReadError> {
     let metrics = &engine.context.metrics;
     // Both are at most the length of a chunk.
@@ -171,11 +171,11 @@ fn open_decoded(
             .collect();
         frame.truncate(end - offset);
         erasure::reconstruct(shard.shape, &inputs, shard.number, &mut frame)?;
-        let before = plain.len();
+        let before = plain.verified_bytes();
         decryptor
             .push(&frame, plain)
             .inspect_err(|_| metrics.decode_mismatches.inc())?;
-        metrics.decoded_bytes.inc_by((plain.len() - before) as u64);
+        metrics.decoded_bytes.inc_by(plain.verified_bytes() - before);
     }
     Ok(())
 }

@@ -6,7 +6,7 @@
 //! admitted before read-ahead.
 //!
 //! The total duration of a request is not limited. If it falls behind, a second request (a hedge) is sent to
-//! another copy, and if it fails, the next copy takes over. All requests fill one buffer and request only the
+//! another copy, and if it fails, the next copy takes over. All requests fill one output and request only the
 //! missing frames.
 //!
 //! In an erasure-coded chunk, the copies are those of the data shard that holds the frames, and usually there
@@ -17,16 +17,17 @@
 use super::choose;
 use super::decode::{self, Decoded};
 use super::hedge::{self, Pace, Reason};
+use super::output::{BlockOutput, PartQueue};
 use super::shards::{self, DataShard};
-use super::transfer::{CopyRead, ReadTransfer, has_stalled, record_read_failure};
+use super::transfer::{BlockReceiver, CopyRead, ReadTransfer, has_stalled, record_read_failure};
 use crate::cluster::flow::{Admission, Permit};
 use crate::cluster::paths::Direction;
 use crate::cluster::session::Session;
 use crate::data::engine::Engine;
 use crate::data::get::locate::Locator;
-use crate::data::get::verify::{FrameDecryptor, FrameSpan};
+use crate::data::get::verify::{FrameDecryptor, FrameSpan, Plaintext as _};
 use crate::error::{Error, ReadError, ReadFault};
-use crate::limits::{HEDGE_DELAY_RANGE, READ_BLOCK_BYTES, RELOCATIONS};
+use crate::limits::{HEDGE_DELAY_RANGE, READ_SPIN_UP_TIMEOUT, RELOCATIONS, TRANSFER_STALL_TIMEOUT};
 use crate::memory::MemoryPermit;
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -43,8 +44,8 @@ use ullage_model::ids::VendorId;
 use ullage_model::limits::FRAME_BYTES;
 use ullage_model::namespace::lookup::{LocateSource, SpanLocation};
 use ullage_model::traffic::TrafficState;
-use ullage_model::units::stored_bytes;
-use ullage_protocol::frames::BlobKey;
+use ullage_model::units::{self, stored_bytes};
+use ullage_protocol::frames::{BlobKey, CopyKey};
 
 /// How often a block checks its requests and its position in the queue.
 pub(super) const CHECK_INTERVAL: Duration = HEDGE_DELAY_RANGE.min;
@@ -69,6 +70,8 @@ pub struct ReadBlock {
     pub offset: u64,
     /// How far the client has read, as an offset in `source`.
     pub client_position: Arc<AtomicU64>,
+    /// Whether links are the limit, so that the chunk is read from all its copies.
+    pub is_split: bool,
     /// For tracing only.
     pub request_id: u64,
 }
@@ -80,12 +83,11 @@ impl ReadBlock {
         self.offset
             .saturating_sub(self.client_position.load(Ordering::Relaxed))
     }
-}
 
-/// Returns the index of the run that contains `frame`. A run is an aligned range of a chunk's frames, the
-/// size of a long block. A read that needs a whole run requests it at once.
-pub(super) fn run_index(frame: u64) -> u64 {
-    frame * FRAME_BYTES / READ_BLOCK_BYTES.long
+    /// Returns the index in the blob of the chunk's first frame.
+    pub(super) fn chunk_start_frame(&self) -> u64 {
+        u64::from(self.span.index) * units::frames(self.span.chunk_bytes)
+    }
 }
 
 /// Looks up the vendors of `chunk` that a partial view lacks. If the known ones suffice, the lookup may fail, so
@@ -128,7 +130,8 @@ fn is_readable_from(copies: &[&CopyKind], data_shards: Option<u8>) -> bool {
 }
 
 /// Fetches a block, and looks up its location again if no copy can be read. `stripe_memory` is given
-/// for a block that covers a whole degraded chunk, and holds its shards while they are decoded.
+/// for a block that covers a whole degraded chunk, and holds its shards while they are decoded. Returns the parts that
+/// were not streamed through `queue`.
 ///
 /// # Errors
 /// `Unreadable` if no copy could be read and verified, `TrafficLimit` if a vendor's monthly limit prevents
@@ -139,25 +142,29 @@ pub fn fetch(
     mut block: ReadBlock,
     permit: Arc<MemoryPermit>,
     stripe_memory: Option<MemoryPermit>,
-) -> BoxFuture<'static, Result<Bytes, Error>> {
+    queue: Option<Arc<PartQueue>>,
+) -> BoxFuture<'static, Result<Vec<Bytes>, Error>> {
     Box::pin(async move {
         use_holders(&session, &block.row).await?;
         let capacity = usize::try_from(block.span.plaintext_bytes()).unwrap_or(usize::MAX);
-        let mut buffer = engine.pool.take(capacity, Some(permit));
+        let wanted = block.skip..block.skip + block.bytes;
+        let mut output = BlockOutput::new(&engine.pool, permit, queue, capacity, wanted);
         if let (Some(_memory), Some(shape)) = (stripe_memory, block.row.shape()) {
-            let reading = decode::read_stripe(&engine, &session, &block, shape, &mut buffer.bytes);
+            let reading = decode::read_stripe(&engine, &session, &block, shape, &mut output);
             if let Err(reason) = Box::pin(reading).await {
                 let chunk = block.row.chunk;
                 tracing::debug!(%chunk, %reason, "cannot read a whole stripe at once; reading it shard by shard");
             }
         }
         let mut relocations = 0;
-        while buffer.bytes.len() < capacity {
+        let began = Instant::now();
+        while !output.is_complete() {
             if relocations > 0 {
                 use_holders(&session, &block.row).await?;
             }
-            let before = buffer.bytes.len();
-            let attempt = FetchAttempt::new(&engine, &session, &block, &mut buffer.bytes);
+            let before = output.verified_bytes();
+            let attempt_began = Instant::now();
+            let attempt = FetchAttempt::new(&engine, &session, &block, &mut output);
             let Err(failure) = attempt.run().await else {
                 continue;
             };
@@ -166,7 +173,13 @@ pub fn fetch(
             }
             // An attempt that fetched frames does not count. The number of frames limits how many such attempts
             // there can be.
-            relocations += u32::from(buffer.bytes.len() == before);
+            relocations += u32::from(output.verified_bytes() == before);
+            let may_be_spinning_up = attempt_began.elapsed() >= TRANSFER_STALL_TIMEOUT.min
+                && began.elapsed() < READ_SPIN_UP_TIMEOUT
+                && !awaits_offline_vendor(&session, &block.row);
+            if may_be_spinning_up {
+                relocations = relocations.min(RELOCATIONS);
+            }
             if relocations > RELOCATIONS {
                 let blob = block.key.blob();
                 if is_any_at_traffic_limit(&session, &block.row) {
@@ -193,7 +206,7 @@ pub fn fetch(
             }
         }
         engine.context.metrics.read_bytes.inc_by(block.bytes as u64);
-        Ok(Bytes::from_owner(buffer).slice(block.skip..block.skip + block.bytes))
+        Ok(output.finish())
     })
 }
 
@@ -228,7 +241,7 @@ struct FetchAttempt<'a> {
     /// The block's frames, up to the end of `shard`.
     span: FrameSpan,
     /// The verified frames from the start of the span.
-    plain: &'a mut Vec<u8>,
+    plain: &'a mut BlockOutput,
     transfers: Vec<ReadTransfer<'a>>,
     queued: Option<QueuedRequest<'a>>,
     tried: Vec<&'a CopyRow>,
@@ -253,9 +266,14 @@ enum Event {
 }
 
 impl<'a> FetchAttempt<'a> {
-    fn new(engine: &'a Engine, session: &'a Session, block: &'a ReadBlock, plain: &'a mut Vec<u8>) -> Self {
+    fn new(
+        engine: &'a Engine,
+        session: &'a Session,
+        block: &'a ReadBlock,
+        plain: &'a mut BlockOutput,
+    ) -> Self {
         let mut span = block.span;
-        let shard = DataShard::holding(&block.row, span.first + plain.len() as u64 / FRAME_BYTES);
+        let shard = DataShard::holding(&block.row, span.first + plain.verified_bytes() / FRAME_BYTES);
         if let Some(shard) = shard {
             span.count = span.count.min(shard.frames().end - span.first);
         }
@@ -342,7 +360,7 @@ impl<'a> FetchAttempt<'a> {
 
     /// The stored bytes of the frames that are not verified yet.
     fn missing_bytes(&self) -> u64 {
-        stored_bytes(self.span.plaintext_bytes()) - stored_bytes(self.plain.len() as u64)
+        stored_bytes(self.span.plaintext_bytes()) - stored_bytes(self.plain.verified_bytes())
     }
 
     fn best_copy(&self) -> Option<&'a CopyRow> {
@@ -384,7 +402,7 @@ impl<'a> FetchAttempt<'a> {
             }
         }
         self.tried.push(copy);
-        let frames = self.plain.len() as u64 / FRAME_BYTES;
+        let frames = self.plain.verified_bytes() / FRAME_BYTES;
         let copy_start = self.shard.map_or(0, |shard| shard.frames().start);
         let read = CopyRead {
             row: &self.block.row,
@@ -393,7 +411,13 @@ impl<'a> FetchAttempt<'a> {
             request_id: self.block.request_id,
         };
         let decryptor = FrameDecryptor::after(&self.block.key, self.span, frames);
-        match ReadTransfer::start(self.engine, self.session, &read, decryptor, permit) {
+        let key = CopyKey {
+            key: Arc::clone(&self.block.key),
+            first_frame: self.block.chunk_start_frame() + copy_start,
+            blob_frames: units::frames(self.span.blob_bytes),
+        };
+        let receiver = BlockReceiver::new(decryptor, key);
+        match ReadTransfer::start(self.engine, self.session, &read, receiver, permit) {
             Ok(transfer) => self.transfers.push(transfer),
             Err(fault) => self.failed(copy, fault),
         }
@@ -462,7 +486,7 @@ impl<'a> FetchAttempt<'a> {
     }
 
     fn start_decoding(&mut self, shard: DataShard) {
-        let done = self.plain.len() as u64 / FRAME_BYTES;
+        let done = self.plain.verified_bytes() / FRAME_BYTES;
         let missing = FrameSpan {
             first: self.span.first + done,
             count: self.span.count - done,
@@ -478,11 +502,8 @@ impl<'a> FetchAttempt<'a> {
         self.decoding = None;
         match outcome {
             Ok(Decoded { first, plain }) => {
-                let known = self.plain.len() as u64 - (first - self.span.first) * FRAME_BYTES;
-                let new = usize::try_from(known)
-                    .ok()
-                    .and_then(|known| plain.bytes.get(known..));
-                self.plain.extend_from_slice(new.unwrap_or_default());
+                self.plain
+                    .copy((first - self.span.first) * FRAME_BYTES, &plain.bytes);
                 if let Some(shard) = self.shard.filter(|_| self.missing_bytes() > 0) {
                     self.start_decoding(shard);
                 }

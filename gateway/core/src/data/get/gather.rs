@@ -16,6 +16,7 @@ use crate::cluster::session::Session;
 use crate::data::engine::Engine;
 use crate::error::{ReadError, ReadFault, VerifyError};
 use crate::memory::PooledBuffer;
+use bytes::Bytes;
 use parking_lot::Mutex;
 use std::ops::Range;
 use tokio::time::timeout;
@@ -278,7 +279,9 @@ impl SourceReceiver {
 }
 
 impl FrameSink for SourceReceiver {
-    fn push(&mut self, stored: &[u8], out: &mut Vec<u8>) -> Result<(), VerifyError> {
+    type Output = Vec<u8>;
+
+    fn push(&mut self, stored: Bytes, out: &mut Vec<u8>) -> Result<(), VerifyError> {
         let start = self.received;
         if (start + stored.len()) as u64 > self.expected_bytes() {
             return Err(VerifyError::TooLong);
@@ -287,7 +290,7 @@ impl FrameSink for SourceReceiver {
         out.extend_from_slice(&stored[within(self.kept.start)..within(self.kept.end)]);
         let is_last = (start + stored.len()) as u64 == self.expected_bytes();
         if let Some((hasher, digest)) = &mut self.digest {
-            hasher.update(stored);
+            hasher.update(&stored);
             if is_last && hasher.finalize() != digest.0 {
                 return Err(VerifyError::Digest);
             }
@@ -308,7 +311,7 @@ impl FrameSink for SourceReceiver {
         self.received as u64 == self.expected_bytes()
     }
 
-    fn position(&self, _out: &[u8]) -> u64 {
+    fn position(&self, _out: &Vec<u8>) -> u64 {
         (self.frames_done() * FRAME_BYTES).min(self.plaintext_bytes)
     }
 }

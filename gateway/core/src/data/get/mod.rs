@@ -13,6 +13,7 @@ pub mod fetch;
 mod gather;
 pub mod hedge;
 pub mod locate;
+mod output;
 pub mod salvage;
 pub mod sealed;
 mod shards;

@@ -15,7 +15,7 @@ use ullage_model::units::{frames, stored_bytes};
 use ullage_protocol::erasure::{self, ErasureError};
 
 /// The priority in the links' queues, which is behind the normal read-ahead of clients.
-const PRIORITY: u64 = READ_AHEAD_BYTES.normal;
+const PRIORITY: u64 = READ_AHEAD_BYTES;
 
 /// Returns the encrypted frames of the chunk, whether it is stored as copies or as shards. Copies that are
 /// proven to be damaged are reported. The caller reserves the memory: the chunk's stored size for a replicated

@@ -6,11 +6,12 @@
 
 use super::choose::Links;
 use super::decode::stripe_memory_bytes;
-use super::fetch::{self, ReadBlock, fetch};
+use super::fetch::{ReadBlock, fetch};
 use super::locate::Locator;
+use super::output::PartQueue;
 use super::shards::{self, DataShard};
 use super::verify::{FrameDecryptor, FrameSpan};
-use super::window::{BlockFuture, BufferGate, ReadWindow, WindowRegistration};
+use super::window::{BufferGate, ReadWindow, WindowRegistration, in_background};
 use super::{Lookup, Object, ObjectName, RegisteredRead};
 use crate::cluster::paths::Direction;
 use crate::data::engine::Engine;
@@ -24,13 +25,9 @@ use crate::memory::MemoryPermit;
 use crate::tenant::{self, Tenant};
 use bytes::Bytes;
 use futures::{FutureExt as _, Stream, stream};
-use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::task::Poll;
 use std::time::Duration;
-use tokio_util::task::AbortOnDropHandle;
-use tracing::Instrument as _;
 use ullage_model::fat::rows::StripeShape;
 use ullage_model::ids::VersionId;
 use ullage_model::limits::FRAME_BYTES;
@@ -41,9 +38,6 @@ use ullage_protocol::frames::BlobKey;
 
 /// The maximum number of sessions that one read may span.
 const SESSIONS_PER_READ: u32 = 3;
-/// How long a block is polled only by its client before it gets its own task. This is well below the one
-/// second after which a link counts as stalled.
-const INLINE_TIME: Duration = Duration::from_millis(200);
 
 /// The bytes that a read with a rate limit delivers at a time.
 const THROTTLED_STEP_BYTES: u64 = 4 * FRAME_BYTES;
@@ -197,7 +191,7 @@ impl ObjectStream {
             self.schedule().await?;
             let window = &self.window;
             match std::future::poll_fn(|cx| window.poll_next(cx)).await {
-                Some(Ok(bytes)) => window.set_head(bytes),
+                Some(Ok(())) => {}
                 Some(Err(Error::SessionLost)) => self.registered_read.session.mark_ended(),
                 // Its copies may have been deleted since the registration expired, so it is located again.
                 Some(Err(_)) if self.is_expired() => {}
@@ -261,7 +255,7 @@ impl ObjectStream {
         }
     }
 
-    /// Starts blocks until the window is full. The head block uses the read's own memory, and further
+    /// Starts blocks until the window is full. The head block can always use the read's own memory, and further
     /// blocks start only if memory can be borrowed now. A client that stops reading keeps its read-ahead,
     /// so borrowing leaves half of the memory for future reads.
     async fn schedule(&mut self) -> Result<(), Error> {
@@ -273,23 +267,25 @@ impl ObjectStream {
             if let SpanLocation::Inline(sealed) = &span.place {
                 let bytes = self.open_inline(&span, sealed)?;
                 self.scheduled += bytes.len() as u64;
-                self.window.push(Box::pin(std::future::ready(Ok(bytes))), None);
+                self.window
+                    .push(Box::pin(std::future::ready(Ok(vec![bytes]))), None, None);
                 continue;
             }
             let remaining = self.end - self.scheduled;
             let links = match &span.place {
                 SpanLocation::Chunk { row, .. } if remaining > READ_BLOCK_BYTES.short => {
-                    Links::of(&self.engine.context.flows, row)
+                    Links::of(&self.engine, row)
                 }
                 _ => Links::default(),
             };
-            let usual = READ_AHEAD_BYTES
-                .normal
-                .min(span.extent.chunk_bytes * READ_AHEAD_CHUNKS);
-            if self.scheduled - self.delivered >= usual.max(links.read_ahead()) {
+            let usual = READ_AHEAD_BYTES.min(span.extent.chunk_bytes * READ_AHEAD_CHUNKS);
+            let read_ahead = usual.max(links.read_ahead().min(self.engine.read_memory.total() / 4));
+            let in_span = span.offset.saturating_add(span.bytes) - self.scheduled;
+            let in_copy = remaining.min(in_span).min(self.bytes_left_in_shard(&span));
+            let is_head = self.window.in_flight() == 0;
+            if !is_head && self.scheduled - self.delivered + in_copy.min(links.block_bytes()) > read_ahead {
                 return Ok(());
             }
-            let is_head = self.window.in_flight() == 0;
             if is_head {
                 self.own_memory().await?;
             }
@@ -298,35 +294,51 @@ impl ObjectStream {
                 .degraded_stripe(&span)
                 .filter(|_| !is_head || !links.are_slow());
             let borrowed = stripe.and_then(|shape| self.borrow_for_stripe(span.bytes, shape));
-            let in_shard = self.bytes_left_in_shard(&span);
             let (memory, reach, stripe_memory) = if let Some((plain, shards)) = borrowed {
                 (Arc::new(plain), Reach::Chunk, Some(shards))
-            } else if is_head {
-                let (memory, max_bytes) = self.head_memory(remaining, in_shard, links).await?;
-                (memory, Reach::Bytes(max_bytes), None)
-            } else if stripe.is_some() {
+            } else if stripe.is_some() && !is_head {
                 // Reading ahead shard by shard would fetch the sources again for each missing shard.
                 return Ok(());
+            } else if let Some((borrowed, max_bytes)) = self.borrow_for_block(in_copy, links) {
+                (Arc::new(borrowed), Reach::Bytes(max_bytes), None)
+            } else if is_head {
+                (
+                    self.own_memory().await?,
+                    Reach::Bytes(READ_BLOCK_BYTES.short),
+                    None,
+                )
             } else {
-                let max_bytes = links.block_bytes();
-                match self
-                    .engine
-                    .read_memory
-                    .try_borrow(max_bytes.min(remaining).min(in_shard))
-                {
-                    Some(borrowed) => (Arc::new(borrowed), Reach::Bytes(max_bytes), None),
-                    None => return Ok(()),
-                }
+                return Ok(());
             };
-            let block = self.block(span, reach)?;
-            self.scheduled += block.bytes as u64;
+            let block = self.block(span, reach, links)?;
+            let bytes = block.bytes as u64;
+            self.scheduled += bytes;
+            // A short read is verified in full before its response begins, so that damage gets an error response.
+            let is_streamed = links.block_bytes() == READ_BLOCK_BYTES.whole
+                && stripe_memory.is_none()
+                && (!is_head || remaining > READ_BLOCK_BYTES.long);
+            // Requests that are sent together may reach a disk in the wrong order.
+            let goes_first = block.row.shape().is_none()
+                && (bytes > READ_BLOCK_BYTES.long
+                    || (bytes == READ_BLOCK_BYTES.short && links.are_worth_measuring()));
+            let queue = is_streamed.then(Arc::<PartQueue>::default);
             let engine = Arc::clone(&self.engine);
             let session = Arc::clone(&self.registered_read.session);
-            let mut fetching = fetch(engine, session, block, Arc::clone(&memory), stripe_memory);
-            if !is_head || self.scheduled < self.end {
-                fetching = in_background(tenant::scope(self.tenant.user, fetching).boxed());
+            let mut fetching = fetch(
+                engine,
+                session,
+                block,
+                Arc::clone(&memory),
+                stripe_memory,
+                queue.clone(),
+            );
+            if is_streamed || !is_head || self.scheduled < self.end {
+                fetching = in_background(tenant::scope(self.tenant.user, fetching).boxed(), queue.as_ref());
             }
-            self.window.push(fetching, Some(&memory));
+            self.window.push(fetching, queue, Some(&memory));
+            if is_head && goes_first {
+                break;
+            }
         }
         Ok(())
     }
@@ -368,24 +380,26 @@ impl ObjectStream {
             .map_or(u64::MAX, |shard| shard.frames().end * FRAME_BYTES - start)
     }
 
-    /// Returns memory for the head block, and the block's maximum size. The block is short, to reduce
-    /// the time to first byte, unless one request can fetch all `remaining` bytes and the links are not known
-    /// to be slow.
-    async fn head_memory(
-        &mut self,
-        remaining: u64,
-        in_shard: u64,
-        links: Links,
-    ) -> Result<(Arc<MemoryPermit>, u64), Error> {
-        let own = self.own_memory().await?;
-        let BlockSizes { short, long } = READ_BLOCK_BYTES;
-        if (short + 1..=long.min(in_shard)).contains(&remaining)
-            && !links.are_slow()
-            && let Some(borrowed) = self.engine.read_memory.try_borrow(remaining)
-        {
-            return Ok((Arc::new(borrowed), long));
+    /// Borrows memory for the next block, of which one copy holds `in_copy` bytes, and returns it with the block's maximum size.
+    ///
+    /// A head block that is not streamed stays short and borrows nothing, to reduce the time to first byte, unless one request
+    /// can complete the read and the links are not known to be slow.
+    fn borrow_for_block(&self, in_copy: u64, links: Links) -> Option<(MemoryPermit, u64)> {
+        let BlockSizes { short, long, whole } = READ_BLOCK_BYTES;
+        let borrow = |max_bytes: u64| {
+            Some((
+                self.engine.read_memory.try_borrow(max_bytes.min(in_copy))?,
+                max_bytes,
+            ))
+        };
+        let completes_read = self.end - self.scheduled <= long.min(in_copy);
+        match self.window.in_flight() {
+            0 if in_copy <= short => None,
+            0 | 1 if links.block_bytes() == whole => borrow(whole).or_else(|| borrow(long)),
+            0 if completes_read && !links.are_slow() => borrow(long),
+            0 => None,
+            _ => borrow(links.block_bytes()),
         }
-        Ok((own, short))
     }
 
     /// Returns the memory that the read is admitted with, and waits for it if necessary. A read that was
@@ -443,9 +457,9 @@ impl ObjectStream {
     }
 
     /// Returns the block of `span` that starts at the scheduled offset. It ends with the span, the
-    /// requested range, or its `reach`, whichever comes first. Ending at runs ([`fetch::run_index`]) makes all
+    /// requested range, or its `reach`, whichever comes first. Ending at aligned runs makes all
     /// reads of the chunk request the same ranges.
-    fn block(&mut self, span: LocatedSpan, reach: Reach) -> Result<ReadBlock, Error> {
+    fn block(&mut self, span: LocatedSpan, reach: Reach, links: Links) -> Result<ReadBlock, Error> {
         let in_shard = self.bytes_left_in_shard(&span);
         let key = self.key_of(&span.extent)?;
         let SpanLocation::Chunk { index, offset, row } = span.place else {
@@ -463,11 +477,15 @@ impl ObjectStream {
             .min(self.end)
             .saturating_sub(self.scheduled);
         let first = start / FRAME_BYTES;
-        let run_end = (fetch::run_index(first) + 1) * READ_BLOCK_BYTES.long;
+        let run_end = |max_bytes: u64| {
+            start
+                .saturating_add(1)
+                .next_multiple_of(max_bytes.max(READ_BLOCK_BYTES.long))
+        };
         let window_end = match reach {
             Reach::Bytes(max_bytes) => (first * FRAME_BYTES)
                 .saturating_add(max_bytes)
-                .min(run_end)
+                .min(run_end(max_bytes))
                 .min(start.saturating_add(in_shard)),
             Reach::Chunk => row.plaintext_bytes,
         };
@@ -495,6 +513,7 @@ impl ObjectStream {
             source,
             offset: self.scheduled,
             client_position: Arc::clone(&self.position),
+            is_split: links.are_the_limit(),
             request_id: self.name.request_id,
         })
     }
@@ -551,32 +570,4 @@ impl ObjectStream {
             }
         }
     }
-}
-
-/// Moves a block to its own task if it is not complete after [`INLINE_TIME`]. The window is polled only
-/// while the client requests bytes, and a block that made no progress in between would occupy its vendor's
-/// link and make it look stalled to all other reads. Starting the task at once would decrypt bytes so early
-/// that they leave the processor's cache before they are sent, which costs a tenth of the throughput on a
-/// fast network.
-fn in_background(fetching: BlockFuture) -> BlockFuture {
-    let inline = Arc::new(Mutex::new(Some(fetching)));
-    let handover = Arc::downgrade(&inline);
-    let continuing = async move {
-        tokio::time::sleep(INLINE_TIME).await;
-        let fetching = handover.upgrade()?.lock().take()?;
-        Some(fetching.await)
-    };
-    let mut task = AbortOnDropHandle::new(tokio::spawn(continuing.in_current_span()));
-    Box::pin(std::future::poll_fn(move |cx| {
-        let mut inline = inline.lock();
-        if let Some(Poll::Ready(fetched)) = inline.as_mut().map(|fetching| fetching.poll_unpin(cx)) {
-            *inline = None;
-            return Poll::Ready(fetched);
-        }
-        task.poll_unpin(cx).map(|joined| match joined {
-            Ok(Some(fetched)) => fetched,
-            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-            Ok(None) | Err(_) => Err(Error::ReadAborted(AbortReason::ShuttingDown)),
-        })
-    }))
 }

@@ -1,15 +1,17 @@
 //! One read request to one copy: its progress, its timeouts, and how its outcome is recorded for the vendor.
 
 use super::hedge::Pace;
-use super::verify::FrameDecryptor;
-use crate::cluster::agent_client::StoredStream;
+use super::output::BlockOutput;
+use super::verify::{FrameDecryptor, Plaintext as _};
+use crate::cluster::agent_client::{AgentClient, PlainStream};
 use crate::cluster::flow::{Load, Permit};
 use crate::cluster::paths::{self, Direction, Fault, PathTable};
 use crate::cluster::session::Session;
 use crate::data::engine::Engine;
 use crate::error::{ReadFault, VerifyError};
-use crate::limits::{READ_STARVATION_TIMEOUT, TRANSFER_STALL_TIMEOUT};
-use futures::{StreamExt as _, TryFutureExt as _};
+use crate::limits::{READ_BLOCK_BYTES, READ_STARVATION_TIMEOUT, TRANSFER_STALL_TIMEOUT};
+use bytes::Bytes;
+use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _};
 use std::ops::Range;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -19,6 +21,11 @@ use ullage_model::fat::rows::{ChunkRow, CopyRow};
 use ullage_model::ids::VendorId;
 use ullage_model::units::stored_bytes;
 use ullage_protocol::chunk::{ChunkRejection, ReadRequest};
+use ullage_protocol::frames::CopyKey;
+
+/// The rate of a spinning disk that seeks between chunks. A link's own rate may have been measured on cached data, and a hedge
+/// for every cache miss would only make more disks seek.
+const DISK_BYTES_PER_MS: u64 = 100_000;
 
 /// The frames to request from one copy.
 pub(super) struct CopyRead<'a> {
@@ -32,41 +39,106 @@ pub(super) struct CopyRead<'a> {
 
 /// Checks the stored bytes of a response as they arrive, and appends the result to a buffer.
 pub(super) trait FrameSink {
-    fn push(&mut self, stored: &[u8], out: &mut Vec<u8>) -> Result<(), VerifyError>;
+    type Output;
+
+    fn push(&mut self, received: Bytes, out: &mut Self::Output) -> Result<(), VerifyError>;
     fn frames_done(&self) -> u64;
     fn is_complete(&self) -> bool;
     /// Returns the progress in plaintext bytes. The vendor is credited with what a `push` adds to it.
-    fn position(&self, out: &[u8]) -> u64;
+    fn position(&self, out: &Self::Output) -> u64;
+
+    /// Starts the request as a read of plaintext, if both the sink and the vendor support that.
+    fn read_plain(
+        &mut self,
+        _agents: &dyn AgentClient,
+        _vendor: VendorId,
+        _request: &ReadRequest,
+    ) -> Option<PlainStream> {
+        None
+    }
+
+    /// Ready when the next bytes should be read.
+    fn poll_demand(&self, _cx: &Context<'_>, _out: &Self::Output) -> Poll<()> {
+        Poll::Ready(())
+    }
 }
 
-impl FrameSink for FrameDecryptor<'_> {
-    fn push(&mut self, stored: &[u8], out: &mut Vec<u8>) -> Result<(), VerifyError> {
-        FrameDecryptor::push(self, stored, out)
+/// Receives the frames of a read block.
+pub(super) struct BlockReceiver<'a> {
+    decryptor: FrameDecryptor<'a>,
+    key: CopyKey,
+    is_plain: bool,
+}
+
+impl<'a> BlockReceiver<'a> {
+    pub(super) fn new(decryptor: FrameDecryptor<'a>, key: CopyKey) -> Self {
+        Self {
+            decryptor,
+            key,
+            is_plain: false,
+        }
+    }
+}
+
+impl FrameSink for BlockReceiver<'_> {
+    type Output = BlockOutput;
+
+    fn push(&mut self, received: Bytes, out: &mut BlockOutput) -> Result<(), VerifyError> {
+        if !self.is_plain {
+            return self.decryptor.push(&received, out);
+        }
+        out.adopt(self.decryptor.skip(received.len() as u64)?, received);
+        Ok(())
     }
 
     fn frames_done(&self) -> u64 {
-        FrameDecryptor::frames_done(self)
+        self.decryptor.frames_done()
     }
 
     fn is_complete(&self) -> bool {
-        self.finish().is_ok()
+        self.decryptor.finish().is_ok()
     }
 
-    fn position(&self, out: &[u8]) -> u64 {
-        out.len() as u64
+    fn position(&self, out: &BlockOutput) -> u64 {
+        out.verified_bytes()
+    }
+
+    fn read_plain(
+        &mut self,
+        agents: &dyn AgentClient,
+        vendor: VendorId,
+        request: &ReadRequest,
+    ) -> Option<PlainStream> {
+        let plain = agents.read_plain(vendor, request, self.key.clone());
+        self.is_plain = plain.is_some();
+        plain
+    }
+
+    /// A remote read never pauses, because its link would be idle.
+    fn poll_demand(&self, cx: &Context<'_>, out: &BlockOutput) -> Poll<()> {
+        if self.is_plain && !self.is_complete() {
+            out.poll_demand(cx)
+        } else {
+            Poll::Ready(())
+        }
     }
 }
 
 /// A request in flight. Dropping it cancels the request.
-pub(super) struct ReadTransfer<'a, S = FrameDecryptor<'a>> {
+pub(super) struct ReadTransfer<'a, S = BlockReceiver<'a>> {
     engine: &'a Engine,
     pub(super) copy: &'a CopyRow,
     permit: Permit,
-    stored: StoredStream,
+    /// Stored bytes, unless `is_plain`.
+    received: PlainStream,
+    is_plain: bool,
     sink: S,
+    /// Set while the request waits for the client.
+    paused_at: Option<MonotonicTime>,
+    /// Moves forward during pauses, which are not the vendor's fault.
     began: MonotonicTime,
-    /// The time that the link needed for its bytes in flight when the request began; zero if it had not been
-    /// measured.
+    /// The time that the link needed for its bytes in flight when the request began, or that a disk needs for them if the
+    /// request is large.
     expected: Duration,
     /// When the last frame was completed, or when the request began.
     last_frame: MonotonicTime,
@@ -80,7 +152,7 @@ impl<'a, S: FrameSink> ReadTransfer<'a, S> {
         engine: &'a Engine,
         session: &Session,
         read: &CopyRead<'a>,
-        sink: S,
+        mut sink: S,
         permit: Permit,
     ) -> Result<Self, ReadFault> {
         let copy = read.copy;
@@ -98,16 +170,27 @@ impl<'a, S: FrameSink> ReadTransfer<'a, S> {
         let context = &engine.context;
         let began = context.clock.monotonic();
         context.paths.began(copy.vendor);
+        let load = permit.load();
+        let mut expected = time_in_flight(&load);
+        if permit.remaining() >= READ_BLOCK_BYTES.long {
+            expected = expected.max(Duration::from_millis(load.in_flight / DISK_BYTES_PER_MS));
+        }
+        let plain = sink.read_plain(&*context.agents, copy.vendor, &request);
         Ok(Self {
             engine,
             copy,
-            expected: time_in_flight(&permit.load()),
+            expected,
             permit,
-            stored: context
-                .agents
-                .read(copy.vendor, request)
-                .try_flatten_stream()
-                .boxed(),
+            is_plain: plain.is_some(),
+            received: plain.unwrap_or_else(|| {
+                context
+                    .agents
+                    .read(copy.vendor, request)
+                    .try_flatten_stream()
+                    .map_ok(Ok)
+                    .boxed()
+            }),
+            paused_at: None,
             sink,
             began,
             last_frame: began,
@@ -117,12 +200,21 @@ impl<'a, S: FrameSink> ReadTransfer<'a, S> {
 
     /// Verifies the bytes that have arrived and appends new frames to `out`. Ready when the request has
     /// ended.
-    pub(super) fn poll(&mut self, cx: &mut Context<'_>, out: &mut Vec<u8>) -> Poll<Result<(), ReadFault>> {
-        while let Some(bytes) = ready!(self.stored.poll_next_unpin(cx)) {
-            let bytes = bytes.map_err(ReadFault::Refused)?;
-            self.permit.progressed(bytes.len() as u64);
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>, out: &mut S::Output) -> Poll<Result<(), ReadFault>> {
+        loop {
+            ready!(self.poll_demand(cx, out));
+            let Some(bytes) = ready!(self.received.poll_next_unpin(cx)) else {
+                break;
+            };
+            let bytes = bytes.map_err(ReadFault::Refused)?.map_err(VerifyError::Frame)?;
+            let length = bytes.len() as u64;
+            self.permit.progressed(if self.is_plain {
+                stored_bytes(length)
+            } else {
+                length
+            });
             let (frames, position) = (self.sink.frames_done(), self.sink.position(out));
-            let pushed = self.sink.push(&bytes, out);
+            let pushed = self.sink.push(bytes, out);
             self.contributed += self.sink.position(out) - position;
             pushed.map_err(ReadFault::InvalidData)?;
             if self.sink.frames_done() > frames {
@@ -135,6 +227,22 @@ impl<'a, S: FrameSink> ReadTransfer<'a, S> {
         } else {
             Err(ReadFault::Refused(ChunkRejection::Cut))
         })
+    }
+
+    fn poll_demand(&mut self, cx: &Context<'_>, out: &S::Output) -> Poll<()> {
+        let clock = &self.engine.context.clock;
+        if let Some(paused_at) = self.paused_at.take() {
+            self.last_frame = clock.monotonic();
+            self.began = self.began + self.last_frame.since(paused_at);
+        }
+        let demand = self.sink.poll_demand(cx, out);
+        if demand.is_ready() {
+            self.permit.resume();
+        } else {
+            self.permit.pause();
+            self.paused_at = Some(clock.monotonic());
+        }
+        demand
     }
 
     /// Whether all frames have arrived, even if the end of the stream has not.

@@ -5,7 +5,7 @@ use crate::error::VerifyError;
 use ullage_model::limits::FRAME_BYTES;
 use ullage_model::units::frames;
 use ullage_protocol::frames::frame_position;
-use ullage_protocol::frames::{BlobKey, FRAME, STORED_FRAME, TAG};
+use ullage_protocol::frames::{BlobKey, CryptError, FRAME, FramePosition, STORED_FRAME, TAG};
 
 /// A range of frames in one chunk, and that chunk's position in its blob.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +52,27 @@ impl FrameSpan {
     }
 }
 
+/// The destination of a span's frames.
+pub trait Plaintext {
+    fn verified_bytes(&self) -> u64;
+
+    /// Decrypts and appends the next frame.
+    ///
+    /// # Errors
+    /// If the frame fails authentication. Nothing is appended then.
+    fn open(&mut self, key: &BlobKey, position: FramePosition, stored: &[u8]) -> Result<(), CryptError>;
+}
+
+impl Plaintext for Vec<u8> {
+    fn verified_bytes(&self) -> u64 {
+        self.len() as u64
+    }
+
+    fn open(&mut self, key: &BlobKey, position: FramePosition, stored: &[u8]) -> Result<(), CryptError> {
+        key.open(position, stored, self)
+    }
+}
+
 /// Decrypts the frames of a span as their stored bytes arrive, in buffers of any size.
 #[derive(Debug)]
 pub struct FrameDecryptor<'a> {
@@ -94,7 +115,7 @@ impl<'a> FrameDecryptor<'a> {
     /// # Errors
     /// If a frame fails authentication or too many bytes arrive. The bytes appended before the error are
     /// verified.
-    pub fn push(&mut self, mut stored: &[u8], plain: &mut Vec<u8>) -> Result<(), VerifyError> {
+    pub fn push(&mut self, mut stored: &[u8], plain: &mut impl Plaintext) -> Result<(), VerifyError> {
         while !stored.is_empty() {
             if self.opened == self.span.count {
                 return Err(VerifyError::TooLong);
@@ -122,6 +143,19 @@ impl<'a> FrameDecryptor<'a> {
         Ok(())
     }
 
+    /// Counts the next frames, which were decrypted elsewhere into `bytes` of plaintext, and returns their offset in the span.
+    ///
+    /// # Errors
+    /// If they exceed the span.
+    pub fn skip(&mut self, bytes: u64) -> Result<u64, VerifyError> {
+        let offset = self.opened * FRAME_BYTES;
+        if offset + bytes > self.span.plaintext_bytes() {
+            return Err(VerifyError::TooLong);
+        }
+        self.opened += frames(bytes);
+        Ok(offset)
+    }
+
     /// Checks that the span is complete after all bytes have been pushed.
     ///
     /// # Errors
@@ -135,8 +169,8 @@ impl<'a> FrameDecryptor<'a> {
         }
     }
 
-    fn open(&mut self, stored: &[u8], plain: &mut Vec<u8>) -> Result<(), VerifyError> {
-        if plain.len() as u64 > self.opened * FRAME_BYTES {
+    fn open(&mut self, stored: &[u8], plain: &mut impl Plaintext) -> Result<(), VerifyError> {
+        if plain.verified_bytes() > self.opened * FRAME_BYTES {
             self.opened += 1;
             return Ok(());
         }
@@ -147,7 +181,7 @@ impl<'a> FrameDecryptor<'a> {
             self.span.chunk_bytes,
             self.span.blob_bytes,
         );
-        self.key.open(name, stored, plain)?;
+        plain.open(self.key, name, stored)?;
         self.opened += 1;
         Ok(())
     }

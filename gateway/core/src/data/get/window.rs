@@ -15,22 +15,30 @@
 //!
 //! This module does not decide which bytes to fetch; `stream.rs` does.
 
-use crate::error::Error;
+use super::output::PartQueue;
+use crate::error::{AbortReason, Error};
 use crate::limits::READ_IDLE_TIMEOUT_UNDER_PRESSURE;
 use crate::memory::MemoryPermit;
 use bytes::Bytes;
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesOrdered, Stream};
 use parking_lot::{Mutex, MutexGuard};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
+use tokio_util::task::AbortOnDropHandle;
+use tracing::Instrument as _;
 use ullage_model::cluster_time::MonotonicTime;
 
-/// A block that is being fetched.
-pub type BlockFuture = BoxFuture<'static, Result<Bytes, Error>>;
+/// How long a block is polled only by its client before it gets its own task. This is well below the one
+/// second after which a link counts as stalled.
+const INLINE_TIME: Duration = Duration::from_millis(200);
+
+/// A block that is being fetched. It resolves to the parts that it has not streamed.
+pub type BlockFuture = BoxFuture<'static, Result<Vec<Bytes>, Error>>;
 
 /// The bytes that one read has fetched or is fetching, and the memory reserved for them.
 ///
@@ -43,8 +51,10 @@ pub struct ReadWindow(Mutex<State>);
 #[derive(Default)]
 struct State {
     in_flight: FuturesOrdered<BlockFuture>,
-    /// The undelivered part of the head block.
-    head: Bytes,
+    /// For each block in flight, its parts if it is streamed.
+    queues: VecDeque<Option<Arc<PartQueue>>>,
+    /// The parts that are delivered next. None is empty.
+    head: VecDeque<Bytes>,
     /// The memory that the read was admitted with, which is used for the head block.
     own: Option<Arc<MemoryPermit>>,
     /// All memory reserved for this read.
@@ -84,7 +94,8 @@ impl ReadWindow {
     pub fn clear(&self) {
         let mut state = self.state();
         state.in_flight = FuturesOrdered::new();
-        state.head = Bytes::new();
+        state.queues.clear();
+        state.head.clear();
     }
 
     #[must_use]
@@ -93,9 +104,15 @@ impl ReadWindow {
     }
 
     /// Adds a block and its `memory`, which is `None` if the bytes need no permit.
-    pub fn push(&self, block: BlockFuture, memory: Option<&Arc<MemoryPermit>>) {
+    pub fn push(
+        &self,
+        block: BlockFuture,
+        queue: Option<Arc<PartQueue>>,
+        memory: Option<&Arc<MemoryPermit>>,
+    ) {
         let mut state = self.state();
         state.in_flight.push_back(block);
+        state.queues.push_back(queue);
         if let Some(memory) = memory {
             state.reserved.retain(|permit| permit.strong_count() > 0);
             state.reserved.push(Arc::downgrade(memory));
@@ -114,28 +131,30 @@ impl ReadWindow {
         state.own = Some(own);
     }
 
-    /// Polls for the next block. Returns `None` if none is in flight.
-    pub fn poll_next(&self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Error>>> {
-        Pin::new(&mut self.state().in_flight).poll_next(cx)
+    /// Polls until more bytes are available to [`ReadWindow::split_head`]. Returns `None` if no block is in flight.
+    pub fn poll_next(&self, cx: &mut Context<'_>) -> Poll<Option<Result<(), Error>>> {
+        let state = &mut *self.state();
+        if let Poll::Ready(fetched) = Pin::new(&mut state.in_flight).poll_next(cx) {
+            let queue = state.queues.pop_front().flatten();
+            let streamed = queue.map(|queue| queue.take_all()).unwrap_or_default();
+            return Poll::Ready(fetched).map_ok(|rest| state.head.extend(streamed.into_iter().chain(rest)));
+        }
+        let Some(Some(queue)) = state.queues.front() else {
+            return Poll::Pending;
+        };
+        state.head.push_back(ready!(queue.poll_pop(cx)));
+        Poll::Ready(Some(Ok(())))
     }
 
-    /// Makes `bytes` the head block.
-    pub fn set_head(&self, bytes: Bytes) {
-        self.state().head = bytes;
-    }
-
-    /// Removes and returns up to `max_bytes` from the start of the head block.
+    /// Removes and returns up to `max_bytes` from the start of the next part.
     pub fn split_head(&self, max_bytes: usize) -> Option<Bytes> {
         let mut state = self.state();
-        let max_bytes = max_bytes.min(state.head.len());
-        (max_bytes > 0).then(|| {
-            let buffer = state.head.split_to(max_bytes);
-            if state.head.is_empty() {
-                // An empty `Bytes` would still hold the block's memory.
-                state.head = Bytes::new();
-            }
-            buffer
-        })
+        let part = state.head.front_mut()?;
+        if max_bytes < part.len() {
+            Some(part.split_to(max_bytes))
+        } else {
+            state.head.pop_front()
+        }
     }
 
     /// Evicts the window if its tenant is above its share and another tenant is waiting.
@@ -163,7 +182,8 @@ impl ReadWindow {
         };
         let before = bytes(&reserved);
         state.in_flight = FuturesOrdered::new();
-        state.head = Bytes::new();
+        state.queues.clear();
+        state.head.clear();
         state.own = None;
         state.evicted = true;
         let after = bytes(&reserved);
@@ -312,19 +332,51 @@ impl BufferGate {
     }
 }
 
+/// Moves a block to its own task if it is not complete after [`INLINE_TIME`]. The window is polled only
+/// while the client requests bytes, and a block that made no progress in between would occupy its vendor's
+/// link and make it look stalled to all other reads. Starting the task at once would decrypt bytes so early
+/// that they leave the processor's cache before they are sent, which costs a tenth of the throughput on a
+/// fast network.
+pub(super) fn in_background(fetching: BlockFuture, queue: Option<&Arc<PartQueue>>) -> BlockFuture {
+    // Weak, so that evicting the window frees the parts at once.
+    let queue = queue.map(Arc::downgrade);
+    let inline = Arc::new(Mutex::new(Some(fetching)));
+    let handover = Arc::downgrade(&inline);
+    let continuing = async move {
+        tokio::time::sleep(INLINE_TIME).await;
+        let fetching = handover.upgrade()?.lock().take()?;
+        if let Some(queue) = queue {
+            queue.upgrade()?.set_eager();
+        }
+        Some(fetching.await)
+    };
+    let mut task = AbortOnDropHandle::new(tokio::spawn(continuing.in_current_span()));
+    Box::pin(std::future::poll_fn(move |cx| {
+        let mut inline = inline.lock();
+        if let Some(Poll::Ready(fetched)) = inline.as_mut().map(|fetching| fetching.poll_unpin(cx)) {
+            *inline = None;
+            return Poll::Ready(fetched);
+        }
+        task.poll_unpin(cx).map(|joined| match joined {
+            Ok(Some(fetched)) => fetched,
+            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            Ok(None) | Err(_) => Err(Error::ReadAborted(AbortReason::ShuttingDown)),
+        })
+    }))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::memory::Budget;
-    use futures::FutureExt as _;
 
     const LONG: Duration = READ_IDLE_TIMEOUT_UNDER_PRESSURE;
 
     fn window_with_memory(budget: &Budget, bytes: u64) -> Arc<ReadWindow> {
         let window = Arc::new(ReadWindow::default());
         let own = Arc::new(budget.try_reserve(bytes).unwrap());
-        let block = std::future::ready(Ok(Bytes::new())).boxed();
-        window.push(block, Some(&own));
+        let block = std::future::ready(Ok(Vec::new())).boxed();
+        window.push(block, None, Some(&own));
         window.set_own(own);
         window
     }

@@ -1,0 +1,94 @@
+//! Loads a range of a segment into the page cache, so that it can then be read in small parts without blocking.
+//!
+//! The kernel's read-ahead suits fast disks, because it fills the cache with large folios, which are cheaper to allocate and to
+//! read. On a spinning disk, its windows make concurrent readers seek within records, and run on into unrelated ones. There,
+//! exactly the wanted range is queued at once, and one range after another.
+//!
+//! Prefetching is only a hint. The read that follows encounters and reports any I/O error.
+
+use parking_lot::Mutex;
+use rustix::fs::Advice;
+use rustix::io::{Errno, ReadWriteFlags};
+use std::fs::File;
+use std::io::{self, IoSliceMut};
+use std::num::NonZeroU64;
+use std::ops::Range;
+use std::path::Path;
+use ullage_model::limits::BLOCK_BYTES;
+use ullage_transport::whole_file;
+
+pub(super) struct ReadAhead {
+    /// The size of the disk's largest request, at which the kernel truncates advice. `None` unless the disk spins.
+    request_bytes: Option<NonZeroU64>,
+    queueing: Mutex<()>,
+}
+
+impl ReadAhead {
+    /// `device` is the `st_dev` of the file system.
+    pub(super) fn of(device: u64) -> Self {
+        let number = format!("{}:{}", rustix::fs::major(device), rustix::fs::minor(device));
+        Self {
+            request_bytes: spinning_request_bytes(&Path::new("/sys/dev/block").join(number)),
+            queueing: Mutex::default(),
+        }
+    }
+
+    pub(super) fn is_spinning(&self) -> bool {
+        self.request_bytes.is_some()
+    }
+
+    /// See [`super::Device::prefetch`].
+    pub(super) fn load(&self, file: &File, needed: Range<u64>, likely_end: u64) -> io::Result<bool> {
+        if let Some(step) = self.request_bytes {
+            let _queueing = self.queueing.lock();
+            // An unaligned step would cover one page too many.
+            let mut at = needed.start - needed.start % BLOCK_BYTES;
+            while let Some(left) = NonZeroU64::new(likely_end.saturating_sub(at)) {
+                rustix::fs::fadvise(file, at, Some(left.min(step)), Advice::WillNeed)?;
+                at += step.get();
+            }
+        }
+        // A file system without non-blocking reads, such as ZFS, would only copy the bytes twice.
+        let probe = rustix::io::preadv2(
+            file,
+            &mut [IoSliceMut::new(&mut [0])],
+            needed.start,
+            ReadWriteFlags::NOWAIT,
+        );
+        if probe == Err(Errno::OPNOTSUPP) {
+            return Ok(false);
+        }
+        // This waits for the pages without copying them.
+        let null = File::options().write(true).open("/dev/null")?;
+        let mut at = needed.start;
+        while at < needed.end {
+            let left = usize::try_from(needed.end - at).unwrap_or(usize::MAX);
+            if rustix::fs::sendfile(&null, file, Some(&mut at), left)? == 0 {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
+
+/// `entry` is the directory in sysfs of a disk, a partition or a volume.
+fn spinning_request_bytes(entry: &Path) -> Option<NonZeroU64> {
+    let number = |name: &str| -> Option<u64> {
+        let read =
+            |queue: &&str| whole_file::read_text(&entry.join(queue).join(name), whole_file::SMALL).ok();
+        ["queue", "../queue"].iter().find_map(read)?.trim().parse().ok()
+    };
+    if number("rotational")? == 0 || is_virtio(entry) {
+        return None;
+    }
+    NonZeroU64::new(number("max_sectors_kb")? * 1024 / BLOCK_BYTES * BLOCK_BYTES)
+}
+
+/// Virtio disks claim to be rotational whatever stores them.
+fn is_virtio(entry: &Path) -> bool {
+    let members = std::fs::read_dir(entry.join("slaves"));
+    entry
+        .canonicalize()
+        .is_ok_and(|path| path.to_string_lossy().contains("/virtio"))
+        || members.is_ok_and(|members| members.flatten().any(|member| is_virtio(&member.path())))
+}
