@@ -1,8 +1,8 @@
 //! The arithmetic of the model: the order in which one head serves requests, and the time that each takes.
 //!
-//! The head sweeps towards higher offsets and then returns to the lowest waiting request (C-LOOK). A transfer that does not start
-//! exactly where the last one ended costs a seek, however near it is. A flush is a barrier, as on a SATA drive. The head has its own
-//! clock, so a caller that is scheduled late changes neither the order nor the busy time of the requests that are queued.
+//! The head sweeps towards higher offsets and then returns to the lowest waiting request (C-LOOK). A short gap ahead of it passes at
+//! the transfer rate. Any other movement costs a seek, even one block backwards. A flush is a barrier, as on a SATA drive. The head has
+//! its own clock, so a caller that is scheduled late changes neither the order nor the busy time of the requests that are queued.
 
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -10,6 +10,8 @@ use std::time::Duration;
 const SEEK_TIME: Duration = Duration::from_millis(8);
 const FLUSH_TIME: Duration = Duration::from_millis(8);
 const BYTES_PER_SECOND: u64 = 150_000_000;
+/// The longest gap that needs no seek, about a fifth of a track.
+const SHORT_GAP_BYTES: u64 = 256 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
@@ -102,13 +104,14 @@ impl<R> Head<R> {
             .min_by_key(|(_, it)| it.offset.wrapping_sub(self.position))
             .map(|(index, _)| index);
         let request = self.queue.remove(nearest.unwrap_or(0));
-        let has_seek = request.operation != Operation::Flush && request.offset != self.position;
+        let gap = request.offset.wrapping_sub(self.position);
+        let has_seek = request.operation != Operation::Flush && gap > SHORT_GAP_BYTES;
+        let transfer = |bytes: u64| Duration::from_nanos(bytes * 1_000_000_000 / BYTES_PER_SECOND);
         let time = if request.operation == Operation::Flush {
             FLUSH_TIME
         } else {
             self.position = request.offset + request.bytes;
-            SEEK_TIME * u32::from(has_seek)
-                + Duration::from_nanos(request.bytes * 1_000_000_000 / BYTES_PER_SECOND)
+            transfer(request.bytes) + if has_seek { SEEK_TIME } else { transfer(gap) }
         };
         match request.operation {
             Operation::Read => self.counts.read_bytes += request.bytes,
@@ -168,6 +171,13 @@ mod tests {
         };
         assert_eq!(counts, expected);
         assert_eq!(counts.plus(counts).since(counts), expected);
+    }
+
+    #[test]
+    fn passes_over_a_short_gap_but_seeks_over_a_long_one() {
+        let (ends, counts) = serve(&[(Read, 1, 0), (Read, 4, 0)]);
+        assert_eq!(ends, [2, 11]);
+        assert_eq!(counts.seeks, 1);
     }
 
     #[test]

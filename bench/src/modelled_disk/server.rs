@@ -63,10 +63,7 @@ fn mount(options: &Options, cleanup: &mut Cleanup) -> anyhow::Result<()> {
     let model = options.directory.join(MODEL_DIRECTORY);
     let mount = options.directory.join(MOUNT_DIRECTORY);
     std::fs::create_dir_all(&options.directory)?;
-    for path in [model.clone(), mount.clone()] {
-        std::fs::create_dir(&path).with_context(|| format!("cannot create {}", path.display()))?;
-        cleanup.push(move || std::fs::remove_dir(path));
-    }
+    create_directory(model.clone(), cleanup)?;
     let files = DiskFiles::start(formatted_image(options.capacity)?, options.settings.open_trace()?)?;
     let session = fuser::spawn_mount(files, &model, &fuser::Config::default())
         .context("cannot mount a FUSE file system")?;
@@ -81,12 +78,20 @@ fn mount(options: &Options, cleanup: &mut Cleanup) -> anyhow::Result<()> {
     cleanup.push(move || output_of(Command::new("losetup").args(["--detach", &attached])));
     configure_queue(&device, options.settings.read_ahead, cleanup)?;
 
+    // Removing this directory also unmounts the disk in mount namespaces that have copied it, which releases the loop device.
+    create_directory(mount.clone(), cleanup)?;
     output_of(
         Command::new("mount")
             .args(["-t", "ext4", "-o", "noinit_itable", &device])
             .arg(&mount),
     )?;
     cleanup.push(move || output_of(Command::new("umount").arg("--lazy").arg(mount)));
+    Ok(())
+}
+
+fn create_directory(path: PathBuf, cleanup: &mut Cleanup) -> anyhow::Result<()> {
+    std::fs::create_dir(&path).with_context(|| format!("cannot create {}", path.display()))?;
+    cleanup.push(move || std::fs::remove_dir(path));
     Ok(())
 }
 

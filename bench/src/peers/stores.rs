@@ -198,6 +198,21 @@ async fn standalone(binary: &Path, parent: &Path) -> anyhow::Result<Store> {
     })
 }
 
+/// Starts a standalone store that keeps only its device under `parent`.
+pub async fn standalone_with_device_in(parent: &Path) -> anyhow::Result<Store> {
+    let mut store = Standalone::start(Options::single()).await?;
+    store.stop().await?;
+    let device = store.data().join("vendors/v1/d1");
+    ullage_integration::faults::run(Command::new("mv").arg(&device).arg(parent))?;
+    std::os::unix::fs::symlink(parent.join("d1"), device)?;
+    store.restart().await?;
+    let store = Store {
+        target: target(&store.s3()?, vec![store.pid()?], store.data()),
+        _processes: Box::new(store),
+    };
+    Box::pin(Product::Ullage.wait_for_first_object(store, Setup::Single)).await
+}
+
 /// Whether the metadata is mirrored to the disks, as it is by default.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mirror {

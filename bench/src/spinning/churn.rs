@@ -4,45 +4,55 @@ use super::objects::{Objects, for_each};
 use super::subjects::{Vendors, segment_files};
 use super::{GIB, KIB, Options, Product, describe, mib, report};
 use crate::modelled_disk::{ModelledDisk, output_of};
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
+use rand::Rng as _;
 use std::cell::Cell;
 use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
+use ullage_integration::seed::generator;
+use ullage_integration::settle;
 
 const FULL_PERCENT: u64 = 85;
 const CLIENTS: usize = 16;
 const NEWEST_SEGMENTS: usize = 4;
 
 pub async fn measure(options: &Options) -> anyhow::Result<()> {
-    let disk = ModelledDisk::mount((4 * options.size).max(GIB), &options.disk)?;
+    let disk = ModelledDisk::mount((2 * options.size).max(GIB), &options.disk)?;
     let mut vendors = Vendors::start(vec![disk]).await?;
     let admin = vendors.cluster.admin(0);
     let space = admin.status()?.room;
     let usable_bytes = space.free + space.leased + space.used;
-    // A record of 128 KiB takes another block for its header and checksums.
+    // An object is charged two more blocks for its header, checksums and alignment.
     let objects = Objects {
         s3: vendors.cluster.s3(0),
         object_bytes: 128 * KIB,
-        count: usable_bytes * FULL_PERCENT / 100 / (132 * KIB),
+        count: usable_bytes * FULL_PERCENT / 100 / (136 * KIB),
     };
     objects.load().await?;
     let used_bytes = admin.status()?.room.used;
     let fresh = newest_extents(&vendors.disks[0].path())?;
 
-    let mut replaced = objects.shuffled();
-    replaced.truncate(replaced.len() / 2);
-    let puts = replaced.len();
+    let puts = objects.count;
+    let mut random = generator(1, 0);
+    let replaced = (0..puts).map(|_| random.random_range(0..objects.count));
     let rejected = Cell::new(0_u32);
     let before = vendors.counts()?;
     let started = Instant::now();
     for_each(replaced, CLIENTS, async |index| {
         objects.delete(index).await?;
-        let response = objects.put(objects.count + index).await?;
-        match response.status() {
-            507 => rejected.set(rejected.get() + 1),
-            _ => drop(response.expect(200)?),
+        let response = objects.put(index).await?;
+        if response.status() != 507 {
+            return response.expect(200).map(drop);
         }
+        rejected.set(rejected.get() + 1);
+        // Without a retry, each rejection would leave the disk emptier.
+        let retried = settle::until(settle::deadline(), async || {
+            let response = objects.put(index).await?;
+            ensure!(response.status() != 507, "the store stays full");
+            Ok(response)
+        });
+        retried.await?.expect(200)?;
         Ok(())
     })
     .await?;

@@ -2,7 +2,7 @@
 //! `--idle-seconds`, or overstate it if it falls into that time.
 
 use super::objects::{BUCKET, Objects};
-use super::subjects::{SingleNode, spacious_disks, total_counts};
+use super::subjects::{Metadata, SingleNode, spacious_disks, total_counts};
 use super::{MIB, Options, Product, describe, mib, report};
 use crate::modelled_disk::ModelledDisk;
 use std::collections::BTreeMap;
@@ -12,9 +12,6 @@ use tokio::time::sleep;
 use ullage_integration::nodes::Nodes;
 use ullage_integration::process::processor_time;
 
-/// The time for work that follows a start or an upload, which is not counted.
-pub const SETTLE_TIME: Duration = Duration::from_secs(45);
-
 pub async fn standalone(options: &Options) -> anyhow::Result<()> {
     let products = options.stores_or_ullage_and(Product::Garage);
     futures::future::try_join_all(products.into_iter().map(|product| watch_store(options, product)))
@@ -23,9 +20,9 @@ pub async fn standalone(options: &Options) -> anyhow::Result<()> {
 }
 
 async fn watch_store(options: &Options, product: Product) -> anyhow::Result<()> {
-    let node = SingleNode::start(options, product).await?;
+    let node = SingleNode::start(options, product, Metadata::OnDisk).await?;
     Objects::new(node.store.target.s3(), MIB, 16 * MIB).load().await?;
-    sleep(SETTLE_TIME).await;
+    sleep(options.settle_time()).await;
     node.disk.sync()?;
     let before = node.disk.counts()?;
     let cpu = CpuTime::now(node.store.target.pids[0])?;
@@ -67,7 +64,7 @@ pub async fn data_disks(options: &Options) -> anyhow::Result<()> {
         .await?;
     nodes.s3(0).create_bucket(BUCKET).await?;
     Objects::new(nodes.s3(0), MIB, 16 * MIB).load().await?;
-    sleep(SETTLE_TIME).await;
+    sleep(options.settle_time()).await;
     // On a large disk, the data that an audit reads would not be cached.
     disks.iter().try_for_each(ModelledDisk::evict)?;
     let before = total_counts(&disks)?;

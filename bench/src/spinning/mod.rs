@@ -45,7 +45,7 @@ pub struct Options {
     /// The amount of data in a row, at least 128 MiB. Fixed costs weigh more in a smaller run.
     #[arg(long, default_value = "512MiB", value_parser = parse_bytes)]
     size: u64,
-    /// How long idle stores are watched, in seconds.
+    /// How long idle stores are watched, in seconds. They first rest for half that time, and at least 45 seconds.
     #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..))]
     idle_seconds: u64,
     #[command(flatten)]
@@ -53,6 +53,11 @@ pub struct Options {
 }
 
 impl Options {
+    /// Returns how long a store is idle before it is watched, so that work that follows a start or an upload is not counted.
+    fn settle_time(&self) -> Duration {
+        Duration::from_secs((self.idle_seconds / 2).max(45))
+    }
+
     fn stores_or_ullage_and(&self, peer: Product) -> Vec<Product> {
         match self.stores.is_empty() {
             true => vec![Product::Ullage, peer],
@@ -66,6 +71,8 @@ enum Row {
     /// Flushes per PUT of 16 MiB, and seeks per cold GET of those objects.
     #[value(alias = "put")]
     Get,
+    /// The same, with Ullage's metadata on the modelled disk too.
+    OneDisk,
     /// Repair of 16 MiB objects, without clients and beside one.
     RepairLarge,
     /// Repair of 128 KiB objects.
@@ -151,6 +158,7 @@ fn run_rows(options: &Options, rows: &[Row]) -> anyhow::Result<Option<Vec<String
 fn measure(options: &Options, row: Row) -> futures::future::LocalBoxFuture<'_, anyhow::Result<()>> {
     match row {
         Row::Get => transfers::measure(options).boxed_local(),
+        Row::OneDisk => transfers::with_metadata(options).boxed_local(),
         Row::RepairLarge => repair::large(options).boxed_local(),
         Row::RepairSmall => repair::small(options).boxed_local(),
         Row::RepairErasure => repair::erasure(options).boxed_local(),

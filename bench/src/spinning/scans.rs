@@ -6,6 +6,8 @@ use super::{KIB, MIB, Options, Product, TIMEOUT, describe, gib, report};
 use crate::modelled_disk::Counts;
 use crate::workload::format_size;
 use anyhow::ensure;
+use ullage_integration::retry::Fault;
+use ullage_integration::settle;
 
 pub async fn scrub(options: &Options) -> anyhow::Result<()> {
     for (object_bytes, total_bytes) in [(16 * MIB, options.size), (56 * KIB, options.size / 4)] {
@@ -41,7 +43,13 @@ pub async fn rebuild(options: &Options) -> anyhow::Result<()> {
     let mut vendors = Vendors::start(spacious_disks(options, 1)?).await?;
     let objects = Objects::new(vendors.cluster.s3(0), 56 * KIB, options.size);
     objects.load().await?;
-    // The first restart seals the active segment, so that the two measured starts find the same files.
+    // A restart seals the active segment. One more object then makes the newest segment as negligible as it is on a large device.
+    vendors.cluster.agents[0].stop().await?;
+    cold_start(&mut vendors).await?;
+    settle::during(Fault::Restart, settle::deadline(), async || {
+        objects.put(objects.count).await?.expect(200)
+    })
+    .await?;
     vendors.cluster.agents[0].stop().await?;
     cold_start(&mut vendors).await?;
     vendors.cluster.agents[0].stop().await?;

@@ -3,7 +3,7 @@
 //! The segments are written here, each with one valid record that the vendor must keep: a tombstone that refers to the first segment.
 //! This measures CPU time, so it needs no modelled disk.
 
-use super::idle::{CpuTime, SETTLE_TIME};
+use super::idle::CpuTime;
 use super::objects::{BUCKET, Objects};
 use super::subjects::{plan, segment_files};
 use super::{MIB, Options, Product, TIMEOUT, report};
@@ -30,9 +30,10 @@ pub async fn measure(options: &Options) -> anyhow::Result<()> {
             std::fs::write(path, tombstone_record(segment))?;
         }
     }
+    rustix::fs::syncfs(std::fs::File::open(&directory)?)?;
     cluster.agents[0].spawn()?;
     cluster.agents[0].wait_ready(TIMEOUT).await?;
-    tokio::time::sleep(SETTLE_TIME).await;
+    tokio::time::sleep(options.settle_time() / 2).await;
     let many = CpuTime::now(cluster.agents[0].daemon.pid()?)?;
     let one = CpuTime::now(cluster.agents[1].daemon.pid()?)?;
     tokio::time::sleep(Duration::from_secs(options.idle_seconds)).await;

@@ -3,20 +3,31 @@
 use super::objects::BUCKET;
 use super::{GIB, Options};
 use crate::modelled_disk::{Counts, ModelledDisk};
-use crate::peers::stores::{Product, Store};
+use crate::peers::stores::{Product, Store, standalone_with_device_in};
 use std::path::{Path, PathBuf};
 use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan};
 
-/// A single node with everything on one disk, including its metadata.
+/// Where Ullage keeps its metadata and its vendor's index. The other stores always keep everything on the modelled disk.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Metadata {
+    OnDisk,
+    Elsewhere,
+}
+
 pub struct SingleNode {
     pub store: Store,
     pub disk: ModelledDisk,
 }
 
 impl SingleNode {
-    pub async fn start(options: &Options, product: Product) -> anyhow::Result<Self> {
+    pub async fn start(options: &Options, product: Product, metadata: Metadata) -> anyhow::Result<Self> {
         let disk = spacious_disk(options)?;
-        let store = Box::pin(product.start_single_in(&disk.path(), &options.programs)).await?;
+        let store = match (product, metadata) {
+            (Product::Ullage, Metadata::Elsewhere) => {
+                Box::pin(standalone_with_device_in(&disk.path())).await?
+            }
+            _ => Box::pin(product.start_single_in(&disk.path(), &options.programs)).await?,
+        };
         Ok(Self { store, disk })
     }
 }
