@@ -184,7 +184,7 @@ impl Services {
     pub async fn next_exit(&mut self) -> anyhow::Result<()> {
         let stopped = async {
             while self.metad.is_ready() {
-                tokio::time::sleep(METAD_POLL_INTERVAL).await;
+                self.metad.pause(METAD_POLL_INTERVAL).await;
             }
         };
         tokio::select! {

@@ -329,8 +329,8 @@ impl Metad {
         &self.proposer.activity
     }
 
-    /// See [`Activity::pause`].
-    pub(crate) async fn pause(&self, interval: Duration) {
+    /// Sleeps for `interval`, or up to 5 seconds longer while the node is idle.
+    pub async fn pause(&self, interval: Duration) {
         self.activity().pause(interval).await;
     }
 

@@ -47,9 +47,16 @@ impl Metad {
             })
     }
 
-    /// Replaces the roster, unless the cluster is small.
+    /// Replaces the roster, unless the cluster is small, and sets the pace of heartbeats.
     pub(super) async fn refresh_roster(&self, leadership: &Arc<Leadership>) -> Result<(), Error> {
         if !self.is_large_cluster()? {
+            let is_idle_standalone = self.client.is_none() && self.activity().is_idle();
+            let stretch = if is_idle_standalone {
+                pacing::IDLE_HEARTBEAT_STRETCH
+            } else {
+                Duration::ZERO
+            };
+            leadership.soft.set_heartbeat_stretch(stretch);
             return Ok(());
         }
         let (state, budget) = (self.stale(), self.scan_pause_budget());

@@ -126,6 +126,9 @@ impl Metad {
                 ) if tokio::time::Instant::now() < deadline => {}
                 Err(error) => return Err(error),
             }
+            if let Some(reason) = self.failure() {
+                return Err(Error::Stopped { reason });
+            }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }

@@ -97,7 +97,12 @@ impl Metad {
             Box::pin(self.flush_vendor_backup()).await.is_ok()
                 && wait_until(self, &leadership, State::is_replicated).await
         };
-        if !timeout(SHUTDOWN_TIMEOUT, finish).await.unwrap_or(false) {
+        // An idle holder learns of new segments with its next heartbeat.
+        let limit = match self.client() {
+            Some(_) => SHUTDOWN_TIMEOUT,
+            None => SHUTDOWN_TIMEOUT + crate::leader::pacing::IDLE_HEARTBEAT_STRETCH,
+        };
+        if !timeout(limit, finish).await.unwrap_or(false) {
             tracing::info!(
                 "not every holder has stored the end of the metadata backup; the next leader will continue it"
             );
