@@ -1499,6 +1499,8 @@ export interface RepairOverview {
   quarantined_bytes?: number | null;
   /** Copies from earlier epochs that are not in the metadata. Absent if there are none. */
   quarantined_copies?: number | null;
+  /** The estimated time until repair has finished, in milliseconds. Absent unless a repair is making progress. */
+  repair_time_left_ms?: number | null;
   /** The cluster's state in one sentence. */
   summary: string;
   /** Whether a placement scan of all chunks is running. */
@@ -1866,6 +1868,8 @@ export interface Status {
   release_queue: number;
   /** The pause state and rate limit of repair. */
   repair: MoveControl;
+  /** The estimated time until repair has finished, in milliseconds. Absent unless a repair is making progress. */
+  repair_time_left_ms?: number | null;
   /** The space of all vendors that have not been removed. */
   room: SpaceByState;
   /** The URL at which the caller can reach this gateway's S3 API. Absent if it is unknown. */

@@ -151,15 +151,16 @@ impl MoveWriter {
         }
     }
 
-    /// Returns jobs for at most `limit` bytes, or for one piece. Each holds a clone of `unfinished` until it is done.
+    /// Returns the jobs that fill `limit` bytes. Each holds a clone of `unfinished` until it is done.
     fn take_batch(&self, limit: u64, unfinished: &mpsc::Sender<()>) -> Vec<WriteJob> {
         let mut queue = self.0.lock();
         let mut bytes = 0;
         let fitting = queue.pieces.iter().take_while(|piece| {
+            let has_space = bytes < limit;
             bytes += piece.header.payload_bytes();
-            bytes <= limit
+            has_space
         });
-        let count = fitting.count().max(1).min(queue.pieces.len());
+        let count = fitting.count();
         let mut pieces: Vec<ArrivedPiece> = queue.pieces.drain(..count).collect();
         queue.bytes -= pieces
             .iter()

@@ -54,6 +54,12 @@ impl Degraded {
             admin.run(&["vendor", "remove", &format!("vendor-{}", index + 1), "--force"])?;
         }
         settle::until(settle::deadline(), async || {
+            let online = admin
+                .vendors()?
+                .iter()
+                .filter(|it| it.state == "alive" && it.plan == "stay")
+                .count();
+            ensure!(online == vendors, "{online} vendors are online");
             let last = admin.status()?.chunks.map(|chunks| chunks.last);
             ensure!(last == Some(objects.len() as u64), "{last:?} chunks are at risk");
             Ok(())
@@ -116,7 +122,7 @@ async fn repair_reports_time_left_and_shares_syncs_beside_a_client() -> anyhow::
     })
     .await?;
     let text = admin.run(&["status"])?;
-    ensure!(text.contains("repair time left"), "{text}");
+    ensure!(text.contains("repair_time_left"), "{text}");
 
     let before = store.total("ullage_agent_fsyncs_total", "").await?;
     admin.run(&["repair", "limit", "none"])?;

@@ -139,6 +139,8 @@ pub(crate) struct Inner {
 struct VendorMoves {
     /// The moves that have the vendor among their [`InFlight::vendors`].
     ids: BTreeSet<ChunkId>,
+    /// The moves that it carries out and that were not batched when they began. It runs only a few at once.
+    paced: BTreeSet<ChunkId>,
     sending: Load,
     receiving: Load,
     /// When one of the moves that it carries out was last committed.
@@ -184,12 +186,20 @@ impl Inner {
             .unwrap_or_default()
     }
 
+    fn paced(&self, vendor: VendorId) -> usize {
+        self.by_vendor.get(&vendor).map_or(0, |moves| moves.paced.len())
+    }
+
+    fn is_batched(&self, copy: &InFlight) -> bool {
+        copy.vendors().all(|vendor| self.links.window(vendor).is_some())
+    }
+
     /// Ranks equally good sources, least busy first. Alternating between disks would make each skip records, so
     /// their load counts in whole runs, and ties are always broken in the same way.
     pub(crate) fn source_rank(&self, vendor: VendorId) -> (u64, Option<VendorId>) {
         let load = self.sending(vendor);
         match self.links.window(vendor) {
-            Some(_) => (load.bytes / RUN_BYTES, Some(vendor)),
+            Some(_) => (load.bytes / RUN_BYTES + self.paced(vendor) as u64, Some(vendor)),
             None => (load.moves as u64, None),
         }
     }
@@ -250,6 +260,13 @@ impl Inner {
             load.moves += 1;
             load.bytes += bytes;
         });
+        if !self.is_batched(&copy) {
+            self.by_vendor
+                .entry(copy.executor())
+                .or_default()
+                .paced
+                .insert(copy.id());
+        }
         *self.by_place.entry(copy.place).or_default() += 1;
         self.in_flight.insert(copy.id(), copy);
     }
@@ -257,7 +274,9 @@ impl Inner {
     fn remove(&mut self, id: ChunkId) -> Option<InFlight> {
         let copy = self.in_flight.remove(&id)?;
         for vendor in copy.vendors() {
-            self.by_vendor.entry(vendor).or_default().ids.remove(&id);
+            let moves = self.by_vendor.entry(vendor).or_default();
+            moves.ids.remove(&id);
+            moves.paced.remove(&id);
         }
         self.change_loads(&copy, |load, bytes| {
             load.moves -= 1;
@@ -306,7 +325,7 @@ impl Moves {
                 Order::Send(order) => orders.send.push(order.clone()),
                 Order::Rebuild(order) | Order::Forward(order) => orders.rebuild.push(order.clone()),
             }
-            if copy.vendors().all(|vendor| inner.links.window(vendor).is_some()) {
+            if inner.is_batched(copy) {
                 orders.hints.batched.push(copy.id());
             }
         }

@@ -14,7 +14,7 @@ use crate::leader::moves::{Candidate, InFlight, Inner, Order, Progress};
 use std::collections::{BTreeMap, BTreeSet};
 use ullage_model::fat::moves::{self, Need};
 use ullage_model::fat::query;
-use ullage_model::fat::rows::{ChunkLocation, Health, MoveReason, StoredChunk, VendorState};
+use ullage_model::fat::rows::{ChunkLocation, CopyState, Health, MoveReason, StoredChunk, VendorState};
 use ullage_model::ids::{CopyId, VendorId};
 use ullage_model::levels::FORWARDED_SHARDS_LEVEL;
 use ullage_model::store::Read;
@@ -179,13 +179,7 @@ impl MovePlanner {
         }
         // Each further target is chosen as if the earlier shards had been committed.
         let mut planned = chunk.clone();
-        planned
-            .row
-            .copies
-            .push(first.placed.copy_row(Some(first_shard), first.header.pieces));
-        if planned.health == Health::Last {
-            planned.health = Health::Degraded;
-        }
+        assume_committed(&mut planned, first_shard, first);
         while !inputs.is_postponed(&planned)?
             && let Need::Rebuild {
                 shard, mut targets, ..
@@ -209,10 +203,7 @@ impl MovePlanner {
             };
             match reserved {
                 Ok(next) => {
-                    planned
-                        .row
-                        .copies
-                        .push(next.placed.copy_row(Some(shard), next.header.pieces));
+                    assume_committed(&mut planned, shard, &next);
                     forwarded.push((shard, next));
                 }
                 Err(SendOutcome::Busy) if !is_worth_waiting => break,
@@ -226,6 +217,22 @@ impl MovePlanner {
             }
         }
         Ok(Ok(forwarded))
+    }
+}
+
+/// Changes `chunk` as the commit of its rebuilt `shard` will.
+fn assume_committed(chunk: &mut StoredChunk, shard: u8, destination: &Destination) {
+    let copies = &mut chunk.row.copies;
+    for replaced in copies.iter_mut().filter(|copy| copy.shard() == Some(shard)) {
+        replaced.state = CopyState::Deleting;
+    }
+    copies.push(
+        destination
+            .placed
+            .copy_row(Some(shard), destination.header.pieces),
+    );
+    if chunk.health == Health::Last {
+        chunk.health = Health::Degraded;
     }
 }
 
