@@ -33,7 +33,7 @@ pub async fn measure(options: &Options) -> anyhow::Result<()> {
     rustix::fs::syncfs(std::fs::File::open(&directory)?)?;
     cluster.agents[0].spawn()?;
     cluster.agents[0].wait_ready(TIMEOUT).await?;
-    tokio::time::sleep(options.settle_time() / 2).await;
+    tokio::time::sleep(options.settle_time()).await;
     let many = CpuTime::now(cluster.agents[0].daemon.pid()?)?;
     let one = CpuTime::now(cluster.agents[1].daemon.pid()?)?;
     tokio::time::sleep(Duration::from_secs(options.idle_seconds)).await;
