@@ -98,7 +98,7 @@ impl Flusher {
         let run = async move {
             while let Some(waiting) = worker_shared.take() {
                 let started = Instant::now();
-                metrics.sync_watch.start();
+                metrics.sync_watch.start(mirrors.is_some());
                 let appended = high_water.appended();
                 let synced = mirrors
                     .as_ref()

@@ -13,6 +13,8 @@ const SERIES_MIN: u32 = 16;
 /// An idle store has no sync that could end a series.
 const SERIES_TTL: Duration = Duration::from_secs(600);
 const STALLED: Duration = Duration::from_secs(15);
+/// A sync also waits for mirrors whose disks are spinning up, until their own timeout drops them.
+const STALLED_WITH_MIRRORS: Duration = Duration::from_secs(45);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum SyncProblem {
@@ -26,6 +28,7 @@ pub(super) struct SyncWatch(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     running_since: Option<Instant>,
+    has_mirrors: bool,
     series: Option<Series>,
 }
 
@@ -43,8 +46,10 @@ impl State {
 }
 
 impl SyncWatch {
-    pub(super) fn start(&self) {
-        self.0.lock().running_since = Some(Instant::now());
+    pub(super) fn start(&self, has_mirrors: bool) {
+        let mut state = self.0.lock();
+        state.has_mirrors = has_mirrors;
+        state.running_since = Some(Instant::now());
     }
 
     pub(super) fn finish(&self, took: Duration) {
@@ -63,7 +68,12 @@ impl SyncWatch {
         let running = state
             .running_since
             .map_or(Duration::ZERO, |since| since.elapsed());
-        if running >= STALLED {
+        let limit = if state.has_mirrors {
+            STALLED_WITH_MIRRORS
+        } else {
+            STALLED
+        };
+        if running >= limit {
             return Some(SyncProblem::Stalled { running });
         }
         let series = state

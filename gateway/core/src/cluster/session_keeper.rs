@@ -33,6 +33,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::command::SessionCommand;
 use ullage_model::fat::rows::LeaseState;
@@ -52,6 +53,7 @@ pub struct SessionKeeper {
     current: RwLock<Arc<Session>>,
     wake_renewal: Arc<Notify>,
     wake_maintenance: Notify,
+    started: Instant,
     renewing: tokio::sync::Mutex<()>,
     /// The start time and the error of the last failed attempt to renew or reopen the session.
     last_failure: Mutex<Option<(MonotonicTime, Error)>>,
@@ -75,6 +77,7 @@ impl SessionKeeper {
             current: RwLock::new(session),
             wake_renewal: wake,
             wake_maintenance: Notify::new(),
+            started: Instant::now(),
             renewing: tokio::sync::Mutex::new(()),
             last_failure: Mutex::default(),
             unknown_leases: Mutex::default(),
@@ -366,6 +369,13 @@ impl SessionKeeper {
         Ok(())
     }
 
+    /// Returns the next multiple of `interval` since the start. Periodic tasks that wait for it share one wake-up of the process.
+    pub(crate) fn next_tick(&self, interval: Duration) -> Instant {
+        let now = Instant::now();
+        let passed_ns = (now - self.started).as_nanos() % interval.as_nanos();
+        now + interval.saturating_sub(Duration::from_nanos(u64::try_from(passed_ns).unwrap_or(0)))
+    }
+
     fn view_age(&self) -> Duration {
         self.context
             .clock
@@ -375,7 +385,7 @@ impl SessionKeeper {
 
     async fn run_recall_polls(&self) {
         loop {
-            tokio::time::sleep(RECALL_POLL_INTERVAL).await;
+            tokio::time::sleep_until(self.next_tick(RECALL_POLL_INTERVAL)).await;
             if let Err(error) = recalls::poll(&self.context, &self.session()).await {
                 // The renewal loop reports an outage, and replaces a session that has ended.
                 tracing::debug!(%error, "cannot poll for recalled leases");
@@ -385,8 +395,8 @@ impl SessionKeeper {
 
     async fn run_maintenance(&self) {
         loop {
-            let _ =
-                tokio::time::timeout(SESSION_MAINTENANCE_INTERVAL, self.wake_maintenance.notified()).await;
+            let due = self.next_tick(SESSION_MAINTENANCE_INTERVAL);
+            let _ = tokio::time::timeout_at(due, self.wake_maintenance.notified()).await;
             let session = self.session();
             self.maintain_leases(&session).await;
             self.flush_deferred_work(&session).await;

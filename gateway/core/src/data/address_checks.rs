@@ -5,7 +5,7 @@ use crate::data::engine::Engine;
 use futures::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::sleep_until;
 use ullage_model::ids::VendorId;
 use ullage_model::levels::REACHABILITY_LEVEL;
 use ullage_protocol::address_check::{AddressCheck, AddressCheckReport};
@@ -18,7 +18,7 @@ pub async fn run(engine: Arc<Engine>) {
     let mut report = AddressCheckReport::default();
     loop {
         if report.results.is_empty() {
-            sleep(POLL_INTERVAL).await;
+            sleep_until(engine.keeper.next_tick(POLL_INTERVAL)).await;
         }
         if engine.keeper.session().view().format_level < REACHABILITY_LEVEL {
             continue;

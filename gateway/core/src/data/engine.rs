@@ -71,7 +71,7 @@ impl Engine {
         }
         let mut idle_ticks = 0;
         loop {
-            tokio::time::sleep(SESSION_MAINTENANCE_INTERVAL).await;
+            tokio::time::sleep_until(self.keeper.next_tick(SESSION_MAINTENANCE_INTERVAL)).await;
             let used = [
                 ("upload", self.upload_memory.in_use()),
                 ("read", self.read_memory.in_use() + self.decode_memory.in_use()),

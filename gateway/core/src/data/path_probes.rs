@@ -44,10 +44,8 @@ pub async fn run(engine: Arc<Engine>) {
             .min()
             .copied()
             .unwrap_or(now + SESSION_MAINTENANCE_INTERVAL);
-        let wake_at = next.clamp(
-            now + SESSION_MAINTENANCE_INTERVAL / 10,
-            now + SESSION_MAINTENANCE_INTERVAL,
-        );
+        let tick = engine.keeper.next_tick(SESSION_MAINTENANCE_INTERVAL);
+        let wake_at = next.max(now + SESSION_MAINTENANCE_INTERVAL / 10).min(tick);
         tokio::select! {
             biased;
             Some((vendor, probed)) = probes.next(), if !probes.is_empty() => {

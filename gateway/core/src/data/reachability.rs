@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep_until};
 use ullage_model::fat::rows::VendorRow;
 use ullage_model::ids::VendorId;
 use ullage_model::levels::REACHABILITY_LEVEL;
@@ -133,7 +133,7 @@ async fn keep_reporting(engine: &Engine, results: &Mutex<Results>) {
         {
             tracing::debug!(%error, "cannot report vendor reachability to the metadata service");
         }
-        sleep(REPORT_INTERVAL).await;
+        sleep_until(engine.keeper.next_tick(REPORT_INTERVAL)).await;
     }
 }
 

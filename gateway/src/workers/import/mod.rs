@@ -48,6 +48,8 @@ use ullage_model::namespace::import::{Import, ImportCommand, JobRow, PassKind, R
 use ullage_model::rejection::{ImportProblem, Rejection};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval while the store has no import. The gateway that starts one is notified at once.
+const UNUSED_POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// The delay before a pass that has failed is continued.
 const RETRY_DELAY: Duration = Duration::from_secs(3);
 /// The pause between copy passes is as long as the previous pass, within these bounds.
@@ -59,6 +61,7 @@ type Workers = BTreeMap<ImportId, (Run, AbortOnDropHandle<()>)>;
 /// Works on imports until the future is dropped.
 pub(crate) async fn run_workers(shared: Arc<WorkerContext>) {
     let mut workers = Workers::new();
+    let mut interval = POLL_INTERVAL;
     loop {
         let Some(store) = shared
             .host
@@ -71,22 +74,31 @@ pub(crate) async fn run_workers(shared: Arc<WorkerContext>) {
         tokio::select! {
             biased;
             () = store.import_changed() => {}
-            () = sleep(POLL_INTERVAL) => {}
+            () = sleep(interval) => {}
         }
-        if let Err(error) = poll(&shared, store, &mut workers).await {
+        interval = poll(&shared, store, &mut workers).await.unwrap_or_else(|error| {
             // The session keeper already logs an unavailable metadata service.
             debug!(%error, "cannot poll or claim the imports");
-        }
+            POLL_INTERVAL
+        });
     }
 }
 
 /// Stops the workers whose run has ended, and starts one for each import that this gateway can claim.
-async fn poll(shared: &Arc<WorkerContext>, store: &Arc<Store>, workers: &mut Workers) -> Result<(), Error> {
+/// Returns the delay until the next poll.
+async fn poll(
+    shared: &Arc<WorkerContext>,
+    store: &Arc<Store>,
+    workers: &mut Workers,
+) -> Result<Duration, Error> {
     let imports = store.imports().await?;
     workers.retain(|_, (run, task)| {
         let is_current = |it: &Import| it.job.run == *run && store.holds_claim(it.job.claimed_by);
         !task.is_finished() && imports.iter().any(is_current)
     });
+    if imports.is_empty() {
+        return Ok(UNUSED_POLL_INTERVAL);
+    }
     for mut import in imports {
         let job = &mut import.job;
         let is_taken = import.gateway.is_some() && !store.holds_claim(job.claimed_by);
@@ -99,7 +111,7 @@ async fn poll(shared: &Arc<WorkerContext>, store: &Arc<Store>, workers: &mut Wor
         let task = tokio::spawn(work(Arc::clone(shared), Arc::clone(store), import));
         workers.insert(run.import, (run, AbortOnDropHandle::new(task)));
     }
-    Ok(())
+    Ok(POLL_INTERVAL)
 }
 
 /// Completes the current pass, or records why that is not possible.

@@ -27,6 +27,8 @@ use ullage_model::namespace::outbox::{OutboxCommand, Target};
 
 /// How often the queues are polled, which is the longest that a new entry goes unnoticed.
 const QUEUE_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The further delay while the store has no target. The gateway that adds the first one does not wait for it.
+const UNUSED_DELAY: Duration = Duration::from_secs(9);
 /// The delay between the steps of a resync.
 const RESYNC_STEP_DELAY: Duration = Duration::from_millis(50);
 
@@ -75,6 +77,10 @@ impl Queues {
             };
             !task.is_finished() && overview.targets.iter().any(is_still_valid)
         });
+        if overview.targets.is_empty() && overview.resyncs.is_empty() {
+            let changed = tokio::time::timeout(UNUSED_DELAY, store.outbox_changed());
+            changed.await.unwrap_or_default();
+        }
         for target in overview.targets {
             if target.queue.waiting > 0
                 && !self.workers.contains_key(&target.id)

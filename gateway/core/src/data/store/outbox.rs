@@ -26,7 +26,13 @@ impl Store {
         if let Some((actor, bucket)) = settings {
             self.engine.settings.invalidate(actor.user, bucket.bucket);
         }
+        self.outbox_changes.notify_one();
         result
+    }
+
+    /// Waits until this gateway has submitted an outbox command.
+    pub async fn outbox_changed(&self) {
+        self.outbox_changes.notified().await;
     }
 
     /// Returns all targets and resyncs.
