@@ -108,9 +108,6 @@ impl LocalFat {
 fn progress_logger(device: &dyn Device, from: Option<Position>) -> impl FnMut(u64) {
     let id = device.id();
     let segments = device.segments_in(from.unwrap_or_default().segment..=u64::MAX);
-    if from.is_none() && !segments.is_empty() {
-        tracing::info!(device = %id, segments = segments.len(), "rebuilding the index of a device");
-    }
     let started_at = Instant::now();
     let mut logged_at = started_at;
     move |segment| {
@@ -119,7 +116,7 @@ fn progress_logger(device: &dyn Device, from: Option<Position>) -> impl FnMut(u6
             let done = segments.partition_point(|info| info.segment < segment) as u64;
             let total = segments.len() as u64;
             let seconds_left = started_at.elapsed().as_secs() * (total - done) / done.max(1);
-            tracing::info!(device = %id, seconds_left, "indexed {done} of {total} segments");
+            tracing::warn!(device = %id, seconds_left, "the device is offline until it is indexed: {done} of {total} segments are done");
         }
     }
 }
