@@ -155,7 +155,9 @@ fn only_transport_uses_tls_libraries() {
 #[test]
 fn transport_and_agent_can_be_simulated() {
     assert_only_in("transport", &["network", "client::tests"], &["tokio::net", "nix"]);
-    assert_only_in("transport", &[], &["std::thread", "std::time::Instant"]);
+    assert_only_in("transport", &[], &["std::time::Instant"]);
+    // It only counts cores, and the simulator sets everything that is derived from them.
+    assert_only_in("transport", &["resources"], &["std::thread"]);
     assert_only_in("vendor-agent", &["environment"], &["SystemTime::now"]);
     assert_only_in(
         "vendor-agent",
