@@ -314,7 +314,7 @@ async fn slower_vendor_receives_less_data_but_still_some() {
 #[tokio::test(start_paused = true)]
 async fn spare_vendor_replaces_a_frozen_one_within_a_second() {
     for (data_shards, bytes) in [(None, 10_000), (None, MIB), (Some(2), MIB)] {
-        let harness = start_with_spare(3, 0, data_shards).await;
+        let harness = start_with_spare(3, 1, data_shards).await;
         harness.agents.set_stopped(THIRD, true);
         let took = put(&harness, "key", 12, bytes).await;
         assert!(

@@ -45,14 +45,15 @@ async fn chunks_of_an_upload_share_one_sync_at_each_slow_disk_of_a_chain() -> an
     cluster.start_all().await?;
     cluster
         .admin(0)
-        .run(&["class", "set", "STANDARD", "--chunk", "1MiB"])?;
+        .run(&["class", "set", "STANDARD", "--copies", "2", "--chunk", "1MiB"])?;
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
     let total = async |name| {
         let values = try_join_all(cluster.agents.iter().map(|agent| metric(agent, name, ""))).await?;
         anyhow::Ok(values.iter().sum::<f64>())
     };
-    let content = Content::new(seed, "shared", 4 * MIB);
+    let content = Content::new(seed, "shared", MIB + MIB / 8);
+    let mut shared = 0;
     // The first uploads measure the disks, and a busy machine can delay a chunk for longer than a vendor waits.
     for attempt in 0..100 {
         let key = format!("object-{attempt}");
@@ -62,11 +63,12 @@ async fn chunks_of_an_upload_share_one_sync_at_each_slow_disk_of_a_chain() -> an
         let syncs = total("ullage_agent_fsyncs_total").await? - syncs_before;
         let records = total("ullage_agent_group_records_sum").await? - records_before;
         println!("{key}: {records} records, {syncs} syncs");
-        if records >= 8.0 && syncs <= 2.0 {
+        shared += u32::from(records >= 4.0 && syncs <= 2.0);
+        if shared == 10 {
             return s3.check(BUCKET, &key, content).await;
         }
     }
-    anyhow::bail!("no upload was stored with one sync per vendor")
+    anyhow::bail!("only {shared} uploads were stored with one sync per vendor")
 }
 
 #[tokio::test(flavor = "multi_thread")]

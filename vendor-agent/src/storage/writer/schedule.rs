@@ -19,6 +19,8 @@ const RUN_BYTES: usize = 16 * 1024 * 1024;
 /// A group of this size, or with this many jobs, takes no more runs.
 const GROUP_BYTES: usize = 32 * 1024 * 1024;
 const GROUP_JOBS: usize = 1024;
+/// A slow device gets groups of twice that size if it writes at this rate, so that they take at most a second.
+const LARGE_GROUP_BYTES_PER_MICROSECOND: u64 = 64;
 /// How long chunks are held for the next one while other uploads would be written between them.
 const HOLD_CONTENDED: Duration = Duration::from_millis(400);
 /// The same for a lone upload, which saves only a sync, and for chunks that should already have arrived.
@@ -47,6 +49,7 @@ pub(super) struct Schedule {
     uploads: BTreeMap<UploadId, Upload>,
     /// `None` before the first group.
     fast_groups_left: Option<u32>,
+    has_large_groups: bool,
 }
 
 #[derive(Default)]
@@ -111,7 +114,8 @@ impl Schedule {
     pub(super) fn take_group(&mut self) -> Option<Vec<WriteJob>> {
         let mut group = Vec::new();
         let mut bytes = 0;
-        while bytes < GROUP_BYTES
+        let bytes_max = GROUP_BYTES * if self.has_large_groups { 2 } else { 1 };
+        while bytes < bytes_max
             && group.len() < GROUP_JOBS
             && let Some(mut run) = self.runs.pop_front_if(|run| run.may_follow(group.first()))
         {
@@ -131,6 +135,8 @@ impl Schedule {
             None => 1,
             Some(left) => left.saturating_sub(1),
         });
+        self.has_large_groups = self.fast_groups_left == Some(0)
+            && took < Duration::from_micros(bytes / LARGE_GROUP_BYTES_PER_MICROSECOND);
     }
 
     fn hold(&mut self, run: Run, UploadChunk { upload, sequence }: UploadChunk) {

@@ -33,7 +33,7 @@ use crate::data::put::grace::{Grace, is_quorum};
 use crate::data::put::layout::{self, EncodedChunk};
 use crate::data::put::plan::Plan;
 use crate::data::put::selection_record::SelectionInput;
-use crate::data::put::transfer::{Event, Events, Payload, WriteTransfer, has_headroom};
+use crate::data::put::transfer::{Event, Events, Payload, WriteTransfer};
 use crate::data::put::validate::{ValidatedChunk, ValidatedCopy, validate};
 use crate::data::put::{machines, zones};
 use crate::error::Error;
@@ -447,7 +447,8 @@ impl<'a> ChunkSender<'a> {
         });
         let contents = self.row.contents_of(shard);
         // A vendor may wait for the upload's other chunks only if they will reach it, and soon.
-        let may_wait = self.ranking.chosen.len() <= self.copies && has_headroom(&permit.load());
+        let may_wait =
+            |_: &Sequence| self.ranking.chosen.len() <= self.copies && transfer.has_headroom(&permit);
         let header = ChunkHeader {
             owner: self.plan.session.id,
             chunk: contents.chunk,
@@ -455,10 +456,10 @@ impl<'a> ChunkSender<'a> {
             pieces: self.plan.class.pieces,
             plaintext_bytes: contents.plaintext_bytes,
             request_id: self.plan.request_id,
-            sequence: match may_wait {
-                true => self.plan.sequence,
-                false => self.plan.sequence.map(Sequence::without_waiting),
-            },
+            sequence: plan
+                .sequence
+                .filter(may_wait)
+                .or(plan.sequence.map(Sequence::without_waiting)),
         };
         self.events
             .push(transfer.send(permit, header, payload, contents.digest));

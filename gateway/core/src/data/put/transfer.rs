@@ -53,13 +53,6 @@ const MAY_SLEEP_AFTER: Duration = Duration::from_secs(30);
 const SPIN_UP_ALLOWANCE: Duration = Duration::from_secs(15);
 /// A hop that is still receiving reports its progress well within this time.
 const PROGRESS_EXPECTED_WITHIN: Duration = Duration::from_secs(2);
-/// On a link below this rate, in bytes per second, the link and not the disk limits an upload.
-const DISK_BOUND_RATE_MIN: u64 = 12_500_000;
-
-/// Whether a link can afford a vendor's delaying a receipt, during which the chunk counts as in flight.
-pub(super) fn has_headroom(load: &Load) -> bool {
-    load.has_capacity() && load.rate >= Some(DISK_BOUND_RATE_MIN)
-}
 
 /// An event of the transfer with the given number.
 pub(super) enum Event {
@@ -165,6 +158,12 @@ impl WriteTransfer {
             ping_at: Some(context.clock.monotonic() + WRITE_PING_INTERVAL),
             abort: None,
         })
+    }
+
+    /// Whether the link can afford a delayed receipt, until which the chunk counts as in flight.
+    pub(super) fn has_headroom(&self, permit: &Permit) -> bool {
+        permit.load().has_capacity()
+            && (self.context.agents.is_local(self.first) || is_near(&self.context, self.first))
     }
 
     /// Extends the stall timeout if the first vendor's disks may have been asleep.
