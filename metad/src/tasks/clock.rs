@@ -85,6 +85,11 @@ impl ClusterClock {
             }
             if has_ticked {
                 self.counted = committed;
+                // The leader may have continued from an earlier time than this node had counted. If this node kept its lead
+                // until it is elected, the time would jump, and shorten every retention and lease that began meanwhile.
+                if metad.group.leader_term().is_none() {
+                    state.forget_time_up_to(ClusterTime(u64::MAX));
+                }
             } else if may_idle && has_quorum {
                 self.counted = self.counted.plus(step_ms);
                 state.advance_time(self.counted);
