@@ -29,6 +29,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const HOLDER_INTERVAL: Duration = Duration::from_secs(10);
 /// How often the other vendors save a mark that has advanced.
 const WITNESS_INTERVAL: Duration = Duration::from_secs(60);
+/// An idle vendor stops listing its files this long after the last change of the marks, because a listing that misses the
+/// cache wakes the disk. The leader's daily verification still finds a missing file.
+const LISTING_ENDS_AFTER: Duration = Duration::from_secs(120);
 /// The number of devices that store the marks.
 const MARK_COPIES: usize = 2;
 
@@ -86,7 +89,14 @@ impl BackupStore {
     /// Follows the devices and saves the marks, until it is dropped.
     pub(super) async fn run(&self) {
         let mut last_round = Instant::now();
+        let mut active_at = Instant::now();
+        let mut last_marks = Marks::default();
         loop {
+            let marks = self.state.lock().marks.clone();
+            if !self.storage.devices.idleness.is_idle() || !marks.has_indexes_of(&last_marks) {
+                active_at = Instant::now();
+            }
+            last_marks = marks;
             let is_holder = self.file_count() > 0 || self.state.lock().unlisted_devices() > 0;
             let is_due = last_round.elapsed()
                 >= if is_holder {
@@ -97,7 +107,8 @@ impl BackupStore {
             if is_due {
                 last_round = Instant::now();
             }
-            if is_due && is_holder || self.have_devices_changed() {
+            if is_due && is_holder && active_at.elapsed() < LISTING_ENDS_AFTER || self.have_devices_changed()
+            {
                 let _turn = self.turn.lock().await;
                 self.list_devices().await;
             }

@@ -202,10 +202,7 @@ impl Scrubber {
                 if let Some(rate) = self.timing.step_rate(&state, pass)
                     && stepping.insert(pass.progress.device, pass.is_urgent()).is_none()
                 {
-                    let listed = previous
-                        .take_if(|step| pass.continues(step))
-                        .map(|step| step.listed);
-                    steps.push(self.scrub_step(*pass, rate, listed.unwrap_or_default()));
+                    steps.push(self.scrub_step(*pass, rate, previous.take_if(|step| pass.continues(step))));
                 }
             }
             previous = None;

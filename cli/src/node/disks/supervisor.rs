@@ -27,8 +27,6 @@ use ullage_vendor_agent::{AgentError, Config as AgentConfig, DeviceConfig, Devic
 const AGENT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The same while the agent is idle.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// The disk of an idle agent is inspected only after this many polls, because the agent checks it too.
-const IDLE_POLLS: u32 = 15;
 
 pub(in crate::node) struct Supervisor {
     pub(in crate::node) settings: DeviceConfig,
@@ -173,10 +171,9 @@ impl Supervisor {
         let mut was_read_only = disk.is_read_only;
         loop {
             sleep(TICK).await;
-            for _ in 0..IDLE_POLLS {
-                if vendor.is_some_and(Vendor::is_idle) {
-                    sleep(IDLE_POLL_INTERVAL).await;
-                }
+            // The agent checks its disk too, and stops being idle if it finds a fault.
+            while vendor.is_some_and(Vendor::is_idle) {
+                sleep(IDLE_POLL_INTERVAL).await;
             }
             // A working disk is not read, so that it can spin down.
             let read = match vendor

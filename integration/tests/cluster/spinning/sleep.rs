@@ -37,7 +37,7 @@ fn drop_cached(path: &Path) -> anyhow::Result<()> {
 async fn idle_disks_see_no_io_and_their_death_is_reported() -> anyhow::Result<()> {
     let seed = seed::announce("idle_disks_see_no_io");
     // The short time exceeds the intervals of all probes and listings, and the long one that of the leader's checkpoints.
-    let quiet = Duration::from_secs(seed::ci_or_all(15, 330));
+    let quiet = Duration::from_secs(seed::ci_or_all(12, 330));
     let Some(mut store) = DiskStore::plan(1, &[Medium::MOUNT; DISKS])? else {
         return Ok(());
     };
@@ -51,6 +51,9 @@ async fn idle_disks_see_no_io_and_their_death_is_reported() -> anyhow::Result<()
     s3.put(BUCKET, "key", Body::Content(Content::new(seed, "key", 500_000)))
         .await?;
     ensure!(sectors(&store)? != before, "the counters do not show I/O");
+    // This ends the gateway's lease, which it would otherwise renew for two minutes.
+    store.stop(0).await?;
+    store.start().await?;
 
     let mut changed_at = Instant::now();
     let deadline = changed_at + 2 * quiet + settle::deadline();

@@ -6,7 +6,7 @@
 //! be repaired would otherwise trigger a scrub each time a client reads it.
 
 use super::schedule::Schedule;
-use super::verify::LiveRecord;
+use super::verify::{LiveRecord, Window};
 use crate::storage::device::Location;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeSet, VecDeque};
@@ -138,6 +138,7 @@ pub(super) struct Step {
     pub(super) next: Cursor,
     /// The records from `next` to the end of its segment, if they have been listed.
     pub(super) listed: VecDeque<LiveRecord>,
+    pub(super) window: Window,
     pub(super) copies: u64,
     pub(super) bytes: u64,
     pub(super) damaged: Vec<CopyId>,
@@ -150,6 +151,7 @@ impl Step {
             device: pass.progress.device,
             next: pass.next,
             listed: VecDeque::new(),
+            window: Window::default(),
             copies: 0,
             bytes: 0,
             damaged: Vec::new(),

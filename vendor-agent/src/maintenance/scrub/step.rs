@@ -4,7 +4,7 @@
 //! moves a copy only to the end of its device, and a scrub continues to that end, so it cannot miss the copy.
 
 use super::state::{Cursor, Pass, Step, StepEnd};
-use super::verify::{LiveRecord, Verdict, verify};
+use super::verify::{LiveRecord, Verdict, Window, verify};
 use super::{POLL_INTERVAL, Scrubber};
 use crate::error::{AgentError, DeviceError};
 use crate::metrics::DeviceErrorKind;
@@ -12,7 +12,7 @@ use crate::storage::damage::LOST_MAX;
 use crate::storage::device::Device;
 use crate::storage::device::time_share::{Priority, TURN_BYTES};
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -30,13 +30,13 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 static FILE_SYSTEMS: Mutex<BTreeMap<u64, Arc<tokio::sync::Mutex<()>>>> = Mutex::new(BTreeMap::new());
 
 impl Scrubber {
-    /// Verifies the next records of `pass` at `rate` bytes per second. `listed` is empty, or what the previous step
-    /// has left.
-    pub(super) async fn scrub_step(&self, pass: Pass, rate: u64, listed: VecDeque<LiveRecord>) -> Step {
-        let mut step = Step {
-            listed,
-            ..Step::new(&pass)
-        };
+    /// Verifies the next records of `pass` at `rate` bytes per second.
+    pub(super) async fn scrub_step(&self, pass: Pass, rate: u64, previous: Option<Step>) -> Step {
+        let mut step = Step::new(&pass);
+        if let Some(previous) = previous {
+            step.listed = previous.listed;
+            step.window = previous.window;
+        }
         if let Err(error) = self.verify_next(&pass, rate, &mut step).await {
             if error.is_device_error() && matches!(self.is_offline(step.device).await, Ok(true)) {
                 step.end = StepEnd::Offline;
@@ -75,10 +75,14 @@ impl Scrubber {
                 break;
             }
             sleep_until(started + limiter.delay()).await;
-            for verdict in self
-                .in_turn(pass, move |device| Ok(verify(device, &run)?))
-                .await?
-            {
+            let following = step.listed.get(run.len()).map(|(at, _)| *at);
+            let mut window = std::mem::take(&mut step.window);
+            let reading = self.in_turn(pass, move |device| {
+                Ok((verify(device, &run, following, &mut window)?, window))
+            });
+            let (verdicts, window) = reading.await?;
+            step.window = window;
+            for verdict in verdicts {
                 self.complete_record(step, verdict).await?;
             }
         }
@@ -102,6 +106,7 @@ impl Scrubber {
             .first()
             .map_or(Cursor::after_segment(segment), |(at, _)| Cursor::from(*at));
         step.listed = records.into();
+        step.window = Window::default();
         Ok(())
     }
 

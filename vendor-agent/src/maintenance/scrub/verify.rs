@@ -22,13 +22,19 @@ pub(super) enum Verdict {
     Unreadable,
 }
 
-/// Returns a verdict for each of `records`, which must be in one segment and sorted by offset. Blocks.
+/// Returns a verdict for each of `records`, which must be in one segment and sorted by offset. Blocks. Afterwards `window`
+/// holds the start of the `following` record, if that shares their last block.
 ///
 /// # Errors
 /// Fails if the device is offline or the process is short of resources, which is no evidence of damage.
-pub(super) fn verify(device: &dyn Device, records: &[LiveRecord]) -> Result<Vec<Verdict>, DeviceError> {
-    let run_end = records.last().map_or(0, |(location, _)| end_of(*location));
-    let mut window = Window::default();
+pub(super) fn verify(
+    device: &dyn Device,
+    records: &[LiveRecord],
+    following: Option<Location>,
+    window: &mut Window,
+) -> Result<Vec<Verdict>, DeviceError> {
+    let end = records.last().map_or(0, |(location, _)| end_of(*location));
+    let run_end = following.map_or(end, |next| end.next_multiple_of(BLOCK_BYTES).min(end_of(next)));
     let mut verdicts = Vec::with_capacity(records.len());
     for record in records {
         let mut verdict = Verdict::Unreadable;
@@ -40,6 +46,8 @@ pub(super) fn verify(device: &dyn Device, records: &[LiveRecord]) -> Result<Vec<
         }
         verdicts.push(verdict);
     }
+    window.discard_before(end);
+    window.bytes.shrink_to_fit();
     Ok(verdicts)
 }
 
@@ -48,8 +56,8 @@ fn end_of(location: Location) -> u64 {
 }
 
 /// The part of the segment that was read last.
-#[derive(Default)]
-struct Window {
+#[derive(Debug, Default)]
+pub(super) struct Window {
     offset: u64,
     bytes: Vec<u8>,
     /// The end of the furthest read that has failed.
@@ -93,13 +101,7 @@ impl Window {
     /// Moves the start of the window to `to`. It keeps the bytes that it has from there, and ends at a block
     /// boundary, because reading a block twice would cost a revolution of the disk.
     fn slide(&mut self, device: &dyn Device, segment: u64, to: u64, limit: u64) -> Result<(), DeviceError> {
-        if (self.offset..self.end()).contains(&to) {
-            let skipped = self.index(to);
-            self.bytes.drain(..skipped);
-        } else {
-            self.bytes.clear();
-        }
-        self.offset = to;
+        self.discard_before(to);
         let kept = self.bytes.len();
         let from = self.end();
         let until = limit.min(to - to % BLOCK_BYTES + READ_BYTES);
@@ -111,6 +113,16 @@ impl Window {
             self.failed_until = self.failed_until.max(until);
         }
         read
+    }
+
+    fn discard_before(&mut self, offset: u64) {
+        if (self.offset..self.end()).contains(&offset) {
+            let skipped = self.index(offset);
+            self.bytes.drain(..skipped);
+        } else {
+            self.bytes.clear();
+        }
+        self.offset = offset;
     }
 
     fn end(&self) -> u64 {
