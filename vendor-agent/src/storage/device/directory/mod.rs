@@ -277,6 +277,10 @@ impl DirectoryDevice {
     }
 
     fn cache_file(&self, segment: u64, file: &Arc<File>) {
+        // Updating the access time costs a journal commit. Only the file's owner may turn that off.
+        if let Err(error) = rustix::fs::fcntl_setfl(&**file, rustix::fs::OFlags::NOATIME) {
+            tracing::debug!(device = %self.id, segment, %error, "cannot turn off access time updates");
+        }
         let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let mut files = self.files.lock();
         if files.len() as u64 >= OPEN_FILES_MAX.min(descriptors / OPEN_FILES_SHARE) {
