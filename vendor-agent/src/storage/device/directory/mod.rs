@@ -568,6 +568,9 @@ impl Device for DirectoryDevice {
             // count as durable from now on.
             self.keep_tail(segment, &file, found.end);
             self.seal(segment, &file, found.end)?;
+            // Records are written before the segment's name is synced, and the process may have died in between.
+            fsync::open_directory(&self.open_directory()?)
+                .map_err(|error| self.io_fault("sync the segment directory", &error))?;
             self.table.lock().unsynced = None;
             summary.add(found);
         }
