@@ -42,6 +42,8 @@ async fn concurrent_large_uploads_stay_within_memory_limit() -> anyhow::Result<(
     let capacity = (64 * upload_mib * MIB * 5 / 4).max(4 << 30);
     let options = Options {
         device_capacity: Some(capacity),
+        // The default is higher on a large machine.
+        arguments: vec!["--upload-memory=256MiB".to_owned()],
         ..Options::single()
     };
     let standalone = Standalone::start(options).await?;
