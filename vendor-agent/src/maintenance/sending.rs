@@ -35,6 +35,7 @@ pub(super) const PACED_SENDS: usize = 4;
 const OUTCOMES_MAX: usize = 4 * SENDS_PER_REPLY;
 /// Keeps a heartbeat with that many receipts within its size limit, whatever the targets return.
 const RECEIPTS_BYTES_MAX: usize = 16 * 1024;
+const REJECTION_CHARS_MAX: usize = 512;
 
 /// Identifies an order: the copy, its target, and the lease of the new copy.
 type OrderKey = (CopyId, VendorId, LeaseId);
@@ -270,7 +271,9 @@ pub(super) async fn wait_for_outcome(
                 return Err(ChunkRejection::Link(format!("the receipt of {to} is too long")));
             }
             Some(HopReport::Stored { vendor, receipts }) if vendor == to => return Ok(receipts),
-            Some(HopReport::Failed { vendor, refusal, .. }) if vendor == to => return Err(refusal),
+            Some(HopReport::Failed { vendor, refusal, .. }) if vendor == to => {
+                return Err(shortened(refusal));
+            }
             Some(HopReport::Progress {
                 vendor,
                 received_bytes,
@@ -288,6 +291,15 @@ pub(super) async fn wait_for_outcome(
                 ));
             }
         }
+    }
+}
+
+/// Limits the text of another vendor's rejection, which a heartbeat will carry.
+pub(super) fn shortened(refusal: ChunkRejection) -> ChunkRejection {
+    let text = refusal.to_string();
+    match text.char_indices().nth(REJECTION_CHARS_MAX) {
+        Some((end, _)) => ChunkRejection::Link(text[..end].to_owned()),
+        None => refusal,
     }
 }
 
@@ -314,6 +326,19 @@ mod tests {
         assert!(matches!(outcome, Err(ChunkRejection::Link(_))));
         assert!(received > 0);
         began.elapsed().as_secs()
+    }
+
+    #[tokio::test]
+    async fn target_cannot_inflate_the_heartbeat() {
+        let vendor = VendorId(2);
+        let refusal = ChunkRejection::Devices("é".repeat(100_000));
+        let reports = futures::stream::iter([HopReport::Failed {
+            vendor,
+            from: None,
+            refusal,
+        }]);
+        let outcome = wait_for_outcome(vendor, 1, reports.boxed(), drop).await;
+        assert!(outcome.is_err_and(|refusal| refusal.to_string().len() < 2048));
     }
 
     #[tokio::test(start_paused = true)]

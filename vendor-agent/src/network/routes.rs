@@ -34,6 +34,7 @@ const CHUNK_CHANNEL: u8 = 0;
 const MOVE_CHANNEL: u8 = 1;
 /// Relayed sends, and relayed reads, that run at once. Together they are what a gateway allows one vendor.
 const RELAYS_MAX: usize = 4;
+const RELAY_WAIT: Duration = Duration::from_secs(10);
 
 /// Queues the relayed transfers that a gateway would reject.
 pub(super) struct RelaySlots(Arc<Semaphore>);
@@ -54,7 +55,9 @@ impl RelaySlots {
         if route.expect != Expect::AnyGateway {
             return open.await;
         }
-        let slot = Arc::clone(&self.0).acquire_owned().await;
+        // Without a timeout, a batch for a frozen vendor would pass through the slots a few at a time.
+        let slot = timeout(RELAY_WAIT, Arc::clone(&self.0).acquire_owned()).await;
+        let slot = slot.map_err(|_| ChunkRejection::Overloaded)?;
         let stream = open.await?.map(move |item| {
             let _held = &slot;
             item

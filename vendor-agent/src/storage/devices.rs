@@ -360,8 +360,14 @@ impl Devices {
             .filter(|slot| slot.class == class && !excluded.contains(&slot.id))
             .filter_map(|slot| {
                 let opened = slot.opened.as_ref()?;
-                (slot.usable.load(Ordering::Relaxed) && slot.free.load(Ordering::Relaxed) >= bytes)
-                    .then(|| (opened.writer.queued_bytes(), slot.id))
+                (slot.usable.load(Ordering::Relaxed) && slot.free.load(Ordering::Relaxed) >= bytes).then(
+                    || {
+                        (
+                            opened.writer.queued_bytes() + opened.move_writer.queued_bytes(),
+                            slot.id,
+                        )
+                    },
+                )
             })
             .collect();
         let is_responsive =

@@ -24,7 +24,7 @@ use ullage_model::ids::CopyId;
 use ullage_model::limits::BLOCK_BYTES;
 
 /// A spinning disk reads this much in the time of one seek.
-const GAP_BYTES_MAX: u64 = 1024 * 1024;
+const GAP_BYTES_MAX: u64 = 1_200_000;
 /// The size of one read from a device that cannot prefetch.
 const BUFFER_BYTES: usize = 256 * 1024;
 /// A turn ends after the time that its bytes take at this rate, even if scattered records have filled it less.

@@ -16,11 +16,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 /// A batch waits for at most this many times the duration of the previous one, and at most [`WAIT_MAX`].
 const WAIT_FACTOR: u32 = 8;
 const WAIT_MAX: Duration = Duration::from_millis(750);
+/// After this time a batch is written without a turn. A stuck read may hold it, and the watchdog times only writes.
+const TURN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Counts the moved copies that a vendor is receiving or rebuilding.
 #[derive(Default)]
@@ -114,12 +116,15 @@ impl Drop for Arrival {
 }
 
 impl MoveWriter {
+    pub(super) fn queued_bytes(&self) -> u64 {
+        self.0.lock().bytes
+    }
+
     async fn run(self: Arc<Self>, monitor: Arc<Monitor>, writer: Arc<DeviceWriter>, arrivals: Arc<Arrivals>) {
         while let Some(priority) = self.priority_or_stop() {
             self.wait_for_batch(&arrivals, monitor.time_share.turn_bytes())
                 .await;
-            // A hung device has no turns, and its writer rejects the batch.
-            let _turn = monitor.turn(priority).await;
+            let _turn = timeout(TURN_TIMEOUT, monitor.turn(priority)).await;
             let started_at = Instant::now();
             let (unfinished, mut finished) = mpsc::channel(1);
             writer.submit_all(

@@ -186,8 +186,13 @@ impl Inner {
             .unwrap_or_default()
     }
 
-    fn paced(&self, vendor: VendorId) -> usize {
-        self.by_vendor.get(&vendor).map_or(0, |moves| moves.paced.len())
+    fn paced(&self, vendor: VendorId) -> impl Iterator<Item = &InFlight> {
+        let ids = self
+            .by_vendor
+            .get(&vendor)
+            .into_iter()
+            .flat_map(|moves| &moves.paced);
+        ids.filter_map(|id| self.in_flight.get(id))
     }
 
     fn is_batched(&self, copy: &InFlight) -> bool {
@@ -199,7 +204,10 @@ impl Inner {
     pub(crate) fn source_rank(&self, vendor: VendorId) -> (u64, Option<VendorId>) {
         let load = self.sending(vendor);
         match self.links.window(vendor) {
-            Some(_) => (load.bytes / RUN_BYTES + self.paced(vendor) as u64, Some(vendor)),
+            Some(_) => (
+                load.bytes / RUN_BYTES + self.paced(vendor).count() as u64,
+                Some(vendor),
+            ),
             None => (load.moves as u64, None),
         }
     }

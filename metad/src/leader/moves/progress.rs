@@ -76,7 +76,8 @@ impl Inner {
     /// Whether `vendor` may be given another move to send.
     pub(crate) fn can_send(&self, vendor: VendorId, now: MonotonicTime) -> bool {
         if let Some(window) = self.links.window(vendor) {
-            return self.sending(vendor).fits_window(window) && self.paced(vendor) < IN_FLIGHT_PER_VENDOR;
+            return self.sending(vendor).fits_window(window)
+                && self.paced(vendor).filter(|it| !it.is_rebuild()).count() < IN_FLIGHT_PER_VENDOR;
         }
         let mut load = Load::default();
         for copy in self.involving(vendor).filter(|it| it.is_sent_by(vendor)) {
@@ -89,7 +90,8 @@ impl Inner {
     /// Whether `vendor` may be given another move to receive.
     pub(crate) fn can_receive(&self, vendor: VendorId, now: MonotonicTime) -> bool {
         if let Some(window) = self.links.window(vendor) {
-            return self.receiving(vendor).fits_window(window) && self.paced(vendor) < IN_FLIGHT_PER_VENDOR;
+            return self.receiving(vendor).fits_window(window)
+                && self.paced(vendor).filter(|it| it.is_rebuild()).count() < IN_FLIGHT_PER_VENDOR;
         }
         let (mut load, mut sources) = (Load::default(), BTreeMap::new());
         for copy in self.involving(vendor).filter(|it| it.placed.vendor == vendor) {

@@ -134,8 +134,8 @@ impl Intake {
         self.arrived.fetch_add(bytes, Ordering::Relaxed) + bytes
     }
 
-    /// Returns how much of the budget moves may fill: half of the agent's, and three quarters of a shared one for
-    /// all its agents together. The rest is left to clients.
+    /// Returns how much of the budget a window of moves may fill: half of the agent's, and three quarters of a shared one for
+    /// all its agents together.
     pub(crate) fn move_bytes(&self) -> u64 {
         let own = u64::from(self.total) * BYTES_PER_PERMIT;
         let agents = self.agents.load(Ordering::Relaxed).max(1);

@@ -5,6 +5,7 @@
 //! overall timeout, and is aborted only when it stops making progress.
 
 use super::Rebuilder;
+use crate::maintenance::sending::shortened;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use std::time::Duration;
@@ -69,7 +70,7 @@ impl Rebuilder {
             access_token: source.access_token.clone(),
         };
         let parts = self.peers.read_shard(request).await;
-        let parts = parts.map_err(SourceFault::Unavailable)?;
+        let parts = parts.map_err(shortened).map_err(SourceFault::Unavailable)?;
         let mut parts = self.traffic.pace_shard_download(copy.chunk, parts);
         let received = self.metrics.rebuild_bytes.with_label_values(&["received"]);
         let length = stored_bytes(source.plaintext_bytes);
@@ -83,7 +84,7 @@ impl Rebuilder {
             .await
             .map_err(stalled)?
         {
-            let part = part.map_err(SourceFault::Unavailable)?;
+            let part = part.map_err(shortened).map_err(SourceFault::Unavailable)?;
             let total = (shard.len() + part.len()) as u64;
             if total > length {
                 return Err(SourceFault::WrongData);
