@@ -1,8 +1,9 @@
 //! Races a copy whose vendor has stopped responding against a spare vendor. The first receipt wins.
 //!
 //! A late receipt alone starts no race, because more copies would only add to the load of busy disks. The vendor
-//! must also miss a ping, which needs no disk. Even that may be just a pause, so a race never leaves the chunk with
-//! fewer copies or machines: without an equally good spare, the copy waits for its stall timeout.
+//! must also miss a ping, which needs no disk. Even that may be just a pause, so without an equally good spare the
+//! copy waits for its stall timeout. A raced vendor is not tried again for this chunk. If another vendor then fails
+//! too, the chunk may be stored with only its write quorum, and repair completes it.
 //!
 //! The spare takes the original's place among the pending copies, so all placement rules apply to it. The original
 //! can take its place back only until another vendor is chosen, because that choice did not consider it. The
