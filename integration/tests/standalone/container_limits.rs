@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, ensure};
 use ullage_integration::content::Content;
-use ullage_integration::s3::Body;
+use ullage_integration::http1::Body;
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::{metrics, seed, settle};
 
