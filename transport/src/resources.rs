@@ -46,6 +46,8 @@ pub fn connections_per_target() -> usize {
 
 /// More buffers help only if there are cores to fill them, so a pool grows with the scarcer of the two resources.
 fn scale_buffer(standard_bytes: u64, memory_bytes: u64, cores: usize) -> u64 {
+    // The kernel reports a few percent less than the installed memory.
+    let memory_bytes = memory_bytes + memory_bytes / 16;
     let quarters = (memory_bytes / (SMALL_MEMORY_BYTES / 4)).clamp(1, 4);
     let shares = (memory_bytes / MEMORY_BYTES_PER_SHARE).min((cores / CORES_PER_SHARE) as u64);
     standard_bytes / 4 * quarters * shares.clamp(1, SHARES_MAX)

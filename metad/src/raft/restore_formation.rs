@@ -113,14 +113,15 @@ impl PendingRestore {
         let mut absence = self.absence.lock();
         absence.take_if(|(before, _)| before.as_slice() != absent);
         let (_, since) = absence.get_or_insert_with(|| (absent.to_vec(), Instant::now()));
-        if !absent.is_empty() && !self.vendors.allows_absent_peers {
+        let has_majority = 2 * absent.len() < first.len();
+        if !absent.is_empty() && has_majority && !self.vendors.allows_absent_peers {
             return Some(format!(
                 "waiting for {} before restoring from the vendors, because an unreachable peer may have later writes. If it is lost, \
                  restart the other peers with --restore-without-peers",
                 absent.join(", ")
             ));
         }
-        if !absent.is_empty() && (2 * absent.len() >= first.len() || since.elapsed() < ABSENT_PEER_TIMEOUT) {
+        if !absent.is_empty() && (!has_majority || since.elapsed() < ABSENT_PEER_TIMEOUT) {
             return Some(format!(
                 "waiting for {} before restoring from the vendors; a majority of the peers must be running and empty",
                 absent.join(", ")
