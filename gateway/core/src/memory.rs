@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use ullage_model::ids::UserId;
@@ -60,24 +61,32 @@ struct Waiter {
 pub struct MemoryPermit {
     state: Arc<Mutex<State>>,
     user: UserId,
-    bytes: u64,
+    bytes: AtomicU64,
 }
 
 impl MemoryPermit {
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        self.bytes
+        self.bytes.load(Ordering::Relaxed)
     }
 
     /// Moves up to `bytes` into a separate permit.
     #[must_use]
     pub fn split(&mut self, bytes: u64) -> Self {
-        let bytes = bytes.min(self.bytes).next_multiple_of(UNIT_BYTES);
-        self.bytes -= bytes;
+        self.split_shared(bytes)
+    }
+
+    /// Like [`MemoryPermit::split`], for a permit whose other holders do not rely on its size.
+    #[must_use]
+    pub fn split_shared(&self, bytes: u64) -> Self {
+        // The lock orders concurrent splits.
+        let _state = self.state.lock();
+        let bytes = bytes.min(self.bytes()).next_multiple_of(UNIT_BYTES);
+        self.bytes.fetch_sub(bytes, Ordering::Relaxed);
         Self {
             state: Arc::clone(&self.state),
             user: self.user,
-            bytes,
+            bytes: AtomicU64::new(bytes),
         }
     }
 
@@ -103,13 +112,13 @@ impl MemoryPermit {
         for (user, queue) in queues {
             // With this margin the two tenants cannot swap places and preempt each other in turn.
             if let Some(waiter) = queue.front_mut()
-                && self.bytes > 0
-                && memory.crowds_out(self.user, *user, self.bytes + waiter.bytes)
+                && self.bytes() > 0
+                && memory.crowds_out(self.user, *user, self.bytes() + waiter.bytes)
                 && waiter.preempts_at <= Instant::now()
             {
                 // A holder needs a moment to release its memory. Small ones leave the waiter short, so they
                 // delay the next preemption less.
-                let holders = u32::try_from(waiter.bytes.div_ceil(self.bytes)).unwrap_or(u32::MAX);
+                let holders = u32::try_from(waiter.bytes.div_ceil(self.bytes())).unwrap_or(u32::MAX);
                 waiter.preempts_at = Instant::now() + PRESSURE_POLL_INTERVAL / holders;
                 return true;
             }
@@ -120,9 +129,9 @@ impl MemoryPermit {
 
 impl Drop for MemoryPermit {
     fn drop(&mut self) {
-        if self.bytes > 0 {
+        if self.bytes() > 0 {
             let mut state = self.state.lock();
-            state.memory.release(self.user, self.bytes);
+            state.memory.release(self.user, self.bytes());
             state.admit_waiters();
         }
     }
@@ -154,10 +163,10 @@ impl Budget {
     #[must_use]
     pub fn must_yield(&self, held: &MemoryPermit) -> bool {
         let mut state = self.state.lock();
-        let has_claim = |waiter: &UserId| !state.memory.crowds_out(*waiter, held.user, held.bytes);
-        let must = held.bytes > 0 && state.promised < state.wanted && state.queues.keys().any(has_claim);
+        let has_claim = |waiter: &UserId| !state.memory.crowds_out(*waiter, held.user, held.bytes());
+        let must = held.bytes() > 0 && state.promised < state.wanted && state.queues.keys().any(has_claim);
         if must {
-            state.promised += held.bytes;
+            state.promised += held.bytes();
         }
         must
     }
@@ -256,7 +265,7 @@ impl Budget {
         MemoryPermit {
             state: Arc::clone(&self.state),
             user,
-            bytes,
+            bytes: AtomicU64::new(bytes),
         }
     }
 
@@ -321,7 +330,7 @@ impl Drop for QueuedRequest {
     fn drop(&mut self) {
         let mut state = self.permit.state.lock();
         if state.dequeue(self.permit.user, self.ticket).is_some() {
-            self.permit.bytes = 0;
+            self.permit.bytes.store(0, Ordering::Relaxed);
             state.admit_waiters();
         }
     }

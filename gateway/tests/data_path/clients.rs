@@ -219,3 +219,36 @@ async fn stalled_reads_yield_memory_and_resume_without_data_loss() {
         assert!(whole == body, "read {at}");
     }
 }
+
+struct SlowlyHashed(TestUpload);
+
+impl Upload for SlowlyHashed {
+    type Finish = ObjectFinish;
+    type Rejection = Infallible;
+
+    async fn ready(&mut self) -> Result<(), Infallible> {
+        tokio::time::sleep(Duration::from_secs(25)).await;
+        Ok(())
+    }
+
+    async fn next(&mut self) -> Result<Option<Bytes>, Infallible> {
+        self.0.next().await
+    }
+
+    async fn finish(&mut self, stale: bool) -> Result<ObjectFinish, Infallible> {
+        self.0.finish(stale).await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_hashing_does_not_count_against_the_client() {
+    let harness = Harness::new(Setup::default()).await;
+    let body = harness.body(2 * CHUNK);
+    let mut upload = SlowlyHashed(harness.upload("key", &body, Conditions::default()));
+    upload.0.parts = body.chunks(body.len() / 4).map(Bytes::copy_from_slice).collect();
+    upload.0.pause = Duration::from_millis(10);
+    let (request, began) = (unknown_length_request(), tokio::time::Instant::now());
+    harness.store.put(&request, &mut upload).await.unwrap();
+    assert!(began.elapsed() >= Duration::from_secs(100));
+    assert_eq!(harness.get("key").await.unwrap().unwrap(), body);
+}

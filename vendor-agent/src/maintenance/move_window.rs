@@ -22,7 +22,7 @@ use ullage_model::ids::ChunkId;
 const MOVE_BYTES_MIN: u64 = 128 * 1024;
 /// A faster move widens the window by its size, and a slower one narrows it.
 const TARGET_DURATION: Duration = Duration::from_secs(2);
-/// The link is slow if a move takes this long in the smallest window, which is about 30 Mbit/s.
+/// The link is slow if two successive moves take this long in the smallest window, which is about 30 Mbit/s.
 const SLOW_DURATION: Duration = Duration::from_secs(4);
 /// Batching is tried again when no move has exceeded [`TARGET_DURATION`] for this long.
 const SLOW_TTL: Duration = Duration::from_secs(30);
@@ -43,6 +43,8 @@ struct State {
     batched_bytes: u64,
     paced: usize,
     slow_at: Option<Instant>,
+    /// When a first slow move ended. It and the moves beside it may only have waited for a disk to spin up.
+    suspected_at: Option<Instant>,
 }
 
 /// A running move's part of the window, until it is dropped.
@@ -123,9 +125,14 @@ impl MoveSlot<'_> {
             return;
         }
         state.growth = state.growth.saturating_sub(bytes);
-        if state.is_link_slow() || (self.is_batched() && self.had_smallest_window && elapsed >= SLOW_DURATION)
-        {
+        if state.is_link_slow() {
             state.slow_at = Some(Instant::now());
+        } else if self.is_batched() && self.had_smallest_window && elapsed >= SLOW_DURATION {
+            match state.suspected_at {
+                Some(at) if self.started_at < at => {}
+                Some(at) if self.started_at < at + SLOW_TTL => state.slow_at = Some(Instant::now()),
+                _ => state.suspected_at = Some(Instant::now()),
+            }
         }
     }
 
@@ -173,11 +180,32 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn spin_up_does_not_mark_the_link_as_slow() {
+        let window = MoveWindow::new(4, &Arc::default());
+        window.set_batched(&[ChunkId::default()], 64 << 20);
+        for _ in 0..2 {
+            assert_eq!(round(&window, 20).await, 4);
+            assert!(!window.is_link_slow());
+            sleep(10 * SLOW_TTL).await;
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn window_follows_the_link_and_leaves_a_slow_one_to_clients() {
         let window = MoveWindow::new(4, &Arc::default());
         assert_eq!(round(&window, 1).await, 1, "the leader has not marked the move");
         window.set_batched(&[ChunkId::default()], 64 << 20);
-        for (seconds, moves) in [(1, 4), (1, 8), (1, 16), (9, 16), (9, 4), (20, 1), (20, 1), (1, 1)] {
+        for (seconds, moves) in [
+            (1, 4),
+            (1, 8),
+            (1, 16),
+            (9, 16),
+            (9, 4),
+            (9, 4),
+            (20, 1),
+            (20, 1),
+            (1, 1),
+        ] {
             assert_eq!(round(&window, seconds).await, moves);
         }
         sleep(SLOW_TTL).await;

@@ -26,7 +26,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use state::{Cursor, KnownDamage, Pass, State, Step, StepEnd};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 use tokio::sync::Notify;
@@ -169,7 +169,8 @@ impl Scrubber {
         let mut state = self.published.lock().clone();
         let mut known = KnownDamage::default();
         let mut steps = FuturesUnordered::new();
-        // For each device with a step in `steps`, whether that step is urgent.
+        let mut finished: VecDeque<Step> = VecDeque::new();
+        // For each device with a step in `steps` or `finished`, whether that step is urgent.
         let mut stepping = BTreeMap::new();
         // The successor of this step need not list the same segment again.
         let mut previous: Option<Step> = None;
@@ -182,7 +183,8 @@ impl Scrubber {
             let mut has_restarted = false;
             if self.timing.urgent_rate != Some(0) {
                 has_restarted = self.accept_scrub_request(&mut state);
-                self.accept_damage(&mut state, &mut known).await;
+                let accepting = self.accept_damage(&mut state, &mut known);
+                run_beside_steps(accepting, &mut steps, &mut finished).await;
             }
             if Instant::now() >= next_schedule_check {
                 self.start_due_scrubs(&mut state);
@@ -195,9 +197,10 @@ impl Scrubber {
                 .any(|pass| stepping.get(&pass.progress.device) == Some(&!pass.is_urgent()));
             if has_restarted {
                 steps.clear();
+                finished.clear();
                 stepping.clear();
             }
-            self.publish(&state, &mut saved).await;
+            run_beside_steps(self.publish(&state, &mut saved), &mut steps, &mut finished).await;
             for pass in &state.running {
                 if let Some(rate) = self.timing.step_rate(&state, pass)
                     && stepping.insert(pass.progress.device, pass.is_urgent()).is_none()
@@ -205,17 +208,19 @@ impl Scrubber {
                     steps.push(self.scrub_step(*pass, rate, previous.take_if(|step| pass.continues(step))));
                 }
             }
-            previous = None;
-            tokio::select! {
-                            biased;
-                            Some(step) = steps.next(), if !steps.is_empty() => {
-                                stepping.remove(&step.device);
-                                self.complete_step(&mut state, &mut known, &step);
-            previous = Some(step);
-                            }
-                            // Every heartbeat response notifies this, so the schedule needs no timer.
-                            () = self.storage.damage.scrubs.work.notified() => {}
-                        }
+            if finished.is_empty() {
+                tokio::select! {
+                    biased;
+                    Some(step) = steps.next(), if !steps.is_empty() => finished.push_back(step),
+                    // Every heartbeat response notifies this, so the schedule needs no timer.
+                    () = self.storage.damage.scrubs.work.notified() => {}
+                }
+            }
+            previous = finished.pop_front();
+            if let Some(step) = &previous {
+                stepping.remove(&step.device);
+                self.complete_step(&mut state, &mut known, step);
+            }
         }
     }
 
@@ -344,5 +349,42 @@ impl Scrubber {
         if let Err(error) = saving.await {
             tracing::warn!(%error, "cannot save the state of scrubs; they continue, but may not survive a restart");
         }
+    }
+}
+
+/// Keeps polling `steps` until `work` is done. A step that is not polled would keep its device's turn, so a slow data
+/// directory would stall repair.
+async fn run_beside_steps<T>(
+    work: impl Future<Output = ()>,
+    steps: &mut FuturesUnordered<impl Future<Output = T>>,
+    finished: &mut VecDeque<T>,
+) {
+    let mut work = std::pin::pin!(work);
+    loop {
+        tokio::select! {
+            biased;
+            () = &mut work => return,
+            Some(step) = steps.next(), if !steps.is_empty() => finished.push_back(step),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Duration, FuturesUnordered, VecDeque, run_beside_steps, sleep};
+    use crate::storage::device::time_share::{Priority, TimeShare};
+
+    #[tokio::test(start_paused = true)]
+    async fn step_releases_its_turn_during_a_slow_save() {
+        let share = TimeShare::default();
+        let turn = share.turn(Priority::Routine).await;
+        let (mut steps, mut finished) = (FuturesUnordered::new(), VecDeque::new());
+        steps.push(async move {
+            sleep(Duration::from_secs(1)).await;
+            drop(turn);
+            7_u8
+        });
+        run_beside_steps(sleep(Duration::from_secs(60)), &mut steps, &mut finished).await;
+        assert_eq!(finished, [7]);
     }
 }

@@ -245,7 +245,7 @@ impl Devices {
             .watch(&parts.supervisor, abort)
             .inspect_err(|_| device_writer.stop())?;
         let compactor = Arc::new(Compactor::new(
-            Arc::clone(&device),
+            Arc::clone(&monitor.timed_device),
             Arc::clone(&monitor),
             Arc::clone(&device_writer),
             Arc::clone(&parts.fat),

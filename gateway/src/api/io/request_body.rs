@@ -19,6 +19,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use ullage_gateway_core::limits::BODY_BYTES_PER_S_MIN;
 use ullage_gateway_core::memory::{Budget, MemoryPermit};
 use ullage_s3_protocol::body::BodyDigests;
+use ullage_s3_protocol::md5::Backlog;
 use ullage_s3_protocol::{BodyDecoder, BodyPlan, ErrorCode, RequiredDigests, Result, S3Error};
 
 #[derive(Debug)]
@@ -265,6 +266,8 @@ pub(crate) struct DecodedBody<'a, S> {
     decoded: Vec<Bytes>,
     ended: bool,
     md5: BackgroundMd5,
+    /// Must be submitted to `md5` before more is read.
+    backlog: Option<Backlog>,
     digests: Option<BodyDigests>,
 }
 
@@ -276,6 +279,7 @@ impl<'a, S: ByteSource> DecodedBody<'a, S> {
             decoded: Vec::new(),
             ended: false,
             md5: BackgroundMd5::default(),
+            backlog: None,
             digests: None,
         }
     }
@@ -293,13 +297,12 @@ impl<'a, S: ByteSource> DecodedBody<'a, S> {
             if self.ended {
                 return Ok(None);
             }
+            self.submit_backlog().await?;
             match (self.source.read().await?, &mut self.decoder) {
                 (Some(data), Some(decoder)) => {
                     decoder.push(data, &mut self.decoded)?;
                     self.decoded.reverse();
-                    if let Some(backlog) = decoder.md5_backlog() {
-                        self.md5.submit(backlog).await?;
-                    }
+                    self.backlog = decoder.md5_backlog();
                 }
                 (None, Some(decoder)) => {
                     decoder.check_length()?;
@@ -308,6 +311,17 @@ impl<'a, S: ByteSource> DecodedBody<'a, S> {
                 (_, None) => return Err(ErrorCode::IncompleteBody.into()),
             }
         }
+    }
+
+    /// Waits until hashing has caught up, so that [`DecodedBody::next`] waits only for the client.
+    ///
+    /// # Errors
+    /// InternalError if hashing failed.
+    pub(crate) async fn submit_backlog(&mut self) -> Result<()> {
+        if let Some(backlog) = self.backlog.take() {
+            self.md5.submit(backlog).await?;
+        }
+        Ok(())
     }
 
     /// Verifies and returns the digests of the whole body. The body must not be committed before this

@@ -3,6 +3,7 @@
 
 pub mod commits;
 pub mod conversion;
+mod forwarding;
 mod machines;
 pub mod repair;
 mod salvage;

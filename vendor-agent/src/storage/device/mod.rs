@@ -32,6 +32,7 @@ pub mod scan;
 mod segment;
 pub(crate) mod summary;
 pub(crate) mod time_share;
+mod timed;
 mod uncached;
 pub(crate) mod witness_record;
 mod write_rate;

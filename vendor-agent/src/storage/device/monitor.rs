@@ -12,13 +12,14 @@
 //!
 //! A device becomes *idle* when it is healthy, is not written to and its space does not change. The watchdog
 //! then sleeps, and heartbeats start the queries, at longer intervals. Reads do not end that state unless they
-//! fail.
+//! fail or a heartbeat finds one overdue.
 //!
 //! With [`Workers::Tasks`] there are no threads and no watchdog: every call is made directly, and a
 //! simulation stays deterministic.
 
 use crate::error::{AgentError, DeviceError};
 use crate::storage::device::time_share::{Priority, TimeShare, Turn};
+use crate::storage::device::timed::{RunningReads, TimedDevice};
 use crate::storage::device::{Device, Fault, Space};
 use crate::workers::Workers;
 use futures::FutureExt as _;
@@ -49,9 +50,9 @@ const IDLE_TICKS: u32 = 10;
 const IDLE_QUERY_INTERVAL: Duration = Duration::from_millis(5500);
 /// A smaller change of the free space between two queries, such as that of a log file, is no activity.
 const IDLE_CHANGE_BYTES: u64 = 16 * 1024 * 1024;
-/// A group of writes that takes this many ticks is hung even if space queries succeed, as they do on a local
+/// A read or a group of writes that takes this many ticks is hung even if space queries succeed, as they do on a local
 /// file system whose block device is stuck. The kernel reports a hung task after the same time.
-const WRITE_TICKS: u32 = 120;
+const IO_TICKS: u32 = 120;
 /// A device is also hung if a worker that must stop neither does so nor completes a write for this many ticks.
 const JOIN_TICKS: u32 = 30;
 /// New pieces avoid a device whose current write has taken this many ticks, so that few of them tie up ingest
@@ -70,6 +71,8 @@ const CALLS_MAX: usize = 32;
 /// Runs the blocking calls of one device and detects when they hang.
 pub(crate) struct Monitor {
     device: Arc<dyn Device>,
+    /// The same device, with reads that the watchdog times.
+    pub(crate) timed_device: Arc<dyn Device>,
     /// Only its pool of blocking threads is used. `None` in a simulation.
     threads: Option<Runtime>,
     calls: Arc<Semaphore>,
@@ -92,6 +95,7 @@ struct State {
     ticks_without_progress: u32,
     /// Ticks since the running write began.
     write_ticks: Option<u32>,
+    reads: Arc<RunningReads>,
     /// Ticks without a completed write while a worker is being joined.
     join_ticks: Option<u32>,
     /// Ticks since the last activity.
@@ -114,7 +118,10 @@ impl State {
         }
         self.write_ticks = self.write_ticks.map(|ticks| ticks + 1);
         self.join_ticks = self.join_ticks.map(|ticks| ticks + 1);
-        let is_waiting = self.ticks_without_progress > 1 || self.write_ticks.or(self.join_ticks).is_some();
+        let read_ticks = self.reads.tick();
+        let is_waiting = self.ticks_without_progress > 1
+            || read_ticks > 1
+            || self.write_ticks.or(self.join_ticks).is_some();
         self.quiet_ticks = if is_waiting {
             0
         } else {
@@ -125,7 +132,8 @@ impl State {
             .zip(self.written_at)
             .is_some_and(|(query, write)| query >= write + SLEEPS_AFTER);
         self.ticks_without_progress >= if may_be_asleep { SPIN_UP_TICKS } else { HUNG_TICKS }
-            || self.write_ticks >= Some(WRITE_TICKS)
+            || read_ticks >= IO_TICKS
+            || self.write_ticks >= Some(IO_TICKS)
             || self.join_ticks >= Some(JOIN_TICKS)
     }
 }
@@ -157,11 +165,17 @@ impl Monitor {
                 .build()
         });
         let threads = threads.transpose();
+        let reads = Arc::new(RunningReads::default());
         Ok(Arc::new(Self {
+            timed_device: Arc::new(TimedDevice {
+                inner: Arc::clone(&device),
+                reads: Arc::clone(&reads),
+            }),
             device,
             threads: threads.map_err(|source| AgentError::Thread { name, source })?,
             calls: Arc::new(Semaphore::new(CALLS_MAX)),
             state: Mutex::new(State {
+                reads,
                 written_at: Some(Instant::now()),
                 ..State::default()
             }),
@@ -234,7 +248,8 @@ impl Monitor {
     pub(crate) fn idle_space(self: &Arc<Self>) -> Option<Space> {
         let state = self.state.lock();
         let space = state.space.clone().filter(|_| state.is_idle())?;
-        let is_overdue = state.query.is_some_and(|at| at.elapsed() > QUERY_WAIT);
+        let is_overdue =
+            state.query.is_some_and(|at| at.elapsed() > QUERY_WAIT) || state.reads.has_older_than(QUERY_WAIT);
         let is_due = state
             .queried_at
             .is_none_or(|at| at.elapsed() >= IDLE_QUERY_INTERVAL);
@@ -265,7 +280,7 @@ impl Monitor {
         self.hung.is_cancelled()
     }
 
-    /// Limits the wait for a worker, because the watchdog does not time the calls of a compactor.
+    /// Limits the wait for a worker, because the watchdog does not time all calls of a compactor.
     pub(crate) fn set_joining(&self, is_joining: bool) {
         self.state.lock().join_ticks = is_joining.then_some(0);
         self.record_activity();
@@ -367,7 +382,7 @@ impl Monitor {
             let running = threads.spawn_blocking(move || {
                 let _permit = permit;
                 let started_at = Instant::now();
-                let result = work(&*monitor.device);
+                let result = work(&*monitor.timed_device);
                 if result.is_err() {
                     monitor.record_activity();
                 } else if started_at.elapsed() >= MIN_UNCACHED_DURATION {
@@ -424,10 +439,31 @@ impl RetiredDevice {
 
 #[cfg(test)]
 mod tests {
-    use super::{HUNG_TICKS, Instant, JOIN_TICKS, SLEEPS_AFTER, SPIN_UP_TICKS, State, WRITE_TICKS};
+    use super::*;
+    use crate::storage::device::memory::MemoryDevice;
 
     fn ticks_until_hung(state: &mut State) -> Option<u32> {
-        (1..=10 * WRITE_TICKS).find(|_| state.tick())
+        (1..=10 * IO_TICKS).find(|_| state.tick())
+    }
+
+    #[test]
+    fn stuck_read_ends_the_idle_state_and_hangs_the_device_while_other_reads_complete() {
+        let device = Arc::new(MemoryDevice::new(DeviceId(0), 64 << 20, 1 << 20));
+        let monitor = Monitor::new(device, Workers::Tasks).unwrap();
+        monitor.state.lock().space = Some(Space::default());
+        let reads = Arc::clone(&monitor.state.lock().reads);
+        let tick_during_read = || {
+            let _running = reads.begin();
+            monitor.state.lock().tick()
+        };
+        assert!(!(0..2 * IO_TICKS).any(|_| tick_during_read()));
+        assert!(monitor.idle_space().is_some());
+
+        let _stuck = reads.begin();
+        std::thread::sleep(TICK);
+        assert!(monitor.idle_space().is_none());
+        assert_eq!((1..=IO_TICKS).find(|_| tick_during_read()), Some(IO_TICKS));
+        assert!(!monitor.state.lock().is_idle());
     }
 
     #[test]
@@ -449,7 +485,7 @@ mod tests {
             write_ticks: Some(0),
             ..State::default()
         };
-        assert_eq!(ticks_until_hung(&mut writing), Some(WRITE_TICKS));
+        assert_eq!(ticks_until_hung(&mut writing), Some(IO_TICKS));
         let mut joining = State {
             join_ticks: Some(0),
             ..State::default()

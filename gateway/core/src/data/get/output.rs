@@ -5,6 +5,7 @@
 //! The last part is always held back until the block ends; otherwise a finished read would cancel its own request.
 
 use super::verify::Plaintext;
+use crate::limits::READ_BLOCK_BYTES;
 use crate::memory::{BufferPool, MemoryPermit, PooledBuffer};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -66,6 +67,8 @@ impl PartQueue {
 /// The plaintext of one block. All offsets count from the start of its first frame.
 pub(super) struct BlockOutput {
     pool: Arc<BufferPool>,
+    /// Each part takes its own share of `permit`, so that a stalled client holds only the parts that it was given.
+    splits_permit: bool,
     permit: Arc<MemoryPermit>,
     queue: Option<Arc<PartQueue>>,
     total_bytes: usize,
@@ -99,6 +102,8 @@ impl BlockOutput {
     ) -> Self {
         Self {
             pool: Arc::clone(pool),
+            // A smaller permit may be the read's own memory, which its next block uses again.
+            splits_permit: queue.is_some() && permit.bytes() > READ_BLOCK_BYTES.short,
             permit,
             queue,
             total_bytes,
@@ -137,9 +142,10 @@ impl BlockOutput {
             return self.copy(offset, &plain);
         }
         self.verified_bytes += plain.len();
+        let permit = part_permit(&self.permit, self.splits_permit, plain.len());
         self.deliver(&Bytes::from_owner(ReservedPart {
             plain,
-            _permit: Arc::clone(&self.permit),
+            _permit: permit,
         }));
     }
 
@@ -160,7 +166,8 @@ impl BlockOutput {
             } else {
                 left
             };
-            let mut buffer = self.pool.take_dirty(length, Some(Arc::clone(&self.permit)));
+            let permit = part_permit(&self.permit, self.splits_permit, length);
+            let mut buffer = self.pool.take_dirty(length, Some(permit));
             buffer.bytes.resize(length, 0);
             (buffer, self.verified_bytes)
         });
@@ -187,6 +194,14 @@ impl BlockOutput {
             Some(queue) if !self.is_complete() => queue.push(wanted),
             _ => self.held_back.push(wanted),
         }
+    }
+}
+
+fn part_permit(block: &Arc<MemoryPermit>, splits: bool, bytes: usize) -> Arc<MemoryPermit> {
+    if splits {
+        Arc::new(block.split_shared(bytes as u64))
+    } else {
+        Arc::clone(block)
     }
 }
 
@@ -235,7 +250,8 @@ mod tests {
                 "the first part is not copied"
             );
             parts.truncate(1);
-            assert_eq!(budget.in_use(), 1 << 20);
+            let held = if is_streamed { PART_BYTES as u64 } else { 1 << 20 };
+            assert_eq!(budget.in_use(), held);
         }
     }
 }

@@ -164,7 +164,8 @@ impl ReadWindow {
         }
     }
 
-    /// Drops all bytes and memory of an idle window. Returns the number of bytes of memory that were freed.
+    /// Drops all bytes and memory of an idle window. Returns the number of bytes of memory that were freed,
+    /// not counting streamed parts that have their own permits.
     fn evict(&self) -> u64 {
         let Some(mut state) = self.0.try_lock() else {
             return 0;

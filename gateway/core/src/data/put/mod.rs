@@ -7,8 +7,8 @@
 //! slices as it progresses, because uncommitted chunks depend on their lease.
 //!
 //! Nothing is visible until the single command in [`finalize`]. If the request ends earlier, [`abandon`]
-//! cleans up. A client that sends too slowly is rejected, but time spent waiting for vendors or the metadata
-//! service does not count against it.
+//! cleans up. A client that sends too slowly is rejected, but time spent waiting for vendors, hashing or the
+//! metadata service does not count against it.
 
 pub mod abandon;
 mod chain;
@@ -63,6 +63,12 @@ pub trait Upload: Send {
     /// Whether the bytes are read from vendors instead of a client. The read path has its own timeouts, so
     /// the limits on slow clients do not apply.
     const IS_SERVER_SIDE_COPY: bool = false;
+
+    /// Waits for the gateway's own work on the previous bytes, such as hashing. Unlike the time in [`Upload::next`], this
+    /// does not count against the client.
+    fn ready(&mut self) -> impl Future<Output = Result<(), Self::Rejection>> + Send {
+        std::future::ready(Ok(()))
+    }
 
     /// Returns the next plaintext bytes, or `None` at the end. A call whose future is dropped is not resumed.
     fn next(&mut self) -> impl Future<Output = Result<Option<Bytes>, Self::Rejection>> + Send;
@@ -134,6 +140,7 @@ async fn read_first_chunk<U: Upload>(
             return Ok(FirstChunk::More(chunk, data));
         }
         plan.check_length(chunker.total())?;
+        upload.ready().await.map_err(PutError::Rejected)?;
     }
 }
 
@@ -244,6 +251,7 @@ async fn put_multi_chunk<U: Upload>(
             continue;
         }
         plan.check_length(chunker.total())?;
+        multi.wait_until_ready(&mut plan, upload).await?;
         match multi.next_bytes(&mut plan, upload).await? {
             Some(more) => data = more,
             None => break,
@@ -373,6 +381,26 @@ impl<'a> MultiChunkUpload<'a> {
             _ => None,
         };
         borrowed.map(|permit| Memory::Borrowed(Arc::new(permit)))
+    }
+
+    /// Waits for [`Upload::ready`] with the timer paused, while the chunks in flight keep running.
+    async fn wait_until_ready<U: Upload>(
+        &mut self,
+        plan: &mut Plan,
+        upload: &mut U,
+    ) -> Result<(), PutError<U::Rejection>> {
+        self.timer.pause();
+        let mut ready = std::pin::pin!(upload.ready());
+        loop {
+            tokio::select! {
+                biased;
+                result = &mut ready => return result.map_err(PutError::Rejected),
+                Some(finished) = self.in_flight.next(), if !self.in_flight.is_empty() => {
+                    self.chunk_finished(finished)?;
+                }
+            }
+            self.commit_due_slice(plan).await?;
+        }
     }
 
     /// Waits for the body's next bytes, and meanwhile collects finished chunks and commits the slices that

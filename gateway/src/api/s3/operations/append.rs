@@ -251,6 +251,10 @@ impl Upload for AppendUpload<'_> {
         self.sealing.key()
     }
 
+    async fn ready(&mut self) -> Result<()> {
+        self.body.submit_backlog().await
+    }
+
     async fn next(&mut self) -> Result<Option<Bytes>> {
         if !self.prefix.is_empty() {
             return Ok(Some(std::mem::take(&mut self.prefix)));

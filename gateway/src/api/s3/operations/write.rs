@@ -251,6 +251,10 @@ impl<S: ByteSource> Upload for ObjectUpload<'_, S> {
         self.sealing.key()
     }
 
+    async fn ready(&mut self) -> Result<()> {
+        self.body.submit_backlog().await
+    }
+
     async fn next(&mut self) -> Result<Option<Bytes>> {
         self.body.next().await
     }
@@ -301,6 +305,10 @@ impl Upload for PartUpload<'_> {
 
     fn object_key(&self) -> Option<&ObjectKey> {
         self.sealing.key()
+    }
+
+    async fn ready(&mut self) -> Result<()> {
+        self.body.submit_backlog().await
     }
 
     async fn next(&mut self) -> Result<Option<Bytes>> {
