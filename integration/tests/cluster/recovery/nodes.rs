@@ -65,8 +65,11 @@ async fn three_nodes_lose_all_metadata_and_the_first_machine_under_load() -> any
     nodes.machines[1].spawn()?;
     nodes.machines[2].spawn()?;
     // The missing machine might have later writes, so the operator must confirm that it is lost.
-    for machine in &mut nodes.machines[1..] {
+    // A node logs that advice only while a majority is running, so neither restarts until both have logged it.
+    for machine in &nodes.machines[1..] {
         wait_for_log(&machine.daemon, "--restore-without-peers").await?;
+    }
+    for machine in &mut nodes.machines[1..] {
         machine.daemon.kill()?;
         machine.arguments.push("--restore-without-peers".to_owned());
         machine.spawn()?;
