@@ -15,7 +15,7 @@
 
 use crate::fat::capacity::{VendorSpace, full_chunk_rule, share_space, space_per_copy};
 use crate::fat::placement::{self, ExclusionReason};
-use crate::fat::rows::{ClassRow, SpaceRow, TrustRow, VendorReservation, VendorRow};
+use crate::fat::rows::{ClassRow, DeviceState, SpaceRow, TrustRow, VendorReservation, VendorRow};
 use crate::fat::shortage::{ExcludedVendors, Shortage};
 use crate::fat::site::Site;
 use crate::fat::trust::{Limit, Limits};
@@ -491,7 +491,7 @@ fn eligible(
         match best_devices(class, &row, spaces, &load) {
             // Devices that are empty and have no free space have no space row.
             Err(_) if placement::has_devices_for(class, &row) => all.full.push(row),
-            Err(_) if placement::is_failed_disk(&row) => {
+            Err(_) if placement::is_failed_disk(&row) || has_lost_all_devices(&row) => {
                 left_out.offline += 1;
                 all.offline.push(row);
             }
@@ -511,6 +511,11 @@ fn eligible(
     }
     left_out.full = all.full.len();
     Ok(all)
+}
+
+/// Such a vendor counts as offline, so that the write quorum suffices.
+fn has_lost_all_devices(vendor: &VendorRow) -> bool {
+    !vendor.devices.is_empty() && vendor.devices.iter().all(|it| it.state == DeviceState::Gone)
 }
 
 /// Returns the vendors whose space may be locked, or a shortage if there are too few.

@@ -340,6 +340,10 @@ fn unwritable_device_does_not_count_towards_pieces() {
         let shortage = choose(&world, &choice(10, 10)).unwrap_err();
         assert_eq!(left_out(&shortage).devices, 1);
     }
+    // Without any device the vendor counts as offline, which lets a write continue with its quorum.
+    world.decide(&broken(3, DeviceState::Gone));
+    let shortage = choose(&world, &choice(10, 10)).unwrap_err();
+    assert_eq!(left_out(&shortage).offline, 1);
 }
 
 fn register(world: &mut World, at: usize, zone: &str, price: u64, devices: Vec<DeviceReport>) -> VendorId {

@@ -1,7 +1,7 @@
 //! Tests of what spinning disks need: few seeks and syncs, shared disk time, and no work while the store is idle.
+mod idle_clock;
 mod metadata_syncs;
 mod repair;
+mod segments;
 mod sleep;
 mod writes;
-mod idle_clock;
-mod segments;
