@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 use ullage_model::ids::CopyId;
 use ullage_model::limits::BLOCK_BYTES;
@@ -52,7 +52,10 @@ impl Storage {
 
 /// The records that one device has to read. The moves in flight bound their number.
 #[derive(Default)]
-pub(super) struct MoveReader(Mutex<Queue>);
+pub(super) struct MoveReader {
+    queue: Mutex<Queue>,
+    pub(super) stopped: Notify,
+}
 
 #[derive(Default)]
 struct Queue {
@@ -71,6 +74,10 @@ struct Read {
 }
 
 impl MoveReader {
+    pub(super) fn is_running(&self) -> bool {
+        self.queue.lock().priority.is_some()
+    }
+
     fn push(
         self: &Arc<Self>,
         monitor: &Arc<Monitor>,
@@ -78,7 +85,7 @@ impl MoveReader {
         priority: Priority,
     ) -> oneshot::Receiver<()> {
         let (waiter, read) = oneshot::channel();
-        let mut queue = self.0.lock();
+        let mut queue = self.queue.lock();
         let waiters = queue.records.entry(record).or_default();
         waiters.retain(|waiter| !waiter.is_closed());
         waiters.push(waiter);
@@ -101,7 +108,7 @@ impl MoveReader {
                 .await
             {
                 tracing::debug!(%error, "cannot prefetch copies; each move reads its own");
-                self.0.lock().records.clear();
+                self.queue.lock().records.clear();
             }
             // The moves resume together, so that their targets can write them with one sync.
             waiters.lock().clear();
@@ -109,9 +116,10 @@ impl MoveReader {
     }
 
     fn priority_or_stop(&self) -> Option<Priority> {
-        let mut queue = self.0.lock();
+        let mut queue = self.queue.lock();
         if queue.records.is_empty() {
             queue.priority = None;
+            self.stopped.notify_waiters();
         }
         queue.priority
     }
@@ -133,7 +141,7 @@ impl MoveReader {
                 segment,
                 range,
                 waiters,
-            }) = self.0.lock().next_read(bytes, gap_bytes)
+            }) = self.queue.lock().next_read(bytes, gap_bytes)
             else {
                 break;
             };
