@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 use ullage_model::ids::CopyId;
 use ullage_model::limits::BLOCK_BYTES;
@@ -52,10 +52,7 @@ impl Storage {
 
 /// The records that one device has to read. The moves in flight bound their number.
 #[derive(Default)]
-pub(super) struct MoveReader {
-    queue: Mutex<Queue>,
-    pub(super) stopped: Notify,
-}
+pub(super) struct MoveReader(Mutex<Queue>);
 
 #[derive(Default)]
 struct Queue {
@@ -74,10 +71,6 @@ struct Read {
 }
 
 impl MoveReader {
-    pub(super) fn is_running(&self) -> bool {
-        self.queue.lock().priority.is_some()
-    }
-
     fn push(
         self: &Arc<Self>,
         monitor: &Arc<Monitor>,
@@ -85,7 +78,7 @@ impl MoveReader {
         priority: Priority,
     ) -> oneshot::Receiver<()> {
         let (waiter, read) = oneshot::channel();
-        let mut queue = self.queue.lock();
+        let mut queue = self.0.lock();
         let waiters = queue.records.entry(record).or_default();
         waiters.retain(|waiter| !waiter.is_closed());
         waiters.push(waiter);
@@ -108,7 +101,7 @@ impl MoveReader {
                 .await
             {
                 tracing::debug!(%error, "cannot prefetch copies; each move reads its own");
-                self.queue.lock().records.clear();
+                self.0.lock().records.clear();
             }
             // The moves resume together, so that their targets can write them with one sync.
             waiters.lock().clear();
@@ -116,10 +109,9 @@ impl MoveReader {
     }
 
     fn priority_or_stop(&self) -> Option<Priority> {
-        let mut queue = self.queue.lock();
+        let mut queue = self.0.lock();
         if queue.records.is_empty() {
             queue.priority = None;
-            self.stopped.notify_waiters();
         }
         queue.priority
     }
@@ -141,7 +133,7 @@ impl MoveReader {
                 segment,
                 range,
                 waiters,
-            }) = self.queue.lock().next_read(bytes, gap_bytes)
+            }) = self.0.lock().next_read(bytes, gap_bytes)
             else {
                 break;
             };

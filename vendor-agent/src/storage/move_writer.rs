@@ -3,19 +3,15 @@
 //!
 //! No client waits for a move, so a batch that is not full waits for the moves that are still arriving. That
 //! wait is limited to a multiple of the device's last write, because a fast device gains little from it.
-//! Within the same limit, a spinning disk first serves the reads of outgoing moves, so the batch grows while the
-//! disk stays busy.
 
 use super::device::monitor::Monitor;
 use super::device::record::PieceHeader;
 use super::device::time_share::Priority;
 use super::devices::OpenDevice;
-use super::move_reader::MoveReader;
 use super::writer::{DeviceWriter, PutCallback, WriteJob};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -99,8 +95,6 @@ impl Arrival {
                 Arc::clone(&device.monitor),
                 Arc::clone(&device.writer),
                 Arc::clone(&self.arrivals),
-                Arc::clone(&device.move_reader),
-                device.device.is_spinning(),
             ));
         }
         drop(queue);
@@ -126,16 +120,9 @@ impl MoveWriter {
         self.0.lock().bytes
     }
 
-    async fn run(
-        self: Arc<Self>,
-        monitor: Arc<Monitor>,
-        writer: Arc<DeviceWriter>,
-        arrivals: Arc<Arrivals>,
-        reader: Arc<MoveReader>,
-        is_spinning: bool,
-    ) {
+    async fn run(self: Arc<Self>, monitor: Arc<Monitor>, writer: Arc<DeviceWriter>, arrivals: Arc<Arrivals>) {
         while let Some(priority) = self.priority_or_stop() {
-            self.wait_for_batch(&arrivals, &reader, is_spinning, monitor.time_share.turn_bytes())
+            self.wait_for_batch(&arrivals, monitor.time_share.turn_bytes())
                 .await;
             let _turn = timeout(TURN_TIMEOUT, monitor.turn(priority)).await;
             let started_at = Instant::now();
@@ -158,14 +145,11 @@ impl MoveWriter {
         queue.priority
     }
 
-    async fn wait_for_batch(&self, arrivals: &Arrivals, reader: &MoveReader, is_spinning: bool, bytes: u64) {
+    async fn wait_for_batch(&self, arrivals: &Arrivals, bytes: u64) {
         let deadline = Instant::now() + (self.0.lock().last_write * WAIT_FACTOR).min(WAIT_MAX);
         loop {
-            let arrived = pin!(arrivals.changed.notified());
-            let stopped = pin!(reader.stopped.notified());
-            let changed = futures::future::select(arrived, stopped);
-            let may_grow = arrivals.count.load(Ordering::SeqCst) > 0 || (is_spinning && reader.is_running());
-            let is_ready = self.0.lock().bytes >= bytes || !may_grow;
+            let changed = arrivals.changed.notified();
+            let is_ready = self.0.lock().bytes >= bytes || arrivals.count.load(Ordering::SeqCst) == 0;
             if is_ready || timeout_at(deadline, changed).await.is_err() {
                 return;
             }
