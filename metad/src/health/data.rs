@@ -1,13 +1,12 @@
 //! Findings about the redundancy of stored chunks, and about the progress of repair.
 
 use super::Inputs;
-use super::text::{chunks_have, time_left};
+use super::text::{chunks_have, estimate};
 use ullage_model::fat::move_controls;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{ChunkCounts, MoveReason};
 use ullage_model::fat::tolerance::may_have_shards;
 use ullage_model::health::{Code, Finding, Subject, Unreadable};
-use ullage_model::limits::CHUNK_BYTES_DEFAULT;
 use ullage_model::store::{Read, StoreError};
 use ullage_model::units::count;
 
@@ -86,7 +85,7 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
     if missing > 0 {
         let postponed = inputs.leadership.moves.lock().postponed;
         let progress = match (
-            progress(inputs, missing.saturating_sub(postponed), &wording),
+            progress(inputs, &counts, &wording).filter(|_| !is_paused),
             &waiting,
         ) {
             (Some(progress), _) => progress,
@@ -156,25 +155,17 @@ fn waiting(inputs: &Inputs<'_, impl Read>, counts: &ChunkCounts) -> Option<Strin
     (!reasons.is_empty()).then(|| reasons.join(", "))
 }
 
-/// Describes the progress of repair. Returns `None` while no repair is in flight.
-fn progress(inputs: &Inputs<'_, impl Read>, missing: u64, wording: &Wording) -> Option<String> {
+/// Describes the progress of repair. Returns `None` while it makes none.
+fn progress(inputs: &Inputs<'_, impl Read>, counts: &ChunkCounts, wording: &Wording) -> Option<String> {
     let moves = &inputs.leadership.moves;
+    let action = format!("they are being {}", wording.repaired);
+    // Under a rate limit, nothing is in flight for most of the time.
+    if let Some(left_ms) = moves.lock().time_left_ms(counts, inputs.metad.clock().now()) {
+        return Some(format!("{action}, {} left", estimate(left_ms / 1000)));
+    }
     let mut done = moves.done().into_iter();
-    let repairs = done.find(|done| done.reason == MoveReason::Repair && done.in_flight > 0)?;
-    let average = repairs
-        .bytes
-        .checked_div(repairs.copies)
-        .unwrap_or(CHUNK_BYTES_DEFAULT);
-    let now = inputs.metad.clock().now();
-    let moves = moves.lock();
-    let rates = inputs
-        .vendors
-        .iter()
-        .map(|(row, _)| moves.tally.rate(row.vendor, now));
-    Some(match time_left(missing.saturating_mul(average), rates.sum()) {
-        Some(time) => format!("they are being {}, {time} left", wording.repaired),
-        None => format!("they are being {}", wording.repaired),
-    })
+    done.any(|done| done.reason == MoveReason::Repair && done.in_flight > 0)
+        .then_some(action)
 }
 
 /// Returns whether a placement scan is running, or a vendor scan of a vendor that holds copies.

@@ -122,7 +122,10 @@ async fn repair_reports_time_left_and_shares_syncs_beside_a_client() -> anyhow::
     })
     .await?;
     let text = admin.run(&["status"])?;
-    ensure!(text.contains("repair_time_left"), "{text}");
+    ensure!(
+        text.contains("repair_time_left") && text.contains("minutes left"),
+        "{text}"
+    );
 
     let before = store.total("ullage_agent_fsyncs_total", "").await?;
     admin.run(&["repair", "limit", "none"])?;

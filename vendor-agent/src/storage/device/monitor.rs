@@ -449,7 +449,7 @@ mod tests {
     #[test]
     fn stuck_read_ends_the_idle_state_and_hangs_the_device_while_other_reads_complete() {
         let device = Arc::new(MemoryDevice::new(DeviceId(0), 64 << 20, 1 << 20));
-        let monitor = Monitor::new(device, Workers::Tasks).unwrap();
+        let monitor = Monitor::new(device, Workers::Tasks { flush: TICK }).unwrap();
         monitor.state.lock().space = Some(Space::default());
         let reads = Arc::clone(&monitor.state.lock().reads);
         let tick_during_read = || {
