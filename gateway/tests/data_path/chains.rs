@@ -183,8 +183,7 @@ async fn probes_are_staggered_and_stop_for_revoked_vendors() {
         starts.push(probes[0]);
     }
     starts.dedup();
-    // Probes that are due within 100 ms can share a wake-up.
-    assert!(starts.len() >= 3, "the first probes should be staggered");
+    assert_eq!(starts.len(), 4, "the first probes should be staggered");
     let paths = harness.store.paths();
     assert_eq!(paths[2].hops, Some(3));
     assert!(paths[3].round_trip_ms.unwrap() > paths[0].round_trip_ms.unwrap());

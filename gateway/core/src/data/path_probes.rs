@@ -44,8 +44,10 @@ pub async fn run(engine: Arc<Engine>) {
             .min()
             .copied()
             .unwrap_or(now + SESSION_MAINTENANCE_INTERVAL);
-        let tick = engine.keeper.next_tick(SESSION_MAINTENANCE_INTERVAL);
-        let wake_at = next.max(now + SESSION_MAINTENANCE_INTERVAL / 10).min(tick);
+        let wake_at = next.clamp(
+            now + SESSION_MAINTENANCE_INTERVAL / 10,
+            now + SESSION_MAINTENANCE_INTERVAL,
+        );
         tokio::select! {
             biased;
             Some((vendor, probed)) = probes.next(), if !probes.is_empty() => {
