@@ -45,6 +45,10 @@ pub struct MoveHints {
     pub batched: Vec<ChunkId>,
     /// The vendor takes part in moves, but none of them restores redundancy.
     pub is_routine: bool,
+    /// The vendor's shards that batched rebuilds will read.
+    pub source_shards: Vec<CopyId>,
+    /// The bytes that other vendors have been ordered to send to it in batched moves.
+    pub incoming_bytes: u64,
 }
 
 /// The result of a [`SendOrder`].

@@ -453,9 +453,19 @@ impl Heartbeats {
             (true, true) => Priority::Routine,
         });
         traffic.set_urgent(std::mem::take(&mut reply.urgent));
-        for window in [&sender.window, &rebuilder.window] {
-            window.set_batched(&reply.moves.batched, intake.move_bytes());
-        }
+        let hints = &reply.moves;
+        let move_bytes = intake.move_bytes();
+        // Incoming copies and rebuilds share the memory for moves, but rebuilds always keep a part of it.
+        let rebuild_bytes = move_bytes
+            .saturating_sub(hints.incoming_bytes)
+            .max(move_bytes / 4);
+        sender.window.set_batched(&hints.batched, move_bytes);
+        rebuilder.window.set_batched(&hints.batched, rebuild_bytes);
+        self.storage.source_shards.lock().announce(&hints.source_shards);
+        let devices = self.storage.devices.online().len().max(1);
+        self.storage
+            .arrivals
+            .announce(hints.incoming_bytes / devices as u64);
         sender.queue.set_orders(std::mem::take(&mut reply.send), traffic);
         let vendor = self.membership.vendor().unwrap_or_default();
         rebuilder

@@ -162,6 +162,8 @@ fn heartbeat_reply() {
         moves: ullage_protocol::repair::MoveHints {
             batched: vec![CopyId::default().chunk],
             is_routine: true,
+            source_shards: vec![CopyId::default()],
+            incoming_bytes: 300,
         },
         ..new.clone().into()
     };

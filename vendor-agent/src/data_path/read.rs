@@ -124,7 +124,7 @@ impl Reader {
         // After a timeout, the shard is read outside the device's turns.
         let _ = tokio::time::timeout(
             SHARD_PREFETCH_TIMEOUT,
-            self.storage.prefetch(request.copy, priority),
+            self.storage.prefetch_shard(request.copy, priority),
         )
         .await;
         let stored = self.read_own(request.copy).await.inspect_err(|refusal| {

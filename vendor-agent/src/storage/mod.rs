@@ -21,6 +21,7 @@ pub(crate) mod move_writer;
 pub(crate) mod opening;
 pub(crate) mod scrub_inbox;
 pub(crate) mod signer;
+mod source_shards;
 mod worker;
 pub(crate) mod writer;
 
@@ -57,6 +58,7 @@ pub(crate) struct Storage {
     pub(crate) signer: Arc<Signer>,
     pub(crate) damage: Damage,
     pub(crate) arrivals: Arc<move_writer::Arrivals>,
+    pub(crate) source_shards: Mutex<source_shards::SourceShards>,
     /// The epoch that is written into new records.
     pub(crate) epoch: Arc<AtomicU16>,
     pub(crate) workers: Workers,
@@ -99,6 +101,7 @@ impl Storage {
             fat,
             signer,
             arrivals: Arc::default(),
+            source_shards: Mutex::default(),
             damage: Damage::new(Arc::clone(&report), Arc::clone(&metrics)),
             epoch,
             workers,

@@ -30,11 +30,18 @@ const BUFFER_BYTES: usize = 256 * 1024;
 /// A turn ends after the time that its bytes take at this rate, even if scattered records have filled it less.
 const BYTES_PER_MS: u64 = 150_000;
 
+/// Each receiver completes when a record has been read. Dropping it cancels the read.
+pub(super) type QueuedReads = Vec<oneshot::Receiver<()>>;
+
 impl Storage {
     /// Returns when the devices of `copy` have read it.
     pub(crate) async fn prefetch(self: &Arc<Self>, copy: CopyId, priority: Priority) {
+        futures::future::join_all(self.queue_reads(copy, priority).await).await;
+    }
+
+    pub(super) async fn queue_reads(self: &Arc<Self>, copy: CopyId, priority: Priority) -> QueuedReads {
         let Ok(Some(entry)) = self.lookup(copy).await else {
-            return;
+            return Vec::new();
         };
         let mut reads = Vec::new();
         for (_, piece) in &entry.pieces {
@@ -46,7 +53,7 @@ impl Storage {
                 );
             }
         }
-        futures::future::join_all(reads).await;
+        reads
     }
 }
 

@@ -3,6 +3,8 @@
 //!
 //! No client waits for a move, so a batch that is not full waits for the moves that are still arriving. That
 //! wait is limited to a multiple of the device's last write, because a fast device gains little from it.
+//! Copies arrive in bursts, so a spinning disk also waits briefly for those that the leader has announced, until it
+//! has half of them. The other half keeps the sources busy during the write.
 
 use super::device::monitor::Monitor;
 use super::device::record::PieceHeader;
@@ -13,7 +15,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -21,6 +23,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 /// A batch waits for at most this many times the duration of the previous one, and at most [`WAIT_MAX`].
 const WAIT_FACTOR: u32 = 8;
 const WAIT_MAX: Duration = Duration::from_millis(750);
+/// How long a batch waits for announced copies while none arrives: about one turn of a source.
+const BURST_GAP: Duration = Duration::from_millis(250);
 /// After this time a batch is written without a turn. A stuck read may hold it, and the watchdog times only writes.
 const TURN_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -28,6 +32,7 @@ const TURN_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub(crate) struct Arrivals {
     count: AtomicUsize,
+    announced_bytes: AtomicU64,
     changed: Notify,
 }
 
@@ -59,6 +64,13 @@ struct Queue {
 }
 
 impl Arrivals {
+    /// Sets the bytes per device that other vendors have been ordered to send in batched moves.
+    pub(crate) fn announce(&self, bytes: u64) {
+        if self.announced_bytes.swap(bytes, Ordering::SeqCst) > bytes {
+            self.changed.notify_waiters();
+        }
+    }
+
     pub(crate) fn begin(self: &Arc<Self>, priority: Priority) -> Arrival {
         self.count.fetch_add(1, Ordering::SeqCst);
         Arrival {
@@ -95,6 +107,7 @@ impl Arrival {
                 Arc::clone(&device.monitor),
                 Arc::clone(&device.writer),
                 Arc::clone(&self.arrivals),
+                device.device.is_spinning(),
             ));
         }
         drop(queue);
@@ -120,9 +133,15 @@ impl MoveWriter {
         self.0.lock().bytes
     }
 
-    async fn run(self: Arc<Self>, monitor: Arc<Monitor>, writer: Arc<DeviceWriter>, arrivals: Arc<Arrivals>) {
+    async fn run(
+        self: Arc<Self>,
+        monitor: Arc<Monitor>,
+        writer: Arc<DeviceWriter>,
+        arrivals: Arc<Arrivals>,
+        is_spinning: bool,
+    ) {
         while let Some(priority) = self.priority_or_stop() {
-            self.wait_for_batch(&arrivals, monitor.time_share.turn_bytes())
+            self.wait_for_batch(&arrivals, monitor.time_share.turn_bytes(), is_spinning)
                 .await;
             let _turn = timeout(TURN_TIMEOUT, monitor.turn(priority)).await;
             let started_at = Instant::now();
@@ -145,12 +164,25 @@ impl MoveWriter {
         queue.priority
     }
 
-    async fn wait_for_batch(&self, arrivals: &Arrivals, bytes: u64) {
-        let deadline = Instant::now() + (self.0.lock().last_write * WAIT_FACTOR).min(WAIT_MAX);
+    async fn wait_for_batch(&self, arrivals: &Arrivals, bytes: u64, is_spinning: bool) {
+        let started_at = Instant::now();
+        let arrival_wait = self.0.lock().last_write * WAIT_FACTOR;
         loop {
             let changed = arrivals.changed.notified();
-            let is_ready = self.0.lock().bytes >= bytes || arrivals.count.load(Ordering::SeqCst) == 0;
-            if is_ready || timeout_at(deadline, changed).await.is_err() {
+            let queued = self.queued_bytes();
+            let mut wait = Duration::ZERO;
+            if arrivals.count.load(Ordering::SeqCst) > 0 {
+                wait = arrival_wait;
+            }
+            if is_spinning && queued < arrivals.announced_bytes.load(Ordering::SeqCst) / 2 {
+                wait = wait.max(started_at.elapsed() + BURST_GAP);
+            }
+            let is_ready = queued >= bytes || wait.is_zero();
+            if is_ready
+                || timeout_at(started_at + wait.min(WAIT_MAX), changed)
+                    .await
+                    .is_err()
+            {
                 return;
             }
         }
@@ -190,5 +222,22 @@ impl MoveWriter {
             }
         };
         pieces.into_iter().map(job).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Arrivals, BURST_GAP, Instant, MoveWriter};
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_spinning_disk_waits_for_announced_copies() {
+        let (writer, arrivals) = (MoveWriter::default(), Arrivals::default());
+        writer.0.lock().bytes = 10;
+        for (announced, is_spinning, waits) in [(100, true, true), (100, false, false), (20, true, false)] {
+            arrivals.announce(announced);
+            let started_at = Instant::now();
+            writer.wait_for_batch(&arrivals, 1000, is_spinning).await;
+            assert_eq!(started_at.elapsed() >= BURST_GAP, waits);
+        }
     }
 }

@@ -145,6 +145,8 @@ struct VendorMoves {
     receiving: Load,
     /// When one of the moves that it carries out was last committed.
     finished_at: Option<MonotonicTime>,
+    /// When a batched move in which it had any part was last committed.
+    involved_at: Option<MonotonicTime>,
 }
 
 impl Inner {
@@ -218,6 +220,12 @@ impl Inner {
         self.links.window(vendor).is_some() && finished_at.is_some_and(|at| now.since(at) < period)
     }
 
+    /// Whether `vendor` had a part in a batched move within `period`, so that its hints are likely to change.
+    pub(crate) fn expects_hints(&self, vendor: VendorId, period: Duration, now: MonotonicTime) -> bool {
+        let involved_at = self.by_vendor.get(&vendor).and_then(|moves| moves.involved_at);
+        involved_at.is_some_and(|at| now.since(at) < period)
+    }
+
     /// Estimates the time to repair the chunks that are neither blocked nor postponed.
     pub(crate) fn time_left_ms(&self, counts: &ChunkCounts, now: MonotonicTime) -> Option<u64> {
         self.estimate
@@ -233,6 +241,11 @@ impl Inner {
             now,
         );
         self.by_vendor.entry(copy.executor()).or_default().finished_at = Some(now);
+        if self.is_batched(copy) {
+            for vendor in copy.vendors() {
+                self.by_vendor.entry(vendor).or_default().involved_at = Some(now);
+            }
+        }
         if copy.reason == MoveReason::Repair {
             self.estimate.record_copy(copy.since, now);
         }
@@ -326,15 +339,18 @@ impl Moves {
             if copy.is_urgent && (copy.executor() == vendor || copy.placed.vendor == vendor) {
                 orders.urgent.push(copy.id());
             }
-            if copy.executor() != vendor || copy.is_committing {
+            if copy.is_committing {
+                continue;
+            }
+            if inner.is_batched(copy) {
+                copy.add_hints(vendor, &mut orders.hints);
+            }
+            if copy.executor() != vendor {
                 continue;
             }
             match &copy.order {
                 Order::Send(order) => orders.send.push(order.clone()),
                 Order::Rebuild(order) | Order::Forward(order) => orders.rebuild.push(order.clone()),
-            }
-            if inner.is_batched(copy) {
-                orders.hints.batched.push(copy.id());
             }
         }
         orders
@@ -485,6 +501,22 @@ mod tests {
         assert!(moves.orders(FROM).send.is_empty());
         drop(guard);
         assert!(!moves.lock().is_moving(PLACE));
+    }
+
+    #[test]
+    fn target_learns_of_incoming_bytes_only_for_batched_moves() {
+        let (moves, _) = start_move(MonotonicTime::ORIGIN);
+        for vendor in [TO, FROM] {
+            assert_eq!(moves.orders(TO).hints.incoming_bytes, 0);
+            let mut heartbeat = Heartbeat::new(vendor, Vec::new());
+            heartbeat.move_window = Some(1 << 27);
+            moves.lock().heartbeat(&heartbeat, MonotonicTime::ORIGIN);
+        }
+        assert_eq!(
+            moves.orders(TO).hints.incoming_bytes,
+            super::stored_bytes(4 << 20)
+        );
+        assert_eq!(moves.orders(FROM).hints.incoming_bytes, 0);
     }
 
     /// Returns the second at which a move is aborted if `reporter` reports `bytes_per_s` and the move never

@@ -6,7 +6,7 @@ use ullage_model::ids::{ChunkId, CopyId, Digest, LeaseId, VendorId};
 use ullage_model::units::stored_bytes;
 use ullage_protocol::chunk::ChunkHeader;
 use ullage_protocol::rebuild::{RebuildOrder, RebuildSource};
-use ullage_protocol::repair::SendOrder;
+use ullage_protocol::repair::{MoveHints, SendOrder};
 
 #[derive(Clone, Debug)]
 pub(crate) enum Order {
@@ -132,6 +132,19 @@ impl InFlight {
             .take(self.order.reads())
             .skip(1);
         std::iter::once(self.source).chain(others.map(|source| (source.copy, source.vendor)))
+    }
+
+    /// Adds the part of `vendor` in this move, which must be batched.
+    pub(super) fn add_hints(&self, vendor: VendorId, hints: &mut MoveHints) {
+        if self.executor() == vendor {
+            hints.batched.push(self.id());
+        }
+        if self.is_rebuild() {
+            let own = self.senders().filter(|(_, from)| *from == vendor);
+            hints.source_shards.extend(own.map(|(copy, _)| copy));
+        } else if self.placed.vendor == vendor {
+            hints.incoming_bytes += self.order.transfer_bytes();
+        }
     }
 
     pub(super) fn is_sent_by(&self, vendor: VendorId) -> bool {

@@ -61,15 +61,14 @@ impl Metad {
     /// Whether `vendor` should send its next heartbeat early. The orders that replace finished moves are planned
     /// after the response, and its disks must not idle for a whole interval.
     pub(super) fn expects_orders(&self, leadership: &Leadership, vendor: VendorId) -> bool {
-        let period = if leadership.roster().is_some() {
-            LARGE_ORDER_POLL_PERIOD
-        } else {
-            ORDER_POLL_PERIOD
-        };
-        leadership
-            .moves
-            .lock()
-            .expects_orders(vendor, period, self.clock().now())
+        let is_large = leadership.roster().is_some();
+        let now = self.clock().now();
+        let moves = leadership.moves.lock();
+        if is_large {
+            return moves.expects_orders(vendor, LARGE_ORDER_POLL_PERIOD, now);
+        }
+        moves.expects_orders(vendor, ORDER_POLL_PERIOD, now)
+            || moves.expects_hints(vendor, ORDER_POLL_PERIOD, now)
     }
 
     /// Ends a move whose copy one vendor has sent to another.
