@@ -85,7 +85,7 @@ fn failed(row: &VendorRow, device: &DeviceReport, faults: &DeviceFaultReport) ->
     });
     let next_step = if is_of_standalone_store(row) {
         "Check the disk, its mount and the store's log. If the disk is lost, its copies are re-replicated to other \
-         devices; to replace it, see docs/operating/failures.md."
+         devices; to replace it, see docs/runbooks/VendorDead.md."
     } else {
         "Check the disk, its mount and the agent's log. To replace the device, configure an empty directory at \
          another path and send the agent SIGHUP."

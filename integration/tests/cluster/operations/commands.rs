@@ -21,7 +21,7 @@ const DIRECTORIES: [&str; 4] = [
 ];
 const EXTRA_PAGE: &str = "docs/using-s3/proofs.md";
 /// This page deliberately quotes invalid commands, and log lines that look like abbreviated commands.
-const EXCLUDED_PAGE: &str = "docs/operating/troubleshooting.md";
+const EXCLUDED_PAGE: &str = "docs/runbooks/README.md";
 /// The text abbreviates `ullage admin vendor list` to `vendor list`.
 const ADMIN_GROUPS: [&str; 4] = ["vendor ", "fat ", "class ", "metad "];
 /// Values that are tried for placeholders such as `SIZE` and `TIME`.
