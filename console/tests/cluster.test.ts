@@ -138,84 +138,99 @@ test("a non-root user sees how their own objects are stored, but not other users
 });
 
 test("with 10,000 vendors, the map draws those that need attention and the list finds any", () =>
-  visit(cluster, "#/nowhere", async (page) => {
-    const template = (await vendors())[0] ?? assert.fail("the cluster has no vendors");
-    const many = Array.from(
-      { length: 10_000 },
-      (_, n): Vendor => ({
-        ...template,
-        vendor: n + 1,
-        name: `store-${n}`,
-        state: n === 9999 ? "dead" : "alive",
-      }),
-    );
-    await page.route(/v1\/vendors\?/, (route) => route.fulfill({ json: many }));
-    await go(page, "#/map");
-    await page.getByText("Showing 1,000 of 10,000 vendors").waitFor();
-    assert.equal(await page.locator("[data-vendor]").count(), 1000);
-    assert.equal(await page.locator('[data-vendor="10000"]').count(), 1);
-    await go(page, "#/vendors");
-    await page.getByText("1–50 of 10,000").waitFor();
-    await page.getByLabel("Filter vendors").fill("store-7654");
-    await page.getByRole("link", { name: "store-7654" }).waitFor();
-  }));
+  visit(
+    cluster,
+    "#/nowhere",
+    async (page) => {
+      const template = (await vendors())[0] ?? assert.fail("the cluster has no vendors");
+      const many = Array.from(
+        { length: 10_000 },
+        (_, n): Vendor => ({
+          ...template,
+          vendor: n + 1,
+          name: `store-${n}`,
+          state: n === 9999 ? "dead" : "alive",
+        }),
+      );
+      await page.route(/v1\/vendors\?/, (route) => route.fulfill({ json: many }));
+      await go(page, "#/map");
+      await page.getByText("Showing 1,000 of 10,000 vendors").waitFor();
+      assert.equal(await page.locator("[data-vendor]").count(), 1000);
+      assert.equal(await page.locator('[data-vendor="10000"]').count(), 1);
+      await go(page, "#/vendors");
+      await page.getByText("1–50 of 10,000").waitFor();
+      await page.getByLabel("Filter vendors").fill("store-7654");
+      await page.getByRole("link", { name: "store-7654" }).waitFor();
+    },
+    { intercepts: true },
+  ));
 
 test("the map's DOM stays small with 300 vendors and 10,000 chunks", () =>
-  visit(cluster, "#/nowhere", async (page) => {
-    const template = (await vendors())[0] ?? assert.fail("the cluster has no vendors");
-    const many = Array.from(
-      { length: 300 },
-      (_, n): Vendor => ({
-        ...template,
-        vendor: n + 1,
-        name: `store-${n}`,
-        state: n === 77 ? "dead" : "alive",
-        region: `region-${Math.floor(n / 100)}`,
-        zone: `${n % 3}`,
-      }),
-    );
-    const long = Array.from(
-      { length: 10_000 },
-      (_, n): FatChunk => ({
-        chunk: `1.${n}`,
-        offset: n * 2 ** 20,
-        length: 2 ** 20,
-        copies: [1, 101].map((first) => ({ ...COPY, vendor: first + (n % 100), state: "good" })),
-      }),
-    );
-    const object = await fatObject();
-    await page.route(/v1\/vendors\?/, (route) => route.fulfill({ json: many }));
-    await page.route(/v1\/fat\/object\?/, (route) => route.fulfill({ json: { ...object, chunks: long } }));
-    await go(page, `#/map?${OBJECT}`);
-    await page.getByText("10,000 chunks on 200 vendors").waitFor();
-    await page.getByText("100 under-replicated").waitFor();
-    assert.equal(await page.locator(".tile").count(), 300);
-    assert.ok((await page.locator("main *").count()) < 3000);
-    await tile(page, { vendor: 1 }).press("ArrowRight");
-    await page.keyboard.press("Enter");
-    await card(page, "store-3").getByText("Stores 100 chunks").waitFor();
-    await page.getByLabel("Filter vendors").fill(" DEAD ");
-    await eventually(async () =>
-      assert.deepEqual(await page.locator(".tile strong").allInnerTexts(), ["store-77"]),
-    );
-  }));
+  visit(
+    cluster,
+    "#/nowhere",
+    async (page) => {
+      const template = (await vendors())[0] ?? assert.fail("the cluster has no vendors");
+      const many = Array.from(
+        { length: 300 },
+        (_, n): Vendor => ({
+          ...template,
+          vendor: n + 1,
+          name: `store-${n}`,
+          state: n === 77 ? "dead" : "alive",
+          region: `region-${Math.floor(n / 100)}`,
+          zone: `${n % 3}`,
+        }),
+      );
+      const long = Array.from(
+        { length: 10_000 },
+        (_, n): FatChunk => ({
+          chunk: `1.${n}`,
+          offset: n * 2 ** 20,
+          length: 2 ** 20,
+          copies: [1, 101].map((first) => ({ ...COPY, vendor: first + (n % 100), state: "good" })),
+        }),
+      );
+      const object = await fatObject();
+      await page.route(/v1\/vendors\?/, (route) => route.fulfill({ json: many }));
+      await page.route(/v1\/fat\/object\?/, (route) => route.fulfill({ json: { ...object, chunks: long } }));
+      await go(page, `#/map?${OBJECT}`);
+      await page.getByText("10,000 chunks on 200 vendors").waitFor();
+      await page.getByText("100 under-replicated").waitFor();
+      assert.equal(await page.locator(".tile").count(), 300);
+      assert.ok((await page.locator("main *").count()) < 3000);
+      await tile(page, { vendor: 1 }).press("ArrowRight");
+      await page.keyboard.press("Enter");
+      await card(page, "store-3").getByText("Stores 100 chunks").waitFor();
+      await page.getByLabel("Filter vendors").fill(" DEAD ");
+      await eventually(async () =>
+        assert.deepEqual(await page.locator(".tile strong").allInnerTexts(), ["store-77"]),
+      );
+    },
+    { intercepts: true },
+  ));
 
 test("a vendor's page shows that it is outbound-only, on probation and at its traffic limit", () =>
-  visit(cluster, "#/nowhere", async (page) => {
-    const vendor = (await vendors())[0] ?? assert.fail("the cluster has no vendors");
-    const outbound: Vendor = {
-      ...vendor,
-      state: "alive",
-      address: "outbound-only",
-      probation: { passed: 12, required: 100 },
-      traffic: { ...TRAFFIC, state: "at_limit" },
-    };
-    await page.route(/v1\/vendors\?/, (route) => route.fulfill({ json: [outbound] }));
-    await go(page, `#/vendors/${outbound.vendor}`);
-    await page.getByText("At traffic limit", { exact: true }).waitFor();
-    await card(page, "About").getByText("outbound-only").waitFor();
-    await card(page, "About").getByText("12 of 100 audits passed").waitFor();
-  }));
+  visit(
+    cluster,
+    "#/nowhere",
+    async (page) => {
+      const vendor = (await vendors())[0] ?? assert.fail("the cluster has no vendors");
+      const outbound: Vendor = {
+        ...vendor,
+        state: "alive",
+        address: "outbound-only",
+        probation: { passed: 12, required: 100 },
+        traffic: { ...TRAFFIC, state: "at_limit" },
+      };
+      await page.route(/v1\/vendors\?/, (route) => route.fulfill({ json: [outbound] }));
+      await go(page, `#/vendors/${outbound.vendor}`);
+      await page.getByText("At traffic limit", { exact: true }).waitFor();
+      await card(page, "About").getByText("outbound-only").waitFor();
+      await card(page, "About").getByText("12 of 100 audits passed").waitFor();
+    },
+    { intercepts: true },
+  ));
 
 test("pasting an invitation's command into a shell joins a new vendor", () =>
   visit(cluster, "#/vendors", async (page) => {

@@ -51,38 +51,43 @@ test("pasted keys sign in, the secret is not stored, and signing out clears the 
   ));
 
 test("an interrupted request resumes when the same user signs in again, but not for another user", () =>
-  visit(store, "#/access/groups", async (page) => {
-    const createAsSessionEnds = async (name: string) => {
-      await press(page, "Create group");
-      await fill(page, { Name: name });
-      await page.route(
-        "**/api/iam",
-        async (route) => {
-          await page.context().clearCookies();
-          await route.fulfill({ response: await route.fetch({ headers: { cookie: "" } }) });
-        },
-        { times: 1 },
-      );
-      await page.keyboard.press("Enter");
-      await see(page, "Your session has ended");
-      assert.equal(await page.locator("main.page").isVisible(), false);
-    };
-    await createAsSessionEnds("resumed");
-    await signIn(page, store);
-    await see(page, "No members");
-    await see(page, "No policies");
+  visit(
+    store,
+    "#/access/groups",
+    async (page) => {
+      const createAsSessionEnds = async (name: string) => {
+        await press(page, "Create group");
+        await fill(page, { Name: name });
+        await page.route(
+          "**/api/iam",
+          async (route) => {
+            await page.context().clearCookies();
+            await route.fulfill({ response: await route.fetch({ headers: { cookie: "" } }) });
+          },
+          { times: 1 },
+        );
+        await page.keyboard.press("Enter");
+        await see(page, "Your session has ended");
+        assert.equal(await page.locator("main.page").isVisible(), false);
+      };
+      await createAsSessionEnds("resumed");
+      await signIn(page, store);
+      await see(page, "No members");
+      await see(page, "No policies");
 
-    const other = await createUser(store, "other", "readwrite");
-    await iam(store, "AttachUserPolicy", {
-      UserName: "other",
-      PolicyArn: "arn:aws:iam::aws:policy/IAMFullAccess",
-    });
-    await follow(page, "Groups");
-    await createAsSessionEnds("dropped");
-    await signIn(page, other);
-    await see(page.getByRole("banner"), "other");
-    assert.deepEqual((await iam(store, "ListGroups")).match(/(?<=<GroupName>)\w+/g), ["resumed"]);
-  }));
+      const other = await createUser(store, "other", "readwrite");
+      await iam(store, "AttachUserPolicy", {
+        UserName: "other",
+        PolicyArn: "arn:aws:iam::aws:policy/IAMFullAccess",
+      });
+      await follow(page, "Groups");
+      await createAsSessionEnds("dropped");
+      await signIn(page, other);
+      await see(page.getByRole("banner"), "other");
+      assert.deepEqual((await iam(store, "ListGroups")).match(/(?<=<GroupName>)\w+/g), ["resumed"]);
+    },
+    { intercepts: true },
+  ));
 
 test("input renews a session, and an idle page is hidden when the session expires", () =>
   visit(

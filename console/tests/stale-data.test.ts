@@ -83,14 +83,19 @@ test("the overview drops its verdict while a request to the gateway hangs", () =
   ));
 
 test("a read that returns 503 is retried a limited number of times", () =>
-  visit(store, "#/buckets", async (page) => {
-    let failuresLeft = 5;
-    await page.route("**/v1/classes", (route) =>
-      failuresLeft-- > 0 ? route.fulfill({ status: 503 }) : route.continue(),
-    );
-    await go(page, "#/classes");
-    await see(page, "status 503");
-    assert.equal(failuresLeft, 1);
-    await press(page, "Try again");
-    await see(page.getByRole("table"), "STANDARD");
-  }));
+  visit(
+    store,
+    "#/buckets",
+    async (page) => {
+      let failuresLeft = 5;
+      await page.route("**/v1/classes", (route) =>
+        failuresLeft-- > 0 ? route.fulfill({ status: 503 }) : route.continue(),
+      );
+      await go(page, "#/classes");
+      await see(page, "status 503");
+      assert.equal(failuresLeft, 1);
+      await press(page, "Try again");
+      await see(page.getByRole("table"), "STANDARD");
+    },
+    { intercepts: true },
+  ));

@@ -24,6 +24,8 @@ interface Options {
   otherOrigins?: string[];
   /** Connects to the store through LAN_HOST. */
   lan?: boolean;
+  /** Required if `page.route` must apply to the very next request. It disables the browser's cache. */
+  intercepts?: boolean;
   /** Keeps the target's URL, by not adding the proxy for ULLAGE_CONSOLE_DEV. */
   direct?: boolean;
 }
@@ -48,6 +50,8 @@ export async function visit(
   const problems = await collectProblems(context, [url.origin, ...(options.otherOrigins ?? [])]);
   const page = await context.newPage();
   try {
+    // Chromium enables interception some time after the first `page.route` has returned, so a request could slip through.
+    if (options.intercepts) await page.route("**/unused", (route) => route.abort());
     await page.goto(url.href);
     if (options.signIn !== false) await signIn(page, target);
     await steps(page);
