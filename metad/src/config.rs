@@ -228,7 +228,7 @@ settings! {
         pub restore_after_rotation: bool = false,
         /// Restore from the vendors although a minority of the peers is unreachable. Writes that only those peers have are lost.
         ///
-        /// See [restoring from the vendors](../operating/disaster-recovery.md#restore-from-the-vendors).
+        /// See [restoring from the vendors](../operating/backup.md#restore-from-the-vendors).
         #[setting(Switch)]
         pub restore_without_peers: bool = false,
         /// File with the join key, created by `ullage keygen`. Vendor agents that have the same key need no join token.
@@ -240,17 +240,17 @@ settings! {
         /// or s3://BUCKET/PREFIX with the AWS variables. It is read only while the data directories
         /// of all metadata nodes are empty. In a standalone store, DIR/metad must be empty or missing.
         ///
-        /// See [restoring a backup](../operating/disaster-recovery.md#restore).
+        /// See [restoring a backup](../operating/backup.md#restore).
         #[setting(Place, standalone, shown_default = "none")]
         pub restore_from: Option<PathBuf>,
         /// Restores the state at this time, such as 2026-12-20T14:00:00+01:00. A time without a zone is in UTC.
         ///
-        /// See [point-in-time recovery](../operating/disaster-recovery.md#restore-to-an-earlier-time).
+        /// See [point-in-time recovery](../operating/backup.md#restore-to-an-earlier-time).
         #[setting(Timestamp, standalone, shown_default = "the latest state")]
         pub restore_until: Option<String>,
         /// Restore even if this node has metadata, which is moved to a subdirectory. This happens once for each `restore_until`.
         ///
-        /// See [restoring in place](../operating/disaster-recovery.md#restore-in-place).
+        /// See [restoring in place](../operating/backup.md#restore-in-place).
         #[setting(Switch, standalone)]
         pub restore_in_place: bool = false,
         /// File with the key of an encrypted backup.

@@ -12,7 +12,7 @@ use ullage_integration::{clients, settle};
 use super::mc::Mc;
 use super::minio::{ACCESS_KEY, Minio, SECRET_KEY};
 
-const GUIDE: &str = include_str!("../../../../docs/getting-started/migrate-from-minio.md");
+const GUIDE: &str = include_str!("../../../../docs/operating/import.md");
 
 #[tokio::test(flavor = "multi_thread")]
 async fn guide_moves_versions_and_keys_to_ullage() -> anyhow::Result<()> {

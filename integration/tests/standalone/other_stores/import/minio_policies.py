@@ -83,7 +83,7 @@ def set_policy(number: int, bucket: str, user: str | None) -> list[Any]:
 
 
 def is_documented_loss(request: str, statements: list[Any]) -> bool:
-    """See "Differences after the import" in docs/operating/import-identities.md."""
+    """See "Differences after the import" in docs/operating/import.md."""
     denies = any(it["Effect"] == "Deny" for it in statements)
     return statements not in EXACT and (
         any(part in request for part in ("versionId", "?versions", "x-amz-tagging", "x-amz-copy-source", "PUT /new/"))
