@@ -1,4 +1,4 @@
-//! Counts the intact copies of each chunk by reading the vendors' segment files, as docs/internals/formats.md specifies them.
+//! Counts the intact copies of each chunk by reading the vendors' segment files, as `storage/device/record.rs` specifies them.
 //! This works while the store is stopped, and does not depend on what a damaged store believes.
 
 use crate::layout::segment_files;
