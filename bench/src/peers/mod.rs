@@ -179,7 +179,6 @@ fn measure(
         setup,
         name: row.name(),
         in_bytes: row.is_in_bytes(),
-        goal: row.goal,
         stores,
     })
 }

@@ -11,8 +11,8 @@ use std::path::Path;
 
 /// The name of the store that runs the binary of `--baseline`.
 pub(super) const BASELINE: &str = "baseline";
-const HEADING: &str = "| workload | Ullage | MinIO | SeaweedFS | Garage | ratio to the fastest | range | goal | CPU: Ullage, fastest |\n\
-                       |---|---|---|---|---|---|---|---|---|\n";
+const HEADING: &str = "| workload | Ullage | MinIO | SeaweedFS | Garage | ratio to the fastest | range | CPU: Ullage, fastest |\n\
+                       |---|---|---|---|---|---|---|---|\n";
 
 #[derive(Debug, Default, Deserialize)]
 pub(super) struct Results {
@@ -28,7 +28,6 @@ pub(super) struct RowResult {
     pub(super) name: String,
     /// Whether the rates are bytes or requests per second.
     pub(super) in_bytes: bool,
-    pub(super) goal: Option<f64>,
     pub(super) stores: Vec<StoreResult>,
 }
 
@@ -85,20 +84,6 @@ impl RowResult {
             .min_by(|a, b| a.1.total_cmp(&b.1))
     }
 
-    fn goal_cell(&self) -> Option<String> {
-        let (goal, (fastest, ratio)) = (self.goal?, self.fastest_peer()?);
-        let verdict = |ratio: f64| if ratio >= goal { "met" } else { "**missed**" };
-        if matches!(self.setup, Setup::Replicated | Setup::Remote) && fastest.name != Product::Garage.name() {
-            let ratio = median(
-                &self
-                    .store(Product::Ullage)?
-                    .ratios_to(self.store(Product::Garage)?),
-            );
-            return Some(format!("{goal} × Garage: {} ({ratio:.2})", verdict(ratio)));
-        }
-        Some(format!("{goal}: {}", verdict(ratio)))
-    }
-
     fn baseline_comparison(&self) -> Option<String> {
         let baseline = self.stores.iter().find(|store| store.name == BASELINE)?;
         let ratios = self.store(Product::Ullage)?.ratios_to(baseline);
@@ -127,7 +112,6 @@ impl RowResult {
                 .first()
                 .zip(ratios.last())
                 .map(|(low, high)| format!("{low:.2}–{high:.2}")),
-            self.goal_cell(),
             Some(
                 ullage
                     .into_iter()
@@ -198,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn compares_rounds_with_the_fastest_peer_and_reports_a_missed_goal() {
+    fn compares_rounds_with_the_fastest_peer() {
         let store = |name: &str, rates: [f64; 3]| StoreResult {
             name: name.to_owned(),
             rates: rates.to_vec(),
@@ -208,7 +192,6 @@ mod tests {
             setup: Setup::Single,
             name: "HEAD".to_owned(),
             in_bytes: false,
-            goal: Some(1.3),
             stores: vec![
                 store("MinIO", [1.0; 3]),
                 store("Ullage", [10.0, 24.0, 60.0]),
@@ -216,8 +199,7 @@ mod tests {
             ],
         };
         assert!(
-            row.table_row()
-                .contains("| 1.20 × Garage | 0.50–2.00 | 1.3: **missed** |"),
+            row.table_row().contains("| 1.20 × Garage | 0.50–2.00 |"),
             "{}",
             row.table_row()
         );

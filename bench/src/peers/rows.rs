@@ -1,4 +1,4 @@
-//! The setups that are compared, and the workloads and goals of each.
+//! The setups that are compared, and the workloads of each.
 
 use crate::workload::Workload::{self, Get, Head, List, Put, Range};
 use crate::workload::{Spec, format_size};
@@ -45,8 +45,6 @@ pub struct Row {
     pub size: u64,
     pub connections: usize,
     pub method: Method,
-    /// The ratio that the `make build` binary should reach: to Garage with three copies, and otherwise to the fastest other store.
-    pub goal: Option<f64>,
 }
 
 impl Row {
@@ -116,31 +114,26 @@ impl Setup {
             size,
             connections,
             method,
-            goal: None,
         };
         let warm = |workload, size, connections| row(Method::Warm, workload, size, connections);
         let cold = |size, connections| row(Method::Cold, Get, size, connections);
-        let goal = |workload, size, connections, goal| Row {
-            goal: Some(goal),
-            ..warm(workload, size, connections)
-        };
         match self {
             Self::Single => vec![
-                goal(Head, 4 * KIB, 64, 1.3),
-                goal(List, 4 * KIB, 1, 3.0),
-                goal(Get, 4 * KIB, 64, 4.5),
-                goal(Get, 128 * KIB, 32, 2.3),
-                goal(Get, MIB, 16, 1.5),
-                goal(Get, 16 * MIB, 8, 1.2),
-                goal(Range, 16 * MIB, 16, 2.0),
+                warm(Head, 4 * KIB, 64),
+                warm(List, 4 * KIB, 1),
+                warm(Get, 4 * KIB, 64),
+                warm(Get, 128 * KIB, 32),
+                warm(Get, MIB, 16),
+                warm(Get, 16 * MIB, 8),
+                warm(Range, 16 * MIB, 16),
                 cold(128 * KIB, 32),
                 cold(MIB, 16),
                 cold(16 * MIB, 8),
-                goal(Put, 4 * KIB, 1, 2.0),
-                goal(Put, 4 * KIB, 64, 5.0),
-                goal(Put, 128 * KIB, 32, 2.5),
-                goal(Put, MIB, 16, 1.5),
-                goal(Put, 16 * MIB, 8, 1.2),
+                warm(Put, 4 * KIB, 1),
+                warm(Put, 4 * KIB, 64),
+                warm(Put, 128 * KIB, 32),
+                warm(Put, MIB, 16),
+                warm(Put, 16 * MIB, 8),
             ],
             Self::OneClient => vec![
                 warm(Get, GIB, 1),
@@ -150,29 +143,25 @@ impl Setup {
                 row(Method::AwsCli, Put, GIB, 10),
             ],
             Self::SixDisks => vec![
-                goal(Get, MIB, 16, 1.2),
-                goal(Get, 16 * MIB, 8, 1.2),
-                goal(Put, MIB, 16, 1.2),
-                goal(Put, 16 * MIB, 8, 1.2),
-            ],
-            Self::Replicated => vec![
-                goal(Get, 4 * KIB, 64, 5.0),
-                goal(Get, MIB, 16, 1.5),
-                goal(Get, 16 * MIB, 8, 1.5),
-                cold(16 * MIB, 8),
-                goal(Put, 4 * KIB, 64, 10.0),
-                goal(Put, MIB, 16, 2.0),
+                warm(Get, MIB, 16),
+                warm(Get, 16 * MIB, 8),
+                warm(Put, MIB, 16),
                 warm(Put, 16 * MIB, 8),
             ],
-            Self::Remote => vec![goal(Get, MIB, 16, 1.1), goal(Get, 16 * MIB, 8, 1.1)],
-            Self::SingleEncrypted | Self::ErasureEncrypted => {
-                vec![goal(Get, 16 * MIB, 8, 1.5), goal(Put, 16 * MIB, 8, 1.5)]
-            }
-            Self::Erasure => vec![
-                goal(Get, 16 * MIB, 8, 1.2),
+            Self::Replicated => vec![
+                warm(Get, 4 * KIB, 64),
+                warm(Get, MIB, 16),
+                warm(Get, 16 * MIB, 8),
                 cold(16 * MIB, 8),
-                goal(Put, 16 * MIB, 8, 1.2),
+                warm(Put, 4 * KIB, 64),
+                warm(Put, MIB, 16),
+                warm(Put, 16 * MIB, 8),
             ],
+            Self::Remote => vec![warm(Get, MIB, 16), warm(Get, 16 * MIB, 8)],
+            Self::SingleEncrypted | Self::ErasureEncrypted => {
+                vec![warm(Get, 16 * MIB, 8), warm(Put, 16 * MIB, 8)]
+            }
+            Self::Erasure => vec![warm(Get, 16 * MIB, 8), cold(16 * MIB, 8), warm(Put, 16 * MIB, 8)],
         }
     }
 }
