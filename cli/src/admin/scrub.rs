@@ -1,12 +1,15 @@
 //! `ullage admin vendor scrub`: starts a scrub, optionally waits for it, and describes the result.
 
 use super::client::{AdminApiError, Client, Raw};
-use super::print::{Cell, Printer, Table, ToCell as _};
+use super::print::{self, Cell, Printer, Table, ToCell as _};
 use crate::escape;
 use crate::progress::{Measure, Progress};
 use anyhow::ensure;
+use futures::future::join_all;
+use serde_json::Value;
 use std::time::{Duration, Instant};
 use ullage_admin_api::scrubs::{GetScrub, Scrub, ScrubbedDevice, StartScrub, StartedScrub};
+use ullage_admin_api::vendors::Vendor;
 use ullage_model::ids::VendorId;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -22,15 +25,68 @@ pub(super) async fn run(
     out: Printer,
 ) -> anyhow::Result<()> {
     let started = client.call_raw(&StartScrub { vendor }).await?;
+    let report = |json: &Value, summary: &str, table: &Table| out.report(json, summary, table, "");
+    finish(client, &started, should_wait, report).await
+}
+
+/// Like [`run`], for all disks of a machine at the same time. A disk that fails does not stop the others. The JSON
+/// output is an array.
+pub(super) async fn run_on_disks(
+    client: &Client,
+    disks: &[Vendor],
+    should_wait: bool,
+    out: Printer,
+) -> anyhow::Result<()> {
+    let mut starts = Vec::new();
+    for disk in disks {
+        let vendor = VendorId(disk.vendor);
+        starts.push(async move { client.call_raw(&StartScrub { vendor }).await });
+    }
+    let starts = join_all(starts).await;
+    let (mut results, mut failures) = (Vec::<Value>::new(), Vec::<String>::new());
+    for (disk, started) in disks.iter().zip(starts) {
+        let report = |json: &Value, summary: &str, table: &Table| -> anyhow::Result<()> {
+            if out.is_json() {
+                results.push(json.clone());
+                return Ok(());
+            }
+            out.report(json, summary, table, "\n")
+        };
+        let finished = match started {
+            Ok(started) => finish(client, &started, should_wait, report).await,
+            Err(error) => Err(error),
+        };
+        if let Err(error) = finished {
+            failures.push(format!("{}: {error:#}", disk.name));
+        }
+    }
+    if out.is_json() {
+        print::json(&Value::Array(results))?;
+    }
+    ensure!(
+        failures.is_empty(),
+        "some disks could not be scrubbed:\n{}",
+        print::lines(&failures).trim_end()
+    );
+    Ok(())
+}
+
+/// Passes the start of a scrub or, with `should_wait`, its result to `report`.
+async fn finish(
+    client: &Client,
+    started: &Raw<StartedScrub>,
+    should_wait: bool,
+    report: impl FnOnce(&Value, &str, &Table) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
     if !should_wait {
         let summary = format!(
             "Started a scrub of {}. `ullage admin status` reports damage while the scrub runs.\n\n",
             escape::line(&started.typed.name)
         );
-        return out.report(&started.json, &summary, &Table::facts(&started.json), "");
+        return report(&started.json, &summary, &Table::facts(&started.json));
     }
     let Raw { typed: scrub, json } = wait(client, &started.typed).await?;
-    out.report(&json, &summary(&scrub), &table(&scrub), "")?;
+    report(&json, &summary(&scrub), &table(&scrub))?;
     ensure!(
         scrub.devices.iter().all(|device| device.state != "offline"),
         "the scrub is incomplete because a device is offline: see `ullage admin status`"

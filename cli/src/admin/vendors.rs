@@ -54,7 +54,7 @@ pub(super) enum VendorCommand {
     /// Read and verify all of a vendor's copies now. Damaged copies are repaired. A scrub that is already
     /// running starts over.
     Scrub {
-        /// The vendor's name or number.
+        /// The vendor's name or number, or a machine's name for all of its disks.
         vendor: String,
         /// Wait until the scrub finishes, and show its progress and result. Ctrl+C stops waiting, but the
         /// scrub continues.
@@ -187,8 +187,16 @@ pub(super) async fn run(client: &Client, command: &VendorCommand, out: Printer) 
             return out.table(&copies.json, &copies_table(&copies.typed));
         }
         VendorCommand::Scrub { vendor, wait } => {
-            let vendor = name_or_number(client, vendor).await?;
-            return scrub::run(client, vendor, *wait, out).await;
+            let mut vendors = client.call(&LIST_WITHOUT_PATHS).await?;
+            let found = names::find(name_entries(&vendors), vendor);
+            if let Some(vendor) = found {
+                return scrub::run(client, vendor, *wait, out).await;
+            }
+            vendors.retain(|row| !is_removed(row) && row.machine.as_ref() == Some(vendor));
+            if vendors.is_empty() {
+                bail!(not_found_message(vendor));
+            }
+            return scrub::run_on_disks(client, &vendors, *wait, out).await;
         }
         VendorCommand::Revoke { vendor } => {
             let vendor = number_or_name(client, vendor).await?;

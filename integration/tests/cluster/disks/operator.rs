@@ -2,6 +2,7 @@
 
 use anyhow::{Context as _, ensure};
 use ullage_admin_api::disks::Disk;
+use ullage_admin_api::scrubs::Scrub;
 use ullage_integration::disks::{DiskStore, Ledger, Medium};
 use ullage_integration::{seed, settle};
 
@@ -89,6 +90,10 @@ async fn disks_are_replaced_drained_and_forgotten_without_lasting_findings() -> 
     );
 
     let before: Vec<Disk> = admin.json(&["disk", "list"])?;
+    let scrubs: Vec<Scrub> = admin.json(&["vendor", "scrub", &before[0].machine, "--wait"])?;
+    let has_read = |scrub: &Scrub| !scrub.running && scrub.devices.iter().any(|it| it.copies > 0);
+    ensure!(scrubs.len() == 3 && scrubs.iter().all(has_read), "{scrubs:?}");
+    expect_error(admin.run(&["vendor", "scrub", "unknown"]), "there is no vendor")?;
     store.stop(0).await?;
     store.swap((0, 0), (0, 1))?;
     store.add_disk(0, Medium::Directory)?;
