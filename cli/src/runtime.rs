@@ -10,6 +10,7 @@ const UNOPTIMISED_STACK_BYTES: usize = 32 << 20;
 pub const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub fn start() -> anyhow::Result<Runtime> {
+    ullage_transport::ticks::share_origin();
     let mut builder = Builder::new_multi_thread();
     if cfg!(debug_assertions) {
         builder.thread_stack_size(UNOPTIMISED_STACK_BYTES);

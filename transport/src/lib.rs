@@ -34,6 +34,7 @@ pub mod rocksdb_records;
 pub mod secret_file;
 pub mod server;
 pub mod supervisor;
+pub mod ticks;
 mod tls;
 pub mod trusted_cas;
 mod unbuffered;

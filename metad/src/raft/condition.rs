@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use ullage_model::codec::versioned;
+use ullage_transport::ticks::Ticks;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const POLL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -96,6 +97,7 @@ impl Conditions {
 /// Runs until this replica stops because of damage.
 pub(super) async fn run(core: Arc<Core>) {
     let mut has_replaced = true;
+    let ticks = Ticks::start();
     loop {
         let path = core.data.path().to_owned();
         if has_replaced
@@ -104,7 +106,12 @@ pub(super) async fn run(core: Arc<Core>) {
             has_replaced = !replaced.is_empty();
             core.conditions.lock().replaced = replaced;
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        let due = match core.link {
+            // Fixed ticks would undo the random delay below.
+            Some(_) => Instant::now() + POLL_INTERVAL,
+            None => ticks.next_multiple(POLL_INTERVAL),
+        };
+        tokio::time::sleep_until(due).await;
         if let Some(reason) = core.failed_read() {
             core.health.record_damage(reason);
         }

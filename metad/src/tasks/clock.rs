@@ -19,6 +19,7 @@ use ullage_model::command::Command;
 use ullage_model::decide::tick_has_work;
 use ullage_model::fat::query;
 use ullage_model::levels::DATED_TICK_LEVEL;
+use ullage_transport::ticks::Ticks;
 
 const NAME: &str = "cluster_time";
 /// A step advances the time by at most this many intervals. Cluster time does not catch up after a longer gap.
@@ -50,6 +51,7 @@ pub(crate) async fn run(metad: Arc<Metad>) {
     let mut stop = metad.stop.subscribe();
     let work = async {
         let mut clock = ClusterClock::default();
+        let ticks = Ticks::start();
         let mut interval = tokio::time::interval(Duration::from_millis(metad.config().tick_ms.max(1)));
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -58,7 +60,10 @@ pub(crate) async fn run(metad: Arc<Metad>) {
                 clock.needs_tick = true;
                 super::report_failure(&metad, NAME, &error);
             }
-            if !metad.activity().is_idle() {
+            if metad.activity().is_idle() {
+                let next = ticks.next_multiple(interval.period());
+                interval.reset_at(next);
+            } else {
                 metad.wake();
             }
         }

@@ -44,6 +44,7 @@ use ullage_model::typed::session_command;
 use ullage_protocol::metad::{
     MetadError, RenewSessionReply, RenewSessionRequest, ReportDamagedRequest, VendorSelection,
 };
+use ullage_transport::ticks::Ticks;
 
 /// Holds the current session and runs its background tasks.
 #[derive(Debug)]
@@ -53,7 +54,7 @@ pub struct SessionKeeper {
     current: RwLock<Arc<Session>>,
     wake_renewal: Arc<Notify>,
     wake_maintenance: Notify,
-    started: Instant,
+    ticks: Ticks,
     renewing: tokio::sync::Mutex<()>,
     /// The start time and the error of the last failed attempt to renew or reopen the session.
     last_failure: Mutex<Option<(MonotonicTime, Error)>>,
@@ -77,7 +78,7 @@ impl SessionKeeper {
             current: RwLock::new(session),
             wake_renewal: wake,
             wake_maintenance: Notify::new(),
-            started: Instant::now(),
+            ticks: Ticks::start(),
             renewing: tokio::sync::Mutex::new(()),
             last_failure: Mutex::default(),
             unknown_leases: Mutex::default(),
@@ -371,9 +372,7 @@ impl SessionKeeper {
 
     /// Returns the next multiple of `interval` since the start. Periodic tasks that wait for it share one wake-up of the process.
     pub(crate) fn next_tick(&self, interval: Duration) -> Instant {
-        let now = Instant::now();
-        let passed_ns = (now - self.started).as_nanos() % interval.as_nanos();
-        now + interval.saturating_sub(Duration::from_nanos(u64::try_from(passed_ns).unwrap_or(0)))
+        self.ticks.next_multiple(interval)
     }
 
     fn view_age(&self) -> Duration {
@@ -385,7 +384,17 @@ impl SessionKeeper {
 
     async fn run_recall_polls(&self) {
         loop {
-            tokio::time::sleep_until(self.next_tick(RECALL_POLL_INTERVAL)).await;
+            let has_leases = self
+                .session()
+                .lease_pools()
+                .iter()
+                .any(|pool| pool.totals().0 > 0);
+            let interval = if has_leases {
+                RECALL_POLL_INTERVAL
+            } else {
+                SESSION_MAINTENANCE_INTERVAL
+            };
+            tokio::time::sleep_until(self.next_tick(interval)).await;
             if let Err(error) = recalls::poll(&self.context, &self.session()).await {
                 // The renewal loop reports an outage, and replaces a session that has ended.
                 tracing::debug!(%error, "cannot poll for recalled leases");

@@ -84,7 +84,7 @@ impl Converter<'_> {
         let session = self.engine.keeper.session();
         if session.view().unconverted == 0 {
             self.failure.clear();
-            return Ok(POLL_INTERVAL);
+            return Ok(self.engine.keeper.next_tick(POLL_INTERVAL) - Instant::now());
         }
         if !self.has_claim(&session).await? {
             return Ok(POLL_INTERVAL);

@@ -21,6 +21,7 @@ pub async fn run(engine: Arc<Engine>) {
     let mut in_flight: BTreeSet<VendorId> = BTreeSet::new();
     let mut unreached_disks: BTreeSet<VendorId> = BTreeSet::new();
     let mut probes = FuturesUnordered::new();
+    let (mut has_tried, mut has_probed) = (false, false);
     loop {
         let view = engine.keeper.session().view();
         update_schedule(&engine, &view, &mut due);
@@ -33,7 +34,9 @@ pub async fn run(engine: Arc<Engine>) {
             .collect();
         for vendor in ready {
             due.insert(vendor, now + jittered(&engine, PROBE_INTERVAL));
+            has_tried = true;
             if let Some(probe) = engine.context.agents.probe(vendor) {
+                has_probed = true;
                 in_flight.insert(vendor);
                 probes.push(probe.map(move |probed| (vendor, probed)));
             }
@@ -44,10 +47,15 @@ pub async fn run(engine: Arc<Engine>) {
             .min()
             .copied()
             .unwrap_or(now + SESSION_MAINTENANCE_INTERVAL);
-        let wake_at = next.clamp(
-            now + SESSION_MAINTENANCE_INTERVAL / 10,
-            now + SESSION_MAINTENANCE_INTERVAL,
-        );
+        let wake_at = if has_tried && !has_probed {
+            // A standalone store has no paths, and so no probes to stagger.
+            engine.keeper.next_tick(SESSION_MAINTENANCE_INTERVAL)
+        } else {
+            next.clamp(
+                now + SESSION_MAINTENANCE_INTERVAL / 10,
+                now + SESSION_MAINTENANCE_INTERVAL,
+            )
+        };
         tokio::select! {
             biased;
             Some((vendor, probed)) = probes.next(), if !probes.is_empty() => {
