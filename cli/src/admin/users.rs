@@ -25,7 +25,7 @@ pub(super) enum UserCommand {
     },
     /// List all users.
     List,
-    /// Show a user's permissions, or change them if a policy is given.
+    /// Show a user's base policy, or replace it if a policy is given. IAM policies and groups also apply.
     Policy {
         /// The user's name.
         name: String,
@@ -94,6 +94,11 @@ pub(super) async fn run(client: &Client, command: &UserCommand, out: Printer) ->
                     client.call_raw(&SetUserPolicy { body }).await?
                 }
             };
+            if !out.is_json() {
+                eprintln!(
+                    "Any IAM policies and groups of this user still apply. The console and `aws iam` show them."
+                );
+            }
             // A policy document is easiest to read as JSON.
             match response.typed.policy.is_object() {
                 true => print::json(&response.json),

@@ -95,6 +95,49 @@ async fn resync(gateway: &Gateway, all: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn rule_requires_permission_to_read_its_whole_prefix() {
+    let (near, _far) = start(100).await;
+    let read = |effect: &str, field: &str, keys: &str| json!({"Effect": effect, "Action": "s3:GetObject", field: format!("arn:aws:s3:::first/{keys}")});
+    let all = || read("Allow", "Resource", "*");
+    let mut tagged = read("Deny", "Resource", "b/*");
+    tagged["Condition"] = json!({"StringEquals": {"s3:ExistingObjectTag/secret": "yes"}});
+    for (name, mut statements, expected) in [
+        ("none", vec![], [403, 403]),
+        ("all", vec![all()], [200, 200]),
+        ("one-key", vec![read("Allow", "Resource", "a/")], [403, 403]),
+        ("prefix", vec![read("Allow", "Resource", "a/*")], [403, 200]),
+        ("except", vec![read("Allow", "NotResource", "b/*")], [403, 200]),
+        ("denied", vec![all(), read("Deny", "Resource", "b/*")], [403, 200]),
+        (
+            "suffix",
+            vec![all(), read("Deny", "Resource", "*.key")],
+            [403, 403],
+        ),
+        (
+            "only",
+            vec![all(), read("Deny", "NotResource", "a/*")],
+            [403, 200],
+        ),
+        ("tagged", vec![all(), tagged], [403, 200]),
+    ] {
+        statements
+            .push(json!({"Effect": "Allow", "Action": "s3:PutReplicationConfiguration", "Resource": "*"}));
+        user(
+            &near,
+            name,
+            json!({"Version": "2012-10-17", "Statement": statements}),
+        )
+        .await;
+        for (filter, status) in ["", "<Prefix>a/</Prefix>"].into_iter().zip(expected) {
+            let rule = rule(1, filter, "Enabled");
+            let body = format!("<ReplicationConfiguration><Role/>{rule}</ReplicationConfiguration>");
+            let response = send_as(&near, name, "PUT", "/first?replication", &[], &body).await;
+            assert_eq!(response.status, status, "{name} {filter}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn version_waits_for_its_target_and_is_replicated_with_all_metadata() {
     let (near, far) = start(100).await;
     for gateway in [&near, &far] {

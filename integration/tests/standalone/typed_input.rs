@@ -225,6 +225,8 @@ async fn permissions_are_reported_and_never_granted_by_empty_value() -> anyhow::
     );
     let created = admin(&store, &["--json", "user", "create", "eve", "--policy", "none"])?;
     assert_eq!(json_of(&created)?["policy"], "none");
+    let note = String::from_utf8(admin(&store, &["user", "policy", "bob", "none"])?.stderr)?;
+    assert!(note.contains("IAM policies and groups"), "{note}");
     Ok(())
 }
 

@@ -429,13 +429,15 @@ impl Statement {
     /// is not known yet.
     pub(super) fn matches(&self, request: &PolicyRequest<'_>, context: Context<'_>) -> Option<bool> {
         let budget = context.budget;
+        // An Allow must cover all of a prefix, and a Deny any part of it. `NotResource` reverses that.
+        let needs_all = (self.effect == Effect::Allow) != self.resources.negated;
         let matches = budget.spend(1 + self.actions.entries.len() / 4)
             && self
                 .actions
                 .contains(|actions| actions.matches(request.action, budget))
             && self
                 .resources
-                .contains(|resource| resource.covers(request, context));
+                .contains(|resource| resource.covers(request, needs_all, context));
         let mut is_known = true;
         for condition in self.conditions.iter().filter(|_| matches) {
             match condition.holds(self.effect, context) {
@@ -477,18 +479,19 @@ impl Resource {
         }
     }
 
-    fn covers(&self, request: &PolicyRequest<'_>, context: Context<'_>) -> bool {
+    fn covers(&self, request: &PolicyRequest<'_>, needs_all: bool, context: Context<'_>) -> bool {
+        let matches = |text: &str| match (request.facts.resource_is_prefix(), needs_all) {
+            (false, _) => self.pattern.matches(text, context),
+            (true, true) => self.pattern.matches_all_under(text, context),
+            (true, false) => self.pattern.matches_any_under(text, context),
+        };
         match (self.levels, request.action) {
             (Levels::Everything, _) => true,
             (Levels::Arns, RequestedAction::S3(_)) => {
                 context.budget.spend(4 + request.resource.len() / 128)
-                    && self
-                        .pattern
-                        .matches(&["arn:aws:s3:::", request.resource].concat(), context)
+                    && matches(&["arn:aws:s3:::", request.resource].concat())
             }
-            (Levels::Arns, _) | (_, RequestedAction::S3(_)) => {
-                self.pattern.matches(request.resource, context)
-            }
+            (Levels::Arns, _) | (_, RequestedAction::S3(_)) => matches(request.resource),
             (_, RequestedAction::Other(_)) => false,
         }
     }

@@ -78,6 +78,11 @@ pub trait Facts: fmt::Debug {
     /// Returns the request's value for `key`.
     fn fact(&self, key: &ConditionKey) -> Fact<'_>;
 
+    /// Whether the request is for every resource that starts with the named one.
+    fn resource_is_prefix(&self) -> bool {
+        false
+    }
+
     /// Changes when the caller's settings are reloaded during a request, which invalidates cached results of conditions.
     fn caller_version(&self) -> u64 {
         0

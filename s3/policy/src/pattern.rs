@@ -147,6 +147,30 @@ impl Pattern {
             .is_some_and(|elements| matches_elements(&elements, text, context.budget))
     }
 
+    /// Returns true only if every text that starts with `prefix` matches.
+    pub(super) fn matches_all_under(&self, prefix: &str, context: Context<'_>) -> bool {
+        self.elements.last() == Some(&PatternElement::AnyText) && self.matches(prefix, context)
+    }
+
+    /// Returns whether some text that starts with `prefix` matches.
+    pub(super) fn matches_any_under(&self, prefix: &str, context: Context<'_>) -> bool {
+        let Some(elements) = self.resolve(context) else {
+            return false;
+        };
+        let mut rest = prefix;
+        for element in &elements {
+            match element {
+                PatternElement::AnyText => return true,
+                PatternElement::Literal(literal) if literal.starts_with(rest) => return true,
+                _ => match strip(std::slice::from_ref(element), rest, context.budget) {
+                    Some(remainder) => rest = remainder,
+                    None => break,
+                },
+            }
+        }
+        rest.is_empty()
+    }
+
     /// As [`Pattern::matches`], for a pattern that was parsed without variables.
     pub(super) fn matches_without_variables(&self, text: &str, budget: &Budget) -> bool {
         matches_elements(&self.elements, text, budget)
@@ -372,6 +396,16 @@ pub(super) mod tests {
             let (p, t): (Vec<char>, Vec<char>) = (pattern.chars().collect(), text.chars().collect());
             let parsed = Pattern::parse(&pattern, WILD).unwrap();
             prop_assert_eq!(matches(&parsed, &text), reference(&p, &t));
+        }
+
+        #[test]
+        fn prefix_matching_agrees_with_reference_implementation(pattern in "[ab*?é]{0,6}", prefix in "[abé]{0,4}", suffix in "[abé]{0,3}") {
+            let (p, t): (Vec<char>, Vec<char>) = (pattern.chars().collect(), prefix.chars().collect());
+            let parsed = Pattern::parse(&pattern, WILD).unwrap();
+            let (facts, budget) = (NamedFacts::new(Principal::Anonymous), Budget::default());
+            let context = Context::new(&facts, &budget);
+            prop_assert_eq!(parsed.matches_any_under(&prefix, context), (0..=p.len()).any(|end| reference(&p[..end], &t)));
+            prop_assert!(!parsed.matches_all_under(&prefix, context) || matches(&parsed, &(prefix + &suffix)));
         }
 
         #[test]

@@ -34,6 +34,8 @@ pub struct RequestDetails {
     pub location: Option<String>,
     /// The prefix of a listing that the operation performs implicitly.
     pub prefix: Option<String>,
+    /// Whether the permission is required for every key that starts with the given one.
+    pub key_is_prefix: bool,
     /// The ETag condition on an existing object, if it does not come from the If-Match header.
     pub if_match: Option<String>,
     /// The tags that the request sets.
@@ -106,6 +108,13 @@ impl RequiredPermission {
             of_existing: true,
             ..Self::object(action, bucket, key).with_details(details)
         }
+    }
+
+    /// An action on all objects under a prefix, whatever their tags and ACLs are.
+    pub fn all_under(action: Action, bucket: &str, prefix: &str) -> Self {
+        let mut need = Self::version(VersionActions::same(action), bucket, prefix, None);
+        need.details.key_is_prefix = true;
+        need
     }
 
     pub fn with_details(self, details: RequestDetails) -> Self {

@@ -99,6 +99,18 @@ async fn put(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result
     let mut root = parse_replication(&body.document().await?)?;
     let targets = targets(call, request, ConfigurationKind::Replication).await?;
     let rules = replication_rules(&mut root, &targets, &|| call.shared.random.number())?;
+    // Without this check, a caller could read at the destination what it may not read here.
+    for rule in rules.iter().filter(|rule| rule.is_enabled) {
+        let need = RequiredPermission::all_under(Action::GetObject, &request.bucket, &rule.prefix);
+        if !call.may(&need).await? {
+            let message = format!(
+                "Access Denied: a replication rule requires s3:GetObject on all of {}*. Narrow the rule's prefix, or \
+                 use credentials that may read these objects.",
+                need.resource()
+            );
+            return Err(S3Error::new(ErrorCode::AccessDenied, message));
+        }
+    }
     let configuration = Configuration {
         rules: Rules::Replication(rules),
         document: root.to_document(),

@@ -291,6 +291,10 @@ impl Facts for AccessCheck<'_> {
         }
     }
 
+    fn resource_is_prefix(&self) -> bool {
+        self.need.details.key_is_prefix
+    }
+
     fn caller_version(&self) -> u64 {
         self.caller.actor.settings_version
     }
