@@ -218,6 +218,8 @@ codes! {
     BackupFailing = "backup_failing", Warning, unhealthy: false;
     /// The metadata has never been backed up.
     BackupMissing = "backup_missing", Info, unhealthy: false;
+    /// The cluster serves at the first format level, so it has no backup on its vendors and no deletion delay.
+    FormatLevelInitial = "format_level_initial", Warning, unhealthy: false;
     /// The metadata is not backed up to the store's own vendors.
     VendorBackupDisabled = "vendor_backup_disabled", Info, unhealthy: false;
     /// The backup on the vendors has fallen behind, or does not exist yet.
@@ -232,6 +234,8 @@ codes! {
     RestoreNeedsUpgrade = "restore_needs_upgrade", Warning, unhealthy: true;
     /// A restore or recovery has undone changes that the operator may have to repeat.
     RestoreNeedsReview = "restore_needs_review", Info, unhealthy: false;
+    /// A metadata node still has `restore_until`, so its next restore would omit all later writes.
+    RestoreUntilSet = "restore_until_set", Warning, unhealthy: false;
     /// A vendor knows of a newer backup than the one that was restored from the vendors.
     RestoreMissedBackup = "restore_missed_backup", Critical, unhealthy: true;
     /// Vendors keep copies that the FAT has not named since a restore.

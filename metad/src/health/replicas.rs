@@ -1,6 +1,7 @@
-//! Findings about slow, damaged, rebuilt and cloned metadata replicas.
+//! Findings about slow, damaged, rebuilt, cloned and misconfigured metadata replicas.
 
 use super::Inputs;
+use crate::backup::format_time;
 use crate::raft::SyncProblem;
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::store::Read;
@@ -43,6 +44,14 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
                 Subject::MetadataNode(address.to_owned()),
                 format!("metadata node {address} cannot scrub its replica, so damage may go unnoticed: {error}"),
                 "Check its disk, its free space and its limit of open files. The scrub is retried every 10 minutes.",
+            ));
+        }
+        if let Some(until) = condition.restore_until.map(format_time) {
+            findings.push(Finding::new(
+                Code::RestoreUntilSet,
+                Subject::MetadataNode(address.to_owned()),
+                format!("metadata node {address} has restore_until set, so its next restore would omit all writes after {until}"),
+                "Once the restore has succeeded, remove restore_until and restore_in_place from its settings, and restart it.",
             ));
         }
         if !condition.replaced.is_empty() {

@@ -4,9 +4,9 @@ use super::Inputs;
 use super::text::duration;
 use crate::leader::vendor_backup::{Failure, HolderCopy};
 use std::time::Duration;
-use ullage_model::fat::{query, vendor_backup};
+use ullage_model::fat::{query, retained, vendor_backup};
 use ullage_model::health::{Code, Finding, Subject};
-use ullage_model::levels::VENDOR_BACKUP_LEVEL;
+use ullage_model::levels::{FIRST_FORMAT_LEVEL, VENDOR_BACKUP_LEVEL};
 use ullage_model::store::{Read, StoreError};
 
 /// A problem is reported once this leader has seen it for so long, which outlasts a start, an election or a vendor's restart.
@@ -16,6 +16,7 @@ const NEXT_STEP: &str = "Check that the holders in `ullage admin status` are onl
 
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
     if !vendor_backup::get(inputs.rows)?.enabled {
+        findings.extend(initial_level(inputs)?);
         findings.push(disabled(inputs.rows)?);
         return Ok(());
     }
@@ -91,8 +92,26 @@ fn reason(copy: &HolderCopy) -> &str {
     }
 }
 
+/// Once a new cluster is in use, only the process that created it can distinguish it from an upgraded one, and raise its level.
+fn initial_level(inputs: &Inputs<'_, impl Read>) -> Result<Option<Finding>, StoreError> {
+    let is_stuck = query::cluster(inputs.rows)?.is_some_and(|row| row.format_level == FIRST_FORMAT_LEVEL)
+        && inputs.metad.is_first_level_overdue(inputs.leadership);
+    Ok(is_stuck.then(|| {
+        Finding::new(
+            Code::FormatLevelInitial,
+            Subject::Cluster,
+            "the cluster is still at format level 1, so it has no backup on its vendors, no deletion delay and no erasure coding",
+            "Start or remove any unreachable metadata node. If this finding remains and all services run this release, run \
+             `ullage admin upgrade finalize`, `ullage admin backup enable` and `ullage admin deletion-delay set 24h`.",
+        )
+    }))
+}
+
 fn disabled(rows: &impl Read) -> Result<Finding, StoreError> {
     let next_step = match query::cluster(rows)?.is_some_and(|row| row.format_level >= VENDOR_BACKUP_LEVEL) {
+        true if !retained::state(rows)?.was_enabled() => {
+            "Run `ullage admin backup enable`. To keep deleted data recoverable, also run `ullage admin deletion-delay set 24h`."
+        }
         true => "Run `ullage admin backup enable`.",
         false => "When the upgrade is finalized, run `ullage admin backup enable`.",
     };

@@ -18,6 +18,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
+use ullage_model::cluster_time::WallTime;
 use ullage_model::codec::versioned;
 use ullage_transport::ticks::Ticks;
 
@@ -43,6 +44,8 @@ pub(crate) struct Condition {
     pub(crate) replaced: Vec<String>,
     /// The addresses of two processes with one node ID, as a phrase; see [`super::divergence`].
     pub(crate) clones: Option<String>,
+    /// The time to which this node would restore if it lost its data.
+    pub(crate) restore_until: Option<WallTime>,
     /// The replica has stopped or is about to.
     is_leaving: bool,
 }
@@ -181,6 +184,11 @@ impl Core {
                 .map(|path| path.display().to_string())
                 .collect(),
             clones: known.recent_clones().cloned(),
+            restore_until: self
+                .config
+                .restore_from
+                .as_ref()
+                .and_then(|from| from.source.until()),
             is_leaving: known.is_leaving || has_stopped,
         }
     }

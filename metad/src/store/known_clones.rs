@@ -1,7 +1,8 @@
 //! The file `known-clones`: the metadata nodes of a cloned cluster, from which this node takes no log entries.
 //!
-//! Each line has a node ID and an address. The file is read for every check, so the operator can delete it without a restart. Checks
-//! are rare, because a leader needs one only to start replicating or to compare replicas.
+//! Each line has a node ID and an address, and the last one is a checksum. A damaged file fails every check, because it may have listed
+//! that leader. The file is read for every check, so the operator can delete it without a restart.
+//! Checks are rare, because a leader needs one only to start replicating or to compare replicas.
 
 use super::directory::DataDirectory;
 use super::files::{read_text, sync_directory, write_temporary};
@@ -9,6 +10,7 @@ use crate::error::Error;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::fs;
+use std::path::Path;
 
 const FILE: &str = "known-clones";
 
@@ -31,17 +33,13 @@ impl KnownClones {
         let line = |(node, address): &(u64, String)| format!("{node:016x} {address}");
         let mut unsaved = self.unsaved.lock();
         let path = data.path().join(FILE);
-        let text = read_text(&path)?.unwrap_or_default();
-        let saved: BTreeSet<String> = text.lines().map(str::to_owned).collect();
+        let saved = load(&path)?;
         if !is_detected && !saved.contains(&line(leader)) && !unsaved.contains(&line(leader)) {
             return Ok(false);
         }
         unsaved.extend(followers.iter().chain([leader]).map(line));
         if !unsaved.is_subset(&saved) {
-            let text: String = saved
-                .union(&unsaved)
-                .flat_map(|line| [line.as_str(), "\n"])
-                .collect();
+            let text = encode(saved.union(&unsaved));
             let temporary = write_temporary(&path, text.as_bytes())?;
             fs::rename(&temporary, &path).map_err(Error::io("rename", &temporary))?;
             sync_directory(data.path())?;
@@ -51,12 +49,31 @@ impl KnownClones {
     }
 }
 
+fn encode<'a>(lines: impl Iterator<Item = &'a String>) -> String {
+    let text: String = lines.flat_map(|line| [line.as_str(), "\n"]).collect();
+    format!("{text}checksum {}\n", blake3::hash(text.as_bytes()))
+}
+
+fn load(path: &Path) -> Result<BTreeSet<String>, Error> {
+    let Some(text) = read_text(path)? else {
+        return Ok(BTreeSet::new());
+    };
+    let lines: BTreeSet<String> = text.lines().rev().skip(1).map(str::to_owned).collect();
+    if encode(lines.iter()) != text {
+        return Err(Error::damaged(
+            path,
+            "its checksum does not match. Stop any cloned cluster, then delete this file",
+        ));
+    }
+    Ok(lines)
+}
+
 #[cfg(test)]
 mod tests {
     use super::{DataDirectory, FILE, KnownClones, fs};
 
     #[test]
-    fn remembers_clones_despite_a_failed_write_until_the_file_is_deleted() {
+    fn remembers_clones_despite_a_failed_write_or_damage_until_the_file_is_deleted() {
         let directory = tempfile::tempdir().unwrap();
         let data = DataDirectory::open_member(directory.path(), 0, &mut |bytes| bytes.fill(1)).unwrap();
         let leader = (1, "a:1".to_owned());
@@ -75,7 +92,19 @@ mod tests {
         assert!(is_known(&restarted, &followers[0]));
         assert!(!is_known(&restarted, &(1, "moved:1".to_owned())));
 
-        fs::remove_file(data.path().join(FILE)).unwrap();
+        let path = data.path().join(FILE);
+        let text = fs::read_to_string(&path).unwrap();
+        for damaged in [text.replace("a:1", "a:3"), String::new()] {
+            fs::write(&path, damaged).unwrap();
+            assert!(
+                restarted
+                    .check_and_record(&data, &leader, &[], false)
+                    .unwrap_err()
+                    .is_damage()
+            );
+        }
+
+        fs::remove_file(path).unwrap();
         assert!(!is_known(&clones, &leader));
     }
 }

@@ -83,6 +83,13 @@ async fn three_nodes_get_deleted_objects_back_and_tolerate_erased_retained_data(
         s3.delete(BUCKET, key).await?;
     }
     recover(&after_restore)?;
+    settle::until(TIMEOUT, async || {
+        let mut findings = admin.findings()?;
+        findings.retain(|it| it.code == "restore_until_set");
+        ensure!(findings.len() == 3, "{findings:?}");
+        Ok(())
+    })
+    .await?;
     check(&mut ledger, &s3).await?;
     admin.wait_until_healthy(TIMEOUT).await
 }

@@ -109,8 +109,13 @@ async fn new_cluster_reaches_the_newest_level_although_its_first_leader_restarts
 async fn new_cluster_serves_at_the_first_level_while_a_node_stays_unreachable() {
     let (cluster, firewall) = start_with_late_node().await;
     assert_eq!(level_of_new_session(&cluster.addresses[0]).await, 1);
+    let leader = cluster.leader_as_fake().await;
+    let findings = || leader.metric("ullage_health_finding", &["format_level_initial"]);
+    fakes::eventually("the level is reported", async || findings() == Some(1.0)).await;
     firewall.is_open.store(true, Ordering::SeqCst);
     cluster.wait_for_newest_level().await;
+    fakes::eventually("the finding is gone", async || findings() == Some(0.0)).await;
+    drop(leader);
     cluster.stop().await;
 }
 
