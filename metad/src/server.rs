@@ -376,14 +376,16 @@ fn health_of(metad: &Arc<Metad>, ready: &Arc<AtomicBool>, registry: Registry) ->
     let is_live = move || for_liveness.upgrade().is_some_and(|metad| metad.is_live());
     let is_ready = move || {
         // Without a quorum, a leader keeps its role and a follower remembers its last leader.
-        let can_serve = |metad: Arc<Metad>| metad.is_ready() && !metad.lacks_quorum.load(Ordering::Relaxed);
+        let can_serve = |metad: Arc<Metad>| {
+            metad.is_ready() && !metad.lacks_quorum.load(Ordering::Relaxed) && !metad.group.is_sync_stalled()
+        };
         ready.load(Ordering::Acquire) && for_readiness.upgrade().is_some_and(can_serve)
     };
     let to_result = |ok: bool, otherwise| if ok { Ok(()) } else { Err(otherwise) };
     Health::new(registry, move || {
         to_result(
             is_ready(),
-            "this node has no leader or no quorum, has not caught up with the leader, or is shutting down",
+            "this node has no leader or no quorum, has not caught up with the leader, cannot sync its log, or is shutting down",
         )
     })
     .with_liveness(move || to_result(is_live(), "a component of this node has stopped"))

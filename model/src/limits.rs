@@ -202,8 +202,6 @@ pub const ROWS_PER_TICK: usize = 512;
 pub const OUTCOMES_PER_RENEWAL: usize = 4000;
 /// The status reports backlogs only up to this size.
 pub const BACKLOG_COUNTED_MAX: u64 = 10_000;
-/// Metrics sum the usage of at most this many buckets.
-pub const BUCKETS_COUNTED_MAX: usize = 10_000;
 pub const DEVICES_PER_VENDOR: usize = 256;
 /// Stored outcomes of one session. A session with more unacknowledged commands must wait.
 pub const SESSION_WINDOW: u64 = 16_384;

@@ -9,7 +9,7 @@ use ullage_model::ids::{DeviceId, VendorId};
 pub struct FileSystemId {
     /// The random number that the kernel chose when it started.
     pub boot: u128,
-    /// The file system's device number in that kernel (`st_dev`).
+    /// The file system's device number in that kernel: `st_dev`, or on Btrfs the number in the mount table.
     pub device: u64,
 }
 

@@ -10,7 +10,7 @@ use ullage_integration::daemon::ready_deadline;
 use ullage_integration::http1::{Body, http_get};
 use ullage_integration::nodes::{ADMIN_PORT, NODE_PORT, Nodes, S3_PORT};
 use ullage_integration::retry::Fault;
-use ullage_integration::settle;
+use ullage_integration::{metrics, settle};
 
 const BUCKET: &str = "addresses";
 
@@ -164,6 +164,12 @@ async fn wait_for_health_checks(nodes: &Nodes, expected: u16) -> anyhow::Result<
             let (status, _) = http_get(SocketAddr::from((nodes.ip(1), port)), path).await?;
             ensure!(status == expected, "{path} on port {port} returned {status}");
         }
+        let (_, page) = http_get((nodes.ip(1), NODE_PORT + 1).into(), "/metrics").await?;
+        let has_leader = metrics::sum(&page, "ullage_metad_raft_has_leader", "");
+        ensure!(
+            has_leader == Some(f64::from(expected == 200)),
+            "raft_has_leader is {has_leader:?}"
+        );
         Ok(())
     })
     .await

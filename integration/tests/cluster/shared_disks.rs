@@ -3,6 +3,7 @@
 
 use std::fs::File;
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
@@ -35,12 +36,16 @@ struct SharedDisk {
 
 impl SharedDisk {
     fn create(test: &str, bytes: u64) -> anyhow::Result<Option<Self>> {
-        if let Some(reason) = LoopFileSystem::unavailable(FileSystem::Ext4) {
+        Self::format(FileSystem::Ext4, test, bytes)
+    }
+
+    fn format(kind: FileSystem, test: &str, bytes: u64) -> anyhow::Result<Option<Self>> {
+        if let Some(reason) = LoopFileSystem::unavailable(kind) {
             skip(test, &reason);
             return Ok(None);
         }
         let image = tempfile::tempdir()?;
-        let file_system = LoopFileSystem::create(FileSystem::Ext4, image.path(), bytes)?;
+        let file_system = LoopFileSystem::create(kind, image.path(), bytes)?;
         Ok(Some(Self {
             owners_file: File::create(file_system.path().join("owners-file"))?,
             owners_bytes: 0,
@@ -241,6 +246,26 @@ async fn expect_free_space_of(disk: &SharedDisk, cluster: &Cluster) -> anyhow::R
         Ok(free)
     })
     .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn btrfs_subvolumes_share_their_free_space() -> anyhow::Result<()> {
+    let Some(disk) = SharedDisk::format(FileSystem::Btrfs, "Btrfs subvolumes", 3072 * MIB)? else {
+        return Ok(());
+    };
+    for name in ["a", "b", "c"] {
+        let path = disk.file_system.path().join(name);
+        let output = Command::new("btrfs")
+            .args(["subvolume", "create"])
+            .arg(path)
+            .output()?;
+        ensure!(output.status.success(), "{output:?}");
+    }
+    let mut cluster = Cluster::prepare(plan(1))?;
+    cluster.agents[0].arguments = disk.devices(&["a", "b"]);
+    cluster.agents[1].arguments = disk.devices(&["c"]);
+    cluster.start_all().await?;
+    expect_free_space_of(&disk, &cluster).await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]

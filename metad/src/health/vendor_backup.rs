@@ -88,6 +88,7 @@ fn reason(copy: &HolderCopy) -> &str {
         _ if !copy.is_online => "it is offline",
         _ if copy.loses_data => "its copy was still damaged after a repair",
         Some(Failure { reason, .. }) => reason,
+        None if copy.is_suspect => "its copy is being verified again, because the backup was damaged",
         None => "it is still receiving its copy",
     }
 }

@@ -143,6 +143,11 @@ impl super::Group {
         health.reason().or(health.damage()).or(self.core().failed_read())
     }
 
+    pub(crate) fn is_sync_stalled(&self) -> bool {
+        let problem = self.core().metrics.sync_watch.problem();
+        matches!(problem, Some(super::SyncProblem::Stalled { .. }))
+    }
+
     /// Whether any of the [`Self::conditions`] reports clones.
     pub(crate) fn is_cloned(&self) -> bool {
         let core = self.core();

@@ -1,5 +1,5 @@
-//! Metrics that are read from the state on each scrape: space, vendors, leases, sessions and backlogs. Counts
-//! that require a scan of rows are capped.
+//! Metrics that are read from the state on each scrape: space, vendors, leases, sessions and backlogs. The
+//! backlogs require a scan of rows, so their counts are capped.
 
 use super::vendor_series::{OTHERS, VendorSeries};
 use super::{ledger_metrics, lifecycle_metrics, repair_status, reserved_space, usable_space};
@@ -11,13 +11,14 @@ use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{IntGauge, IntGaugeVec, Opts, Registry};
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::{SystemTime, UNIX_EPOCH};
 use ullage_model::fat::backup_progress;
 use ullage_model::fat::query::{self, VendorWithSpace};
 use ullage_model::fat::rows::{LeaseState, SessionState, VendorRow, VendorState};
 use ullage_model::ids::VendorId;
-use ullage_model::limits::{BACKLOG_COUNTED_MAX, BUCKETS_COUNTED_MAX};
+use ullage_model::limits::BACKLOG_COUNTED_MAX;
 use ullage_model::namespace::{bucket, tenant_limits};
 use ullage_model::store::{Read, StoreError};
 
@@ -143,23 +144,19 @@ impl Gauges {
                 "Items waiting in the garbage collection queue, capped at 10000.",
             )?,
             inline: single_gauge("inline_bytes", "Bytes of objects stored inline in the FAT.")?,
-            buckets: gauge_vec(
-                "buckets",
-                "Buckets by quota usage. At most 10000 buckets are counted.",
-                &["quota"],
-            )?,
+            buckets: gauge_vec("buckets", "Buckets by quota usage.", &["quota"])?,
             accounts_near_quota: single_gauge(
                 "accounts_near_quota",
                 "Accounts that use at least 90% of their storage quota.",
             )?,
             bucket_items: gauge_vec(
                 "bucket_items",
-                "Objects, versions, delete markers and open multipart uploads in the counted buckets.",
+                "Objects, versions, delete markers and open multipart uploads in all buckets.",
                 &["kind"],
             )?,
             object_bytes: gauge_vec(
                 "object_bytes",
-                "Plaintext bytes of object versions and upload parts in the counted buckets.",
+                "Plaintext bytes of object versions and upload parts in all buckets.",
                 &["of"],
             )?,
             disk_free: single_gauge(
@@ -219,7 +216,10 @@ impl Gauges {
                 "disk_capacity_bytes",
                 "Size of the file system of the data directory in bytes.",
             )?,
-            has_leader: single_gauge("raft_has_leader", "1 while this node knows a Raft leader.")?,
+            has_leader: single_gauge(
+                "raft_has_leader",
+                "1 while this node knows a Raft leader and has recently seen a quorum.",
+            )?,
             spare_voters: gauge_vec(
                 "raft_spare_voters",
                 "Number of additional voters that can fail before writes stop, as seen by the leader.",
@@ -414,7 +414,9 @@ impl Gauges {
         let group = &metad.group;
         let leads = group.leader_term().is_some();
         self.leads.set(i64::from(leads));
-        self.has_leader.set(i64::from(group.leader().is_some()));
+        // A partitioned node remembers its last leader.
+        let has_leader = group.leader().is_some() && !metad.lacks_quorum.load(Ordering::Relaxed);
+        self.has_leader.set(i64::from(has_leader));
         if let Some(spare) = group.spare_voters() {
             self.spare_voters
                 .with_label_values::<&str>(&[])
@@ -585,7 +587,7 @@ impl Gauges {
     fn read_buckets(&self, rows: &impl Read) -> Result<(), StoreError> {
         let near_quota = tenant_limits::storage::accounts_near_quota(rows)?;
         self.accounts_near_quota.set(to_i64(near_quota));
-        let totals = bucket::totals(rows, BUCKETS_COUNTED_MAX)?;
+        let totals = bucket::totals(rows)?;
         for (quota, buckets) in [
             ("none", totals.without_quota),
             ("below", totals.within_quota),

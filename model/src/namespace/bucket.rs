@@ -13,7 +13,7 @@ use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
-use std::ops::ControlFlow;
+use std::ops::{Bound, ControlFlow};
 
 #[derive(Clone, Copy, Debug)]
 pub struct NewBucket<'a> {
@@ -145,23 +145,31 @@ pub struct Totals {
     pub full: u64,
 }
 
-/// Returns the usage and quota statistics of the oldest `limit` buckets.
-pub fn totals(rows: &dyn Read, limit: usize) -> Result<Totals, StoreError> {
+/// Returns the usage and quota statistics of all buckets.
+pub fn totals(rows: &dyn Read) -> Result<Totals, StoreError> {
+    const PAGE_ROWS: usize = 1024;
     let mut totals = Totals::default();
-    for (_, row) in rows.rows::<BucketRow>(Column::Buckets, &KeyRange::prefix(keys::BUCKETS), limit)? {
-        let usage: BucketUsageRow = rows
-            .row(Column::Buckets, &keys::bucket_usage(row.bucket))?
-            .unwrap_or_default();
-        totals.usage = totals.usage.plus(&usage);
-        let count = match row.quota.utilization(&usage) {
-            None => &mut totals.without_quota,
-            Some(QuotaUtilization::Below) => &mut totals.within_quota,
-            Some(QuotaUtilization::Near) => &mut totals.near_quota,
-            Some(QuotaUtilization::Full) => &mut totals.full,
+    let mut range = KeyRange::prefix(keys::BUCKETS);
+    loop {
+        let page = rows.rows::<BucketRow>(Column::Buckets, &range, PAGE_ROWS)?;
+        let Some((last, _)) = page.last() else {
+            return Ok(totals);
         };
-        *count += 1;
+        range.start = Bound::Excluded(last.clone());
+        for (_, row) in page {
+            let usage: BucketUsageRow = rows
+                .row(Column::Buckets, &keys::bucket_usage(row.bucket))?
+                .unwrap_or_default();
+            totals.usage = totals.usage.plus(&usage);
+            let count = match row.quota.utilization(&usage) {
+                None => &mut totals.without_quota,
+                Some(QuotaUtilization::Below) => &mut totals.within_quota,
+                Some(QuotaUtilization::Near) => &mut totals.near_quota,
+                Some(QuotaUtilization::Full) => &mut totals.full,
+            };
+            *count += 1;
+        }
     }
-    Ok(totals)
 }
 
 /// Deletes a bucket. Rejects with `BucketNotEmpty` if it has versions, delete markers or open uploads.

@@ -104,7 +104,25 @@ async fn copies_stay_current_and_are_repaired_and_drained() -> anyhow::Result<()
         );
         Ok(())
     })
-    .await
+    .await?;
+
+    // The damaged file is still part of the history.
+    wait_for_backup(&admin)?;
+    let failed_reads = |cluster: &Cluster| -> anyhow::Result<usize> {
+        let logs = cluster.metads.iter().map(|node| node.daemon.log());
+        logs.map(|log| Ok(log?.matches("cannot read a file of the metadata backup").count()))
+            .sum()
+    };
+    let last_leader = cluster.leader(0)?;
+    cluster.metads[last_leader].kill()?;
+    let before = failed_reads(&cluster)?;
+    cluster.metads[leader].restart().await?;
+    wait_for_backup(&admin)?;
+    ensure!(
+        failed_reads(&cluster)? >= before + 3,
+        "the new leader reported current copies before it had verified them"
+    );
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

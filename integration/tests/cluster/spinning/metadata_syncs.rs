@@ -6,7 +6,7 @@ use std::fs;
 use ullage_integration::clients::skip;
 use ullage_integration::cluster::Cluster;
 use ullage_integration::faults::switched_fault;
-use ullage_integration::http1::Body;
+use ullage_integration::http1::{Body, http_status};
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::Request;
 use ullage_integration::settle;
@@ -59,6 +59,7 @@ async fn slow_metadata_syncs_are_reported_and_delay_no_head() -> anyhow::Result<
             send(&store, "HEAD", "pending", 404).await?;
         }
         settle::during(Fault::Overload, TIMEOUT, async || {
+            expect_readiness(&store, 503).await?;
             expect_findings(&store, "metadata_sync_stalled", 3)
         })
         .await
@@ -76,6 +77,7 @@ async fn slow_metadata_syncs_are_reported_and_delay_no_head() -> anyhow::Result<
     result?;
     settle::during(Fault::Overload, TIMEOUT, async || {
         send(&store, "PUT", "key", 200).await?;
+        expect_readiness(&store, 200).await?;
         expect_findings(&store, "metadata_sync_stalled", 0)
     })
     .await
@@ -84,6 +86,14 @@ async fn slow_metadata_syncs_are_reported_and_delay_no_head() -> anyhow::Result<
 async fn send(store: &Fixture, method: &str, key: &str, status: u16) -> anyhow::Result<()> {
     let request = Request::object(method, BUCKET, key);
     store.s3.send(&request, Body::Bytes(b"")).await?.expect(status)?;
+    Ok(())
+}
+
+async fn expect_readiness(store: &Fixture, expected: u16) -> anyhow::Result<()> {
+    for node in &store.cluster.metads {
+        let status = http_status(node.host.at(node.address.port() + 1), "/health/ready").await?;
+        ensure!(status == expected, "{} returned {status}", node.name);
+    }
     Ok(())
 }
 

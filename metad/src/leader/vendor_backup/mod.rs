@@ -87,6 +87,8 @@ pub(crate) struct HolderCopy {
     pub(crate) is_out_of_space: bool,
     /// In the last verification, a range was still damaged after it had been rewritten.
     pub(crate) loses_data: bool,
+    /// Damage that was found earlier may be in this copy, so it does not count until the next verification has ended.
+    pub(crate) is_suspect: bool,
     /// It lasts until the copy is complete again.
     pub(crate) failure: Option<Failure>,
     pub(crate) behind_since: Option<Instant>,
@@ -190,6 +192,7 @@ impl State {
         let start = copy.history_start.min(newest.last);
         copy.is_reachable()
             && !copy.loses_data
+            && !copy.is_suspect
             && catalog
                 .0
                 .iter()

@@ -136,6 +136,11 @@ async fn lead(metad: &Arc<Metad>, leadership: &Arc<Leadership>) -> Result<(), St
             needs_verification: state.needs_verification,
             ..State::default()
         };
+        if row.verified == verify::DAMAGE_REMAINS && !state.files.is_empty() {
+            for vendor in row.holders.all() {
+                state.copies.entry(vendor).or_default().is_suspect = true;
+            }
+        }
     });
     let obsolete = obsolete.iter().map(|file| file.id).collect();
     let watch_role = async {

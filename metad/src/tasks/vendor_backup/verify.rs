@@ -3,7 +3,7 @@
 //! The leader reads and authenticates one copy. Every holder then hashes the same bytes from its disk with a new random key, so it
 //! cannot pass without storing them. A range that differs is written again. A file that no holder has intact counts as lost, and if
 //! the newest chain needs it, a full backup becomes due. Damage is known only in memory, so while any remains, the FAT records that
-//! the next leader must verify at once.
+//! the next leader must verify at once. Until then no copy counts as current, so that a former holder's intact one is not deleted.
 
 use super::{SLOW_BACKOFF, WriteError, Writer};
 use crate::backup::vendors::CallError;
@@ -20,7 +20,7 @@ const INTERVAL_MS: u64 = 24 * 3_600_000;
 /// The interval while a file counts as lost, which a network fault can also cause.
 const LOST_INTERVAL_MS: u64 = 3_600_000;
 /// Recorded instead of the time while damage remains. It is far from any clock, so a verification is due.
-const DAMAGE_REMAINS: WallTime = WallTime::MAX;
+pub(super) const DAMAGE_REMAINS: WallTime = WallTime::MAX;
 
 impl Writer<'_> {
     pub(super) async fn keep_verifying(&self, mut verified: WallTime) {
@@ -36,6 +36,9 @@ impl Writer<'_> {
                     self.record_verified(DAMAGE_REMAINS).await;
                     is_damage_recorded = true;
                 }
+            }
+            for copy in self.backup.lock().copies.values_mut() {
+                copy.is_suspect = false;
             }
             verified = self.metad.clock().wall();
             if !self.may_have_damage() {
@@ -88,7 +91,7 @@ impl Writer<'_> {
             return None;
         }
         for copy in state.copies.values_mut() {
-            copy.loses_data = false;
+            copy.is_suspect |= std::mem::take(&mut copy.loses_data);
         }
         let mut files = Vec::from_iter(
             state
@@ -111,7 +114,9 @@ impl Writer<'_> {
                 return;
             };
             tracing::warn!(file = %self.name(row), %error, "cannot read a file of the metadata backup from any vendor");
-            sleep(SLOW_BACKOFF.delay(attempt)).await;
+            if attempt + 1 < READ_ATTEMPTS {
+                sleep(SLOW_BACKOFF.delay(attempt)).await;
+            }
         }
     }
 

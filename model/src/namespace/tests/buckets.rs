@@ -262,7 +262,7 @@ fn totals_group_buckets_by_quota_utilization() {
         let bucket = world.bucket.bucket;
         let quota = Quota { bytes, objects };
         world.done(SessionCommand::SetBucketQuota { bucket, quota });
-        let totals = bucket::totals(&world.rows, 10).unwrap();
+        let totals = bucket::totals(&world.rows).unwrap();
         assert_eq!((totals.usage.objects, totals.usage.bytes), (1, 899));
         let Totals {
             without_quota,
@@ -279,7 +279,14 @@ fn totals_group_buckets_by_quota_utilization() {
     assert_eq!(count(&mut world, Some(u64::MAX), None), [0, 1, 0, 0]);
     assert_eq!(count(&mut world, Some(1000), Some(1)), [0, 0, 0, 1]);
     assert_eq!(count(&mut world, Some(0), None), [0, 0, 0, 1]);
-    assert_eq!(bucket::totals(&world.rows, 0).unwrap(), Totals::default());
+
+    // These buckets fill more than one page.
+    world.checks_invariants = false;
+    for number in 0..1030 {
+        world.make_bucket(&format!("bucket-{number}"));
+    }
+    let totals = bucket::totals(&world.rows).unwrap();
+    assert_eq!((totals.without_quota, totals.full), (1030, 1));
 }
 
 #[test]

@@ -33,7 +33,7 @@ fn usage_at_its_limit_rejects_writes_without_failing() {
     assert!(world.delete("a") && world.delete("b"));
     set_usage(&mut world, &|usage| usage.bytes = u64::MAX);
     world.make_bucket("second");
-    assert_eq!(bucket::totals(&world.rows, 10).unwrap().usage.bytes, u64::MAX);
+    assert_eq!(bucket::totals(&world.rows).unwrap().usage.bytes, u64::MAX);
 }
 
 #[test]

@@ -8,9 +8,11 @@ use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 use std::fs::File;
 use std::io;
+use std::os::fd::AsRawFd as _;
 use std::path::Path;
 use ullage_model::limits::BLOCK_BYTES;
 use ullage_transport::file_system::{self, BTRFS, Preallocation, ZFS};
+use ullage_transport::whole_file;
 
 /// ext4, XFS, Btrfs and tmpfs, which all support hole punching and preallocation.
 const FULL_FEATURED: [u32; 4] = [0xef53, 0x5846_5342, BTRFS, 0x0102_1994];
@@ -70,6 +72,18 @@ impl FileSystem {
         }
     }
 
+    /// Returns a number that is equal for paths that share their free space. `device` is the `st_dev` of `path`, which on Btrfs
+    /// differs between subvolumes.
+    pub(super) fn share(self, path: &Path, device: u64) -> u64 {
+        if !self.is_btrfs() {
+            return device;
+        }
+        mounted_device(path).unwrap_or_else(|error| {
+            tracing::warn!(%error, path = %path.display(), "cannot find the mount in /proc; space that Btrfs subvolumes share is counted twice");
+            device
+        })
+    }
+
     pub(super) fn is_btrfs(self) -> bool {
         self.magic == BTRFS
     }
@@ -85,6 +99,23 @@ impl FileSystem {
     pub(super) fn is_remote(self) -> bool {
         REMOTE.contains(&self.magic)
     }
+}
+
+/// Returns the device number that the mount table has for the file system of `path`.
+fn mounted_device(path: &Path) -> io::Result<u64> {
+    let read = |name: &str| {
+        let bytes = whole_file::read(&Path::new("/proc/self").join(name), whole_file::LARGE)?;
+        io::Result::Ok(String::from_utf8_lossy(&bytes).into_owned())
+    };
+    let file = File::open(path)?;
+    let details = read(&format!("fdinfo/{}", file.as_raw_fd()))?;
+    let mount = details.lines().find_map(|line| line.strip_prefix("mnt_id:"));
+    let device = read("mountinfo")?.lines().find_map(|line| {
+        let fields = line.strip_prefix(mount?.trim())?.strip_prefix(' ')?;
+        let (major, minor) = fields.split(' ').nth(1)?.split_once(':')?;
+        Some(rustix::fs::makedev(major.parse().ok()?, minor.parse().ok()?))
+    });
+    device.ok_or_else(|| io::ErrorKind::NotFound.into())
 }
 
 /// Returns whether `error` means that the file system is full or the user's quota is exhausted.

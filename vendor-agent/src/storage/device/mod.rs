@@ -119,7 +119,7 @@ pub struct Space {
     pub allocated: u64,
     /// The total length of its backup files, which is not part of `allocated`.
     pub backup_bytes: u64,
-    /// Identifies the file system (`st_dev`). Devices with the same value use the same free space.
+    /// Identifies the file system. Devices with the same value use the same free space.
     pub share: u64,
     /// The space that the device leaves to the owner of the file system.
     pub owner: OwnerSpace,

@@ -157,6 +157,14 @@ async fn check_safe_to_remove(call: &Call, vendor: VendorId) -> Result<()> {
             row.name
         )));
     }
+    // No copy counts as current while a new leader verifies a damaged backup.
+    let has_copy = holders.iter().any(|it| it.vendor == vendor && it.bytes > 0);
+    if holders.len() > 1 && current.is_empty() && has_copy && row.state == VendorState::Healthy {
+        return Err(AdminError::conflict(format!(
+            "{} may have the only intact backup of the metadata: drain it first, or force its removal",
+            row.name
+        )));
+    }
     let (mut sole, mut after) = call.store.sole_copies(vendor, None).await?;
     while after.is_some() {
         let (found, next) = call.store.sole_copies(vendor, after).await?;

@@ -115,6 +115,8 @@ pub struct DirectoryDevice {
     /// An open file keeps its inode number on every file system.
     pinned_marker: Option<File>,
     file_system: FileSystem,
+    /// See [`Space::share`].
+    share: u64,
     reclaim: Reclaim,
     owner: OwnerGuard,
     /// The size of its file system at the last query, in bytes.
@@ -183,13 +185,15 @@ impl DirectoryDevice {
             .transpose()
             .map_err(AgentError::file("open", &marker))?;
         let metadata = std::fs::metadata(&marker).map_err(AgentError::file("stat", &marker))?;
+        let share = file_system.share(path, metadata.dev());
         let block_device = BlockDevice::of(metadata.dev());
         let device = Self {
             id,
             file_system,
             reclaim: Reclaim::of(file_system),
             file_system_bytes: AtomicU64::new(size.f_blocks * size.f_frsize),
-            owner: OwnerGuard::new(keep_free, metadata.dev()),
+            share,
+            owner: OwnerGuard::new(keep_free, share),
             marker_inode: (metadata.dev(), metadata.ino()),
             pinned_marker,
             segments_path,
@@ -661,7 +665,7 @@ impl Device for DirectoryDevice {
             file_system_free: free,
             allocated,
             backup_bytes: self.backup_bytes.load(Ordering::Relaxed),
-            share: self.marker_inode.0,
+            share: self.share,
             owner: match fault {
                 Some(Fault::Gone(_)) => OwnerSpace::default(),
                 _ => self
