@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 const FILE: &str = "known-clones";
 
@@ -18,6 +19,8 @@ const FILE: &str = "known-clones";
 pub(crate) struct KnownClones {
     /// The lines that are not in the file, because a write has failed.
     unsaved: Mutex<BTreeSet<String>>,
+    /// The last read failed. Only the first failure is logged, because the leader retries several times per second.
+    is_unreadable: AtomicBool,
 }
 
 impl KnownClones {
@@ -33,7 +36,12 @@ impl KnownClones {
         let line = |(node, address): &(u64, String)| format!("{node:016x} {address}");
         let mut unsaved = self.unsaved.lock();
         let path = data.path().join(FILE);
-        let saved = load(&path)?;
+        let saved = load(&path).inspect_err(|error| {
+            if !self.is_unreadable.swap(true, Ordering::Relaxed) {
+                tracing::error!(%error, "no leader can start replicating to this node");
+            }
+        })?;
+        self.is_unreadable.store(false, Ordering::Relaxed);
         if !is_detected && !saved.contains(&line(leader)) && !unsaved.contains(&line(leader)) {
             return Ok(false);
         }
