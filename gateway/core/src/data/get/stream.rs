@@ -267,6 +267,10 @@ impl ObjectStream {
             if let SpanLocation::Inline(sealed) = &span.place {
                 let bytes = self.open_inline(&span, sealed)?;
                 self.scheduled += bytes.len() as u64;
+                if self.scheduled == self.end && self.window.in_flight() == 0 {
+                    self.window.push_head(bytes);
+                    break;
+                }
                 self.window
                     .push(Box::pin(std::future::ready(Ok(vec![bytes]))), None, None);
                 continue;

@@ -131,9 +131,17 @@ impl ReadWindow {
         state.own = Some(own);
     }
 
+    /// Adds bytes that need no fetch, which saves a small object the allocations of a block. No block may be in flight.
+    pub fn push_head(&self, bytes: Bytes) {
+        self.state().head.push_back(bytes);
+    }
+
     /// Polls until more bytes are available to [`ReadWindow::split_head`]. Returns `None` if no block is in flight.
     pub fn poll_next(&self, cx: &mut Context<'_>) -> Poll<Option<Result<(), Error>>> {
         let state = &mut *self.state();
+        if !state.head.is_empty() {
+            return Poll::Ready(Some(Ok(())));
+        }
         if let Poll::Ready(fetched) = Pin::new(&mut state.in_flight).poll_next(cx) {
             let queue = state.queues.pop_front().flatten();
             let streamed = queue.map(|queue| queue.take_all()).unwrap_or_default();
