@@ -10,10 +10,11 @@ use parking_lot::Mutex;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{IntGauge, IntGaugeVec, Opts, Registry};
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use ullage_model::fat::backup_progress;
 use ullage_model::fat::query::{self, VendorWithSpace};
 use ullage_model::fat::rows::{LeaseState, SessionState, VendorRow, VendorState};
@@ -75,6 +76,8 @@ struct Gauges {
     reservations: IntGaugeVec,
     backup: IntGaugeVec,
     backup_lag: IntGaugeVec,
+    /// Until then the bucket gauges keep their values.
+    next_bucket_scan: Cell<Instant>,
 }
 
 /// Registers the state metrics of `metad`.
@@ -106,6 +109,15 @@ fn single_gauge(name: &str, help: &str) -> prometheus::Result<IntGauge> {
     IntGauge::new(format!("ullage_metad_{name}"), help)
 }
 
+/// Tenants control the number of buckets, so a long scan of them is limited to a twentieth of the time.
+fn bucket_scan_interval(totals: &bucket::Totals, scan_time: Duration) -> Duration {
+    const ALWAYS_SCANNED_MAX: u64 = 10_000;
+    if totals.without_quota + totals.within_quota + totals.near_quota + totals.full <= ALWAYS_SCANNED_MAX {
+        return Duration::ZERO;
+    }
+    (scan_time * 20).max(Duration::from_secs(60))
+}
+
 fn to_i64(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
 }
@@ -117,6 +129,7 @@ fn add(gauge: &IntGauge, value: u64) {
 impl Gauges {
     fn new() -> prometheus::Result<Self> {
         Ok(Self {
+            next_bucket_scan: Cell::new(Instant::now()),
             retained: gauge_vec(
                 "retained_bytes",
                 "Deleted data that a vendor keeps during the deletion delay, in bytes. It counts as free space.",
@@ -587,7 +600,13 @@ impl Gauges {
     fn read_buckets(&self, rows: &impl Read) -> Result<(), StoreError> {
         let near_quota = tenant_limits::storage::accounts_near_quota(rows)?;
         self.accounts_near_quota.set(to_i64(near_quota));
+        let started = Instant::now();
+        if started < self.next_bucket_scan.get() {
+            return Ok(());
+        }
         let totals = bucket::totals(rows)?;
+        self.next_bucket_scan
+            .set(started + bucket_scan_interval(&totals, started.elapsed()));
         for (quota, buckets) in [
             ("none", totals.without_quota),
             ("below", totals.within_quota),
@@ -645,5 +664,25 @@ impl Collector for StateCollector {
             return Vec::new();
         }
         gauges.all().into_iter().flat_map(Collector::collect).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Duration, bucket::Totals, bucket_scan_interval};
+
+    #[test]
+    fn many_buckets_are_not_scanned_for_every_scrape() {
+        for (without_quota, scan_s, interval_s) in [(9_999, 5, 0), (10_000, 1, 60), (10_000, 5, 100)] {
+            let totals = Totals {
+                without_quota,
+                full: 1,
+                ..Totals::default()
+            };
+            assert_eq!(
+                bucket_scan_interval(&totals, Duration::from_secs(scan_s)).as_secs(),
+                interval_s
+            );
+        }
     }
 }

@@ -107,13 +107,20 @@ impl AdminApi {
             }
             health::READY if self.shared.is_ready() => text(StatusCode::OK, TEXT, "ready\n".to_owned()),
             health::READY => text(StatusCode::SERVICE_UNAVAILABLE, TEXT, "not ready\n".to_owned()),
-            health::METRICS => self.metrics(),
+            health::METRICS => self.metrics().await,
             _ => return None,
         })
     }
 
-    fn metrics(&self) -> Response<ResponseBody> {
-        match TextEncoder::new().encode_to_string(&self.registry.gather()) {
+    async fn metrics(&self) -> Response<ResponseBody> {
+        // In a standalone store, the collectors also read thousands of metadata rows.
+        let registry = self.registry.clone();
+        let gathered =
+            tokio::task::spawn_blocking(move || TextEncoder::new().encode_to_string(&registry.gather()));
+        match gathered
+            .await
+            .unwrap_or_else(|error| Err(prometheus::Error::Msg(error.to_string())))
+        {
             Ok(page) => text(StatusCode::OK, prometheus::TEXT_FORMAT, page),
             Err(error) => {
                 error!(%error, "failed to encode the metrics");
