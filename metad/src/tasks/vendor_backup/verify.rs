@@ -10,6 +10,7 @@ use crate::backup::vendors::CallError;
 use crate::leader::vendor_backup::READ_ATTEMPTS;
 use bytes::Bytes;
 use futures::future::join_all;
+use std::collections::BTreeSet;
 use tokio::time::{Instant, sleep};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::vendor_backup::{BackupFileRow, VendorBackupChange};
@@ -30,21 +31,33 @@ impl Writer<'_> {
                 continue;
             };
             let mut is_damage_recorded = false;
+            let mut checked = self.reachable_holders();
             for row in &files {
                 self.verify_with_retries(row).await;
+                checked = &checked & &self.reachable_holders();
                 if !is_damage_recorded && self.may_have_damage() {
                     self.record_verified(DAMAGE_REMAINS).await;
                     is_damage_recorded = true;
                 }
             }
-            for copy in self.backup.lock().copies.values_mut() {
-                copy.is_suspect = false;
+            for (vendor, copy) in &mut self.backup.lock().copies {
+                copy.is_suspect &= !checked.contains(vendor);
             }
             verified = self.metad.clock().wall();
             if !self.may_have_damage() {
                 self.record_verified(verified).await;
             }
         }
+    }
+
+    fn reachable_holders(&self) -> BTreeSet<VendorId> {
+        let state = self.backup.lock();
+        state
+            .copies
+            .iter()
+            .filter(|(_, copy)| copy.is_reachable())
+            .map(|(vendor, _)| *vendor)
+            .collect()
     }
 
     fn may_have_damage(&self) -> bool {
@@ -56,7 +69,7 @@ impl Writer<'_> {
             || state
                 .copies
                 .values()
-                .any(|copy| copy.loses_data || copy.failure.is_some())
+                .any(|copy| copy.loses_data || copy.is_suspect || copy.failure.is_some())
     }
 
     async fn record_verified(&self, time: WallTime) {
@@ -81,7 +94,11 @@ impl Writer<'_> {
         } else {
             INTERVAL_MS
         };
-        let is_due = self.metad.clock().wall().0.abs_diff(verified.max(oldest).0) >= interval_ms;
+        let is_due = self.metad.clock().wall().0.abs_diff(verified.max(oldest).0) >= interval_ms
+            || state
+                .copies
+                .values()
+                .any(|copy| copy.is_suspect && copy.is_reachable());
         // After an election, the holders must be listed first.
         let is_ready = state.covered.is_some()
             && state
