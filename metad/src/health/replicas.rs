@@ -37,6 +37,13 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
                  it, its disk has space for a second replica, and it keeps fewer than three old ones. If all replicas are damaged, \
                  restore a backup.",
             ));
+        } else if let Some(error) = &condition.known_clones_error {
+            findings.push(Finding::new(
+                Code::MetadataNodeDamaged,
+                Subject::MetadataNode(address.to_owned()),
+                format!("no leader can start replicating to metadata node {address}: {error}"),
+                "Check its disk, stop any cloned cluster, and delete the file known-clones in this node's metadata directory.",
+            ));
         }
         if let Some(error) = &condition.scrub_error {
             findings.push(Finding::new(

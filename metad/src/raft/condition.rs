@@ -44,6 +44,8 @@ pub(crate) struct Condition {
     pub(crate) replaced: Vec<String>,
     /// The addresses of two processes with one node ID, as a phrase; see [`super::divergence`].
     pub(crate) clones: Option<String>,
+    /// Why its file of known clones cannot be read.
+    pub(crate) known_clones_error: Option<String>,
     /// The time to which this node would restore if it lost its data.
     pub(crate) restore_until: Option<WallTime>,
     /// The replica has stopped or is about to.
@@ -189,6 +191,7 @@ impl Core {
                 .map(|path| path.display().to_string())
                 .collect(),
             clones: known.recent_clones().cloned(),
+            known_clones_error: self.known_clones.read_error(),
             restore_until: self
                 .config
                 .restore_from

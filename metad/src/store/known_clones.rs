@@ -11,7 +11,6 @@ use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 const FILE: &str = "known-clones";
 
@@ -19,11 +18,15 @@ const FILE: &str = "known-clones";
 pub(crate) struct KnownClones {
     /// The lines that are not in the file, because a write has failed.
     unsaved: Mutex<BTreeSet<String>>,
-    /// The last read failed. Only the first failure is logged, because the leader retries several times per second.
-    is_unreadable: AtomicBool,
+    /// Why the last read failed. Only the first failure is logged, because the leader retries several times per second.
+    read_error: Mutex<Option<String>>,
 }
 
 impl KnownClones {
+    pub(crate) fn read_error(&self) -> Option<String> {
+        self.read_error.lock().clone()
+    }
+
     /// Returns whether `leader` is a clone, because it `is_detected` now or was recorded earlier. If so, durably records it and its
     /// `followers`.
     pub(crate) fn check_and_record(
@@ -37,11 +40,11 @@ impl KnownClones {
         let mut unsaved = self.unsaved.lock();
         let path = data.path().join(FILE);
         let saved = load(&path).inspect_err(|error| {
-            if !self.is_unreadable.swap(true, Ordering::Relaxed) {
+            if self.read_error.lock().replace(error.to_string()).is_none() {
                 tracing::error!(%error, "no leader can start replicating to this node");
             }
         })?;
-        self.is_unreadable.store(false, Ordering::Relaxed);
+        *self.read_error.lock() = None;
         if !is_detected && !saved.contains(&line(leader)) && !unsaved.contains(&line(leader)) {
             return Ok(false);
         }
@@ -112,7 +115,10 @@ mod tests {
             );
         }
 
+        assert!(restarted.read_error().unwrap().contains(FILE));
         fs::remove_file(path).unwrap();
+        assert!(!is_known(&restarted, &leader));
+        assert_eq!(restarted.read_error(), None);
         assert!(!is_known(&clones, &leader));
     }
 }
