@@ -31,7 +31,7 @@ use ullage_model::units::parse_duration;
 /// Printed below the description of a new backup.
 const KEK_REMINDER: &str = "\nAlso back up the key-encryption key (KEK), and store it separately from this backup: no object can \
  be read without it. It is the file in the gateways' kek_file setting, or DIR/kek in a standalone \
- store. A cluster also needs its secret (cluster_secret_file) to be restored.\n";
+ store. A cluster also needs its secret (cluster_secret_file) to be restored. For `ullage node`, keep its secret_file.\n";
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
