@@ -456,5 +456,6 @@ fn session_transition(
         SessionCommand::Recovery(command) => namespace::recovery::decide(step, command),
         SessionCommand::Limits(command) => namespace::tenant_limits::decide(step, command),
         SessionCommand::RecordKeyUses(uses) => namespace::identity::key_use::record(step, uses),
+        SessionCommand::RecordSignOuts(user, row) => namespace::identity::sign_outs::record(step, *user, row),
     }
 }

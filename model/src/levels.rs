@@ -109,5 +109,7 @@ pub const RATE_LIMITS_LEVEL: u32 = 8;
 pub const RECOVERY_LEVEL: u32 = 8;
 /// The end of the check after a restore is recorded, and the operator can delete lost objects.
 pub const RESTORE_CHECK_LEVEL: u32 = 8;
+/// Console sign-outs are stored, so that they apply to all gateways.
+pub const SIGN_OUTS_LEVEL: u32 = 8;
 /// The metadata can be backed up to the store's own vendors.
 pub const VENDOR_BACKUP_LEVEL: u32 = 8;

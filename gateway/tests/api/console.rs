@@ -10,6 +10,7 @@ use serde_json::json;
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 use ullage_admin_api::{Access, Route, routes};
 use ullage_gateway::proxies::TrustedProxies;
 use ullage_gateway_core::data::settings::{Parent, Terms, Token};
@@ -513,4 +514,25 @@ async fn s3_errors_never_echo_session_cookie() {
         .send("GET", "/", &[("cookie", "other=1")], b"")
         .await
         .expect(200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sign_out_before_finalizing_reaches_other_gateways_afterwards() {
+    let first = Gateway::start().await;
+    assert!(first.store.view().format_level < ullage_model::levels::SIGN_OUTS_LEVEL);
+    let mut root = Browser::signed_in(&first, ACCESS_KEY, SECRET_KEY).await;
+    root.request("GET", "v1/status").await.expect(200);
+    root.request("DELETE", "session").await.expect(200);
+    root.request("GET", "session").await.expect(401);
+
+    first.metad.finalize_upgrade().await;
+    first.store.refresh().await.unwrap();
+    let cluster = (Arc::clone(&first.agents), Arc::clone(&first.metad));
+    let second = Gateway::start_in_cluster(cluster, Kek::new(&[7; 32]), "127.0.0.1:0", |_| {}).await;
+    root.client = second.admin_client();
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while root.request("GET", "session").await.json()["code"] != "NoSession" {
+        assert!(Instant::now() < deadline, "the second gateway still accepts the session");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
 }

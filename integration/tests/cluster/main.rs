@@ -11,6 +11,7 @@ mod checkout;
 mod class_constraints;
 mod clocks;
 mod clones;
+mod console_sign_out;
 mod controls;
 mod damaged_metadata;
 mod device_faults;

@@ -522,6 +522,7 @@ fn adds_data(command: &SessionCommand) -> bool {
         | SessionCommand::Admin(_)
         | SessionCommand::Encryption(_)
         | SessionCommand::DeleteAccessKey { .. }
+        | SessionCommand::RecordSignOuts(..)
         | SessionCommand::SetBucketDocument { document: None, .. } => false,
     }
 }

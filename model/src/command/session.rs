@@ -12,12 +12,12 @@ use crate::fat::rows::ChunkNote;
 use crate::ids::{BlobId, BucketId, LeaseId, ReservationId, UploadRef, UserId, VendorId, VersionName};
 use crate::levels::{
     ADMIN_LEVEL, CHECKOUT_LEVEL, ERASURE_LEVEL, FEATURES_LEVEL, LEDGER_LEVEL, LIMITS_LEVEL, NOTES_LEVEL,
-    RECOVERY_LEVEL, RESERVATION_LEVEL,
+    RECOVERY_LEVEL, RESERVATION_LEVEL, SIGN_OUTS_LEVEL,
 };
 use crate::namespace::edit::EditCommand;
 use crate::namespace::encryption::EncryptionCommand;
 use crate::namespace::grants::GrantsCommand;
-use crate::namespace::identity::{IdentityCommand, KeyUseRow};
+use crate::namespace::identity::{IdentityCommand, KeyUseRow, SignOutsRow};
 use crate::namespace::import::ImportCommand;
 use crate::namespace::lifecycle::LifecycleCommand;
 use crate::namespace::lock::LockCommand;
@@ -242,6 +242,8 @@ pub enum SessionCommand {
     Import(Box<ImportCommand>),
     /// Recovers deleted and overwritten objects. Requires format level 8.
     Recovery(Box<RecoveryCommand>),
+    /// Adds to the signed-out console sessions of a user or role. Requires format level 8.
+    RecordSignOuts(UserId, SignOutsRow),
 }
 
 impl SessionCommand {
@@ -277,6 +279,7 @@ impl SessionCommand {
             | Self::Reports(_) => FEATURES_LEVEL,
             Self::RecordKeyUses(_) => LIMITS_LEVEL,
             Self::Recovery(_) => RECOVERY_LEVEL,
+            Self::RecordSignOuts(..) => SIGN_OUTS_LEVEL,
             Self::Limits(command) => command.level(),
             Self::Import(command) => command.level(),
             Self::Admin(command) if matches!(**command, AdminCommand::DeleteLost(_)) => {

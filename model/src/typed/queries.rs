@@ -27,7 +27,7 @@ use crate::namespace::features::BucketFeatures;
 use crate::namespace::grants::{GrantsQuery, GrantsResponse};
 use crate::namespace::identity::{
     AccountName, AccountRow, AccountSummary, Entity, IdentityQuery, IdentityResponse, KeyUseRow, Kind, Link,
-    Listing, PolicyName, Rights,
+    Listing, PolicyName, Rights, SignOutsRow,
 };
 use crate::namespace::import::{
     Import, ImportQuery, ImportResponse, ImportedBucket, ReportEntry, ReportList,
@@ -141,6 +141,7 @@ requests! {
     Count(account: AccountId, link: Link) -> u64 = Count(it) => it;
     AccessKey(key: String) -> (Option<UserId>, Option<KeyUseRow>) = AccessKey(owner, used) => (owner, used);
     Summary(account: AccountId) -> AccountSummary = Summary(it) => it;
+    SignOuts(user: UserId) -> Option<SignOutsRow> = SignOuts(it) => it;
 }
 
 requests! {

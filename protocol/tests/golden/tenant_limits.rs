@@ -1,4 +1,4 @@
-//! The layouts of account quotas, reservation limits, rate limits, and the last use of access keys.
+//! The layouts of account quotas, reservation limits, rate limits, sign-outs, and the last use of access keys.
 
 use crate::{SESSION, check};
 use std::num::NonZeroU64;
@@ -7,7 +7,7 @@ use ullage_model::codec::{decode, encode_at};
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::reservation::NewReservation;
 use ullage_model::ids::{AccountId, UserId, VendorId};
-use ullage_model::namespace::identity::{AccountSummary, IdentityQuery, IdentityResponse, KeyUseRow};
+use ullage_model::namespace::identity::{AccountSummary, IdentityQuery, IdentityResponse, KeyUseRow, SignOutsRow};
 use ullage_model::namespace::rows::LimitScope;
 use ullage_model::namespace::tenant_limits::reservations::ReservationLimitRow;
 use ullage_model::namespace::tenant_limits::{
@@ -223,4 +223,19 @@ fn rate_limits() {
             response,
         },
     );
+}
+
+#[test]
+fn sign_outs() {
+    let mut row = SignOutsRow::default();
+    row.insert((NOW, 70_000));
+    check("sample", &row);
+    let command = SessionCommand::RecordSignOuts(UserId(3), row.clone());
+    assert_eq!(command.level(), 8);
+    check("record-sign-outs", &command);
+    let query = Query::Identity(IdentityQuery::SignOuts(UserId(3)));
+    assert!(query.check_level(7).is_err() && query.check_level(8).is_ok());
+    check("sign-outs", &query);
+    let response = QueryResponse::Identity(Box::new(IdentityResponse::SignOuts(Some(row))));
+    check("sign-outs", &QueryReply { index: 70_000, response });
 }

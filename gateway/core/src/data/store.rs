@@ -32,6 +32,7 @@ mod placement_history;
 pub mod recovery;
 pub mod reports;
 mod reservations;
+mod sign_outs;
 mod storage_proofs;
 mod tagging;
 mod tenant_limits;
@@ -115,6 +116,7 @@ pub struct Store {
     tasks: Arc<Supervisor>,
     import_changes: Arc<Notify>,
     outbox_changes: Arc<Notify>,
+    sign_outs: Arc<sign_outs::KnownSignOuts>,
 }
 
 impl Store {
@@ -161,11 +163,15 @@ impl Store {
             tasks.spawn("chunk conversion", super::conversion::run(Arc::clone(&engine)));
             tasks.spawn("path probes", path_probes::run(Arc::clone(&engine)));
             tasks.spawn("reachability", reachability::run(Arc::clone(&engine)));
+            let sign_outs = Arc::new(sign_outs::KnownSignOuts::default());
+            let retries = sign_outs::retry_pending(Arc::clone(&engine), Arc::clone(&sign_outs));
+            tasks.spawn("console sign-outs", retries);
             Ok(Self {
                 engine,
                 tasks,
                 import_changes: Arc::default(),
                 outbox_changes: Arc::default(),
+                sign_outs,
             })
         })
     }

@@ -5,7 +5,7 @@ use super::{Detail, EntityRow, KeyState, Kind, Link, PolicyName, ROOT_NAME, keys
 use crate::cluster_time::WallTime;
 use crate::fat::cluster;
 use crate::ids::{AccountId, UserId};
-use crate::levels::LIMITS_LEVEL;
+use crate::levels::{LIMITS_LEVEL, SIGN_OUTS_LEVEL};
 use crate::namespace::keys as user_keys;
 use crate::namespace::rows::{AccessKeyRow, LimitScope, UserPolicy, UserRow};
 use crate::rejection::{Entity, IdentityReason, Quota, Reason};
@@ -267,6 +267,9 @@ pub(super) fn delete_entity(step: &mut Step<'_>, row: &EntityRow) {
             Column::Users,
             user_keys::reservation_limit(LimitScope::User(row.id)),
         );
+    }
+    if step.level >= SIGN_OUTS_LEVEL {
+        step.delete(Column::Users, keys::sign_outs(row.id));
     }
     for key in keys::entries(row).into_iter().chain(actor_key(row)) {
         step.delete(Column::Users, key);

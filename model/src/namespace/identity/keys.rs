@@ -85,6 +85,11 @@ pub(super) fn key_use(access_key: &str) -> Bytes {
     join(&[b"Iu", access_key.as_bytes()])
 }
 
+/// The `SignOutsRow` of a user or role.
+pub(super) fn sign_outs(id: UserId) -> Bytes {
+    join(&[b"Io", &id.0.to_be_bytes()])
+}
+
 /// Returns all index entries that point to an entity.
 pub(super) fn entries(row: &EntityRow) -> BTreeSet<Bytes> {
     if row.is_root() {

@@ -14,6 +14,7 @@ mod numbers;
 mod query;
 pub mod quota;
 mod rows;
+pub(crate) mod sign_outs;
 mod summary;
 
 pub(super) use accounts::require_account;
@@ -32,6 +33,7 @@ pub use rows::{
     AccountRow, Detail, EntityRow, KeyState, Kind, PolicyDetail, PolicyName, PolicyVersion, ProviderDetail,
     ROOT_NAME, RoleDetail, UserDetail,
 };
+pub use sign_outs::{ConsoleSessionId, SignOutsRow};
 pub use summary::AccountSummary;
 
 use crate::cluster_time::WallTime;

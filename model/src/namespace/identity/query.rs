@@ -2,7 +2,7 @@
 
 use super::{
     AccountName, AccountRow, AccountSummary, Detail, EntityRow, KeyUseRow, Kind, POLICIES_PER_ENTITY,
-    PolicyName, ROOT_NAME, accounts, change, entities, key_use, keys, summary,
+    PolicyName, ROOT_NAME, SignOutsRow, accounts, change, entities, key_use, keys, sign_outs, summary,
 };
 use crate::ids::{AccountId, UserId};
 use crate::namespace::keys as user_keys;
@@ -72,6 +72,8 @@ pub enum IdentityQuery {
     AccessKey(String),
     /// Returns `Summary`.
     Summary(AccountId),
+    /// Returns `SignOuts`. Requires format level 8.
+    SignOuts(UserId),
 }
 
 impl IdentityQuery {
@@ -79,7 +81,7 @@ impl IdentityQuery {
     pub(crate) fn reads_many_rows(&self) -> bool {
         !matches!(
             self,
-            Self::Signer(_) | Self::Rights(..) | Self::Accounts(Some(_)) | Self::AccessKey(_)
+            Self::Signer(_) | Self::Rights(..) | Self::Accounts(Some(_)) | Self::AccessKey(_) | Self::SignOuts(_)
         )
     }
 }
@@ -177,6 +179,8 @@ pub enum IdentityResponse {
     AccessKey(Option<UserId>, Option<KeyUseRow>),
     /// The entity counts of an account.
     Summary(AccountSummary),
+    /// `None` if the user or role has never signed out of the console.
+    SignOuts(Option<SignOutsRow>),
 }
 
 pub(crate) fn respond(rows: &dyn Read, query: &IdentityQuery) -> Result<IdentityResponse, StoreError> {
@@ -204,6 +208,7 @@ pub(crate) fn respond(rows: &dyn Read, query: &IdentityQuery) -> Result<Identity
             IdentityResponse::AccessKey(key_use::owner(rows, key)?, key_use::last(rows, key)?)
         }
         IdentityQuery::Summary(account) => IdentityResponse::Summary(summary::summary(rows, *account)?),
+        IdentityQuery::SignOuts(user) => IdentityResponse::SignOuts(sign_outs::load(rows, *user)?),
     })
 }
 

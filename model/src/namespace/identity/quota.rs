@@ -34,7 +34,7 @@ pub const TRUST_CHARACTERS_MAX: usize = 4096;
 // lower than the 5,000 of AWS.
 const _: () = assert!(per_account(Kind::User) + per_account(Kind::Role) + 64 <= ROWS_PER_COMMAND);
 const _: () = assert!(
-    (ENTITIES_PER_STEP + 2) * (POLICIES_PER_ENTITY + GROUPS_PER_USER + 2 * KEYS_PER_USER + 6)
+    (ENTITIES_PER_STEP + 2) * (POLICIES_PER_ENTITY + GROUPS_PER_USER + 2 * KEYS_PER_USER + 7)
         <= ROWS_PER_COMMAND
 );
 

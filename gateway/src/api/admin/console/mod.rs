@@ -30,7 +30,6 @@ use futures::future::BoxFuture;
 use http::request::Parts;
 use http::{Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
-use session::SignedOutSessions;
 use sign_in::ConsoleUser;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
@@ -49,6 +48,19 @@ const PUBLIC_ROUTES: [(&str, &str); 4] = [
     ("POST", "/sso"),
     ("PUT", "/sso"),
 ];
+/// The routes that must work without a metadata quorum: the session itself, and the overview that reports the
+/// outage. All others fail if the stored sign-outs cannot be read.
+const OUTAGE_ROUTES: [(&str, &str); 9] = [
+    ("GET", "/session"),
+    ("PUT", "/session"),
+    ("DELETE", "/session"),
+    ("GET", "/v1/status"),
+    ("GET", "/v1/vendors"),
+    ("GET", "/v1/paths"),
+    ("GET", "/v1/disks"),
+    ("GET", "/v1/metad"),
+    ("GET", "/v1/rates"),
+];
 /// Maximum size of a request body for the console's own routes: enough for a 1024-byte key with every byte
 /// escaped, plus a few names.
 const DOCUMENT_BYTES_MAX: u64 = 8 * 1024;
@@ -62,7 +74,6 @@ pub(crate) struct Console {
     metrics: Arc<ServerMetrics>,
     /// Memory budget for request bodies from clients that have not signed in yet.
     anonymous: Budget,
-    signed_out: SignedOutSessions,
     /// A process with invalid settings does not start, so this is an error only if they were not checked.
     single_sign_on: std::result::Result<Option<SingleSignOn>, String>,
     /// Limits the token requests to the identity provider.
@@ -116,7 +127,6 @@ impl Console {
             s3,
             metrics,
             anonymous: anonymous_memory(),
-            signed_out: SignedOutSessions::default(),
         }
     }
 
@@ -166,7 +176,8 @@ impl Console {
             }
             return Ok((ConsoleDestination::Console(None), Span::none()));
         }
-        let user = self.signed_in(&head).await?;
+        let is_outage_route = OUTAGE_ROUTES.contains(&(parts.method.as_str(), route));
+        let user = self.signed_in(&head, is_outage_route).await?;
         // Downloads and previews cannot send the token, and a freshly loaded page does not have it yet.
         let is_read = matches!(parts.method, Method::GET | Method::HEAD);
         if !(is_read && matches!(route, "/s3" | "/pdf" | "/zip" | "/session")) {
@@ -225,7 +236,7 @@ impl Console {
         match route {
             ("GET", "/session") => self.show(&head, &user),
             ("PUT", "/session") => self.renew(&head, user, peer),
-            ("DELETE", "/session") => self.sign_out(&head, &user, peer),
+            ("DELETE", "/session") => self.sign_out(&head, &user, peer).await,
             ("GET", "/zip") => Box::pin(self.archive(&head, &user, peer)).await,
             ("POST", "/link") => {
                 let link_request: link::LinkRequest =

@@ -4,10 +4,10 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
-use parking_lot::{Mutex, MutexGuard};
-use std::collections::{HashSet, VecDeque};
 use subtle::ConstantTimeEq as _;
 use ullage_model::cluster_time::WallTime;
+use ullage_model::namespace::identity::ConsoleSessionId;
+use ullage_s3_protocol::limits::CLOCK_SKEW_SECONDS;
 use zeroize::Zeroizing;
 
 /// A session expires if it is not renewed for this long.
@@ -15,8 +15,6 @@ const IDLE_TIMEOUT_MS: u64 = 30 * 60 * 1000;
 /// A session expires this long after it began. This limit and [`IDLE_TIMEOUT_MS`] are from NIST SP 800-63B
 /// (revision 3), section 4.2.3.
 pub(super) const LIFETIME_MS: u64 = 12 * 60 * 60 * 1000;
-/// Maximum number of signed-out sessions that a gateway remembers. The oldest is evicted first.
-const SIGNED_OUT_MAX: usize = 100_000;
 
 /// The contents of a session cookie. Do not trust them until [`Session::is_authentic`] has returned true.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,12 +39,20 @@ impl Session {
         }
     }
 
+    pub(super) fn id(&self) -> ConsoleSessionId {
+        (self.began, self.id)
+    }
+
     pub(super) fn renew(&mut self, now: WallTime) {
         self.renewed = now;
     }
 
     /// Returns the time until the session expires, or 0 if it has expired.
     pub(super) fn remaining_ms(&self, now: WallTime) -> u64 {
+        // Signing out of sessions with a future start time could move the cutoff in `SignOutsRow` far ahead.
+        if self.began.since(now) > CLOCK_SKEW_SECONDS * 1000 {
+            return 0;
+        }
         let end = self
             .renewed
             .plus(IDLE_TIMEOUT_MS)
@@ -105,36 +111,4 @@ fn mac(purpose: &str, secret: &str, text: &str) -> String {
 /// Compares in constant time, so that the timing does not reveal where the strings differ.
 pub(super) fn constant_time_eq(one: &str, other: &str) -> bool {
     one.as_bytes().ct_eq(other.as_bytes()).into()
-}
-
-/// Sessions that were signed out at this gateway. This gateway rejects any copy of their cookies.
-#[derive(Debug, Default)]
-pub(super) struct SignedOutSessions(Mutex<Ids>);
-
-#[derive(Debug, Default)]
-struct Ids {
-    all: HashSet<u64>,
-    oldest_first: VecDeque<u64>,
-}
-
-impl SignedOutSessions {
-    pub(super) fn add(&self, session: &Session) {
-        let mut ids = self.ids();
-        if ids.all.insert(session.id) {
-            ids.oldest_first.push_back(session.id);
-        }
-        if ids.all.len() > SIGNED_OUT_MAX
-            && let Some(oldest) = ids.oldest_first.pop_front()
-        {
-            ids.all.remove(&oldest);
-        }
-    }
-
-    pub(super) fn contains(&self, session: &Session) -> bool {
-        self.ids().all.contains(&session.id)
-    }
-
-    fn ids(&self) -> MutexGuard<'_, Ids> {
-        self.0.lock()
-    }
 }

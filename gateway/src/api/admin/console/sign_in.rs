@@ -14,7 +14,8 @@ use http::uri::Authority;
 use http::{HeaderValue, Response, StatusCode, header};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use tracing::{Span, info};
+use std::time::Duration;
+use tracing::{Span, debug, info};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::ids::UserId;
 use ullage_s3_client::signing::Signer;
@@ -25,6 +26,8 @@ use zeroize::ZeroizeOnDrop;
 
 /// The header that carries the session's CSRF token.
 const TOKEN: &str = "x-ullage-token";
+/// How long a route that must work during an outage waits for the stored sign-outs.
+const SIGN_OUTS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The request body of `POST /console/api/session`.
 #[derive(Deserialize, ZeroizeOnDrop)]
@@ -117,13 +120,13 @@ impl Console {
     ///
     /// # Errors
     /// 401 if there is no valid session; 503 if the session cannot be verified.
-    pub(super) async fn signed_in(&self, head: &Head<'_>) -> Result<ConsoleUser<'_>> {
+    pub(super) async fn signed_in(&self, head: &Head<'_>, is_outage_route: bool) -> Result<ConsoleUser<'_>> {
         if let Some(cookie) = cookie(head)?
             && let Some(session) = Session::parse(cookie)
             && session.remaining_ms(self.shared.clock.wall()) > 0
-            && !self.signed_out.contains(&session)
             && let Some(user) = self.user_of(session).await?
             && user.session.is_authentic(cookie, user.cookie_secret())
+            && !Box::pin(self.is_signed_out(&user, is_outage_route)).await?
         {
             return Ok(user);
         }
@@ -132,6 +135,23 @@ impl Console {
             "NoSession",
             "not signed in, or the session has expired: sign in again",
         ))
+    }
+
+    /// For one of [`super::OUTAGE_ROUTES`], falls back to the sign-outs that this gateway already knows.
+    async fn is_signed_out(&self, user: &ConsoleUser<'_>, is_outage_route: bool) -> Result<bool> {
+        let store = self.shared.store().ok_or_else(AdminError::starting)?;
+        if store.is_signed_out(user.id(), user.session.id()) {
+            return Ok(true);
+        }
+        if !is_outage_route {
+            store.load_sign_outs(user.id()).await?;
+        } else if store.reaches_quorum() {
+            let loaded = tokio::time::timeout(SIGN_OUTS_TIMEOUT, store.load_sign_outs(user.id())).await;
+            if !matches!(loaded, Ok(Ok(()))) {
+                debug!(result = ?loaded, "cannot read the console sign-outs; using those already known");
+            }
+        }
+        Ok(store.is_signed_out(user.id(), user.session.id()))
     }
 
     /// Looks up the owner of the session's credentials. Does not authenticate the session.
@@ -217,14 +237,15 @@ impl Console {
         json(serde_json::to_vec(&view))
     }
 
-    pub(super) fn sign_out(
+    pub(super) async fn sign_out(
         &self,
         head: &Head<'_>,
         user: &ConsoleUser<'_>,
         peer: Peer,
     ) -> Result<Response<ResponseBody>> {
-        self.signed_out.add(&user.session);
+        let store = self.shared.store().ok_or_else(AdminError::starting)?;
         user.audit(peer, "signed out of the console");
+        store.sign_out(user.id(), user.session.id()).await;
         with_cookie(
             buffered_response(StatusCode::OK, JSON, "{}".into()),
             head,
