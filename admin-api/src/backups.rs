@@ -18,7 +18,10 @@ routes! {
     );
 
     /// Records the progress of the continuous backup, so that its lag can be monitored.
-    RecordBackupProgress = PUT "/v1/backup/progress", Root, body(BackupProgress = json) -> RecordedBackup;
+    RecordBackupProgress = PUT "/v1/backup/progress", Root, query(
+        /// Names the backup's destination in up to 4,096 bytes. From format level 8, each place is monitored separately.
+        place: Option<String> = backup_place,
+    ), body(BackupProgress = json) -> RecordedBackup;
 
     /// Stops monitoring the continuous backup until it reports progress again.
     ClearBackupProgress = DELETE "/v1/backup/progress", Root -> RecordedBackup;

@@ -62,6 +62,13 @@ pub(crate) fn strict_flag(name: &str, value: Option<&str>) -> Parsed<bool> {
     flag.map_err(|_| InvalidRequest(format!("{name} must be true or false")))
 }
 
+pub(crate) fn backup_place(name: &str, value: Option<&str>) -> Parsed<Option<String>> {
+    with(name, value, |text| match text.len() {
+        ..=4096 => Ok(text.to_owned()),
+        bytes => Err(format!("{bytes} bytes is too long: the limit is 4096")),
+    })
+}
+
 pub(crate) fn proof_offset(name: &str, value: Option<&str>) -> Parsed<Option<u64>> {
     let offset = value.map(str::parse).transpose();
     offset.map_err(|_| InvalidRequest(format!("{name} must be a number of bytes")))

@@ -2285,6 +2285,9 @@ export interface Routes {
   };
   /** Records the progress of the continuous backup, so that its lag can be monitored */
   "PUT /v1/backup/progress": {
+    query: {
+      place?: string;
+    };
     body: BackupProgress;
     response: RecordedBackup;
   };

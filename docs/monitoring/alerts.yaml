@@ -75,7 +75,7 @@ groups:
         expr: |
           max by (cluster, namespace, code) (ullage_health_finding{
             severity="warning",
-            code!~"vendor_lost|vendor_distrusted|device_failed|disk_failed|device_damaged|scrub_overdue|space_low|metadata_node_offline|backup_old|delivery_failing"
+            code!~"vendor_lost|vendor_distrusted|device_failed|disk_failed|device_damaged|scrub_overdue|space_low|metadata_node_offline|backup_old|delivery_failing|replication_failed"
           }) > 0
           unless
           (
@@ -369,6 +369,8 @@ groups:
       - alert: UllageReplicasFailed
         expr: |
           sum by (cluster, namespace) (increase(ullage_gateway_outbox_deliveries_total{kind="replication",outcome="failed"}[1h])) > 0
+          or
+          max by (cluster, namespace) (ullage_health_finding{code="replication_failed"}) > 0
         for: 0m
         labels: {severity: warning}
         annotations:

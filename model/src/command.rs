@@ -327,6 +327,8 @@ pub enum Command {
     FinishRestoreCheck,
     /// Sets the deletion delay, or erases retained data. Requires format level 8.
     Retained(RetainedCommand),
+    /// Records the progress of the continuous backup to the named place. Requires format level 8.
+    SetPlaceProgress(String, BackupProgressRow),
 }
 
 impl Command {
@@ -361,6 +363,7 @@ impl Command {
             Self::ExpireHistory => HISTORY_LEVEL,
             Self::PlaceReserved { .. } => RESERVATION_LEVEL,
             Self::SetBackupProgress(_) => BACKUP_PROGRESS_LEVEL,
+            Self::SetPlaceProgress(..) => crate::levels::PLACE_PROGRESS_LEVEL,
             Self::ChangeLineage(_) => LINEAGE_LEVEL,
             Self::DatedTick { .. } => crate::levels::DATED_TICK_LEVEL,
             Self::Retained(_) => crate::levels::DELETION_DELAY_LEVEL,
@@ -395,6 +398,7 @@ impl Command {
             | Self::MaintainVendor { .. }
             | Self::NoteBackup { .. }
             | Self::SetBackupProgress(_)
+            | Self::SetPlaceProgress(..)
             | Self::ChangeVendorBackup(VendorBackupChange::SetEnabled(_))
             | Self::EndQuarantine { .. }
             | Self::SetClassBounds(_)

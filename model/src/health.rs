@@ -255,6 +255,8 @@ codes! {
 
     /// Notifications or replication do not reach a target.
     DeliveryFailing = "delivery_failing", Warning, unhealthy: false;
+    /// Replication of versions of a bucket has failed, and no resync has retried them.
+    ReplicationFailed = "replication_failed", Warning, unhealthy: false;
     /// An inventory cannot be written.
     InventoryFailing = "inventory_failing", Warning, unhealthy: false;
 
@@ -279,7 +281,7 @@ pub enum Subject {
     MetadataNode(String),
     /// A storage class, by its name.
     Class(String),
-    /// A notification or replication target, or an inventory, by its name.
+    /// A notification or replication target, a replicated bucket or an inventory, by its name.
     Target(String),
     /// An import, by its name.
     Import(String),

@@ -97,12 +97,16 @@ pub const DATED_TICK_LEVEL: u32 = 8;
 pub const DELETION_DELAY_LEVEL: u32 = 8;
 /// A vendor can be one disk of a machine, and nodes report their disks.
 pub const DISKS_LEVEL: u32 = 8;
+/// Buckets whose replication has failed are marked until a resync.
+pub const FAILED_REPLICAS_LEVEL: u32 = 8;
 /// A rebuilder can decode several shards from one read, and forward them.
 pub const FORWARDED_SHARDS_LEVEL: u32 = 8;
 /// An import's sealed secret may include a session token and options.
 pub const IMPORT_OPTIONS_LEVEL: u32 = 8;
 /// The lineage of the metadata is recorded. Vendors report their instance and signed history positions.
 pub const LINEAGE_LEVEL: u32 = 8;
+/// The progress of continuous backups is recorded for each place.
+pub const PLACE_PROGRESS_LEVEL: u32 = 8;
 /// Accounts can have limits on their requests and bytes per second.
 pub const RATE_LIMITS_LEVEL: u32 = 8;
 /// The objects that a bucket had at an earlier time can be recovered.

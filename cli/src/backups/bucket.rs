@@ -17,6 +17,8 @@ const RESPONSE_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 pub struct Bucket {
     pub client: Client,
+    /// The scheme, host and port of the store, without any credentials.
+    pub origin: String,
     pub name: String,
     /// Empty, or ends with a slash.
     pub prefix: String,
@@ -57,6 +59,7 @@ impl Bucket {
                 "{target}: the prefix must not contain . or .. segments, because URL normalization removes them"
             )));
         }
+        let origin = url.origin().ascii_serialization();
         let config = Config {
             endpoint: url,
             region,
@@ -69,6 +72,7 @@ impl Bucket {
         };
         Ok(Some(Self {
             client: Client::new(http, config).context("cannot create the HTTP client")?,
+            origin,
             name: name.to_owned(),
             prefix: if prefix.is_empty() {
                 String::new()

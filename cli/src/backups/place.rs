@@ -44,6 +44,19 @@ impl Place {
         )
     }
 
+    /// Returns a name that distinguishes this place from others, and stays the same when the process restarts.
+    pub fn monitored_name(&self) -> io::Result<String> {
+        let path: PathBuf = match self {
+            Self::Bucket(bucket) => return Ok(format!("{self} at {}", bucket.origin)),
+            Self::Directory(path) => std::path::absolute(path)?.components().collect(),
+        };
+        let read = |file: &str| crate::text_file::read(Path::new(file)).ok().filter(|text| !text.is_empty());
+        // Servers often use the same path. A container has no machine ID, and its host name changes when it is replaced.
+        let host = read("/etc/machine-id").and_then(|_| read("/proc/sys/kernel/hostname"));
+        let prefix = host.map(|host| format!("{}:", host.trim())).unwrap_or_default();
+        Ok(format!("{prefix}{}", path.display()))
+    }
+
     pub async fn catalog(&self) -> anyhow::Result<Catalog> {
         let names = match self {
             Self::Directory(path) => list(path, is_backup).await.map_err(anyhow::Error::from),

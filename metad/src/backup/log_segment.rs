@@ -113,6 +113,7 @@ impl LogSegment {
                                 | VendorBackupChange::RecordIdle(_)
                                 | VendorBackupChange::RecordVerified(_)
                         )
+                        | Command::SetPlaceProgress(..)
                         | Command::SetBackupProgress(_))
                 )
             })

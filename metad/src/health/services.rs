@@ -2,6 +2,8 @@
 
 use super::Inputs;
 use super::text::duration;
+use ullage_model::cluster_time::WallTime;
+use ullage_model::fat::backup_progress::BackupProgressRow;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{SessionRow, SessionState, VendorState};
 use ullage_model::fat::{backup_progress, vendor_backup};
@@ -24,6 +26,17 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
     backups(inputs, findings)?;
     findings.extend(quarantined(inputs));
     deliveries(inputs.rows, findings)?;
+    for bucket in outbox::failed_buckets(inputs.rows)? {
+        findings.push(Finding::new(
+            Code::ReplicationFailed,
+            Subject::Target(bucket.clone()),
+            format!("some versions in bucket {bucket} could not be replicated"),
+            format!(
+                "Fix the last failure that `ullage admin replication status {bucket}` shows, and run \
+                 `ullage admin replication resync {bucket}`."
+            ),
+        ));
+    }
     for (bucket, id, reason) in reports::backlog(inputs.rows, inputs.metad.clock().wall())?.failures {
         findings.push(Finding::new(
             Code::InventoryFailing,
@@ -54,17 +67,28 @@ fn no_gateway(inputs: &Inputs<'_, impl Read>) -> Result<Option<Finding>, StoreEr
 }
 
 fn backups(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
-    let Some(progress) = backup_progress::get(inputs.rows)? else {
+    let (places, now) = (backup_progress::all(inputs.rows)?, inputs.metad.clock().wall());
+    for (place, progress) in &places {
+        continuous_backup(place, *progress, now, findings);
+    }
+    if places.iter().all(|(_, it)| it.lag_ms(now) > BACKUP_OLD_MS) {
         findings.extend(full_backup(inputs)?);
-        return Ok(());
+    }
+    Ok(())
+}
+
+fn continuous_backup(place: &str, progress: BackupProgressRow, now: WallTime, findings: &mut Vec<Finding>) {
+    let backup = match place {
+        "" => "the continuous backup of the metadata".to_owned(),
+        _ => format!("the continuous backup to {place:?}"),
     };
-    let lag_ms = progress.lag_ms(inputs.metad.clock().wall());
+    let lag_ms = progress.lag_ms(now);
     if progress.time.0 > 0 && lag_ms > BACKUP_LAG_MS {
         findings.push(Finding::new(
             Code::BackupLagging,
             Subject::Cluster,
-            format!("the continuous backup of the metadata is {} behind", duration(lag_ms / 1000)),
-            "Check that `ullage admin backup PLACE --follow` is running, and read its log. If you have stopped it permanently, \
+            format!("{backup} is {} behind", duration(lag_ms / 1000)),
+            "Check that `ullage admin backup PLACE --follow` is running, and read its log. If you have retired or moved it, \
              run `ullage admin backup stop-monitoring`.",
         ));
     }
@@ -72,15 +96,11 @@ fn backups(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Resul
         findings.push(Finding::new(
             Code::BackupFailing,
             Subject::Cluster,
-            "the continuous backup cannot take a full backup or delete expired files, or has found that the metadata was rolled back",
+            format!("{backup} cannot take a full backup or delete expired files, or has found that the metadata was rolled back"),
             "The log of `ullage admin backup PLACE --follow` has the cause. It retries automatically, but a rollback needs \
              the steps in docs/operating/metadata-rollback.md.",
         ));
     }
-    if lag_ms > BACKUP_OLD_MS {
-        findings.extend(full_backup(inputs)?);
-    }
-    Ok(())
 }
 
 fn full_backup(inputs: &Inputs<'_, impl Read>) -> Result<Option<Finding>, StoreError> {

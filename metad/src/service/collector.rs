@@ -274,7 +274,7 @@ impl Gauges {
             )?,
             backup_lag: gauge_vec(
                 "backup_lag_seconds",
-                "Age of the newest state that the continuous backup can restore; absent if none is monitored.",
+                "Age of the newest state that the slowest continuous backup can restore; absent if none is monitored.",
                 &[],
             )?,
             backup: gauge_vec(
@@ -397,7 +397,8 @@ impl Gauges {
         self.garbage_backlog.set(to_i64(counts.garbage_entries));
         self.inline.set(to_i64(query::inline(&rows)?.used_bytes));
         self.backup_lag.reset();
-        if let Some(progress) = backup_progress::get(&rows)?.filter(|it| it.time.0 > 0) {
+        let places = backup_progress::all(&rows)?.into_iter().map(|(_, it)| it);
+        if let Some(progress) = places.filter(|it| it.time.0 > 0).min_by_key(|it| it.time.0) {
             let lag_ms = progress.lag_ms(metad.clock().wall());
             self.backup_lag
                 .with_label_values::<&str>(&[])

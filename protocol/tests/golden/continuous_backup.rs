@@ -20,6 +20,9 @@ fn row_command_and_request() {
     let command = Command::SetBackupProgress(Some(row));
     assert_eq!(command.level(), 7);
     check("set-backup-progress", &command);
+    let command = Command::SetPlaceProgress("/a".to_owned(), row);
+    assert_eq!((command.level(), command.requires_operator()), (8, true));
+    check("set-place-progress", &command);
     check("sample", &BackupLogRequest { after: Some(300) });
 }
 

@@ -87,6 +87,7 @@ struct Follower<'a> {
     files: Files,
     /// The place, with the long timeout for full backups.
     place: Place,
+    monitored_name: String,
     /// `None` while the follower has to find out where to continue.
     log: Cell<Option<StoredLog>>,
     /// Identifies the history at the last entry of `log`.
@@ -106,6 +107,7 @@ struct Follower<'a> {
 
 /// Runs until it receives a signal, or finds that the place belongs to another cluster or needs a key.
 pub(super) async fn run(client: &Client, options: &Backup) -> anyhow::Result<()> {
+    let place = Place::new(options.target(), IDLE_TIMEOUT)?;
     let follower = Follower {
         client,
         options,
@@ -113,7 +115,8 @@ pub(super) async fn run(client: &Client, options: &Backup) -> anyhow::Result<()>
             place: Place::new(options.target(), LOG_TIMEOUT)?,
             key: BackupKey::read(options.key_file.as_deref())?,
         },
-        place: Place::new(options.target(), IDLE_TIMEOUT)?,
+        monitored_name: place.monitored_name().with_context(|| format!("cannot resolve {place}"))?,
+        place,
         log: Cell::new(None),
         history: RefCell::default(),
         newest_full: Cell::new(None),
@@ -219,7 +222,9 @@ impl Follower<'_> {
             time_ms: self.restorable_until.get(),
             failing: self.full_backup_failed.get() || self.prune_failed.get(),
         };
-        timeout(REPORT_TIMEOUT, self.client.call(&RecordBackupProgress { body })).await??;
+        let place = Some(self.monitored_name.clone());
+        let request = RecordBackupProgress { place, body };
+        timeout(REPORT_TIMEOUT, self.client.call(&request)).await??;
         Ok(())
     }
 

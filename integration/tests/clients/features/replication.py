@@ -74,6 +74,18 @@ source.delete_object(Bucket="source", Key="large")
 until("the delete marker is replicated", is_caught_up)
 with rejected("NoSuchKey"):
     destination.get_object(Bucket="replicas", Key="large")
+
+# A rejected version is reported until a resync has sent it.
+unknown_class = {**configuration, "Rules": [{**rule, "Destination": {"Bucket": arn, "StorageClass": "UNKNOWN"}}]}
+source.put_bucket_replication(Bucket="source", ReplicationConfiguration=unknown_class)
+source.put_object(Bucket="source", Key="rejected", Body=b"x")
+until("the status reports the failed version", lambda: "replication_failed" in finding_codes())
+source.put_bucket_replication(Bucket="source", ReplicationConfiguration=configuration)
+assert "replication_failed" in finding_codes()
+admin("replication", "resync", "source")
+until("the resync clears the finding", lambda: is_caught_up() and "replication_failed" not in finding_codes())
+assert source.head_object(Bucket="source", Key="rejected")["ReplicationStatus"] == "COMPLETED"
+
 source.delete_bucket_replication(Bucket="source")
 admin("target", "remove", "far")
 assert admin("target", "list") == []

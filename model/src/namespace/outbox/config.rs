@@ -1,7 +1,7 @@
 //! A bucket's notification and replication rules. Gateways parse the configuration documents; commands use
 //! only the rules derived from them.
 
-use super::{Event, Work, keys, queue, require, target};
+use super::{Event, Work, failures, keys, queue, require, target};
 use crate::cluster_time::WallTime;
 use crate::codec::{encode, versioned};
 use crate::ids::{BucketId, TargetId};
@@ -227,6 +227,7 @@ fn remove(step: &mut Step<'_>, bucket: BucketId, kind: ConfigurationKind) -> Res
         step.delete(Column::Uploads, keys::configuration(bucket, kind));
         if kind == Replication {
             step.delete(Column::Buckets, keys::resync(bucket));
+            failures::forget(step, bucket)?;
         }
     }
     Ok(())

@@ -11,6 +11,8 @@ pub(super) const TARGETS: &[u8] = b"Ot";
 pub(super) const RULES: &[u8] = b"Oc";
 /// The key prefix of resyncs in `Column::Buckets`. The bucket id follows.
 pub(super) const RESYNCS: &[u8] = b"Or";
+/// The key prefix of the marks of failed replication in `Column::Buckets`. The bucket id follows.
+pub(super) const FAILURES: &[u8] = b"Of";
 
 fn numbered(prefix: &[u8], number: u64) -> Bytes {
     Bytes::from([prefix, &number.to_be_bytes()].concat())
@@ -52,4 +54,8 @@ pub(super) fn configuration(bucket: BucketId, kind: ConfigurationKind) -> Bytes 
 
 pub(super) fn resync(bucket: BucketId) -> Bytes {
     numbered(RESYNCS, bucket.0)
+}
+
+pub(super) fn failure(bucket: BucketId) -> Bytes {
+    numbered(FAILURES, bucket.0)
 }

@@ -11,6 +11,7 @@
 //! module does not know how to connect to a target.
 
 mod config;
+mod failures;
 mod keys;
 mod queue;
 mod record;
@@ -23,6 +24,7 @@ pub use config::{
     NotificationRule, REPLICATION_RULES_MAX, ReplicationRule, Rules,
 };
 pub(crate) use config::{check_suspension, forget_bucket, has_notifications, replication};
+pub use failures::failed_buckets;
 pub use queue::{ENTRIES_PER_PAGE, Entry, EventRecord, Outcome, QueueRow, TEXT_BYTES_MAX, Transfer, Work};
 pub use record::{Change, CommandWithOrigin, Event, ROWS_PER_RECORD};
 pub(crate) use record::{record, record_if_configured};

@@ -20,9 +20,9 @@ use std::ops::Bound;
 pub const ENTRIES_PER_PAGE: usize = 256;
 /// The maximum size of a failure reason or of a remote version id. Amazon S3's version ids can be this long.
 pub const TEXT_BYTES_MAX: usize = 1024;
-// Acknowledging an entry writes up to four rows: the entry, its version, a failure event and that event's
-// queue.
-const _: () = assert!(ENTRIES_PER_PAGE * 4 + 16 <= ROWS_PER_COMMAND);
+// Acknowledging an entry writes up to five rows: the entry, its version, its bucket's failure mark, a failure
+// event and that event's queue.
+const _: () = assert!(ENTRIES_PER_PAGE * 5 + 16 <= ROWS_PER_COMMAND);
 
 /// The state of a queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 
 use super::record::notify;
 use super::{
-    Change, DESTINATIONS_MAX, Entry, Event, Outcome, ReplicationRule, Transfer, Work, config, queue, target,
+    Change, DESTINATIONS_MAX, Entry, Event, Outcome, ReplicationRule, Transfer, Work, config, failures, queue, target,
 };
 use crate::ids::{BucketId, TargetId, VersionName};
 use crate::namespace::rows::{
@@ -180,6 +180,9 @@ pub(super) fn enqueue(
             }
             None => ReplicaState::Failed,
         };
+        if state == ReplicaState::Failed {
+            failures::record(step, bucket.bucket)?;
+        }
         if let VersionEntry::Object(row) = &mut entry {
             let version = Replica::of(&row.metadata, id).and_then(|it| it.version.clone());
             upsert_replica(
@@ -219,6 +222,10 @@ pub(super) fn record_outcome(
     let Work::Replicate(name, _) = entry.work else {
         return Ok(());
     };
+    let has_failed = matches!(outcome, Outcome::Failed(_));
+    if has_failed {
+        failures::record(step, entry.bucket)?;
+    }
     let Some(VersionEntry::Object(mut row)) = version::named(step, entry.bucket, &entry.key, name)? else {
         return Ok(());
     };
@@ -228,7 +235,6 @@ pub(super) fn record_outcome(
     if let Outcome::Stored(version) = outcome {
         replica.version = Some(version.clone());
     }
-    let has_failed = matches!(outcome, Outcome::Failed(_));
     if has_failed {
         replica.state = ReplicaState::Failed;
     } else if replica.state == ReplicaState::Pending(number) {

@@ -4,7 +4,7 @@
 //! version that arrives last becomes current at the destination. Once a version is sent, all newer versions
 //! of its key are therefore sent too, even if the destination already has them.
 
-use super::{ConfigurationKind, ROWS_PER_RECORD, ReplicationRule, config, keys, replica, require, target};
+use super::{ConfigurationKind, ROWS_PER_RECORD, ReplicationRule, config, failures, keys, replica, require, target};
 use crate::codec::versioned;
 use crate::ids::{BucketId, TargetId};
 use crate::limits::ROWS_PER_COMMAND;
@@ -73,6 +73,9 @@ pub(super) fn start(step: &mut Step<'_>, bucket: BucketId, all: bool) -> Result<
             ..ResyncRow::default()
         },
     };
+    if row.cursor.is_none() {
+        failures::begin_resync(step, bucket)?;
+    }
     step.put(Column::Buckets, keys::resync(bucket), &row);
     Ok(())
 }
@@ -123,6 +126,7 @@ pub(super) fn resume(step: &mut Step<'_>, id: BucketId) -> Result<(), Transition
     }
     if page.len() < limit {
         step.delete(Column::Buckets, keys::resync(id));
+        failures::finish_resync(step, id)?;
     } else {
         step.put(Column::Buckets, keys::resync(id), &resync);
     }

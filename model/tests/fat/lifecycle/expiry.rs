@@ -6,11 +6,11 @@ use ullage_model::cluster_time::WallTime;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::ledger::DAY_MS;
 use ullage_model::ids::{AccountId, TargetId};
-use ullage_model::levels::FEATURES_LEVEL;
+use ullage_model::levels::{FAILED_REPLICAS_LEVEL, FEATURES_LEVEL};
 use ullage_model::namespace::lifecycle::{Day, Rule, Task};
 use ullage_model::namespace::lock::{LockChange, Removal, Retention};
 use ullage_model::namespace::outbox::{
-    Configuration, Endpoint, OutboxCommand, ReplicationRule, Rules, TargetRow,
+    self, Configuration, Endpoint, OutboxCommand, Outcome, ReplicationRule, Rules, TargetRow,
 };
 use ullage_model::namespace::rows::{ObjectReplication, Replica, ReplicaState, VersionEntry, Versioning};
 use ullage_model::namespace::{upload, version};
@@ -146,7 +146,7 @@ fn version_does_not_expire_until_it_is_replicated() {
 }
 
 #[test]
-fn version_with_failed_replication_is_kept_while_replication_is_enabled() {
+fn version_with_failed_replication_is_kept_and_reported() {
     let mut store = Store::new(Versioning::Enabled);
     let row = TargetRow {
         name: "far".to_owned(),
@@ -200,6 +200,53 @@ fn version_with_failed_replication_is_kept_while_replication_is_enabled() {
     replicate(&mut store, false);
     store.advance_and_run(DAY_MS);
     assert_eq!(store.versions("key").len(), 1);
+
+    replicate(&mut store, true);
+    expect_failure_is_reported_until_a_resync(&mut store, target);
+}
+
+/// The target's queue must be full, with one entry.
+fn expect_failure_is_reported_until_a_resync(store: &mut Store, target: TargetId) {
+    let bucket = store.bucket().bucket;
+    let is_reported = |store: &Store| outbox::failed_buckets(&store.world.rows).unwrap() == ["bucket"];
+    let submit = |store: &mut Store, command| store.submit(SessionCommand::Outbox(Box::new(command)));
+    let start = OutboxCommand::StartResync { bucket, all: false };
+    let run_steps = |store: &mut Store, steps: usize| {
+        for _ in 0..steps {
+            let outcomes = (0..20).map(|number| (number, Outcome::Delivered)).collect();
+            submit(store, OutboxCommand::Acknowledge { target, outcomes, error: None });
+            submit(store, OutboxCommand::ContinueResync(bucket));
+        }
+    };
+    assert!(!is_reported(store), "a released level wrote a new row");
+    super::raise_to(&mut store.world, FAILED_REPLICAS_LEVEL);
+    store.put("x");
+    assert!(is_reported(store));
+
+    submit(store, OutboxCommand::Claim(target));
+    submit(store, start.clone());
+    run_steps(store, 1);
+    // The resync scans backwards, so it has passed these keys. Starting it again only continues it.
+    store.put("y");
+    store.put("z");
+    for expected in [true, false] {
+        submit(store, start.clone());
+        assert!(is_reported(store));
+        run_steps(store, 20);
+        assert_eq!(is_reported(store), expected);
+    }
+
+    store.put("a");
+    store.put("b");
+    assert!(is_reported(store));
+    let remove = OutboxCommand::Configure {
+        actor: ROOT,
+        bucket: store.bucket(),
+        configuration: Configuration { rules: Rules::Replication(Vec::new()), document: String::new() },
+        test: None,
+    };
+    submit(store, remove);
+    assert!(!is_reported(store));
 }
 
 fn set_clock(store: &mut Store, days_ahead: i64) {

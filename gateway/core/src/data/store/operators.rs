@@ -291,6 +291,12 @@ impl Store {
             .await
     }
 
+    /// Records the progress of the continuous backup to `place`.
+    pub async fn set_place_progress(&self, place: String, row: BackupProgressRow) -> Result<(), Error> {
+        self.operate_without_refresh(Command::SetPlaceProgress(place, row), "record backup progress")
+            .await
+    }
+
     /// Records the progress of the continuous backup. `None` stops monitoring it.
     pub async fn set_backup_progress(&self, progress: Option<BackupProgressRow>) -> Result<(), Error> {
         self.operate_without_refresh(Command::SetBackupProgress(progress), "record backup progress")

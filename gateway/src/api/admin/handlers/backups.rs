@@ -12,7 +12,7 @@ use ullage_admin_api::backups::{
 use ullage_admin_api::{ReceivedRequest, Request as _};
 use ullage_gateway_core::cluster::metad_client::BackupBytes;
 use ullage_model::fat::backup_progress::BackupProgressRow;
-use ullage_model::levels::{BACKUP_LEVEL, BACKUP_PROGRESS_LEVEL};
+use ullage_model::levels::{BACKUP_LEVEL, BACKUP_PROGRESS_LEVEL, PLACE_PROGRESS_LEVEL};
 use ullage_protocol::members::MembersRequest;
 
 pub(super) const HANDLERS: &[Handler] = &[
@@ -57,19 +57,22 @@ async fn record_progress(call: &Call, request: RecordBackupProgress) -> Result<R
         time: request.body.time_ms,
         failing: request.body.failing,
     };
-    set_progress(call, Some(row)).await
+    set_progress(call, request.place, Some(row)).await
 }
 
 async fn clear_progress(call: &Call, _: ClearBackupProgress) -> Result<RecordedBackup> {
-    set_progress(call, None).await
+    set_progress(call, None, None).await
 }
 
-async fn set_progress(call: &Call, progress: Option<BackupProgressRow>) -> Result<RecordedBackup> {
+async fn set_progress(call: &Call, place: Option<String>, progress: Option<BackupProgressRow>) -> Result<RecordedBackup> {
     let members = call.store.members(MembersRequest::List).await?;
     let noted = members
         .format_level
         .is_some_and(|level| level >= BACKUP_PROGRESS_LEVEL);
-    if noted {
+    let place = place.filter(|_| members.format_level >= Some(PLACE_PROGRESS_LEVEL));
+    if let Some((place, row)) = place.zip(progress) {
+        call.store.set_place_progress(place, row).await?;
+    } else if noted {
         call.store.set_backup_progress(progress).await?;
     }
     Ok(RecordedBackup { noted })

@@ -224,6 +224,10 @@ async fn backup_catches_up_after_an_outage_of_the_bucket() -> anyhow::Result<()>
     place.use_new_key("key")?;
     let mut follower = place.follow(store.admin_address(), &store.credentials()?, &[])?;
     wait_until_backed_up(async || store.metrics().await).await?;
+    // A working backup must not hide the outage.
+    let other_place = Place::new()?;
+    let mut other = other_place.follow(store.admin_address(), &store.credentials()?, &[])?;
+    wait_for_log(&other, "full backup complete").await?;
     relay.faults.is_down.store(true, SeqCst);
     put_inline(&store.s3()?, "outage", OBJECTS).await?;
     let admin = Admin::for_standalone(&store)?;
@@ -231,10 +235,13 @@ async fn backup_catches_up_after_an_outage_of_the_bucket() -> anyhow::Result<()>
         admin
             .status()?
             .finding("backup_lagging")
+            .filter(|finding| finding.cause.contains("s3://"))
             .map(drop)
             .context("no finding")
     })
     .await?;
+    other.stop().await?;
+    ensure!(metrics::sum(&store.metrics().await?, LAG, "") >= Some(30.0));
     admin.run(&["backup", "stop-monitoring"])?;
     ensure!(admin.status()?.finding("backup_lagging").is_none());
     relay.faults.is_down.store(false, SeqCst);

@@ -1,0 +1,64 @@
+//! Marks the buckets whose replication has failed, so that health can report them without scanning their versions.
+//!
+//! A failure sets the mark. A resync clears it only if it began after the last failure, because it may already have passed a version
+//! that fails later. A version that the resync has queued sets the mark again if it fails again.
+
+use super::{ConfigurationKind, config, keys};
+use crate::ids::BucketId;
+use crate::levels::FAILED_REPLICAS_LEVEL;
+use crate::step::Step;
+use crate::store::{Column, Direction, KeyRange, Read, StoreError};
+use bytes::Bytes;
+use std::ops::ControlFlow;
+
+const NEEDS_RESYNC: &[u8] = &[0];
+/// The running resync began after the last failure.
+const RESYNCING: &[u8] = &[1];
+
+pub(super) fn record(step: &mut Step<'_>, bucket: BucketId) -> Result<(), StoreError> {
+    // A queued entry can outlive its bucket's configuration, and nothing could clear its mark.
+    if step.level >= FAILED_REPLICAS_LEVEL && config::is_set(step, bucket, ConfigurationKind::Replication)? {
+        step.put_bytes(Column::Buckets, keys::failure(bucket), NEEDS_RESYNC.into());
+    }
+    Ok(())
+}
+
+pub(super) fn begin_resync(step: &mut Step<'_>, bucket: BucketId) -> Result<(), StoreError> {
+    if mark(step, bucket)?.is_some() {
+        step.put_bytes(Column::Buckets, keys::failure(bucket), RESYNCING.into());
+    }
+    Ok(())
+}
+
+pub(super) fn finish_resync(step: &mut Step<'_>, bucket: BucketId) -> Result<(), StoreError> {
+    if mark(step, bucket)?.as_deref() == Some(RESYNCING) {
+        step.delete(Column::Buckets, keys::failure(bucket));
+    }
+    Ok(())
+}
+
+pub(super) fn forget(step: &mut Step<'_>, bucket: BucketId) -> Result<(), StoreError> {
+    // Deleting an absent row would change the replicas' digest at released levels.
+    if mark(step, bucket)?.is_some() {
+        step.delete(Column::Buckets, keys::failure(bucket));
+    }
+    Ok(())
+}
+
+fn mark(rows: &dyn Read, bucket: BucketId) -> Result<Option<Bytes>, StoreError> {
+    rows.get(Column::Buckets, &keys::failure(bucket))
+}
+
+/// Returns the names of the buckets with failures that no resync has covered. Reads only in-memory rows.
+pub fn failed_buckets(rows: &dyn Read) -> Result<Vec<String>, StoreError> {
+    let (range, mut ids) = (KeyRange::prefix(keys::FAILURES), Vec::new());
+    rows.scan(Column::Buckets, &range, Direction::Forward, &mut |key, _| {
+        ids.push(keys::number(key));
+        ControlFlow::Continue(())
+    })?;
+    let mut names = Vec::new();
+    for id in ids {
+        names.extend(config::bucket_row(rows, BucketId(id?))?.map(|row| row.name));
+    }
+    Ok(names)
+}
