@@ -532,7 +532,10 @@ async fn sign_out_before_finalizing_reaches_other_gateways_afterwards() {
     root.client = second.admin_client();
     let deadline = Instant::now() + Duration::from_secs(60);
     while root.request("GET", "session").await.json()["code"] != "NoSession" {
-        assert!(Instant::now() < deadline, "the second gateway still accepts the session");
+        assert!(
+            Instant::now() < deadline,
+            "the second gateway still accepts the session"
+        );
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }

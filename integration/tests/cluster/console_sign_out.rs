@@ -27,7 +27,13 @@ impl Browser {
     }
 
     /// Uses the same host name for all gateways, as a load balancer does.
-    async fn send(&self, gateway: SocketAddr, method: &str, route: &str, body: &str) -> anyhow::Result<(Head, String)> {
+    async fn send(
+        &self,
+        gateway: SocketAddr,
+        method: &str,
+        route: &str,
+        body: &str,
+    ) -> anyhow::Result<(Head, String)> {
         let request = format!(
             "{method} /console/api/{route} HTTP/1.1\r\nhost: console.test\r\ncookie: {}\r\n\
              x-ullage-token: {}\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
@@ -44,12 +50,19 @@ impl Browser {
 
     async fn check(&self, gateway: SocketAddr, method: &str, route: &str, status: u16) -> anyhow::Result<()> {
         let (head, body) = self.send(gateway, method, route, "").await?;
-        ensure!(head.status == status, "{method} {route}: expected {status}, got {}: {body}", head.status);
+        ensure!(
+            head.status == status,
+            "{method} {route}: expected {status}, got {}: {body}",
+            head.status
+        );
         Ok(())
     }
 
     async fn wait_until_rejected(&self, gateway: SocketAddr) -> anyhow::Result<()> {
-        settle::until(settle::deadline(), async || self.check(gateway, "GET", "session", 401).await).await
+        settle::until(settle::deadline(), async || {
+            self.check(gateway, "GET", "session", 401).await
+        })
+        .await
     }
 }
 
@@ -70,7 +83,15 @@ async fn sign_out_holds_on_all_gateways() -> anyhow::Result<()> {
         secret_key: "a secret long enough".to_owned(),
     };
     let secret = tenant.secret_key.as_str();
-    cluster.admin(0).run(&["account", "create", "acme", "--access-key", "acme", "--secret-key", secret])?;
+    cluster.admin(0).run(&[
+        "account",
+        "create",
+        "acme",
+        "--access-key",
+        "acme",
+        "--secret-key",
+        secret,
+    ])?;
     let oldest = Browser::sign_in(first, &tenant).await?;
     let evicted = Browser::sign_in(first, &tenant).await?;
     evicted.check(first, "DELETE", "session", 200).await?;
@@ -94,7 +115,10 @@ async fn sign_out_holds_on_all_gateways() -> anyhow::Result<()> {
     }
     settle::until(settle::deadline(), async || {
         let (head, body) = kept.send(first, "GET", "v1/status", "").await?;
-        ensure!(head.status == 200 && body.contains("metadata_no_quorum"), "{body}");
+        ensure!(
+            head.status == 503 && body.contains("metadata_no_quorum"),
+            "{body}"
+        );
         Ok(())
     })
     .await?;

@@ -42,7 +42,10 @@ pub fn all(rows: &dyn Read) -> Result<Vec<(String, BackupProgressRow)>, StoreErr
 }
 
 /// Records a report that names no place. `None` stops monitoring all places.
-pub(crate) fn set(step: &mut Step<'_>, progress: Option<&BackupProgressRow>) -> Result<Reply, TransitionError> {
+pub(crate) fn set(
+    step: &mut Step<'_>,
+    progress: Option<&BackupProgressRow>,
+) -> Result<Reply, TransitionError> {
     if let Some(row) = progress {
         step.put(Column::System, key(""), row);
     } else {
@@ -55,7 +58,11 @@ pub(crate) fn set(step: &mut Step<'_>, progress: Option<&BackupProgressRow>) -> 
     Ok(Reply::Done)
 }
 
-pub(crate) fn set_place(step: &mut Step<'_>, place: &str, progress: &BackupProgressRow) -> Result<Reply, TransitionError> {
+pub(crate) fn set_place(
+    step: &mut Step<'_>,
+    place: &str,
+    progress: &BackupProgressRow,
+) -> Result<Reply, TransitionError> {
     if step.get(Column::System, &key(place))?.is_none() {
         // Before an upgrade, this backup reported without a name. Another that still does so writes the row again.
         step.delete(Column::System, key(""));

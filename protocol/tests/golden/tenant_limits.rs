@@ -7,7 +7,9 @@ use ullage_model::codec::{decode, encode_at};
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::reservation::NewReservation;
 use ullage_model::ids::{AccountId, UserId, VendorId};
-use ullage_model::namespace::identity::{AccountSummary, IdentityQuery, IdentityResponse, KeyUseRow, SignOutsRow};
+use ullage_model::namespace::identity::{
+    AccountSummary, IdentityQuery, IdentityResponse, KeyUseRow, SignOutsRow,
+};
 use ullage_model::namespace::rows::LimitScope;
 use ullage_model::namespace::tenant_limits::reservations::ReservationLimitRow;
 use ullage_model::namespace::tenant_limits::{
@@ -237,5 +239,11 @@ fn sign_outs() {
     assert!(query.check_level(7).is_err() && query.check_level(8).is_ok());
     check("sign-outs", &query);
     let response = QueryResponse::Identity(Box::new(IdentityResponse::SignOuts(Some(row))));
-    check("sign-outs", &QueryReply { index: 70_000, response });
+    check(
+        "sign-outs",
+        &QueryReply {
+            index: 70_000,
+            response,
+        },
+    );
 }

@@ -115,7 +115,9 @@ pub(super) async fn run(client: &Client, options: &Backup) -> anyhow::Result<()>
             place: Place::new(options.target(), LOG_TIMEOUT)?,
             key: BackupKey::read(options.key_file.as_deref())?,
         },
-        monitored_name: place.monitored_name().with_context(|| format!("cannot resolve {place}"))?,
+        monitored_name: place
+            .monitored_name()
+            .with_context(|| format!("cannot resolve {place}"))?,
         place,
         log: Cell::new(None),
         history: RefCell::default(),

@@ -81,7 +81,11 @@ impl IdentityQuery {
     pub(crate) fn reads_many_rows(&self) -> bool {
         !matches!(
             self,
-            Self::Signer(_) | Self::Rights(..) | Self::Accounts(Some(_)) | Self::AccessKey(_) | Self::SignOuts(_)
+            Self::Signer(_)
+                | Self::Rights(..)
+                | Self::Accounts(Some(_))
+                | Self::AccessKey(_)
+                | Self::SignOuts(_)
         )
     }
 }

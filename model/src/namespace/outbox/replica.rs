@@ -3,7 +3,8 @@
 
 use super::record::notify;
 use super::{
-    Change, DESTINATIONS_MAX, Entry, Event, Outcome, ReplicationRule, Transfer, Work, config, failures, queue, target,
+    Change, DESTINATIONS_MAX, Entry, Event, Outcome, ReplicationRule, Transfer, Work, config, failures,
+    queue, target,
 };
 use crate::ids::{BucketId, TargetId, VersionName};
 use crate::namespace::rows::{

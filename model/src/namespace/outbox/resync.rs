@@ -4,7 +4,9 @@
 //! version that arrives last becomes current at the destination. Once a version is sent, all newer versions
 //! of its key are therefore sent too, even if the destination already has them.
 
-use super::{ConfigurationKind, ROWS_PER_RECORD, ReplicationRule, config, failures, keys, replica, require, target};
+use super::{
+    ConfigurationKind, ROWS_PER_RECORD, ReplicationRule, config, failures, keys, replica, require, target,
+};
 use crate::codec::versioned;
 use crate::ids::{BucketId, TargetId};
 use crate::limits::ROWS_PER_COMMAND;

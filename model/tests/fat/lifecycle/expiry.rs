@@ -214,7 +214,14 @@ fn expect_failure_is_reported_until_a_resync(store: &mut Store, target: TargetId
     let run_steps = |store: &mut Store, steps: usize| {
         for _ in 0..steps {
             let outcomes = (0..20).map(|number| (number, Outcome::Delivered)).collect();
-            submit(store, OutboxCommand::Acknowledge { target, outcomes, error: None });
+            submit(
+                store,
+                OutboxCommand::Acknowledge {
+                    target,
+                    outcomes,
+                    error: None,
+                },
+            );
             submit(store, OutboxCommand::ContinueResync(bucket));
         }
     };
@@ -242,7 +249,10 @@ fn expect_failure_is_reported_until_a_resync(store: &mut Store, target: TargetId
     let remove = OutboxCommand::Configure {
         actor: ROOT,
         bucket: store.bucket(),
-        configuration: Configuration { rules: Rules::Replication(Vec::new()), document: String::new() },
+        configuration: Configuration {
+            rules: Rules::Replication(Vec::new()),
+            document: String::new(),
+        },
         test: None,
     };
     submit(store, remove);

@@ -47,7 +47,9 @@ impl KnownSignOuts {
         let users = accounts.entry(account).or_default();
         let result = change(users.entry(user).or_default());
         if users.len() > ENTRIES_PER_ACCOUNT {
-            let others = users.iter().filter(|(id, _)| **id != user && **id != account.root());
+            let others = users
+                .iter()
+                .filter(|(id, _)| **id != user && **id != account.root());
             let oldest = others.min_by_key(|(_, it)| (it.is_pending, it.row.newest()));
             if let Some(id) = oldest.map(|(id, _)| *id) {
                 users.remove(&id);
@@ -59,7 +61,10 @@ impl KnownSignOuts {
     fn pending(&self) -> Vec<UserId> {
         let accounts = self.accounts.lock();
         let entries = accounts.values().flatten();
-        entries.filter(|(_, it)| it.is_pending).map(|(id, _)| *id).collect()
+        entries
+            .filter(|(_, it)| it.is_pending)
+            .map(|(id, _)| *id)
+            .collect()
     }
 }
 
@@ -95,7 +100,9 @@ impl Store {
     #[must_use]
     pub fn is_signed_out(&self, user: UserId, session: ConsoleSessionId) -> bool {
         let accounts = self.sign_outs.accounts.lock();
-        let entry = accounts.get(&AccountId::of(user)).and_then(|users| users.get(&user));
+        let entry = accounts
+            .get(&AccountId::of(user))
+            .and_then(|users| users.get(&user));
         entry.is_some_and(|it| it.row.contains(session))
     }
 }
@@ -107,7 +114,9 @@ fn can_store(engine: &Engine) -> bool {
 async fn store(engine: &Engine, known: &KnownSignOuts, user: UserId) -> Result<(), Error> {
     let session = engine.keeper.live_session().await?;
     let row = known.update(user, |entry| entry.row.clone());
-    session.submit(SessionCommand::RecordSignOuts(user, row.clone())).await?;
+    session
+        .submit(SessionCommand::RecordSignOuts(user, row.clone()))
+        .await?;
     // Another session may have been signed out in the meantime.
     known.update(user, |entry| entry.is_pending &= entry.row != row);
     Ok(())

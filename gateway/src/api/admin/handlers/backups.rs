@@ -64,7 +64,11 @@ async fn clear_progress(call: &Call, _: ClearBackupProgress) -> Result<RecordedB
     set_progress(call, None, None).await
 }
 
-async fn set_progress(call: &Call, place: Option<String>, progress: Option<BackupProgressRow>) -> Result<RecordedBackup> {
+async fn set_progress(
+    call: &Call,
+    place: Option<String>,
+    progress: Option<BackupProgressRow>,
+) -> Result<RecordedBackup> {
     let members = call.store.members(MembersRequest::List).await?;
     let noted = members
         .format_level
