@@ -119,6 +119,8 @@ async fn outbound_only_vendors_of_other_owners_restore_a_node_at_a_new_address()
     store.store(3).await?;
     store.wait_for_holders(|holders| holders.len() == 2).await?;
     wait_for_copies(&store, 3).await?;
+    // The hint below comes from a mark, which reaches a vendor only with the first heartbeat after the first backup.
+    wait_for_mark(&store.cluster, 1, 0).await?;
 
     let cluster = &mut store.cluster;
     cluster.kill_all()?;
