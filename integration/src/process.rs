@@ -65,7 +65,8 @@ pub fn processor_times(pids: &[u32]) -> anyhow::Result<Duration> {
     pids.iter().map(|pid| processor_time(*pid)).sum()
 }
 
-/// Returns the number of a process's TCP listeners and unconnected UDP sockets.
+/// Returns the number of a process's TCP listeners and unconnected UDP sockets. One UDP socket on 0.0.0.0 is
+/// not counted: a gateway opens it when it sends its first probe, which may or may not have happened.
 pub fn listening_sockets(pid: u32) -> anyhow::Result<usize> {
     let descriptors = std::fs::read_dir(format!("/proc/{pid}/fd"))?;
     // A descriptor may be closed during the listing.
@@ -74,6 +75,7 @@ pub fn listening_sockets(pid: u32) -> anyhow::Result<usize> {
         .collect();
     // A table may repeat a row if it changes while it is read.
     let mut listening = std::collections::BTreeSet::new();
+    let mut has_probed = false;
     for (table, state) in [("tcp", "0A"), ("tcp6", "0A"), ("udp", "07"), ("udp6", "07")] {
         let text = match std::fs::read_to_string(format!("/proc/{pid}/net/{table}")) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
@@ -82,15 +84,15 @@ pub fn listening_sockets(pid: u32) -> anyhow::Result<usize> {
         let rows = text
             .lines()
             .map(|line| line.split_whitespace().collect::<Vec<_>>());
-        listening.extend(
-            rows.filter(|row| row[3] == state)
-                .map(|row| format!("socket:[{}]", row[9])),
-        );
+        for row in rows.filter(|row| row[3] == state) {
+            let socket = format!("socket:[{}]", row[9]);
+            if open.iter().any(|it| it == Path::new(&socket)) {
+                has_probed |= table == "udp" && row[1].starts_with("00000000:");
+                listening.insert(socket);
+            }
+        }
     }
-    Ok(listening
-        .iter()
-        .filter(|socket| open.iter().any(|it| it == Path::new(socket)))
-        .count())
+    Ok(listening.len() - usize::from(has_probed))
 }
 
 /// Returns the disk usage of a directory tree in bytes. Like `du`, it counts allocated blocks and excludes

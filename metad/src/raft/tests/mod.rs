@@ -19,9 +19,10 @@ use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogStorage, RaftStateMachine};
 use openraft::type_config::TypeConfigExt;
-use std::fs;
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fs, io};
 use ullage_model::store::{Change, Column, Read, StoreError};
 use ullage_transport::supervisor::Supervisor;
 
@@ -121,16 +122,40 @@ pub(super) async fn apply(machine: &mut StateMachine, entries: Vec<Entry>) -> st
 
 /// Copies all files, to capture what killing the process now would leave behind. The kernel's page cache
 /// survives a process.
+///
+/// A kill is instantaneous, but RocksDB flushes and compacts while the files are read, and may add a table to
+/// its manifest after the directory was listed. Two equal readings show that no such change was under way.
 pub(super) fn copy_tree(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).unwrap() {
-        let entry = entry.unwrap();
-        let target = to.join(entry.file_name());
-        if entry.file_type().unwrap().is_dir() {
-            copy_tree(&entry.path(), &target);
-        } else if let Err(error) = fs::copy(entry.path(), &target) {
-            // RocksDB may delete an obsolete file while the tree is walked.
-            assert_eq!(error.kind(), std::io::ErrorKind::NotFound, "{error}");
+    let mut previous = None;
+    let tree = loop {
+        match read_tree(from) {
+            Ok(tree) if previous.as_ref() == Some(&tree) => break tree,
+            Ok(tree) => previous = Some(tree),
+            Err(error) => assert!(
+                error.kind() == io::ErrorKind::NotFound && from.exists(),
+                "{error}"
+            ),
+        }
+    };
+    for (path, contents) in tree {
+        let target = to.join(path.strip_prefix(from).unwrap());
+        match contents {
+            Some(bytes) => fs::write(target, bytes).unwrap(),
+            None => fs::create_dir_all(target).unwrap(),
         }
     }
+}
+
+/// Returns the contents of every file, and `None` for every directory.
+fn read_tree(directory: &Path) -> io::Result<BTreeMap<PathBuf, Option<Vec<u8>>>> {
+    let mut tree = BTreeMap::from([(directory.to_owned(), None)]);
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            tree.extend(read_tree(&entry.path())?);
+        } else {
+            tree.insert(entry.path(), Some(fs::read(entry.path())?));
+        }
+    }
+    Ok(tree)
 }
