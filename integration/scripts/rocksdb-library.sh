@@ -9,6 +9,8 @@
 # The library is written to rocksdb-KEY in the user's cache, where KEY is a hash of the sources, the compiler and the flags. It is
 # copied to .cargo, so that deleting the cache breaks no checkout. .cargo/config.toml points every cargo command in this checkout
 # to the copy. Without these files, cargo builds RocksDB the slow way.
+#
+# With --print-directory, it prints the library's directory in the cache and configures nothing. That is for a cross-compiler in CXX.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 # shellcheck source=common.sh
@@ -117,19 +119,46 @@ compile() {
     mv "$cached.new" "$cached"
 }
 
+# Puts a static libstdc++ into a library's directory. The linker searches there first, so the binary needs no libstdc++.so.
+add_static_libstdcxx() {
+    local archive copy=$1/libstdc++.a
+    archive=$("${compiler[@]}" -print-file-name=libstdc++.a)
+    if [ ! -e "$archive" ]; then
+        echo "libstdc++.a is not installed (libstdc++-static on Fedora), so the binary will need this machine's libstdc++ version." >&2
+    elif [ ! "$copy" -nt integration/scripts/arc4random.cc ]; then
+        "${compiler[@]}" -c -O2 -fPIC integration/scripts/arc4random.cc -o "$1/arc4random.o"
+        install -m 644 "$archive" "$copy.new"
+        ar rs "$copy.new" "$1/arc4random.o"
+        mv "$copy.new" "$copy"
+    fi
+}
+
+compile_once() {
+    exec 8>"$cached.lock"
+    flock 8
+    [ -s "$cached/librocksdb.a" ] || compile
+}
+
+if [ "${1:-}" = --print-directory ]; then
+    mkdir -p "$CACHE"
+    compile_once >&2
+    add_static_libstdcxx "$cached"
+    echo "$cached"
+    exit 0
+fi
+
 mkdir -p .cargo
 exec 9>.cargo/rocksdb.lock
 flock 9
 if [ ! -s "$library/librocksdb.a" ]; then
     # The user of a build container often has no home directory.
     mkdir -p "$CACHE" 2>/dev/null && [ -w "$CACHE" ] || cached=$library.built
-    exec 8>"$cached.lock"
-    flock 8
-    [ -s "$cached/librocksdb.a" ] || compile
+    compile_once
     rm -rf "$library.new" "$library"
     cp -a "$cached" "$library.new"
     mv "$library.new" "$library"
 fi
+add_static_libstdcxx "$library"
 
 if [ ! -e "$config" ]; then
     cat >"$config.new" <<TOML

@@ -97,6 +97,10 @@ async fn unpacked_package_runs_working_store() -> anyhow::Result<()> {
     }
     let fields = run(Command::new("dpkg-deb").arg("--field").arg(package))?;
     assert!(fields.contains("libc6 (>= "), "{fields}");
+    assert!(!fields.contains("libstdc++"), "{fields}");
+    // A static libstdc++ must not raise the minimum version of glibc.
+    let imports = run(Command::new("objdump").arg("--dynamic-syms").arg(binary()?))?;
+    assert!(imports.contains("GLIBC_") && !imports.contains("arc4random"));
 
     let store = InstalledPackage::new(&deb, directory.path())?;
     let mut services = vec![store.start("metad", 9311)?, store.start("gateway", 9001)?];
