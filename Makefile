@@ -45,7 +45,7 @@ export JEMALLOC_SYS_WITH_LG_PAGE := 16
 endif
 
 .NOTPARALLEL:
-.PHONY: help run build build-needs setup test test-all test-tools test-build test-rust test-fat test-unit test-cluster test-simulator test-console test-upgrade test-damage test-install test-compatibility test-kubernetes lint fmt docs scripts alerts chart console console-tools console-check clippy deny advisories bench bench-peers bench-spinning peer-programs dist package image release release-version test-release test-image workflows
+.PHONY: help run build build-needs setup test test-all test-tools test-build test-rust test-fat test-unit test-cluster test-simulator test-console test-upgrade test-damage test-soak test-install test-arm64 test-compatibility test-kubernetes test-nas lint fmt docs scripts alerts chart console console-tools console-check clippy deny advisories bench bench-peers bench-spinning peer-programs dist package image release release-version test-release test-image workflows
 
 help: ## Show this list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "%-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -110,16 +110,26 @@ test-damage: build-needs ## Damage real data directories at random, and check th
 	$(CARGO) build $(FLAGS) --bin ullage --bin damage-test
 	$(if $(ROUNDS),ULLAGE_TEST_DAMAGE_ROUNDS=$(ROUNDS)) target/release/damage-test $(SEEDS)
 
+test-soak: build-needs test-tools ## Run a cluster under load and faults, and check for losses and leaks (MINUTES=60). Needs root (not in CI).
+	$(CARGO) build $(FLAGS) --bin ullage --bin soak-test
+	released=$${ULLAGE_RELEASED_BIN:-$$($(SCRIPTS)/released-binary.sh $(RELEASED))} && ULLAGE_RELEASED_BIN=$$released $(if $(MINUTES),ULLAGE_TEST_SOAK_MINUTES=$(MINUTES)) target/release/soak-test
+
 test-install: build-needs ## Test the `cargo install --git` command of docs/getting-started/install.md on the last commit (not in CI).
 	$(SCRIPTS)/test-install.sh
 	@# cargo install has moved target/release/ullage away.
 	$(CARGO) build $(FLAGS) --bin ullage
+
+test-arm64: setup ## Cross-build for arm64, and run vendors and the format tests under qemu-user. Needs Debian on amd64 (not in CI).
+	$(SCRIPTS)/test-arm64.sh $(NEXTEST) $(TEST_FLAGS) $(TESTS)
 
 test-compatibility: build ## Run other projects' S3 test suites; select some with SUITES='swift moto'. Needs Debian (not in CI).
 	integration/compatibility/run.sh target/compatibility target/release/ullage $(SUITES)
 
 test-kubernetes: package test-tools ## Test the Helm chart on a real Kubernetes node; select scenarios with SCENARIOS='upgrade outside'. Needs Debian, root and micromamba (not in CI).
 	helm=$$($(SCRIPTS)/helm-tool.sh $(LINT_TOOLS) 4) && integration/kubernetes/run.sh target/kubernetes target/package $$helm $(TOOLS)/venv/bin/python $(RELEASED) $(SCENARIOS)
+
+test-nas: build ## Test devices on real NFS and Samba servers in a QEMU guest; select some with SHARES='nfs3 nfs4 smb'. Needs Debian and root (not in CI).
+	integration/nas/run.sh target/nas target/release/ullage $(SHARES)
 
 dist: build-needs ## Build the fastest binary, target/dist/ullage, with profile-guided optimisation (two more builds and a benchmark).
 	$(CARGO) build $(FLAGS) --bin bench

@@ -571,7 +571,7 @@ impl Admin {
     /// # Errors
     /// If they differ. The error lists the copies that only one side has.
     pub fn compare_local_fats(&self) -> anyhow::Result<()> {
-        for vendor in self.vendors()? {
+        for vendor in self.vendors()?.into_iter().filter(|it| it.plan != "removed") {
             let (fat, local) = (self.fat_copies(&vendor.vendor)?, self.local_fat(&vendor.vendor)?);
             let only_fat: Vec<_> = fat
                 .iter()

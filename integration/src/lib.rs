@@ -13,7 +13,7 @@
 //!   generator is cheap.
 //! - [`content`] generates bodies that can be verified byte by byte without keeping them.
 //! - [`traffic`] generates seeded load, [`history`] records the acknowledged operations, and [`validate`]
-//!   checks the store against that record.
+//!   checks the store against that record. [`linearizability`] checks keys that several clients share.
 //! - [`faults`] injects disk and process faults. [`process`] and [`syscalls`] observe disks and processes
 //!   from outside. [`damage`] corrupts data directories at random.
 //! - [`clients`] runs third-party tools such as aws, boto3 and rclone. [`trees`] creates directory trees for
@@ -39,6 +39,7 @@ pub mod history;
 pub mod http1;
 pub mod latencies;
 pub mod layout;
+pub mod linearizability;
 pub mod metrics;
 pub mod nodes;
 pub mod process;

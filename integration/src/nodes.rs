@@ -78,20 +78,10 @@ impl Nodes {
         }
         let output = output_within(&mut keygen, ready_deadline())?;
         ensure!(output.status.success(), "{output:?}");
-        let secrets = std::fs::read_to_string(&secret_file)?;
-        let value = |prefix: &'static str| {
-            let found = secrets.lines().find_map(|line| line.strip_prefix(prefix));
-            found
-                .map(str::to_owned)
-                .with_context(|| format!("the secret file lacks {prefix}"))
-        };
         let (subnet, reservation) = reserve_subnet()?;
         let mut nodes = Self {
             machines: Vec::new(),
-            credentials: Credentials {
-                access_key: value("root_access_key = ")?,
-                secret_key: value("root_secret_key = ")?,
-            },
+            credentials: root_credentials(&secret_file)?,
             secret_file,
             subnet,
             _subnet_reservation: reservation,
@@ -237,6 +227,21 @@ impl Nodes {
             self.credentials.clone(),
         )
     }
+}
+
+/// Reads the root user's keys from a file of `ullage keygen --node`.
+pub fn root_credentials(secret_file: &Path) -> anyhow::Result<Credentials> {
+    let secrets = std::fs::read_to_string(secret_file)?;
+    let value = |prefix: &'static str| {
+        let found = secrets.lines().find_map(|line| line.strip_prefix(prefix));
+        found
+            .map(str::to_owned)
+            .with_context(|| format!("the secret file lacks {prefix}"))
+    };
+    Ok(Credentials {
+        access_key: value("root_access_key = ")?,
+        secret_key: value("root_secret_key = ")?,
+    })
 }
 
 /// Selects a loopback subnet that no concurrent cluster uses. It stays reserved while the listener is open.

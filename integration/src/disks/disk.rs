@@ -170,6 +170,9 @@ impl Disk {
     /// Mounts a new, empty disk at the same path.
     pub fn replace(&mut self, medium: Medium) -> anyhow::Result<()> {
         self.unmount()?;
+        if self.backing.is_file() {
+            fs::remove_file(&self.backing)?;
+        }
         self.medium = medium;
         self.is_dead = false;
         self.backing = self.new_backing();

@@ -28,7 +28,6 @@ mod entropy;
 mod expected;
 mod gateway;
 mod history;
-mod linearizability;
 mod metad;
 mod monitor;
 mod network;
@@ -58,6 +57,7 @@ use std::path::Path;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 use tracing::Level;
+use ullage_integration::linearizability;
 use ullage_integration::seed::ci_or_all;
 
 /// The number of seeds for the Raft-only simulation in CI. The environment can override it.

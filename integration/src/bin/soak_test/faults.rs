@@ -1,0 +1,281 @@
+//! Injects one fault at a time, in shuffled rounds that contain every kind.
+//!
+//! The cluster must notice each fault, keep accepting writes, and heal. Requests may fail only if a node is down or partitioned.
+//! One node, the survivor, is never killed, so that its leaks accumulate. It is the leader unless a fault needs another one.
+
+use crate::load::Load;
+use crate::store::{DISKS_PER_NODE, HEAL_TIMEOUT, HOME, NODES, Store, VENDOR_METRICS_PORT};
+use anyhow::{Context as _, ensure};
+use rand::rngs::StdRng;
+use rand::seq::{IndexedRandom as _, SliceRandom as _};
+use rand::{Rng as _, SeedableRng as _};
+use serde::Deserialize;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+use ullage_integration::admin_json::Id;
+use ullage_integration::cluster::Direction;
+use ullage_integration::disks::Medium;
+use ullage_integration::faults::{flip_bit, written_blocks};
+use ullage_integration::process::visit_files;
+use ullage_integration::seed::generator;
+use ullage_integration::{layout, settle};
+
+/// Longer than a gateway's session, and than the time after which a vendor counts as dead. A short run scales it down.
+const FAULT_TIME_MAX: Duration = Duration::from_secs(70);
+/// The time between two faults.
+const QUIET_TIME_MAX: Duration = Duration::from_secs(20);
+const FLIPS_PER_SEGMENT: usize = 16;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    KillLeader,
+    KillFollower,
+    PartitionLeader,
+    PartitionFollower,
+    PartitionVendor,
+    DeadDisk,
+    FlipChunks,
+    FlipMetadata,
+}
+
+const KINDS: [Kind; 8] = [
+    Kind::KillLeader,
+    Kind::KillFollower,
+    Kind::PartitionLeader,
+    Kind::PartitionFollower,
+    Kind::PartitionVendor,
+    Kind::DeadDisk,
+    Kind::FlipChunks,
+    Kind::FlipMetadata,
+];
+
+pub struct Injector<'a> {
+    pub survivor: usize,
+    pub counts: BTreeMap<Kind, u32>,
+    load: &'a Load,
+    random: StdRng,
+    round: Vec<Kind>,
+}
+
+#[derive(Debug, Deserialize)]
+struct DiskRow {
+    path: String,
+    state: String,
+    vendor: Option<Id>,
+}
+
+/// Kills all processes at once, and starts them again.
+pub async fn kill_all(store: &mut Store, load: &Load) -> anyhow::Result<()> {
+    load.log("killing all processes");
+    load.begin_outage();
+    store.machines.iter().try_for_each(|it| it.daemon.pause())?;
+    store.machines.iter_mut().try_for_each(|it| it.daemon.kill())?;
+    store.machines.iter_mut().try_for_each(|it| it.spawn())?;
+    store.wait_until_healed(load).await?;
+    store.check_logs(load, None)
+}
+
+impl<'a> Injector<'a> {
+    pub fn new(load: &'a Load) -> Self {
+        let mut random = generator(load.seed, 2);
+        Self {
+            survivor: random.random_range(0..NODES),
+            counts: BTreeMap::new(),
+            load,
+            random,
+            round: Vec::new(),
+        }
+    }
+
+    pub fn has_injected_every_kind(&self) -> bool {
+        self.counts.len() == KINDS.len()
+    }
+
+    pub async fn inject_next(&mut self, store: &mut Store) -> anyhow::Result<()> {
+        if self.round.is_empty() {
+            self.round.extend(KINDS);
+            self.round.shuffle(&mut self.random);
+        }
+        let kind = self.round.remove(0);
+        let target = match kind {
+            Kind::PartitionVendor => HOME,
+            Kind::PartitionLeader | Kind::DeadDisk | Kind::FlipChunks => self.random.random_range(0..NODES),
+            _ => (self.survivor + self.random.random_range(1..NODES)) % NODES,
+        };
+        store.make_leader(self.survivor).await?;
+        tokio::time::sleep(QUIET_TIME_MAX.min(self.load.duration / 180)).await;
+        store.check_logs(self.load, None)?;
+        if matches!(kind, Kind::KillLeader | Kind::PartitionLeader) {
+            store.make_leader(target).await?;
+        }
+        let name = format!("{kind:?} on {}", store.machines[target].daemon.name());
+        self.load.log(&name);
+        let result = match kind {
+            Kind::KillLeader | Kind::KillFollower => self.kill(store, target).await,
+            Kind::PartitionLeader | Kind::PartitionFollower | Kind::PartitionVendor => {
+                self.partition(store, target).await
+            }
+            Kind::DeadDisk => self.replace_dead_disk(store, target).await,
+            Kind::FlipChunks => self.flip_chunks(store, target).await,
+            Kind::FlipMetadata => self.flip_metadata(store, target).await,
+        };
+        result.context(name.clone())?;
+        self.load.log("  the fault has ended");
+        store
+            .wait_until_healed(self.load)
+            .await
+            .with_context(|| format!("{name} did not heal"))?;
+        self.load.log("  healed");
+        *self.counts.entry(kind).or_default() += 1;
+        let is_damage = matches!(kind, Kind::DeadDisk | Kind::FlipChunks | Kind::FlipMetadata);
+        store.check_logs(self.load, is_damage.then_some(target))
+    }
+
+    async fn kill(&mut self, store: &mut Store, node: usize) -> anyhow::Result<()> {
+        self.load.begin_outage();
+        store.machines[node].daemon.kill()?;
+        wait_until_offline(store, node).await?;
+        self.hold().await?;
+        store.machines[node].spawn()
+    }
+
+    /// Clients can still reach the partitioned node, so it has the chance to serve stale data.
+    async fn partition(&mut self, store: &Store, target: usize) -> anyhow::Result<()> {
+        if target != HOME {
+            self.load.begin_outage();
+        }
+        let direction = [Direction::In, Direction::Out, Direction::Both][self.random.random_range(0..3)];
+        let host = &store.machines[target].host;
+        for other in (0..NODES).filter(|it| *it != target) {
+            host.cut(&store.machines[other].host, direction)?;
+        }
+        wait_until_offline(store, target).await?;
+        self.hold().await?;
+        if target == HOME {
+            host.nat()?.expire_mappings()?;
+        }
+        host.heal()
+    }
+
+    async fn replace_dead_disk(&mut self, store: &mut Store, node: usize) -> anyhow::Result<()> {
+        let disk = self.random.random_range(0..DISKS_PER_NODE);
+        let old = wait_for_disk(store, node, disk, |row| row.state == "online").await?;
+        store.machines[node].disks[disk].die()?;
+        wait_for_disk(store, node, disk, |row| row.state != "online").await?;
+        self.hold().await?;
+        store.machines[node].disks[disk].replace(Medium::MOUNT)?;
+        // The old disk's row disappears when its data has been rebuilt.
+        wait_for_disk(store, node, disk, |row| {
+            row.state == "online" && row.vendor.as_ref() != Some(&old)
+        })
+        .await?;
+        Ok(())
+    }
+
+    async fn flip_chunks(&mut self, store: &mut Store, node: usize) -> anyhow::Result<()> {
+        let disk = self.random.random_range(0..DISKS_PER_NODE);
+        // The number of flips depends on the timing, and must not change the later faults.
+        let mut random = StdRng::from_rng(&mut self.random);
+        let vendor = wait_for_disk(store, node, disk, |row| row.state == "online").await?;
+        let machine = &store.machines[node];
+        let damaged = || machine.metric(VENDOR_METRICS_PORT, "ullage_agent_damaged_copies_total");
+        let before = damaged().await?;
+        // All flips of an attempt may hit deleted data.
+        settle::until(settle::deadline(), async || {
+            flip_segments(machine.disks[disk].path(), &mut random)?;
+            store.scrub(&vendor).await?;
+            ensure!(damaged().await? > before, "the scrub found no flipped bit");
+            Ok(())
+        })
+        .await?;
+        self.load
+            .log(format!("  {} copies were damaged", damaged().await? - before));
+        store.wait_until_healed(self.load).await?;
+        settle::until(settle::deadline(), async || {
+            ensure!(store.scrub(&vendor).await? == 0, "damaged copies remain");
+            Ok(())
+        })
+        .await
+    }
+
+    /// The node is restarted, because it would otherwise scrub its tables only the next day.
+    async fn flip_metadata(&mut self, store: &mut Store, node: usize) -> anyhow::Result<()> {
+        let old = settle::until(settle::deadline(), async || store.member(node))
+            .await?
+            .node;
+        self.load.begin_outage();
+        store.machines[node].daemon.kill()?;
+        let metad = layout::metad(&store.machines[node].data);
+        let mut tables = Vec::new();
+        visit_files(&metad.join("state"), &mut |path| tables.push(path.to_owned()));
+        tables.retain(|path| path.extension().is_some_and(|it| it == "sst"));
+        ensure!(!tables.is_empty(), "{} has no table files", metad.display());
+        let bit = self.random.random();
+        for table in tables {
+            flip_bit(&table, table.metadata()?.len() / 4, bit)?;
+        }
+        store.machines[node].spawn()?;
+        settle::until(HEAL_TIMEOUT, async || {
+            ensure!(
+                store.member(node)?.node != old,
+                "the damaged replica was not replaced"
+            );
+            Ok(())
+        })
+        .await?;
+        // As the finding `metadata_node_rebuilt` advises.
+        std::fs::remove_dir_all(metad.join("replaced-1")).context("delete the damaged replica")
+    }
+
+    /// Lets the fault last, usually briefly, and checks that the cluster accepts writes meanwhile.
+    async fn hold(&mut self) -> anyhow::Result<()> {
+        let longest = FAULT_TIME_MAX.min(self.load.duration / 50);
+        tokio::time::sleep(longest.mul_f64(self.random.random::<f64>().powi(2))).await;
+        self.load.wait_for_writes().await
+    }
+}
+
+/// Waits until another node reports that all of the machine's vendors are unresponsive.
+async fn wait_until_offline(store: &Store, target: usize) -> anyhow::Result<()> {
+    let name = store.machines[target].daemon.name();
+    settle::until(settle::deadline(), async || {
+        let mut vendors = store.admin((target + 1) % NODES).vendors_without_paths()?;
+        vendors.retain(|it| it.name.starts_with(name) && it.plan != "removed");
+        ensure!(
+            !vendors.is_empty() && vendors.iter().all(|it| it.state != "alive"),
+            "the fault was not noticed: {vendors:?}"
+        );
+        Ok(())
+    })
+    .await
+}
+
+/// Waits until all rows of the disk's path are as expected, and returns its vendor.
+async fn wait_for_disk(
+    store: &Store,
+    node: usize,
+    disk: usize,
+    is_expected: impl Fn(&DiskRow) -> bool,
+) -> anyhow::Result<Id> {
+    let path = store.machines[node].disks[disk].path();
+    settle::until(HEAL_TIMEOUT, async || {
+        let mut rows: Vec<DiskRow> = store.admin(node).get("/v1/disks")?;
+        rows.retain(|it| Path::new(&it.path) == path);
+        ensure!(rows.iter().all(&is_expected), "{rows:?}");
+        rows.into_iter()
+            .find_map(|it| it.vendor)
+            .context("the disk has no vendor")
+    })
+    .await
+}
+
+fn flip_segments(disk: &Path, random: &mut StdRng) -> anyhow::Result<()> {
+    for segment in layout::segment_files(disk) {
+        for block in written_blocks(&segment)?.choose_multiple(random, FLIPS_PER_SEGMENT) {
+            let end = segment.metadata()?.len().clamp(block + 1, block + 4096);
+            flip_bit(&segment, random.random_range(*block..end), random.random())?;
+        }
+    }
+    Ok(())
+}

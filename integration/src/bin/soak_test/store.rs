@@ -1,0 +1,289 @@
+//! The cluster under test: three nodes, and an outbound-only vendor behind NAT, each in its own network namespace.
+
+use crate::ledger::within_timeout;
+use crate::load::{BUCKET, Load};
+use anyhow::{Context as _, bail, ensure};
+use serde_json::Value;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use ullage_admin_api::scrubs::{Scrub, StartedScrub};
+use ullage_integration::admin_json::{Admin, Id, Member, Vendor};
+use ullage_integration::cluster::{Host, Network, Placement};
+use ullage_integration::content::Content;
+use ullage_integration::credentials::Credentials;
+use ullage_integration::daemon::{Daemon, isolated_command};
+use ullage_integration::disks::{Disk, Medium};
+use ullage_integration::http1::{Body, http_get};
+use ullage_integration::retry::Fault;
+use ullage_integration::s3::S3;
+use ullage_integration::{faults, metrics, settle};
+
+pub const NODES: usize = 3;
+/// The index of the outbound-only vendor's machine.
+pub const HOME: usize = NODES;
+pub const DISKS_PER_NODE: usize = 3;
+pub const HEAL_TIMEOUT: Duration = Duration::from_secs(600);
+pub const METAD_METRICS_PORT: u16 = 9311;
+pub const VENDOR_METRICS_PORT: u16 = 9321;
+const METAD_PORT: u16 = 9310;
+const S3_PORT: u16 = 9000;
+const ADMIN_PORT: u16 = 9001;
+const VENDOR_PORT: u16 = 9330;
+/// With the defaults, the caches and the Raft log would take longer than the run to reach their limits.
+const SMALL_LIMITS: [&str; 4] = [
+    "--metadata-memory=512MiB",
+    "--index-memory=16MiB",
+    "--raft-keep-log-bytes=16MiB",
+    "--raft-snapshot-after-bytes=16MiB",
+];
+/// openraft logs this error when a message arrives while its node is shutting down.
+const SHUTDOWN_ERROR: &str = "failed to send RaftMsg to RaftCore: raft stopped";
+
+pub struct Machine {
+    // Declared first, so that the process is killed before its disks are unmounted.
+    pub daemon: Daemon,
+    pub disks: Vec<Disk>,
+    pub host: Host,
+    pub data: PathBuf,
+    pub binary: PathBuf,
+    arguments: Vec<String>,
+    checked_log_bytes: usize,
+}
+
+pub struct Store {
+    pub machines: Vec<Machine>,
+    pub directory: PathBuf,
+    credentials: Credentials,
+    _network: Network,
+}
+
+impl Machine {
+    fn new(directory: &Path, name: &str, host: Host, binary: &Path, arguments: Vec<String>) -> Self {
+        let data = directory.join(name);
+        Self {
+            daemon: Daemon::new(name.to_owned(), data.with_extension("log"), host.at(ADMIN_PORT)),
+            disks: Vec::new(),
+            host,
+            data,
+            binary: binary.to_owned(),
+            arguments,
+            checked_log_bytes: 0,
+        }
+    }
+
+    pub fn spawn(&mut self) -> anyhow::Result<()> {
+        let mut command = self.host.command(&self.binary);
+        command.args(&self.arguments).arg("--data").arg(&self.data);
+        command.args(["--name", self.daemon.name()]);
+        command.arg(format!("--admin-listen={}", self.host.at(ADMIN_PORT)));
+        self.daemon.spawn(command)
+    }
+
+    /// Mounts a disk, which `flag` passes to the process from its next start.
+    pub fn add_disk(&mut self, flag: &str) -> anyhow::Result<()> {
+        let path = self.data.with_extension(format!("disk{}", self.disks.len()));
+        self.arguments.push(format!("{flag}={}", path.display()));
+        self.disks.push(Disk::create(path, Medium::MOUNT)?);
+        Ok(())
+    }
+
+    pub async fn metric(&self, port: u16, name: &str) -> anyhow::Result<f64> {
+        let (_, page) = within_timeout(http_get(self.host.at(port), "/metrics")).await?;
+        metrics::sum(&page, name, "")
+            .with_context(|| format!("{} does not report {name}", self.daemon.name()))
+    }
+}
+
+impl Store {
+    pub async fn start(directory: &Path, binary: &Path) -> anyhow::Result<Self> {
+        if let Some(reason) = Placement::Namespaces
+            .unavailable()
+            .or_else(|| Medium::MOUNT.unavailable())
+        {
+            bail!("cannot run on this machine: {reason}");
+        }
+        let secret_file = directory.join("node.secret");
+        faults::run(
+            isolated_command(&[], binary)
+                .args(["keygen", "--node"])
+                .arg(&secret_file),
+        )?;
+        let mut network = Network::new(Placement::Namespaces)?;
+        let hosts = (0..NODES)
+            .map(|_| network.add(0))
+            .collect::<anyhow::Result<Vec<_>>>()?;
+        let home = network.add_behind_router(None, true)?;
+        let peers: Vec<String> = hosts.iter().map(|it| it.ip.to_string()).collect();
+        let mut store = Self {
+            machines: Vec::new(),
+            directory: directory.to_owned(),
+            credentials: ullage_integration::nodes::root_credentials(&secret_file)?,
+            _network: network,
+        };
+        for (index, host) in hosts.into_iter().enumerate() {
+            let mut arguments = vec![
+                "node".to_owned(),
+                "--insecure=true".to_owned(),
+                format!("--secret-file={}", secret_file.display()),
+                format!("--peers={}", peers.join(",")),
+                format!("--address={}", host.ip),
+                format!("--listen={}", host.at(S3_PORT)),
+                format!("--vendor-listen={}", host.at(VENDOR_PORT)),
+            ];
+            arguments.extend(SMALL_LIMITS.map(str::to_owned));
+            let machine = Machine::new(directory, &format!("node-{index}"), host, binary, arguments);
+            store.machines.push_mut(machine).spawn()?;
+        }
+        store.wait_until_healthy().await?;
+        store
+            .run("class set STANDARD --data-shards 2 --parity-shards 1")
+            .await?;
+
+        let token_file = directory.join("home.token");
+        std::fs::write(&token_file, store.admin(0).invite_vendor()?)?;
+        let arguments = vec![
+            "vendor-agent".to_owned(),
+            "--outbound-only=true".to_owned(),
+            "--zone=home".to_owned(),
+            "--index-memory=16MiB".to_owned(),
+            format!("--join-token-file={}", token_file.display()),
+        ];
+        let home = store
+            .machines
+            .push_mut(Machine::new(directory, "home", home, binary, arguments));
+        home.add_disk("--device")?;
+        home.spawn()?;
+        store.wait_until_healthy().await?;
+        Ok(store)
+    }
+
+    pub fn gateways(&self) -> Vec<S3> {
+        let nodes = self.machines[..NODES].iter();
+        nodes
+            .map(|it| S3::new(it.host.at(S3_PORT), self.credentials.clone()))
+            .collect()
+    }
+
+    pub fn admin(&self, node: usize) -> Admin {
+        Admin::new(self.machines[node].host.at(ADMIN_PORT), self.credentials.clone())
+    }
+
+    /// Repeats an idempotent `ullage admin` command until the cluster is ready to accept it.
+    pub async fn run(&self, command: &str) -> anyhow::Result<String> {
+        let arguments: Vec<&str> = command.split(' ').collect();
+        settle::until(HEAL_TIMEOUT, async || self.admin(0).run(&arguments)).await
+    }
+
+    /// Returns the vendors that have not been removed.
+    pub fn vendors(&self) -> anyhow::Result<Vec<Vendor>> {
+        let mut vendors = self.admin(0).vendors_without_paths()?;
+        vendors.retain(|it| it.plan != "removed");
+        Ok(vendors)
+    }
+
+    pub fn member(&self, node: usize) -> anyhow::Result<Member> {
+        let address = self.machines[node].host.at(METAD_PORT).to_string();
+        let mut members = self.admin(node).members()?.members.into_iter();
+        members
+            .find(|it| it.voter && it.address == address)
+            .with_context(|| format!("{address} is not a voter"))
+    }
+
+    pub async fn make_leader(&self, node: usize) -> anyhow::Result<()> {
+        settle::until(settle::deadline(), async || {
+            let member = self.member(node)?;
+            if !member.leads {
+                self.admin(node).run(&["metad", "transfer", &member.node.0])?;
+            }
+            ensure!(member.leads, "node-{node} does not become the leader");
+            Ok(())
+        })
+        .await
+    }
+
+    /// Waits until the store is healthy and every gateway serves. From then on, no request may fail.
+    pub async fn wait_until_healed(&mut self, load: &Load) -> anyhow::Result<()> {
+        self.wait_until_healthy().await?;
+        let content = Content::new(load.seed, "probe", 1 << 20);
+        for s3 in &load.gateways {
+            settle::during(Fault::Restart, settle::deadline(), async || {
+                within_timeout(s3.put(BUCKET, "probe", Body::Content(content))).await?;
+                within_timeout(s3.check(BUCKET, "probe", content)).await
+            })
+            .await?;
+        }
+        load.end_outage();
+        Ok(())
+    }
+
+    /// Waits until all nodes vote and have caught up, all vendors are online, and no chunk lacks a copy.
+    async fn wait_until_healthy(&mut self) -> anyhow::Result<()> {
+        for machine in &mut self.machines {
+            machine.daemon.wait_ready(settle::deadline()).await?;
+        }
+        let status: Value =
+            settle::until(settle::deadline(), async || self.admin(0).get("/v1/status")).await?;
+        let target = status["applied_index"]
+            .as_f64()
+            .context("the status has no applied index")?;
+        settle::until(HEAL_TIMEOUT, async || {
+            let status = self.admin(0).status()?;
+            let is_replicated = status
+                .chunks
+                .is_some_and(|it| it.degraded + it.last + it.lost + it.unreadable == 0);
+            ensure!(status.healthy && is_replicated, "{}", status.summary);
+            for vendor in self.vendors()? {
+                ensure!(vendor.state == "alive", "{vendor:?}");
+            }
+            for (node, machine) in self.machines[..NODES].iter().enumerate() {
+                self.member(node)?;
+                let applied = machine
+                    .metric(METAD_METRICS_PORT, "ullage_metad_raft_applied_index")
+                    .await?;
+                ensure!(applied >= target, "node-{node} has not caught up");
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Scrubs a vendor, and returns the number of damaged copies.
+    pub async fn scrub(&self, vendor: &Id) -> anyhow::Result<u64> {
+        let started: StartedScrub =
+            serde_json::from_str(&self.run(&format!("--json vendor scrub {vendor}")).await?)?;
+        settle::until(HEAL_TIMEOUT, async || {
+            let scrub: Scrub = self.admin(0).get(&format!("/v1/vendors/{vendor}/scrub"))?;
+            let has_finished = scrub.devices.iter().all(|it| it.state == "finished");
+            ensure!(scrub.request >= started.request && has_finished, "{scrub:?}");
+            Ok(scrub.devices.iter().map(|it| it.damaged).sum())
+        })
+        .await
+    }
+
+    /// Reports the panics and errors that were logged since the last call. Errors are expected if a machine's storage was `damaged`.
+    pub fn check_logs(&mut self, load: &Load, damaged: Option<usize>) -> anyhow::Result<()> {
+        for (index, machine) in self.machines.iter_mut().enumerate() {
+            let log = machine.daemon.log()?;
+            for line in log[machine.checked_log_bytes..].lines() {
+                let is_error = line.contains(" ERROR ") && !line.contains(SHUTDOWN_ERROR);
+                if line.contains("panicked") || (is_error && damaged != Some(index)) {
+                    load.problem(format!("{} logged: {line}", machine.daemon.name()));
+                }
+            }
+            machine.checked_log_bytes = log.len();
+        }
+        Ok(())
+    }
+
+    /// Saves the cluster's view of itself beside the logs.
+    pub fn save_state(&self) -> anyhow::Result<()> {
+        for name in ["status", "vendors", "disks", "metad"] {
+            let path = format!("/v1/{name}");
+            let Some(state) = (0..NODES).find_map(|node| self.admin(node).get::<Value>(&path).ok()) else {
+                break;
+            };
+            std::fs::write(self.directory.join(format!("{name}.json")), format!("{state:#}"))?;
+        }
+        Ok(())
+    }
+}
