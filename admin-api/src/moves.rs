@@ -6,24 +6,24 @@ use serde::{Deserialize, Serialize};
 use std::num::NonZeroU64;
 use ullage_model::fat::conversion::ConversionPage;
 use ullage_model::fat::move_controls::{ControlChange, MoveControl as StoredControl, MoveKind};
-use ullage_model::units::parse_bytes;
+use ullage_model::units::parse_byte_rate;
 use ullage_protocol::repair::MoveStatistics;
 
 routes! {
     /// Returns the state of repair.
-    GetRepair = GET "/v1/repair", Root -> MoveState;
+    GetRepair = GET "/v1/repair", Read -> MoveState;
 
     /// Pauses, resumes or limits repair.
     SetRepair = PUT "/v1/repair", Root, body(MoveChange = json) -> MoveState;
 
     /// Returns the state of rebalancing.
-    GetRebalance = GET "/v1/rebalance", Root -> MoveState;
+    GetRebalance = GET "/v1/rebalance", Read -> MoveState;
 
     /// Pauses, resumes or limits rebalancing.
     SetRebalance = PUT "/v1/rebalance", Root, body(MoveChange = json) -> MoveState;
 
     /// Returns the progress of converting chunks between whole copies and shards.
-    GetConversion = GET "/v1/conversion", Root -> ConversionState;
+    GetConversion = GET "/v1/conversion", Read -> ConversionState;
 
     /// Pauses, resumes or limits conversion.
     SetConversion = PUT "/v1/conversion", Root, body(MoveChange = json) -> ConversionState;
@@ -141,7 +141,7 @@ fn parse_limit(text: &str) -> Result<Option<NonZeroU64>, InvalidRequest> {
     if text == "none" {
         return Ok(None);
     }
-    let bytes = parse_bytes(text.strip_suffix("/s").unwrap_or(text)).map_err(|cause| {
+    let bytes = parse_byte_rate(text).map_err(|cause| {
         InvalidRequest(format!(
             "the limit must be a rate such as 50MiB/s, or `none`: {cause}"
         ))

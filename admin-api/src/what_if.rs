@@ -17,13 +17,13 @@ use ullage_model::fat::rows::{ClassRow, PlacementConstraints, VendorRow, default
 use ullage_model::fat::what_if::{LayoutEffects, PredictedMoves, WhatIf, WhatIfResult};
 use ullage_model::ids::VendorId;
 use ullage_model::limits::CHUNK_BYTES_DEFAULT;
-use ullage_model::units::{format_bytes, money, parse_bytes};
+use ullage_model::units::{format_bytes, money, parse_byte_rate, parse_bytes};
 
 const NO_MOVES: &str = "No copy would have to be moved.";
 
 routes! {
     /// Estimates the placement, cost and moves that a change would cause. Nothing is changed.
-    GetWhatIf = GET "/v1/fat/what-if", Root, query(
+    GetWhatIf = GET "/v1/fat/what-if", Read, query(
         /// The storage class, `STANDARD` by default. A class that does not exist needs `copies` or shards.
         class: Option<String> = not_empty,
         /// The size of the data to store, such as `10TiB`.
@@ -56,10 +56,10 @@ routes! {
 }
 
 impl GetWhatIf {
-    /// Returns `bytes` and `rate` as numbers. Fails if either is not a valid size.
+    /// Returns `bytes` and `rate` as numbers. Fails if either is malformed.
     pub fn sizes(&self) -> Result<(u64, Option<u64>), InvalidRequest> {
         let bytes = parse::with("bytes", self.bytes.as_deref(), parse_bytes)?;
-        let rate = parse::with("rate", self.rate.as_deref(), parse_bytes)?;
+        let rate = parse::with("rate", self.rate.as_deref(), parse_byte_rate)?;
         Ok((bytes.unwrap_or(0), rate))
     }
 

@@ -6,7 +6,7 @@ use clap_complete::Shell;
 /// Options of `ullage completion`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "To enable completion, add a line to the shell's startup file:\n  bash  source <(ullage completion \
+    after_long_help = "To enable completion, add a line to the shell's startup file:\n  bash  source <(ullage completion \
  bash)\n  zsh   source <(ullage completion zsh)    # after compinit\n  fish  ullage completion fish | \
  source"
 )]

@@ -14,6 +14,8 @@ mod direct_agents;
 mod disk;
 mod environment;
 mod escape;
+mod help;
+mod host_name;
 mod http;
 mod keygen;
 mod logging;
@@ -31,7 +33,7 @@ mod toml_file;
 mod vendor;
 mod verify;
 
-use clap::{Parser, Subcommand};
+use clap::{FromArgMatches as _, Parser, Subcommand};
 use std::process::ExitCode;
 
 /// An S3-compatible object store built from the unused disk space of many servers.
@@ -44,7 +46,8 @@ struct Arguments {
 
 /// Help text on value formats, shared by all commands.
 const VALUE_FORMATS_HELP: &str = "SIZE is a number of bytes, or a value such as 2GiB, 1.5 TiB or 500MB (KiB, MiB, GiB and TiB, or K, M, \
- G and T for short, are powers of 1024; KB, MB, GB and TB are powers of 1000). TIME includes a unit: \
+ G and T for short, are powers of 1024; KB, MB, GB and TB are powers of 1000). RATE is a value such as \
+ 50MiB/s, 50MB/s or 400Mbit/s. TIME includes a unit: \
  500ms, 90s, 30 min, 1h30m, 7d; a bare number uses the unit at the end of the flag's name. An address \
  may start with http:// or https:// if that is the protocol it uses. In configuration files, strings \
  must be quoted: capacity = \"2GiB\".";
@@ -52,19 +55,19 @@ const VALUE_FORMATS_HELP: &str = "SIZE is a number of bytes, or a value such as 
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Run a complete store in one process: metadata service, vendors and S3 gateway.
-    #[command(after_help = VALUE_FORMATS_HELP)]
+    #[command(after_long_help = VALUE_FORMATS_HELP)]
     Standalone(standalone::Options),
     /// Run a server with several disks, or one machine of a cluster: S3 gateway, vendor agents and, optionally, metadata node.
-    #[command(after_help = format!("{VALUE_FORMATS_HELP}\n\n{}", node::EXAMPLE_HELP))]
+    #[command(after_long_help = format!("{}\n\n{VALUE_FORMATS_HELP}", node::CLUSTER_HELP))]
     Node(node::Options),
     /// Run a metadata node, which stores a replica of the FAT (File Allocation Table).
-    #[command(after_help = VALUE_FORMATS_HELP)]
+    #[command(after_long_help = VALUE_FORMATS_HELP)]
     Metad(service::metad::Options),
     /// Run an S3 gateway.
-    #[command(after_help = VALUE_FORMATS_HELP)]
+    #[command(after_long_help = VALUE_FORMATS_HELP)]
     Gateway(service::gateway::Options),
     /// Run a vendor agent (storage node), which offers this server's disk space to a cluster.
-    #[command(after_help = VALUE_FORMATS_HELP)]
+    #[command(after_long_help = VALUE_FORMATS_HELP)]
     VendorAgent(service::vendor_agent::Options),
     /// Offer a disk to another operator's cluster: join with a token, show the status, or leave.
     #[command(subcommand)]
@@ -73,7 +76,7 @@ enum Command {
     /// mode 0600, or create Kubernetes Secrets.
     Keygen(keygen::Options),
     /// Inspect and configure a running store. Without a subcommand, show its status and suggest next steps.
-    #[command(after_help = VALUE_FORMATS_HELP)]
+    #[command(after_long_help = VALUE_FORMATS_HELP)]
     Admin(admin::Options),
     /// Verify vendors' signed storage proofs or deletion receipts offline, without a cluster.
     Verify(verify::Options),
@@ -88,7 +91,8 @@ struct BadConfiguration(String);
 
 /// Runs the command given on the command line, and returns its exit code.
 pub fn run() -> ExitCode {
-    let arguments = match Arguments::try_parse() {
+    let matches = help::command().try_get_matches();
+    let arguments = match matches.and_then(|mut matches| Arguments::from_arg_matches_mut(&mut matches)) {
         Ok(arguments) => arguments,
         Err(error) => {
             let Some(explanation) = mistakes::explain(&error) else {

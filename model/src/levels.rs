@@ -89,6 +89,8 @@ pub const TRUST_LEVEL: u32 = 7;
 /// Unreadable objects can be listed.
 pub const UNREADABLE_LEVEL: u32 = 7;
 
+/// Several settings of a user or group can change in one command, and a secret key can be replaced.
+pub const ATOMIC_UPDATE_LEVEL: u32 = 8;
 /// An import's final pass can apply confirmed deletions.
 pub const CONFIRMED_DELETIONS_LEVEL: u32 = 8;
 /// Ticks carry the wall-clock time.
@@ -103,8 +105,16 @@ pub const FAILED_REPLICAS_LEVEL: u32 = 8;
 pub const FORWARDED_SHARDS_LEVEL: u32 = 8;
 /// An import's sealed secret may include a session token and options.
 pub const IMPORT_OPTIONS_LEVEL: u32 = 8;
+/// An invitation reports the vendor port of each gateway.
+pub const INVITATION_PORTS_LEVEL: u32 = 8;
 /// The lineage of the metadata is recorded. Vendors report their instance and signed history positions.
 pub const LINEAGE_LEVEL: u32 = 8;
+/// Users can have admin rights, and the creation dates of all new users are recorded.
+pub const OPERATORS_LEVEL: u32 = 8;
+/// Bucket and trust policies grant nothing to later holders of the names in them.
+pub const NAME_STAMPS_LEVEL: u32 = 8;
+/// All gateways know that the ETag of an SSE-C object need not be its MD5.
+pub const OPAQUE_ETAGS_LEVEL: u32 = 8;
 /// The progress of continuous backups is recorded for each place.
 pub const PLACE_PROGRESS_LEVEL: u32 = 8;
 /// Accounts can have limits on their requests and bytes per second.
@@ -113,6 +123,8 @@ pub const RATE_LIMITS_LEVEL: u32 = 8;
 pub const RECOVERY_LEVEL: u32 = 8;
 /// The end of the check after a restore is recorded, and the operator can delete lost objects.
 pub const RESTORE_CHECK_LEVEL: u32 = 8;
+/// Metadata nodes that support this level report the levels of gateways and vendors, whatever the cluster's level.
+pub const SERVICE_LEVELS_LEVEL: u32 = 8;
 /// Console sign-outs are stored, so that they apply to all gateways.
 pub const SIGN_OUTS_LEVEL: u32 = 8;
 /// The metadata can be backed up to the store's own vendors.

@@ -12,7 +12,7 @@ pub use human_readable::{
     Amount, bytes, count, format_bytes, milliseconds, money, parse_bytes, parse_duration, parse_milliseconds,
     parse_seconds, seconds,
 };
-pub use rate::{format_rate, parse_rate, rate};
+pub use rate::{byte_rate, byte_rate_warning, format_rate, parse_byte_rate, parse_rate, rate};
 pub use share::{PARTS, as_share, parse_share, percent, share};
 
 /// Returns the number of frames in a chunk of `plaintext_bytes`. An empty chunk has none.

@@ -80,6 +80,7 @@ impl RetryPolicy {
             | routes::OWN_EARNINGS
             | routes::OBSERVED_ADDRESS
             | routes::LIST_DISKS
+            | routes::OLDER_SERVICES
             | routes::REPAIR_STATUS => Self::ReadOnly,
             routes::SESSION_OPEN
             | routes::SESSION_RENEW

@@ -39,5 +39,7 @@ pub mod repair;
 pub mod routes;
 pub mod scrub;
 pub mod sequence;
+pub mod trace;
+pub mod upgrade;
 pub mod vendor_backup;
 pub mod witness;

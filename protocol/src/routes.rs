@@ -5,12 +5,15 @@
 /// The header in which a metadata node passes on the identity URI of the caller whose call it forwards. It is
 /// trusted only from metadata nodes. A forwarded call is never forwarded again.
 pub const FORWARDED_FOR: &str = "x-ullage-forwarded-for";
+/// Accompanies [`FORWARDED_FOR`] with the original caller's [`FORMAT_LEVEL`]. Releases before level 8 omit it.
+pub const FORWARDED_LEVEL: &str = "x-ullage-forwarded-level";
 /// The header with the caller's timeout in ms. The server stops working on the call by that time.
 pub const DEADLINE_MS: &str = "x-ullage-deadline-ms";
 /// The header, in every request and response, with the highest format level (`codec::FORMAT_LEVEL`) that the
 /// sender supports. Its peer never sends it a newer layout. A missing header means level 1.
 pub const FORMAT_LEVEL: &str = "x-ullage-format-level";
-/// The header with a request's id as 16 hexadecimal digits, for tracing only.
+/// The header with the IDs of the S3 requests that a call serves, for logs only: 16 hexadecimal digits each, separated by
+/// commas.
 pub const REQUEST_ID: &str = "x-ullage-request-id";
 /// The optional header of [`CHUNK_PUT`] with the chunk's [`crate::sequence::Sequence`].
 pub const SEQUENCE: &str = "x-ullage-sequence";
@@ -61,8 +64,14 @@ pub const SCRUB: &str = "/v1/scrub";
 pub const REACHABILITY: &str = "/v1/reachability";
 /// `MachineReport` → `EmptyMessage`.
 pub const MACHINE_REPORT: &str = "/v1/machine";
+/// `EmptyMessage` → `OlderServices`.
+pub const OLDER_SERVICES: &str = "/v1/older-services";
 /// `EmptyMessage` → `DiskList`.
 pub const LIST_DISKS: &str = "/v1/disks";
+/// `TraceReport` → `OpenTraces`.
+pub const TRACE_REPORT: &str = "/v1/trace/report";
+/// `TraceRequest` → `TraceResponse`.
+pub const TRACE_READ: &str = "/v1/trace/read";
 /// `AddressCheckReport` → `AddressCheckOrders`.
 pub const ADDRESS_CHECKS: &str = "/v1/address-checks";
 /// `EmptyMessage` → a streamed backup of the metadata, in the format described in docs/internals/formats.md.
@@ -122,6 +131,8 @@ pub const SHARD_READ: &str = "/v1/shard/read";
 /// Served by a vendor agent for gateways: `ProveRequest` → `ProveReply`. The agent reads the copies in full
 /// before it responds.
 pub const CHUNK_PROVE: &str = "/v1/chunk/prove";
+/// Served by a vendor agent for gateways: `DownloadConfirmation` → `EmptyMessage`. Releases before level 8 return 404.
+pub const CONFIRM_DOWNLOADS: &str = "/v1/downloads/confirm";
 /// Served by a vendor agent for gateways: `ListCopiesRequest` → `ListCopiesReply`.
 pub const COPIES: &str = "/v1/copies";
 /// Served by a vendor agent for gateways: `EmptyMessage` → `ProbeCookie`.

@@ -9,7 +9,7 @@ use std::marker::PhantomData;
 use std::path::PathBuf;
 use toml::ser::Error;
 use toml::{Table, Value};
-use ullage_model::units::{parse_bytes, parse_milliseconds, parse_rate, parse_seconds};
+use ullage_model::units::{parse_byte_rate, parse_bytes, parse_milliseconds, parse_rate, parse_seconds};
 
 /// The flags and variables of all settings of `C`. Add them to a command with `#[command(flatten)]`.
 #[derive(Debug)]
@@ -85,6 +85,7 @@ fn argument(setting: &Setting) -> Arg {
             .default_missing_value("true"),
         Syntax::Size => flag.value_parser(parse_bytes),
         Syntax::Rate => flag.value_parser(parse_rate),
+        Syntax::ByteRate => flag.value_parser(|text: &str| parse_byte_rate(text).map(|_| text.to_owned())),
         Syntax::Seconds => flag.value_parser(parse_seconds),
         Syntax::Milliseconds => flag.value_parser(parse_milliseconds),
         Syntax::Tables(parse) => flag
@@ -107,7 +108,9 @@ fn table(matches: &ArgMatches, settings: &[Setting]) -> Result<Table, Error> {
 fn value(matches: &ArgMatches, setting: &Setting) -> Option<Result<Value, Error>> {
     let id = &effective_id(matches, setting);
     match setting.syntax {
-        Syntax::Text | Syntax::Checked(_) => matches.get_one::<String>(id).map(Value::try_from),
+        Syntax::Text | Syntax::Checked(_) | Syntax::ByteRate => {
+            matches.get_one::<String>(id).map(Value::try_from)
+        }
         Syntax::Path => matches.get_one::<PathBuf>(id).map(Value::try_from),
         Syntax::List => matches.get_many::<String>(id).map(array),
         Syntax::U32 => matches.get_one::<u32>(id).map(Value::try_from),

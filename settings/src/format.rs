@@ -53,6 +53,8 @@ formats! {
     Size = "SIZE", Size, [T: Amount] T => units::bytes;
     /// The speed of a network link in bytes per second, such as `5Mbit/s`.
     Rate = "RATE", Rate, [T: Amount] T => units::rate;
+    /// The speed of work on a disk in bytes per second, such as `64MiB/s`.
+    ByteRate = "RATE", ByteRate, [T: Amount] T => units::byte_rate;
     /// A duration that is stored in seconds.
     Seconds = "TIME", Seconds, [T: Amount] T => units::seconds;
     /// A duration that is stored in milliseconds.

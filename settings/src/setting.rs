@@ -63,6 +63,8 @@ pub enum Syntax {
     Size,
     /// Bytes per second, with an optional unit.
     Rate,
+    /// Like `Rate`, but any size means bytes. The text is kept for [`Setting::warning`].
+    ByteRate,
     /// Seconds, or a duration with units.
     Seconds,
     /// Milliseconds, or a duration with units.
@@ -162,6 +164,20 @@ impl Setting {
         self
     }
 
+    /// Returns a warning if this setting's value in `table` is valid, but may not mean what the operator intended.
+    #[must_use]
+    pub fn warning(&self, table: &toml::Table) -> Option<String> {
+        let text = table.get(self.key)?.as_str()?;
+        match self.syntax {
+            Syntax::ByteRate => Some(format!(
+                "{} = {}",
+                self.key,
+                ullage_model::units::byte_rate_warning(text)?
+            )),
+            _ => None,
+        }
+    }
+
     /// Returns this setting under its old name, if it was renamed.
     #[must_use]
     pub fn under_alias(&self) -> Option<Self> {
@@ -227,7 +243,7 @@ fn one_line(text: &str) -> String {
 /// Rewrites a number in the largest unit that divides it.
 fn with_unit(text: String, syntax: Syntax) -> String {
     let units: &[(u64, &str)] = match syntax {
-        Syntax::Size => &SIZE_UNITS,
+        Syntax::Size | Syntax::ByteRate => &SIZE_UNITS,
         Syntax::Seconds => &SECOND_UNITS,
         Syntax::Milliseconds => &MILLISECOND_UNITS,
         _ => return text,

@@ -9,7 +9,7 @@ use ullage_model::fat::rows::{Characteristics, DiskLocation};
 use ullage_model::ids::ClusterId;
 use ullage_model::units::parse_bytes;
 use ullage_settings::format::{
-    AdvertisedAddress, Directory, File, HttpListener, Number, Rate, Seconds, Size, Switch, Text,
+    AdvertisedAddress, ByteRate, Directory, File, HttpListener, Number, Rate, Seconds, Size, Switch, Text,
     TlsAddresses, TlsListener,
 };
 use ullage_settings::{Declared as _, Format, Setting, Syntax, settings};
@@ -107,17 +107,17 @@ settings! {
         #[setting(Size)]
         pub index_memory: usize = 64 * 1024 * 1024,
         /// Bytes per second that compaction moves when it is not urgent.
-        #[setting(Size)]
+        #[setting(ByteRate)]
         pub compact_rate: u64 = 64 * 1024 * 1024,
         /// Bytes per second, for all devices together, that periodic scrubs read; 0 disables them.
-        #[setting(Size, shown_default = "daily bursts that cover each device in 13 days")]
+        #[setting(ByteRate, shown_default = "daily bursts that cover each device in 13 days")]
         pub scrub_rate: Option<u64>,
         /// Time between the end of one scrub and the start of the next.
         #[setting(Seconds)]
         pub scrub_pause_s: u64 = 24 * 3600,
         /// Bytes per second, for all devices together, that a scrub reads after damage was found or for `ullage admin vendor scrub`;
         /// 0 disables both.
-        #[setting(Size, shown_default = "256MiB for each device")]
+        #[setting(ByteRate, shown_default = "256MiB for each device")]
         pub urgent_scrub_rate: Option<u64>,
         /// How long a device must be missing before its copies are reported lost.
         ///

@@ -4,21 +4,29 @@
 use super::client::Client;
 use super::print::{Printer, Table, ToCell as _};
 use clap::Subcommand;
-use ullage_admin_api::upgrade::{FinalizeUpgrade, GetUpgrade, Upgrade};
+use ullage_admin_api::upgrade::{FinalizeOptions, FinalizeUpgrade, GetUpgrade, Upgrade};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum UpgradeCommand {
-    /// Show the cluster's format level and the highest level that each metadata node supports.
+    /// Show the cluster's format level, the highest level that each metadata node supports, and the gateways and vendors that
+    /// have not been upgraded.
     Status,
     /// Raise the format level to the highest that all metadata nodes support. Do this only when you are
     /// satisfied with the new release: afterwards, the previous release cannot open the cluster's data.
-    Finalize,
+    Finalize {
+        /// Finalize although gateways or vendors run an older release. Older gateways do not enforce the new level's rules.
+        #[arg(long)]
+        force: bool,
+    },
 }
 
 pub(super) async fn run(client: &Client, command: &UpgradeCommand, out: Printer) -> anyhow::Result<()> {
     let upgrade = match command {
         UpgradeCommand::Status => client.call_raw(&GetUpgrade {}).await?,
-        UpgradeCommand::Finalize => client.call_raw(&FinalizeUpgrade {}).await?,
+        UpgradeCommand::Finalize { force } => {
+            let body = FinalizeOptions { force: *force };
+            client.call_raw(&FinalizeUpgrade { body }).await?
+        }
     };
     let table = Table::rows(
         &upgrade.typed.members,
@@ -33,14 +41,41 @@ pub(super) async fn run(client: &Client, command: &UpgradeCommand, out: Printer)
         &upgrade.json,
         &format!("{}\n", summary(&upgrade.typed)),
         &table,
-        "",
+        &older_services(&upgrade.typed, out),
+    )
+}
+
+fn older_services(upgrade: &Upgrade, out: Printer) -> String {
+    if upgrade.older_services.is_empty() {
+        return String::new();
+    }
+    let table = Table::rows(
+        &upgrade.older_services,
+        &[
+            ("SERVICE", |service| service.kind.cell()),
+            ("NAME", |service| service.name.cell()),
+            ("OWNER", |service| service.owner.cell()),
+            ("ONLINE", |service| service.online.cell()),
+            ("MAX FORMAT", |service| service.format_level.cell()),
+            ("BLOCKS FINALIZE", |service| service.blocks.cell()),
+        ],
+    );
+    format!(
+        "\nThese services have not reported support for level {}, and need the new release to use its features:\n\n{}",
+        upgrade.known_by_all,
+        table.to_text(out.numbers())
     )
 }
 
 /// Describes the state of the upgrade and the next step.
 fn summary(upgrade: &Upgrade) -> String {
     let (current, supported) = (upgrade.format_level, upgrade.known_by_all);
-    if supported > current {
+    if upgrade.blocking().next().is_some() {
+        format!(
+            "The cluster is at format level {current}, and all metadata nodes support level {supported}. Before you \
+             finalize, upgrade the services that are marked BLOCKS FINALIZE below.\n"
+        )
+    } else if upgrade.is_pending() {
         format!(
             "The cluster is at format level {current}, and all metadata nodes support level \
              {supported}. Until you run\n\n    ullage admin upgrade finalize\n\nevery component can be \

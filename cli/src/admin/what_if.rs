@@ -3,6 +3,7 @@
 
 use super::classes::{PlacementConstraints, with_shown_default};
 use super::client::Client;
+use super::move_controls::warn_if_read_as_bytes;
 use super::print::{self, Cell, Printer, Table, ToCell as _};
 use crate::progress;
 use clap::Args;
@@ -44,12 +45,15 @@ pub(super) struct WhatIf {
     max_price: Option<u64>,
     #[command(flatten)]
     bounds: PlacementConstraints,
-    /// Bytes per second at which copies are moved, such as 50MB [default: the measured rate].
-    #[arg(long, value_name = "SIZE")]
+    /// The rate at which copies are moved, such as 50MB/s [default: the measured rate].
+    #[arg(long)]
     rate: Option<String>,
 }
 
 pub(super) async fn run(client: &Client, options: &WhatIf, out: Printer) -> anyhow::Result<()> {
+    if let Some(rate) = &options.rate {
+        warn_if_read_as_bytes(rate);
+    }
     let bounds = &options.bounds;
     let not_empty = |text: String| Some(text).filter(|text| !text.is_empty());
     let request = GetWhatIf {

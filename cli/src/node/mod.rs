@@ -18,6 +18,7 @@ mod protection;
 mod restore;
 pub mod settings;
 mod vendor;
+mod vendor_port;
 
 use crate::admin::{Credentials, local_gateway_url};
 use crate::direct_agents::DirectAgents;
@@ -46,14 +47,12 @@ use vendor::{Vendor, wrong_join_key};
 
 const ENROL_RETRY_DELAY: Duration = Duration::from_secs(10);
 
-/// The end of `ullage node --help`.
-pub const EXAMPLE_HELP: &str = "One server:\n  ullage node --data ./node-data --secret-file node.secret --disk /mnt/a --disk /mnt/b --disk /mnt/c\n\n\
-    A cluster: run `ullage keygen --node node.secret`, copy that file to three machines, and run this on each with \
+/// Follows the example of one server in `ullage node --help`.
+pub const CLUSTER_HELP: &str = "For a cluster, run `ullage keygen --node node.secret`, copy that file to three machines, and run this on each with \
     its own --address:\n  ullage node --data ./node-data --secret-file node.secret --peers 10.0.0.1,10.0.0.2,10.0.0.3 --address 10.0.0.1";
 
 /// Options of `ullage node`.
 #[derive(Debug, clap::Args)]
-#[command(mut_args(settings::under_service_heading()))]
 pub struct Options {
     #[command(flatten)]
     common: Common,
@@ -223,8 +222,15 @@ async fn serve(
     }
     print_banner(&config, &former);
 
-    let machine = surroundings.disks.clone();
-    if let Some(machine) = machine.clone() {
+    let environment = ullage_gateway::Environment {
+        registry,
+        local_agents: Some(Arc::new(local.clone())),
+        machine: surroundings.disks.clone(),
+        machine_name: Some(config.agent.name.clone()),
+        default_vendor_port: config.default_vendor_port,
+        ..ullage_gateway::Environment::real()
+    };
+    if let Some(machine) = surroundings.disks.clone() {
         let banner =
             protection::print_when_known(config.secret_file.clone(), config.gateway.metad.clone(), machine);
         let banner = stop.clone().run_until_cancelled_owned(banner);
@@ -253,14 +259,7 @@ async fn serve(
         vendors.tasks.spawn(stop_node_on_failure(service, stop.clone()));
     }
     let key_files = RootKeyFiles::new(Some(&config.secret_file), Some(&config.secret_file));
-    let service = gateway::serve(
-        config.gateway,
-        key_files,
-        Some(Arc::new(local)),
-        machine,
-        registry,
-        gateways.stop.clone(),
-    );
+    let service = gateway::serve(config.gateway, key_files, environment, gateways.stop.clone());
     gateways.tasks.spawn(stop_node_on_failure(service, stop.clone()));
 
     stop.cancelled().await;

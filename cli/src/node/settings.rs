@@ -5,11 +5,13 @@ use super::address::{METAD, METAD_HEALTH, NodeAddress, VENDOR, VENDOR_HEALTH};
 use super::disk_setting::{self, Disks};
 use crate::BadConfiguration;
 use crate::data_directory::has_files;
+use crate::host_name::host_name;
 use crate::service::addresses;
 use crate::service::layers::missing_setting;
 use serde::{Deserialize, Deserializer};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use ullage_gateway::OptionalVendorPort;
 use ullage_gateway::config::GatewayConfig;
 use ullage_metad::config::MetadFile;
 use ullage_model::address::is_same;
@@ -56,8 +58,8 @@ settings! {
         /// A file has a list of such strings, or `[[disk]]` tables. See [Run a single server](../getting-started/single-server.md).
         #[setting(Disks)]
         pub disk: Vec<DeviceConfig>,
-        /// Host name or IP address at which other nodes reach this one. The node uses PORT (9310 by default) and the ports 1, 10 and
-        /// 11 above it. Required with `peers`.
+        /// Host name or IP address at which other nodes reach this one. The node uses PORT (9310 by default) and the ports 1, 10, 11
+        /// and 20 above it. Required with `peers`.
         #[setting(Text, value_name = "HOST[:PORT]", shown_default = "127.0.0.1")]
         pub address: Option<String>,
         /// Addresses of the nodes that store metadata, usually three, separated by commas. Every node needs the same list in the same
@@ -96,6 +98,7 @@ pub(super) struct NodeConfig {
     pub(super) address: NodeAddress,
     pub(super) bound: NodeAddress,
     pub(super) gateway: GatewayConfig,
+    pub(super) default_vendor_port: Option<OptionalVendorPort>,
     /// The node's main vendor, which runs only if it has a device. Its other vendors derive their settings from it.
     pub(super) agent: AgentConfig,
     pub(super) metad: Option<MetadFile>,
@@ -215,13 +218,14 @@ impl Settings {
                 },
             );
         }
-        let gateway = GatewayConfig {
+        let mut gateway = GatewayConfig {
             data: Some(node.data.join("gateway")),
             metad: peers.clone(),
             cluster_secret_file: Some(node.secret_file.clone()),
             kek_file: Some(node.secret_file.clone()),
             ..gateway
         };
+        let default_vendor_port = super::vendor_port::resolve(&mut gateway, &address, &bound)?;
         let agent = AgentConfig {
             data: node.data.join("vendor"),
             zone: node.zone.unwrap_or_else(|| name.clone()),
@@ -269,6 +273,7 @@ impl Settings {
             address,
             bound,
             gateway,
+            default_vendor_port,
             agent,
             metad: is_peer.then_some(metad),
             disks,
@@ -278,22 +283,6 @@ impl Settings {
             has_default_name,
             has_default_zone,
         })
-    }
-}
-
-fn host_name() -> Option<String> {
-    let text = crate::text_file::read(Path::new("/proc/sys/kernel/hostname")).ok()?;
-    Some(text.trim().to_owned()).filter(|name| !name.is_empty())
-}
-
-/// Returns a function that puts a flag under its service's heading in `--help`.
-pub(super) fn under_service_heading() -> impl Fn(clap::Arg) -> clap::Arg {
-    let shared = Settings::shared();
-    move |flag| {
-        let key = flag.get_id().as_str().split('.').next();
-        let mut services = shared.iter().zip(["Gateway", "Vendor", "Metadata node"]);
-        let service = services.find(|(settings, _)| settings.iter().any(|it| Some(it.key) == key));
-        flag.help_heading(service.map(|(_, heading)| heading))
     }
 }
 

@@ -86,6 +86,18 @@ impl DeletionReceipts {
         summarize(&self.document)
     }
 
+    /// Like [`Self::summary`], but also recommends a comparison if there are receipts to compare.
+    pub(super) fn summary_without_proof(&self) -> String {
+        let mut text = self.summary();
+        if !self.deleted.is_empty() {
+            text.push_str(
+                " If you have an earlier storage proof (`ullage admin fat proof`), compare the two with \
+                 `ullage verify RECEIPTS PROOF`.",
+            );
+        }
+        text
+    }
+
     /// Compares the deleted copies with those listed in a storage proof from before the deletion.
     ///
     /// # Errors
@@ -255,8 +267,7 @@ fn summarize(document: &Document) -> String {
     }
     text.push_str(&format!(
         "Not verified: that these keys belong to the vendors, and that the object had {} of chunks, \
-         including these. If you have an earlier storage proof (`ullage admin fat proof`), compare the \
-         two with `ullage verify RECEIPTS PROOF`.",
+         including these.",
         count(copies, "copy")
     ));
     text

@@ -70,8 +70,8 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         (Some("erasure receipts"), Some(1)) => {
             ensure!(options.nonce.is_none(), "--nonce applies only to storage proofs");
             let receipts = DeletionReceipts::verify(document).with_context(failed)?;
-            report("summary", &receipts.summary());
             if let Some(path) = &options.with {
+                report("summary", &receipts.summary());
                 let (proof, kind, _) = read(path)?;
                 let name = path.display();
                 ensure!(
@@ -81,6 +81,8 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
                 let proof =
                     Proof::verify(proof, None).with_context(|| format!("{name} failed verification"))?;
                 report("compared", &receipts.compare(&proof)?);
+            } else {
+                report("summary", &receipts.summary_without_proof());
             }
         }
         (Some(kind @ ("storage proof" | "erasure receipts")), version) => {

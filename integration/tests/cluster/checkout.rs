@@ -197,6 +197,11 @@ async fn checkout_resumes_without_data_loss_after_kill_at_each_step() -> anyhow:
     let compared = run(ullage(&[])?.arg("verify").args([&receipts, &proof]))?;
     let all = format!("lists {COPIES} copies, and {COPIES} of them have deletion receipts");
     ensure!(compared.contains(&all), "{compared}");
+    let advice = "ullage verify RECEIPTS PROOF";
+    ensure!(
+        proven.contains(advice) && !compared.contains(advice),
+        "{proven}{compared}"
+    );
     check_modified_receipts_are_rejected(&receipts, &mut seed::generator(seed, 1))?;
     cluster.settle(0).await
 }

@@ -113,6 +113,9 @@ const METAD_RULES: &[(&str, PermittedCallers)] = &[
     (routes::REACHABILITY, GATEWAY_FORWARDED),
     (routes::MACHINE_REPORT, GATEWAY_FORWARDED),
     (routes::LIST_DISKS, GATEWAY_FORWARDED),
+    (routes::TRACE_REPORT, GATEWAY_FORWARDED),
+    (routes::TRACE_READ, GATEWAY_FORWARDED),
+    (routes::OLDER_SERVICES, GATEWAY_FORWARDED),
     (routes::BACKUP, GATEWAY),
     (routes::BACKUP_LOG, GATEWAY),
     (routes::ENROL, ALL_CALLERS),
@@ -176,6 +179,7 @@ const AGENT_RULES: &[(&str, PermittedCallers)] = &[
         },
     ),
     (routes::CHUNK_PROVE, GATEWAY),
+    (routes::CONFIRM_DOWNLOADS, GATEWAY),
     (routes::COPIES, GATEWAY),
     (routes::PROBE_COOKIE, GATEWAY),
 ];
@@ -187,51 +191,53 @@ const VENDOR_PORT_RULES: &[(&str, PermittedCallers)] =
 /// The users that may call a route of a gateway's admin API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum AdminAccess {
+    /// Also users with full admin rights.
     Root,
+    ReadOnly,
     EveryUser,
 }
 
 /// The permitted users of each route of a gateway's admin API.
 const ADMIN_RULES: &[(&str, &str, AdminAccess)] = &[
-    ("GET", "/v1/status", AdminAccess::Root),
+    ("GET", "/v1/status", AdminAccess::ReadOnly),
     ("GET", "/v1/openapi.json", AdminAccess::EveryUser),
-    ("GET", "/v1/vendors", AdminAccess::Root),
+    ("GET", "/v1/vendors", AdminAccess::ReadOnly),
     ("POST", "/v1/vendors/{}/revoke", AdminAccess::Root),
     ("POST", "/v1/vendors/{}/drain", AdminAccess::Root),
-    ("GET", "/v1/vendors/{}/scrub", AdminAccess::Root),
+    ("GET", "/v1/vendors/{}/scrub", AdminAccess::ReadOnly),
     ("POST", "/v1/vendors/{}/scrub", AdminAccess::Root),
     ("POST", "/v1/vendors/{}/cancel", AdminAccess::Root),
     ("POST", "/v1/vendors/{}/maintenance", AdminAccess::Root),
     ("POST", "/v1/vendors/{}/lost-after", AdminAccess::Root),
     ("POST", "/v1/vendors/{}/remove", AdminAccess::Root),
-    ("GET", "/v1/disks", AdminAccess::Root),
+    ("GET", "/v1/disks", AdminAccess::ReadOnly),
     ("POST", "/v1/disks/{}/drain", AdminAccess::Root),
-    ("GET", "/v1/upkeep", AdminAccess::Root),
-    ("GET", "/v1/audits", AdminAccess::Root),
-    ("GET", "/v1/imports", AdminAccess::Root),
-    ("GET", "/v1/imports/{}", AdminAccess::Root),
+    ("GET", "/v1/upkeep", AdminAccess::ReadOnly),
+    ("GET", "/v1/audits", AdminAccess::ReadOnly),
+    ("GET", "/v1/imports", AdminAccess::ReadOnly),
+    ("GET", "/v1/imports/{}", AdminAccess::ReadOnly),
     ("PUT", "/v1/imports/{}", AdminAccess::Root),
     ("DELETE", "/v1/imports/{}", AdminAccess::Root),
-    ("GET", "/v1/imports/{}/problems", AdminAccess::Root),
+    ("GET", "/v1/imports/{}/problems", AdminAccess::ReadOnly),
     ("POST", "/v1/imports/{}/pause", AdminAccess::Root),
     ("POST", "/v1/imports/{}/resume", AdminAccess::Root),
     ("POST", "/v1/imports/{}/verify", AdminAccess::Root),
     ("POST", "/v1/imports/{}/finish", AdminAccess::Root),
     ("POST", "/v1/imports/{}/cancel", AdminAccess::Root),
-    ("GET", "/v1/targets", AdminAccess::Root),
+    ("GET", "/v1/targets", AdminAccess::ReadOnly),
     ("PUT", "/v1/targets/{}", AdminAccess::Root),
     ("DELETE", "/v1/targets/{}", AdminAccess::Root),
     ("POST", "/v1/targets/{}/test", AdminAccess::Root),
-    ("GET", "/v1/replication/{}", AdminAccess::Root),
+    ("GET", "/v1/replication/{}", AdminAccess::ReadOnly),
     ("POST", "/v1/replication/{}/resync", AdminAccess::Root),
-    ("GET", "/v1/settlement", AdminAccess::Root),
-    ("GET", "/v1/fat/history", AdminAccess::Root),
-    ("GET", "/v1/fat/why", AdminAccess::Root),
-    ("GET", "/v1/fat/what-if", AdminAccess::Root),
+    ("GET", "/v1/settlement", AdminAccess::ReadOnly),
+    ("GET", "/v1/fat/history", AdminAccess::ReadOnly),
+    ("GET", "/v1/fat/why", AdminAccess::ReadOnly),
+    ("GET", "/v1/fat/what-if", AdminAccess::ReadOnly),
     ("GET", "/v1/fat/proof", AdminAccess::Root),
-    ("GET", "/v1/vendors/{}/copies", AdminAccess::Root),
+    ("GET", "/v1/vendors/{}/copies", AdminAccess::ReadOnly),
     ("POST", "/v1/invitations", AdminAccess::Root),
-    ("GET", "/v1/metad", AdminAccess::Root),
+    ("GET", "/v1/metad", AdminAccess::ReadOnly),
     ("POST", "/v1/metad", AdminAccess::Root),
     ("DELETE", "/v1/metad/{}", AdminAccess::Root),
     ("POST", "/v1/metad/transfer", AdminAccess::Root),
@@ -242,65 +248,67 @@ const ADMIN_RULES: &[(&str, &str, AdminAccess)] = &[
     ("DELETE", "/v1/backup/progress", AdminAccess::Root),
     ("PUT", "/v1/backup/vendors", AdminAccess::Root),
     ("DELETE", "/v1/quarantine", AdminAccess::Root),
-    ("GET", "/v1/kms", AdminAccess::Root),
+    ("GET", "/v1/kms", AdminAccess::ReadOnly),
     ("POST", "/v1/kms", AdminAccess::Root),
-    ("GET", "/v1/secret", AdminAccess::Root),
+    ("GET", "/v1/secret", AdminAccess::ReadOnly),
     ("POST", "/v1/secret/rotate", AdminAccess::Root),
     ("POST", "/v1/secret/retire", AdminAccess::Root),
-    ("GET", "/v1/kek", AdminAccess::Root),
+    ("GET", "/v1/kek", AdminAccess::ReadOnly),
     ("POST", "/v1/kek", AdminAccess::Root),
-    ("GET", "/v1/upgrade", AdminAccess::Root),
+    ("GET", "/v1/upgrade", AdminAccess::ReadOnly),
     ("POST", "/v1/upgrade", AdminAccess::Root),
-    ("GET", "/v1/fat/vendor/{}", AdminAccess::Root),
-    ("GET", "/v1/fat/object", AdminAccess::Root),
+    ("GET", "/v1/fat/vendor/{}", AdminAccess::ReadOnly),
+    ("GET", "/v1/fat/object", AdminAccess::ReadOnly),
     ("GET", "/v1/fat/user", AdminAccess::EveryUser),
-    ("GET", "/v1/fat/lost", AdminAccess::Root),
+    ("GET", "/v1/fat/lost", AdminAccess::ReadOnly),
     ("DELETE", "/v1/fat/lost", AdminAccess::Root),
-    ("GET", "/v1/classes", AdminAccess::Root),
+    ("GET", "/v1/classes", AdminAccess::ReadOnly),
     ("PUT", "/v1/classes/{}", AdminAccess::Root),
     ("POST", "/v1/classes/{}", AdminAccess::Root),
     ("DELETE", "/v1/classes/{}", AdminAccess::Root),
     ("POST", "/v1/vendors/{}/approve-price", AdminAccess::Root),
     ("POST", "/v1/vendors/{}/owner", AdminAccess::Root),
     ("POST", "/v1/vendors/{}/probation", AdminAccess::Root),
-    ("GET", "/v1/price-approval", AdminAccess::Root),
+    ("GET", "/v1/price-approval", AdminAccess::ReadOnly),
     ("PUT", "/v1/price-approval", AdminAccess::Root),
-    ("GET", "/v1/leases", AdminAccess::Root),
+    ("GET", "/v1/leases", AdminAccess::ReadOnly),
     ("GET", "/v1/reservations", AdminAccess::EveryUser),
     ("POST", "/v1/reservations", AdminAccess::Root),
     ("GET", "/v1/reservations/{}", AdminAccess::EveryUser),
     ("PUT", "/v1/reservations/{}", AdminAccess::Root),
     ("DELETE", "/v1/reservations/{}", AdminAccess::Root),
-    ("GET", "/v1/paths", AdminAccess::Root),
-    ("GET", "/v1/rates", AdminAccess::Root),
-    ("GET", "/v1/accounts", AdminAccess::Root),
+    ("GET", "/v1/paths", AdminAccess::ReadOnly),
+    ("GET", "/v1/rates", AdminAccess::ReadOnly),
+    ("GET", "/v1/trace", AdminAccess::ReadOnly),
+    ("GET", "/v1/accounts", AdminAccess::ReadOnly),
     ("POST", "/v1/accounts", AdminAccess::Root),
     ("DELETE", "/v1/accounts", AdminAccess::Root),
     ("PUT", "/v1/accounts/key", AdminAccess::Root),
     ("PUT", "/v1/accounts/quota", AdminAccess::Root),
     ("PUT", "/v1/accounts/rate-limit", AdminAccess::Root),
-    ("GET", "/v1/deletion-delay", AdminAccess::Root),
+    ("GET", "/v1/deletion-delay", AdminAccess::ReadOnly),
     ("PUT", "/v1/deletion-delay", AdminAccess::Root),
-    ("GET", "/v1/repair", AdminAccess::Root),
+    ("GET", "/v1/repair", AdminAccess::ReadOnly),
     ("PUT", "/v1/repair", AdminAccess::Root),
-    ("GET", "/v1/rebalance", AdminAccess::Root),
+    ("GET", "/v1/rebalance", AdminAccess::ReadOnly),
     ("PUT", "/v1/rebalance", AdminAccess::Root),
-    ("GET", "/v1/conversion", AdminAccess::Root),
+    ("GET", "/v1/conversion", AdminAccess::ReadOnly),
     ("PUT", "/v1/conversion", AdminAccess::Root),
-    ("GET", "/v1/reservation-limits", AdminAccess::Root),
+    ("GET", "/v1/reservation-limits", AdminAccess::ReadOnly),
     ("PUT", "/v1/reservation-limits", AdminAccess::Root),
-    ("GET", "/v1/users", AdminAccess::Root),
+    ("GET", "/v1/users", AdminAccess::ReadOnly),
     ("POST", "/v1/users", AdminAccess::Root),
     ("DELETE", "/v1/users", AdminAccess::Root),
-    ("GET", "/v1/users/policy", AdminAccess::Root),
+    ("GET", "/v1/users/policy", AdminAccess::ReadOnly),
     ("PUT", "/v1/users/policy", AdminAccess::Root),
+    ("PUT", "/v1/users/rights", AdminAccess::Root),
     ("PUT", "/v1/iam/policy", AdminAccess::Root),
     ("PUT", "/v1/iam/group", AdminAccess::Root),
     ("PUT", "/v1/iam/user", AdminAccess::Root),
-    ("GET", "/v1/keys", AdminAccess::Root),
+    ("GET", "/v1/keys", AdminAccess::ReadOnly),
     ("DELETE", "/v1/keys/{}", AdminAccess::Root),
-    ("GET", "/v1/buckets", AdminAccess::Root),
-    ("GET", "/v1/buckets/{}", AdminAccess::Root),
+    ("GET", "/v1/buckets", AdminAccess::ReadOnly),
+    ("GET", "/v1/buckets/{}", AdminAccess::ReadOnly),
     ("PUT", "/v1/buckets/{}", AdminAccess::Root),
     ("PUT", "/v1/buckets/{}/quota", AdminAccess::Root),
     ("POST", "/v1/buckets/{}/recover", AdminAccess::Root),
@@ -944,6 +952,8 @@ async fn admin_api_requires_root_except_for_user_routes() -> anyhow::Result<()> 
         "--secret-key",
         &user.secret_key,
     ])?;
+    let viewer = crate::operators::create(&cluster, "viewer", "readonly")?;
+    let operator = crate::operators::create(&cluster, "operator", "full")?;
     // A user can see only their own resources, so create a reservation for this user.
     let new = [
         "reserve", "create", "--size", "1MiB", "--for", "1h", "--user", "vintner",
@@ -981,10 +991,19 @@ async fn admin_api_requires_root_except_for_user_routes() -> anyhow::Result<()> 
             "{method} {path} returned {other} to a request signed for S3"
         );
         let by_user = signed_status(address, method, &path, &user, "ullage").await?;
-        let expected = if *rule == AdminAccess::Root { 403 } else { 200 };
+        let expected = if *rule == AdminAccess::EveryUser { 200 } else { 403 };
         ensure!(
             by_user == expected,
             "{method} {path} returned {by_user} to a non-root user"
+        );
+        ensure!(
+            *method == "GET" || *rule == AdminAccess::Root,
+            "{method} {path} must require full rights"
+        );
+        let by_viewer = signed_status(address, method, &path, &viewer, "ullage").await?;
+        ensure!(
+            (by_viewer == 403) == (*rule == AdminAccess::Root),
+            "{method} {path} returned {by_viewer} to a read-only operator"
         );
         // The same GET succeeds for root, so the rejections were caused by the caller. Routes that need a
         // specific subject are skipped.
@@ -1005,6 +1024,11 @@ async fn admin_api_requires_root_except_for_user_routes() -> anyhow::Result<()> 
             ensure!(
                 by_root == 200,
                 "{method} {path} returned {by_root} to the root user"
+            );
+            let by_operator = signed_status(address, method, &path, &operator, "ullage").await?;
+            ensure!(
+                by_operator == 200,
+                "{method} {path} returned {by_operator} to a full operator"
             );
         }
     }

@@ -241,6 +241,51 @@ async fn tables_show_units_and_handle_unusual_names() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn warns_about_rates_that_look_like_bits_but_mean_bytes() -> anyhow::Result<()> {
+    const WARNING: &str = "not bits. Write 50MB/s for bytes, or 50Mbit/s for bits";
+    let store = Standalone::start_default().await?;
+    for command in [
+        "repair limit",
+        "rebalance limit",
+        "conversion limit",
+        "fat what-if --rate",
+    ] {
+        check(
+            &mut admin_for(&store, &format!("{command} 50Mb/s"))?,
+            0,
+            &[WARNING],
+        )?;
+    }
+    for (rate, bytes) in [("50Mb/s", 50_000_000), ("50Mbit/s", 6_250_000)] {
+        assert_eq!(
+            json(&store, &format!("repair limit {rate}"))?["limit_bytes_per_second"],
+            bytes
+        );
+    }
+
+    let directory = tempfile::tempdir()?;
+    std::fs::write(directory.path().join("agent.toml"), "scrub_rate = '50Mb'")?;
+    let arguments = "vendor-agent --check-config --config agent.toml --data data --device disk --name v1 \
+                     --metad 127.0.0.1:9310 --compact-rate 50Mb/s";
+    let mut agent = ullage(&[])?;
+    agent
+        .current_dir(&directory)
+        .args(arguments.split(' '))
+        .env("ULLAGE_URGENT_SCRUB_RATE", "1Gb/s");
+    check(
+        &mut agent,
+        0,
+        &[
+            WARNING,
+            " scrub_rate = ",
+            "compact_rate = ",
+            "urgent_scrub_rate = ",
+        ],
+    )?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn errors_and_warnings_suggest_next_step() -> anyhow::Result<()> {
     let store = store_with_data().await?;
     for (args, code, step) in [

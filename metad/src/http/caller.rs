@@ -4,8 +4,8 @@ use http::HeaderMap;
 use std::time::Duration;
 use ullage_model::rejection::Rejection;
 use ullage_protocol::metad::MetadError;
-use ullage_protocol::routes::{DEADLINE_MS, FORWARDED_FOR};
-use ullage_transport::api::Caller;
+use ullage_protocol::routes::{DEADLINE_MS, FORWARDED_FOR, FORWARDED_LEVEL};
+use ullage_transport::api::{Caller, level_of};
 use ullage_transport::identity::{Callers, Identity, Peer};
 
 /// The value of [`FORWARDED_FOR`] for a caller without a certificate.
@@ -22,6 +22,8 @@ pub(super) struct CallContext {
     pub(super) principal: Peer,
     /// Whether another metadata node forwarded the call. Such a call is not forwarded again.
     pub(super) forwarded: bool,
+    /// The highest format level that the original caller supports. `None` if an older node forwarded the call.
+    pub(super) format_level: Option<u32>,
     pub(super) timeout: Duration,
     /// Whether the caller specified the timeout.
     has_explicit_timeout: bool,
@@ -45,9 +47,16 @@ impl CallContext {
                 "{principal} is not allowed to call this route"
             )));
         }
+        let format_level = if forwarded {
+            let header = caller.headers.get(FORWARDED_LEVEL);
+            header.and_then(|value| value.to_str().ok()?.parse().ok())
+        } else {
+            Some(level_of(&caller.headers))
+        };
         Ok(Self {
             principal,
             forwarded,
+            format_level,
             timeout,
             has_explicit_timeout: requested.is_some(),
         })

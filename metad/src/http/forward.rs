@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use ullage_model::codec::Versioned;
 use ullage_protocol::metad::MetadError;
-use ullage_protocol::routes::{DEADLINE_MS, FORWARDED_FOR, HEARTBEAT};
+use ullage_protocol::routes::{DEADLINE_MS, FORWARDED_FOR, FORWARDED_LEVEL, HEARTBEAT};
 use ullage_transport::client::{CallError, Client, Target};
 use ullage_transport::identity::{Expect, Identity};
 
@@ -165,6 +165,9 @@ impl State {
         let deadline = Instant::now() + context.timeout;
         if self.metad.group.leader_term().is_some() {
             let result = call.run_here(Arc::clone(&self.metad), context).await;
+            if result.is_ok() {
+                super::upgrade_api::record_level(&self.metad, path, context);
+            }
             // `NotLeader` means that the leadership was lost before the call ran, so it is safe to forward.
             if !matches!(result, Err(MetadError::NotLeader { .. })) {
                 return result;
@@ -244,6 +247,10 @@ impl State {
 
 fn headers(context: CallContext, left_ms: u128) -> HeaderMap {
     let mut headers = HeaderMap::new();
+    super::request_ids::forward(&mut headers);
+    if let Some(level) = context.format_level {
+        headers.insert(HeaderName::from_static(FORWARDED_LEVEL), level.into());
+    }
     // Both values are plain ASCII, so the conversions cannot fail.
     if let Ok(value) = HeaderValue::from_str(&context.forwarded_for()) {
         headers.insert(HeaderName::from_static(FORWARDED_FOR), value);

@@ -28,6 +28,7 @@ use ullage_protocol::reachability::ReachabilityReport;
 use ullage_protocol::recovery::RecoveryRequest;
 use ullage_protocol::routes;
 use ullage_protocol::scrub::ScrubRequest;
+use ullage_protocol::trace::{TraceReport, TraceRequest};
 use ullage_transport::api::Api;
 use ullage_transport::identity::{Identity, Peer};
 
@@ -136,8 +137,12 @@ pub(super) fn add(api: Api<State>) -> Api<State> {
             .boxed()
         },
     );
-    let api = leader_route(api, routes::OPERATE, |metad, _context, command: Command| {
-        async move { metad.operate(command).await }.boxed()
+    let api = leader_route(api, routes::OPERATE, |metad, context, command: Command| {
+        async move {
+            super::upgrade_api::check_finalizer(&command, context)?;
+            metad.operate(command).await
+        }
+        .boxed()
     });
     let api = leader_route(api, routes::INVITE, |metad, _context, request: InviteRequest| {
         async move { metad.invite(request).await }.boxed()
@@ -147,7 +152,22 @@ pub(super) fn add(api: Api<State>) -> Api<State> {
         routes::REPAIR_STATUS,
         |metad, _context, _request: EmptyMessage| async move { metad.repair_status().await }.boxed(),
     );
-    local_routes(members(vendor_checks(disks(api))))
+    local_routes(members(vendor_checks(disks(traces(api)))))
+}
+
+fn traces(api: Api<State>) -> Api<State> {
+    let api = leader_route(
+        api,
+        routes::TRACE_REPORT,
+        |metad, context, report: TraceReport| {
+            async move { metad.report_traces(context.gateway()?, report).await }.boxed()
+        },
+    );
+    leader_route(
+        api,
+        routes::TRACE_READ,
+        |metad, _context, request: TraceRequest| async move { metad.read_trace(request).await }.boxed(),
+    )
 }
 
 fn disks(api: Api<State>) -> Api<State> {

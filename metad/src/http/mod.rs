@@ -12,6 +12,8 @@ mod gateway_api;
 mod join;
 mod metrics;
 mod owner_api;
+mod request_ids;
+mod upgrade_api;
 
 pub use metrics::CallMetrics;
 pub use ullage_transport::health::PUBLIC_ROUTES;
@@ -25,6 +27,7 @@ use axum::middleware::from_fn_with_state;
 use std::sync::Arc;
 use ullage_model::limits::COMMAND_BYTES_MAX;
 use ullage_protocol::routes;
+use ullage_protocol::trace::{BATCH_BYTES_MAX, TRACES_MAX};
 use ullage_transport::api::{Api, Route};
 use ullage_transport::identity::Callers;
 
@@ -41,6 +44,8 @@ const REPORT_BYTES: usize = 12 * 1024 * 1024;
 /// The size limit of a vendor's poll, which can contain a part of a backup file.
 const BACKUP_POLL_BYTES: usize =
     ullage_protocol::vendor_backup::TRANSFER_BYTES_MAX as usize + SMALL_CALL_BYTES;
+/// The size limit of a gateway's records for all traces.
+const TRACE_REPORT_BYTES: usize = TRACES_MAX * BATCH_BYTES_MAX + SMALL_CALL_BYTES;
 
 // Metadata nodes are included because they forward calls on behalf of gateways and vendors.
 const GATEWAYS: Callers = Callers::GATEWAY.and(Callers::METAD);
@@ -70,6 +75,9 @@ pub const ROUTES: &[Route] = &[
     route(routes::REACHABILITY, GATEWAYS, COMMAND_CALL_BYTES),
     route(routes::MACHINE_REPORT, GATEWAYS, VENDOR_LIST_CALL_BYTES),
     route(routes::LIST_DISKS, GATEWAYS, SMALL_CALL_BYTES),
+    route(routes::OLDER_SERVICES, GATEWAYS, SMALL_CALL_BYTES),
+    route(routes::TRACE_REPORT, GATEWAYS, TRACE_REPORT_BYTES),
+    route(routes::TRACE_READ, GATEWAYS, SMALL_CALL_BYTES),
     route(routes::BACKUP, Callers::GATEWAY, SMALL_CALL_BYTES),
     route(routes::BACKUP_LOG, Callers::GATEWAY, SMALL_CALL_BYTES),
     route(routes::ENROL, Callers::ANYONE, VENDOR_CALL_BYTES),
@@ -132,6 +140,7 @@ pub fn router(metad: &Arc<Metad>, metrics: CallMetrics) -> Router {
     let services = join::add(backup_api::add(agent_api::add(gateway_api::add(Api::new(
         state.clone(),
     )))));
+    let services = upgrade_api::add(services);
     let services = owner_api::add(ca_api::add(extension::add(services)))
         .into_router()
         .layer(from_fn_with_state(Arc::clone(&state.admission), admission::admit));

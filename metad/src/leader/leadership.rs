@@ -11,6 +11,7 @@ use super::pacing;
 use super::reclaim::ReclaimRequests;
 use super::restore_check::RestoreStage;
 use super::roster::Roster;
+use super::service_levels::ServiceLevels;
 use super::soft_state::SoftState;
 use super::witnesses::Witnesses;
 use parking_lot::Mutex;
@@ -45,6 +46,7 @@ pub(crate) struct Leadership {
     /// The open audits.
     pub(crate) audits: Audits,
     pub(crate) ca_reports: CaReports,
+    pub(crate) service_levels: ServiceLevels,
     pub(crate) backup: super::vendor_backup::VendorBackup,
     pub(crate) reclaim: ReclaimRequests,
     /// The last health findings, and the scans and polls behind them.

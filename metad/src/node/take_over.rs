@@ -9,6 +9,7 @@ use crate::leader::health::HealthState;
 use crate::leader::leadership::Leadership;
 use crate::leader::moves::Moves;
 use crate::leader::renewals::Renewals;
+use crate::leader::service_levels::ServiceLevels;
 use crate::leader::soft_state::SoftState;
 use std::sync::Arc;
 use std::time::Duration;
@@ -123,6 +124,7 @@ impl Metad {
             moves: Moves::default(),
             audits: Audits::default(),
             ca_reports: CaReports::default(),
+            service_levels: ServiceLevels::default(),
             backup: Default::default(),
             reclaim: Default::default(),
             health: HealthState::default(),

@@ -9,14 +9,16 @@ use std::time::Duration;
 use ullage_model::command::Command;
 use ullage_model::fat::cluster_ca::{self, CaRow};
 use ullage_model::fat::query;
-use ullage_model::fat::rows::MemberRow;
+use ullage_model::fat::rows::{MemberRow, SessionState};
+use ullage_model::limits::MOVER_INSTANCE;
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::signature::{PublicKey, Signature};
 use ullage_model::typed::command;
-use ullage_protocol::enrol::{EnrolReply, EnrolRequest, InviteReply, InviteRequest, JoinToken};
+use ullage_protocol::enrol::{EnrolReply, EnrolRequest, GatewayPort, InviteReply, InviteRequest, JoinToken};
 use ullage_protocol::members::{MembersReply, MembersRequest};
 use ullage_protocol::metad::{EmptyMessage, MetadError};
+use ullage_protocol::upgrade::OlderServices;
 use ullage_transport::identity::{Identity, Peer};
 
 /// Timeout for a membership change. It is long because a new node must first receive the whole state.
@@ -28,7 +30,7 @@ impl Metad {
     /// # Errors
     /// Fails if the TTL is out of range, or this node does not accept remote vendors.
     pub async fn invite(&self, request: InviteRequest) -> Result<InviteReply, MetadError> {
-        self.leading().await?;
+        let leadership = self.leading().await?;
         let issuing = self.issuing().ok_or_else(enrolment_unsupported)?;
         let secret = self.secret();
         let command = command::Invite {
@@ -42,7 +44,17 @@ impl Metad {
             metad: self.addresses()?,
             secret,
         };
-        Ok(InviteReply { token })
+        let mut sessions = query::sessions(&**self.stale()).map_err(unavailable)?;
+        sessions.retain(|row| row.state == SessionState::Live && row.instance != MOVER_INSTANCE);
+        let now = self.clock().now();
+        let gateways = sessions.into_iter().map(|row| GatewayPort {
+            port: leadership.soft.reachability.vendor_port(row.instance, now),
+            name: row.gateway,
+        });
+        Ok(InviteReply {
+            token,
+            gateways: Some(gateways.collect()),
+        })
     }
 
     /// Checks that an enrolment request is signed by the key that it names. A caller without that key learns
@@ -174,6 +186,18 @@ impl Metad {
         let cluster = query::cluster(&**state).map_err(unavailable)?;
         reply.format_level = cluster.map(|row| row.format_level);
         Ok(reply)
+    }
+
+    /// Lists the gateways and vendors that may run an older release than this leader.
+    pub(crate) async fn older_services(&self) -> Result<OlderServices, MetadError> {
+        let leadership = self.leading().await?;
+        let state = self.confirmed(&leadership).await?;
+        let permit = self.long_query()?;
+        let read = move || {
+            let _permit = permit;
+            leadership.service_levels.older(&**state)
+        };
+        self.run_blocking(read).await?.map_err(unavailable)
     }
 
     /// Records the row that a metadata node publishes about itself.

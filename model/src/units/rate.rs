@@ -1,5 +1,8 @@
 //! Parsing and formatting of network link speeds. Providers quote bits per second and programs show bytes per
 //! second, so a spelling that could mean either is rejected instead of being wrong by a factor of eight.
+//!
+//! The rates of moves, scrubs and compaction were released as sizes, whose units ignore case. They keep that meaning, so `50Mb/s`
+//! is 50 megabytes per second there, and causes a warning.
 
 use super::human_readable::{Amount, deserialize, parse_bytes};
 use serde::Deserializer;
@@ -50,6 +53,36 @@ pub fn rate<'de, D: Deserializer<'de>, T: Amount>(deserializer: D) -> Result<T, 
     deserialize(deserializer, expected, parse_rate)
 }
 
+/// Parses a size with an optional `/s`, or else a rate in the format of [`parse_rate`], and returns bytes per second.
+///
+/// # Errors
+/// Fails if the text is neither.
+pub fn parse_byte_rate(text: &str) -> Result<u64, String> {
+    parse_bytes(size_per_second(text)).or_else(|_| parse_rate(text))
+}
+
+/// For `deserialize_with`: accepts a number of bytes per second, or a string in the format of [`parse_byte_rate`].
+pub fn byte_rate<'de, D: Deserializer<'de>, T: Amount>(deserializer: D) -> Result<T, D::Error> {
+    let expected = "a number of bytes per second, or a string like \"50MiB/s\"";
+    deserialize(deserializer, expected, parse_byte_rate)
+}
+
+/// Returns a warning if `text` looks like bits per second, but [`parse_byte_rate`] reads it as bytes.
+#[must_use]
+pub fn byte_rate_warning(text: &str) -> Option<String> {
+    let size = size_per_second(text);
+    let amount = size.strip_suffix('b')?.to_ascii_uppercase();
+    let is_misleading = !amount.ends_with('I') && parse_bytes(size).is_ok_and(|bytes| bytes > 0);
+    is_misleading.then(|| {
+        format!("{text:?} is read as bytes per second, not bits. Write {amount}B/s for bytes, or {amount}bit/s for bits")
+    })
+}
+
+fn size_per_second(text: &str) -> &str {
+    let text = text.trim();
+    text.strip_suffix("/s").unwrap_or(text).trim_end()
+}
+
 /// Formats bytes per second as a link speed: `5 Mbit/s`, `16.8 Mbit/s`.
 #[must_use]
 pub fn format_rate(bytes_per_second: u64) -> String {
@@ -68,7 +101,25 @@ pub fn format_rate(bytes_per_second: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{format_rate, parse_rate};
+    use super::{byte_rate_warning, format_rate, parse_byte_rate, parse_rate};
+
+    #[test]
+    fn byte_rates_keep_their_released_meaning_and_warn_if_they_look_like_bits() {
+        for (text, bytes, warns) in [
+            ("50Mb/s", 50_000_000, true),
+            ("50 mb", 50_000_000, true),
+            ("1.5Gb/s ", 1_500_000_000, true),
+            ("50MB/s", 50_000_000, false),
+            ("50M", 50 << 20, false),
+            ("50mib/s", 50 << 20, false),
+            ("50Mbit/s", 6_250_000, false),
+            ("50Mbps", 6_250_000, false),
+            ("0", 0, false),
+        ] {
+            assert_eq!(parse_byte_rate(text), Ok(bytes), "{text}");
+            assert_eq!(byte_rate_warning(text).is_some(), warns, "{text}");
+        }
+    }
 
     #[test]
     fn reads_bits_and_bytes_per_second() {

@@ -3,9 +3,12 @@
 use crate::check;
 use ullage_model::ids::{DeviceId, VendorId};
 use ullage_protocol::agent::Heartbeat;
+use ullage_protocol::cluster_ca::ServiceKind;
+use ullage_protocol::enrol::{GatewayPort, InviteReply, JoinToken, VendorPortState};
 use ullage_protocol::machine::{DiskList, DiskState, DiskStatus, MachineReport, PathReport, PathState};
 use ullage_protocol::reachability::{FailedChecks, ReachabilityReport};
 use ullage_protocol::scrub::{ScrubAge, ScrubAges, ScrubRequest, ScrubResponse};
+use ullage_protocol::upgrade::{OlderServices, ServiceLevel};
 
 #[test]
 fn scrub_requests() {
@@ -30,6 +33,28 @@ fn reachability_reports() {
         vendor_port: Some("g1:9330".to_owned()),
     };
     check("sample", &report);
+}
+
+#[test]
+fn invitation_with_vendor_ports() {
+    let ports = [
+        VendorPortState::Unknown,
+        VendorPortState::Closed,
+        VendorPortState::Open("g:9330".to_owned()),
+    ];
+    let gateways = ports.map(|port| GatewayPort {
+        name: "g".to_owned(),
+        port,
+    });
+    let reply = InviteReply {
+        token: JoinToken {
+            authority: [1; 32],
+            metad: vec!["m:9310".to_owned()],
+            secret: [2; 32],
+        },
+        gateways: Some(gateways.to_vec()),
+    };
+    check("vendor-ports", &reply);
 }
 
 #[test]
@@ -79,4 +104,21 @@ fn disks_of_machines() {
         has_mirror: true,
     };
     check("sample", &DiskList { disks: vec![disk] });
+}
+
+#[test]
+fn older_services() {
+    let vendor = ServiceLevel {
+        kind: ServiceKind::Vendor,
+        name: "v3".to_owned(),
+        format_level: Some(7),
+        online: true,
+        owner: Some("bob".to_owned()),
+    };
+    check(
+        "sample",
+        &OlderServices {
+            services: vec![vendor],
+        },
+    );
 }

@@ -27,6 +27,8 @@ use ullage_protocol::reachability::ReachabilityReport;
 use ullage_protocol::recovery::{RecoveryRequest, RecoveryResponse};
 use ullage_protocol::repair::RepairStatusReply;
 use ullage_protocol::scrub::{ScrubRequest, ScrubResponse};
+use ullage_protocol::trace::{OpenTraces, TraceReport, TraceRequest, TraceResponse};
+use ullage_protocol::upgrade::OlderServices;
 
 pub type MetadFuture<'a, T> = BoxFuture<'a, Result<T, MetadError>>;
 
@@ -69,6 +71,10 @@ pub trait MetadClient: Send + Sync + fmt::Debug {
         let rejection = Rejection::Invalid("a standalone store has no cluster secret".to_owned());
         Box::pin(std::future::ready(Err(MetadError::Refused(rejection))))
     }
+    /// Lists the gateways and vendors that may be older than the leader. A standalone store has none.
+    fn older_services(&self) -> MetadFuture<'_, OlderServices> {
+        Box::pin(std::future::ready(Ok(OlderServices::default())))
+    }
     /// Lists the disks of all nodes. A standalone store has none.
     fn list_disks(&self) -> MetadFuture<'_, DiskList> {
         Box::pin(std::future::ready(Ok(DiskList::default())))
@@ -80,6 +86,15 @@ pub trait MetadClient: Send + Sync + fmt::Debug {
     /// Reports which vendors this gateway can connect to. A gateway without a network has nothing to report.
     fn report_reachability(&self, _report: ReachabilityReport) -> MetadFuture<'_, ()> {
         Box::pin(std::future::ready(Ok(())))
+    }
+    /// Sends request records, and returns the traces to record for.
+    fn report_traces(&self, _report: TraceReport) -> MetadFuture<'_, OpenTraces> {
+        Box::pin(std::future::ready(Ok(OpenTraces::default())))
+    }
+    /// Opens or continues a trace.
+    fn read_trace(&self, _request: TraceRequest) -> MetadFuture<'_, TraceResponse> {
+        let rejection = Rejection::Invalid("this metadata client cannot relay traces".to_owned());
+        Box::pin(std::future::ready(Err(MetadError::Refused(rejection))))
     }
     /// Creates a one-time join token for a vendor.
     fn invite(&self, request: InviteRequest) -> MetadFuture<'_, InviteReply>;

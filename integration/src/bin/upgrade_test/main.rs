@@ -6,6 +6,7 @@
 //! one next to this program.
 
 mod clients;
+mod older_services;
 mod secret;
 
 use std::collections::BTreeMap;
@@ -57,6 +58,7 @@ async fn run() -> anyhow::Result<()> {
     let (released, current) = (PathBuf::from(released), binary()?);
     ensure!(released.is_file(), "{} is not a file", released.display());
     let seed = announce("upgrade-test");
+    older_services::check(&released, &current).await?;
     secret::check(&released, &current).await?;
 
     let mut cluster = Cluster::prepare(Plan::default())?;

@@ -20,8 +20,12 @@ const DIRECTORIES: [&str; 4] = [
     "docs/runbooks",
 ];
 const EXTRA_PAGE: &str = "docs/using-s3/proofs.md";
-/// This page deliberately quotes invalid commands, and log lines that look like abbreviated commands.
-const EXCLUDED_PAGE: &str = "docs/runbooks/README.md";
+/// Quoted log lines that look like abbreviated commands.
+const LOG_LINES: [&str; 3] = [
+    "vendor is unresponsive",
+    "vendor declared lost",
+    "vendor failed a storage audit",
+];
 /// The text abbreviates `ullage admin vendor list` to `vendor list`.
 const ADMIN_GROUPS: [&str; 4] = ["vendor ", "fat ", "class ", "metad "];
 /// Values that are tried for placeholders such as `SIZE` and `TIME`.
@@ -45,7 +49,6 @@ fn every_documented_command_is_accepted_by_the_parser() -> anyhow::Result<()> {
         });
         ensure!(pages.len() > count_before, "{directory} has no pages");
     }
-    pages.retain(|page| !page.ends_with(EXCLUDED_PAGE));
     let mut commands = BTreeMap::new();
     for page in &pages {
         let found = commands_in(&std::fs::read_to_string(page)?);
@@ -76,7 +79,8 @@ fn commands_in(page: &str) -> Vec<String> {
             continue;
         }
         for span in part.split('`').skip(1).step_by(2) {
-            let is_abbreviated = ADMIN_GROUPS.iter().any(|group| span.starts_with(group));
+            let is_abbreviated =
+                ADMIN_GROUPS.iter().any(|group| span.starts_with(group)) && !LOG_LINES.contains(&span);
             let prefix = if is_abbreviated { "ullage admin " } else { "" };
             commands.push(format!("{prefix}{span}"));
         }

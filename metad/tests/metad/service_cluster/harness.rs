@@ -271,6 +271,21 @@ impl Caller {
         self.0.call(&target(address), path, request, CALL_TIMEOUT).await
     }
 
+    /// Calls like a release that supports only format level `level`.
+    pub async fn call_at_level<Req: Versioned, Resp: Versioned>(
+        &self,
+        level: u32,
+        address: &str,
+        path: &str,
+        request: &Req,
+    ) -> Result<Resp, CallError<MetadError>> {
+        let mut headers = http::HeaderMap::new();
+        headers.insert(routes::FORMAT_LEVEL, level.into());
+        self.0
+            .call_with(&target(address), path, headers, request, CALL_TIMEOUT)
+            .await
+    }
+
     /// Sends a join request with the proof that `proof` computes for this connection. The proof may be valid
     /// or not.
     pub async fn join(

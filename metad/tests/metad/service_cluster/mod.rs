@@ -5,6 +5,7 @@ mod first_level;
 mod harness;
 mod join_key;
 mod leaders;
+mod older_services;
 mod vendors;
 
 use crate::fakes;

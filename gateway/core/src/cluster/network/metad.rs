@@ -1,14 +1,16 @@
 //! The network client for the metadata service. Small commands and queries that are issued concurrently are
 //! sent in batches.
 
-use super::{CHANNEL_CALLS, backup, failover};
+use super::{CHANNEL_CALLS, backup, failover, traces};
 use crate::cluster::metad_client::{BackupBytes, MetadClient, MetadFuture};
 use crate::cluster::network::batches::{BatchLimits, Batches};
+use crate::cluster::session::origin;
 use crate::environment::Randomness;
 use crate::limits::{MEMBERS_REFRESH_INTERVAL, METAD_ALLOCATE_TIMEOUT, METAD_MEMBERS_TIMEOUT, METAD_TIMEOUT};
 use bytes::Bytes;
 use futures::FutureExt as _;
-use std::fmt;
+use http::{HeaderMap, HeaderValue};
+use std::fmt::{self, Write as _};
 use std::sync::Arc;
 use std::time::Duration;
 use ullage_model::codec::{self, Versioned};
@@ -33,18 +35,23 @@ use ullage_protocol::recovery::{RecoveryRequest, RecoveryResponse};
 use ullage_protocol::repair::RepairStatusReply;
 use ullage_protocol::routes;
 use ullage_protocol::scrub::{ScrubRequest, ScrubResponse};
+use ullage_protocol::trace::{OpenTraces, TraceReport, TraceRequest, TraceResponse};
+use ullage_protocol::upgrade::OlderServices;
 use ullage_transport::client::Client;
 use ullage_transport::cluster_cas::ClusterCas;
 use ullage_transport::credentials::{Credentials, WallClock};
 use ullage_transport::metad_nodes::MetadNodes;
+
+/// A call, and the ID of the S3 request that it serves.
+type WithRequestId<T> = (T, Option<u64>);
 
 pub struct NetworkMetad {
     nodes: Arc<MetadNodes>,
     /// With one configured address, the gateway learns all members, because that node may be cut off from the leader.
     has_single_address: bool,
     random: Arc<dyn Randomness>,
-    commands: Arc<Batches<Bytes, SubmitReply>>,
-    queries: Arc<Batches<Query, QueryReply>>,
+    commands: Arc<Batches<WithRequestId<Bytes>, SubmitReply>>,
+    queries: Arc<Batches<WithRequestId<Query>, QueryReply>>,
 }
 
 impl fmt::Debug for NetworkMetad {
@@ -125,7 +132,8 @@ impl NetworkMetad {
         Req: Versioned + Sync,
         Resp: Versioned,
     {
-        self.nodes.call(path, request, timeout).await
+        let headers = request_id_header(&[origin::request_id()]);
+        self.nodes.call_with(path, &headers, request, timeout).await
     }
 
     async fn call_and_record_leader<Req>(
@@ -150,10 +158,32 @@ fn record_leader(nodes: &MetadNodes, leader: Option<&String>) {
     }
 }
 
-async fn submit_many(nodes: &MetadNodes, commands: Vec<Bytes>) -> Vec<Result<SubmitReply, MetadError>> {
+/// The IDs of a full batch take 4.3 KiB, which every release accepts.
+fn request_id_header(ids: &[Option<u64>]) -> HeaderMap {
+    let mut text = String::new();
+    for id in ids.iter().flatten() {
+        // Writing to a string cannot fail.
+        let _ = write!(text, "{id:016X},");
+    }
+    let mut headers = HeaderMap::new();
+    if let Some(Ok(mut value)) = text.strip_suffix(',').map(HeaderValue::from_str) {
+        // Keeps a value that never repeats out of the connection's header compression table.
+        value.set_sensitive(true);
+        headers.insert(routes::REQUEST_ID, value);
+    }
+    headers
+}
+
+async fn submit_many(
+    nodes: &MetadNodes,
+    calls: Vec<WithRequestId<Bytes>>,
+) -> Vec<Result<SubmitReply, MetadError>> {
+    let (commands, ids): (Vec<_>, Vec<_>) = calls.into_iter().unzip();
+    let headers = request_id_header(&ids);
     let count = commands.len();
     let request = SubmitManyRequest { commands };
-    let response = nodes.call::<_, SubmitManyReply>(routes::SUBMIT_MANY, &request, METAD_TIMEOUT);
+    let response =
+        nodes.call_with::<_, SubmitManyReply>(routes::SUBMIT_MANY, &headers, &request, METAD_TIMEOUT);
     let reply = match response.await {
         Ok(reply) => reply,
         Err(error) => return vec![Err(error); count],
@@ -172,10 +202,16 @@ async fn submit_many(nodes: &MetadNodes, commands: Vec<Bytes>) -> Vec<Result<Sub
     reply.responses.into_iter().map(result).collect()
 }
 
-async fn query_many(nodes: &MetadNodes, queries: Vec<Query>) -> Vec<Result<QueryReply, MetadError>> {
+async fn query_many(
+    nodes: &MetadNodes,
+    calls: Vec<WithRequestId<Query>>,
+) -> Vec<Result<QueryReply, MetadError>> {
+    let (queries, ids): (Vec<_>, Vec<_>) = calls.into_iter().unzip();
+    let headers = request_id_header(&ids);
     let count = queries.len();
     let request = QueryManyRequest { queries };
-    let response = nodes.call::<_, QueryManyReply>(routes::QUERY_MANY, &request, METAD_TIMEOUT);
+    let response =
+        nodes.call_with::<_, QueryManyReply>(routes::QUERY_MANY, &headers, &request, METAD_TIMEOUT);
     match response.await {
         Ok(QueryManyReply {
             index,
@@ -261,7 +297,9 @@ impl MetadClient for NetworkMetad {
                 async move { submit_many(&nodes, commands).await }
             };
             let length = bytes.len();
-            self.commands.call(bytes, length, METAD_TIMEOUT, send).await
+            self.commands
+                .call((bytes, origin::request_id()), length, METAD_TIMEOUT, send)
+                .await
         }
         .boxed()
     }
@@ -284,7 +322,9 @@ impl MetadClient for NetworkMetad {
                 let nodes = Arc::clone(&nodes);
                 async move { query_many(&nodes, queries).await }
             };
-            self.queries.call(query, 0, METAD_TIMEOUT, send).await
+            self.queries
+                .call((query, origin::request_id()), 0, METAD_TIMEOUT, send)
+                .await
         }
         .boxed()
     }
@@ -346,6 +386,14 @@ impl MetadClient for NetworkMetad {
         async move { self.call(routes::CA_ROTATION, &request, METAD_TIMEOUT).await }.boxed()
     }
 
+    fn older_services(&self) -> MetadFuture<'_, OlderServices> {
+        async move {
+            self.call(routes::OLDER_SERVICES, &EmptyMessage, METAD_TIMEOUT)
+                .await
+        }
+        .boxed()
+    }
+
     fn list_disks(&self) -> MetadFuture<'_, DiskList> {
         async move { self.call(routes::LIST_DISKS, &EmptyMessage, METAD_TIMEOUT).await }.boxed()
     }
@@ -377,6 +425,24 @@ impl MetadClient for NetworkMetad {
 
     fn exchange_address_checks(&self, report: AddressCheckReport) -> MetadFuture<'_, AddressCheckOrders> {
         async move { self.call(routes::ADDRESS_CHECKS, &report, METAD_TIMEOUT).await }.boxed()
+    }
+
+    fn report_traces(&self, report: TraceReport) -> MetadFuture<'_, OpenTraces> {
+        let carries_records = report.batches.iter().any(|it| !it.batch.records.is_empty());
+        async move { traces::call(&self.nodes, routes::TRACE_REPORT, &report, carries_records).await }.boxed()
+    }
+
+    fn read_trace(&self, request: TraceRequest) -> MetadFuture<'_, TraceResponse> {
+        async move {
+            let response = traces::call(&self.nodes, routes::TRACE_READ, &request, true).await;
+            if !matches!(response, Err(MetadError::Unavailable(_))) {
+                return response;
+            }
+            // An idle gateway may not have failed over yet. Every release serves this call.
+            self.status().await?;
+            traces::call(&self.nodes, routes::TRACE_READ, &request, true).await
+        }
+        .boxed()
     }
 
     fn backup_log(&self, after: Option<u64>) -> MetadFuture<'_, Option<Bytes>> {

@@ -26,12 +26,13 @@ use ullage_model::rejection::{Rejection, check_level};
 use ullage_model::reply::Reply;
 use ullage_model::typed::{query, session_command, trust_query};
 use ullage_protocol::cluster_ca::{RotationRequest, RotationStatus};
-use ullage_protocol::enrol::{InviteRequest, JoinToken};
+use ullage_protocol::enrol::{InviteReply, InviteRequest};
 use ullage_protocol::machine::DiskStatus;
 use ullage_protocol::members::{MembersReply, MembersRequest};
 use ullage_protocol::metad::StatusReply;
 use ullage_protocol::repair::RepairStatusReply;
 use ullage_protocol::scrub::{ScrubRequest, ScrubResponse};
+use ullage_protocol::upgrade::OlderServices;
 
 /// A page of (bucket name, key, version) entries, and the cursor for the next page.
 pub type UserObjects = (Vec<(String, String, VersionRow)>, Option<UserObjectsCursor>);
@@ -48,12 +49,18 @@ impl Store {
         access_key: &str,
         secret: &str,
     ) -> Result<UserId, Error> {
-        let context = &self.engine.context;
+        let name = name.to_owned();
+        let key = self.new_access_key(access_key, secret);
+        if self.supports_operators().await? {
+            return self
+                .submit(session_command::CreateDatedUser { name, policy, key }, None)
+                .await;
+        }
         let command = session_command::CreateUser {
-            name: name.to_owned(),
+            name,
             policy,
-            access_key: access_key.to_owned(),
-            sealed_secret: context.kek.seal_secret(access_key, secret, &*context.random),
+            access_key: key.access_key,
+            sealed_secret: key.sealed_secret,
         };
         self.submit(command, None).await
     }
@@ -409,6 +416,11 @@ impl Store {
         self.operate(command, "end quarantine").await
     }
 
+    /// Lists the gateways and vendors that may run an older release than the leader.
+    pub async fn older_services(&self) -> Result<OlderServices, Error> {
+        Ok(self.engine.context.metad.older_services().await?)
+    }
+
     /// Raises the cluster's format level.
     ///
     /// # Errors
@@ -444,9 +456,9 @@ impl Store {
     }
 
     /// Creates a join token that admits one vendor and expires after `ttl_ms` of cluster time.
-    pub async fn invite(&self, ttl_ms: u64) -> Result<JoinToken, Error> {
+    pub async fn invite(&self, ttl_ms: u64) -> Result<InviteReply, Error> {
         let request = InviteRequest { ttl_ms };
-        Ok(self.engine.context.metad.invite(request).await?.token)
+        Ok(self.engine.context.metad.invite(request).await?)
     }
 
     /// Revokes a vendor permanently.
