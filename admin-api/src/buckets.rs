@@ -10,13 +10,13 @@ use ullage_model::units;
 
 routes! {
     /// Lists all buckets with their usage.
-    ListBuckets = GET "/v1/buckets", Root, query(
+    ListBuckets = GET "/v1/buckets", Read, query(
         /// Lists the buckets whose names sort after this one, such as the `next` of the previous page.
         after: Option<String> = optional,
     ) -> BucketPage;
 
     /// Returns a bucket with its usage and policy.
-    GetBucket = GET "/v1/buckets/{}", Root, path(bucket: String) -> BucketDetails;
+    GetBucket = GET "/v1/buckets/{}", Read, path(bucket: String) -> BucketDetails;
 
     /// Creates a bucket if it does not exist, and applies settings to it. If the body is invalid, no bucket is created.
     SetBucket = PUT "/v1/buckets/{}", Root, path(bucket: String), body(BucketSettingsUpdate = json) -> BucketDetails;
@@ -105,6 +105,9 @@ pub struct BucketDetails {
     pub bucket: Bucket,
     /// The bucket policy document, or null if there is none.
     pub policy: Option<Value>,
+    /// The users and roles that got a name in the policy after it was saved. They lack its grants until it is saved again.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub recreated_principals: Vec<String>,
 }
 
 /// The settings to apply to a bucket. Settings that are omitted keep their values.

@@ -58,7 +58,7 @@ pub struct DesiredGroup {
 }
 
 /// The desired IAM settings of an existing user. Omitted settings are left unchanged.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct DesiredUserAccess {
@@ -79,6 +79,12 @@ pub struct DesiredUserAccess {
     /// Whether each of these access keys is active.
     #[serde(default)]
     pub keys: BTreeMap<String, bool>,
+    /// The user's own policy: `readwrite`, `readonly`, `none`, or a policy document. Requires format level 8.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub policy: Option<Box<RawValue>>,
+    /// A new secret key for each of these access keys. Requires format level 8.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub secrets: BTreeMap<String, String>,
     /// Whether to only report what would change. The user, policies and groups do not have to exist yet.
     #[serde(default)]
     pub dry_run: bool,
@@ -91,6 +97,9 @@ pub struct DesiredUserAccess {
 pub struct AppliedChanges {
     /// Whether the entity did not exist before.
     pub created: bool,
-    /// The settings that differed: `statements`, `policies`, `groups`, `boundary`, `tags` or `enabled`.
+    /// The settings that differed: `statements`, `policies`, `groups`, `boundary`, `tags` or `enabled`. `policy` and `secret_key`
+    /// are listed whenever the request sets them.
     pub settings: Vec<String>,
+    /// Whether all changes of a request take effect together, as they do from format level 8.
+    pub atomic: bool,
 }

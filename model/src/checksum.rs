@@ -8,7 +8,7 @@ use std::fmt;
 /// An entity tag, without quotes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Etag {
-    /// MD5 of the body.
+    /// MD5 of the body. With SSE-C, it may be a keyed digest of that MD5.
     Md5([u8; 16]),
     /// MD5 of the parts' MD5s, and the number of parts.
     Multipart([u8; 16], u32),

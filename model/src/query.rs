@@ -240,6 +240,10 @@ impl Query {
             | Self::Space => RESERVATION_LEVEL,
             Self::DeletionDelay => crate::levels::DELETION_DELAY_LEVEL,
             Self::Limits(LimitsQuery::RateLimits) => RATE_LIMITS_LEVEL,
+            Self::Identity(
+                IdentityQuery::AdminRights(_) | IdentityQuery::Operators | IdentityQuery::FirstDate,
+            ) => crate::levels::OPERATORS_LEVEL,
+            Self::Identity(IdentityQuery::NameHolders(_)) => crate::levels::NAME_STAMPS_LEVEL,
             Self::Identity(IdentityQuery::SignOuts(_)) => crate::levels::SIGN_OUTS_LEVEL,
             Self::Limits(_) | Self::Identity(IdentityQuery::AccessKey(_) | IdentityQuery::Summary(_)) => {
                 LIMITS_LEVEL

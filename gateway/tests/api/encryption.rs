@@ -636,3 +636,57 @@ async fn completing_sse_c_upload_with_checksum_requires_customer_key() {
         .expect_error(400, "InvalidRequest");
     expect_encryption(complete(&client, &upload, SSE_C, &stored).await, SSE_C);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sse_c_etags_do_not_identify_the_content() {
+    let (_gateway, client) = start().await;
+    client
+        .send("PUT", "/vault/plain", NONE, b"guess")
+        .await
+        .expect(200);
+    let copy = [SSE_C, &[("x-amz-copy-source", "/vault/plain")]].concat();
+    for (number, (headers, body)) in [(SSE_C, "guess"), (&copy[..], "")]
+        .repeat(2)
+        .into_iter()
+        .enumerate()
+    {
+        client
+            .send("PUT", &format!("/vault/{number}"), headers, body.as_bytes())
+            .await
+            .expect(200);
+        let upload = initiate_upload(&client, &format!("/vault/parts-{number}"), SSE_C).await;
+        let first = part(&client, &upload, headers, body.as_bytes()).await;
+        // A retry of the part must not invalidate the ETag of the first response.
+        part(&client, &upload, headers, body.as_bytes()).await.expect(200);
+        complete(&client, &upload, SSE_C, &first).await.expect(200);
+    }
+    let listed = client.send("GET", "/vault", NONE, b"").await.elements("ETag");
+    assert_eq!(
+        std::collections::BTreeSet::from_iter(&listed).len(),
+        9,
+        "{listed:?}"
+    );
+
+    // A checkout must not mistake the ETag for the MD5.
+    let offer = [SSE_C, &[("x-ullage-release", "offer")]].concat();
+    let offer = client.send("HEAD", "/vault/0", &offer, b"").await;
+    assert_eq!(offer.header("x-ullage-release-digest"), Some("CRC64NVME"));
+    let digest = format!("md5={}", hex::encode(ullage_s3_protocol::md5::md5(b"guess")));
+    let token = offer.header("x-ullage-release-token").unwrap();
+    let release = [
+        SSE_C,
+        &[
+            ("x-ullage-release-token", token),
+            ("x-ullage-release-digest", digest.as_str()),
+        ],
+    ]
+    .concat();
+    let released = client
+        .send("POST", "/vault/0?ullage-release=", &release, b"")
+        .await;
+    assert!(
+        released.text().contains("<ReleaseObjectResult"),
+        "{}",
+        released.text()
+    );
+}

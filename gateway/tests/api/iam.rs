@@ -1,9 +1,11 @@
 //! Tests of IAM, and of accounts that operators create. The responses as a real client sees them are checked
 //! in `integration/tests/clients/features/iam.py`.
 
+mod admin_rights;
 mod limits;
 mod operators;
 mod reports;
+mod reused_names;
 mod sessions;
 mod web_identity;
 

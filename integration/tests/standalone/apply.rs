@@ -185,12 +185,7 @@ async fn applies_document_idempotently() -> anyhow::Result<()> {
     );
     assert_eq!(shown["policy"]["Statement"][0]["Effect"], "Deny", "{shown}");
 
-    // A key pair is created once and cannot be changed by a later document.
     for (user, expected) in [
-        (
-            json!({"access_key": "reader", "secret_key": "another secret"}),
-            "the secret key in the document does not match",
-        ),
         (
             json!({"name": "reader", "access_key": "another"}),
             "does not have access key another",
@@ -361,7 +356,7 @@ async fn applies_groups_managed_policies_and_boundaries() -> anyhow::Result<()> 
         assert_eq!(reads().await?, [200, 403], "{settings}");
     }
 
-    // This is the state that an interrupted update leaves.
+    // This is the state that an interrupted update leaves below format level 8.
     let form = "Action=PutUserPolicy&Version=2010-05-08&UserName=ann@example.com&PolicyName=ullage-apply-in-progress&\
                 PolicyDocument={\"Statement\":{\"Effect\":\"Deny\",\"Action\":\"*\",\"Resource\":\"*\"}}";
     crate::iam_form::send(&store, form).await?.expect(200)?;
@@ -399,9 +394,13 @@ fn apply_to_ann(store: &Standalone, settings: &str) -> anyhow::Result<Vec<String
 }
 
 async fn ann_can_read(store: &Standalone) -> anyhow::Result<bool> {
+    ann_can_read_with(store, "first-secret").await
+}
+
+async fn ann_can_read_with(store: &Standalone, secret: &str) -> anyhow::Result<bool> {
     let keys = Credentials {
         access_key: "ann".to_owned(),
-        secret_key: "first-secret".to_owned(),
+        secret_key: secret.to_owned(),
     };
     Ok(S3::new(store.s3_address(), keys)
         .get("sales", "key")
@@ -423,12 +422,57 @@ async fn new_secret_does_not_activate_old_secret() -> anyhow::Result<()> {
     let inactive = "secret_key: first-secret, policies: [all], enabled: false";
     apply_to_ann(&store, inactive)?;
     assert_eq!(apply_to_ann(&store, inactive)?, [""; 0]);
-    let result = apply_to_ann(&store, "secret_key: second-secret, enabled: true");
+    apply_to_ann(&store, "secret_key: second-secret, enabled: true")?;
     assert!(!ann_can_read(&store).await?);
-    let error = result.expect_err("the secret differs").to_string();
-    assert!(error.contains("cannot be verified"), "{error}");
-    apply_to_ann(&store, "enabled: true")?;
+    assert!(ann_can_read_with(&store, "second-secret").await?);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn grant_survives_new_secret_but_not_deletion_of_user() -> anyhow::Result<()> {
+    let store = store_with_object().await?;
+    let user = "users: [{access_key: ann, secret_key: first-secret, policy: none}]";
+    let grant = "{Effect: Allow, Principal: {AWS: 'arn:aws:iam:::user/ann'}, Action: 's3:*', Resource: 'arn:aws:s3:::sales/*'}";
+    let both = format!("{user}\nbuckets: [{{name: sales, policy: {{Statement: [{grant}]}}}}]");
+    let run = |document: &str| changes(&apply(&store, document, &[])?);
+    let directory = tempfile::tempdir()?;
+    let mut delete = admin_in_gateway_container(&store, directory.path())?;
+    delete.args(["user", "delete", "ann"]);
+    run(&both)?;
+
+    assert!(output_within(&mut delete, ready_deadline())?.status.success());
+    run(user)?;
+    assert!(!ann_can_read(&store).await?, "the new user inherited the grant");
+    assert_eq!(run(&both)?, ["bucket sales changed: policy"]);
     assert!(ann_can_read(&store).await?);
+    assert!(output_within(&mut delete, ready_deadline())?.status.success());
+    assert_eq!(
+        run(&both)?,
+        ["user ann made: policy", "bucket sales changed: policy"]
+    );
+    assert!(ann_can_read(&store).await?);
+
+    let rotated = both.replace("first-secret", "second-secret");
+    assert_eq!(run(&rotated)?, ["user ann changed: secret_key"]);
+    assert_eq!(run(&rotated)?, [""; 0]);
+    assert!(!ann_can_read(&store).await?);
+    assert!(ann_can_read_with(&store, "second-secret").await?);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_update_leaves_user_unchanged() -> anyhow::Result<()> {
+    let store = store_with_object().await?;
+    apply_to_ann(&store, "secret_key: first-secret, policies: [all]")?;
+    for settings in [
+        "policy: readonly, groups: [missing]",
+        "secret_key: second-secret, groups: [missing]",
+        "secret_key: x, policies: []",
+        "policies: [], policy: {Statement: []}",
+    ] {
+        assert!(apply_to_ann(&store, settings).is_err());
+        assert!(ann_can_read(&store).await?, "{settings}");
+    }
     Ok(())
 }
 
@@ -443,12 +487,15 @@ async fn interrupted_run_does_not_grant_permissions_without_expiry() -> anyhow::
             &format!("secret_key: first-secret, policies: [all], policy: {{Statement: [{deny}]}}"),
         )
     };
-    for user in ["new user", "existing user"] {
+    for (user, settings) in [("new user", "policy"), ("existing user", "policy policies")] {
         // The gateway rejects this operator, which stops the run at the request that sets the expiry.
         let error = expiring("Unknown").expect_err(user).to_string();
         assert!(error.contains("invalid policy"), "{error}");
         assert!(!ann_can_read(&store).await?, "{user}");
-        assert_eq!(expiring("DateGreaterThan")?, ["user ann changed: policy"]);
+        assert_eq!(
+            expiring("DateGreaterThan")?,
+            [format!("user ann changed: {settings}")]
+        );
         assert!(ann_can_read(&store).await?, "{user}");
         apply_to_ann(&store, "policies: [], policy: none")?;
     }

@@ -1,7 +1,7 @@
 //! The operator's changes to prices, classes and users, available from format level 7.
 //!
 //! Each precondition is checked in the command that makes the change, so a concurrent request cannot
-//! invalidate it. Gateways submit these commands only for requests signed with the root keys.
+//! invalidate it. Gateways submit these commands only for callers with full admin rights.
 
 pub mod class_deletion;
 pub mod class_update;
@@ -12,6 +12,7 @@ use crate::fat::rows::ClassRow;
 use crate::fat::trust::{self, TrustCommand};
 use crate::fat::{class, prices};
 use crate::ids::{UserId, VendorId};
+use crate::namespace::identity::operators;
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
 use crate::store::{Read, StoreError};
@@ -38,6 +39,10 @@ pub enum AdminCommand {
     Trust(TrustCommand),
     /// Deletes an object version if its data is lost. Requires format level 8.
     DeleteLost(lost_objects::LostVersion),
+    /// Requires format level 8.
+    SetAdminRights(operators::SetAdminRights),
+    /// Requires format level 8.
+    UpdateEntity(Box<crate::namespace::identity::EntityUpdate>),
 }
 
 pub(crate) fn decide(step: &mut Step<'_>, command: &AdminCommand) -> Result<Reply, TransitionError> {
@@ -49,6 +54,8 @@ pub(crate) fn decide(step: &mut Step<'_>, command: &AdminCommand) -> Result<Repl
         AdminCommand::SetClass(row) => return class::set(step, row),
         AdminCommand::Trust(command) => return trust::decide(step, command),
         AdminCommand::DeleteLost(lost) => return lost_objects::delete(step, lost),
+        AdminCommand::SetAdminRights(command) => operators::set(step, command)?,
+        AdminCommand::UpdateEntity(update) => update.apply(step)?,
         AdminCommand::DeleteUser(user) => users::delete(step, *user)?,
     }
     Ok(Reply::Done)

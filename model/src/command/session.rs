@@ -12,12 +12,12 @@ use crate::fat::rows::ChunkNote;
 use crate::ids::{BlobId, BucketId, LeaseId, ReservationId, UploadRef, UserId, VendorId, VersionName};
 use crate::levels::{
     ADMIN_LEVEL, CHECKOUT_LEVEL, ERASURE_LEVEL, FEATURES_LEVEL, LEDGER_LEVEL, LIMITS_LEVEL, NOTES_LEVEL,
-    RECOVERY_LEVEL, RESERVATION_LEVEL, SIGN_OUTS_LEVEL,
+    OPERATORS_LEVEL, RECOVERY_LEVEL, RESERVATION_LEVEL, SIGN_OUTS_LEVEL,
 };
 use crate::namespace::edit::EditCommand;
 use crate::namespace::encryption::EncryptionCommand;
 use crate::namespace::grants::GrantsCommand;
-use crate::namespace::identity::{IdentityCommand, KeyUseRow, SignOutsRow};
+use crate::namespace::identity::{IdentityCommand, KeyUseRow, NewKey, SignOutsRow};
 use crate::namespace::import::ImportCommand;
 use crate::namespace::lifecycle::LifecycleCommand;
 use crate::namespace::lock::LockCommand;
@@ -244,6 +244,12 @@ pub enum SessionCommand {
     Recovery(Box<RecoveryCommand>),
     /// Adds to the signed-out console sessions of a user or role. Requires format level 8.
     RecordSignOuts(UserId, SignOutsRow),
+    /// Like `CreateUser`, and records the date. Requires format level 8.
+    CreateDatedUser {
+        name: String,
+        policy: UserPolicy,
+        key: NewKey,
+    },
 }
 
 impl SessionCommand {
@@ -284,6 +290,11 @@ impl SessionCommand {
             Self::Import(command) => command.level(),
             Self::Admin(command) if matches!(**command, AdminCommand::DeleteLost(_)) => {
                 crate::levels::RESTORE_CHECK_LEVEL
+            }
+            Self::CreateDatedUser { .. } => OPERATORS_LEVEL,
+            Self::Admin(command) if matches!(**command, AdminCommand::SetAdminRights(_)) => OPERATORS_LEVEL,
+            Self::Admin(command) if matches!(**command, AdminCommand::UpdateEntity(_)) => {
+                crate::levels::ATOMIC_UPDATE_LEVEL
             }
             Self::Admin(_) => ADMIN_LEVEL,
             Self::SetBucketDocument { kind, .. } => kind.level(),

@@ -4,6 +4,7 @@
 use crate::fat::cluster;
 use crate::ids::BucketId;
 use crate::limits::BUCKET_DOCUMENT_BYTES_MAX;
+use crate::namespace::identity::{PolicyOwner, name_stamps};
 use crate::namespace::request::{Actor, BucketRef};
 use crate::namespace::rows::{BucketDocumentKind, BucketDocumentRow, BucketRow};
 use crate::namespace::{keys, revalidate};
@@ -27,7 +28,14 @@ pub fn set(
     }
     let row = revalidate::check_bucket(step, bucket)?;
     revalidate::check_actor(step, actor)?;
-    if get(step, row.bucket, kind)?.as_deref() == document {
+    // Saving the same policy again extends it to the current holders of its names.
+    let owner = PolicyOwner::Bucket(row.bucket);
+    let has_new_stamp = match (kind, document) {
+        (BucketDocumentKind::Policy, Some(_)) => name_stamps::stamp_policy(step, owner)?,
+        (BucketDocumentKind::Policy, None) => name_stamps::set_of_policy(step, owner, 0)?,
+        _ => false,
+    };
+    if !has_new_stamp && get(step, row.bucket, kind)?.as_deref() == document {
         return Ok(Reply::Done);
     }
     let key = keys::bucket_document(row.bucket, kind);
@@ -74,6 +82,7 @@ pub fn for_request_evaluation(
 
 /// Deletes the documents of a bucket that is being deleted.
 pub(super) fn delete_all(step: &mut Step<'_>, bucket: BucketId) -> Result<(), StoreError> {
+    name_stamps::set_of_policy(step, PolicyOwner::Bucket(bucket), 0)?;
     for kind in BucketDocumentKind::ALL {
         let key = keys::bucket_document(bucket, kind);
         if step.get(Column::Buckets, &key)?.is_some() {

@@ -48,6 +48,7 @@ pub fn create(
     let id = Bytes::copy_from_slice(&user.0.to_be_bytes());
     step.put_bytes(Column::Users, keys::user_by_name(name), id);
     step.put(Column::Users, keys::access_key(access_key), &key_row);
+    identity::name_stamps::stamp_name(step, user)?;
     Ok(Reply::User(user))
 }
 
@@ -90,6 +91,26 @@ fn check_policy(policy: &UserPolicy) -> Result<(), Rejection> {
         }
         _ => Ok(()),
     }
+}
+
+/// Replaces the secret of one of the user's access keys. Writes that were authorized with the old secret become stale.
+pub(super) fn replace_secret(
+    step: &mut Step<'_>,
+    user: UserId,
+    new: &identity::NewKey,
+) -> Result<(), TransitionError> {
+    bounds::check_wrapped_key(&new.sealed_secret)?;
+    let key = keys::access_key(&new.access_key);
+    let stored: Option<AccessKeyRow> = step.row(Column::Users, &key)?;
+    let mut key_row = stored
+        .filter(|it| it.user == user)
+        .ok_or(Rejection::NoSuchAccessKey)?;
+    key_row.sealed_secret = new.sealed_secret.clone();
+    step.put(Column::Users, key, &key_row);
+    let mut row = by_id(step, user)?;
+    row.settings_version = cluster::next_settings_version(step, row.settings_version)?;
+    step.put(Column::Users, keys::user(user), &row);
+    Ok(())
 }
 
 /// Deletes an access key but keeps its user. The user's settings version is incremented, so that requests

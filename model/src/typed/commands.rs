@@ -19,7 +19,7 @@ use crate::namespace::encryption::kms::KmsKey;
 use crate::namespace::encryption::rewrap::RewrappedPage;
 use crate::namespace::encryption::{EncryptionCommand, UpdateEncryption};
 use crate::namespace::grants::{BucketGrantsRow, GrantsCommand, NewBucket, SetObjectGrants};
-use crate::namespace::identity::IdentityCommand;
+use crate::namespace::identity::{IdentityCommand, NewKey};
 use crate::namespace::import::ImportCommand;
 use crate::namespace::lifecycle::{BucketLifecycle, LifecycleCommand};
 use crate::namespace::lock::{BucketLock, ChangeLock, LockCommand};
@@ -78,6 +78,7 @@ requests! {
     AbortUpload { actor: Actor, bucket: BucketRef, key: String, upload: UploadRef } -> () = Done => ();
     CreateUser { name: String, policy: UserPolicy, access_key: String, sealed_secret: WrappedKey } -> UserId =
         User(it) => it;
+    CreateDatedUser { name: String, policy: UserPolicy, key: NewKey } -> UserId = User(it) => it;
     DeleteAccessKey { access_key: String } -> () = Done => ();
     CopyObject(request: super::CopyObject) -> StoredVersion =
         Stored { name, etag, checksum, .. } => StoredVersion { version: name, etag, checksum };
@@ -179,6 +180,7 @@ requests! {
     /// Returns whether more steps are needed.
     DeleteClass(name: String) -> bool = Progress { more } => more;
     DeleteUser(user: UserId) -> () = Done => ();
+    UpdateEntity(update: Box<crate::namespace::identity::EntityUpdate>) -> () = Done => ();
     /// Returns whether the version was deleted.
     DeleteLost(version: crate::admin::lost_objects::LostVersion) -> bool =
         Done => false,

@@ -26,8 +26,8 @@ use crate::namespace::encryption::{EncryptionQuery, EncryptionResponse};
 use crate::namespace::features::BucketFeatures;
 use crate::namespace::grants::{GrantsQuery, GrantsResponse};
 use crate::namespace::identity::{
-    AccountName, AccountRow, AccountSummary, Entity, IdentityQuery, IdentityResponse, KeyUseRow, Kind, Link,
-    Listing, PolicyName, Rights, SignOutsRow,
+    AccountName, AccountRow, AccountSummary, AdminRights, Entity, IdentityQuery, IdentityResponse, KeyUseRow,
+    Kind, Link, Listing, NameHolder, NamesInPolicy, PolicyName, Rights, SignOutsRow,
 };
 use crate::namespace::import::{
     Import, ImportQuery, ImportResponse, ImportedBucket, ReportEntry, ReportList,
@@ -141,7 +141,11 @@ requests! {
     Count(account: AccountId, link: Link) -> u64 = Count(it) => it;
     AccessKey(key: String) -> (Option<UserId>, Option<KeyUseRow>) = AccessKey(owner, used) => (owner, used);
     Summary(account: AccountId) -> AccountSummary = Summary(it) => it;
+    NameHolders(names: Box<NamesInPolicy>) -> Option<Vec<NameHolder>> = NameHolders(it) => it;
     SignOuts(user: UserId) -> Option<SignOutsRow> = SignOuts(it) => it;
+    AdminRights(user: UserId) -> super::AdminRights = AdminRights(it) => it;
+    Operators -> std::collections::BTreeMap<UserId, super::AdminRights> = Operators(it) => it;
+    FirstDate -> Option<WallTime> = FirstDate(it) => it;
 }
 
 requests! {

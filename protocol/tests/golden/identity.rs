@@ -38,7 +38,7 @@ fn own_policy() -> PolicyName {
     }
 }
 
-fn key() -> NewKey {
+pub(crate) fn key() -> NewKey {
     let sealed_secret = WrappedKey {
         kek: KekId(5),
         bytes: Bytes::from_static(b"sealed"),
@@ -270,4 +270,36 @@ fn queries() {
             },
         );
     }
+}
+
+#[test]
+fn atomic_updates_and_name_holders() {
+    use ullage_model::admin::AdminCommand;
+    use ullage_model::namespace::identity::{EntityUpdate, NameHolder, NamesInPolicy, PolicyOwner};
+
+    let command = SessionCommand::Admin(Box::new(AdminCommand::UpdateEntity(Box::new(EntityUpdate {
+        entity: ID,
+        changes: vec![Change::Detach(own_policy())],
+        policy: Some(UserPolicy::ReadOnly),
+        secrets: vec![key()],
+    }))));
+    assert_eq!(command.level(), 8);
+    check("update-entity", &command);
+    let names = NamesInPolicy::new(
+        PolicyOwner::Role(ID),
+        "{}",
+        vec![(ACCOUNT, Kind::User, "ann".into())],
+    );
+    let query = Query::Identity(IdentityQuery::NameHolders(Box::new(names)));
+    assert!(query.check_level(7).is_err() && query.check_level(8).is_ok());
+    check("name-holders", &query);
+    let holders = vec![NameHolder::None, NameHolder::Original(ID), NameHolder::Later];
+    let response = QueryResponse::Identity(Box::new(IdentityResponse::NameHolders(Some(holders))));
+    check(
+        "name-holders",
+        &QueryReply {
+            index: 70_000,
+            response,
+        },
+    );
 }

@@ -14,10 +14,12 @@
 //! keys for Amazon S3".
 
 mod action;
+mod binding;
 mod budget;
 mod condition;
 mod document;
 mod evaluate;
+mod explain;
 mod json;
 mod key;
 mod named_facts;

@@ -183,7 +183,9 @@ fn can_have_claim(principals: &PrincipalClause, name: &str) -> bool {
         }
         PrincipalEntry::Wildcard => for_any_issuer,
         // A web identity's session may assume another role.
-        PrincipalEntry::Member(..) | PrincipalEntry::Canonical(_) => is_session_claim(name),
+        PrincipalEntry::Member(..) | PrincipalEntry::Bound(..) | PrincipalEntry::Canonical(_) => {
+            is_session_claim(name)
+        }
         PrincipalEntry::Service(_) => false,
     })
 }

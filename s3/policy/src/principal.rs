@@ -192,6 +192,8 @@ pub(super) enum PrincipalEntry {
     Wildcard,
     /// An identity in the given account, or in the resource's account if none is given.
     Member(Option<AccountId>, Member),
+    /// A `Member` that matches only the users or roles with these unique IDs.
+    Bound(Box<Self>, Vec<String>),
     /// The user or root user of the first account with this canonical ID.
     Canonical(String),
     Service(String),
@@ -235,6 +237,12 @@ impl PrincipalEntry {
     pub(super) fn match_level(&self, principal: &Principal<'_>, policy_account: AccountId) -> PrincipalMatch {
         match (self, *principal) {
             (Self::Wildcard, _) => PrincipalMatch::Caller,
+            // A session's ID is that of its role, a colon, and the session's name.
+            (Self::Bound(entry, ids), Principal::User { id, .. } | Principal::Session { id, .. })
+                if ids.iter().any(|it| id.split(':').next() == Some(it.as_str())) =>
+            {
+                entry.match_level(principal, policy_account)
+            }
             (Self::Member(account, member), _)
                 if principal.account() == Some(account.unwrap_or(policy_account)) =>
             {

@@ -8,6 +8,7 @@ use crate::admin::client::Client;
 use anyhow::Context as _;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
+use serde_json::Value;
 use serde_json::value::to_raw_value;
 use std::collections::BTreeSet;
 use ullage_admin_api::JsonRequest;
@@ -16,7 +17,16 @@ use ullage_admin_api::iam::{
     DesiredUserAccess,
 };
 
-const SETTINGS: [&str; 6] = ["statements", "policies", "groups", "boundary", "tags", "enabled"];
+const SETTINGS: [&str; 8] = [
+    "policy",
+    "secret_key",
+    "statements",
+    "policies",
+    "groups",
+    "boundary",
+    "tags",
+    "enabled",
+];
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -71,22 +81,49 @@ pub(super) async fn user_change(client: &Client, user: &User) -> anyhow::Result<
     if !user.has_iam_settings() {
         return Ok(None);
     }
-    let request = |dry_run| ApplyUserAccess {
-        body: DesiredUserAccess {
-            user: user.name().to_owned(),
-            policies: user.policies.clone(),
-            groups: user.groups.clone(),
-            boundary: user.boundary.clone(),
-            tags: user.tags.clone(),
-            keys: user
-                .enabled
-                .iter()
-                .map(|it| (user.access_key.clone(), *it))
-                .collect(),
-            dry_run,
-        },
+    plan(client, "user", user.name(), |dry_run| user_request(user, dry_run)).await
+}
+
+/// Returns whether the store supports [`atomic_user_change`]. Older gateways would reject its fields.
+pub(super) async fn is_atomic(client: &Client, user: &User) -> anyhow::Result<bool> {
+    let planned = client.call(&user_request(user, true)).await;
+    Ok(planned.with_context(|| format!("user {}", user.name()))?.atomic)
+}
+
+/// Returns one request that sets an existing user's IAM settings together with a new policy or secret.
+pub(super) async fn atomic_user_change(
+    client: &Client,
+    user: &User,
+    policy: Option<&Value>,
+    secret_key: Option<&str>,
+) -> anyhow::Result<Option<Change>> {
+    let policy = policy.map(to_raw_value).transpose()?;
+    let request = |dry_run| {
+        let mut request = user_request(user, dry_run);
+        request.body.policy.clone_from(&policy);
+        let secret = secret_key.map(|it| (user.access_key.clone(), it.to_owned()));
+        request.body.secrets.extend(secret);
+        request
     };
     plan(client, "user", user.name(), request).await
+}
+
+fn user_request(user: &User, dry_run: bool) -> ApplyUserAccess {
+    let body = DesiredUserAccess {
+        user: user.name().to_owned(),
+        policies: user.policies.clone(),
+        groups: user.groups.clone(),
+        boundary: user.boundary.clone(),
+        tags: user.tags.clone(),
+        keys: user
+            .enabled
+            .iter()
+            .map(|it| (user.access_key.clone(), *it))
+            .collect(),
+        dry_run,
+        ..DesiredUserAccess::default()
+    };
+    ApplyUserAccess { body }
 }
 
 async fn plan<R: JsonRequest<Response = AppliedChanges>>(

@@ -78,8 +78,9 @@ impl Change {
 
     /// Combines a change to a user's own policy with one to its IAM settings. Each may restrict the other, as a boundary or an
     /// expiry date does, so neither order is safe. The first request therefore leaves the user without access, and the policy is
-    /// set last. For a new user, that first request is the one that creates it.
-    fn with_iam_settings(mut self, iam: Self) -> serde_json::Result<Self> {
+    /// set last. For a new user, that first request is the one that creates it. An existing user needs this only below format level 8.
+    fn with_iam_settings(mut self, iam: Option<Self>) -> serde_json::Result<Self> {
+        let Some(iam) = iam else { return Ok(self) };
         if self.description.change != "made" {
             self.requests
                 .insert(0, set_policy(&self.description.name, &in_progress_policy())?);
@@ -112,11 +113,7 @@ pub(super) async fn changes(client: &Client, document: &Document) -> anyhow::Res
         let users = client.call(&ListUsers {}).await?;
         let keys = client.call(&ListAccessKeys {}).await?;
         for user in &document.users {
-            let own = plan_user_change(client, document, user, &users, &keys).await?;
-            changes.extend(match (own, iam::user_change(client, user).await?) {
-                (Some(own), Some(iam)) => Some(own.with_iam_settings(iam)?),
-                (own, iam) => own.or(iam),
-            });
+            changes.extend(plan_user_change(client, document, user, &users, &keys).await?);
         }
     }
     for bucket in &document.buckets {
@@ -128,9 +125,11 @@ pub(super) async fn changes(client: &Client, document: &Document) -> anyhow::Res
             existing => Some(existing?),
         };
         let policy = document.bucket_policy(bucket).map_err(BadConfiguration)?;
+        let policy = policy.filter(|policy| must_save_policy(policy, existing.as_ref(), &changes));
         changes.extend(plan_bucket_change(bucket, policy, existing.as_ref())?);
     }
     changes.extend(document.limits.changes(client).await?);
+    changes.extend(super::admin_rights::changes(client, document).await?);
     Ok(changes)
 }
 
@@ -272,7 +271,8 @@ async fn plan_user_change(
     let (name, access_key) = (user.name(), user.access_key.as_str());
     let policy = document.user_policy(user).map_err(BadConfiguration)?;
     let secret_key = user.secret_key()?;
-    let default_policy = if user.has_iam_settings() {
+    let is_operator = user.admin.is_some_and(|it| it != users::AdminAccess::None);
+    let default_policy = if user.has_iam_settings() || is_operator {
         "none"
     } else {
         "readwrite"
@@ -284,7 +284,7 @@ async fn plan_user_change(
     let change = |settings, is_new, requests| {
         let mut change = Change::new("user", name, is_new, settings, requests);
         change.description.policy = Some(policy_name.clone());
-        Some(change)
+        change
     };
     let owner = keys
         .iter()
@@ -314,24 +314,43 @@ async fn plan_user_change(
         };
         let mut requests = vec![CreateUser { body }.encode()?];
         requests.extend(deferred.map(|policy| set_policy(name, &policy)).transpose()?);
-        return Ok(change(settings, true, requests));
+        let iam = iam::user_change(client, user).await?;
+        return Ok(Some(change(settings, true, requests).with_iam_settings(iam)?));
     };
     if owner != Some(existing.user) {
         bail!(
             "user {name} already exists and does not have access key {access_key}. A user keeps the \
-             keys that it was created with; assign this key to a user with a different name"
+             access key that it was created with; change only the secret key, or assign this key to a user with a different name"
         );
     }
-    if let Some(secret_key) = secret_key {
-        check_secret(client, user, secret_key).await?;
+    let new_secret = match secret_key.as_deref() {
+        Some(secret) if must_set_secret(client, user, secret).await? => Some(secret),
+        _ => None,
+    };
+    let request = GetUserPolicy {
+        user: name.to_owned(),
+    };
+    let new_policy = match &policy {
+        Some(policy) if !is_same_policy(&client.call(&request).await?.policy, policy) => Some(policy),
+        _ => None,
+    };
+    let needs_atomic = new_secret.is_some() || (new_policy.is_some() && user.has_iam_settings());
+    if needs_atomic && iam::is_atomic(client, user).await? {
+        let mut planned = iam::atomic_user_change(client, user, new_policy, new_secret).await?;
+        if let Some(planned) = &mut planned {
+            planned.description.policy = new_policy.map(|_| policy_name.clone());
+        }
+        return Ok(planned);
     }
-    let Some(policy) = policy else { return Ok(None) };
-    let user = name.to_owned();
-    let stored = client.call(&GetUserPolicy { user }).await?;
-    if is_same_policy(&stored.policy, &policy) {
-        return Ok(None);
-    }
-    Ok(change(vec!["policy"], false, vec![set_policy(name, &policy)?]))
+    ensure!(
+        new_secret.is_none(),
+        "user {name}: access key {access_key} is inactive or has another secret key, and replacing a secret key \
+         requires format level 8. Run `ullage admin upgrade finalize`, or omit the secret key from the document"
+    );
+    let iam = iam::user_change(client, user).await?;
+    let Some(policy) = new_policy else { return Ok(iam) };
+    let own = change(vec!["policy"], false, vec![set_policy(name, policy)?]);
+    Ok(Some(own.with_iam_settings(iam)?))
 }
 
 /// Returns the policy that a user has until both its IAM settings and its own policy have been set.
@@ -364,14 +383,13 @@ fn is_same_policy(stored: &Value, desired: &Value) -> bool {
     }
 }
 
-/// Checks that the access key has this secret. The store never reveals secrets, so this sends a request
-/// signed with it. The secret of an inactive key cannot be checked, so such a key must stay inactive: the
+/// Returns whether the document's secret has to be stored. The store never reveals secrets, so this sends a request
+/// signed with it. The secret of an inactive key cannot be checked, so it is always set on activation: the
 /// document may hold the replacement for a secret that has leaked.
-async fn check_secret(client: &Client, user: &User, secret_key: String) -> anyhow::Result<()> {
-    let (name, access_key) = (user.name(), user.access_key.as_str());
+async fn must_set_secret(client: &Client, user: &User, secret_key: &str) -> anyhow::Result<bool> {
     let keys = Credentials {
-        access_key: access_key.to_owned(),
-        secret_key,
+        access_key: user.access_key.clone(),
+        secret_key: secret_key.to_owned(),
     };
     // No bucket name sorts after `~`, so the store has nothing to scan.
     let request = ListUserObjects {
@@ -384,21 +402,26 @@ async fn check_secret(client: &Client, user: &User, secret_key: String) -> anyho
                 .downcast_ref::<AdminApiError>()
                 .is_some_and(|it| it.code == "InvalidAccessKeyId") =>
         {
-            ensure!(
-                user.enabled != Some(true),
-                "user {name}: access key {access_key} is inactive, so the secret key in the document cannot be \
-                 verified. If the secret is new, first delete the user with `ullage admin user delete`. To \
-                 activate the key with its old secret, omit the secret key from the document"
-            );
-            Ok(())
+            Ok(user.enabled == Some(true))
         }
-        Err(error) if has_status(&error, StatusCode::FORBIDDEN) => bail!(
-            "user {name}: the secret key in the document does not match access key {access_key}. Secret \
-             keys cannot be changed; create a user with a different name and a new key pair, then \
-             delete the old key with `ullage admin key delete`"
-        ),
-        result => result.map(drop),
+        Err(error) if has_status(&error, StatusCode::FORBIDDEN) => Ok(true),
+        result => result.map(|_| false),
     }
+}
+
+/// A bucket policy grants nothing to users that are created after it, so an unchanged one may have to be saved again.
+fn must_save_policy(policy: &Value, existing: Option<&BucketDetails>, earlier: &[Change]) -> bool {
+    let Some(existing) = existing else { return true };
+    let text = policy.to_string();
+    let creates_named_user = |Change { description: it, .. }: &Change| {
+        it.kind == "user" && it.change == "made" && text.contains(&format!(":user/{}\"", it.name))
+    };
+    existing
+        .policy
+        .as_ref()
+        .is_none_or(|stored| !is_same_policy(stored, policy))
+        || !existing.recreated_principals.is_empty()
+        || earlier.iter().any(creates_named_user)
 }
 
 fn plan_bucket_change(
@@ -416,9 +439,7 @@ fn plan_bucket_change(
             false => VersioningUpdate::Suspended,
         });
     }
-    let stored = existing.and_then(|existing| existing.policy.as_ref());
-    if let Some(policy) = policy.filter(|policy| stored.is_none_or(|stored| !is_same_policy(stored, policy)))
-    {
+    if let Some(policy) = policy {
         settings.push("policy");
         body.policy = Some(to_raw_value(&policy)?);
     }

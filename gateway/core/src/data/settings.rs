@@ -4,6 +4,7 @@
 //! stale. Reads carry no versions, so entries also expire after `SETTINGS_CACHE_TTL`.
 
 mod account_quotas;
+mod binding;
 mod builtin;
 mod identities;
 mod rate_limits;
@@ -17,10 +18,10 @@ pub use user::{User, unique_id};
 use crate::cluster::session::GatewayContext;
 use crate::cluster::session_keeper::SessionKeeper;
 use crate::error::Error;
-use crate::limits::{CACHED_DOCUMENT_BYTES, CACHED_SETTINGS, SETTINGS_CACHE_TTL};
+use crate::limits::{CACHED_DOCUMENT_BYTES, CACHED_SETTINGS, SETTINGS_CACHE_TTL, STALE_SETTINGS_RETRIES};
 use parking_lot::{Mutex, RwLock};
 use std::any::Any;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 use tracing::error;
@@ -28,7 +29,7 @@ use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::ids::AccountId;
 use ullage_model::ids::{BucketId, UserId};
 use ullage_model::namespace::features::BucketFeatures;
-use ullage_model::namespace::identity::AccountRow;
+use ullage_model::namespace::identity::{AccountRow, PolicyOwner};
 use ullage_model::namespace::lookup::BucketSettings;
 use ullage_model::namespace::request::BucketRef;
 use ullage_model::namespace::rows::{BucketDocumentKind, BucketRow};
@@ -53,6 +54,8 @@ pub struct Bucket {
     pub cors: Option<Document>,
     /// The settings that are stored in separate rows.
     pub features: BucketFeatures,
+    /// The users and roles that got a name in the policy after it was saved, and so lack its grants.
+    pub recreated_principals: BTreeSet<String>,
     documents: Vec<(BucketDocumentKind, Document)>,
     policy: Option<StoredPolicy>,
     policy_is_public: bool,
@@ -112,6 +115,7 @@ impl Bucket {
             row,
             cors,
             features,
+            recreated_principals: BTreeSet::new(),
             documents: others,
             policy,
             policy_is_public,
@@ -133,12 +137,17 @@ impl Bucket {
         self.blocks(|it| it.restrict_public_buckets) && self.policy_is_public
     }
 
+    /// Returns whether a public ACL on the bucket or one of its objects has any effect.
+    #[must_use]
+    pub fn honours_public_acls(&self) -> bool {
+        self.has_acls() && !self.blocks(|it| it.ignore_public_acls)
+    }
+
     /// Returns what makes the bucket public despite any public access block: its policy, its ACL or both.
     pub fn public_cause(&self) -> Option<&'static str> {
         let by_policy = self.policy_is_public && !self.restricts_public_policy();
-        let by_acl = self.has_acls()
-            && !self.blocks(|it| it.ignore_public_acls)
-            && self.grants().iter().any(|(grantee, _)| grantee.is_public());
+        let by_acl =
+            self.honours_public_acls() && self.grants().iter().any(|(grantee, _)| grantee.is_public());
         match (by_policy, by_acl) {
             (true, true) => Some("policy,acl"),
             (true, false) => Some("policy"),
@@ -383,7 +392,18 @@ impl SettingsCache {
         self.buckets.invalidate_name(name);
     }
 
-    async fn look_up_bucket(&self, name: &str) -> Result<Arc<Bucket>, Error> {
+    /// Like [`SettingsCache::bucket`], but bypasses the cache.
+    pub async fn look_up_bucket(&self, name: &str) -> Result<Arc<Bucket>, Error> {
+        let mut tries = 0;
+        loop {
+            match Box::pin(self.read_bucket(name)).await {
+                Err(Error::StaleSettings) if tries < STALE_SETTINGS_RETRIES => tries += 1,
+                result => return result,
+            }
+        }
+    }
+
+    async fn read_bucket(&self, name: &str) -> Result<Arc<Bucket>, Error> {
         let lookup = self.buckets.start_lookup(self.context.clock.monotonic());
         let query = query::Bucket(name.to_owned());
         let Some((settings, features)) = self.keeper.session().read(query).await? else {
@@ -391,7 +411,16 @@ impl SettingsCache {
             return Err(Rejection::NoSuchBucket.into());
         };
         let document_bytes = settings.documents.iter().map(|(_, text)| text.len()).sum();
-        let bucket = Bucket::new(settings, features);
+        let document = settings
+            .documents
+            .iter()
+            .find(|it| it.0 == BucketDocumentKind::Policy)
+            .cloned();
+        let mut bucket = Bucket::new(settings, features);
+        if let (Some((_, text)), Some(StoredPolicy::Policy(policy))) = (document, &mut bucket.policy) {
+            let owner = (bucket.row.account(), PolicyOwner::Bucket(bucket.row.bucket));
+            bucket.recreated_principals = self.bind_policy(owner, &text, policy).await?;
+        }
         Ok(self.buckets.put(name, lookup, bucket, document_bytes))
     }
 }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use ullage_s3_protocol::sse::CustomerKey;
 
 const BY_CUSTOMER: &[u8] = b"object key of a customer";
+const ETAG: &[u8] = b"entity tag";
 const BY_KMS: &[u8] = b"object key of the KMS";
 
 /// The key of one SSE-C or SSE-KMS object. It wraps the data keys of the object's blobs.
@@ -17,6 +18,18 @@ impl ObjectKey {
     #[must_use]
     pub fn generate(random: &dyn Randomness) -> Self {
         Self(WrappingKey(generate_key(random)))
+    }
+
+    /// Returns a digest of `md5` that cannot be computed without this key.
+    #[must_use]
+    pub fn conceal_md5(&self, md5: [u8; 16]) -> [u8; 16] {
+        let mut digest = [0; 16];
+        blake3::Hasher::new_keyed(&self.0.0)
+            .update(ETAG)
+            .update(&md5)
+            .finalize_xof()
+            .fill(&mut digest);
+        digest
     }
 
     /// Wraps this key with a customer's key.

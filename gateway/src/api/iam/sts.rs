@@ -11,7 +11,7 @@ use tracing::error;
 use ullage_gateway_core::data::settings::{SessionKind, Terms, Token, unique_id};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::ids::AccountId;
-use ullage_model::namespace::identity::{Detail, EntityRow, Kind, POLICIES_PER_ENTITY};
+use ullage_model::namespace::identity::{Detail, EntityRow, Kind, POLICIES_PER_ENTITY, PolicyOwner};
 use ullage_s3_policy::{Identity, NamedFacts, Policies, Policy, PolicyKind, Principal, eq_ignoring_case};
 use ullage_s3_protocol::xml::XmlWriter;
 
@@ -203,7 +203,20 @@ pub(super) async fn assume(
         facts: candidate.facts.with("sts:RoleSessionName", name),
         ..candidate
     };
-    check_trust(candidate, &action, (row, &role.trust), &terms)?;
+    let mut trust = Policy::parse(&role.trust, PolicyKind::Trust).map_err(|error| {
+        error!(%error, role = arn(row), "failed to parse a role's stored trust policy; denying all requests to assume the role");
+        not_authorized(candidate.principal, &action, &arn(row))
+    })?;
+    // A web identity has no account, and matches no user's or role's name.
+    if candidate.principal.account().is_some() {
+        let owner = (row.account(), PolicyOwner::Role(row.id));
+        request
+            .store
+            .settings_cache()
+            .bind_policy(owner, &role.trust, &mut trust)
+            .await?;
+    }
+    check_trust(candidate, &action, (row, &trust), &terms)?;
     let seconds_max = if is_chained {
         HOUR
     } else {
@@ -250,7 +263,7 @@ fn source_identity(terms: &Terms) -> Option<String> {
 fn check_trust(
     candidate: Candidate<'_>,
     action: &str,
-    (role, trust): (&EntityRow, &str),
+    (role, trust): (&EntityRow, &Policy),
     terms: &Terms,
 ) -> Result<()> {
     let Candidate {
@@ -259,10 +272,6 @@ fn check_trust(
         facts,
     } = candidate;
     let resource = arn(role);
-    let trust = Policy::parse(trust, PolicyKind::Trust).map_err(|error| {
-        error!(%error, role = resource, "failed to parse a role's stored trust policy; denying all requests to assume the role");
-        not_authorized(principal, action, &resource)
-    })?;
     let source = source_identity(terms);
     let facts = with_request_tags(with_resource(facts, role), &terms.tags);
     let facts = with_optional(facts, "sts:SourceIdentity", source.as_ref())
@@ -271,7 +280,7 @@ fn check_trust(
     let policies = Policies {
         identity,
         account: role.account(),
-        resource: Some(&trust),
+        resource: Some(trust),
         ..Policies::default()
     };
     // A trust policy that names the caller, or everyone, must not let a session escape its session policies

@@ -157,8 +157,8 @@ async fn deleting_account_without_buckets_deletes_everything_in_it() {
     remaining.retain(|key| *key != format!("Iu{}", crate::api::ACCESS_KEY).as_bytes());
     assert_eq!(
         remaining,
-        [b"Ic", b"Is", b"Qr"],
-        "only the ID counters and the default reservation limit should remain"
+        [b"Ic", b"Ig", b"Is", b"Qr"],
+        "only the counters and the default reservation limit should remain"
     );
     assert_ne!(account(&gateway, "acme").await.0, number);
 }

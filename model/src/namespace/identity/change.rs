@@ -1,5 +1,6 @@
 //! Changes to an existing entity.
 
+use super::name_stamps::{self, PolicyOwner};
 use super::{Detail, EntityRow, KeyState, Kind, NewKey, PolicyName, PolicyVersion, entities, keys};
 use crate::ids::UserId;
 use crate::namespace::rows::{AccessKeyRow, UserPolicy};
@@ -173,7 +174,10 @@ fn apply_by_kind(
             user.keys.remove(key).ok_or_else(|| missing_key(key))?;
             super::key_use::delete_key_rows(step, key);
         }
-        (Detail::Role(role), Change::SetTrust(trust)) => role.trust.clone_from(trust),
+        (Detail::Role(role), Change::SetTrust(trust)) => {
+            role.trust.clone_from(trust);
+            name_stamps::stamp_policy(step, PolicyOwner::Role(row.id))?;
+        }
         (
             Detail::Role(role),
             Change::UpdateRole {

@@ -1,11 +1,12 @@
 //! Reads and writes entities, and maintains their index entries, their access keys, and the settings versions
 //! of users and roles.
 
+use super::name_stamps::{self, PolicyOwner};
 use super::{Detail, EntityRow, KeyState, Kind, Link, PolicyName, ROOT_NAME, keys, quota};
 use crate::cluster_time::WallTime;
 use crate::fat::cluster;
 use crate::ids::{AccountId, UserId};
-use crate::levels::{LIMITS_LEVEL, SIGN_OUTS_LEVEL};
+use crate::levels::{LIMITS_LEVEL, OPERATORS_LEVEL, SIGN_OUTS_LEVEL};
 use crate::namespace::keys as user_keys;
 use crate::namespace::rows::{AccessKeyRow, LimitScope, UserPolicy, UserRow};
 use crate::rejection::{Entity, IdentityReason, Quota, Reason};
@@ -40,7 +41,7 @@ pub(in crate::namespace) fn is_managed(rows: &dyn Read, user: UserId) -> Result<
     Ok(rows.get(Column::Users, &keys::entity(user))?.is_some())
 }
 
-/// Whether the operator created this user in the first account. Only such users have no creation time.
+/// Whether the operator created this user in the first account. Only their entities have the date 0.
 pub(in crate::namespace) fn is_operator_created(rows: &dyn Read, user: UserId) -> Result<bool, StoreError> {
     Ok(AccountId::of(user) == AccountId::FIRST
         && outline(rows, user)?.is_some_and(|row| row.created == WallTime(0)))
@@ -164,6 +165,9 @@ pub(super) fn create(
         ..new.clone()
     };
     save(step, None, &row)?;
+    if row.kind() == Kind::Role {
+        name_stamps::stamp_policy(step, PolicyOwner::Role(row.id))?;
+    }
     Ok(row)
 }
 
@@ -194,6 +198,10 @@ pub(super) fn save(
             })
             .into());
         }
+    }
+    let is_new_name = before.is_none_or(|before| before.name != row.name || before.path != row.path);
+    if is_new_name && matches!(kind, Kind::User | Kind::Role) {
+        name_stamps::stamp_name(step, row.id)?;
     }
     let entries = keys::entries(row);
     if let Some(before) = before {
@@ -268,9 +276,14 @@ pub(super) fn delete_entity(step: &mut Step<'_>, row: &EntityRow) {
             user_keys::reservation_limit(LimitScope::User(row.id)),
         );
     }
+    if step.level >= OPERATORS_LEVEL && row.account() == AccountId::FIRST {
+        step.delete(Column::Users, keys::admin_rights(row.id));
+        step.delete(Column::Users, keys::user_created(row.id));
+    }
     if step.level >= SIGN_OUTS_LEVEL {
         step.delete(Column::Users, keys::sign_outs(row.id));
     }
+    name_stamps::forget_entity(step, row.id);
     for key in keys::entries(row).into_iter().chain(actor_key(row)) {
         step.delete(Column::Users, key);
     }

@@ -1,7 +1,7 @@
 //! Row keys of accounts and entities in `Column::Users`. Numbers are 8 bytes, big-endian. The value of an
 //! *index entry* is the ID that it points to.
 
-use super::{EntityRow, Kind, Link, PolicyName};
+use super::{EntityRow, Kind, Link, PolicyName, PolicyOwner};
 use crate::ids::{AccountId, UserId};
 use crate::store::StoreError;
 use bytes::Bytes;
@@ -13,6 +13,10 @@ pub(super) const ACCOUNTS: &[u8] = b"Ia";
 pub(super) const LAST_ACCOUNT: &[u8] = b"Ic";
 /// Holds the last serial number that was allocated in any account except the first.
 pub(super) const LAST_SERIAL: &[u8] = b"Is";
+/// Holds the highest name stamp.
+pub(super) const LAST_STAMP: &[u8] = b"Ig";
+/// The key prefix of all `AdminRights`.
+pub(super) const ADMIN_RIGHTS: &[u8] = b"IA";
 
 fn join(parts: &[&[u8]]) -> Bytes {
     Bytes::from(parts.concat())
@@ -88,6 +92,26 @@ pub(super) fn key_use(access_key: &str) -> Bytes {
 /// The `SignOutsRow` of a user or role.
 pub(super) fn sign_outs(id: UserId) -> Bytes {
     join(&[b"Io", &id.0.to_be_bytes()])
+}
+
+pub(super) fn admin_rights(user: UserId) -> Bytes {
+    join(&[ADMIN_RIGHTS, &user.0.to_be_bytes()])
+}
+
+/// The `UserCreatedRow` of a user.
+pub(super) fn user_created(user: UserId) -> Bytes {
+    join(&[b"IC", &user.0.to_be_bytes()])
+}
+
+pub(super) fn name_stamp(id: UserId) -> Bytes {
+    join(&[b"It", &id.0.to_be_bytes()])
+}
+
+pub(super) fn policy_stamp(owner: PolicyOwner) -> Bytes {
+    match owner {
+        PolicyOwner::Bucket(bucket) => join(&[b"Ipb", &bucket.0.to_be_bytes()]),
+        PolicyOwner::Role(role) => join(&[b"Ipr", &role.0.to_be_bytes()]),
+    }
 }
 
 /// Returns all index entries that point to an entity.

@@ -7,23 +7,30 @@
 
 mod accounts;
 mod change;
+pub(crate) mod creation_dates;
 mod entities;
 pub(crate) mod key_use;
 pub(super) mod keys;
+pub(super) mod name_stamps;
 mod numbers;
+pub(crate) mod operators;
 mod query;
 pub mod quota;
 mod rows;
 pub(crate) mod sign_outs;
 mod summary;
+mod update;
 
 pub(super) use accounts::require_account;
 pub use accounts::{AccountName, account};
 pub use change::{Change, OPERATOR_POLICY};
+pub use creation_dates::UserCreatedRow;
 pub use entities::find;
 pub(crate) use entities::{delete_user, exists};
 pub(super) use entities::{is_managed, is_operator_created, remove_key};
 pub use key_use::{KEY_USES_PER_COMMAND, KeyUseRow};
+pub use name_stamps::{NameHolder, NamesInPolicy, PolicyOwner};
+pub use operators::{AdminRights, SetAdminRights};
 pub(crate) use query::respond;
 pub use query::{
     Entity, IdentityQuery, IdentityResponse, Link, Listing, PAGE_ENTITIES_MAX, PolicyText, Rights,
@@ -35,6 +42,7 @@ pub use rows::{
 };
 pub use sign_outs::{ConsoleSessionId, SignOutsRow};
 pub use summary::AccountSummary;
+pub use update::EntityUpdate;
 
 use crate::cluster_time::WallTime;
 use crate::ids::{AccountId, SessionId, UserId};
@@ -135,6 +143,13 @@ pub(crate) fn decide(
             change,
         } => {
             revalidate::check_actor(step, *actor)?;
+            // Gateways deny this themselves, unless they are older or the rights were granted concurrently.
+            if step.level >= crate::levels::OPERATORS_LEVEL
+                && change.is_denied_on_operator(actor.user, *entity)
+                && operators::rights(step, *entity)? != AdminRights::None
+            {
+                return Err(Rejection::StaleSettings.into());
+            }
             let is_expected =
                 |row: &EntityRow| row.revision == *revision && row.account() == AccountId::of(actor.user);
             let row = entities::load(step, *entity)?.filter(is_expected);

@@ -1,9 +1,13 @@
 //! Queries about accounts and entities.
 
+use super::name_stamps::{self, NameHolder, NamesInPolicy};
 use super::{
-    AccountName, AccountRow, AccountSummary, Detail, EntityRow, KeyUseRow, Kind, POLICIES_PER_ENTITY,
-    PolicyName, ROOT_NAME, SignOutsRow, accounts, change, entities, key_use, keys, sign_outs, summary,
+    AccountName, AccountRow, AccountSummary, AdminRights, Detail, EntityRow, KeyUseRow, Kind,
+    POLICIES_PER_ENTITY, PolicyName, ROOT_NAME, SignOutsRow, accounts, change, creation_dates, entities,
+    key_use, keys, operators, sign_outs, summary,
 };
+use crate::cluster_time::WallTime;
+use crate::fat::ledger;
 use crate::ids::{AccountId, UserId};
 use crate::namespace::keys as user_keys;
 use crate::namespace::rows::{AccessKeyRow, ROOT_USER, UserPolicy, UserRow, WrappedKey};
@@ -11,7 +15,7 @@ use crate::step::ReadRows;
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, ControlFlow};
 
 /// The maximum number of entities in a page.
@@ -74,6 +78,14 @@ pub enum IdentityQuery {
     Summary(AccountId),
     /// Returns `SignOuts`. Requires format level 8.
     SignOuts(UserId),
+    /// Returns `AdminRights`. This and the next two variants require format level 8.
+    AdminRights(UserId),
+    /// Returns `Operators`.
+    Operators,
+    /// Returns `FirstDate`.
+    FirstDate,
+    /// Returns `NameHolders`. Requires format level 8.
+    NameHolders(Box<NamesInPolicy>),
 }
 
 impl IdentityQuery {
@@ -86,6 +98,8 @@ impl IdentityQuery {
                 | Self::Accounts(Some(_))
                 | Self::AccessKey(_)
                 | Self::SignOuts(_)
+                | Self::NameHolders(_)
+                | Self::AdminRights(_)
         )
     }
 }
@@ -185,6 +199,13 @@ pub enum IdentityResponse {
     Summary(AccountSummary),
     /// `None` if the user or role has never signed out of the console.
     SignOuts(Option<SignOutsRow>),
+    AdminRights(AdminRights),
+    /// The users that have admin rights.
+    Operators(BTreeMap<UserId, AdminRights>),
+    /// The first date that the store recorded.
+    FirstDate(Option<WallTime>),
+    /// In the order of the query's names. `None` if the policy has been replaced or deleted.
+    NameHolders(Option<Vec<NameHolder>>),
 }
 
 pub(crate) fn respond(rows: &dyn Read, query: &IdentityQuery) -> Result<IdentityResponse, StoreError> {
@@ -212,6 +233,12 @@ pub(crate) fn respond(rows: &dyn Read, query: &IdentityQuery) -> Result<Identity
             IdentityResponse::AccessKey(key_use::owner(rows, key)?, key_use::last(rows, key)?)
         }
         IdentityQuery::Summary(account) => IdentityResponse::Summary(summary::summary(rows, *account)?),
+        IdentityQuery::AdminRights(user) => IdentityResponse::AdminRights(operators::rights(rows, *user)?),
+        IdentityQuery::Operators => IdentityResponse::Operators(operators::all(rows)?),
+        IdentityQuery::FirstDate => IdentityResponse::FirstDate(ledger::wall(rows)?.map(|row| row.first)),
+        IdentityQuery::NameHolders(names) => {
+            IdentityResponse::NameHolders(name_stamps::holders(rows, names)?)
+        }
         IdentityQuery::SignOuts(user) => IdentityResponse::SignOuts(sign_outs::load(rows, *user)?),
     })
 }
@@ -300,7 +327,7 @@ fn with_usage_counts(rows: &dyn Read, row: EntityRow) -> Result<Entity, StoreErr
     Ok(Entity {
         attached_to,
         boundary_of,
-        ..row.into()
+        ..creation_dates::fill_in(rows, row)?.into()
     })
 }
 

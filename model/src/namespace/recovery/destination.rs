@@ -9,7 +9,7 @@ use super::PlanError;
 use crate::ids::AccountId;
 use crate::namespace::bucket::{self, NewBucket};
 use crate::namespace::grants::{self, BucketGrantsRow};
-use crate::namespace::identity::{self, AccountName};
+use crate::namespace::identity::{self, AccountName, PolicyOwner, name_stamps};
 use crate::namespace::lock::{self, BucketLock};
 use crate::namespace::request::{Actor, BucketRef};
 use crate::namespace::rows::{BucketDocumentKind, BucketRow, CannedAcl, PublicAccessBlock, Quota};
@@ -26,6 +26,8 @@ pub struct RecoveredBucket {
     pub grants: BucketGrantsRow,
     pub lock: Option<BucketLock>,
     pub documents: Vec<(BucketDocumentKind, String)>,
+    /// The policy's original name stamp, so that it grants nothing to users that were created since.
+    pub policy_stamp: u64,
 }
 
 /// Describes the bucket to create under `name` for the objects of `source`.
@@ -41,6 +43,7 @@ pub(super) fn describe(
         grants: BucketGrantsRow::default(),
         lock: lock::of_bucket(past, source.bucket)?,
         documents: Vec::new(),
+        policy_stamp: name_stamps::of_policy(past, PolicyOwner::Bucket(source.bucket))?,
     };
     name.clone_into(&mut new.row.name);
     if account != source.account() || live.get(Column::Users, &keys::user(source.creator))?.is_none() {
@@ -102,6 +105,7 @@ pub(super) fn create(step: &mut Step<'_>, new: &RecoveredBucket) -> Result<Bucke
         document::set(step, Actor::ROOT, bucket, *kind, Some(text))?;
         row = bucket::by_index(step, &row.bucket.0.to_be_bytes())?;
     }
+    name_stamps::set_of_policy(step, PolicyOwner::Bucket(row.bucket), new.policy_stamp)?;
     Ok(row)
 }
 

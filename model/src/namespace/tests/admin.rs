@@ -125,7 +125,10 @@ fn deletes_user_only_if_it_owns_nothing_and_rejects_its_late_requests() {
     world.done(SessionCommand::ReturnReservation { user, reservation });
     world.done(delete.clone());
 
-    assert_eq!(world.keys(Column::Users), rows_before);
+    let mut rows_after = world.keys(Column::Users);
+    // The counter of name stamps remains.
+    rows_after.retain(|key| key[..] != b"Ig"[..]);
+    assert_eq!(rows_after, rows_before);
     assert_eq!(world.rejected(create_bucket), Rejection::StaleSettings);
     assert_eq!(world.rejected(reserve(user, "STANDARD")), Rejection::NoSuchUser);
     assert_eq!(world.rejected(delete), Rejection::NoSuchUser);

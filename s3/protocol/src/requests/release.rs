@@ -11,7 +11,7 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use ullage_model::checksum::Etag;
 use ullage_model::fat::rows::CheckoutId;
-use ullage_model::namespace::rows::VersionRow;
+use ullage_model::namespace::rows::{ObjectEncryption, VersionRow};
 
 /// The header with which a client requests a release offer, which names the digest algorithm to use.
 pub const OFFER: &str = "x-ullage-release";
@@ -154,9 +154,13 @@ fn parse_digest(text: &str) -> Result<Checksum> {
 /// Returns the version's full-object digest for `algorithm`, if one is stored.
 pub fn stored_digest(version: &VersionRow, algorithm: ChecksumAlgorithm) -> Option<Checksum> {
     let stored = version.checksum.as_ref().and_then(checksum);
+    let is_sse_c = matches!(
+        version.metadata.extras().encryption,
+        Some(ObjectEncryption::Customer { .. })
+    );
     let md5 = match version.etag {
-        Etag::Md5(md5) => Checksum::from_bytes(ChecksumAlgorithm::Md5, &md5),
-        Etag::Multipart(..) => None,
+        Etag::Md5(md5) if !is_sse_c => Checksum::from_bytes(ChecksumAlgorithm::Md5, &md5),
+        Etag::Md5(_) | Etag::Multipart(..) => None,
     };
     [md5, stored]
         .into_iter()

@@ -3,7 +3,7 @@
 use super::{BuiltinPolicy, Parent, SessionKind, StoredPolicy, Terms, Token};
 use std::fmt;
 use std::sync::Arc;
-use ullage_model::ids::AccountId;
+use ullage_model::ids::{AccountId, UserId};
 use ullage_model::namespace::identity::{EntityRow, Kind, PolicyText, Rights};
 use ullage_model::namespace::request::Actor;
 use ullage_model::namespace::rows::{UserPolicy, UserRow};
@@ -225,9 +225,14 @@ impl User {
 /// user, and otherwise an ID with Amazon's prefix for the entity's kind.
 #[must_use]
 pub fn unique_id(entity: &EntityRow) -> String {
-    let id = entity.id.0;
-    match entity.kind() {
-        Kind::User if entity.is_root() => entity.account().to_string(),
+    if entity.is_root() {
+        return entity.account().to_string();
+    }
+    non_root_unique_id(entity.kind(), entity.id)
+}
+
+pub(super) fn non_root_unique_id(kind: Kind, UserId(id): UserId) -> String {
+    match kind {
         Kind::User | Kind::Provider => format!("{id:064x}"),
         Kind::Role => format!("AROA{id:017X}"),
         Kind::Group => format!("AGPA{id:017X}"),

@@ -6,13 +6,16 @@ use crate::data::settings::Token;
 use crate::error::Error;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ullage_model::cluster_time::WallTime;
 use ullage_model::codec::{decode, encode};
 use ullage_model::ids::AccountId;
 use ullage_model::ids::UserId;
-use ullage_model::levels::FEATURES_LEVEL;
-use ullage_model::namespace::identity::{AccountName, AccountRow, Entity, IdentityCommand, Kind, NewKey};
+use ullage_model::levels::{ATOMIC_UPDATE_LEVEL, FEATURES_LEVEL};
+use ullage_model::namespace::identity::{
+    AccountName, AccountRow, Entity, EntityUpdate, IdentityCommand, Kind, NewKey,
+};
 use ullage_model::reply::IdentityReply;
-use ullage_model::typed::{identity_query, session_command};
+use ullage_model::typed::{admin_command, identity_query, session_command};
 
 impl Store {
     /// Returns whether the cluster's format level supports accounts and IAM.
@@ -21,6 +24,18 @@ impl Store {
             Box::pin(self.refresh()).await?;
         }
         Ok(self.view().format_level >= FEATURES_LEVEL)
+    }
+
+    /// Returns the creation date of the root user and the built-in policies: the first date that the store
+    /// recorded, or 0 if it is unknown.
+    pub async fn first_date(&self) -> Result<WallTime, Error> {
+        if self.view().format_level < ullage_model::levels::OPERATORS_LEVEL {
+            return Ok(WallTime(0));
+        }
+        Ok(self
+            .query(identity_query::FirstDate)
+            .await?
+            .unwrap_or(WallTime(0)))
     }
 
     /// Looks up an account through the cache. Works at every format level.
@@ -102,6 +117,24 @@ impl Store {
             IdentityReply::Created(id) => Ok(id),
             _ => Err(Error::UnexpectedResponse("create identity")),
         }
+    }
+
+    /// Returns whether the cluster's format level supports [`Store::update_entity`].
+    pub async fn has_atomic_updates(&self) -> Result<bool, Error> {
+        if self.view().format_level < ATOMIC_UPDATE_LEVEL {
+            Box::pin(self.refresh()).await?;
+        }
+        Ok(self.view().format_level >= ATOMIC_UPDATE_LEVEL)
+    }
+
+    /// Like [`Store::change_identities`], for several changes by the operator that take effect together.
+    pub async fn update_entity(&self, update: EntityUpdate) -> Result<(), Error> {
+        let account = AccountId::of(update.entity);
+        let result = self
+            .submit(admin_command::UpdateEntity(Box::new(update)), None)
+            .await;
+        self.engine.settings.invalidate_account(account);
+        result
     }
 
     /// Prepares an access key for a command by sealing its secret under the KEK.

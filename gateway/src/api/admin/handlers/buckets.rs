@@ -56,7 +56,9 @@ async fn show(call: &Call, name: &str) -> Result<BucketDetails> {
         .store
         .bucket_document(&row, BucketDocumentKind::Policy)
         .await?;
+    let settings = call.store.settings_cache().look_up_bucket(name).await?;
     Ok(BucketDetails {
+        recreated_principals: settings.recreated_principals.iter().cloned().collect(),
         bucket: Bucket::new(row, usage),
         policy: policy.map(|text| {
             serde_json::from_str(&ullage_s3_policy::quote_inexact_numbers(&text))

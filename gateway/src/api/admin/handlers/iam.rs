@@ -1,9 +1,10 @@
 //! Makes the first account's managed policies, groups and users match a desired state.
 //!
-//! Each attachment or membership is a separate command, and a state between two commands can allow more than both the old and the
-//! new one: an Allow may be attached before the Deny that limits it. An update of several permissions therefore runs under an
-//! inline policy that denies everything. If the update is interrupted, that policy stays until the request is repeated.
+//! A partial update can allow more than both the old and the new state: an Allow may be attached before the Deny that limits it.
+//! All changes to an entity are therefore one command. Below format level 8, they are separate commands that run under an inline
+//! policy that denies everything. If such an update is interrupted, that policy stays until the request is repeated.
 
+use super::users::{check_keys, parse_policy};
 use crate::api::admin::call::{Call, Handler, handler};
 use crate::api::admin::error::{AdminError, Result};
 use crate::api::audit::{AUDIT, AuditLine};
@@ -21,10 +22,10 @@ use ullage_model::namespace::identity::quota::{
     GROUPS_PER_USER, MANAGED_CHARACTERS_MAX, VERSIONS_PER_POLICY,
 };
 use ullage_model::namespace::identity::{
-    Change, Detail, EntityRow, IdentityCommand, Kind, POLICIES_PER_ENTITY, PolicyDetail, PolicyName,
-    PolicyVersion, TAGS_PER_ENTITY,
+    Change, Detail, EntityRow, EntityUpdate, IdentityCommand, Kind, NewKey, POLICIES_PER_ENTITY,
+    PolicyDetail, PolicyName, PolicyVersion, TAGS_PER_ENTITY,
 };
-use ullage_model::namespace::rows::ROOT_USER;
+use ullage_model::namespace::rows::{ROOT_USER, UserPolicy};
 use ullage_s3_policy::{Policy, PolicyKind};
 
 const GUARD_NAME: &str = "ullage-apply-in-progress";
@@ -96,6 +97,7 @@ async fn user(call: &Call, ApplyUserAccess { body }: ApplyUserAccess) -> Result<
     }
     update.set_tags(&body)?;
     update.set_key_status(&body)?;
+    update.set_policy_and_secrets(&body).await?;
     update.commit().await
 }
 
@@ -106,6 +108,8 @@ struct Update<'a> {
     row: EntityRow,
     dry_run: bool,
     changes: Vec<Change>,
+    policy: Option<UserPolicy>,
+    secrets: Vec<NewKey>,
     result: AppliedChanges,
 }
 
@@ -120,12 +124,15 @@ impl<'a> Update<'a> {
         let result = AppliedChanges {
             created: stored.is_none(),
             settings: Vec::new(),
+            atomic: call.store.has_atomic_updates().await?,
         };
         Ok(Self {
             call,
             row: stored.map_or(new, |it| it.row),
             dry_run,
             changes: Vec::new(),
+            policy: None,
+            secrets: Vec::new(),
             result,
         })
     }
@@ -228,16 +235,37 @@ impl<'a> Update<'a> {
         Ok(())
     }
 
+    async fn set_policy_and_secrets(&mut self, desired: &DesiredUserAccess) -> Result<()> {
+        if !self.result.atomic && (desired.policy.is_some() || !desired.secrets.is_empty()) {
+            return Err(AdminError::invalid(
+                "the cluster's format level does not support `policy` and `secrets`; run `ullage admin upgrade finalize`",
+            ));
+        }
+        if let Some(policy) = &desired.policy {
+            self.policy = Some(parse_policy(self.call, policy.get()).await?);
+            self.result.settings.push("policy".to_owned());
+        }
+        for (access_key, secret) in &desired.secrets {
+            check_keys(self.call, access_key, secret)?;
+            self.secrets
+                .push(self.call.store.new_access_key(access_key, secret));
+        }
+        if !self.secrets.is_empty() {
+            self.result.settings.push("secret_key".to_owned());
+        }
+        Ok(())
+    }
+
     async fn commit(mut self) -> Result<AppliedChanges> {
         let remove_guard = Change::DeleteInline(GUARD_NAME.to_owned());
         if self.row.inline.contains_key(GUARD_NAME) {
             self.add("policies", [remove_guard]);
-        } else if self.changes.len() > 1 && self.row.kind() != Kind::Policy {
+        } else if !self.result.atomic && self.changes.len() > 1 && self.row.kind() != Kind::Policy {
             let (name, document) = (GUARD_NAME.to_owned(), GUARD_DOCUMENT.to_owned());
             self.changes.insert(0, Change::PutInline { name, document });
             self.changes.push(remove_guard);
         }
-        if !self.dry_run && (self.result.created || !self.changes.is_empty()) {
+        if !self.dry_run && (self.result.created || !self.result.settings.is_empty()) {
             let line = AuditLine::new(|outcome| {
                 info!(
                     target: AUDIT,
@@ -265,6 +293,15 @@ impl<'a> Update<'a> {
             }
             false => self.row.id,
         };
+        if self.result.atomic && !self.result.settings.is_empty() {
+            let update = EntityUpdate {
+                entity,
+                changes: self.changes.clone(),
+                policy: self.policy.clone(),
+                secrets: self.secrets.clone(),
+            };
+            return Ok(store.update_entity(update).await?);
+        }
         for change in &self.changes {
             // Changes to tags and to the boundary raise the revision.
             let current = store.entity_by_id(entity).await?;

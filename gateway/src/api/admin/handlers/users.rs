@@ -8,13 +8,14 @@ use crate::api::s3::operations::check_policy_level;
 use http::StatusCode;
 use tracing::info;
 use ullage_admin_api::users::{
-    ACCESS_KEY_BYTES_MIN, AccessKey, CreateUser, CreatedUser, DeleteAccessKey, DeleteUser, Deleted,
-    GetUserPolicy, ListAccessKeys, ListUsers, SECRET_BYTES_MIN, SetUserPolicy, User,
-    UserPolicy as UserPolicyView, is_access_key_character,
+    ACCESS_KEY_BYTES_MIN, AccessKey, AdminAccess, CreateUser, CreatedUser, DeleteAccessKey, DeleteUser,
+    Deleted, GetUserPolicy, ListAccessKeys, ListUsers, SECRET_BYTES_MIN, SetUserPolicy, SetUserRights, User,
+    UserPolicy as UserPolicyView, UserRights, is_access_key_character,
 };
 use ullage_model::ids::AccountId;
 use ullage_model::limits::NAME_BYTES_MAX;
 use ullage_model::namespace::identity::IdentityCommand;
+use ullage_model::namespace::identity::{AdminRights, SetAdminRights};
 use ullage_model::namespace::rows::{ROOT_USER, UserPolicy, UserRow};
 use ullage_s3_policy::{Policy, PolicyKind, quote_inexact_numbers};
 use ullage_s3_protocol::limits::ACCESS_KEY_BYTES_MAX;
@@ -26,13 +27,21 @@ pub(super) const HANDLERS: &[Handler] = &[
     handler!(DeleteUser => delete),
     handler!(GetUserPolicy => policy),
     handler!(SetUserPolicy => set_policy),
+    handler!(SetUserRights => set_rights),
     handler!(ListAccessKeys => keys),
     handler!(DeleteAccessKey => delete_key),
 ];
 
 async fn list(call: &Call, _: ListUsers) -> Result<Vec<User>> {
     let rows = call.store.users().await?;
-    Ok(rows.into_iter().map(User::from).collect())
+    let operators = call.store.operators().await?;
+    let with_rights = |row: UserRow| User {
+        admin: AdminAccess::from(operators.get(&row.user).copied().unwrap_or_default())
+            .name()
+            .to_owned(),
+        ..User::from(row)
+    };
+    Ok(rows.into_iter().map(with_rights).collect())
 }
 
 async fn create(call: &Call, CreateUser { body: new }: CreateUser) -> Result<CreatedUser> {
@@ -122,12 +131,52 @@ async fn set_policy(call: &Call, SetUserPolicy { body: new }: SetUserPolicy) -> 
     Ok(with_policy(UserRow { policy, ..row }))
 }
 
+async fn set_rights(call: &Call, SetUserRights { body: new }: SetUserRights) -> Result<UserRights> {
+    let row = find(call, &new.user).await?;
+    if AccountId::of(row.user) != AccountId::FIRST {
+        return Err(AdminError::invalid(
+            "only users of the first account can have admin rights: create a user without --account",
+        ));
+    }
+    // The keys are read after the user's row, so a concurrent change to them makes the command stale.
+    let keys = call.store.access_keys().await?.into_iter();
+    let access_keys: Vec<String> = keys
+        .filter(|(_, user)| *user == row.user)
+        .map(|(key, _)| key)
+        .collect();
+    let rights = AdminRights::from(new.admin);
+    if let Some(expected) = &new.only_key
+        && let Some(other) = access_keys.iter().find(|key| *key != expected)
+        && rights > call.store.admin_rights(row.user).await?
+    {
+        return Err(AdminError::invalid(format!(
+            "the user's access key {other} would also get admin rights: delete that key, or grant the rights with `ullage admin user rights`"
+        )));
+    }
+    let command = SetAdminRights {
+        caller: call.user,
+        user: row.user,
+        settings_version: row.settings_version,
+        rights,
+    };
+    let line = AuditLine::new(|outcome| {
+        info!(target: AUDIT, user = call.name, of = row.name, admin = new.admin.name(), outcome, "admin rights change");
+    });
+    let set = async { Ok(call.store.set_admin_rights(command).await?) };
+    line.during(set, |error: &AdminError| error.code).await?;
+    Ok(UserRights {
+        name: row.name,
+        admin: new.admin.name().to_owned(),
+        access_keys,
+    })
+}
+
 /// Parses JSON that holds the name of a built-in policy or a policy document.
 ///
 /// # Errors
 /// 400 for an unknown name or a document that is not fully understood; 501 for a document that needs a higher
 /// format level.
-async fn parse_policy(call: &Call, text: &str) -> Result<UserPolicy> {
+pub(super) async fn parse_policy(call: &Call, text: &str) -> Result<UserPolicy> {
     match text {
         r#""readwrite""# => return Ok(UserPolicy::ReadWrite),
         r#""readonly""# => return Ok(UserPolicy::ReadOnly),
@@ -150,7 +199,9 @@ fn with_policy(row: UserRow) -> UserPolicyView {
         UserPolicy::Document(text) => serde_json::from_str(&quote_inexact_numbers(text)).ok(),
         UserPolicy::ReadWrite | UserPolicy::ReadOnly | UserPolicy::None => None,
     };
-    let User { user, name, policy } = User::from(row);
+    let User {
+        user, name, policy, ..
+    } = User::from(row);
     UserPolicyView {
         user,
         name,

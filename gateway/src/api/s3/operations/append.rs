@@ -277,7 +277,10 @@ impl Upload for AppendUpload<'_> {
             bucket: self.settings.1,
             key: self.request.key.clone(),
             conditions: Conditions::default(),
-            etag: next_etag(self.old, md5_of(&digests)?),
+            etag: next_etag(
+                self.old,
+                encryption::stored_etag(self.call, &self.sealing, md5_of(&digests)?),
+            ),
             checksum: checksum
                 .and_then(|it| self.whole_checksum(it))
                 .as_ref()

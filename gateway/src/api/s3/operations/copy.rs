@@ -380,7 +380,7 @@ impl Upload for ObjectCopyUpload<'_> {
             bucket: bucket_ref(&self.attempt.target),
             key: request.key.clone(),
             conditions: conditions(&request.condition),
-            etag,
+            etag: encryption::stored_etag(self.attempt.call, &self.attempt.sealing, etag),
             checksum: Some(checksum),
             metadata: self.metadata.clone(),
         })

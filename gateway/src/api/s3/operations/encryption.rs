@@ -13,7 +13,9 @@ use ullage_gateway_core::data::get::Object;
 use ullage_gateway_core::data::settings::Bucket;
 use ullage_gateway_core::data::store::encryption::Sealing;
 use ullage_gateway_core::kek::ObjectKey;
+use ullage_model::checksum::Etag;
 use ullage_model::levels::FEATURES_LEVEL;
+use ullage_model::levels::OPAQUE_ETAGS_LEVEL;
 use ullage_model::namespace::rows::ObjectEncryption;
 use ullage_model::namespace::rows::{Metadata, UploadRow};
 use ullage_model::rejection::EncryptionProblem;
@@ -156,6 +158,19 @@ pub(super) fn check_completion(upload: &UploadRow, customer: Option<&CustomerKey
             "The upload was initiated with a checksum algorithm and a customer-provided key. Complete it with that key.",
         )),
         _ => Ok(()),
+    }
+}
+
+/// Returns the ETag to store for data with this MD5. Listings show ETags to callers without the SSE-C key, who could confirm a
+/// guess of the content from its MD5. All parts of an upload share the object key, so a retried part keeps its ETag.
+pub(super) fn stored_etag(call: &Call<'_>, sealing: &Sealing, md5: Etag) -> Etag {
+    match (sealing.encryption(), sealing.key(), md5) {
+        (Some(ObjectEncryption::Customer { .. }), Some(key), Etag::Md5(md5))
+            if call.known_level() >= OPAQUE_ETAGS_LEVEL =>
+        {
+            Etag::Md5(key.conceal_md5(md5))
+        }
+        _ => md5,
     }
 }
 

@@ -241,12 +241,15 @@ pub(super) fn object_name(
 /// Builds the S3 description of a version. Moves the headers and class out of `version`, because reading the
 /// data does not need them.
 fn object_info(version: &mut VersionRow, part: Option<&LocatedPart>) -> ObjectInfo {
+    let metadata = std::mem::take(&mut version.metadata);
+    // A release offer depends on the encryption.
+    version.metadata.extras.clone_from(&metadata.extras);
     ObjectInfo {
         bytes: version.bytes,
         etag: etag(&version.etag),
         last_modified: time(version.modified),
-        tags: version.metadata.tags.len(),
-        headers: object_headers(std::mem::take(&mut version.metadata)),
+        tags: metadata.tags.len(),
+        headers: object_headers(metadata),
         storage_class: std::mem::take(&mut version.class),
         checksum: version.checksum.as_ref().and_then(object_checksum),
         part: part.map(|located| PartInfo {

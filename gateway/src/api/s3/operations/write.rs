@@ -280,7 +280,7 @@ impl<S: ByteSource> Upload for ObjectUpload<'_, S> {
             bucket: bucket_ref(&self.bucket),
             key: self.request.key.clone(),
             conditions: conditions(&self.request.condition),
-            etag: md5_of(&digests)?,
+            etag: encryption::stored_etag(self.call, &self.sealing, md5_of(&digests)?),
             checksum: digests.checksum.as_ref().map(row_checksum),
             metadata: self.metadata.clone(),
         })
@@ -327,7 +327,7 @@ impl Upload for PartUpload<'_> {
             key: self.key.clone(),
             upload: self.upload,
             number: self.number,
-            etag: md5_of(&digests)?,
+            etag: encryption::stored_etag(self.call, &self.sealing, md5_of(&digests)?),
             checksum: digests.checksum.as_ref().map(row_checksum),
         })
     }

@@ -3,6 +3,7 @@
 use super::super::world::{CHUNK, ROOT, World};
 use super::{Recovery, command, configure, delete_bucket, world, write};
 use crate::command::SessionCommand;
+use crate::namespace::identity::{PolicyOwner, name_stamps};
 use crate::namespace::recovery::{Cursor, PlanError};
 use crate::namespace::rows::{
     BucketAccess, BucketDocumentKind, CannedAcl, ObjectOwnership, PublicAccessBlock, Quota,
@@ -74,11 +75,23 @@ fn refuses_a_bucket_that_may_be_more_widely_readable() {
     world.make_bucket("second");
     assert!(refusal(&recovery.to("second"), &mut world).contains("exists"));
 
+    world.submit(SessionCommand::CreateUser {
+        name: "ann".to_owned(),
+        policy: crate::namespace::rows::UserPolicy::None,
+        access_key: "ann".to_owned(),
+        sealed_secret: crate::namespace::tests::world::key(),
+    });
     delete_bucket(&mut world);
     assert_eq!(recovery.run(&mut world), "a");
     assert_eq!(
         world.bucket_named("first").1,
         [(BucketDocumentKind::Policy, "old".to_owned())]
+    );
+    let owner = PolicyOwner::Bucket(world.bucket_named("first").0.bucket);
+    assert_eq!(
+        name_stamps::of_policy(&world.rows, owner).unwrap(),
+        0,
+        "the policy must predate the user"
     );
 }
 
