@@ -42,6 +42,7 @@ services:
       # - 10.0.0.1:9310:9310
       # - 10.0.0.1:9320:9320
       # - 10.0.0.1:9320:9320/udp
+      # - 10.0.0.1:9330:9330
     volumes:
       - data:/var/lib/ullage
       - secret:/etc/ullage:ro

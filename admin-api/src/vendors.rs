@@ -18,7 +18,7 @@ use ullage_protocol::repair::RepairStatusReply;
 
 routes! {
     /// Lists all vendors with their devices.
-    ListVendors = GET "/v1/vendors", Root, query(
+    ListVendors = GET "/v1/vendors", Read, query(
         /// `false` omits the devices' paths, so that an unresponsive vendor cannot delay the response.
         /// It is the default with more than 4,096 vendors that are not revoked.
         device_paths: Option<bool> = opt_out,
@@ -206,6 +206,10 @@ pub struct NewInvitation {
 pub struct Invitation {
     /// The secret join token. It cannot be retrieved again.
     pub token: String,
+    /// The TCP addresses that a vendor behind NAT must be able to reach.
+    pub addresses: Vec<String>,
+    /// What would keep some vendors from connecting, each with its remedy.
+    pub warnings: Vec<String>,
     /// The token's TTL in milliseconds.
     pub life_ms: u64,
     /// The owner that is assigned to the vendor.

@@ -895,6 +895,8 @@ export interface InventoryStatus {
 
 /** An invitation for one vendor. */
 export interface Invitation {
+  /** The TCP addresses that a vendor behind NAT must be able to reach. */
+  addresses: string[];
   /** The token's TTL in milliseconds. */
   life_ms: number;
   /** The owner that is assigned to the vendor. */
@@ -903,6 +905,8 @@ export interface Invitation {
   probation_audits: number | null;
   /** The secret join token. It cannot be retrieved again. */
   token: string;
+  /** What would keep some vendors from connecting, each with its remedy. */
+  warnings: string[];
 }
 
 /** The key-encryption key and its last rotation. */

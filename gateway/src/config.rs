@@ -47,12 +47,12 @@ settings! {
         /// Address at which outbound-only vendors connect, under mutual TLS; the usual port is 9330.
         ///
         /// Without it, this gateway cannot reach [such vendors](../offering-a-disk/internet-vendors.md).
-        #[setting(Listener, shown_default = "none")]
+        #[setting(Listener, shown_default = "none; in a node, 20 above the port of `address`")]
         pub vendor_listen: Option<SocketAddr>,
         /// HOST:PORT at which vendors reach `vendor_listen`. Each gateway needs its own.
         ///
-        /// Required if `vendor_listen` is a wildcard address.
-        #[setting(AdvertisedAddress, shown_default = "`vendor_listen`")]
+        /// A separate gateway requires it if `vendor_listen` is a wildcard address.
+        #[setting(AdvertisedAddress, shown_default = "`vendor_listen`; a node replaces a wildcard with its `address`")]
         pub vendor_advertise: String,
         /// Addresses of the metadata nodes, as HOST:PORT separated by commas. Required.
         ///
@@ -149,6 +149,11 @@ settings! {
         /// Roles for all other people in the console. A person gets the first role whose trust policy accepts their ID token.
         #[setting(List, standalone, value_name = "ARN,...", shown_default = "none")]
         pub console_oidc_roles: Vec<String>,
+        /// File to which one line of JSON is appended for each S3 request, or `-` for standard output.
+        ///
+        /// See [Requests](../operating/monitoring.md#requests).
+        #[setting(File, standalone, shown_default = "none")]
+        pub request_log: Option<PathBuf>,
         /// Whether `/metrics/buckets` on the admin port reports what each bucket holds.
         ///
         /// Without `metrics_token_file`, any client that reaches the port can read these [bucket metrics](metrics.md#buckets).

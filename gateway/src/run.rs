@@ -41,6 +41,15 @@ use ullage_transport::network::{Network, TokioNetwork, bind};
 
 /// Short enough that a new leader has the report before the end of its warm-up.
 const MACHINE_REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// Leaves space for the rest of a gateway's name within `NAME_BYTES_MAX`.
+const MACHINE_NAME_BYTES_MAX: usize = 200;
+
+/// A vendor port without which the gateway starts if it cannot be opened.
+#[derive(Clone, Debug)]
+pub struct OptionalVendorPort {
+    pub listen: String,
+    pub advertise: String,
+}
 
 /// The gateway's external dependencies, which a simulator can replace.
 #[derive(Clone, Debug)]
@@ -58,6 +67,10 @@ pub struct Environment {
     pub local_agents: Option<Arc<dyn AgentClient>>,
     /// The state of the `--disk` paths, if this process is a node that has any.
     pub machine: Option<watch::Receiver<MachineReport>>,
+    /// The node's name or the host name, after which the gateway is named.
+    pub machine_name: Option<String>,
+    /// Used if `vendor_listen` is not set.
+    pub default_vendor_port: Option<OptionalVendorPort>,
 }
 
 impl Environment {
@@ -73,6 +86,8 @@ impl Environment {
             connections_per_target: ullage_transport::resources::connections_per_target(),
             local_agents: None,
             machine: None,
+            machine_name: None,
+            default_vendor_port: None,
         }
     }
 }
@@ -104,17 +119,13 @@ pub fn run(
             None => Instance::ephemeral(&*environment.random),
         };
         let mut connections = connect(cas, &config.metad, instance.number(), &environment)?;
-        if let Some(listen) = config.vendor_listen {
-            let (listen, advertise) = (listen.to_string(), &config.vendor_advertise);
-            connections
-                .open_vendor_port(&listen, advertise, &environment)
-                .await?;
-        }
         let settings = ServerSettings::new(config.clone(), root)?;
         let listeners = Listeners {
             s3: listen("listen", config.listen)?,
             admin: listen("admin_listen", config.admin_listen)?,
         };
+        // After the other listeners, which may be configured to use the default vendor port.
+        listen_for_vendors(&mut connections, &config, &environment).await?;
         let (slot, ready) = (StoreSlot::default(), Readiness::default());
         let parts = ServerParts {
             store: slot.clone(),
@@ -130,7 +141,11 @@ pub fn run(
         });
         let metrics = metrics.map_err(|error| Error::Config(error.to_string()))?;
         let store = StoreParts {
-            name: format!("{} {:08x}", config.listen, instance.number() >> 32),
+            name: name(
+                environment.machine_name.as_deref(),
+                config.listen,
+                instance.number(),
+            ),
             metad: Arc::<NetworkMetad>::clone(&connections.metad) as _,
             agents: Arc::new(connections.agents.clone()),
             clock: Arc::clone(&environment.clock),
@@ -141,7 +156,7 @@ pub fn run(
             read_memory: ullage_transport::resources::buffer_bytes(READ_MEMORY),
             inline_bytes: config.inline_bytes,
         };
-        tracing::info!(s3 = %config.listen, admin = %config.admin_listen, "the gateway is listening");
+        tracing::info!(name = store.name, s3 = %config.listen, admin = %config.admin_listen, "the gateway is listening");
         let stop_serving = CancellationToken::new();
         let served = CancellationToken::new();
         // The listeners also stop without a signal, when a background task panics.
@@ -176,6 +191,37 @@ pub fn run(
         }
         served.and(store_result)
     })
+}
+
+/// Returns the name under which operators see this gateway. The port and the ID distinguish the gateways of one machine. Sessions
+/// and certificates depend only on `instance`, so the name may change.
+fn name(machine: Option<&str>, listen: SocketAddr, instance: u64) -> String {
+    let id = instance >> 32;
+    let Some(machine) = machine else {
+        return format!("{listen} {id:08x}");
+    };
+    let mut machine = machine.replace(char::is_control, "");
+    machine.truncate(machine.floor_char_boundary(MACHINE_NAME_BYTES_MAX));
+    format!("{machine}:{} {id:08x}", listen.port())
+}
+
+async fn listen_for_vendors(
+    connections: &mut ClusterConnections,
+    config: &GatewayConfig,
+    environment: &Environment,
+) -> Result<(), Error> {
+    if let Some(listen) = config.vendor_listen {
+        connections
+            .open_vendor_port(&listen.to_string(), &config.vendor_advertise, environment)
+            .await?;
+    } else if let Some(port) = &environment.default_vendor_port
+        && let Err(error) = connections
+            .open_vendor_port(&port.listen, &port.advertise, environment)
+            .await
+    {
+        tracing::warn!(%error, "continuing without a vendor port; to use vendors behind NAT, set vendor_listen to a free port");
+    }
+    Ok(())
 }
 
 /// Sends the node's report to the leader after each change, and periodically. Never returns.

@@ -501,14 +501,16 @@ impl Admin {
             .context("the cluster has no vendors")
     }
 
-    /// Waits until `status` reports a healthy store.
+    /// Waits until `status` reports a healthy store whose vendors, including the empty ones, are online.
     ///
     /// # Errors
     /// On timeout. The error includes the last status summary.
     pub async fn wait_until_healthy(&self, limit: Duration) -> anyhow::Result<()> {
         settle::until(limit, async || {
             let status = self.status()?;
-            ensure!(status.healthy, "{}", status.summary);
+            let codes = ["vendor_offline", "vendor_unreachable", "vendor_lost"];
+            let are_online = codes.iter().all(|code| status.finding(code).is_none());
+            ensure!(status.healthy && are_online, "{}", status.summary);
             Ok(())
         })
         .await

@@ -111,6 +111,8 @@ codes! {
     NoGateway = "no_gateway", Critical, unhealthy: true;
     /// Two gateways run on copies of one data directory.
     GatewayCloned = "gateway_cloned", Info, unhealthy: false;
+    /// A gateway's request log has recently lost records.
+    RequestLogIncomplete = "request_log_incomplete", Warning, unhealthy: false;
     /// A gateway can connect to no vendor, so it can neither read nor write chunks.
     GatewayIsolated = "gateway_isolated", Critical, unhealthy: true;
     /// Outbound-only vendors are connected to some gateways but not to this one, so it cannot use their
@@ -333,7 +335,7 @@ pub struct Finding {
     pub code: String,
     /// [`Code::severity`].
     pub severity: Severity,
-    /// [`Code::is_unhealthy`].
+    /// [`Code::is_unhealthy`], except for an empty vendor that the store does not need.
     pub unhealthy: bool,
     /// What it is about.
     pub subject: Subject,

@@ -72,6 +72,25 @@ pub struct InviteRequest {
 pub struct InviteReply {
     /// The token to give to the vendor's operator.
     pub token: JoinToken,
+    /// The gateways that have a session. `None` below `INVITATION_PORTS_LEVEL`.
+    pub gateways: Option<Vec<GatewayPort>>,
+}
+
+/// A gateway, with the port at which outbound-only vendors connect to it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GatewayPort {
+    pub name: String,
+    pub port: VendorPortState,
+}
+
+/// What the leader knows about a gateway's vendor port.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VendorPortState {
+    /// The gateway has not reported to this leader recently.
+    Unknown,
+    Closed,
+    /// The `host:port` that the gateway announces.
+    Open(String),
 }
 
 /// A request for an invitation from a vendor that has the join key. It is valid only on the connection that
@@ -197,7 +216,6 @@ ullage_model::codec::versioned!(
     JoinToken,
     EnrolRequest,
     InviteRequest,
-    InviteReply,
     JoinRequest,
     JoinReply,
 );

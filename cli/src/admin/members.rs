@@ -229,6 +229,13 @@ pub(super) async fn invite(client: &Client, invitation: &Invitation, out: Printe
     println!("{token}");
     eprintln!("\nOr send this command to the owner of the disk, who then needs no settings file:\n");
     eprintln!("    ullage vendor join {token} DIRECTORY");
+    if !response.typed.addresses.is_empty() {
+        let addresses = response.typed.addresses.join(", ");
+        eprintln!("\nYour firewall must allow TCP connections from the vendor to {addresses}.");
+    }
+    for warning in &response.typed.warnings {
+        eprintln!("\nwarning: {warning}");
+    }
     Ok(())
 }
 

@@ -13,6 +13,8 @@ pub(super) const METAD: u16 = 0;
 pub(super) const METAD_HEALTH: u16 = 1;
 pub(super) const VENDOR: u16 = 10;
 pub(super) const VENDOR_HEALTH: u16 = 11;
+/// The gateway's port for outbound-only vendors.
+pub(super) const VENDOR_PORT: u16 = 20;
 /// Vendor N of a former standalone store listens at this offset plus N.
 pub(super) const STANDALONE_VENDORS: u16 = 90;
 
@@ -59,7 +61,11 @@ impl NodeAddress {
 
     /// Returns HOST:PORT of the service at `offset`.
     pub(super) fn of(&self, offset: u16) -> String {
-        address::with_ipv6_brackets(format!("{}:{}", self.host, self.port + offset))
+        self.with_port(self.port + offset)
+    }
+
+    pub(super) fn with_port(&self, port: u16) -> String {
+        address::with_ipv6_brackets(format!("{}:{port}", self.host))
     }
 
     /// Returns the same ports on the address to listen on. A host name may resolve to loopback on its own machine, so it is not used.

@@ -3,18 +3,15 @@
 use super::layers::{invalid_settings, load, missing_setting, overrides_from, secret};
 use super::root_keys::RootKeyFiles;
 use super::{Common, addresses, signals};
+use crate::host_name::host_name;
 use crate::{BadConfiguration, process_metrics};
 use anyhow::Context as _;
-use prometheus::Registry;
 use std::path::PathBuf;
-use std::sync::Arc;
-use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use toml::Value;
+use ullage_gateway::Environment;
 use ullage_gateway::config::GatewayConfig;
-use ullage_gateway_core::cluster::agent_client::AgentClient;
 use ullage_gateway_core::error::Error;
-use ullage_protocol::machine::MachineReport;
 use ullage_settings::Flags;
 use ullage_transport::supervisor::Supervisor;
 
@@ -81,16 +78,21 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         return Ok(());
     }
     let registry = process_metrics::registry("gateway")?;
-    signals::serve(|stop| serve(config, key_files, None, None, registry, stop))
+    signals::serve(|stop| async move {
+        let environment = Environment {
+            registry,
+            machine_name: host_name(),
+            ..Environment::real()
+        };
+        serve(config, key_files, environment, stop).await
+    })
 }
 
 /// Runs a gateway until `stop` is cancelled or a background task panics.
 pub async fn serve(
     config: GatewayConfig,
     key_files: RootKeyFiles,
-    local_agents: Option<Arc<dyn AgentClient>>,
-    machine: Option<watch::Receiver<MachineReport>>,
-    registry: Registry,
+    mut environment: Environment,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
     let root_keys = ullage_gateway::root_keys(&config)?;
@@ -98,13 +100,7 @@ pub async fn serve(
     key_files
         .watch(&supervisor, root_keys.clone())
         .context("cannot start the thread that reloads the root keys")?;
-    let environment = ullage_gateway::Environment {
-        registry,
-        root_keys: Some(root_keys),
-        local_agents,
-        machine,
-        ..ullage_gateway::Environment::real()
-    };
+    environment.root_keys = Some(root_keys);
     let mut running = std::pin::pin!(ullage_gateway::run(config, environment, stop.clone()));
     let result = tokio::select! {
         result = &mut running => result,

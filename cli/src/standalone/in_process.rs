@@ -26,6 +26,7 @@ use ullage_protocol::metad::{
 use ullage_protocol::recovery::{RecoveryRequest, RecoveryResponse};
 use ullage_protocol::repair::{OfferReply, OfferRequest, RepairStatusReply};
 use ullage_protocol::scrub::{ScrubRequest, ScrubResponse};
+use ullage_protocol::trace::{OpenTraces, TraceReport, TraceRequest, TraceResponse};
 use ullage_protocol::vendor_backup::{BackupPoll, BackupPollReply};
 use ullage_vendor_agent as agent;
 
@@ -101,6 +102,14 @@ impl MetadClient for DirectMetad {
         self.0.request_scrub(request).boxed()
     }
 
+    fn report_traces(&self, report: TraceReport) -> MetadFuture<'_, OpenTraces> {
+        self.0.report_traces(0, report).boxed()
+    }
+
+    fn read_trace(&self, request: TraceRequest) -> MetadFuture<'_, TraceResponse> {
+        self.0.read_trace(request).boxed()
+    }
+
     fn backup_log(&self, after: Option<u64>) -> MetadFuture<'_, Option<Bytes>> {
         self.0.backup_log(after).boxed()
     }
@@ -117,7 +126,9 @@ impl MetadClient for DirectMetad {
 /// Returns the error for operations that only a cluster supports.
 fn unsupported_in_standalone() -> MetadError {
     MetadError::Refused(Rejection::Invalid(
-        "not supported by a standalone store: it has a single metadata node, and its vendors are configured at startup"
+        "not supported by a standalone store: it has a single metadata node, and its vendors are configured at startup. \
+         To add other machines, stop it, run `ullage keygen --node FILE --from-standalone DIR`, and start `ullage node` with an \
+         `--address` that they can reach; see docs/getting-started/cluster.md"
             .to_owned(),
     ))
 }

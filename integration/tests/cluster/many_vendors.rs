@@ -83,7 +83,7 @@ async fn make_large(cluster: &mut Cluster, address: &str) -> anyhow::Result<Vec<
         &Caller::new(cluster, None)?,
     );
     let enrolments = futures::stream::iter(0..IDLE_VENDORS).map(|number| async move {
-        let InviteReply { token } = operator
+        let InviteReply { token, .. } = operator
             .call(
                 routes::INVITE,
                 &InviteRequest {

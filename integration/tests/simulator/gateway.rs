@@ -104,6 +104,8 @@ pub async fn run(host: GatewayHost) -> anyhow::Result<()> {
         root_keys: None,
         local_agents: None,
         machine: None,
+        machine_name: None,
+        default_vendor_port: None,
     };
     let instance = Instance::ephemeral(&*environment.random);
     let secret = ClusterSecret::new([0x5e; 32]);

@@ -16,6 +16,7 @@ mod data;
 mod departures;
 pub(crate) mod devices;
 mod disks;
+mod empty_vendors;
 mod imports;
 mod layout;
 mod machines;
@@ -29,6 +30,7 @@ mod nodes;
 mod protection;
 mod reachability;
 mod replicas;
+mod request_logs;
 mod restore;
 mod retained;
 mod rollback;
@@ -117,6 +119,7 @@ impl Metad {
         clones::check(&inputs, &mut findings)?;
         reachability::check(&inputs, &mut findings);
         outbound::check(&inputs, &mut findings)?;
+        request_logs::check(&inputs, &mut findings)?;
         scrubs::check(&inputs, &mut findings);
         traffic::check(&inputs, &mut findings);
         departures::check(&inputs, &mut findings)?;
@@ -131,6 +134,7 @@ impl Metad {
         prices::check(&inputs, &mut findings)?;
         probation::check(&inputs, &mut findings)?;
         machines::check(&inputs, &mut findings);
+        empty_vendors::check(&inputs, &mut findings)?;
         // Last, because it replaces and rewords the findings about vendors.
         disks::check(&inputs, &mut findings)?;
         findings.sort_by_key(|finding| Reverse((finding.severity, finding.unhealthy)));

@@ -20,6 +20,7 @@ use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::rows::OUTBOUND_ONLY_ADDRESS;
 use ullage_model::fat::rows::VendorRow;
 use ullage_model::ids::VendorId;
+use ullage_protocol::enrol::VendorPortState;
 use ullage_protocol::outbound::GatewayPorts;
 use ullage_protocol::reachability::{FailedChecks, ReachabilityReport, expects_connections};
 
@@ -271,6 +272,17 @@ impl Reachability {
         let addresses: BTreeSet<&String> = current.filter_map(|report| report.vendor_port.as_ref()).collect();
         GatewayPorts {
             addresses: addresses.into_iter().cloned().collect(),
+        }
+    }
+
+    /// Returns the vendor port of the gateway with the instance number `gateway`.
+    pub(crate) fn vendor_port(&self, gateway: u64, now: MonotonicTime) -> VendorPortState {
+        match self.lock().reports.get(&gateway) {
+            Some(report) if now.since(report.received) < REPORT_TTL => report
+                .vendor_port
+                .clone()
+                .map_or(VendorPortState::Closed, VendorPortState::Open),
+            _ => VendorPortState::Unknown,
         }
     }
 

@@ -1,10 +1,13 @@
 //! Gathers the facts from which the leader decides whether a vendor that received SIGTERM may shut down.
 
 use super::unavailable;
+use crate::leader::empty_vendors::{is_dispensable, is_return_needed_for_writes};
 use crate::leader::leadership::Leadership;
 use crate::leader::shutdown_approval::{Neighbour, ShutdownRequest};
 use crate::node::Metad;
+use std::collections::BTreeSet;
 use std::time::Duration;
+use ullage_model::fat::query::VendorWithSpace;
 use ullage_model::fat::rows::{ClassRow, SessionState, VendorRow, VendorState};
 use ullage_model::fat::tolerance::{self, Tolerance};
 use ullage_model::fat::{machines, placement, query};
@@ -69,7 +72,8 @@ impl Metad {
         let mut others = Vec::new();
         let mut lost_with_data = Vec::new();
         let plans: std::collections::BTreeMap<_, _> = query::vendor_plans(&rows)?.into_iter().collect();
-        for (other, used) in query::vendors(&rows)? {
+        let vendors = query::vendors(&rows)?;
+        for (other, used) in &vendors {
             // Ignore vendors that were removed, declared lost or fully drained, because nothing relies on
             // their copies.
             let plan = plans.get(&other.vendor).copied().unwrap_or_default();
@@ -78,15 +82,16 @@ impl Metad {
             let is_lost = plan.declared_lost || other.state == VendorState::Revoked;
             // Until the scan of a lost vendor has ended, the chunk counts treat some of its shards as readable.
             let is_still_counted = has_shards && plan.scan.is_some() && !is_empty;
-            if (is_lost || placement::is_failed_disk(&other)) && !is_empty {
+            if (is_lost || placement::is_failed_disk(other)) && !is_empty {
                 lost_with_data.push(other.vendor);
             }
             if (!is_lost || is_still_counted) && !is_drained && !is_beside(&other.vendor) {
-                let mut other_vendor = neighbour(&other);
+                let mut other_vendor = neighbour(other);
                 other_vendor.is_unresponsive |= is_lost;
                 others.push(other_vendor);
             }
         }
+        remove_dispensable(leadership, &rows, &vendors, &mut others)?;
         // A machine may stop to have its own dead disks replaced, because what they held was part of its share.
         let lacks_only_own = !lost_with_data.is_empty() && lost_with_data.iter().all(is_beside);
         let is_machine_needed = !siblings.is_empty()
@@ -106,6 +111,30 @@ impl Metad {
             approval_ttl: Duration::from_millis(self.config().dead_ms),
         })
     }
+}
+
+/// Removes the empty vendors that are out of service from `others`, unless their return would keep a class writable.
+fn remove_dispensable(
+    leadership: &Leadership,
+    rows: &dyn Read,
+    vendors: &[VendorWithSpace],
+    others: &mut Vec<Neighbour>,
+) -> Result<(), StoreError> {
+    let neighbours: BTreeSet<VendorId> = others.iter().map(|other| other.vendor).collect();
+    let mut dispensable = BTreeSet::new();
+    let mut remaining = Vec::new();
+    for vendor @ (row, _) in vendors.iter().filter(|(row, _)| neighbours.contains(&row.vendor)) {
+        if is_dispensable(leadership, rows, vendor)? {
+            dispensable.insert(row.vendor);
+        } else if leadership.soft.shutdowns.last_decision(row.vendor) == Some(ShutdownApproval::Now) {
+            continue;
+        }
+        remaining.push(vendor);
+    }
+    if !dispensable.is_empty() && !is_return_needed_for_writes(leadership, rows, &remaining)? {
+        others.retain(|other| !dispensable.contains(&other.vendor));
+    }
+    Ok(())
 }
 
 /// Returns the other vendors on the machine of `row`, if that machine has disks.

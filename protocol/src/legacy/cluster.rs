@@ -2,7 +2,7 @@
 
 use crate::agent::RegisterReply;
 use crate::disks::SpaceReport;
-use crate::enrol::EnrolReply;
+use crate::enrol::{EnrolReply, InviteReply, JoinToken};
 use crate::members::{Member, MembersReply};
 use crate::repair::{
     MoveStatistics, QuarantineUsage, RepairStatusReply, ScrubState, VendorPressure, VendorRepairStatus,
@@ -16,12 +16,15 @@ use ullage_model::fat::lost_after::LostAfter;
 use ullage_model::fat::rows::{ChunkCounts, VendorPlan};
 use ullage_model::health::HealthReport;
 use ullage_model::ids::VendorId;
-use ullage_model::levels::{BACKUP_LEVEL, CA_LEVEL, DISKS_LEVEL, HEALTH_LEVEL, MEMBERS_LEVEL};
+use ullage_model::levels::{
+    BACKUP_LEVEL, CA_LEVEL, DISKS_LEVEL, HEALTH_LEVEL, INVITATION_PORTS_LEVEL, MEMBERS_LEVEL,
+};
 use ullage_model::signature::PublicKey;
 use ullage_model::traffic::TrafficReport;
 
 versioned!(
     EnrolReply1 as "EnrolReply",
+    InviteReply1 as "InviteReply",
     MembersReply1 as "MembersReply",
     RepairStatusReply1 as "UpkeepReply",
 );
@@ -37,6 +40,15 @@ pub struct EnrolReply1 {
 
 extends!(EnrolReply1 { registered, certificate, authority, metad } by EnrolReply { next: None, retired: Vec::new() });
 follows!(EnrolReply after EnrolReply1, level CA_LEVEL);
+
+/// [`InviteReply`] at format levels 1 to 7.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InviteReply1 {
+    pub token: JoinToken,
+}
+
+extends!(InviteReply1 { token } by InviteReply { gateways: None });
+follows!(InviteReply after InviteReply1, level INVITATION_PORTS_LEVEL);
 
 /// [`Member`] at format level 1.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

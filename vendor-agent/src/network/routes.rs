@@ -139,6 +139,13 @@ impl Routes {
         let mut failures = self.failures.lock();
         failures.retain(|_, at| at.elapsed() < AVOID_FOR);
         routes.sort_by_key(|route| failures.get(&(vendor, route.address.clone())).copied());
+        // The direct route is always tried, because a firewall may block the vendor ports that nodes open by default.
+        if let Some(direct) = routes
+            .iter()
+            .position(|route| matches!(route.expect, Expect::Exactly(_)))
+        {
+            routes.swap(direct, direct.min(ROUTES_MAX - 1));
+        }
         routes.truncate(ROUTES_MAX);
         let last = routes.pop().ok_or_else(|| {
             ChunkRejection::Link(format!(

@@ -124,6 +124,11 @@ function JoinInstructions({ invitation, vendors, onClose }: Props & { invitation
   const joined = vendors.find((it) => it.name === invitation.name);
   return (
     <Dialog wide title="Run this on the new server" onClose={onClose}>
+      {invitation.warnings.map((warning) => (
+        <Notice key={warning} tone="warn">
+          {warning.replaceAll("`", "")}
+        </Notice>
+      ))}
       <p>
         Run it as a user who can create these directories, such as root. The join token is valid for one
         vendor and expires in {formatDuration(invitation.life_ms)}. It is not shown again.

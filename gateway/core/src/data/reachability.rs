@@ -125,10 +125,10 @@ pub(super) async fn check(engine: &Engine, vendor: VendorId, address: String) {
 async fn keep_reporting(engine: &Engine, results: &Mutex<Results>) {
     loop {
         let mut report = report(&results.lock());
-        if engine.keeper.session().view().format_level >= REACHABILITY_LEVEL {
-            report.vendor_port = engine.context.agents.vendor_port();
-        }
-        if report != ReachabilityReport::default()
+        report.vendor_port = engine.context.agents.vendor_port();
+        // Even an empty report is sent, because it shows that this gateway has no vendor port.
+        let level = engine.keeper.session().view().format_level;
+        if level >= REACHABILITY_LEVEL
             && let Err(error) = engine.context.metad.report_reachability(report).await
         {
             tracing::debug!(%error, "cannot report vendor reachability to the metadata service");

@@ -9,6 +9,7 @@ mod console;
 mod counters;
 mod error;
 mod handlers;
+mod invitation;
 mod response;
 
 use crate::api::audit::{AUDIT, AuditLine};
@@ -17,6 +18,7 @@ use crate::api::io::request_body::{RequestBody, document_memory};
 use crate::api::io::response_body::ResponseBody;
 use crate::api::limits::{ADMIN_BODY_BYTES_MAX, ROOT_ADMIN_BODY_BYTES_MAX};
 use crate::api::metrics::ServerMetrics;
+use crate::api::s3::call::authorize::Caller;
 use crate::api::wrong_port;
 use crate::proxies::Peer;
 use call::Call;
@@ -34,6 +36,7 @@ use tracing::{error, info};
 use ullage_admin_api::{ReceivedRequest, SERVICE, find_route};
 use ullage_gateway_core::cluster::local_fats::LocalFats;
 use ullage_gateway_core::memory::Budget;
+use ullage_model::namespace::identity::AdminRights;
 use ullage_s3_protocol::time::UnixMs;
 use ullage_s3_protocol::{BodyPlan, BodyUse, Credential, Endpoint, Head, Realm};
 use ullage_transport::health;
@@ -173,7 +176,8 @@ impl AdminApi {
         let rest = head.key().filter(|_| head.bucket() == Some("v1"));
         let path = format!("/v1/{}", rest.unwrap_or_default());
         let (route, parameter) = find_route(parts.method.as_str(), &path)?;
-        let bytes_max = if identity.caller().is_root() {
+        let mut rights = identity.admin_rights(store).await?;
+        let bytes_max = if rights == AdminRights::Full {
             ROOT_ADMIN_BODY_BYTES_MAX
         } else {
             ADMIN_BODY_BYTES_MAX
@@ -184,6 +188,10 @@ impl AdminApi {
         };
         let plan = BodyPlan::new(&head, &authenticated, body_use)?;
         let document = body.document(plan, &self.documents).await?;
+        if rights != AdminRights::None {
+            // The client may have delayed the body until after a revocation.
+            rights = identity.admin_rights(store).await?;
+        }
         let query: Vec<(&str, &str)> = head
             .query()
             .iter()
@@ -195,7 +203,12 @@ impl AdminApi {
             body: &document,
         };
         let call = Call {
-            caller: identity.caller(),
+            caller: match rights {
+                AdminRights::None => identity.caller(),
+                AdminRights::ReadOnly | AdminRights::Full => Caller::root(),
+            },
+            user: identity.caller().actor.user,
+            rights,
             name: identity.name().to_owned(),
             host: head.host().to_owned(),
             now,
@@ -205,7 +218,7 @@ impl AdminApi {
             counters: Arc::clone(&self.counters),
         };
         let response = handlers::handle(route, &call, received);
-        if !route.is_audited(call.caller.is_root()) {
+        if !route.is_audited(rights == AdminRights::Full) {
             return response.await;
         }
         // Record who changed what in the audit log.
@@ -213,7 +226,7 @@ impl AdminApi {
             info!(
                 target: AUDIT,
                 user = call.name,
-                allowed = call.caller.is_root(),
+                allowed = route.access.admits(rights),
                 method = %parts.method,
                 path = parts.uri.path(),
                 outcome,

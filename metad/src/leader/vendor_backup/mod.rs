@@ -16,8 +16,10 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use ullage_model::cluster_time::WallTime;
+use ullage_model::fat::query;
 use ullage_model::fat::vendor_backup::{BackupFileRow, Holders, IdleLog};
 use ullage_model::ids::VendorId;
+use ullage_model::store::{Read, StoreError};
 use ullage_protocol::vendor_backup::{BackupMark, BackupName, BackupReport};
 
 /// The longest wait for a change, after which timers and the FAT are checked again.
@@ -26,6 +28,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const FAILURE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Records that a quorum has stored stay in memory for slower holders up to this size. Beyond it, they are read back.
 const BUFFER_BYTES: u64 = 16 * 1024 * 1024;
+const HOLDERS_MIN: u32 = 3;
+
+/// Returns how many vendors should hold the backup, so that it survives as many failures as any class.
+pub(crate) fn required_holders(rows: &dyn Read) -> Result<usize, StoreError> {
+    let classes = query::classes(rows)?;
+    let copies = classes.iter().map(|class| class.parity_shards() + 1);
+    Ok(copies.fold(HOLDERS_MIN, u32::max) as usize)
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct VendorBackup {

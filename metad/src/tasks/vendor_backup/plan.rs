@@ -3,7 +3,7 @@
 use super::placement::{self, Candidate};
 use super::{WriteError, Writer};
 use crate::leader::leadership::Leadership;
-use crate::leader::vendor_backup::{HolderCopy, State, is_needed_from};
+use crate::leader::vendor_backup::{HolderCopy, State, is_needed_from, required_holders};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,6 @@ use ullage_model::store::{Read, StoreError};
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Choosing reads every vendor, so a large cluster does it less often.
 const LARGE_CHOICE_INTERVAL: Duration = Duration::from_secs(10);
-const HOLDERS_MIN: u32 = 3;
 /// How long a holder that kept failing is not chosen again.
 const AVOIDED_FOR: Duration = Duration::from_secs(3600);
 /// The history that is kept even without a deletion delay.
@@ -295,12 +294,7 @@ fn choose(
             free_bytes: report.free_bytes,
         });
     }
-    let classes = query::classes(rows)?;
-    let count = classes
-        .iter()
-        .map(|class| class.parity_shards() + 1)
-        .fold(HOLDERS_MIN, u32::max);
-    Ok(placement::choose(&candidates, present, count as usize))
+    Ok(placement::choose(&candidates, present, required_holders(rows)?))
 }
 
 fn capacity_of(row: &VendorRow) -> u64 {

@@ -9,7 +9,7 @@ use ullage_model::ids::VendorId;
 use ullage_model::levels::TRUST_LEVEL;
 use ullage_model::rejection::check_level;
 use ullage_model::typed::trust_query;
-use ullage_protocol::enrol::JoinToken;
+use ullage_protocol::enrol::{InviteReply, JoinToken};
 
 impl Store {
     /// Returns the vendors that have an assigned owner or are on probation. There are none below the required
@@ -26,16 +26,16 @@ impl Store {
     ///
     /// # Errors
     /// Rejected if the terms are invalid, or if there are any terms below the required format level.
-    pub async fn invite_with(&self, ttl_ms: u64, terms: Terms) -> Result<JoinToken, Error> {
+    pub async fn invite_with(&self, ttl_ms: u64, terms: Terms) -> Result<InviteReply, Error> {
         if terms == Terms::default() {
             return self.invite(ttl_ms).await;
         }
         terms.check()?;
         Box::pin(self.refresh()).await?;
         check_level(self.view().format_level, TRUST_LEVEL)?;
-        let token = self.invite(ttl_ms).await?;
-        let command = TrustCommand::SetTerms(JoinToken::digest_of(&token.secret), terms);
+        let reply = self.invite(ttl_ms).await?;
+        let command = TrustCommand::SetTerms(JoinToken::digest_of(&reply.token.secret), terms);
         self.administer(AdminCommand::Trust(command)).await?;
-        Ok(token)
+        Ok(reply)
     }
 }

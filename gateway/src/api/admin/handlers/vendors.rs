@@ -2,6 +2,7 @@
 
 use crate::api::admin::call::{Call, Handler, handler};
 use crate::api::admin::error::{AdminError, Result};
+use crate::api::admin::invitation;
 use futures::StreamExt as _;
 use ullage_admin_api::vendors::{
     Invitation, InviteVendor, ListVendors, RevokeVendor, RevokedVendor, Vendor, VendorReports,
@@ -65,9 +66,11 @@ async fn invite(call: &Call, InviteVendor { body: new }: InviteVendor) -> Result
         owner: new.owner,
         probation_audits: new.probation_audits,
     };
-    let token = Box::pin(call.store.invite_with(ttl_ms, terms.clone())).await?;
+    let reply = Box::pin(call.store.invite_with(ttl_ms, terms.clone())).await?;
     Ok(Invitation {
-        token: token.to_text(),
+        token: reply.token.to_text(),
+        addresses: invitation::addresses(&reply),
+        warnings: invitation::warnings(&reply, call.store.view().format_level),
         life_ms: ttl_ms,
         owner: terms.owner,
         probation_audits: terms.probation_audits,
