@@ -13,7 +13,9 @@ use ullage_gateway_core::cluster::agent_client::{
 };
 use ullage_gateway_core::cluster::local_fats::{LocalCopies, LocalCopy, LocalFatError, LocalFats};
 use ullage_model::ids::{CopyId, DeviceId, VendorId};
-use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRejection, HopReport, ReadRequest};
+use ullage_protocol::chunk::{
+    ChunkHeader, ChunkPart, ChunkRejection, DownloadConfirmation, HopReport, ReadRequest,
+};
 use ullage_protocol::frames::CopyKey;
 use ullage_protocol::proof::{ProveReply, ProveRequest};
 use ullage_protocol::rebuild::ShardReadRequest;
@@ -164,6 +166,14 @@ impl AgentClient for DirectAgents {
 
     fn read_plain(&self, to: VendorId, request: &ReadRequest, key: CopyKey) -> Option<PlainStream> {
         self.agent(to).ok()?.read_plain(request, key)
+    }
+
+    fn confirm_downloads(
+        &self,
+        to: VendorId,
+        confirmation: DownloadConfirmation,
+    ) -> BoxFuture<'static, Result<(), ChunkRejection>> {
+        std::future::ready(self.agent(to).map(|agent| agent.confirm_downloads(confirmation))).boxed()
     }
 
     fn prove(

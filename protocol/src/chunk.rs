@@ -250,6 +250,14 @@ pub struct ReadRequest {
     pub request_id: u64,
 }
 
+/// A gateway's report of the bytes that it has received from one vendor and verified.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DownloadConfirmation {
+    pub session: SessionId,
+    /// Stored bytes since the session began. A running total makes repeated, reordered and lost messages harmless.
+    pub total_bytes: u64,
+}
+
 /// A request for a page of an agent's local FAT, ordered by copy id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListCopiesRequest {
@@ -291,6 +299,7 @@ ullage_model::codec::versioned!(
     ChunkRejection as "ChunkRefusal",
     HopReport,
     ReadRequest,
+    DownloadConfirmation,
     ListCopiesRequest,
     ListCopiesReply,
 );

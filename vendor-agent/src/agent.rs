@@ -32,7 +32,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 use ullage_model::ids::{ClusterId, CopyId, DeviceId, VendorId};
 use ullage_model::signature::PublicKey;
-use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, ReadRequest};
+use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, DownloadConfirmation, ReadRequest};
 use ullage_protocol::frames::CopyKey;
 use ullage_protocol::proof::{ProveReply, ProveRequest};
 use ullage_protocol::rebuild::ShardReadRequest;
@@ -228,6 +228,7 @@ impl Agent {
                     () = tasks.comparer.run() => {}
                     () = &mut backups => {}
                     () = self.membership.witness.keep_saving() => {}
+                    () = self.data_path.downloads.keep_saving() => {}
                     () = stopped(&mut shutdown) => {}
                 }
             }
@@ -235,6 +236,7 @@ impl Agent {
             drop(backups);
             self.heartbeats.backups.shut_down().await;
             self.membership.witness.save().await;
+            self.data_path.downloads.save().await;
             let closed = self.storage.shut_down().await;
             registered.and(closed)
         })
@@ -278,6 +280,11 @@ impl Agent {
     #[must_use]
     pub fn read_plain(&self, request: &ReadRequest, key: CopyKey) -> Option<PlainBytes> {
         self.data_path.reader.read_plain(request, key)
+    }
+
+    /// Records how many bytes a gateway has received and verified. This is idempotent, and does no disk I/O.
+    pub fn confirm_downloads(&self, confirmation: DownloadConfirmation) {
+        self.data_path.downloads.confirm(confirmation);
     }
 
     /// Streams all stored bytes of a shard to a vendor that rebuilds another shard of its chunk. The caller

@@ -28,6 +28,7 @@ mod workers;
 
 pub use agent::Agent;
 pub use config::{Config, DeviceConfig, Disk, parse_device};
+pub use data_path::downloads::DownloadTotals;
 pub use environment::{
     ChunkParts, Environment, HopReports, MetadClient, MetadError, MonotonicClock, PeerSender, Randomness,
     RunEnvironment, StoredBytes, SystemClock,
@@ -41,6 +42,7 @@ pub use show::show;
 pub use storage::device::data_dir::DataDir;
 pub use storage::device::files::hex_of;
 pub use storage::device::key_copy::{Identity, vendor_name_on};
+pub use storage::device::lock::check_device_unused;
 pub use storage::device::marker::DeviceMarker;
 pub use storage::listing::{LocalCopy, LocalPiece};
 pub use ullage_transport::health::PUBLIC_ROUTES;

@@ -146,6 +146,8 @@ pub const SESSION_MAY_EXPIRE_AFTER: Duration = Duration::from_millis(SESSION_MS)
 pub const VIEW_REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(250);
 /// The minimum interval between reports of vendor traffic to the metadata service.
 pub const TRANSFER_REPORT_INTERVAL: Duration = Duration::from_secs(30);
+/// How long a vendor may take to acknowledge a download confirmation.
+pub const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a gateway that shuts down waits for its last traffic report.
 pub const TRANSFER_REPORT_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// A gateway records an access key's use at most this often, which is the accuracy of GetAccessKeyLastUsed.

@@ -23,7 +23,8 @@ use ullage_model::ids::{CopyId, VendorId};
 use ullage_model::limits::FRAME_BYTES;
 use ullage_model::namespace::lookup::{ByteRange, SpanLocation};
 use ullage_model::namespace::request::Conditions;
-use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, ReadRequest};
+use ullage_model::units::stored_bytes;
+use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, DownloadConfirmation, ReadRequest};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The plaintext size of a shard of a full chunk at 4+2.
@@ -55,6 +56,8 @@ struct TroubledClient {
     lost: Mutex<BTreeSet<CopyId>>,
     /// The vendor and the number of frames of each read.
     requests: Mutex<Vec<(VendorId, u64)>>,
+    /// The last total that was confirmed to each vendor.
+    confirmed: Mutex<BTreeMap<VendorId, u64>>,
 }
 
 impl AgentClient for TroubledClient {
@@ -65,6 +68,15 @@ impl AgentClient for TroubledClient {
         parts: ChunkStream,
     ) -> BoxFuture<'static, Result<ReportStream, ChunkRejection>> {
         self.inner.put_chunk(to, header, parts)
+    }
+
+    fn confirm_downloads(
+        &self,
+        to: VendorId,
+        confirmation: DownloadConfirmation,
+    ) -> BoxFuture<'static, Result<(), ChunkRejection>> {
+        self.confirmed.lock().insert(to, confirmation.total_bytes);
+        std::future::ready(Ok(())).boxed()
     }
 
     fn read(
@@ -161,6 +173,7 @@ impl Coded {
                 .collect(),
             lost: Mutex::default(),
             requests: Mutex::default(),
+            confirmed: Mutex::default(),
         });
         let mut parts = parts(&self.writer.metad, &self.writer.agents, &Setup::default());
         parts.name = "reader".to_owned();
@@ -429,4 +442,32 @@ async fn read_continues_when_its_chunk_is_converted_to_another_layout() {
             "{from:?} to {to:?}"
         );
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn shards_are_confirmed_only_after_they_are_verified() {
+    let coded = Coded::new(CHUNK).await;
+    let row = coded.row().await;
+    let each = |shards: [u8; 4], bytes| {
+        BTreeMap::from(shards.map(|shard| (holder(&row, shard), stored_bytes(bytes))))
+    };
+    let confirmed = async |reader: &Reader, bytes: u64| {
+        reader.read(0, bytes).await;
+        sleep(6 * SECOND).await;
+        reader.client.confirmed.lock().clone()
+    };
+    let healthy = coded.reader(&[]).await;
+    assert_eq!(confirmed(&healthy, CHUNK).await, each([0, 1, 2, 3], SHARD));
+
+    // The first read decodes one frame, and the second, which knows of the failure, the whole stripe.
+    let degraded = coded.reader(&[(0, Trouble::Offline)]).await;
+    degraded.read(0, 1).await;
+    assert_eq!(
+        confirmed(&degraded, CHUNK).await,
+        each([1, 2, 3, 4], FRAME_BYTES + SHARD)
+    );
+
+    // The frames of the failed decoding are not confirmed, but the shards that then match their digests are.
+    let deceived = coded.reader(&[(0, Trouble::Lies), (4, Trouble::Lies)]).await;
+    assert_eq!(confirmed(&deceived, 1).await, each([1, 2, 3, 5], SHARD));
 }

@@ -6,8 +6,7 @@ use crate::cluster_time::ClusterTime;
 use crate::codec::FORMAT_LEVEL;
 use crate::fat::rows::{ClusterRow, MemberRow};
 use crate::fat::{cluster, keys, placement_scan, plan, prices, query};
-use crate::levels::DELETION_DELAY_LEVEL;
-use crate::levels::FIRST_FORMAT_LEVEL;
+use crate::levels::{DELETION_DELAY_LEVEL, DISKS_LEVEL, FIRST_FORMAT_LEVEL};
 use crate::limits::{ACCESS_TOKEN_TTL_MS, MEMBERS_MAX};
 use crate::rejection::{ClusterReason, ClusterState, Field};
 use crate::reply::Reply;
@@ -96,6 +95,9 @@ pub fn raise_format(step: &mut Step<'_>, to: u32) -> Result<Reply, TransitionErr
     if placement_scan::is_due(cluster.format_level, to) {
         placement_scan::begin(step)?;
         plan::backfill(step)?;
+    }
+    if cluster.format_level < DISKS_LEVEL && to >= DISKS_LEVEL {
+        plan::rescan_revoked(step)?;
     }
     Ok(Reply::Done)
 }

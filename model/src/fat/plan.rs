@@ -21,7 +21,7 @@ use crate::fat::space::SpaceBatch;
 use crate::fat::trust::Limits;
 use crate::fat::{audit, close, garbage, history, keys, machines, placement, vendor};
 use crate::ids::VendorId;
-use crate::levels::REPAIR_LEVEL;
+use crate::levels::{DISKS_LEVEL, REPAIR_LEVEL};
 use crate::limits::{CHUNKS_PER_SCAN_STEP, MAINTENANCE_MS_MAX, ROWS_PER_COMMAND, VENDORS_PER_LEASE};
 use crate::planted::{Defect, is_planted};
 use crate::rejection::{VendorReason, Violation};
@@ -222,6 +222,21 @@ pub(crate) fn backfill(step: &mut Step<'_>) -> Result<(), StoreError> {
     Ok(())
 }
 
+/// Starts the scans that levels below [`DISKS_LEVEL`] omitted when they revoked a lost vendor.
+pub(crate) fn rescan_revoked(step: &mut Step<'_>) -> Result<(), StoreError> {
+    for (row, spaces) in query::vendors(step)? {
+        let is_awaited = spaces
+            .iter()
+            .any(|(_, space)| space.deleting > 0 || space.leased > 0);
+        if row.state == VendorState::Revoked && is_awaited {
+            let mut plan = query::vendor_plan(step, row.vendor)?;
+            plan.scan.get_or_insert_default();
+            put(step, row.vendor, &plan);
+        }
+    }
+    Ok(())
+}
+
 /// Updates the plan after a vendor's state, location or price has changed.
 pub(crate) fn on_vendor_change(
     step: &mut Step<'_>,
@@ -239,6 +254,8 @@ pub(crate) fn on_vendor_change(
             plan.declared_lost = false;
         }
         VendorState::Dead => plan.silent = plan.silent.or(Some(step.at.cluster_time)),
+        // The copies of a lost vendor keep their state, but only a scan ends its deletion orders and leases.
+        VendorState::Revoked if step.level >= DISKS_LEVEL => plan.scan = Some(VendorScan::default()),
         VendorState::Revoked => {}
     }
     let location_and_price = |row: &VendorRow| {

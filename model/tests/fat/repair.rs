@@ -1,7 +1,7 @@
 //! Repair and rebalancing: how chunks are counted and queued, what happens to the copies of a vendor that is
 //! lost or drained, and how a move is validated.
 
-use crate::fixture::{ClusterFixture, LEASE_BYTES, raise_to_repair_level};
+use crate::fixture::{ClusterFixture, LEASE_BYTES, raise_to, raise_to_repair_level};
 use crate::support::{World, blob, chunk, class};
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::copies::AddCopy;
@@ -500,4 +500,31 @@ pub fn local_and_central_fat_are_compared_by_digest() {
     );
     cluster.world.collect_garbage();
     assert_eq!(compare(&cluster, &[], None, None), CompareReply::Same);
+}
+
+#[test]
+fn deletion_orders_of_a_lost_vendor_end_when_it_is_removed_or_at_level_8() {
+    for level in [7, 8] {
+        let mut cluster = ClusterFixture::new(class(3, 0), &["", "", "", ""]);
+        let place = cluster.store(&[0, 1, 2]);
+        raise_to(&mut cluster.world, level);
+        let vendor = cluster.vendors[0];
+        cluster.set_vendor_state(0, VendorState::Dead);
+        cluster.world.decide(&Command::DeclareVendorLost { vendor });
+        cluster.run_scans();
+        assert_eq!(cluster.replicate(place), Some(3));
+        assert!(cluster.world.space(vendor).deleting > 0);
+        cluster.world.decide(&Command::RevokeVendor { vendor });
+        cluster.run_scans();
+        if level == 7 {
+            assert!(
+                cluster.world.space(vendor).deleting > 0,
+                "a released level has changed"
+            );
+            raise_to(&mut cluster.world, 8);
+            cluster.run_scans();
+        }
+        assert_eq!(cluster.world.space(vendor).deleting, 0);
+        assert_eq!(cluster.chunk(place).row.copies.len(), 3);
+    }
 }

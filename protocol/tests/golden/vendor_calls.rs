@@ -6,7 +6,8 @@ use ullage_model::fat::legacy::{CompareRequest1, CopyVerdictReply1};
 use ullage_model::fat::query::{
     CompareReply, CompareRequest, CopyVerdict, CopyVerdictReply, CopyVerdictRequest,
 };
-use ullage_model::ids::{ClusterIncarnation, Digest, Epoch, VendorId};
+use ullage_model::ids::{ClusterIncarnation, Digest, Epoch, SessionId, VendorId};
+use ullage_protocol::chunk::DownloadConfirmation;
 
 #[test]
 fn registration_request() {
@@ -46,4 +47,13 @@ fn copy_comparisons() {
     check("same", &CompareReply::Same);
     check("differs", &CompareReply::Differs);
     check("these", &CompareReply::These(vec![COPY]));
+}
+
+#[test]
+fn download_confirmation() {
+    let confirmation = DownloadConfirmation {
+        session: SessionId(2),
+        total_bytes: 300,
+    };
+    check("sample", &confirmation);
 }

@@ -5,10 +5,12 @@
 mod access;
 mod access_tokens;
 pub(crate) mod clients;
+pub(crate) mod downloads;
 pub(crate) mod ingest;
 pub(crate) mod leases;
 mod proving;
 pub(crate) mod read;
+mod request_ids;
 pub(crate) mod traffic;
 
 use crate::config::Config;
@@ -20,6 +22,7 @@ use crate::storage::Storage;
 use access::Access;
 use access_tokens::TokenValidator;
 use clients::ClientActivity;
+use downloads::Downloads;
 use ingest::{Ingest, Intake, SharedIntake};
 use leases::Leases;
 use proving::Prover;
@@ -53,6 +56,7 @@ pub(crate) struct DataPath {
     pub(crate) leases: Arc<Leases>,
     pub(crate) intake: Arc<Intake>,
     pub(crate) traffic: Arc<Traffic>,
+    pub(crate) downloads: Arc<Downloads>,
     pub(crate) clients: Arc<ClientActivity>,
 }
 
@@ -94,6 +98,12 @@ impl DataPath {
             peers: Arc::clone(&environment.peers),
             metrics: Arc::clone(metrics),
         });
+        let downloads = Arc::new(Downloads::load(
+            &config.data,
+            Arc::clone(storage),
+            Arc::clone(&environment.wall),
+            &environment.registry,
+        )?);
         let reader = Arc::new(Reader {
             storage: Arc::clone(storage),
             membership: Arc::clone(membership),
@@ -101,6 +111,7 @@ impl DataPath {
             traffic: Arc::clone(&traffic),
             clients: Arc::clone(&clients),
             metrics: Arc::clone(metrics),
+            downloads: Arc::clone(&downloads),
             buffers: memory.read_buffers,
         });
         let prover = Prover {
@@ -118,6 +129,7 @@ impl DataPath {
             leases,
             intake,
             traffic,
+            downloads,
             clients,
         })
     }

@@ -11,6 +11,7 @@ mod window;
 
 use super::access::Access;
 use super::clients::ClientActivity;
+use super::downloads::Downloads;
 use super::traffic::Traffic;
 use crate::environment::StoredBytes;
 use crate::error::DeviceError;
@@ -26,7 +27,7 @@ use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::collections::VecDeque;
 use std::sync::Arc;
-use ullage_model::ids::{CopyId, DeviceId};
+use ullage_model::ids::{CopyId, DeviceId, SessionId};
 use ullage_model::limits::{FRAME_BYTES, FRAME_TAG_BYTES};
 use ullage_model::units;
 use ullage_protocol::chunk::{ChunkRejection, ReadRequest};
@@ -59,10 +60,12 @@ struct CopyRead {
     end_frame: u32,
     entry: CopyEntry,
     failed: bool,
-    is_for_client: bool,
+    /// The session of the reading gateway; `None` for a background task.
+    client: Option<SessionId>,
     /// Decrypts the frames for a gateway in this process.
     key: Option<CopyKey>,
     has_prefetched: bool,
+    request_id: u64,
 }
 
 /// Reads and verifies copies, for clients and for background tasks.
@@ -73,6 +76,7 @@ pub(crate) struct Reader {
     pub(super) traffic: Arc<Traffic>,
     pub(super) clients: Arc<ClientActivity>,
     pub(super) metrics: Arc<Metrics>,
+    pub(super) downloads: Arc<Downloads>,
     pub(super) buffers: Arc<Buffers>,
 }
 
@@ -104,6 +108,7 @@ impl Reader {
 
     async fn begin_counted(self: &Arc<Self>, request: &ReadRequest) -> Result<CopyRead, ChunkRejection> {
         let result = self.begin_read(request).await;
+        super::request_ids::log(request.request_id, "read", result.as_ref().err());
         let outcome = if result.is_ok() { "ok" } else { "refused" };
         self.metrics.reads.with_label_values(&[outcome]).inc();
         result
@@ -167,9 +172,10 @@ impl Reader {
             end_frame: frames.end,
             entry,
             failed: false,
-            is_for_client: false,
+            client: None,
             key: None,
             has_prefetched: false,
+            request_id: 0,
         }
     }
 
@@ -188,7 +194,8 @@ impl Reader {
         }
         self.clients.record();
         Ok(CopyRead {
-            is_for_client: true,
+            client: Some(request.session),
+            request_id: request.request_id,
             ..self.reading(request.copy, entry, request.first_frame..end_frame)
         })
     }
@@ -274,7 +281,10 @@ impl CopyRead {
             let failure = match self.fill().await {
                 Ok(Ok(())) => None,
                 Ok(Err(unauthentic)) => Some(Ok(Err(unauthentic))),
-                Err(refusal) => Some(Err(refusal)),
+                Err(refusal) => {
+                    super::request_ids::log(self.request_id, "read", Some(&refusal));
+                    Some(Err(refusal))
+                }
             };
             if failure.is_some() {
                 self.failed = true;
@@ -290,6 +300,9 @@ impl CopyRead {
             bytes
         };
         self.reader.metrics.bytes_read.inc_by(stored);
+        if let Some(session) = self.client {
+            self.reader.downloads.count_sent(session, stored);
+        }
         Some(Ok(Ok(part)))
     }
 
@@ -335,7 +348,7 @@ impl CopyRead {
     /// Reads and verifies the first frames of `window`. Returns their number, and their data in parts.
     async fn read_some(&mut self, window: Window) -> Result<(u32, Vec<Bytes>), WindowError> {
         let opened = self.reader.storage.devices.get(window.device)?;
-        if self.is_for_client {
+        if self.client.is_some() {
             opened.monitor.time_share.record_client();
         }
         let prefetches = !self.has_prefetched && window.frames >= PART_FRAMES;

@@ -9,7 +9,9 @@ use crate::network::probe::Cookies;
 use futures::FutureExt as _;
 use std::sync::Arc;
 use ullage_model::limits::COPIES_PER_BATCH;
-use ullage_protocol::chunk::{ChunkRejection, ListCopiesReply, ListCopiesRequest, LocalFatCopy};
+use ullage_protocol::chunk::{
+    ChunkRejection, DownloadConfirmation, ListCopiesReply, ListCopiesRequest, LocalFatCopy,
+};
 use ullage_protocol::metad::EmptyMessage;
 use ullage_protocol::probe::ProbeCookie;
 use ullage_protocol::proof::ProveRequest;
@@ -28,6 +30,7 @@ pub const ROUTES: &[Route] = &[
     route(routes::CHUNK_READ, Callers::GATEWAY),
     route(routes::SHARD_READ, Callers::GATEWAY.and(Callers::VENDOR)),
     route(routes::CHUNK_PROVE, Callers::GATEWAY),
+    route(routes::CONFIRM_DOWNLOADS, Callers::GATEWAY),
     route(routes::COPIES, Callers::GATEWAY),
     route(routes::PROBE_COOKIE, Callers::GATEWAY),
 ];
@@ -69,6 +72,13 @@ pub(crate) fn api(agent: Arc<Agent>, cookies: Arc<Cookies>) -> Api<Service> {
             route_of(routes::CHUNK_PROVE),
             |service: Service, _: Peer, request: ProveRequest| {
                 async move { service.agent.prove(request).await }.boxed()
+            },
+        )
+        .call(
+            route_of(routes::CONFIRM_DOWNLOADS),
+            |service: Service, _: Peer, confirmation: DownloadConfirmation| {
+                service.agent.confirm_downloads(confirmation);
+                async { Ok::<_, ChunkRejection>(EmptyMessage) }.boxed()
             },
         )
         .call(route_of(routes::COPIES), |service: Service, _, request| {

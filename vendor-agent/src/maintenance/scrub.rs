@@ -178,7 +178,7 @@ impl Scrubber {
             at: Instant::now(),
             running: state.running.clone(),
         };
-        let mut next_schedule_check = Instant::now();
+        let mut next_schedule_check: Option<Instant> = None;
         loop {
             let mut has_restarted = false;
             if self.timing.urgent_rate != Some(0) {
@@ -186,9 +186,9 @@ impl Scrubber {
                 let accepting = self.accept_damage(&mut state, &mut known);
                 run_beside_steps(accepting, &mut steps, &mut finished).await;
             }
-            if Instant::now() >= next_schedule_check {
-                self.start_due_scrubs(&mut state);
-                next_schedule_check = Instant::now() + SCHEDULE_INTERVAL.min(self.timing.pause);
+            if next_schedule_check.is_none_or(|due| Instant::now() >= due) {
+                self.start_due_scrubs(&mut state, next_schedule_check.is_none());
+                next_schedule_check = Some(Instant::now() + SCHEDULE_INTERVAL.min(self.timing.pause));
             }
             // A step of a replaced scrub would move its successor past copies that it has not read.
             has_restarted |= state
@@ -224,10 +224,20 @@ impl Scrubber {
         }
     }
 
-    fn start_due_scrubs(&self, state: &mut State) {
+    fn start_due_scrubs(&self, state: &mut State, is_first_check: bool) {
         let devices = self.storage.fat.devices();
         let now_s = self.timing.now_s();
-        state.schedule.track(&devices, now_s);
+        // A device that was empty for a while has only new data, to which its old date does not apply.
+        let recorded = |device| {
+            self.storage
+                .devices
+                .get(device)
+                .ok()
+                .filter(|_| is_first_check)?
+                .device
+                .recorded_scrub_s()
+        };
+        state.schedule.track(&devices, now_s, recorded);
         if self.timing.periodic_rate == Some(0) {
             return;
         }

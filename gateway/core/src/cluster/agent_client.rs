@@ -7,7 +7,9 @@ use futures::stream::BoxStream;
 use std::fmt;
 use std::time::Duration;
 use ullage_model::ids::VendorId;
-use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRejection, HopReport, ReadRequest};
+use ullage_protocol::chunk::{
+    ChunkHeader, ChunkPart, ChunkRejection, DownloadConfirmation, HopReport, ReadRequest,
+};
 use ullage_protocol::frames::{CopyKey, CryptError};
 use ullage_protocol::metad::VendorInfo;
 use ullage_protocol::proof::{ProveReply, ProveRequest};
@@ -53,6 +55,15 @@ pub trait AgentClient: Send + Sync + fmt::Debug {
     /// used instead.
     fn read_plain(&self, _to: VendorId, _request: &ReadRequest, _key: CopyKey) -> Option<PlainStream> {
         None
+    }
+
+    /// Reports to `to` how many of its bytes were verified. It succeeds without effect if the vendor does not count them.
+    fn confirm_downloads(
+        &self,
+        _to: VendorId,
+        _confirmation: DownloadConfirmation,
+    ) -> BoxFuture<'static, Result<(), ChunkRejection>> {
+        Box::pin(std::future::ready(Ok(())))
     }
 
     /// Requests a storage proof: `to` reads the copies in full and signs the result.

@@ -3,6 +3,7 @@
 
 pub mod agent_client;
 pub mod class_verdicts;
+mod confirmations;
 pub mod flow;
 pub mod instance;
 pub(crate) mod kek_rotation;

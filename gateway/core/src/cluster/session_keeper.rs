@@ -50,7 +50,7 @@ use ullage_transport::ticks::Ticks;
 #[derive(Debug)]
 pub struct SessionKeeper {
     context: Arc<GatewayContext>,
-    gateway: String,
+    pub(crate) gateway: String,
     current: RwLock<Arc<Session>>,
     wake_renewal: Arc<Notify>,
     wake_maintenance: Notify,
@@ -133,10 +133,12 @@ impl SessionKeeper {
         self.view_age() < SESSION_RENEW_INTERVAL + SESSION_RENEW_OVERDUE_AFTER
     }
 
-    /// Runs the renewal, maintenance and recall loops until dropped.
+    /// Runs the renewal, maintenance, recall and confirmation loops until dropped.
     pub async fn run(self: Arc<Self>) {
+        let confirmations = &self.context.transfers.confirmations;
         tokio::join!(
             self.run_renewal(),
+            confirmations.run(&*self.context.agents, || self.session().id),
             self.run_maintenance(),
             self.run_recall_polls()
         );
@@ -155,6 +157,7 @@ impl SessionKeeper {
         is_done: &'a (dyn Fn(&Self) -> bool + Sync),
     ) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
+            let _wait = crate::request_times::wait_for_metadata();
             let called_at = self.context.clock.monotonic();
             let guard = self.renewing.lock().await;
             if is_done(self) {
@@ -255,7 +258,9 @@ impl SessionKeeper {
         for lease_pool in session.lease_pools() {
             let _ = lease_pool.retire_all();
         }
-        futures::future::join(
+        let confirmations = &self.context.transfers.confirmations;
+        futures::future::join3(
+            confirmations.send_at_shutdown(&*self.context.agents),
             self.context.transfers.report_at_shutdown(&session),
             self.context.key_uses.report_at_shutdown(&session),
         )

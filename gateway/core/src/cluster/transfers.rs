@@ -2,6 +2,7 @@
 //! reports them to the metadata service for the vendor ledgers. A gateway that is killed loses the counts
 //! that it has not reported yet.
 
+use crate::cluster::confirmations::Confirmations;
 use crate::cluster::session::Session;
 use crate::error::Error;
 use crate::limits::{TRANSFER_REPORT_INTERVAL, TRANSFER_REPORT_SHUTDOWN_TIMEOUT};
@@ -10,7 +11,7 @@ use std::collections::BTreeMap;
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::command::SessionCommand;
 use ullage_model::fat::ledger::Transfers;
-use ullage_model::ids::VendorId;
+use ullage_model::ids::{SessionId, VendorId};
 use ullage_model::levels::LEDGER_LEVEL;
 use ullage_model::limits::TRANSFERS_PER_REPORT;
 
@@ -31,7 +32,10 @@ struct UnreportedTransfers {
 
 /// The byte counts that have not been reported yet.
 #[derive(Debug, Default)]
-pub struct TransferCounters(Mutex<UnreportedTransfers>);
+pub struct TransferCounters {
+    unreported: Mutex<UnreportedTransfers>,
+    pub(super) confirmations: Confirmations,
+}
 
 impl TransferCounters {
     /// Records `bytes` stored bytes for which a vendor has signed a receipt.
@@ -40,8 +44,9 @@ impl TransferCounters {
     }
 
     /// Records `bytes` stored bytes that were read from a vendor and verified.
-    pub fn read(&self, vendor: VendorId, device_class: &str, bytes: u64) {
+    pub fn read(&self, session: SessionId, vendor: VendorId, device_class: &str, bytes: u64) {
         self.add(vendor, device_class, 0, bytes);
+        self.confirmations.add(session, vendor, bytes);
     }
 
     fn add(&self, vendor: VendorId, device_class: &str, written: u64, read: u64) {
@@ -122,7 +127,7 @@ impl TransferCounters {
     }
 
     fn lock(&self) -> MutexGuard<'_, UnreportedTransfers> {
-        self.0.lock()
+        self.unreported.lock()
     }
 }
 
@@ -130,14 +135,14 @@ impl TransferCounters {
 mod tests {
     use super::{TRANSFER_REPORT_INTERVAL, TransferCounters, Transfers};
     use ullage_model::cluster_time::MonotonicTime;
-    use ullage_model::ids::VendorId;
+    use ullage_model::ids::{SessionId, VendorId};
 
     #[test]
     fn reports_each_count_once_and_at_most_once_per_interval() {
         let counts = TransferCounters::default();
         counts.written(VendorId(1), "hdd", 5);
         counts.written(VendorId(1), "ssd", 1);
-        counts.read(VendorId(1), "hdd", 7);
+        counts.read(SessionId(1), VendorId(1), "hdd", 7);
         let row = |device_class: &str, written_bytes, read_bytes| Transfers {
             vendor: VendorId(1),
             device_class: device_class.to_owned(),
@@ -150,7 +155,7 @@ mod tests {
             counts.take_due(at(interval)),
             [row("hdd", 5, 7), row("ssd", 1, 0)]
         );
-        counts.read(VendorId(1), "hdd", 2);
+        counts.read(SessionId(1), VendorId(1), "hdd", 2);
         assert_eq!(counts.take_due(at(interval * 3 / 2)), []);
         assert_eq!(counts.take_due(at(interval * 2)), [row("hdd", 0, 2)]);
         assert_eq!(counts.take_due(at(interval * 9)), []);

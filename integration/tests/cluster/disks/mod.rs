@@ -8,3 +8,4 @@ mod mirror;
 mod node;
 mod operator;
 mod placement;
+mod replacement;

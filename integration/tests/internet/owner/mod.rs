@@ -428,6 +428,31 @@ async fn revoked_agent_stops_and_outbound_only_vendor_serves_its_data() -> anyho
             "{status}:\n{log}"
         );
     }
-    read(&cluster).await?;
+    check_downloads(&mut cluster, &mut machine).await?;
     machine.agent.kill()
+}
+
+/// Reads from `machine`, which is the only vendor, before and after it is killed.
+async fn check_downloads(cluster: &mut Cluster, machine: &mut Machine) -> anyhow::Result<()> {
+    let bytes = 3 * ullage_model::units::stored_bytes(300_000);
+    let has_reads = |status: &Value, rounds: u64| {
+        let totals = &status["downloads"];
+        totals["sent_bytes"] == rounds * bytes && totals["confirmed_bytes"] == rounds * bytes
+    };
+    read(cluster).await?;
+    let before = machine.wait_for_status(|status| has_reads(status, 1)).await?;
+    machine.expect(&["status", &machine.disk], 0, "879 KiB confirmed")?;
+
+    machine.agent.kill()?;
+    let run = machine.command(&["run", &machine.disk])?;
+    machine.start_with(run).await?;
+    read(cluster).await?;
+    // The gateway confirms its last batch when it stops.
+    cluster.gateways[0].stop().await?;
+    let after = machine.wait_for_status(|status| has_reads(status, 2)).await?;
+    ensure!(
+        after["downloads"]["since"] == before["downloads"]["since"],
+        "{after:#}"
+    );
+    Ok(())
 }

@@ -19,14 +19,22 @@ struct Entry {
 }
 
 impl Schedule {
-    /// Keeps an entry for exactly these devices.
-    pub(super) fn track(&mut self, devices: &BTreeSet<DeviceId>, now_s: u64) {
+    /// Keeps an entry for exactly these devices. A new entry starts from the date that its device has `recorded`.
+    pub(super) fn track(
+        &mut self,
+        devices: &BTreeSet<DeviceId>,
+        now_s: u64,
+        recorded: impl Fn(DeviceId) -> Option<u64>,
+    ) {
         let entry = |&device: &DeviceId| {
             let known = self.0.iter().find(|entry| entry.device == device);
-            known.copied().unwrap_or(Entry {
-                device,
-                since_s: now_s,
-                was_scrubbed: false,
+            known.copied().unwrap_or_else(|| {
+                let ended_s = recorded(device);
+                Entry {
+                    device,
+                    since_s: ended_s.unwrap_or(now_s),
+                    was_scrubbed: ended_s.is_some(),
+                }
             })
         };
         self.0 = devices.iter().map(entry).collect();
@@ -71,7 +79,7 @@ mod tests {
         let devices = BTreeSet::from([DeviceId(1)]);
         let mut schedule = Schedule::default();
         schedule.record_completion(DeviceId(1), 100);
-        schedule.track(&devices, 5);
+        schedule.track(&devices, 5, |_| Some(1));
         assert_eq!(schedule.due(5, 10), devices);
         assert!(schedule.due(110, 10).is_empty());
         assert_eq!(schedule.due(111, 10), devices);

@@ -53,7 +53,18 @@ impl Scrubber {
                 sleep(RETRY_INTERVAL).await;
             }
         }
+        if step.end == StepEnd::Finished
+            && let Err(error) = self.record_on_device(step.device).await
+        {
+            tracing::warn!(device = %step.device, %error, "cannot store the date of the scrub on the device; only the data directory has it");
+        }
         step
+    }
+
+    async fn record_on_device(&self, device: DeviceId) -> Result<(), AgentError> {
+        let monitor = Arc::clone(&self.storage.devices.get(device)?.monitor);
+        let now_s = self.timing.now_s();
+        monitor.call(move |device| device.record_scrub(now_s)).await
     }
 
     async fn verify_next(&self, pass: &Pass, rate: u64, step: &mut Step) -> Result<(), AgentError> {

@@ -18,6 +18,7 @@ pub mod directory;
 mod file_system;
 pub(crate) mod files;
 pub(crate) mod key_copy;
+pub(crate) mod lock;
 pub(crate) mod marker;
 pub(crate) mod marker_copy;
 pub mod memory;
@@ -37,7 +38,7 @@ mod uncached;
 pub(crate) mod witness_record;
 mod write_rate;
 
-use crate::error::DeviceError;
+use crate::error::{AgentError, DeviceError};
 use backup_files::BackupFiles;
 use bytes::{Bytes, BytesMut};
 pub use owner_space::OwnerSpace;
@@ -271,6 +272,19 @@ pub trait Device: Send + Sync + 'static {
     /// Fails if the segment cannot be read, or if the device accepts no writes.
     fn summarize(&self, _segment: u64) -> Result<u64, DeviceError> {
         Ok(0)
+    }
+
+    /// Returns the date that [`Device::record_scrub`] had stored when the device was opened. Never blocks.
+    fn recorded_scrub_s(&self) -> Option<u64> {
+        None
+    }
+
+    /// Stores the end of a complete scrub, in seconds since 1970, so that it survives the loss of the data directory.
+    ///
+    /// # Errors
+    /// Fails on an I/O error, or if the device accepts no writes.
+    fn record_scrub(&self, _ended_s: u64) -> Result<(), AgentError> {
+        Ok(())
     }
 
     fn has_segment(&self, segment: u64) -> bool;

@@ -8,7 +8,7 @@ use super::backup_files::BackupFiles;
 use super::record::Record;
 use super::scan::{ScanSummary, ScannedRecord};
 use super::{Device, DurableBatch, Location, Position, SegmentInfo, Space, Wait, WritePurpose};
-use crate::error::DeviceError;
+use crate::error::{AgentError, DeviceError};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IoSliceMut;
@@ -86,6 +86,15 @@ impl Device for TimedDevice {
     fn read(&self, segment: u64, offset: u64, bytes: usize, wait: Wait) -> Result<bytes::Bytes, DeviceError> {
         let _running = self.reads.begin();
         self.inner.read(segment, offset, bytes, wait)
+    }
+
+    fn recorded_scrub_s(&self) -> Option<u64> {
+        self.inner.recorded_scrub_s()
+    }
+
+    fn record_scrub(&self, ended_s: u64) -> Result<(), AgentError> {
+        let _running = self.reads.begin();
+        self.inner.record_scrub(ended_s)
     }
 
     fn prefetch(&self, segment: u64, needed: Range<u64>, likely_end: u64) -> bool {

@@ -2,7 +2,7 @@
 //! must authenticate as the expected vendor. An outbound-only vendor is called over the connections that it
 //! has opened to the vendor port.
 //!
-//! Chunks of a vendor in the same process are read and written by direct calls. Probes and all other calls still use its
+//! Chunks of a vendor in the same process are read, confirmed and written by direct calls. Probes and all other calls still use its
 //! advertised address.
 
 use super::vendor_port::PortState;
@@ -12,7 +12,7 @@ use crate::cluster::agent_client::{
 };
 use crate::cluster::local_fats::{LocalCopies, LocalCopy, LocalFatError, LocalFats};
 use crate::environment::{Clock, Randomness};
-use crate::limits::{LOCAL_FAT_TIMEOUT, PROOF_TIMEOUT, REFUSAL_BYTES_MAX};
+use crate::limits::{CONFIRMATION_TIMEOUT, LOCAL_FAT_TIMEOUT, PROOF_TIMEOUT, REFUSAL_BYTES_MAX};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, stream};
@@ -26,7 +26,9 @@ use std::time::Duration;
 use ullage_model::codec;
 use ullage_model::ids::{CopyId, DeviceId, VendorId};
 use ullage_model::limits::{COPIES_PER_BATCH, FRAME_BYTES, FRAME_TAG_BYTES};
-use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, ListCopiesReply, ListCopiesRequest, ReadRequest};
+use ullage_protocol::chunk::{
+    ChunkHeader, ChunkRejection, DownloadConfirmation, ListCopiesReply, ListCopiesRequest, ReadRequest,
+};
 use ullage_protocol::frames::CopyKey;
 use ullage_protocol::metad::{EmptyMessage, VendorInfo};
 use ullage_protocol::probe::ProbeCookie;
@@ -182,6 +184,34 @@ impl AgentClient for NetworkAgents {
 
     fn read_plain(&self, to: VendorId, request: &ReadRequest, key: CopyKey) -> Option<PlainStream> {
         self.local(to)?.read_plain(to, request, key)
+    }
+
+    fn confirm_downloads(
+        &self,
+        to: VendorId,
+        confirmation: DownloadConfirmation,
+    ) -> BoxFuture<'static, Result<(), ChunkRejection>> {
+        if let Some(local) = self.local(to) {
+            return local.confirm_downloads(to, confirmation);
+        }
+        let target = self.known_target(to, CHANNEL_CALLS);
+        let client = self.client.clone();
+        async move {
+            let response: Result<EmptyMessage, CallError<ChunkRejection>> = client
+                .call(
+                    &target?,
+                    routes::CONFIRM_DOWNLOADS,
+                    &confirmation,
+                    CONFIRMATION_TIMEOUT,
+                )
+                .await;
+            match response {
+                // An earlier release does not have the route, so a retry would not help.
+                Ok(_) | Err(CallError::Status { status: 404, .. }) => Ok(()),
+                Err(error) => Err(ChunkRejection::Link(error.to_string())),
+            }
+        }
+        .boxed()
     }
 
     fn prove(

@@ -185,6 +185,15 @@ impl PathTable {
         ranking
     }
 
+    /// Sorts `items` by the hop counts of their vendors, and keeps the order of those with equal counts. An unmeasured path
+    /// counts as the shortest, because an outbound-only vendor cannot be measured and must still get its share.
+    pub fn sort_by_hops<T>(&self, items: &mut [T], vendor: impl Fn(&T) -> VendorId) {
+        let paths = self.paths.lock();
+        let hops = |item: &T| paths.get(&vendor(item)).and_then(|path| path.hops);
+        let fewest = items.iter().filter_map(hops).min();
+        items.sort_by_key(|item| hops(item).or(fewest));
+    }
+
     /// Returns the paths to `vendors` for display to operators.
     #[must_use]
     pub fn view(&self, vendors: &[(VendorId, VendorState)], now: MonotonicTime) -> Vec<PathView> {

@@ -116,8 +116,9 @@ fn is_fast(rate: Option<u64>) -> bool {
 /// A vendor that has failed recently or is offline is returned only if nothing else is left, and a copy that
 /// is damaged or about to be deleted only after that.
 ///
-/// Among equally good paths, every gateway prefers the same one for the same bytes, so that they are read
-/// from disk once and cached by one vendor. A healthy vendor in the gateway's own process comes before all others.
+/// Among equally good paths, those with the fewest hops come first. Of these, every gateway prefers the same one
+/// for the same bytes, so that they are read from disk once and cached by one vendor.
+/// A healthy vendor in the gateway's own process comes before all others.
 pub(super) fn candidates<'a>(
     engine: &Engine,
     session: &Session,
@@ -148,6 +149,9 @@ pub(super) fn candidates<'a>(
         .chosen
         .partition_point(|&(_, score)| score + SCORE_TOLERANCE >= best);
     ranking.chosen[..equally_good].sort_by_cached_key(|&(vendor, _)| rendezvous_hash(block, vendor));
+    context
+        .paths
+        .sort_by_hops(&mut ranking.chosen[..equally_good], |&(vendor, _)| vendor);
     let mut vendors: Vec<VendorId> = ranking.chosen.iter().map(|&(vendor, _)| vendor).collect();
     vendors.sort_by_key(|vendor| !context.agents.is_local(*vendor));
     for (vendor, _, reason) in &ranking.avoided {

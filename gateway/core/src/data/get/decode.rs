@@ -62,6 +62,9 @@ pub(super) async fn decode_frames(
         let range = skipped..stored_bytes(span.plaintext_bytes());
         match open_decoded(engine, shard, &sources, range, &mut decryptor, &mut plain.bytes) {
             Ok(()) => {
+                for source in &sources {
+                    gather.credit_deferred(source, stored_bytes(span.plaintext_bytes()));
+                }
                 let first = span.first;
                 return Ok(Decoded { first, plain });
             }
@@ -106,11 +109,16 @@ pub(super) async fn read_stripe(
     engine.hedge_budget.earn();
     let sources = gather.run().await?;
     let mut decryptor = FrameDecryptor::new(&block.key, block.span);
+    let mut longest_decoded = 0;
     for number in 0..shape.data_shards {
+        let length = stored_bytes(shape.shard_plaintext_bytes(block.row.plaintext_bytes, number));
         match sources.iter().find(|source| source.shard == number) {
-            Some(source) => decryptor.push(&source.stored.bytes, plain)?,
+            Some(source) => {
+                decryptor.push(&source.stored.bytes, plain)?;
+                gather.credit_deferred(source, length);
+            }
             None => {
-                let length = stored_bytes(shape.shard_plaintext_bytes(block.row.plaintext_bytes, number));
+                longest_decoded = length.max(longest_decoded);
                 open_decoded(
                     engine,
                     DataShard { shape, number },
@@ -121,6 +129,9 @@ pub(super) async fn read_stripe(
                 )?;
             }
         }
+    }
+    for parity in sources.iter().filter(|source| source.shard >= shape.data_shards) {
+        gather.credit_deferred(parity, longest_decoded);
     }
     Ok(())
 }
@@ -150,7 +161,7 @@ async fn reserve_round(engine: &Engine, shape: StripeShape, frames: u64) -> (Mem
 fn open_decoded(
     engine: &Engine,
     shard: DataShard,
-    sources: &[Source],
+    sources: &[Source<'_>],
     range: std::ops::Range<u64>,
     decryptor: &mut FrameDecryptor<'_>,
     plain: &mut impl Plaintext,

@@ -53,7 +53,9 @@ pub(super) struct Gather<'a> {
 }
 
 /// The wanted frames of one shard, as far as the shard reaches.
-pub(super) struct Source {
+pub(super) struct Source<'a> {
+    /// `None` for padding.
+    copy: Option<&'a CopyRow>,
     pub(super) shard: u8,
     pub(super) stored: PooledBuffer,
 }
@@ -77,7 +79,7 @@ enum Interruption {
 
 impl<'a> Gather<'a> {
     /// Returns [`ChunkRow::needed`] sources, or the reason why there are not enough.
-    pub(super) async fn run(&self) -> Result<Vec<Source>, ReadError> {
+    pub(super) async fn run(&self) -> Result<Vec<Source<'a>>, ReadError> {
         let padding = shards::padding_at(self.row, self.frames.start);
         let claims = Mutex::new(Claims {
             spares: shards::ranked(self.engine, self.session, self.row),
@@ -88,19 +90,40 @@ impl<'a> Gather<'a> {
         let workers = (usize::from(padding.is_some())..self.row.needed()).map(|_| self.read_any(&claims));
         let mut sources = futures::future::try_join_all(workers).await?;
         sources.extend(padding.map(|shard| Source {
+            copy: None,
             shard,
             stored: self.engine.pool.take(0, None),
         }));
         Ok(sources)
     }
 
-    async fn read_any(&self, claims: &Mutex<Claims<'a>>) -> Result<Source, ReadError> {
+    /// Credits the vendor of `source` with up to `bytes`, from which the caller has computed authentic frames. A source that
+    /// was compared with its digest has been credited already.
+    pub(super) fn credit_deferred(&self, source: &Source<'_>, bytes: u64) {
+        if let (Some(copy), SourceCheck::Deferred) = (source.copy, self.check) {
+            self.credit(copy, bytes.min(source.stored.bytes.len() as u64));
+        }
+    }
+
+    fn credit(&self, copy: &CopyRow, bytes: u64) {
+        let transfers = &self.engine.context.transfers;
+        transfers.read(self.session.id, copy.vendor, &copy.device_class, bytes);
+    }
+
+    async fn read_any(&self, claims: &Mutex<Claims<'a>>) -> Result<Source<'a>, ReadError> {
         let mut candidate = claims.lock().claim(self.row)?;
         loop {
             let interruption = match self.read(candidate, claims).await {
                 Ok(stored) => {
-                    let shard = candidate.shard;
-                    return Ok(Source { shard, stored });
+                    let Candidate { copy, shard, .. } = candidate;
+                    if self.check == SourceCheck::Digest {
+                        self.credit(copy, stored_bytes(self.row.contents(copy).plaintext_bytes));
+                    }
+                    return Ok(Source {
+                        copy: Some(copy),
+                        shard,
+                        stored,
+                    });
                 }
                 Err(interruption) => interruption,
             };
@@ -280,6 +303,7 @@ impl SourceReceiver {
 
 impl FrameSink for SourceReceiver {
     type Output = Vec<u8>;
+    const AUTHENTICATES: bool = false;
 
     fn push(&mut self, stored: Bytes, out: &mut Vec<u8>) -> Result<(), VerifyError> {
         let start = self.received;

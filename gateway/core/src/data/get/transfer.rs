@@ -18,7 +18,7 @@ use std::time::Duration;
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::damage::DamagedCopy;
 use ullage_model::fat::rows::{ChunkRow, CopyRow};
-use ullage_model::ids::VendorId;
+use ullage_model::ids::{SessionId, VendorId};
 use ullage_model::units::stored_bytes;
 use ullage_protocol::chunk::{ChunkRejection, ReadRequest};
 use ullage_protocol::frames::CopyKey;
@@ -40,11 +40,13 @@ pub(super) struct CopyRead<'a> {
 /// Checks the stored bytes of a response as they arrive, and appends the result to a buffer.
 pub(super) trait FrameSink {
     type Output;
+    /// Whether `push` authenticates each frame. Otherwise the caller credits the vendor once it has verified the bytes.
+    const AUTHENTICATES: bool;
 
     fn push(&mut self, received: Bytes, out: &mut Self::Output) -> Result<(), VerifyError>;
     fn frames_done(&self) -> u64;
     fn is_complete(&self) -> bool;
-    /// Returns the progress in plaintext bytes. The vendor is credited with what a `push` adds to it.
+    /// Returns the progress in plaintext bytes.
     fn position(&self, out: &Self::Output) -> u64;
 
     /// Starts the request as a read of plaintext, if both the sink and the vendor support that.
@@ -82,6 +84,7 @@ impl<'a> BlockReceiver<'a> {
 
 impl FrameSink for BlockReceiver<'_> {
     type Output = BlockOutput;
+    const AUTHENTICATES: bool = true;
 
     fn push(&mut self, received: Bytes, out: &mut BlockOutput) -> Result<(), VerifyError> {
         if !self.is_plain {
@@ -125,8 +128,9 @@ impl FrameSink for BlockReceiver<'_> {
 }
 
 /// A request in flight. Dropping it cancels the request.
-pub(super) struct ReadTransfer<'a, S = BlockReceiver<'a>> {
+pub(super) struct ReadTransfer<'a, S: FrameSink = BlockReceiver<'a>> {
     engine: &'a Engine,
+    session: SessionId,
     pub(super) copy: &'a CopyRow,
     permit: Permit,
     /// Stored bytes, unless `is_plain`.
@@ -178,6 +182,7 @@ impl<'a, S: FrameSink> ReadTransfer<'a, S> {
         let plain = sink.read_plain(&*context.agents, copy.vendor, &request);
         Ok(Self {
             engine,
+            session: session.id,
             copy,
             expected,
             permit,
@@ -306,15 +311,15 @@ impl<'a, S: FrameSink> ReadTransfer<'a, S> {
     }
 }
 
-impl<S> Drop for ReadTransfer<'_, S> {
+impl<S: FrameSink> Drop for ReadTransfer<'_, S> {
     fn drop(&mut self) {
         let context = &self.engine.context;
         context.paths.ended(self.copy.vendor);
-        if self.contributed > 0 {
+        if S::AUTHENTICATES && self.contributed > 0 {
             let bytes = stored_bytes(self.contributed);
             context
                 .transfers
-                .read(self.copy.vendor, &self.copy.device_class, bytes);
+                .read(self.session, self.copy.vendor, &self.copy.device_class, bytes);
         }
     }
 }

@@ -85,6 +85,10 @@ pub async fn place_chunk(
     };
     for _ in 0..LEASE_REQUESTS_MAX {
         let (mut placements, ranking) = place(engine, plan, plaintext_bytes, needed).await?;
+        engine
+            .context
+            .paths
+            .sort_by_hops(&mut placements, |placement| placement.vendor);
         placements.sort_by_key(|placement| std::cmp::Reverse(placement.score));
         let Some(lease) = placements.first().map(|placement| placement.lease) else {
             break;
@@ -135,6 +139,7 @@ pub(super) async fn online_vendors(engine: &Engine, plan: &Plan) -> Result<u32, 
     notified.as_mut().enable();
     if plan.lease_pool.cached_rejection(&class.name, now).is_none() {
         plan.session.request_lease(&plan.lease_pool, class);
+        let _wait = crate::request_times::wait_for_metadata();
         // Without a response the leases that exist are used, and `place` reports any shortage.
         let _ = tokio::time::timeout(MORE_VENDORS_RETRY_AFTER, notified).await;
     }
@@ -195,6 +200,7 @@ pub async fn place(
             return Err(Error::SessionLost);
         }
         plan.session.request_lease(lease_pool, class);
+        let _wait = crate::request_times::wait_for_metadata();
         if tokio::time::timeout_at(deadline, notified).await.is_err() {
             // A full cluster would have rejected the request. There was no response at all, so a retry may
             // succeed.

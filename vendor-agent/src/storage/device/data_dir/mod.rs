@@ -12,6 +12,7 @@
 //! | `verified` | JSON: for each of these that has returned, the copy up to which it has been verified |
 //! | `scrubs` | JSON: each device's unfinished scrub and the date of its last one, and the result of the last one that the operator requested |
 //! | `traffic` | JSON: the bytes sent and received in the current calendar month |
+//! | `downloads` | JSON: the bytes that were sent to gateways, and that they have confirmed |
 //! | `witness` | JSON: the last position in the metadata's history that a leader has signed |
 //! | `generation` | only for a disk: the [`generation`]s of its device that the index matches |
 //! | `cloned` | text: why the agent was rejected as a clone; it does not start while this file exists |
@@ -53,6 +54,7 @@ const LOST: &str = "lost";
 const VERIFIED: &str = "verified";
 const SCRUBS: &str = "scrubs";
 const TRAFFIC: &str = "traffic";
+const DOWNLOADS: &str = "downloads";
 const WITNESS: &str = "witness";
 const INDEX: &str = "index";
 /// The next step when a file with the vendor's identity is damaged.
@@ -168,6 +170,17 @@ impl DataDir {
     /// Durably saves the traffic totals for the month.
     pub(crate) fn save_traffic(&self, usage: &impl Serialize) -> Result<(), AgentError> {
         write_json(&self.path.join(TRAFFIC), usage)
+    }
+
+    /// Returns the saved download totals, if any, without locking the directory.
+    pub(crate) fn read_downloads<T: serde::de::DeserializeOwned>(
+        directory: &Path,
+    ) -> Result<Option<T>, AgentError> {
+        read_json(&directory.join(DOWNLOADS))
+    }
+
+    pub(crate) fn save_downloads(&self, record: &impl Serialize) -> Result<(), AgentError> {
+        write_json(&self.path.join(DOWNLOADS), record)
     }
 
     pub(crate) fn witness(&self) -> Result<Option<WitnessRecord>, AgentError> {

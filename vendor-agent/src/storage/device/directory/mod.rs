@@ -7,7 +7,9 @@
 //! |---|---|
 //! | `ullage-device` | marker: format, device id, and the public key of the vendor that owns it; written and synced once |
 //! | `ullage-device-copy` | a copy of the marker, from which a damaged marker is restored |
+//! | `ullage-lock` | empty; locked while the device is open |
 //! | `ullage-reserve` | zeros; becomes a segment for tombstones when the file system is full |
+//! | `ullage-scrubbed` | the end of the last complete scrub, in seconds since 1970 |
 //! | `segments/<16 hex digits>.seg` | the segment with that id, a sequence of [`super::record`]s and then its summary |
 //! | `tails/<16 hex digits>.tail` | the unreadable end of that segment, which was truncated at startup |
 //! | `backup/` | backups of the metadata: see [`super::backup_files`] |
@@ -23,6 +25,7 @@ mod checks;
 mod fault;
 mod reserve;
 mod roll;
+mod scrub_date;
 mod summaries;
 mod table;
 mod tails;
@@ -111,9 +114,11 @@ pub struct DirectoryDevice {
     id: DeviceId,
     options: DirectoryOptions,
     segments_path: PathBuf,
+    recorded_scrub_s: Option<u64>,
     marker_inode: (u64, u64),
     /// An open file keeps its inode number on every file system.
     pinned_marker: Option<File>,
+    lock: Option<Arc<File>>,
     file_system: FileSystem,
     /// See [`Space::share`].
     share: u64,
@@ -143,7 +148,7 @@ impl DirectoryDevice {
     /// to this vendor.
     ///
     /// # Errors
-    /// Fails if the device is missing or belongs to another vendor, or if it has no `capacity` and its file
+    /// Fails if the device is missing, in use or belongs to another vendor, or if it has no `capacity` and its file
     /// system reports no size.
     pub fn open(options: DirectoryOptions) -> Result<Self, AgentError> {
         let path = &options.path;
@@ -152,6 +157,7 @@ impl DirectoryDevice {
         } else {
             marker::check_device(path, &options.marker)?;
         }
+        let lock = super::lock::acquire(path)?;
         let segments_path = path.join("segments");
         match std::fs::create_dir(&segments_path) {
             Ok(()) => sync_directory(path)?,
@@ -196,6 +202,7 @@ impl DirectoryDevice {
             owner: OwnerGuard::new(keep_free, share),
             marker_inode: (metadata.dev(), metadata.ino()),
             pinned_marker,
+            lock,
             segments_path,
             table: Mutex::default(),
             active: Mutex::default(),
@@ -211,6 +218,7 @@ impl DirectoryDevice {
             last_trial_write: LastCheck::default(),
             backups: Mutex::new(BackupDirectory::of(path)),
             backup_bytes: AtomicU64::new(0),
+            recorded_scrub_s: scrub_date::read(&options.path),
             options,
         };
         device.load()?;
@@ -444,6 +452,14 @@ impl Device for DirectoryDevice {
         self.id
     }
 
+    fn recorded_scrub_s(&self) -> Option<u64> {
+        self.recorded_scrub_s
+    }
+
+    fn record_scrub(&self, ended_s: u64) -> Result<(), AgentError> {
+        scrub_date::write(self, ended_s)
+    }
+
     fn put_batch(&self, records: &[Record], purpose: WritePurpose) -> Result<DurableBatch, DeviceError> {
         self.check_writable(purpose)?;
         let mut slot = self.active.lock();
@@ -661,7 +677,8 @@ impl Device for DirectoryDevice {
         let fault = self.fault.lock().clone();
         Space {
             capacity: self.capacity(),
-            uses_whole_file_system: self.options.capacity == 0,
+            // The size of a ZFS dataset already excludes what the pool's other datasets store.
+            uses_whole_file_system: self.options.capacity == 0 && !self.file_system.is_zfs(),
             file_system_free: free,
             allocated,
             backup_bytes: self.backup_bytes.load(Ordering::Relaxed),
@@ -692,6 +709,7 @@ impl Drop for DirectoryDevice {
             self.pinned_marker.take(),
             self.active.lock().take(),
             std::mem::take(&mut *self.files.lock()),
+            self.lock.take(),
         );
         let closing = std::thread::Builder::new().name("close-device".to_owned());
         if let Err(error) = closing.spawn(move || drop(files)) {
