@@ -43,6 +43,7 @@ pub mod settlement;
 pub mod status;
 mod summary;
 pub mod targets;
+pub mod trace;
 pub mod trust;
 pub mod upgrade;
 pub mod users;

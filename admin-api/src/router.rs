@@ -13,6 +13,7 @@ pub(crate) const FAMILIES: &[(&str, &[Route])] = &[
     ("recovery", crate::recovery::ROUTES),
     ("scrubs", crate::scrubs::ROUTES),
     ("secret", crate::secret::ROUTES),
+    ("trace", crate::trace::ROUTES),
     ("trust", crate::trust::ROUTES),
     ("prices", crate::prices::ROUTES),
     ("settlement", crate::settlement::ROUTES),

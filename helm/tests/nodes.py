@@ -42,6 +42,7 @@ def pod_has_disks_and_settings_of_all_services(objects: list[Object]) -> Iterato
         "VENDOR_REGION": "eu",
         "RAFT_HEARTBEAT_MS": "200",
         "SIGNATURE_V2": "false",
+        "REQUEST_LOG": "-",
         "RESTORE_FROM": "s3://backups/ullage",
     }
     for name, value in expected.items():

@@ -230,7 +230,7 @@ gateway:
     enabled: true
     # -- Maximum number of Pods that can be evicted at the same time
     maxUnavailable: 1
-  # -- Additional settings, as listed by `ullage gateway --help`: `{upload_memory: 1GiB}`
+  # -- Additional settings, as listed by `ullage gateway --help`: `{upload_memory: 1GiB, request_log: "-"}`
   config: {}
   # -- Resource requests and limits. S3 Select can use another 896Mi: if you use it, request 1408Mi and set no lower limit
   resources: {requests: {memory: 512Mi}}

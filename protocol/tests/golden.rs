@@ -49,6 +49,8 @@ mod messages;
 mod move_controls;
 #[path = "golden/namespace.rs"]
 mod namespace;
+#[path = "golden/operators.rs"]
+mod operators;
 #[path = "golden/outbox.rs"]
 mod outbox;
 #[path = "golden/owner.rs"]
@@ -77,6 +79,8 @@ mod stripes;
 mod support;
 #[path = "golden/tenant_limits.rs"]
 mod tenant_limits;
+#[path = "golden/traces.rs"]
+mod traces;
 #[path = "golden/trust.rs"]
 mod trust;
 #[path = "golden/unreadable.rs"]

@@ -4,6 +4,7 @@
 
 use crate::client::{CallError, Client, Target};
 use crate::identity::Expect;
+use http::HeaderMap;
 use parking_lot::{Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -106,13 +107,36 @@ impl MetadNodes {
         Req: Versioned + Sync,
         Resp: Versioned,
     {
+        self.call_with(path, &HeaderMap::new(), request, total_timeout)
+            .await
+    }
+
+    /// Like [`Self::call`], with additional headers.
+    ///
+    /// # Errors
+    /// The same as [`Self::call`].
+    pub async fn call_with<Req, Resp>(
+        &self,
+        path: &str,
+        headers: &HeaderMap,
+        request: &Req,
+        total_timeout: Duration,
+    ) -> Result<Resp, MetadError>
+    where
+        Req: Versioned + Sync,
+        Resp: Versioned,
+    {
         let mut retries = Retries::new(self, path, total_timeout);
         loop {
             let (target, pause, timeout) = retries.next_attempt()?;
             if !pause.is_zero() {
                 tokio::time::sleep(pause).await;
             }
-            match self.client.call(&target, path, request, timeout).await {
+            match self
+                .client
+                .call_with(&target, path, headers.clone(), request, timeout)
+                .await
+            {
                 Ok(response) => {
                     self.addresses().responded(&target.address);
                     return Ok(response);

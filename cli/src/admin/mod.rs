@@ -40,6 +40,7 @@ mod settlement;
 mod status;
 mod targets;
 mod terms;
+mod trace;
 mod units;
 mod upgrade;
 mod users;
@@ -123,6 +124,8 @@ enum Command {
     /// Run an end-to-end check: write objects through S3, read them back, compare and delete them. Reports
     /// each problem with a suggested fix, and exits with status 1 if a check fails.
     Doctor(Doctor),
+    /// Show the S3 requests of all gateways as they end, with the reason for each denial. Runs until Ctrl+C.
+    Trace(trace::Trace),
     /// Back up the metadata. A full restore needs this backup, the vendors, the key-encryption key and, in a
     /// cluster, the cluster secret.
     Backup(Backup),
@@ -315,6 +318,7 @@ async fn dispatch(client: &Client, command: &Command, out: Printer) -> anyhow::R
         Command::Status => status::run(client, out).await,
         Command::Backup(options) => backup::run(client, options, out).await,
         Command::Doctor(options) => doctor::run(client, options, out).await,
+        Command::Trace(options) => trace::run(client, options, out).await,
         Command::Checkout(options) => checkout::run(client, options, out).await,
         Command::Release(command) => checkout::status(client, command, out).await,
         Command::DeletionDelay(command) => deletion_delay::run(client, command, out).await,

@@ -13,4 +13,5 @@ pub mod kek;
 pub mod limits;
 pub mod memory;
 pub mod metrics;
+pub mod request_times;
 pub mod tenant;

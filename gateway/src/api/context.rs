@@ -4,6 +4,7 @@
 use super::io::response_body::ResponseBody;
 use super::oidc::Issuers;
 use super::select_slots::SelectSlots;
+use super::trace::Recorder;
 use crate::config::GatewayConfig;
 use crate::proxies::Peer;
 use crate::workers::reports::Reports;
@@ -211,6 +212,7 @@ pub(crate) struct ApiContext {
     /// The host names of bucket websites.
     pub(crate) websites: Endpoint,
     pub(crate) reports: Arc<Reports>,
+    pub(crate) recorder: Arc<Recorder>,
     pub(crate) root: CurrentRootKeys,
     pub(crate) signing_keys: SigningKeys,
     /// The OpenID Connect issuers whose ID tokens STS accepts.
@@ -228,6 +230,12 @@ pub(crate) struct ApiContext {
 }
 
 impl ApiContext {
+    /// Takes part in live traces once the data path exists. Never returns.
+    pub(crate) async fn relay_traces(self: Arc<Self>) {
+        let store = self.store.0.wait().await;
+        self.recorder.relay(store, &*self.random).await;
+    }
+
     /// Returns the response to a liveness check. It needs no authentication, so it omits the panic's message.
     pub(crate) fn liveness(&self) -> (StatusCode, &'static str) {
         match self.task_failure.get() {

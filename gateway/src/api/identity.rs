@@ -1,11 +1,13 @@
 //! Resolves the credentials in a request to the identity that owns them.
 
 use super::context::{ApiContext, RootKeys};
+use crate::api::trace;
 use crate::s3_errors::s3_error;
 use std::sync::Arc;
 use ullage_gateway_core::data::settings::{Parent, User};
 use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::error::Error;
+use ullage_model::namespace::identity::AdminRights;
 use ullage_model::namespace::rows::ROOT_USER;
 use ullage_model::rejection::Rejection;
 use ullage_s3_protocol::owners::ROOT_NAME;
@@ -35,9 +37,33 @@ impl Identity<'_> {
         }
     }
 
-    /// Records the use of a long-term key for GetAccessKeyLastUsed. Call it only after the signature was
-    /// verified.
+    /// Reads the current rights to the admin API. Temporary credentials have none.
+    pub(crate) async fn admin_rights(&self, store: &Store) -> Result<AdminRights> {
+        match self {
+            Self::Root(_) => Ok(AdminRights::Full),
+            Self::User(user) if user.terms().is_some() => Ok(AdminRights::None),
+            Self::User(user) => {
+                let rights = Box::pin(store.admin_rights(user.row.user))
+                    .await
+                    .map_err(s3_error)?;
+                if rights != AdminRights::None {
+                    // A deleted key stays cached for a second, which is long enough to appoint an operator.
+                    reload_user(store, user).await?;
+                }
+                Ok(rights)
+            }
+        }
+    }
+
+    /// Records the caller for traces, and the use of a long-term key for GetAccessKeyLastUsed. Call it only after
+    /// the signature was verified.
     pub(crate) fn record_use(&self, shared: &ApiContext, store: &Store, service: &str) {
+        trace::note(|record| {
+            record.caller = match self {
+                Self::Root(_) => Some("root".to_owned()),
+                Self::User(user) => user.principal().arn(),
+            };
+        });
         let (access_key, user) = match self {
             Self::Root(keys) => (&keys.access_key, ROOT_USER),
             Self::User(user) if user.terms().is_none() => (&user.access_key, user.row.user),
@@ -58,8 +84,9 @@ pub(crate) async fn identify_signer<'a>(
     credential: &Credential,
 ) -> Result<Identity<'a>> {
     let (access_key, root) = (credential.access_key(), shared.root.get());
+    let note_key = |_: &Identity<'_>| trace::note(|record| record.access_key = Some(access_key.to_owned()));
     let Some(text) = credential.session_token() else {
-        return identify(shared, store, access_key).await;
+        return identify(shared, store, access_key).await.inspect(note_key);
     };
     let token = store
         .open_session_token(access_key, text)
@@ -76,6 +103,7 @@ pub(crate) async fn identify_signer<'a>(
     let found = store.settings_cache().token_holder(access_key, token).await;
     found
         .map(Identity::User)
+        .inspect(note_key)
         .map_err(|error| lookup_error(error, access_key))
 }
 

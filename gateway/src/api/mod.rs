@@ -15,4 +15,5 @@ pub(crate) mod oidc;
 mod reservations;
 pub mod s3;
 pub(crate) mod select_slots;
+pub(crate) mod trace;
 pub mod wrong_port;

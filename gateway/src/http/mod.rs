@@ -18,6 +18,7 @@ use crate::api::oidc::Issuers;
 use crate::api::s3::operations::WorkerHost;
 use crate::api::s3::pipeline::{S3Api, operation_names};
 use crate::api::select_slots::SelectSlots;
+use crate::api::trace::Recorder;
 use crate::config::{GatewayConfig, ListenerFiles};
 use crate::oidc_files::OidcFiles;
 use crate::workers::context::WorkerContext;
@@ -149,6 +150,10 @@ pub fn run(
             reports: Arc::new(
                 Reports::new(&parts.registry, settings.access_log_interval).map_err(bad_metrics)?,
             ),
+            recorder: Arc::new(Recorder::new(
+                settings.config.request_log.as_deref(),
+                &parts.registry,
+            )?),
             config: settings.config.clone(),
             root: settings.root,
             signing_keys: SigningKeys::new(),
@@ -175,6 +180,7 @@ pub fn run(
             outbox::run_workers(&workers, &parts.registry).map_err(bad_metrics)?,
         );
         background.spawn("imports", import::run_workers(Arc::clone(&workers)));
+        background.spawn("request traces", Arc::clone(&shared).relay_traces());
         let requests_ended = CancellationToken::new();
         let reporting = background.sibling();
         reports::start_workers(
@@ -257,6 +263,7 @@ pub fn run(
         }
         background.abort();
         background.join().await;
+        shared.recorder.flush(shared.store()).await;
         let failure = shared.task_failure.get().cloned();
         failure.map_or(Ok(()), |failure| Err(Error::Task(failure)))
     })

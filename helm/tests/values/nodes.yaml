@@ -6,7 +6,7 @@ node:
   extraEnv: [{name: ULLAGE_LOG, value: info}]
 metad: {config: {raft_heartbeat_ms: 200}}
 vendor: {config: {region: eu, scrub_rate: 16MiB}}
-gateway: {config: {signature_v2: false}}
+gateway: {config: {signature_v2: false, request_log: "-"}}
 tls: {enabled: true, certSecret: s3-tls}
 adminTls: {certSecret: admin-tls}
 ingress: {enabled: true, hosts: [s3.example.com]}

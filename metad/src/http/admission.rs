@@ -1,7 +1,7 @@
 //! Admission control. The number of concurrent calls and the total size of their requests are limited before
 //! a body is read. Enrolments are unauthenticated, so they are also rate limited and have a timeout.
 
-use super::CallMetrics;
+use super::{CallMetrics, request_ids};
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
@@ -15,6 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_protocol::metad::MetadError;
+use ullage_protocol::routes::REQUEST_ID;
 use ullage_transport::api::{error_response, level_of, text_response};
 use ullage_transport::identity::{Identity, Peer};
 
@@ -158,6 +159,11 @@ pub(super) async fn admit(
         return error_response(&MetadError::Overloaded, level_of(request.headers()));
     };
     let (started, path) = (Instant::now(), request.uri().path().to_owned());
+    let is_trusted = matches!(
+        peer,
+        Some(Peer::Authenticated(Identity::Gateway(_) | Identity::Metad(_)))
+    );
+    let ids = request.headers().get(REQUEST_ID).filter(|_| is_trusted).cloned();
     let running = next.run(request);
     let response = if permit.anonymous {
         // An unauthenticated client must not be able to occupy a slot by being slow.
@@ -165,6 +171,8 @@ pub(super) async fn admit(
             Ok(response) => response,
             Err(_) => text_response(StatusCode::REQUEST_TIMEOUT, "the request timed out"),
         }
+    } else if let Some(ids) = ids {
+        request_ids::logged(ids, &path, running).await
     } else {
         running.await
     };

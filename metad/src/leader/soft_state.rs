@@ -115,6 +115,7 @@ pub struct SoftState {
     pub(crate) space: FreeSpace,
     /// What nodes report about their `--disk` paths.
     pub(crate) machines: super::machines::Machines,
+    pub(crate) traces: Mutex<super::traces::Traces>,
 }
 
 /// Marks a registration as in progress until it is dropped.

@@ -36,6 +36,7 @@ mod reserved_space;
 mod scrubs;
 mod secret_rotation;
 mod stalls;
+mod traces;
 mod traffic_metrics;
 mod usable_space;
 mod vendor_backup;

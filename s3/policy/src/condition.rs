@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// One condition key tested with one operator.
 #[derive(Clone, Debug)]
 pub(super) struct Condition {
-    key: ConditionKey,
+    pub(super) key: ConditionKey,
     /// How the test applies to a multivalued key.
     quantifier: Quantifier,
     /// The `IfExists` suffix: the condition is true if the key is absent from the request.

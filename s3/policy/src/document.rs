@@ -50,6 +50,7 @@ pub struct Policy {
 
 #[derive(Clone, Debug)]
 pub(super) struct Statement {
+    pub(super) sid: Option<Box<str>>,
     pub(super) effect: Effect,
     pub(super) principals: PrincipalClause,
     actions: NegatableList<Actions>,
@@ -198,6 +199,7 @@ impl Policy {
             grants_s3_only: true,
             is_trust: false,
             statements: vec![Statement {
+                sid: (effect == Effect::Deny).then(|| "replaces a deleted or invalid policy".into()),
                 effect,
                 principals: PrincipalClause::Holder,
                 actions: NegatableList {
@@ -302,9 +304,13 @@ impl Statement {
     fn parse(value: &Json, kind: PolicyKind<'_>, variables: bool) -> Result<Self> {
         let (mut effect, mut principals, mut actions, mut resources) = (None, None, None, None);
         let mut conditions = Vec::new();
+        let mut sid = None;
         for (name, value) in value.fields("Statement")? {
             let is_duplicate = match name.as_str() {
-                "Sid" => value.text(name).map(|_| false)?,
+                "Sid" => {
+                    sid = Some(value.text(name)?).filter(|it| !it.is_empty()).map(Box::from);
+                    false
+                }
                 "Effect" => effect.replace(self::effect(value.text(name)?)?).is_some(),
                 "Principal" => principals
                     .replace(PrincipalClause::Listed(PrincipalEntry::parse_all(value, name)?))
@@ -346,6 +352,7 @@ impl Statement {
         }
         let missing = |name: &str| PolicyError::new(format!("Missing required field {name} in a statement."));
         let statement = Self {
+            sid,
             effect: effect.ok_or_else(|| missing("Effect"))?,
             principals: match (kind, principals) {
                 (PolicyKind::Bucket(_) | PolicyKind::Trust, Some(principals)) => principals,
@@ -428,16 +435,7 @@ impl Statement {
     /// Returns whether the statement's actions, resources and conditions match the request, or `None` if that
     /// is not known yet.
     pub(super) fn matches(&self, request: &PolicyRequest<'_>, context: Context<'_>) -> Option<bool> {
-        let budget = context.budget;
-        // An Allow must cover all of a prefix, and a Deny any part of it. `NotResource` reverses that.
-        let needs_all = (self.effect == Effect::Allow) != self.resources.negated;
-        let matches = budget.spend(1 + self.actions.entries.len() / 4)
-            && self
-                .actions
-                .contains(|actions| actions.matches(request.action, budget))
-            && self
-                .resources
-                .contains(|resource| resource.covers(request, needs_all, context));
+        let matches = self.covers(request, context);
         let mut is_known = true;
         for condition in self.conditions.iter().filter(|_| matches) {
             match condition.holds(self.effect, context) {
@@ -447,6 +445,30 @@ impl Statement {
             }
         }
         is_known.then_some(matches)
+    }
+
+    /// Returns the key of the first false condition, if the actions and resources match.
+    pub(super) fn failed_condition(
+        &self,
+        request: &PolicyRequest<'_>,
+        context: Context<'_>,
+    ) -> Option<String> {
+        let mut conditions = self.covers(request, context).then_some(&self.conditions)?.iter();
+        let failed = conditions.find(|it| it.holds(self.effect, context) == Some(false))?;
+        Some(failed.key.name().to_owned())
+    }
+
+    fn covers(&self, request: &PolicyRequest<'_>, context: Context<'_>) -> bool {
+        let budget = context.budget;
+        // An Allow must cover all of a prefix, and a Deny any part of it. `NotResource` reverses that.
+        let needs_all = (self.effect == Effect::Allow) != self.resources.negated;
+        budget.spend(1 + self.actions.entries.len() / 4)
+            && self
+                .actions
+                .contains(|actions| actions.matches(request.action, budget))
+            && self
+                .resources
+                .contains(|resource| resource.covers(request, needs_all, context))
     }
 }
 

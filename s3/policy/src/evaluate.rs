@@ -121,7 +121,7 @@ impl Evaluator {
     }
 
     /// Returns `None` if the result is unreliable.
-    fn run<T>(
+    pub(super) fn run<T>(
         &self,
         request: &PolicyRequest<'_>,
         policies: Policies<'_>,
@@ -135,11 +135,11 @@ impl Evaluator {
 }
 
 /// One pass over the statements, with one assumption about conditions that are not known yet.
-struct Pass<'a> {
-    request: &'a PolicyRequest<'a>,
-    policies: Policies<'a>,
-    context: Context<'a>,
-    is_trust: bool,
+pub(super) struct Pass<'a> {
+    pub(super) request: &'a PolicyRequest<'a>,
+    pub(super) policies: Policies<'a>,
+    pub(super) context: Context<'a>,
+    pub(super) is_trust: bool,
     assume_unknown_true: bool,
     saw_unknown: Cell<bool>,
 }
@@ -224,7 +224,7 @@ impl<'a> Pass<'a> {
     }
 
     /// Returns the most specific match of the caller among the applicable statements that have this effect.
-    fn match_level(&self, policy: &Policy, effect: Effect) -> PrincipalMatch {
+    pub(super) fn match_level(&self, policy: &Policy, effect: Effect) -> PrincipalMatch {
         if policy.grants_s3_only
             && effect == Effect::Allow
             && matches!(self.request.action, RequestedAction::Other(_))
@@ -249,7 +249,7 @@ impl<'a> Pass<'a> {
 
     /// Every account chooses its own user names. In a statement whose principal is `*`, the name of a user
     /// from another account must therefore never gain that user access.
-    fn applies(&self, statement: &Statement) -> bool {
+    pub(super) fn applies(&self, statement: &Statement) -> bool {
         let with_name = self.applies_to(self.context, statement);
         let is_cross_account = !self.policies.restricted
             && matches!(self.request.principal, Principal::User { account, .. } if *account != self.policies.account);

@@ -159,6 +159,7 @@ pub struct S3Error {
     details: Vec<(&'static str, String)>,
     headers: Vec<(&'static str, String)>,
     cause: Option<Refusal>,
+    private_reason: Option<Box<str>>,
 }
 
 pub type Result<T> = std::result::Result<T, S3Error>;
@@ -172,6 +173,7 @@ impl From<ErrorCode> for S3Error {
             details: Vec::new(),
             headers: Vec::new(),
             cause: None,
+            private_reason: None,
         }
     }
 }
@@ -186,6 +188,7 @@ impl S3Error {
             details: Vec::new(),
             headers: Vec::new(),
             cause: None,
+            private_reason: None,
         }
     }
 
@@ -275,6 +278,22 @@ impl S3Error {
     pub fn with_cause(mut self, cause: Refusal) -> Self {
         self.cause = Some(cause);
         self
+    }
+
+    /// Creates a plain AccessDenied error with a [private reason](Self::with_private_reason).
+    pub fn denied(reason: &str) -> Self {
+        Self::from(ErrorCode::AccessDenied).with_private_reason(reason)
+    }
+
+    /// Sets the explanation that operators see instead of the message. It is never sent to the client.
+    #[must_use]
+    pub fn with_private_reason(mut self, reason: &str) -> Self {
+        self.private_reason = Some(reason.into());
+        self
+    }
+
+    pub fn private_reason(&self) -> Option<&str> {
+        self.private_reason.as_deref()
     }
 
     /// Returns the cause recorded by [`S3Error::with_cause`].

@@ -1,7 +1,7 @@
 //! The owners shown in responses. Resources are owned by accounts, but each user of the first account has a
 //! separate canonical ID.
 
-use crate::error::{ErrorCode, Result};
+use crate::error::{Result, S3Error};
 use crate::responses::Owner;
 use ullage_model::ids::AccountId;
 use ullage_model::ids::UserId;
@@ -65,6 +65,8 @@ pub fn check_owner(expected: Option<&str>, bucket: &BucketRow) -> Result<()> {
     if expected.is_none_or(is_owner) {
         Ok(())
     } else {
-        Err(ErrorCode::AccessDenied.into())
+        Err(S3Error::denied(
+            "the bucket does not have the owner that the request expects",
+        ))
     }
 }

@@ -325,6 +325,7 @@ impl Session {
     /// # Errors
     /// If the metadata service does not respond.
     pub async fn query(&self, query: Query) -> Result<QueryReply, Error> {
+        let _wait = crate::request_times::wait_for_metadata();
         let mut backoff = RetryBackoff::new(&*self.context.clock, SUBMIT_TIMEOUT);
         loop {
             match self.context.metad.query(query.clone()).await {
@@ -348,6 +349,7 @@ impl Session {
     /// A rejection, or `OutcomeUnknown` if the outcome could not be determined in time. After any other
     /// error, the command has definitely not been applied.
     pub async fn submit(&self, command: SessionCommand) -> Result<Reply, Error> {
+        let _wait = crate::request_times::wait_for_metadata();
         let command = origin::attach(importing::attach(command), &*self.context.clock);
         let began = self.context.clock.monotonic();
         for _ in 0..ABANDONED_RETRIES {

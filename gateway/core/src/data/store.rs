@@ -36,6 +36,7 @@ mod sign_outs;
 mod storage_proofs;
 mod tagging;
 mod tenant_limits;
+mod traces;
 mod trust;
 mod versions;
 

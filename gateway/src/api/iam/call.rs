@@ -11,6 +11,7 @@ use super::views::element;
 use super::{Service, listings};
 use crate::api::context::ApiContext;
 use crate::api::oidc::ClaimSet;
+use crate::api::trace;
 use crate::proxies::Peer;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -23,7 +24,8 @@ use ullage_model::cluster_time::WallTime;
 use ullage_model::namespace::identity::{Entity, EntityRow, Kind, PolicyName, Rights};
 use ullage_model::namespace::rows::ROOT_USER;
 use ullage_s3_policy::{
-    ConditionKey, Decision, NamedFacts, Policies, PolicyRequest, Principal, RequestedAction, evaluate,
+    ConditionKey, Decision, Evaluator, NamedFacts, Policies, PolicyRequest, Principal, RequestedAction,
+    evaluate,
 };
 use ullage_s3_protocol::time::UnixMs;
 use ullage_s3_protocol::xml::XmlWriter;
@@ -273,7 +275,14 @@ impl Call<'_> {
             ));
         }
         match self.user.row.user {
-            ROOT_USER => Ok(Box::new(Rights::of_first_root().entity.into())),
+            ROOT_USER => {
+                let created = self.store.first_date().await?;
+                let row = EntityRow {
+                    created,
+                    ..Rights::of_first_root().entity
+                };
+                Ok(Box::new(row.into()))
+            }
             id => self
                 .store
                 .entity_by_id(id)
@@ -300,6 +309,7 @@ pub(super) fn require_allowed(
     match evaluate(&query, policies) {
         Decision::Allowed => Ok(()),
         Decision::Denied | Decision::NotAllowed | Decision::Undetermined => {
+            trace::note(|record| record.reason = Some(Evaluator::default().explain(&query, policies)));
             Err(not_authorized(principal, action, resource))
         }
     }

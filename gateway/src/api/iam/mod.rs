@@ -24,6 +24,7 @@ use super::identity::{Identity, identify_signer, reload_user};
 use super::io::request_body::RequestBody;
 use super::metrics::ServerMetrics;
 use crate::api::oidc::ClaimSet;
+use crate::api::trace;
 use crate::proxies::Peer;
 use actions::ActionKind;
 use bytes::Bytes;
@@ -203,6 +204,7 @@ impl<'a> IncomingIamRequest<'a> {
             IamError::bad_request("MissingAction", "The request is missing the Action parameter.")
         })?;
         let (action, work) = actions::find(name).ok_or_else(|| actions::unsupported_error(name))?;
+        trace::note(|record| record.operation = Some(action.to_owned()));
         Ok(Request {
             shared: self.shared,
             store: self.store,
@@ -228,6 +230,7 @@ impl<'a> IncomingIamRequest<'a> {
         let signer = self
             .authenticate(request, form)
             .await
+            .inspect_err(trace::note_error)
             .inspect_err(|error| self.metrics.record_rejection(error))?;
         let signer = signer.ok_or_else(|| {
             IamError::new(
@@ -340,6 +343,12 @@ async fn audited(
 }
 
 fn error_response(service: Service, error: &IamError, request_id: &str) -> Reply {
+    trace::note(|record| {
+        record.error = Some(error.code.to_owned());
+        if error.status == StatusCode::FORBIDDEN {
+            record.reason.get_or_insert_with(|| error.message.clone());
+        }
+    });
     let mut xml = service.document("ErrorResponse");
     xml.open("Error");
     xml.text(

@@ -6,6 +6,7 @@ use crate::api::limits::{
     ANONYMOUS_MEMORY, DOCUMENT_IDLE_TIMEOUT, DOCUMENT_MEMORY, DRAIN_BYTES_AFTER, DRAIN_BYTES_BEFORE,
     DRAIN_WAIT_AFTER, DRAIN_WAIT_BEFORE,
 };
+use crate::api::trace;
 use crate::background_md5::BackgroundMd5;
 use bytes::{Bytes, BytesMut};
 use http::request::Parts;
@@ -133,6 +134,7 @@ impl RequestBody {
                     if let Ok(data) = frame.into_data() {
                         if let Some(received) = &self.received {
                             received.inc_by(data.len() as u64);
+                            trace::note(|record| record.received_bytes += data.len() as u64);
                         }
                         return Ok(Some(data));
                     }

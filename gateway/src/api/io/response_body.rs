@@ -2,9 +2,11 @@
 
 use super::keepalive_body::KeepaliveBody;
 use crate::api::metrics::CancellationGuard;
+use crate::api::trace::Recording;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
+use http::Response;
 use http_body::{Body, Frame, SizeHint};
 use prometheus::{Histogram, IntCounter};
 use std::fmt;
@@ -41,6 +43,8 @@ pub(crate) enum ResponseBody {
     Streamed(BackupBytes),
     /// A document that is still being produced.
     Keepalive(KeepaliveBody),
+    /// The body of a recorded request.
+    Recorded(Box<Self>, Box<Recording>),
 }
 
 impl fmt::Debug for ResponseBody {
@@ -56,6 +60,7 @@ impl fmt::Debug for ResponseBody {
                 .finish_non_exhaustive(),
             Self::Streamed(_) => f.write_str("Streamed"),
             Self::Keepalive(_) => f.write_str("Keepalive"),
+            Self::Recorded(body, _) => fmt::Debug::fmt(body, f),
         }
     }
 }
@@ -63,6 +68,35 @@ impl fmt::Debug for ResponseBody {
 impl ResponseBody {
     pub(crate) fn whole(bytes: Bytes) -> Self {
         Self::Whole((!bytes.is_empty()).then_some(bytes))
+    }
+
+    /// Continues `recording` until the body of `response` ends or is dropped.
+    pub(crate) fn recorded(response: Response<Self>, recording: Option<Box<Recording>>) -> Response<Self> {
+        let Some(mut recording) = recording else {
+            return response;
+        };
+        recording.set_status(response.status());
+        if response.body().is_end_stream() {
+            recording.end();
+        }
+        response.map(|body| Self::Recorded(Box::new(body), recording))
+    }
+
+    fn poll_recorded(
+        &mut self,
+        recording: &mut Recording,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Error>>> {
+        let next = std::task::ready!(recording.enter(|| Pin::new(&mut *self).poll_frame(cx)));
+        match &next {
+            Some(Ok(frame)) => recording.count_sent(frame.data_ref().map_or(0, Bytes::len)),
+            Some(Err(error)) => recording.abort(error.to_string()),
+            None => {}
+        }
+        if next.is_none() || Self::is_end_stream(self) {
+            recording.end();
+        }
+        Poll::Ready(next)
     }
 }
 
@@ -77,6 +111,7 @@ impl Body for ResponseBody {
         match &mut *self {
             Self::Whole(bytes) => Poll::Ready(bytes.take().map(|bytes| Ok(Frame::data(bytes)))),
             Self::Keepalive(body) => body.poll(cx),
+            Self::Recorded(body, recording) => body.poll_recorded(recording, cx),
             Self::Streamed(bytes) => Poll::Ready(std::task::ready!(bytes.poll_next_unpin(cx)).map(|next| {
                 let next = next.map(Frame::data);
                 next.map_err(|error| Error::Unavailable(error.to_string()))
@@ -133,6 +168,7 @@ impl Body for ResponseBody {
             Self::Object { left, .. } => *left == 0,
             Self::Streamed(_) => false,
             Self::Keepalive(body) => body.is_end(),
+            Self::Recorded(body, _) => body.is_end_stream(),
         }
     }
 
@@ -141,6 +177,7 @@ impl Body for ResponseBody {
             Self::Whole(bytes) => SizeHint::with_exact(bytes.as_ref().map_or(0, Bytes::len) as u64),
             Self::Object { left, .. } => SizeHint::with_exact(*left),
             Self::Streamed(_) | Self::Keepalive(_) => SizeHint::default(),
+            Self::Recorded(body, _) => body.size_hint(),
         }
     }
 }

@@ -18,6 +18,7 @@ use crate::api::io::keepalive_body::KeepaliveBody;
 use crate::api::io::request_body::{ConnectionAction, RequestBody, anonymous_memory, document_memory};
 use crate::api::io::response_body::ResponseBody;
 use crate::api::metrics::{CancellationGuard, ServerMetrics};
+use crate::api::trace::{self, Recording};
 use crate::api::{iam, s3, wrong_port};
 use crate::proxies::Peer;
 use futures::future::BoxFuture;
@@ -29,6 +30,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 use tracing::{Instrument as _, Span, debug_span, error, field};
+use ullage_admin_api::trace::RequestRecord;
 use ullage_gateway_core::cluster::session::origin;
 use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::memory::Budget;
@@ -44,6 +46,8 @@ use ullage_s3_protocol::{
 
 /// The service name in S3 signatures.
 const SERVICE: &str = "s3";
+const UNSIGNED_AND_UNSUPPORTED: &str =
+    "the request is not signed, and uses an unsupported operation or option";
 
 /// Returns the operation labels for the S3 listener's request metrics.
 pub(crate) fn operation_names() -> Vec<&'static str> {
@@ -82,6 +86,26 @@ impl S3Api {
             request_id: format!("{request_id:016X}"),
             host_id: self.host_id.clone(),
         }
+    }
+
+    fn start_recording(
+        &self,
+        parts: &Parts,
+        peer: Peer,
+        ids: &RequestIds,
+        started: Instant,
+    ) -> Box<Recording> {
+        let user_agent = parts.headers.get(header::USER_AGENT);
+        let record = RequestRecord {
+            time: UnixMs(self.shared.clock.wall().0).iso8601(),
+            request_id: ids.request_id.clone(),
+            gateway: self.shared.store().map_or("", |it| it.gateway_name()).to_owned(),
+            client: peer.address.to_string(),
+            user_agent: user_agent.map(|it| String::from_utf8_lossy(it.as_bytes()).into_owned()),
+            method: parts.method.to_string(),
+            ..RequestRecord::default()
+        };
+        Recording::new(&self.shared.recorder, record, started)
     }
 
     /// Returns the region and service that requests must be signed for.
@@ -147,6 +171,7 @@ impl S3Api {
             return Box::pin(website_endpoint::serve(origin, parts)).await;
         }
         let head = Head::parse(parts, &self.shared.endpoint)?;
+        trace::note_head(&head);
         if iam::is_iam_request(&head) {
             progress.set_operation(iam::OPERATION);
             let requested = iam::IncomingIamRequest {
@@ -200,11 +225,11 @@ impl S3Api {
         }
         let (authenticated, caller) = self.authenticate(&head, discovery, store, now).await?;
         if caller.is_anonymous() && !requested.is_some_and(Operation::is_supported) {
-            return Err(ErrorCode::AccessDenied.into());
+            return Err(S3Error::denied(UNSIGNED_AND_UNSUPPORTED));
         }
         let request = s3::Request::parse(&head, route?, &authenticated);
         let request = request.map_err(|error| match error.code() {
-            ErrorCode::NotImplemented if caller.is_anonymous() => ErrorCode::AccessDenied.into(),
+            ErrorCode::NotImplemented if caller.is_anonymous() => S3Error::denied(UNSIGNED_AND_UNSUPPORTED),
             _ => error,
         })?;
         let call = Call {
@@ -329,6 +354,7 @@ impl S3Api {
         };
         let mut response = response.unwrap_or_else(|error| {
             self.metrics.record_rejection(&error);
+            trace::note_error(&error);
             if error.code() == ErrorCode::InternalError {
                 // The cause was logged where it occurred. This line identifies the request.
                 let operation = progress.operation().unwrap_or_default();
@@ -412,6 +438,11 @@ impl Api for S3Api {
             )
             .boxed()
         };
+        let is_recorded = self.shared.recorder.is_on();
+        let recording = is_recorded.then(|| self.start_recording(&parts, peer, &ids, started));
+        if let Some(recording) = &recording {
+            work = recording.scope(work);
+        }
         let Some((outcome, body)) =
             wait_or_respond_early(&mut work, &progress, self.shared.keep_alive_interval).await
         else {
@@ -424,7 +455,8 @@ impl Api for S3Api {
             // verify that.
             ConnectionAction::Close.apply(&parts, &mut response);
             in_flight.end();
-            return response.map(|_| self.keepalive_body(work, (progress, started)));
+            let response = response.map(|_| self.keepalive_body(work, (progress, started)));
+            return ResponseBody::recorded(response, recording);
         };
         let mut response = self.response(outcome, &parts.method, &ids, started);
         self.add_cors_headers(&parts, &mut response).await;
@@ -437,7 +469,7 @@ impl Api for S3Api {
         }
         in_flight.end();
         end_stage().await;
-        response
+        ResponseBody::recorded(response, recording)
     }
 }
 

@@ -4,6 +4,7 @@ mod accounts;
 mod conditions;
 mod documents;
 mod examples;
+mod explanations;
 mod limits;
 mod object_tags;
 mod statements;

@@ -133,9 +133,10 @@ impl PostPolicy {
         };
         for condition in &self.conditions {
             if !condition.holds(value(&condition.field)) {
-                return Err(denied(format!(
-                    "Invalid according to Policy: Policy Condition failed: {condition}"
-                )));
+                let message = format!("Invalid according to Policy: Policy Condition failed: {condition}");
+                // The condition's value can be a session token or an SSE-C key.
+                let reason = format!("the form's policy condition on {} is not met", condition.field);
+                return Err(denied(message).with_private_reason(&reason));
             }
         }
         let is_covered = |name: &str| {

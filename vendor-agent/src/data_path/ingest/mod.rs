@@ -82,7 +82,10 @@ impl PendingChunk {
         let (reports, stream) = Reports::new(admitted.header.route.len(), with_progress);
         tokio::spawn(async move {
             let vendor = admitted.local_vendor;
-            let report = match ingest.store(admitted, parts, &reports).await {
+            let request_id = admitted.header.request_id;
+            let stored = ingest.store(admitted, parts, &reports).await;
+            super::request_ids::log(request_id, "write", stored.as_ref().err());
+            let report = match stored {
                 Ok(receipts) => {
                     ingest.metrics.chunks_stored.inc();
                     HopReport::Stored { vendor, receipts }
@@ -154,6 +157,7 @@ impl Ingest {
         self: &Arc<Self>,
         header: ChunkHeader,
     ) -> Result<PendingChunk, ChunkRejection> {
+        let request_id = header.request_id;
         match self.admit(header).await {
             Ok(admitted) => Ok(PendingChunk {
                 ingest: Arc::clone(self),
@@ -161,6 +165,7 @@ impl Ingest {
             }),
             Err(refusal) => {
                 self.count_refusal(&refusal);
+                super::request_ids::log(request_id, "write", Some(&refusal));
                 Err(refusal)
             }
         }

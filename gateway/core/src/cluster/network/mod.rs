@@ -10,6 +10,7 @@ mod metad;
 mod probing;
 mod put;
 mod relay;
+mod traces;
 mod vendor_port;
 
 pub use agents::NetworkAgents;

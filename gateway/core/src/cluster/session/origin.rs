@@ -37,6 +37,10 @@ pub fn scope<F: Future>(address: IpAddr, id: u64, is_post: bool, work: F) -> imp
     )
 }
 
+pub(crate) fn request_id() -> Option<u64> {
+    REQUEST.try_with(|it| it.id).ok()
+}
+
 /// Marks the current request, if any, as addressing a bucket with notifications.
 pub(crate) fn note_notifications() {
     REQUEST.try_with(|it| it.notifies.set(true)).unwrap_or_default();

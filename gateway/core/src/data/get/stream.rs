@@ -190,6 +190,7 @@ impl ObjectStream {
                 .await?;
             self.schedule().await?;
             let window = &self.window;
+            let _wait = (window.in_flight() > 0).then(crate::request_times::wait_for_vendors);
             match std::future::poll_fn(|cx| window.poll_next(cx)).await {
                 Some(Ok(())) => {}
                 Some(Err(Error::SessionLost)) => self.registered_read.session.mark_ended(),

@@ -111,6 +111,7 @@ pub(super) struct WriteTransfer {
     allowance: Duration,
     ping_at: Option<MonotonicTime>,
     abort: Option<AbortHandle>,
+    _wait: Option<crate::request_times::Wait>,
 }
 
 impl Drop for WriteTransfer {
@@ -157,6 +158,7 @@ impl WriteTransfer {
             allowance: Duration::ZERO,
             ping_at: Some(context.clock.monotonic() + WRITE_PING_INTERVAL),
             abort: None,
+            _wait: crate::request_times::wait_for_vendors(),
         })
     }
 

@@ -29,6 +29,7 @@ mod secret;
 mod settlement;
 mod status;
 mod targets;
+mod trace;
 mod trust;
 mod upgrade;
 mod users;
@@ -39,7 +40,7 @@ use super::call::{Call, Handler};
 use super::error::{AdminError, Result};
 use crate::api::io::response_body::ResponseBody;
 use http::Response;
-use ullage_admin_api::{Access, ReceivedRequest, Route, RouteError};
+use ullage_admin_api::{ReceivedRequest, Route, RouteError};
 use ullage_transport::vendor_names::VendorNames;
 
 const FAMILIES: &[&[Handler]] = &[
@@ -66,6 +67,7 @@ const FAMILIES: &[&[Handler]] = &[
     settlement::HANDLERS,
     status::HANDLERS,
     targets::HANDLERS,
+    trace::HANDLERS,
     trust::HANDLERS,
     upgrade::HANDLERS,
     repair::HANDLERS,
@@ -82,10 +84,7 @@ pub(super) async fn handle(
     call: &Call,
     received: ReceivedRequest<'_>,
 ) -> Result<Response<ResponseBody>> {
-    match route.access {
-        Access::Root => call.require_root()?,
-        Access::User => {}
-    }
+    call.require(route.access)?;
     let handler = handlers_of(route.name).next().ok_or(RouteError::NotFound)?;
     let response = (handler.run)(call, received).await;
     response.map_err(|error| with_vendor_names(call, error))

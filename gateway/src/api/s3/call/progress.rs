@@ -2,6 +2,7 @@
 //! should begin early.
 
 use super::access_records::AccessRecords;
+use crate::api::trace;
 use futures::future::BoxFuture;
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -31,6 +32,7 @@ impl Progress {
     pub(crate) fn set_operation(&self, operation: &'static str) {
         // A request has one operation and is routed only once.
         let _ = self.operation.set(operation);
+        trace::note(|record| record.operation = self.operation().map(str::to_owned));
     }
 
     /// Requests `x-amz-bucket-region` in the response, whatever the outcome.

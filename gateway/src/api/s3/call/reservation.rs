@@ -7,7 +7,7 @@ use ullage_gateway_core::data::put::plan::ReservationUse;
 use ullage_model::ids::{ReservationId, UserId};
 use ullage_model::levels::RESERVATION_LEVEL;
 use ullage_model::namespace::rows::{ROOT_USER, UploadRow};
-use ullage_s3_protocol::{ErrorCode, Result, S3Error};
+use ullage_s3_protocol::{Result, S3Error};
 
 impl Call<'_> {
     /// Returns the calling user. Anonymous callers get AccessDenied, because a reservation of theirs would be
@@ -15,7 +15,7 @@ impl Call<'_> {
     pub(crate) fn authenticated_user(&self) -> Result<UserId> {
         match self.access_key {
             Some(_) => Ok(self.caller.actor.user),
-            None => Err(ErrorCode::AccessDenied.into()),
+            None => Err(S3Error::denied("anonymous callers cannot use reservations")),
         }
     }
 
@@ -29,7 +29,7 @@ impl Call<'_> {
         if self.is_root_session() {
             let found = Box::pin(show(self.store, user, reservation)).await;
             if found.map_err(s3_error)?.user != user.0 {
-                return Err(ErrorCode::AccessDenied.into());
+                return Err(S3Error::denied("the reservation belongs to another user"));
             }
         }
         Ok(user)

@@ -2,6 +2,7 @@
 
 use super::Call;
 use crate::api::connection_shares;
+use crate::api::trace;
 use ullage_gateway_core::tenant::{self, Tenant};
 use ullage_model::ids::AccountId;
 use ullage_s3_protocol::refusal::Refusal;
@@ -15,6 +16,11 @@ impl Call<'_> {
     /// # Errors
     /// SlowDown, and the errors of [`Call::admit`].
     pub(crate) async fn admit_tenant(&self) -> Result<()> {
+        // The key of a form upload is not known earlier.
+        trace::note_head(self.request.effective_head);
+        if self.caller.is_anonymous() {
+            trace::note(|record| record.caller = Some("anonymous".to_owned()));
+        }
         let user = self.caller.actor.user;
         if !connection_shares::claim(user) {
             let message = "The server is short of connections. Use fewer connections, and try again.";

@@ -8,6 +8,7 @@ use crate::api::limits::DELETES_IN_FLIGHT;
 use crate::api::s3::call::errors::write_error;
 use crate::api::s3::call::{Body, Call, access_records};
 use crate::api::s3::route::Verb::{Delete, Post};
+use crate::api::trace;
 use futures::StreamExt as _;
 use ullage_gateway_core::data::get::{FoundVersion, Lookup, ObjectName};
 use ullage_gateway_core::data::put::PutError;
@@ -91,6 +92,9 @@ async fn delete_objects(call: &Call<'_>, body: Body<'_>, request: &BucketRequest
         outcomes: outcomes.collect().await,
         quiet: document.quiet,
     };
+    if let Some(error) = response.outcomes.iter().find_map(|it| it.outcome.as_ref().err()) {
+        trace::note_error(error);
+    }
     access_records::record_deletes(call, bucket, &response.outcomes);
     Ok(with_permit(memory, response.into_reply()))
 }

@@ -6,6 +6,7 @@ use super::internal_request::{self, InternalRequestContext};
 use super::read;
 use crate::api::s3::call::authorize::Caller;
 use crate::api::s3::call::{OperationResponse, no_such_bucket};
+use crate::api::trace;
 use crate::s3_errors::s3_error;
 use http::request::Parts;
 use http::{HeaderName, Method, Request, StatusCode};
@@ -37,6 +38,7 @@ const PAGE_HEADERS: &[&str] = &[
 pub(crate) async fn serve(origin: InternalRequestContext<'_>, parts: &Parts) -> Result<OperationResponse> {
     // The query string is meant for the page and can contain anything, so it is not parsed.
     let head = Head::parse_without_query(parts, &origin.shared.websites)?;
+    trace::note_head(&head);
     match parts.method {
         Method::GET => origin.progress.set_operation("GetObject"),
         Method::HEAD => origin.progress.set_operation("HeadObject"),
@@ -136,6 +138,7 @@ impl WebsiteVisit<'_> {
         let reply = response.reply_mut();
         if reply.status.is_success() {
             reply.status = error.status();
+            trace::note_error(&error);
             for (name, value) in website::error_headers(&error) {
                 reply.set(HeaderName::from_static(name), &value);
             }

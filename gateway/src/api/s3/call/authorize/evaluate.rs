@@ -2,9 +2,13 @@
 //! the policies and ACLs into a verdict.
 
 use super::{Caller, RequestFacts, acl};
+use crate::api::trace;
+use crate::workers::access_log::record::redact_secrets;
 use ullage_gateway_core::data::settings::Bucket;
 use ullage_model::namespace::rows::{BucketDocumentKind, Metadata};
-use ullage_s3_policy::{Action, Decision, Policies, PolicyRequest, PrincipalMatch, RequestedAction};
+use ullage_s3_policy::{
+    Action, Decision, Evaluator, Policies, PolicyRequest, PrincipalMatch, RequestedAction,
+};
 use ullage_s3_protocol::requests::needs::RequiredPermission;
 
 /// The result of evaluating a permission, ordered from most to least permissive.
@@ -15,6 +19,14 @@ pub(super) enum Verdict {
     /// The result depends on the object: on its owner and ACL, or on tags that a policy tests.
     DependsOnObject,
     Denied,
+}
+
+/// The explanation of a request's latest denial.
+#[derive(Debug, Default)]
+pub(super) struct Denial {
+    pub(super) reason: String,
+    /// All explanations of a request share a work limit, which is separate from that of its decisions.
+    evaluator: Evaluator,
 }
 
 /// All the inputs of one verdict.
@@ -37,6 +49,46 @@ pub(super) struct AccessCheck<'a> {
 
 impl AccessCheck<'_> {
     pub(super) fn evaluate(&self) -> Verdict {
+        let verdict = self.decide();
+        if verdict != Verdict::Allowed {
+            self.explain(verdict);
+        }
+        verdict
+    }
+
+    /// Stores the reason for [`RequestFacts::denied`], if the request is recorded.
+    fn explain(&self, verdict: Verdict) {
+        if !trace::is_recorded() {
+            return;
+        }
+        let mut denial = self.request.authorization.denial.lock();
+        // A verdict that may still change must not hide a final one.
+        if verdict == Verdict::DependsOnObject && denial.is_some() {
+            return;
+        }
+        let denial = denial.get_or_insert_default();
+        let query = PolicyRequest {
+            principal: &self.caller.principal(),
+            action: RequestedAction::S3(self.need.action),
+            resource: &self.need.resource(),
+            facts: self,
+        };
+        let cause = if self.violates_requester_pays() {
+            "the bucket requires a signed request with x-amz-request-payer".to_owned()
+        } else {
+            denial.evaluator.explain(&query, self.policies())
+        };
+        // The record names the request's own bucket and key, but not a copy's source or the keys in a body.
+        let head = self.request.effective_head;
+        denial.reason = match self.need.key.as_deref() {
+            Some(key) if head.key() != Some(key) || head.bucket() != Some(self.need.bucket.as_str()) => {
+                format!("{cause} (on {})", redact_secrets(query.resource))
+            }
+            _ => cause,
+        };
+    }
+
+    fn decide(&self) -> Verdict {
         if self.caller.is_root() || self.is_owner_managing_policy() {
             return Verdict::Allowed;
         }
@@ -82,11 +134,12 @@ impl AccessCheck<'_> {
             resource: &self.need.resource(),
             facts: self,
         };
-        self.request
-            .authorization
-            .evaluator
-            .evaluate(&query, self.policies())
-            == Decision::Denied
+        let evaluator = &self.request.authorization.evaluator;
+        let is_denied = evaluator.evaluate(&query, self.policies()) == Decision::Denied;
+        if is_denied {
+            self.explain(Verdict::Denied);
+        }
+        is_denied
     }
 
     fn policies(&self) -> Policies<'_> {

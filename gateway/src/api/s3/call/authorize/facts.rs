@@ -39,7 +39,11 @@ impl RequestFacts<'_> {
     /// Returns AccessDenied, with an explanation if the cause is the limit on policy evaluation.
     pub(super) fn denied(&self) -> S3Error {
         if !self.authorization.evaluator.is_exhausted() {
-            return ErrorCode::AccessDenied.into();
+            return match &*self.authorization.denial.lock() {
+                Some(denial) => S3Error::denied(&denial.reason),
+                None if self.scheme.is_none() => S3Error::denied("the request is not signed"),
+                None => ErrorCode::AccessDenied.into(),
+            };
         }
         S3Error::new(
             ErrorCode::AccessDenied,

@@ -7,7 +7,7 @@
 //! reads the body. Policies without such a condition record nothing and cost no lookup.
 
 use super::Caller;
-use super::evaluate::{AccessCheck, Verdict};
+use super::evaluate::{AccessCheck, Denial, Verdict};
 use crate::api::s3::call::Call;
 use crate::s3_errors::s3_error;
 use parking_lot::{Mutex, MutexGuard};
@@ -25,6 +25,8 @@ use ullage_s3_protocol::sse::kms;
 #[derive(Debug, Default)]
 pub(crate) struct Authorization {
     pub(super) evaluator: Evaluator,
+    /// Only a recorded request has one.
+    pub(super) denial: Mutex<Option<Box<Denial>>>,
     /// Provisionally allowed, until the KMS key is known.
     deferred: Mutex<Vec<(Caller, RequiredPermission)>>,
 }

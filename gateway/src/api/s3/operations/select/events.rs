@@ -2,6 +2,7 @@
 //! SelectObjectContent Response").
 
 use super::worker::RunningSelect;
+use crate::api::trace;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
@@ -46,6 +47,7 @@ pub(super) async fn stream(
             events?
                 .next()
                 .await
+                .inspect_err(trace::note_error)
                 .unwrap_or_else(|error| (failure(&error), None)),
         )
     });

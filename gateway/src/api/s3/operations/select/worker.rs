@@ -17,6 +17,7 @@ use tokio::task::JoinHandle;
 use tracing::error;
 use ullage_gateway_core::data::get::{Object, ObjectStream};
 use ullage_gateway_core::error::Error;
+use ullage_gateway_core::request_times::{self, RequestTimes};
 use ullage_s3_protocol::{ErrorCode, Result, S3Error};
 use ullage_s3_select::limits::PARQUET_MEMORY_MAX;
 use ullage_s3_select::options::Request;
@@ -71,6 +72,7 @@ pub(super) fn start(shared: &ApiContext, request: Request, object: Object, slot:
         counters: Arc::clone(&counters),
         slot,
         failure: RefCell::new(None),
+        times: request_times::current(),
     };
     let now_ms = shared.clock.wall().0;
     let outcome = tokio::task::spawn_blocking(move || {
@@ -92,6 +94,7 @@ struct Worker {
     /// The first error on the gateway's side. It is returned to the client instead of any parser error that
     /// it causes.
     failure: RefCell<Option<S3Error>>,
+    times: Option<RequestTimes>,
 }
 
 impl Worker {
@@ -116,9 +119,10 @@ impl Host for Worker {
         let stream = self.object.clone().read(range.start, remaining);
         let (sender, pieces) = mpsc::channel(1);
         let records = self.records.clone();
+        let times = self.times.clone();
         tokio::spawn(async move {
             tokio::select! {
-                () = forward(stream, &sender) => {}
+                () = request_times::scope(times, forward(stream, &sender)) => {}
                 () = sender.closed() => {}
                 () = records.closed() => {}
             }
