@@ -10,6 +10,7 @@ pub struct FileSystemId {
     /// The random number that the kernel chose when it started.
     pub boot: u128,
     /// The file system's device number in that kernel: `st_dev`, or on Btrfs the number in the mount table.
+    /// On ZFS it is a hash of the pool's name.
     pub device: u64,
 }
 

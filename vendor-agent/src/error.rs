@@ -25,6 +25,11 @@ pub enum AgentError {
     /// Another process has locked the data directory.
     #[error("{0} is in use by another process")]
     Locked(PathBuf),
+    /// Another process has locked the device. It was not modified.
+    #[error(
+        "{0} is in use by another process, possibly on another machine. Stop that process, or give each its own directory"
+    )]
+    DeviceInUse(PathBuf),
     /// The directory belongs to another agent, or was written by a newer release. It was not modified.
     #[error("{path} cannot be used: {reason}")]
     Foreign {

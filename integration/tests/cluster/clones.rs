@@ -57,6 +57,25 @@ async fn original_keeps_serving_beside_cloned_nodes() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn second_node_cannot_open_a_disk_or_device_that_is_in_use() -> anyhow::Result<()> {
+    let mut nodes = Nodes::plan(3, None)?;
+    let flags = ["disk", "device"].map(|flag| format!("--{flag}={}", nodes.directory().join(flag).display()));
+    for (machine, flag) in nodes.machines.iter_mut().zip(&flags) {
+        machine.arguments.push(flag.clone());
+    }
+    nodes.start(3).await?;
+    for flag in flags {
+        let second = nodes.add_node()?;
+        second.arguments.push(flag.clone());
+        second.spawn()?;
+        ensure!(!second.daemon.wait_exit(ready_deadline()).await?.success());
+        let log = second.daemon.log()?;
+        ensure!(log.contains("is in use by another process"), "{flag}: {log}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn cloned_peer_exits_and_leaves_the_original_reachable() -> anyhow::Result<()> {
     let mut nodes = Nodes::plan(3, None)?;
     nodes.machines[2]

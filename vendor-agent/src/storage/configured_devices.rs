@@ -11,6 +11,7 @@ use crate::config_checks::check_devices;
 use crate::error::{AgentError, DeviceError};
 use crate::metrics::Metrics;
 use crate::storage::device::data_dir::DataDir;
+use crate::storage::device::lock::check_device_unused;
 use crate::storage::device::marker::check_device;
 use crate::storage::device::monitor::unresponsive;
 use crate::storage::device::mounts::Mounts;
@@ -205,7 +206,9 @@ impl ConfiguredDevices {
         let check_marker = move |storage: &Storage| {
             let expected = marker(id, &storage.data_dir.lock());
             let checked = path.clone();
-            mounts.run(&path, move || check_device(&checked, &expected))
+            mounts.run(&path, move || {
+                check_device(&checked, &expected).and_then(|()| check_device_unused(&checked))
+            })
         };
         self.storage.blocking(check_marker).await??;
         self.open_device(known.config.clone(), Vec::new()).await?;

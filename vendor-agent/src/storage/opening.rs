@@ -11,6 +11,7 @@ use crate::storage::device::directory::{DirectoryDevice, DirectoryOptions};
 use crate::storage::device::files::hex_of;
 use crate::storage::device::key_copy;
 use crate::storage::device::key_copy::{Identity, KeyCopy};
+use crate::storage::device::lock::check_device_unused;
 use crate::storage::device::marker::{self, DeviceMarker};
 use crate::storage::device::marker_copy;
 use crate::storage::device::mounts::Mounts;
@@ -27,7 +28,7 @@ use ullage_model::ids::DeviceId;
 /// mounted.
 ///
 /// # Errors
-/// The same as [`key_copy::recover_identity`], and also if a device's file system hangs.
+/// The same as [`key_copy::recover_identity`], and also if a device is in use or its file system hangs.
 pub(crate) fn choose_identity(
     config: &Config,
     known: Option<SigningKey>,
@@ -35,8 +36,14 @@ pub(crate) fn choose_identity(
 ) -> Result<Identity, AgentError> {
     let paths = || config.device.iter().map(|device| device.path.as_path());
     let mounts = Mounts::default();
-    for marker in in_parallel(&config.device, |device| read_marker(device, &mounts)) {
-        if let Err(error @ AgentError::Unresponsive(_)) = marker {
+    let inspect = |device: &DeviceConfig| {
+        let path = device.path.clone();
+        mounts.run(&device.path, move || {
+            check_device_unused(&path).and_then(|()| marker::read_marker(&path))
+        })
+    };
+    for marker in in_parallel(&config.device, inspect) {
+        if let Err(error @ (AgentError::Unresponsive(_) | AgentError::DeviceInUse(_))) = marker {
             return Err(error);
         }
     }

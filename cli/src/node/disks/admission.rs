@@ -10,6 +10,7 @@ use crate::escape;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use ullage_protocol::machine::PathState;
+use ullage_vendor_agent::check_device_unused;
 
 /// Why a path is not in use.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,6 +32,10 @@ impl Unusable {
             state: PathState::Hung,
             cause: "its file system does not respond".to_owned(),
         }
+    }
+
+    pub(super) fn in_use() -> Self {
+        Self::failed("it is in use by another process, possibly on another machine. Stop that process, or give each its own directory".to_owned())
     }
 
     pub(super) fn removed(path: &Path) -> Self {
@@ -84,6 +89,7 @@ impl Observation {
     /// come first, because a new device must be empty.
     pub(super) fn read(path: PathBuf, is_device: bool) -> Result<Self, Unusable> {
         let contents = disk::inspect_uncached(&path).map_err(|error| Unusable::io("read", &path, &error))?;
+        check_device_unused(&disk::device_directory(&path)).map_err(|_| Unusable::in_use())?;
         let location = Location::of(&path);
         let is_mounted = match is_device {
             true => path.join("ullage-device").exists(),

@@ -52,6 +52,7 @@ impl Survey {
                 && config.cluster_peers().is_empty()
                 && config.agent.device.is_empty(),
         };
+        survey.check_unused(config)?;
         survey.check_secret(config)?;
         survey.check_peers(config)?;
         // A node initialises its disks before it creates its secret file, so that file is evidence of an earlier store.
@@ -192,6 +193,21 @@ impl Survey {
     fn is_mostly_foreign(&self) -> bool {
         let foreign = self.found.iter().flatten().filter(|it| self.has_other_secret(it));
         self.own_records().next().is_none() && 2 * foreign.count() >= self.found.len()
+    }
+
+    /// A new node must not wait for another node's disk, because it would take the disk over when that node restarts.
+    fn check_unused(&self, config: &NodeConfig) -> anyhow::Result<()> {
+        let in_use = Unusable::in_use();
+        for (disk, found) in config.disks.iter().zip(&self.found) {
+            if self.record.is_none() && found.as_ref().err() == Some(&in_use) {
+                bail!(BadConfiguration(format!(
+                    "--disk {}: {}",
+                    disk.path.display(),
+                    in_use.cause
+                )));
+            }
+        }
+        Ok(())
     }
 
     fn check_secret(&self, config: &NodeConfig) -> anyhow::Result<()> {

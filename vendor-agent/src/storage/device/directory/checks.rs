@@ -4,7 +4,7 @@
 use super::DirectoryDevice;
 use crate::storage::device::file_system::{is_out_of_space, is_shortage};
 use crate::storage::device::probe::{self, BlockDevice};
-use crate::storage::device::{Fault, marker, marker_copy, segment};
+use crate::storage::device::{Fault, lock, marker, marker_copy, segment};
 use parking_lot::Mutex;
 use std::io;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
@@ -36,12 +36,20 @@ impl DirectoryDevice {
     pub(super) fn check_online(&self) {
         let reason = if self.last_marker_read.start_if_due() {
             self.offline_reason(probe::read_cached)
+                .or_else(|| self.renew_lock())
         } else {
             self.offline_reason(|_| Ok(()))
         };
         if let Some(reason) = reason {
             self.set_offline(reason);
         }
+    }
+
+    /// Returns why the device's lock cannot be renewed, if it cannot.
+    fn renew_lock(&self) -> Option<String> {
+        let file = self.lock.as_ref().filter(|_| self.file_system.is_nfs_or_smb())?;
+        let error = lock::renew(file).err()?;
+        Some(format!("cannot renew its lock on the file server: {error}"))
     }
 
     /// Returns why the whole device is unavailable, if it is. `read` is tried on its marker.
