@@ -558,7 +558,7 @@ impl Admin {
     }
 
     /// Ends the wait of leftovers, unless that would also delete copies that may have been committed.
-    fn release_leftovers(&self) -> anyhow::Result<()> {
+    pub fn release_leftovers(&self) -> anyhow::Result<()> {
         let status = self.status()?;
         let has = |code| status.finding(code).is_some();
         if has("leftovers_held") && !has("copies_quarantined") && !has("copies_unknown") {

@@ -93,6 +93,13 @@ impl Host {
         crate::daemon::isolated_command(&self.wrapper(), program)
     }
 
+    /// As [`Host::command`], but the program sees the test's later mounts, which `ip netns exec` may hide.
+    pub fn command_with_shared_mounts(&self, program: &std::path::Path) -> anyhow::Result<Command> {
+        let network = format!("--net=/var/run/netns/{}", self.namespace()?);
+        let wrapper = ["nsenter".to_owned(), network];
+        Ok(crate::daemon::isolated_command(&wrapper, program))
+    }
+
     /// Returns the bytes that the host's emulated link has carried so far.
     ///
     /// # Errors

@@ -193,6 +193,8 @@ impl<'a> Injector<'a> {
             .log(format!("  {} copies were damaged", damaged().await? - before));
         store.wait_until_healed(self.load).await?;
         settle::until(settle::deadline(), async || {
+            // A flip may have hit the leftover of an interrupted write, which is kept for hours and never repaired.
+            store.admin(node).release_leftovers()?;
             ensure!(store.scrub(&vendor).await? == 0, "damaged copies remain");
             Ok(())
         })

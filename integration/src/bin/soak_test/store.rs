@@ -72,7 +72,7 @@ impl Machine {
     }
 
     pub fn spawn(&mut self) -> anyhow::Result<()> {
-        let mut command = self.host.command(&self.binary);
+        let mut command = self.host.command_with_shared_mounts(&self.binary)?;
         command.args(&self.arguments).arg("--data").arg(&self.data);
         command.args(["--name", self.daemon.name()]);
         command.arg(format!("--admin-listen={}", self.host.at(ADMIN_PORT)));
