@@ -8,7 +8,7 @@ use ullage_model::units;
 
 routes! {
     /// Lists all accounts with their usage.
-    ListAccounts = GET "/v1/accounts", Root -> Vec<AccountUsage>;
+    ListAccounts = GET "/v1/accounts", Read -> Vec<AccountUsage>;
 
     /// Creates an account and its root user.
     CreateAccount = POST "/v1/accounts", Root, body(NewAccount = json) -> Account;

@@ -11,7 +11,7 @@ use ullage_model::units;
 
 routes! {
     /// Lists all storage classes.
-    ListClasses = GET "/v1/classes", Root -> Vec<Class>;
+    ListClasses = GET "/v1/classes", Read -> Vec<Class>;
 
     /// Creates a storage class or replaces its rule.
     SetClass = PUT "/v1/classes/{}", Root, path(name: String), body(ClassRule = json) -> Class;

@@ -8,7 +8,7 @@ use ullage_model::fat::retained::DelaySummary;
 
 routes! {
     /// Returns the deletion delay and the space that deleted data occupies.
-    GetDeletionDelay = GET "/v1/deletion-delay", Root -> DeletionDelay;
+    GetDeletionDelay = GET "/v1/deletion-delay", Read -> DeletionDelay;
 
     /// Sets the deletion delay, also for data that is already deleted.
     SetDeletionDelay = PUT "/v1/deletion-delay", Root, body(NewDeletionDelay = json) -> DeletionDelay;

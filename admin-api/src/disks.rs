@@ -7,7 +7,7 @@ use ullage_protocol::machine::DiskStatus;
 
 routes! {
     /// Lists the disks of all nodes, and the `--disk` paths that have no working disk.
-    ListDisks = GET "/v1/disks", Root -> Vec<Disk>;
+    ListDisks = GET "/v1/disks", Read -> Vec<Disk>;
 
     /// Starts moving all data off a disk, which is removed from the store when it is empty.
     DrainDisk = POST "/v1/disks/{}/drain", Root, path(vendor: VendorId) -> Disk;

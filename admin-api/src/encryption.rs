@@ -7,13 +7,13 @@ use ullage_model::namespace::encryption::kms::KmsKey as StoredKey;
 
 routes! {
     /// Lists all KMS keys by account and alias.
-    ListKmsKeys = GET "/v1/kms", Root -> Vec<KmsKey>;
+    ListKmsKeys = GET "/v1/kms", Read -> Vec<KmsKey>;
 
     /// Creates, rotates, enables or disables a KMS key.
     ChangeKmsKey = POST "/v1/kms", Root, body(KeyRequest = json) -> KmsKey;
 
     /// Returns the key-encryption key's ID and the progress of its last rotation.
-    GetKek = GET "/v1/kek", Root -> Kek;
+    GetKek = GET "/v1/kek", Read -> Kek;
 
     /// Starts or continues a rotation of the key-encryption key. Repeat the request until `rotation` is `done`.
     RotateKek = POST "/v1/kek", Root -> Kek;

@@ -13,7 +13,7 @@ use ullage_model::namespace::rows::VersionRow;
 
 routes! {
     /// Explains the placement of an object's copies.
-    GetWhy = GET "/v1/fat/why", Root, query(
+    GetWhy = GET "/v1/fat/why", Read, query(
         /// The object's bucket.
         bucket: String = required,
         /// The object's key.

@@ -14,7 +14,7 @@ use ullage_protocol::proof_document::{Object, ProvenPage};
 
 routes! {
     /// Returns the chunks of an object and the locations of their copies.
-    GetFatObject = GET "/v1/fat/object", Root, query(
+    GetFatObject = GET "/v1/fat/object", Read, query(
         /// The object's bucket.
         bucket: String = required,
         /// The object's key.
@@ -34,7 +34,7 @@ routes! {
     ) -> ObjectPage;
 
     /// Lists the object versions that have a chunk without a readable copy.
-    ListLostObjects = GET "/v1/fat/lost", Root, query(
+    ListLostObjects = GET "/v1/fat/lost", Read, query(
         /// The `next` of the previous page.
         after: Option<String> = optional,
     ) -> ObjectPage;
@@ -48,19 +48,19 @@ routes! {
     ) -> ObjectPage;
 
     /// Lists the copies that the FAT records for a vendor.
-    ListFatCopies = GET "/v1/fat/vendor/{}", Root, path(vendor: VendorId), query(
+    ListFatCopies = GET "/v1/fat/vendor/{}", Read, path(vendor: VendorId), query(
         /// The `next` of the previous page.
         after: Option<String> = optional,
     ) -> FatCopyPage;
 
     /// Lists the copies in a vendor's own index.
-    ListLocalCopies = GET "/v1/vendors/{}/copies", Root, path(vendor: VendorId), query(
+    ListLocalCopies = GET "/v1/vendors/{}/copies", Read, path(vendor: VendorId), query(
         /// The `next` of the previous page.
         after: Option<String> = optional,
     ) -> LocalCopyPage;
 
     /// Lists all leases.
-    ListLeases = GET "/v1/leases", Root -> Vec<Lease>;
+    ListLeases = GET "/v1/leases", Read -> Vec<Lease>;
 
     /// Returns one page of an object's storage proof, signed by its vendors.
     GetProof = GET "/v1/fat/proof", Root, query(

@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 
 routes! {
     /// Lists this gateway's measurements of the network path to each vendor.
-    ListPaths = GET "/v1/paths", Root -> Vec<VendorPath>;
+    ListPaths = GET "/v1/paths", Read -> Vec<VendorPath>;
 
     /// Returns this gateway's S3 request counters. The difference between two responses gives the rates.
-    GetRates = GET "/v1/rates", Root, query(
+    GetRates = GET "/v1/rates", Read, query(
         /// Also returns the counters' values during the last hour.
         history: bool = flag,
     ) -> RequestTotals;

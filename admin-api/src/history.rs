@@ -12,7 +12,7 @@ use ullage_model::ids::{ChunkId, LeaseId, VendorId};
 
 routes! {
     /// Lists the events that affected an object's copies since it was stored, oldest first.
-    GetHistory = GET "/v1/fat/history", Root, query(
+    GetHistory = GET "/v1/fat/history", Read, query(
         /// The object's bucket.
         bucket: String = required,
         /// The object's key.

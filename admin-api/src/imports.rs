@@ -12,10 +12,10 @@ const BYTES_PER_VERSION: u128 = 64 * 1024;
 
 routes! {
     /// Lists all imports from other stores.
-    ListImports = GET "/v1/imports", Root -> Vec<Import>;
+    ListImports = GET "/v1/imports", Read -> Vec<Import>;
 
     /// Returns the state of an import.
-    GetImport = GET "/v1/imports/{}", Root, path(name: String) -> Import;
+    GetImport = GET "/v1/imports/{}", Read, path(name: String) -> Import;
 
     /// Checks that a source can be read, and starts importing it.
     StartImport = PUT "/v1/imports/{}", Root, path(name: String), body(NewImport = json) -> Import;
@@ -44,7 +44,7 @@ routes! {
     CancelImport = POST "/v1/imports/{}/cancel", Root, path(name: String) -> Import;
 
     /// Lists what an import could not copy, the differences that it found, or its warnings.
-    ListImportProblems = GET "/v1/imports/{}/problems", Root, path(name: String), query(
+    ListImportProblems = GET "/v1/imports/{}/problems", Read, path(name: String), query(
         /// The number of the import's `pass`, `last_copy` or `last_check`. The default is the last complete pass,
         /// or the current one if none is complete.
         pass: Option<u64> = number,

@@ -9,7 +9,7 @@ use ullage_protocol::members::MembersReply;
 
 routes! {
     /// Lists the metadata nodes.
-    ListMembers = GET "/v1/metad", Root -> Members;
+    ListMembers = GET "/v1/metad", Read -> Members;
 
     /// Adds a metadata node, or replaces one.
     AddMember = POST "/v1/metad", Root, body(NewMember = json) -> Members;

@@ -10,7 +10,7 @@ routes! {
         -> ApprovedPrice;
 
     /// Returns whether price increases need approval.
-    GetPriceApproval = GET "/v1/price-approval", Root -> PriceApproval;
+    GetPriceApproval = GET "/v1/price-approval", Read -> PriceApproval;
 
     /// Configures whether price increases need approval.
     SetPriceApproval = PUT "/v1/price-approval", Root, body(NewPriceApproval = json) -> PriceApproval;

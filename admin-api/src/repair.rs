@@ -15,7 +15,7 @@ use ullage_protocol::repair::{QuarantineUsage, RepairStatusReply, VendorPressure
 
 routes! {
     /// Returns the health of the cluster and the progress of repair and rebalancing.
-    GetRepairOverview = GET "/v1/upkeep", Root -> RepairOverview;
+    GetRepairOverview = GET "/v1/upkeep", Read -> RepairOverview;
 
     /// Starts moving all copies off a vendor.
     DrainVendor = POST "/v1/vendors/{}/drain", Root, path(vendor: VendorId), body(VendorPlanOptions = optional_json)

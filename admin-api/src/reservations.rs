@@ -24,7 +24,7 @@ routes! {
     ReturnReservation = DELETE "/v1/reservations/{}", Root, path(reservation: String) -> Reservation;
 
     /// Lists the reservation limits, starting with the default.
-    ListReservationLimits = GET "/v1/reservation-limits", Root -> Vec<ReservationLimit>;
+    ListReservationLimits = GET "/v1/reservation-limits", Read -> Vec<ReservationLimit>;
 
     /// Sets or removes one reservation limit. It returns all limits.
     SetReservationLimit = PUT "/v1/reservation-limits", Root, body(NewLimit = json) -> Vec<ReservationLimit>;

@@ -4,6 +4,7 @@
 
 use crate::error::InvalidRequest;
 use ullage_model::ids::VendorId;
+use ullage_model::namespace::identity::AdminRights;
 
 /// The request of one route.
 pub trait Request: Sized {
@@ -47,10 +48,24 @@ pub trait PagedRequest: JsonRequest {
 /// Who may call a route. Every request must be signed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// Only the cluster's root user.
+    /// The cluster's root user, and users with full admin rights.
     Root,
+    /// Also users with read-only admin rights. The route must change nothing, and must return no secret,
+    /// backup, invitation or object data.
+    Read,
     /// Every user. The handler must restrict the response to the caller's own data.
     User,
+}
+
+impl Access {
+    #[must_use]
+    pub fn admits(self, rights: AdminRights) -> bool {
+        match self {
+            Self::Root => rights == AdminRights::Full,
+            Self::Read => rights >= AdminRights::ReadOnly,
+            Self::User => true,
+        }
+    }
 }
 
 /// The declaration of a route.
@@ -72,8 +87,9 @@ impl Route {
     /// Whether the gateway writes an audit log entry for a call, even if it denies the call. The continuous backup's progress
     /// reports are exempt, because one arrives every few seconds.
     #[must_use]
-    pub fn is_audited(&self, is_root: bool) -> bool {
-        let is_progress_report = is_root && self.name == crate::backups::RecordBackupProgress::ROUTE.name;
+    pub fn is_audited(&self, has_full_rights: bool) -> bool {
+        let is_progress_report =
+            has_full_rights && self.name == crate::backups::RecordBackupProgress::ROUTE.name;
         self.method != "GET" && !is_progress_report
     }
 }

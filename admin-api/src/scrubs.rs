@@ -8,7 +8,7 @@ use ullage_protocol::scrub::{DeviceScrub, ScrubReport};
 
 routes! {
     /// Returns the progress of the last scrub that an operator requested on a vendor.
-    GetScrub = GET "/v1/vendors/{}/scrub", Root, path(vendor: VendorId) -> Scrub;
+    GetScrub = GET "/v1/vendors/{}/scrub", Read, path(vendor: VendorId) -> Scrub;
 
     /// Starts a scrub of all devices of a vendor.
     StartScrub = POST "/v1/vendors/{}/scrub", Root, path(vendor: VendorId) -> StartedScrub;

@@ -6,7 +6,7 @@ use ullage_protocol::cluster_ca::RotationStatus;
 
 routes! {
     /// Returns the cluster's CA and the progress of a rotation of the cluster secret.
-    GetSecretRotation = GET "/v1/secret", Root -> SecretRotation;
+    GetSecretRotation = GET "/v1/secret", Read -> SecretRotation;
 
     /// Starts issuing certificates under the new cluster secret to the vendors.
     RotateSecret = POST "/v1/secret/rotate", Root, body(SecretRotationOptions = optional_json) -> SecretRotation;

@@ -8,7 +8,7 @@ use ullage_model::fat::rows::{Audits, ClosedPeriodRow, DeviceClassUsage, Tally};
 
 routes! {
     /// Lists the vendors' daily ledger entries. Entries that are still open follow the settled ones.
-    ListSettlement = GET "/v1/settlement", Root, query(
+    ListSettlement = GET "/v1/settlement", Read, query(
         /// The first day or time, such as `2026-12-20` or `yesterday`.
         from: Option<String> = not_empty,
         /// The last day, or the time at which the period ends.

@@ -16,7 +16,7 @@ use ullage_protocol::metad::StatusReply;
 routes! {
     /// Returns the health, capacity and background work of the cluster. If no metadata leader responds, the 503 response
     /// includes the health fields.
-    GetStatus = GET "/v1/status", Root -> Status;
+    GetStatus = GET "/v1/status", Read -> Status;
 }
 
 /// The state of the cluster.

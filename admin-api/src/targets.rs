@@ -10,7 +10,7 @@ const REGION_DEFAULT: &str = "us-east-1";
 
 routes! {
     /// Lists the targets of notifications and replication.
-    ListTargets = GET "/v1/targets", Root -> Vec<Target>;
+    ListTargets = GET "/v1/targets", Read -> Vec<Target>;
 
     /// Adds or replaces a target.
     AddTarget = PUT "/v1/targets/{}", Root, path(name: String), body(NewTarget = json) -> Target;
@@ -25,7 +25,7 @@ routes! {
     TestTarget = POST "/v1/targets/{}/test", Root, path(name: String) -> TestedTarget;
 
     /// Returns the state of a bucket's replication.
-    GetReplication = GET "/v1/replication/{}", Root, path(bucket: String) -> Replication;
+    GetReplication = GET "/v1/replication/{}", Read, path(bucket: String) -> Replication;
 
     /// Starts replicating the versions that predate a bucket's rules or have failed.
     StartResync = POST "/v1/replication/{}/resync", Root, path(bucket: String), body(ResyncRequest = json)

@@ -9,7 +9,7 @@ use ullage_model::ids::VendorId;
 
 routes! {
     /// Lists the storage audit results of all vendors that have not been removed.
-    ListAudits = GET "/v1/audits", Root -> Vec<VendorAudits>;
+    ListAudits = GET "/v1/audits", Read -> Vec<VendorAudits>;
 
     /// Assigns a vendor's owner, or withdraws the assignment.
     SetOwner = POST "/v1/vendors/{}/owner", Root, path(vendor: VendorId), body(NewOwner = json) -> VendorTrust;

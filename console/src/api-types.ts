@@ -65,11 +65,16 @@ export interface AccountUsage {
   requests_per_second: number | null;
 }
 
+/** Rights to the admin API and the console. */
+export type AdminAccess = "none" | "readonly" | "full";
+
 /** What a request changed, or would change in a dry run. */
 export interface AppliedChanges {
+  /** Whether all changes of a request take effect together, as they do from format level 8. */
+  atomic: boolean;
   /** Whether the entity did not exist before. */
   created: boolean;
-  /** The settings that differed: `statements`, `policies`, `groups`, `boundary`, `tags` or `enabled`. */
+  /** The settings that differed: `statements`, `policies`, `groups`, `boundary`, `tags` or `enabled`. `policy` and `secret_key` are listed whenever the request sets them. */
   settings: string[];
 }
 
@@ -169,6 +174,8 @@ export interface BucketDetails {
   quota_bytes: number | null;
   /** The limit on `versions`, or null for no limit. */
   quota_objects: number | null;
+  /** The users and roles that got a name in the policy after it was saved. They lack its grants until it is saved again. */
+  recreated_principals?: string[];
   /** Its region. */
   region: string;
   /** The number of open multipart uploads. */
@@ -447,6 +454,10 @@ export interface DesiredUserAccess {
   keys?: Record<string, boolean>;
   /** The names of all its managed policies. */
   policies?: string[] | null;
+  /** The user's own policy: `readwrite`, `readonly`, `none`, or a policy document. Requires format level 8. */
+  policy?: unknown;
+  /** A new secret key for each of these access keys. Requires format level 8. */
+  secrets?: Record<string, string>;
   /** Tags to add or replace. */
   tags?: Record<string, string>;
   /** The user's name. */
@@ -727,6 +738,12 @@ export interface FatStripe {
   missing_shards: number[];
   /** The number of parity shards. */
   parity_shards: number;
+}
+
+/** The options for finalizing an upgrade. */
+export interface FinalizeOptions {
+  /** Proceeds although gateways or vendors have not been upgraded. */
+  force?: boolean;
 }
 
 /** A problem or a piece of advice for the operator. */
@@ -1268,6 +1285,16 @@ export interface NewReservation {
   user?: string | null;
 }
 
+/** A user's new admin rights. */
+export interface NewRights {
+  /** Its new rights. */
+  admin: AdminAccess;
+  /** Rejects an increase of the rights if the user has any other access key than this one. */
+  only_key?: string | null;
+  /** The name of a user of the first account. */
+  user: string;
+}
+
 /** A new key pair for an account's root user. */
 export interface NewRootKey {
   /** The new access key. */
@@ -1328,6 +1355,22 @@ export interface ObjectPage {
   next?: string | null;
   /** The versions on this page. */
   objects: ListedObject[];
+}
+
+/** A gateway or vendor that runs an older release, or whose release is unknown. */
+export interface OlderService {
+  /** Whether it prevents finalizing without `force`. */
+  blocks: boolean;
+  /** The highest format level that it supports, or null if it has not contacted the current leader. */
+  format_level: number | null;
+  /** `gateway` or `vendor`. */
+  kind: string;
+  /** Its name in the cluster. */
+  name: string;
+  /** Whether the gateway has a session, or the vendor's heartbeats are on time. */
+  online: boolean;
+  /** The vendor's assigned owner, or null. */
+  owner: string | null;
 }
 
 /** Totals for the queues of all targets. */
@@ -1525,6 +1568,48 @@ export interface Replication {
   resync: Resync | null;
   /** The bucket's targets by name. Their figures cover all buckets that use them. */
   targets: Record<string, Target>;
+}
+
+/** One request to the S3 port. */
+export interface RequestRecord {
+  /** The access key, if it exists. The signature may still be wrong. */
+  access_key: string | null;
+  /** The bucket's name. */
+  bucket: string | null;
+  /** An ARN, `root` or `anonymous`, or null if the request was not authenticated. */
+  caller: string | null;
+  /** The client's IP address. */
+  client: string;
+  /** The time until the end of the response, in microseconds. */
+  duration_us: number;
+  /** The error code, also if the request failed after status 200 was sent. `ConnectionClosed` means that the connection closed before the response was complete, and `ResponseAborted` that the gateway could not complete it. */
+  error: string | null;
+  /** The gateway's name, or empty while it is starting. */
+  gateway: string;
+  /** The object's key. */
+  key: string | null;
+  /** The part of that time in which the request waited for the metadata service. */
+  metadata_us: number;
+  /** The HTTP method. */
+  method: string;
+  /** The S3, IAM or STS operation, if it was recognized. */
+  operation: string | null;
+  /** Why the request was denied, or failed on the server's side. */
+  reason: string | null;
+  /** The bytes of the request body that the operation read. */
+  received_bytes: number;
+  /** The response's `x-amz-request-id`. */
+  request_id: string;
+  /** The bytes of the response body that were passed to the connection. */
+  sent_bytes: number;
+  /** The HTTP status, or null if the connection closed before the response. */
+  status: number | null;
+  /** When the request arrived, in ISO 8601 format. */
+  time: string;
+  /** The `User-Agent` header. */
+  user_agent: string | null;
+  /** The part of that time in which it sent chunks to vendors, or waited for chunks from them. */
+  vendors_us: number;
 }
 
 /** The counters of a gateway's S3 listener at an earlier time. */
@@ -1947,6 +2032,20 @@ export interface TestedTarget {
   test: string;
 }
 
+/** The next records of a trace. */
+export interface TracePage {
+  /** The gateways that record for this trace. */
+  covered: string[];
+  /** The records. Those of one gateway are in the order in which their requests ended. */
+  records: RequestRecord[];
+  /** The number of selected requests so far. Those that the caller has not received were dropped. */
+  total: number;
+  /** The trace's ID. It changes if the trace had to start again, as after a change of the metadata leader. */
+  trace: number;
+  /** The gateways that do not: they have not learned of the trace yet, are unreachable, or run an older release. */
+  uncovered: string[];
+}
+
 /** The network limits that a vendor's owner has set, and their usage. */
 export interface Traffic {
   /** The download limit in bytes per second, or null for no limit. */
@@ -1971,10 +2070,14 @@ export interface Upgrade {
   known_by_all: number;
   /** The metadata nodes. */
   members: MemberRelease[];
+  /** The gateways and vendors that are not known to support `known_by_all`. */
+  older_services: OlderService[];
 }
 
 /** A user. */
 export interface User {
+  /** Its rights to the admin API and the console: `full`, `readonly` or `none`. */
+  admin: string;
   /** The user's name. Outside the first account it is `ACCOUNT/NAME`. */
   name: string;
   /** `readwrite`, `readonly`, `none` or `document`. */
@@ -1991,6 +2094,16 @@ export interface UserPolicy {
   policy: unknown;
   /** The user's ID. */
   user: Id;
+}
+
+/** A user's admin rights. */
+export interface UserRights {
+  /** The access keys that have these rights. */
+  access_keys: string[];
+  /** `full`, `readonly` or `none`. */
+  admin: string;
+  /** The user's name. */
+  name: string;
 }
 
 /** A vendor, which is a storage node. */
@@ -2715,12 +2828,23 @@ export interface Routes {
   "POST /v1/targets/{name}/test": {
     response: TestedTarget;
   };
-  /** Returns the cluster's format level and the releases of its metadata nodes */
+  /** Returns the S3 requests that all gateways have finished since the previous call */
+  "GET /v1/trace": {
+    query: {
+      trace?: number;
+      errors?: boolean;
+      bucket?: string;
+      slower_than_ms?: number;
+    };
+    response: TracePage;
+  };
+  /** Returns the cluster's format level, the releases of its metadata nodes, and older gateways and vendors */
   "GET /v1/upgrade": {
     response: Upgrade;
   };
   /** Raises the format level to the highest that every metadata node supports */
   "POST /v1/upgrade": {
+    body?: FinalizeOptions;
     response: Upgrade;
   };
   /** Returns the health of the cluster and the progress of repair and rebalancing */
@@ -2754,6 +2878,11 @@ export interface Routes {
   "PUT /v1/users/policy": {
     body: NewPolicy;
     response: UserPolicy;
+  };
+  /** Sets a user's rights to the admin API and the console */
+  "PUT /v1/users/rights": {
+    body: NewRights;
+    response: UserRights;
   };
   /** Lists all vendors with their devices */
   "GET /v1/vendors": {

@@ -54,6 +54,24 @@ test("a bucket is marked as public exactly while its policy or ACL admits anonym
   });
 });
 
+test("an object with a public ACL is marked, and its bucket is not reported as safe", async () => {
+  await createBucket(store, "mixed", ["shared"]);
+  await s3(store, "PUT", "/mixed/shared?acl", { headers: { "x-amz-acl": "public-read" } });
+  const anonymous = async () => (await fetch(`${store.s3Url}/mixed/shared`, { method: "HEAD" })).status;
+  await visit(store, "#/buckets", async (page) => {
+    await openObject(page, "mixed", "shared");
+    await see(page, "Public object");
+    assert.equal(await anonymous(), 200);
+    await go(page, "#/buckets/mixed/settings");
+    await see(page, "Objects can be public");
+    await press(page, "Edit public access");
+    await page.getByLabel("Ignore public ACLs").check();
+    await complete(page, "Save");
+    await see(page, /^Not public$/);
+    assert.equal(await anonymous(), 403);
+  });
+});
+
 test("bucket tags and the website are edited without losing routing rules or concurrent changes", async () => {
   await createBucket(store, "blog");
   const routing = "<RoutingRule><Redirect><ReplaceKeyWith>moved</ReplaceKeyWith></Redirect></RoutingRule>";

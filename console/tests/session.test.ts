@@ -125,7 +125,7 @@ test("a sign-in in another tab does not break this one", () =>
 test("a non-root user sees only their own sections, and is signed out when their key is deleted", async () => {
   const user = await createUser(store, "plain", "readonly");
   await visit(user, "#/classes", async (page) => {
-    await see(page, "Only the root user can view this page");
+    await see(page, "You need admin rights to view this page");
     await go(page, "#/access");
     await see(page, "iam:ListUsers");
     await go(page, "#/100%");

@@ -375,6 +375,9 @@ fn session_transition(
             access_key,
             sealed_secret,
         } => namespace::user::create(step, name, policy, access_key, sealed_secret),
+        SessionCommand::CreateDatedUser { name, policy, key } => {
+            namespace::identity::creation_dates::create_user(step, name, policy, key)
+        }
         SessionCommand::DeleteAccessKey { access_key } => {
             namespace::user::delete_access_key(step, access_key)
         }

@@ -67,6 +67,7 @@ pub(super) fn document() -> Value {
 fn describe(route: &Route, family: &str, schemas: &mut Schemas) -> (String, Value) {
     let access = match route.access {
         Access::Root => "root",
+        Access::Read => "read-only",
         Access::User => "any user",
     };
     let mut operation = Operation {

@@ -41,7 +41,7 @@ pub(super) enum FatCommand {
     },
     /// List the FAT entries of all objects that a user has stored, including old versions.
     List {
-        /// The user whose objects are listed [default: you]. Only the root user may list another user's
+        /// The user whose objects are listed [default: you]. Only the root user and operators may list another user's
         /// objects.
         #[arg(long)]
         user: Option<String>,

@@ -51,7 +51,7 @@ pub(super) async fn run(
             None => "The store is reachable.".to_owned(),
         },
         State::NotRoot => {
-            "The store is reachable and accepts your keys. Only the root user may view its status.".to_owned()
+            "The store is reachable and accepts your keys. Only the root user and operators may view its status.".to_owned()
         }
         State::NoKeys => "The store is reachable, but viewing its status requires access keys.".to_owned(),
         State::Refused => format!("{endpoint} is reachable, but did not return the store's status."),

@@ -5,13 +5,14 @@ use super::client::Client;
 use super::names;
 use super::print::{self, Printer, Table, ToCell as _};
 use crate::text_file;
+use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde_json::Value;
 use serde_json::value::RawValue;
 use std::path::Path;
 use ullage_admin_api::users::{
-    self as api, CreateUser, DeleteAccessKey, DeleteUser, GetUserPolicy, ListAccessKeys, ListUsers,
-    NewPolicy, SetUserPolicy,
+    self as api, AdminAccess, CreateUser, DeleteAccessKey, DeleteUser, GetUserPolicy, ListAccessKeys,
+    ListUsers, NewPolicy, NewRights, SetUserPolicy, SetUserRights,
 };
 
 #[derive(Debug, Subcommand)]
@@ -33,6 +34,13 @@ pub(super) enum UserCommand {
         /// policy document.
         policy: Option<String>,
     },
+    /// Grant or revoke a user's rights to `ullage admin` and the console. Its S3 permissions do not change.
+    Rights {
+        /// The name of a user of the first account.
+        name: String,
+        /// `full`, `readonly` (no changes, secrets or backups) or `none`.
+        rights: AdminAccess,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -45,9 +53,17 @@ pub(super) struct NewUser {
     #[command(flatten)]
     keys: NewKeys,
     /// `readwrite`, `readonly`, `none` (only the access that buckets grant), or a file that contains a policy
-    /// document.
-    #[arg(long, default_value = "readwrite")]
+    /// document. With admin rights, the default is `none`.
+    #[arg(long, default_value = "readwrite", default_value_ifs = [("admin", "full", "none"), ("admin", "readonly", "none")])]
     policy: String,
+    /// Rights to `ullage admin` and the console: `full`, `readonly` or `none`.
+    #[arg(
+        long,
+        value_name = "RIGHTS",
+        default_value = "none",
+        conflicts_with = "account"
+    )]
+    admin: AdminAccess,
 }
 
 #[derive(Debug, Subcommand)]
@@ -64,6 +80,14 @@ pub(super) enum KeyCommand {
 pub(super) async fn run(client: &Client, command: &UserCommand, out: Printer) -> anyhow::Result<()> {
     match command {
         UserCommand::Create(user) => out.facts(&create(client, user).await?),
+        UserCommand::Rights { name, rights } => {
+            let body = NewRights {
+                user: name.clone(),
+                admin: *rights,
+                only_key: None,
+            };
+            out.facts(&client.call_raw(&SetUserRights { body }).await?.json)
+        }
         UserCommand::Delete { name } => {
             let request = DeleteUser { user: name.clone() };
             out.facts(&client.call_raw(&request).await?.json)
@@ -76,6 +100,7 @@ pub(super) async fn run(client: &Client, command: &UserCommand, out: Printer) ->
                     ("USER", |user| user.user.cell()),
                     ("NAME", |user| user.name.cell()),
                     ("POLICY", |user| user.policy.cell()),
+                    ("ADMIN", |user| user.admin.cell()),
                 ],
             );
             out.table(&users.json, &table)?;
@@ -141,6 +166,17 @@ async fn create(client: &Client, user: &NewUser) -> anyhow::Result<Value> {
         policy: load_policy(&user.policy)?,
     };
     let mut created = client.call_raw(&CreateUser { body }).await?.json;
+    if user.admin != AdminAccess::None {
+        let body = NewRights {
+            user: user.name.clone(),
+            admin: user.admin,
+            only_key: Some(keys.access_key.clone()),
+        };
+        let granted = client.call(&SetUserRights { body }).await;
+        granted.context(
+            "the user was created, but granting its admin rights failed; delete it before you retry",
+        )?;
+    }
     let (policy, rights) = match user.policy.as_str() {
         "readwrite" => ("readwrite", "every S3 action on every bucket of its account"),
         "readonly" => ("readonly", "read and list every bucket of its account"),
@@ -150,6 +186,7 @@ async fn create(client: &Client, user: &NewUser) -> anyhow::Result<Value> {
     if let Some(fields) = created.as_object_mut() {
         fields.insert("policy".to_owned(), policy.into());
         fields.insert("rights".to_owned(), rights.into());
+        fields.insert("admin".to_owned(), user.admin.name().into());
     }
     Ok(user.keys.with_generated_secret(created, keys))
 }

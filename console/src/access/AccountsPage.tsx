@@ -1,4 +1,4 @@
-// Account management. Only the root user has access.
+// Account management. Only operators have access.
 
 import { useState } from "preact/hooks";
 import { admin } from "../api/client";

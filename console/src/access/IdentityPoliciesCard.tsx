@@ -2,7 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { iam } from "../api/client";
-import { useSession } from "../api/session";
+import { useAdminRights } from "../api/session";
 import { requireUnchanged } from "../api/unchanged";
 import { useLoad } from "../hooks";
 import { Button, Card, Confirm, Loaded, Notice, Table, toastError } from "../ui";
@@ -22,7 +22,7 @@ import { NEW_POLICY, PolicyDialog, type PolicyDraft } from "./PolicyDialog";
 import { SelectDialog } from "./SelectDialog";
 
 export function IdentityPoliciesCard(identity: Identity) {
-  const { root } = useSession();
+  const { canView } = useAdminRights();
   const policies = useLoad(() => listIdentityPolicies(identity), [identity.name]);
   const [attaching, setAttaching] = useState(false);
   const [draft, setDraft] = useState<PolicyDraft>();
@@ -43,9 +43,9 @@ export function IdentityPoliciesCard(identity: Identity) {
     });
     policies.reload();
   };
-  // The root user sees the base access policy in a separate card.
+  // Operators see the base access policy in a separate card.
   const isShown = ({ name, arn }: IdentityPolicy) =>
-    !(root && identity.kind === "User" && !arn && name === BASE_POLICY);
+    !(canView && identity.kind === "User" && !arn && name === BASE_POLICY);
   const actions = (
     <>
       <Button small onClick={() => setAttaching(true)}>
@@ -73,7 +73,7 @@ export function IdentityPoliciesCard(identity: Identity) {
       )}
       {draft && (
         <PolicyDialog draft={draft} onSave={save} onClose={() => setDraft(undefined)}>
-          {draft.name === BASE_POLICY && <Notice>Only the root user can change this policy.</Notice>}
+          {draft.name === BASE_POLICY && <Notice>Only operators can change this policy.</Notice>}
         </PolicyDialog>
       )}
       {removing && (

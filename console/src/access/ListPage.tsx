@@ -1,7 +1,7 @@
 // The shared layout of the user, group, policy and account lists.
 
 import { useState } from "preact/hooks";
-import { useSession } from "../api/session";
+import { useAdminRights } from "../api/session";
 import type { Resource } from "../hooks";
 import { Button, Card, type Column, Empty, Loaded, PageHeader, SearchField, Table, Tabs } from "../ui";
 import { listHref } from "./links";
@@ -40,11 +40,11 @@ interface Props<T> {
 }
 
 export function ListPage<T>({ list, resource, columns, searchText, onCreate }: Props<T>) {
-  const { root } = useSession();
+  const { canView } = useAdminRights();
   const [filter, setFilter] = useState("");
   const { title, singular, description } = LISTS[list];
   const tabs = Object.entries(LISTS)
-    .filter(([name]) => root || name !== "accounts")
+    .filter(([name]) => canView || name !== "accounts")
     .map(([name, tab]) => ({ label: tab.title, href: listHref(name), current: name === list }));
   const matches = (row: T) => searchText(row).toLowerCase().includes(filter.trim().toLowerCase());
   return (

@@ -1,9 +1,10 @@
 import { iam } from "../api/client";
 import { ApiError } from "../api/http";
-import { useSession } from "../api/session";
+import { useAdminRights, useSession } from "../api/session";
 import { text } from "../api/xml";
 import { useLoad } from "../hooks";
 import { Loaded, Name, Notice, PageHeader } from "../ui";
+import { AdminRightsCard } from "./AdminRightsCard";
 import { isAccountRoot, isInOtherAccount } from "./admin";
 import { BaseAccessCard } from "./BaseAccess";
 import { DeleteButton } from "./DeleteButton";
@@ -15,7 +16,8 @@ import { MembershipCard } from "./MembershipCard";
 
 export function UserPage({ name }: { name: string }) {
   const session = useSession();
-  const user = useLoad(() => describe(name), [name]);
+  const { canView } = useAdminRights();
+  const user = useLoad(() => describe(name, canView), [name, canView]);
   const arn = user.data?.arn;
   return (
     <>
@@ -52,7 +54,8 @@ export function UserPage({ name }: { name: string }) {
               </Notice>
             )}
             {arn ? <KeysCard user={name} /> : <StoreKeysCard user={name} />}
-            {session.root && !isAccountRoot(name) && <BaseAccessCard user={name} />}
+            {canView && !isAccountRoot(name) && <BaseAccessCard user={name} />}
+            {canView && !isInOtherAccount(name) && <AdminRightsCard user={name} />}
             {arn && <IdentityPoliciesCard kind="User" name={name} />}
             {arn && <MembershipCard kind="User" name={name} />}
           </>
@@ -63,7 +66,10 @@ export function UserPage({ name }: { name: string }) {
 }
 
 /** Returns the user's IAM details, or a notice that explains why IAM cannot manage this user. */
-async function describe(name: string): Promise<{ arn?: string; boundary?: string; iamUnavailable?: string }> {
+async function describe(
+  name: string,
+  isOperator: boolean,
+): Promise<{ arn?: string; boundary?: string; iamUnavailable?: string }> {
   if (isInOtherAccount(name))
     return {
       iamUnavailable:
@@ -78,6 +84,11 @@ async function describe(name: string): Promise<{ arn?: string; boundary?: string
   } catch (error) {
     // IAM returns 501 until the cluster upgrade is finalized.
     if (error instanceof ApiError && error.status === 501) return { iamUnavailable: error.message };
+    if (isOperator && error instanceof ApiError && error.status === 403)
+      return {
+        iamUnavailable:
+          "Managing this user's groups, policies and new keys needs IAM permissions, such as IAMFullAccess.",
+      };
     throw error;
   }
 }

@@ -1,10 +1,11 @@
-// The root user sees the users of all accounts. Other users see only those of their own account.
+// Operators see the users of all accounts. Other users see only those of their own account.
 
 import { useState } from "preact/hooks";
-import { useSession } from "../api/session";
+import { useAdminRights } from "../api/session";
 import { useLoad } from "../hooks";
 import { type Column, FormDialog, TextField } from "../ui";
 import {
+  ADMIN_RIGHTS,
   BASE_ACCESS,
   type BaseAccess,
   createStoreUser,
@@ -25,11 +26,12 @@ const COLUMNS: Column<StoreUser>[] = [
     title: "Base access",
     cell: ({ name, policy }) => (isAccountRoot(name) ? "Full access to its account" : BASE_ACCESS[policy]),
   },
+  { title: "Admin rights", cell: ({ admin }) => ADMIN_RIGHTS[admin] },
   { title: "Access keys", cell: ({ keys }) => (keys.length ? <code>{keys.join(", ")}</code> : "None") },
 ];
 
 export function UsersPage() {
-  return useSession().root ? <StoreUsersPage /> : <IdentitiesPage kind="User" />;
+  return useAdminRights().canView ? <StoreUsersPage /> : <IdentitiesPage kind="User" />;
 }
 
 function StoreUsersPage() {

@@ -1,14 +1,20 @@
-// Manages users and keys through the admin API, which gives the root user access to all accounts.
+// Manages users and keys through the admin API, which gives operators access to all accounts.
 
 import { admin, request } from "../api/client";
 import type { UrlOf } from "../api/routes";
-import type { Id, NewPolicy, NewUser } from "../api-types";
+import type { AdminAccess, Id, NewPolicy, NewUser } from "../api-types";
 
 export const BASE_ACCESS = {
   readonly: "Read all buckets",
   readwrite: "Read and write all buckets",
   none: "None",
   document: "Custom policy",
+};
+
+export const ADMIN_RIGHTS: Record<AdminAccess, string> = {
+  none: "None",
+  readonly: "Read-only",
+  full: "Full",
 };
 
 /** The S3 permissions assigned through the admin API, in addition to those of IAM policies. */
@@ -21,6 +27,7 @@ export interface StoreUser {
   /** Has the form ACCOUNT_ID/NAME for users outside the first account. */
   name: string;
   policy: BaseAccess["kind"];
+  admin: AdminAccess;
   keys: string[];
 }
 
@@ -32,7 +39,7 @@ export const isAccountRoot = (name: string) => /^\d{12}\/root$/.test(name);
 export async function listStoreUsers(): Promise<StoreUser[]> {
   const [users, keys] = await Promise.all([admin("GET", "users"), admin("GET", "keys")]);
   const byId = new Map<Id, StoreUser>(
-    users.map(({ user, name, policy }) => [user, { name, policy, keys: [] } as StoreUser]),
+    users.map(({ user, name, policy, admin }) => [user, { name, policy, admin, keys: [] } as StoreUser]),
   );
   for (const key of keys) byId.get(key.user)?.keys.push(key.access_key);
   return [...byId.values()].sort(

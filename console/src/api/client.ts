@@ -92,6 +92,8 @@ export async function request(url: string, init: RequestInit): Promise<Response>
       await new Promise((resolve) => setTimeout(resolve, delays.shift()));
       continue;
     }
+    // The user's admin rights may have been revoked. If the check fails, the denial is still reported.
+    if (error.code === "AccessDenied" && url.startsWith("api/v1/")) await checkSession().catch(() => {});
     if (error.code !== "InvalidToken") throw error;
     // Signing in from another tab replaces the cookie, which invalidates this tab's token.
     await checkSession();

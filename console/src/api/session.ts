@@ -1,6 +1,7 @@
 // Handles sign-in, sign-out, and session renewal and expiry. The token is held only in memory, and the secret key
 // is never stored.
 
+import type { AdminAccess } from "../api-types";
 import { Observable, useObservable } from "../observable";
 import { errorOf, send } from "./http";
 
@@ -11,6 +12,8 @@ export interface Session {
   person?: { name: string; subject: string; role: string | null };
   /** True only for the root user of the whole store, not for an account's root user. */
   root: boolean;
+  /** The rights to the admin API. Gateways of older releases omit them. */
+  admin?: AdminAccess;
   token: string;
   expires_in_seconds: number;
   region: string;
@@ -38,6 +41,13 @@ export function useSession(): Session {
   const { session } = useObservable(sessionState);
   if (!session) throw new Error("You are not signed in.");
   return session;
+}
+
+/** Returns whether the user may view the whole store, and whether the user may also change it. */
+export function useAdminRights(): { canView: boolean; canChange: boolean } {
+  const { root, admin } = useSession();
+  const canChange = root || admin === "full";
+  return { canView: canChange || admin === "readonly", canChange };
 }
 
 /** Restores the browser's existing session, if any, and renews it on user input. */

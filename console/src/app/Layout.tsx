@@ -1,16 +1,17 @@
 // The shared page layout: navigation, the signed-in user, uploads and toasts.
 
 import { useErrorBoundary, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { signOut, useSession } from "../api/session";
+import { signOut, useAdminRights, useSession } from "../api/session";
 import { UploadTray } from "../buckets";
 import { href, useRoute } from "../router";
-import { Button, Card, Empty, ErrorNotice, Icon, Name, PageHeader, toastError } from "../ui";
+import { Button, Card, Empty, ErrorNotice, Icon, Name, Notice, PageHeader, toastError } from "../ui";
 import { Toasts } from "../ui/Toasts";
 import { SECTIONS, type Section, useListedSections } from "./sections";
 import { ThemeSwitch } from "./ThemeSwitch";
 
 export function Layout() {
-  const { root, token, person } = useSession();
+  const { token, person } = useSession();
+  const { canView, canChange } = useAdminRights();
   const { path } = useRoute();
   const listed = useListedSections();
   const current = path.length ? SECTIONS.find((section) => section.path === path[0]) : listed[0];
@@ -27,8 +28,11 @@ export function Layout() {
     <div class="layout">
       <Sidebar sections={listed} current={current} onSkip={() => main.current?.focus()} />
       <main ref={main} tabIndex={-1} class="page">
+        {canView && !canChange && current?.userAccess && (
+          <Notice>Your admin rights are read-only, so you cannot change the store's configuration.</Notice>
+        )}
         {current &&
-        (root || current.nonRootAccess !== "denied") &&
+        (canView || current.userAccess !== "denied") &&
         !(person?.role && current.deniedToRoles) ? (
           <Content key={current.path} section={current} />
         ) : (
@@ -126,7 +130,7 @@ function UnavailablePage({ section }: { section?: Section }) {
           <Empty icon="lock" title="Access denied" action={home}>
             {section.deniedToRoles
               ? "This page is not available to roles."
-              : "Only the root user can view this page."}
+              : "You need admin rights to view this page."}
           </Empty>
         ) : (
           <Empty icon="search" title="This URL does not match any page" action={home} />

@@ -5,7 +5,7 @@ import { AccessPage } from "../access";
 import { OwnKeysPage } from "../access/OwnKeysPage";
 import { iam } from "../api/client";
 import { ApiError } from "../api/http";
-import { useSession } from "../api/session";
+import { useAdminRights, useSession } from "../api/session";
 import { BucketsPage } from "../buckets";
 import { ClassesPage } from "../classes/ClassesPage";
 import { MapPage, OverviewPage, VendorsPage } from "../cluster";
@@ -26,17 +26,17 @@ export interface Section {
    * "denied" blocks the section, "unlisted" makes it reachable only through links, and "managers" lists it for
    * users who can call ListUsers. By default, all users see it.
    */
-  nonRootAccess?: "denied" | "unlisted" | "managers";
+  userAccess?: "denied" | "unlisted" | "managers";
   /** Roles have no access keys and cannot call the admin API. */
   deniedToRoles?: true;
 }
 
 export const SECTIONS: Section[] = [
-  { path: "overview", title: "Overview", icon: "overview", page: OverviewPage, nonRootAccess: "denied" },
+  { path: "overview", title: "Overview", icon: "overview", page: OverviewPage, userAccess: "denied" },
   { path: "buckets", title: "Buckets", icon: "bucket", page: BucketsPage },
-  { path: "map", title: "Map", icon: "map", page: MapPage, nonRootAccess: "unlisted", deniedToRoles: true },
-  { path: "vendors", title: "Vendors", icon: "server", page: VendorsPage, nonRootAccess: "denied" },
-  { path: "classes", title: "Classes", icon: "layers", page: ClassesPage, nonRootAccess: "denied" },
+  { path: "map", title: "Map", icon: "map", page: MapPage, userAccess: "unlisted", deniedToRoles: true },
+  { path: "vendors", title: "Vendors", icon: "server", page: VendorsPage, userAccess: "denied" },
+  { path: "classes", title: "Classes", icon: "layers", page: ClassesPage, userAccess: "denied" },
   {
     path: "reservations",
     title: "Reservations",
@@ -44,20 +44,21 @@ export const SECTIONS: Section[] = [
     page: ReservationsPage,
     deniedToRoles: true,
   },
-  { path: "targets", title: "Targets", icon: "send", page: TargetsPage, nonRootAccess: "denied" },
-  { path: "encryption", title: "Encryption", icon: "lock", page: EncryptionPage, nonRootAccess: "denied" },
-  { path: "imports", title: "Imports", icon: "download", page: ImportsPage, nonRootAccess: "denied" },
-  { path: "access", title: "Access", icon: "user", page: AccessPage, nonRootAccess: "managers" },
+  { path: "targets", title: "Targets", icon: "send", page: TargetsPage, userAccess: "denied" },
+  { path: "encryption", title: "Encryption", icon: "lock", page: EncryptionPage, userAccess: "denied" },
+  { path: "imports", title: "Imports", icon: "download", page: ImportsPage, userAccess: "denied" },
+  { path: "access", title: "Access", icon: "user", page: AccessPage, userAccess: "managers" },
   { path: "keys", title: "My keys", icon: "key", page: OwnKeysPage, deniedToRoles: true },
 ];
 
 /** Returns the sections to show in the signed-in user's navigation. */
 export function useListedSections(): Section[] {
-  const { root, person } = useSession();
-  const { data, error } = useLoad(async () => root || iam("ListUsers", { MaxItems: 1 }), [root]);
+  const { person } = useSession();
+  const { canView } = useAdminRights();
+  const { data, error } = useLoad(async () => canView || iam("ListUsers", { MaxItems: 1 }), [canView]);
   // If the check fails with an error other than 403, list the section and let its page report the error.
   const canListUsers = error instanceof ApiError ? error.status !== 403 : Boolean(data);
   return SECTIONS.filter((section) => !(person?.role && section.deniedToRoles)).filter(
-    ({ nonRootAccess }) => root || !nonRootAccess || (nonRootAccess === "managers" && canListUsers),
+    ({ userAccess }) => canView || !userAccess || (userAccess === "managers" && canListUsers),
   );
 }

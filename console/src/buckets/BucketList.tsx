@@ -1,7 +1,7 @@
 // The bucket list, with dialogs to create a bucket and to open an unlisted one.
 
 import { useState } from "preact/hooks";
-import { useSession } from "../api/session";
+import { useAdminRights, useSession } from "../api/session";
 import { formatBytes, formatCount, formatDate, messageOf } from "../format";
 import { useLoad } from "../hooks";
 import { navigate } from "../router";
@@ -47,8 +47,8 @@ const USAGE_COLUMNS: Column<Bucket>[] = [
 ];
 
 export function BucketList() {
-  const { root } = useSession();
-  const buckets = useLoad(root ? listUsage : listBuckets, [root]);
+  const { canView } = useAdminRights();
+  const buckets = useLoad(canView ? listUsage : listBuckets, [canView]);
   const [filter, setFilter] = useState("");
   const [dialog, setDialog] = useState<"create" | "open">();
   const close = () => setDialog(undefined);
@@ -57,7 +57,7 @@ export function BucketList() {
       title: "Name",
       cell: ({ name }) => <BucketLink bucket={name} />,
     },
-    ...(root ? USAGE_COLUMNS : []),
+    ...(canView ? USAGE_COLUMNS : []),
     { title: "Created", cell: ({ created }) => formatDate(created) },
   ];
   return (
@@ -66,15 +66,15 @@ export function BucketList() {
         title="Buckets"
         description="Buckets are containers for objects. Open one to browse, upload and share objects."
       >
-        {!root && <Button onClick={() => setDialog("open")}>Open by name</Button>}
+        {!canView && <Button onClick={() => setDialog("open")}>Open by name</Button>}
         <Button kind="primary" icon="plus" onClick={() => setDialog("create")}>
           Create bucket
         </Button>
       </PageHeader>
       <Card>
         {hasStatus(buckets.error, 403) || buckets.data?.length === 0 ? (
-          <Empty icon="bucket" title={root ? "No buckets yet" : "No buckets to list"}>
-            {root
+          <Empty icon="bucket" title={canView ? "No buckets yet" : "No buckets to list"}>
+            {canView
               ? "Create a bucket to start uploading files."
               : "If you have access to a specific bucket or folder, open it by name."}
           </Empty>

@@ -2,6 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { admin } from "../api/client";
+import { useAdminRights } from "../api/session";
 import type { Reservation, ReservedSpace } from "../api-types";
 import { formatBytes, formatDate, formatPercent } from "../format";
 import { useLoad } from "../hooks";
@@ -46,6 +47,7 @@ const VENDOR_COLUMNS: Column<ReservedSpace>[] = [
 ];
 
 export function ReservationPage({ id }: { id: string }) {
+  const { canChange } = useAdminRights();
   const reservation = useLoad(
     (signal) => admin("GET", `reservations/${encodeURIComponent(id)}`, { signal }),
     [id],
@@ -71,7 +73,7 @@ export function ReservationPage({ id }: { id: string }) {
         <FormDialog
           title={`Extend ${id}`}
           action="Extend"
-          onSubmit={() => extend(id, ttl.trim()).finally(reservation.reload)}
+          onSubmit={() => extend(id, ttl.trim(), canChange).finally(reservation.reload)}
           onClose={close}
         >
           <TextField
@@ -87,7 +89,7 @@ export function ReservationPage({ id }: { id: string }) {
         <Confirm
           title={`Return ${id}?`}
           action="Return"
-          onSubmit={() => returnReservation(id).finally(reservation.reload)}
+          onSubmit={() => returnReservation(id, canChange).finally(reservation.reload)}
           onClose={close}
         >
           <p>

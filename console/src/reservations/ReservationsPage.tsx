@@ -1,4 +1,4 @@
-// The root user sees all reservations. Other users see only their own.
+// Operators see all reservations. Other users see only their own.
 
 import { useState } from "preact/hooks";
 import type { Reservation } from "../api-types";

@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import { admin } from "../api/client";
-import { useSession } from "../api/session";
+import { useAdminRights, useSession } from "../api/session";
 import { messageOf, parseBytes } from "../format";
 import { useLoad } from "../hooks";
 import { PRICE_HINT, parsePrice, withDecimalPrices } from "../price";
@@ -10,14 +10,14 @@ import { reserve } from "./api";
 export const TTL_HINT = "For example, 12h or 7d. The maximum is 366d.";
 
 export function ReserveDialog({ onCreated, onClose }: { onCreated: () => void; onClose: () => void }) {
-  const { root } = useSession();
+  const { canChange } = useAdminRights();
+  const { user } = useSession();
   const [draft, setDraft] = useState({ size: "", ttl: "7d", class: "STANDARD", price: "", user: "" });
   const field = (name: keyof typeof draft) => ({
     value: draft[name],
     onChange: (value: string) => setDraft({ ...draft, [name]: value }),
   });
-  // Only the root user can list classes and users.
-  const choices = useLoad(async () => (root ? Promise.all([names("classes"), names("users")]) : []), []);
+  const choices = useLoad(async () => (canChange ? Promise.all([names("classes"), names("users")]) : []), []);
   const [classes = [], users = []] = choices.data ?? [];
   const submit = async () => {
     await reserve({
@@ -25,7 +25,7 @@ export function ReserveDialog({ onCreated, onClose }: { onCreated: () => void; o
       ttl: draft.ttl.trim(),
       class: draft.class.trim(),
       max_price: parsePrice(draft.price),
-      user: draft.user,
+      user: draft.user || (canChange ? user : ""),
     }).catch((error) => {
       throw new Error(withDecimalPrices(messageOf(error)));
     });
@@ -42,14 +42,14 @@ export function ReserveDialog({ onCreated, onClose }: { onCreated: () => void; o
           {...field("size")}
         />
         <TextField label="Duration" hint={TTL_HINT} required {...field("ttl")} />
-        {root ? (
+        {canChange ? (
           <SelectField label="Class" options={classes} {...field("class")} />
         ) : (
           <TextField label="Class" required {...field("class")} />
         )}
         <TextField label="Maximum price" hint={PRICE_HINT} placeholder="Any" {...field("price")} />
       </div>
-      {root && <SelectField label="Owner" options={[["", "root"], ...users]} {...field("user")} />}
+      {canChange && <SelectField label="Owner" options={[["", user], ...users]} {...field("user")} />}
       <ErrorNotice error={choices.error} retry={choices.reload} />
     </FormDialog>
   );

@@ -1,5 +1,5 @@
-// All users can read reservations through the admin API, but only the root user can change them there. Other users
-// change them through S3.
+// All users can read reservations through the admin API, but changing them there needs full admin rights. Other
+// users change them through S3.
 
 import { admin, s3 } from "../api/client";
 import type { NewReservation, Reservation } from "../api-types";
@@ -36,10 +36,12 @@ export async function reserve({ ttl, ...request }: ReservationRequest): Promise<
 }
 
 /** Extends the reservation to expire `ttl` from now. */
-export async function extend(id: string, ttl: string): Promise<void> {
-  await s3("POST", { ...OPERATION, id, for: ttl });
+export async function extend(id: string, ttl: string, asOperator: boolean): Promise<void> {
+  if (asOperator) await admin("PUT", `reservations/${id}`, { body: { seconds: ttl } });
+  else await s3("POST", { ...OPERATION, id, for: ttl });
 }
 
-export async function returnReservation(id: string): Promise<void> {
-  await s3("DELETE", { ...OPERATION, id });
+export async function returnReservation(id: string, asOperator: boolean): Promise<void> {
+  if (asOperator) await admin("DELETE", `reservations/${id}`);
+  else await s3("DELETE", { ...OPERATION, id });
 }

@@ -54,7 +54,7 @@ pub const DRAIN_WAIT_BEFORE: Duration = Duration::from_millis(250);
 pub const DRAIN_WAIT_AFTER: Duration = Duration::from_secs(5);
 /// Maximum size of an admin API request body.
 pub const ADMIN_BODY_BYTES_MAX: usize = 64 * 1024;
-/// The same for the root user, who may send a whole CA bundle.
+/// The same for callers with full admin rights, who may send a whole CA bundle.
 pub const ROOT_ADMIN_BODY_BYTES_MAX: usize = 1024 * 1024;
 /// Maximum number of objects of one DeleteObjects request that are in flight at the metadata service.
 pub const DELETES_IN_FLIGHT: usize = 64;

@@ -374,7 +374,7 @@ async fn user_is_limited_to_what_policies_allow() {
             .await
             .expect_error(403, "AccessDenied");
     }
-    for Route { method, path, .. } in routes().filter(|route| route.access == Access::Root) {
+    for Route { method, path, .. } in routes().filter(|route| route.access != Access::User) {
         let rejected = anna.request(method, &path[1..].replace("{}", "1")).await;
         assert_eq!(rejected.json()["code"], "AccessDenied", "{method} {path}");
     }

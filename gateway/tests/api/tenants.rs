@@ -128,7 +128,7 @@ async fn no_route_reveals_the_names_of_another_tenant() {
             let mut text = send(target.clone()).await;
             assert_eq!(
                 text.contains("AccessDenied"),
-                route.access == Access::Root,
+                route.access != Access::User,
                 "{route:?}: {text}"
             );
             text += &send(path.replace("{}", &reservation)).await;

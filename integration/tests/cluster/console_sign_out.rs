@@ -9,13 +9,13 @@ use ullage_integration::http1::{Body, Connection, Head};
 use ullage_integration::settle;
 
 #[derive(Default)]
-struct Browser {
+pub(super) struct Browser {
     cookie: String,
     token: String,
 }
 
 impl Browser {
-    async fn sign_in(gateway: SocketAddr, keys: &Credentials) -> anyhow::Result<Self> {
+    pub(super) async fn sign_in(gateway: SocketAddr, keys: &Credentials) -> anyhow::Result<Self> {
         let keys = json!({"access_key": keys.access_key, "secret_key": keys.secret_key}).to_string();
         let (head, body) = Self::default().send(gateway, "POST", "session", &keys).await?;
         let cookie = head.header("set-cookie").and_then(|it| it.split(';').next());
@@ -27,7 +27,7 @@ impl Browser {
     }
 
     /// Uses the same host name for all gateways, as a load balancer does.
-    async fn send(
+    pub(super) async fn send(
         &self,
         gateway: SocketAddr,
         method: &str,
@@ -48,7 +48,13 @@ impl Browser {
         Ok((head, String::from_utf8(body)?))
     }
 
-    async fn check(&self, gateway: SocketAddr, method: &str, route: &str, status: u16) -> anyhow::Result<()> {
+    pub(super) async fn check(
+        &self,
+        gateway: SocketAddr,
+        method: &str,
+        route: &str,
+        status: u16,
+    ) -> anyhow::Result<()> {
         let (head, body) = self.send(gateway, method, route, "").await?;
         ensure!(
             head.status == status,

@@ -497,6 +497,7 @@ fn adds_data(command: &SessionCommand) -> bool {
         | SessionCommand::SetObjectTags(_)
         | SessionCommand::CopyPart(_)
         | SessionCommand::CreateUser { .. }
+        | SessionCommand::CreateDatedUser { .. }
         | SessionCommand::SetBucketDocument {
             document: Some(_), ..
         } => true,

@@ -125,6 +125,7 @@ pub(super) struct User {
     pub(super) tags: BTreeMap<String, String>,
     /// Whether the access key is active.
     pub(super) enabled: Option<bool>,
+    pub(super) admin: Option<ullage_admin_api::users::AdminAccess>,
 }
 
 #[derive(Debug, Deserialize)]

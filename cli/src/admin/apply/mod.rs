@@ -1,6 +1,7 @@
 //! `ullage admin apply`: configures a store from a declarative document. It creates and updates, but never
 //! deletes. Anything that already matches the document is left unchanged, so the command is idempotent.
 
+mod admin_rights;
 mod document;
 mod iam;
 mod limits;

@@ -1,8 +1,8 @@
-// A bucket's notification and replication rules and, for the root user, its replication queues.
+// A bucket's notification and replication rules and, for operators, its replication queues.
 
 import { useState } from "preact/hooks";
 import { admin } from "../../api/client";
-import { useSession } from "../../api/session";
+import { useAdminRights } from "../../api/session";
 import { formatCount, plural } from "../../format";
 import { useLoad } from "../../hooks";
 import { QUEUE_REFRESH_MS, TargetTable } from "../../targets/TargetTable";
@@ -15,14 +15,14 @@ import { NOTIFICATIONS } from "./Notifications";
 import { REPLICATION } from "./Replication";
 
 export function DeliveryPage({ bucket }: { bucket: string }) {
-  const { root } = useSession();
+  const { canView } = useAdminRights();
   return (
     <>
       <BucketHeader bucket={bucket} tab="delivery" />
       <SettingCards>
         <Rules bucket={bucket} kind={NOTIFICATIONS} />
         <Rules bucket={bucket} kind={REPLICATION}>
-          {(rules) => root && rules.length > 0 && <Queues key={rules.join()} bucket={bucket} />}
+          {(rules) => canView && rules.length > 0 && <Queues key={rules.join()} bucket={bucket} />}
         </Rules>
       </SettingCards>
     </>

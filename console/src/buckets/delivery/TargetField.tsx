@@ -1,7 +1,7 @@
-// The target of a notification or replication rule. Only the root user can list targets, so other users enter an ARN.
+// The target of a notification or replication rule. Only operators can list targets, so other users enter an ARN.
 
 import { admin } from "../../api/client";
-import { useSession } from "../../api/session";
+import { useAdminRights } from "../../api/session";
 import { useLoad } from "../../hooks";
 import { href } from "../../router";
 import { Loaded, SelectField, TextField } from "../../ui";
@@ -18,7 +18,7 @@ export function targetNameOf(arn: string): string {
 }
 
 export function TargetField({ purpose, ...field }: Props) {
-  if (useSession().root) return <TargetSelect purpose={purpose} {...field} />;
+  if (useAdminRights().canView) return <TargetSelect purpose={purpose} {...field} />;
   return (
     <TextField
       label="Target ARN"

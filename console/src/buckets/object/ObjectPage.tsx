@@ -7,7 +7,7 @@ import { navigate } from "../../router";
 import { Button, Card, Empty, Icon, Loaded, Notice, PageHeader } from "../../ui";
 import { DeleteDialog } from "../DeleteDialog";
 import { Breadcrumbs } from "../Navigation";
-import { PublicBadge } from "../PublicBadge";
+import { PublicBadge, PublicObjectBadge } from "../PublicBadge";
 import { folderHref, folderOf, nameOf, objectHref } from "../paths";
 import type { Target } from "../s3/deletion";
 import { hasStatus, ignoreStatus } from "../s3/errors";
@@ -44,6 +44,7 @@ export function ObjectPage({ object }: { object: ObjectName }) {
         <Icon name="left" />
         <Breadcrumbs bucket={bucket} folder={folderOf(key)} />
         <PublicBadge bucket={bucket} label="Public bucket" />
+        {head.data && <PublicObjectBadge object={object} head={head.data} />}
       </div>
       <PageHeader title={nameOf(key)}>
         {head.data && (

@@ -27,7 +27,7 @@ export async function listBuckets(signal: AbortSignal): Promise<Bucket[]> {
   return buckets;
 }
 
-/** Lists all buckets with their usage. Requires the root user. */
+/** Lists all buckets with their usage. Requires admin rights. */
 export async function listUsage(signal: AbortSignal): Promise<Bucket[]> {
   const buckets: Bucket[] = [];
   let after: string | undefined;

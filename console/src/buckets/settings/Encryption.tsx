@@ -2,7 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { admin } from "../../api/client";
-import { useSession } from "../../api/session";
+import { useAdminRights } from "../../api/session";
 import type { KmsKey } from "../../api-types";
 import { useLoad } from "../../hooks";
 import { Badge, Checkbox, ErrorNotice, FormDialog, Name, SelectField, TextField } from "../../ui";
@@ -38,15 +38,15 @@ function Summary({ document }: SummaryProps) {
 }
 
 function Editor({ document, save, onClose }: DocumentEditorProps) {
-  const { root } = useSession();
-  const keys = useLoad(async (signal) => (root ? admin("GET", "kms", { signal }) : []), []);
+  const { canView } = useAdminRights();
+  const keys = useLoad(async (signal) => (canView ? admin("GET", "kms", { signal }) : []), []);
   const [algorithm, setAlgorithm] = useState(document?.get(ALGORITHM) || "AES256");
   const [key, setKey] = useState(document?.get(KEY) ?? "");
   const [blocked, setBlocked] = useState(document?.get(BLOCKED) ?? "");
   const usesKms = algorithm === "aws:kms";
   const submit = async () => {
     const name = usesKms ? key.trim() : "";
-    if (root && name && name !== DEFAULT_KEY) requireUsable(name, await admin("GET", "kms"));
+    if (canView && name && name !== DEFAULT_KEY) requireUsable(name, await admin("GET", "kms"));
     const edited = document?.clone() ?? new XmlNode("ServerSideEncryptionConfiguration");
     edited.set(ALGORITHM, algorithm);
     edited.set(KEY, name);

@@ -2,7 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { Badge, Checkbox, FormDialog, Loaded } from "../../ui";
-import { refreshPublicStatus, usePublicCause } from "../PublicBadge";
+import { refreshPublicStatus, usePublicStatus } from "../PublicBadge";
 import { XmlNode } from "../s3/document";
 import type { DocumentEditorProps, DocumentKind, SummaryProps } from "./DocumentCard";
 
@@ -31,15 +31,20 @@ function enabledBlocks(document: XmlNode | null): string[] {
 function Summary({ bucket, document }: SummaryProps) {
   return (
     <div class="stack tight">
-      <Loaded resource={usePublicCause(bucket)}>
-        {(cause) =>
+      <Loaded resource={usePublicStatus(bucket)}>
+        {({ cause, objectsCanBePublic }) =>
           cause ? (
             <p>
               <Badge tone="bad">Public</Badge> This bucket is public through its {cause}.
             </p>
+          ) : objectsCanBePublic ? (
+            <p>
+              <Badge>Objects can be public</Badge> The bucket is private, but an object's own ACL can make
+              that object public. Ignore public ACLs to prevent this.
+            </p>
           ) : (
             <p>
-              <Badge tone="good">Not public</Badge> The ACLs of individual objects are not checked.
+              <Badge tone="good">Not public</Badge> Neither the bucket nor any of its objects is public.
             </p>
           )
         }

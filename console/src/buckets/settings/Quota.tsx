@@ -1,4 +1,4 @@
-// A bucket's usage and quota. Only the root user has access.
+// A bucket's usage and quota. Only operators have access.
 
 import { useState } from "preact/hooks";
 import { admin } from "../../api/client";

@@ -2,7 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { s3 } from "../../api/client";
-import { useSession } from "../../api/session";
+import { useAdminRights } from "../../api/session";
 import { href, navigate } from "../../router";
 import { Button, Card, Confirm, toast } from "../../ui";
 import { DeleteDialog } from "../DeleteDialog";
@@ -23,7 +23,7 @@ import { SettingCards } from "./SettingCard";
 import { WEBSITE } from "./Website";
 
 export function SettingsPage({ bucket }: { bucket: string }) {
-  const { root } = useSession();
+  const { canView } = useAdminRights();
   const [freed, setFreed] = useState(0);
   const onFreed = () => setFreed((count) => count + 1);
   return (
@@ -32,7 +32,7 @@ export function SettingsPage({ bucket }: { bucket: string }) {
       <SettingCards>
         <div class="bucket-cards">
           <Protection bucket={bucket} />
-          {root && <Quota key={freed} bucket={bucket} />}
+          {canView && <Quota key={freed} bucket={bucket} />}
         </div>
         <div class="bucket-cards">
           <DocumentCard bucket={bucket} kind={PUBLIC_ACCESS} />

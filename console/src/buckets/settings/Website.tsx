@@ -3,7 +3,7 @@
 import { useState } from "preact/hooks";
 import { plural } from "../../format";
 import { Badge, FormDialog, KeyValueList, Name, Notice, SelectField, TextField } from "../../ui";
-import { usePublicCause } from "../PublicBadge";
+import { usePublicStatus } from "../PublicBadge";
 import { XmlNode } from "../s3/document";
 import type { DocumentEditorProps, DocumentKind, SummaryProps } from "./DocumentCard";
 
@@ -26,7 +26,7 @@ const PROTOCOLS = [
 export const WEBSITE: DocumentKind = { title: "Website", parameter: "website", Summary, Editor };
 
 function Summary({ bucket, document }: SummaryProps) {
-  const publicCause = usePublicCause(bucket).data;
+  const publicCause = usePublicStatus(bucket).data?.cause;
   if (!document)
     return (
       <p>

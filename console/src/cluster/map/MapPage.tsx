@@ -3,7 +3,7 @@
 
 import { useState } from "preact/hooks";
 import type { Query } from "../../api/http";
-import { useSession } from "../../api/session";
+import { useAdminRights } from "../../api/session";
 import { spaceOf } from "../../api/terms";
 import type { Estimate } from "../../api-types";
 import { formatDuration } from "../../format";
@@ -34,7 +34,7 @@ const VIEWS = [
 ];
 
 export function MapPage() {
-  const { root } = useSession();
+  const { canView } = useAdminRights();
   const { bucket, key, version } = useQuery().query;
   const name = bucket && key ? { bucket, key, version: version || undefined } : undefined;
   return (
@@ -42,7 +42,7 @@ export function MapPage() {
       <PageHeader title="Map" description="See where objects are stored and how they were placed.">
         <ObjectFinder />
       </PageHeader>
-      {root ? <LiveMap name={name} /> : <OwnObject name={name} />}
+      {canView ? <LiveMap name={name} /> : <OwnObject name={name} />}
     </>
   );
 }

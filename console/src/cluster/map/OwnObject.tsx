@@ -1,4 +1,4 @@
-// The map page for non-root users. It shows how their own objects are stored, but not on which vendors.
+// The map page for users without admin rights. It shows how their own objects are stored, but not on which vendors.
 
 import { admin } from "../../api/client";
 import { formatBytes } from "../../format";
@@ -14,7 +14,7 @@ export function OwnObject({ name }: { name?: ObjectName }) {
   return (
     <>
       <Notice>
-        Only the root user can see vendors and the copies on them. You can look up how the objects that you
+        Only operators can see vendors and the copies on them. You can look up how the objects that you
         uploaded are stored.
       </Notice>
       {name && <Versions name={name} />}

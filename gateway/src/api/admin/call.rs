@@ -8,15 +8,21 @@ use crate::api::s3::call::authorize::Caller;
 use futures::future::BoxFuture;
 use http::Response;
 use std::sync::Arc;
-use ullage_admin_api::ReceivedRequest;
+use ullage_admin_api::{Access, ReceivedRequest};
 use ullage_gateway_core::cluster::local_fats::LocalFats;
 use ullage_gateway_core::data::store::Store;
+use ullage_model::ids::UserId;
+use ullage_model::namespace::identity::AdminRights;
 use ullage_s3_protocol::time::UnixMs;
 
 /// The context of an authenticated request.
 pub(super) struct Call {
+    /// The user as whom the handler acts. Operators act as root on the routes that their rights admit.
     pub(super) caller: Caller,
-    /// The caller's name.
+    /// The user who signed the request.
+    pub(super) user: UserId,
+    pub(super) rights: AdminRights,
+    /// The name of `user`.
     pub(super) name: String,
     /// The host name that the caller used for this gateway's admin listener, including the port if one was
     /// given.
@@ -30,11 +36,11 @@ pub(super) struct Call {
 }
 
 impl Call {
-    pub(super) fn require_root(&self) -> Result<()> {
-        if self.caller.is_root() {
+    pub(super) fn require(&self, access: Access) -> Result<()> {
+        if access.admits(self.rights) {
             Ok(())
         } else {
-            Err(AdminError::forbidden())
+            Err(AdminError::forbidden(access))
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 use tracing::error;
-use ullage_admin_api::{ErrorBody, InvalidRequest, RouteError};
+use ullage_admin_api::{Access, ErrorBody, InvalidRequest, RouteError};
 use ullage_gateway_core::cluster::local_fats::LocalFatError;
 use ullage_gateway_core::error::Error;
 use ullage_model::rejection::IdentityProblem;
@@ -51,11 +51,18 @@ impl AdminError {
         }
     }
 
-    pub(super) fn forbidden() -> Self {
+    pub(super) fn forbidden(access: Access) -> Self {
+        let rights = if access == Access::Read {
+            "read-only"
+        } else {
+            "full"
+        };
         Self::new(
             StatusCode::FORBIDDEN,
             "AccessDenied",
-            "this operation requires the root keys",
+            format!(
+                "this operation requires the root keys or {rights} admin rights, which `ullage admin user rights` grants"
+            ),
         )
     }
 

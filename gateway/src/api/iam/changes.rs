@@ -9,8 +9,8 @@ use super::views::{self, element};
 use std::ops::RangeInclusive;
 use ullage_model::ids::UserId;
 use ullage_model::namespace::identity::{
-    Change, Detail, EntityRow, IdentityCommand, KeyState, Kind, PolicyDetail, PolicyVersion, ProviderDetail,
-    RoleDetail, UserDetail,
+    AdminRights, Change, Detail, EntityRow, IdentityCommand, KeyState, Kind, PolicyDetail, PolicyVersion,
+    ProviderDetail, RoleDetail, UserDetail,
 };
 use ullage_model::namespace::rows::ROOT_USER;
 use ullage_model::reply::IdentityReply;
@@ -165,6 +165,14 @@ pub(super) async fn change(call: &Call<'_>, kind: Kind, edit: Edit) -> Result<St
     };
     let change = requested_change(call, &row, edit, (&access_key, &secret))?;
     authorize(call, &row, &change)?;
+    if change.is_denied_on_operator(call.user.row.user, row.id)
+        && call.store.admin_rights(row.id).await? != AdminRights::None
+    {
+        return Err(IamError::denied(format!(
+            "User {} has admin rights, so {} is denied whatever your policies allow. Use the root keys, or revoke those rights first.",
+            row.name, call.action
+        )));
+    }
     let (entity, revision) = match change {
         Change::Join(_) | Change::Leave(_) => member(call).await?,
         _ => (row.id, row.revision),

@@ -8,7 +8,6 @@ use super::parameters::must;
 use super::views::{self, element};
 use bytes::Bytes;
 use ullage_gateway_core::data::settings::BuiltinPolicy;
-use ullage_model::cluster_time::WallTime;
 use ullage_model::ids::AccountId;
 use ullage_model::ids::UserId;
 use ullage_model::namespace::identity::{
@@ -200,11 +199,12 @@ pub(super) async fn builtin(call: &Call<'_>, policy: &BuiltinPolicy) -> Result<E
     // Derive the ID from the name, so that it is stable across releases.
     let [high, middle, low, ..] = *blake3::hash(policy.name.as_bytes()).as_bytes();
     let id = UserId(AccountId::ANONYMOUS.root().0 | u64::from(u32::from_be_bytes([0, high, middle, low])));
-    let detail = Detail::Policy(PolicyDetail::new(policy.document(), WallTime(0)));
+    let created = call.store.first_date().await?;
+    let detail = Detail::Policy(PolicyDetail::new(policy.document(), created));
     Ok(Entity {
         attached_to: count(call, Link::Attached(name.clone())).await?,
         boundary_of: count(call, Link::Bounded(name)).await?,
-        ..EntityRow::new(id, policy.name, WallTime(0), detail).into()
+        ..EntityRow::new(id, policy.name, created, detail).into()
     })
 }
 

@@ -3,14 +3,16 @@
 
 use super::Store;
 use crate::error::Error;
+use std::collections::BTreeMap;
 use ullage_model::admin::AdminCommand;
 use ullage_model::admin::lost_objects::LostVersion;
 use ullage_model::command::SessionCommand;
 use ullage_model::fat::prices::Prices;
 use ullage_model::ids::UserId;
-use ullage_model::levels::{ADMIN_LEVEL, RESTORE_CHECK_LEVEL};
+use ullage_model::levels::{ADMIN_LEVEL, OPERATORS_LEVEL, RESTORE_CHECK_LEVEL};
+use ullage_model::namespace::identity::{AdminRights, SetAdminRights};
 use ullage_model::rejection::check_level;
-use ullage_model::typed::{Request, admin_command, query, session_command};
+use ullage_model::typed::{Request, admin_command, identity_query, query, session_command};
 
 /// The maximum number of class deletion steps in one call, which covers about half a million rows.
 const DELETION_STEPS: usize = 256;
@@ -62,6 +64,41 @@ impl Store {
         let reply = self.submit_admin(admin_command::DeleteUser(user)).await;
         self.engine.settings.invalidate_user(user);
         reply
+    }
+
+    /// Returns a user's admin rights. They are never cached, so a revocation applies to the next request.
+    pub async fn admin_rights(&self, user: UserId) -> Result<AdminRights, Error> {
+        if self.view().format_level < OPERATORS_LEVEL {
+            return Ok(AdminRights::None);
+        }
+        self.query(identity_query::AdminRights(user)).await
+    }
+
+    /// Returns the users that have admin rights.
+    pub async fn operators(&self) -> Result<BTreeMap<UserId, AdminRights>, Error> {
+        if !self.supports_operators().await? {
+            return Ok(BTreeMap::new());
+        }
+        self.query(identity_query::Operators).await
+    }
+
+    /// Replaces a user's admin rights.
+    ///
+    /// # Errors
+    /// Rejected below format level 8.
+    pub async fn set_admin_rights(&self, command: SetAdminRights) -> Result<(), Error> {
+        if !self.supports_operators().await? {
+            check_level(self.view().format_level, OPERATORS_LEVEL)?;
+        }
+        let command = AdminCommand::SetAdminRights(command);
+        self.submit(session_command::Admin(Box::new(command)), None).await
+    }
+
+    pub(super) async fn supports_operators(&self) -> Result<bool, Error> {
+        if self.view().format_level < OPERATORS_LEVEL {
+            Box::pin(self.refresh()).await?;
+        }
+        Ok(self.view().format_level >= OPERATORS_LEVEL)
     }
 
     /// Deletes an object version if its data is lost, and returns whether it did.

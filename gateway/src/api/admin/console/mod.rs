@@ -234,8 +234,8 @@ impl Console {
         };
         let memory = &self.admin.documents;
         match route {
-            ("GET", "/session") => self.show(&head, &user),
-            ("PUT", "/session") => self.renew(&head, user, peer),
+            ("GET", "/session") => self.show(&head, &user).await,
+            ("PUT", "/session") => self.renew(&head, user, peer).await,
             ("DELETE", "/session") => self.sign_out(&head, &user, peer).await,
             ("GET", "/zip") => Box::pin(self.archive(&head, &user, peer)).await,
             ("POST", "/link") => {

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::{Span, debug, info};
+use ullage_admin_api::users::AdminAccess;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::ids::UserId;
 use ullage_s3_client::signing::Signer;
@@ -46,6 +47,8 @@ struct SessionView<'a> {
     person: Option<&'a Person>,
     /// Whether the session has the permissions of the store's root keys.
     root: bool,
+    /// Only selects the pages to show. The admin API authorizes each request itself.
+    admin: AdminAccess,
     token: String,
     expires_in_seconds: u64,
     region: &'a str,
@@ -202,10 +205,10 @@ impl Console {
             federation: None,
         };
         user.audit(peer, "signed in to the console");
-        self.renew(head, user, peer)
+        self.renew(head, user, peer).await
     }
 
-    pub(super) fn renew(
+    pub(super) async fn renew(
         &self,
         head: &Head<'_>,
         mut user: ConsoleUser<'_>,
@@ -213,21 +216,28 @@ impl Console {
     ) -> Result<Response<ResponseBody>> {
         user.session.renew(self.shared.clock.wall());
         with_cookie(
-            self.show(head, &user)?,
+            self.show(head, &user).await?,
             head,
             peer,
             Some(&user.session.cookie(user.cookie_secret())),
         )
     }
 
-    pub(super) fn show(&self, head: &Head<'_>, user: &ConsoleUser<'_>) -> Result<Response<ResponseBody>> {
+    pub(super) async fn show(
+        &self,
+        head: &Head<'_>,
+        user: &ConsoleUser<'_>,
+    ) -> Result<Response<ResponseBody>> {
         let now = self.shared.clock.wall();
         let remaining_ms = user.session.remaining_ms(now).min(user.credentials_ttl_ms(now));
+        let store = self.shared.store().ok_or_else(AdminError::starting)?;
+        let admin = user.identity.admin_rights(store).await?.into();
         let view = SessionView {
             user: user.identity.name(),
             access_key: user.access_key(),
             person: user.person(),
             root: user.identity.caller().is_root(),
+            admin,
             token: user.session.token(user.cookie_secret()),
             expires_in_seconds: remaining_ms.div_ceil(1000),
             region: &self.shared.config.region,

@@ -105,7 +105,7 @@ impl Console {
             session.session_token = Some(sealed);
             let user = self.user_of(session).await?.ok_or_else(|| no_access(&person, &[]))?;
             user.audit(peer, "signed in to the console");
-            self.renew(head, user, peer)
+            self.renew(head, user, peer).await
         }
         .instrument(span)
         .await

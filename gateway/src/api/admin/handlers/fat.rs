@@ -8,12 +8,15 @@ use super::{own_objects, point_in_time, users};
 use crate::api::admin::call::{Call, Handler, handler};
 use crate::api::admin::error::Result;
 use crate::api::limits::{ADMIN_PAGE_COPIES, ADMIN_PAGE_OBJECTS, FAT_CHUNKS_SHOWN_MAX};
+use ullage_admin_api::Access;
 use ullage_admin_api::fat::{
     DeleteLostObjects, FatChunk, FatCopyPage, FatObject, GetFatObject, Lease, ListFatCopies, ListLeases,
     ListLocalCopies, ListLostObjects, ListUserObjects, ListedObject, LocalCopy, LocalCopyPage, ObjectPage,
 };
 use ullage_model::ids::CopyId;
+use ullage_model::namespace::identity::ROOT_NAME;
 use ullage_model::namespace::lookup::UserObjectsCursor;
+use ullage_model::namespace::rows::ROOT_USER;
 
 pub(super) const HANDLERS: &[Handler] = &[
     handler!(GetFatObject => object),
@@ -46,10 +49,13 @@ async fn object(call: &Call, request: GetFatObject) -> Result<FatObject> {
 async fn user_objects(call: &Call, request: ListUserObjects) -> Result<ObjectPage> {
     let user = match &request.user {
         Some(name) if *name != call.name => {
-            call.require_root()?;
-            users::find(call, name).await?.user
+            call.require(Access::Read)?;
+            match name.as_str() {
+                ROOT_NAME => ROOT_USER,
+                name => users::find(call, name).await?.user,
+            }
         }
-        _ => call.caller.actor.user,
+        _ => call.user,
     };
     if !call.caller.is_root() {
         return own_objects::page(call, request.after.as_deref()).await;

@@ -11,6 +11,7 @@ use ullage_admin_api::targets::{
     Target as TargetView, TestTarget, TestedTarget,
 };
 use ullage_model::ids::AccountId;
+use ullage_model::namespace::identity::AdminRights;
 use ullage_model::namespace::outbox::{ConfigurationKind, OutboxCommand, Target, TargetRow};
 use ullage_model::rejection::OutboxProblem;
 
@@ -149,5 +150,12 @@ async fn configured(call: &Call, name: &str) -> Result<Target> {
 }
 
 fn view(call: &Call, target: &Target) -> TargetView {
-    TargetView::new(target, &call.shared.config.region)
+    let mut view = TargetView::new(target, &call.shared.config.region);
+    if call.rights != AdminRights::Full {
+        // The path of a webhook is often its only credential.
+        view.url = outbound::url(&target.row)
+            .map(|url| format!("{}://{}", url.scheme(), url.authority()))
+            .unwrap_or_default();
+    }
+    view
 }

@@ -318,9 +318,17 @@ fn required_permissions(request: &CreateBucket, document: &CreateBucketBody) -> 
 }
 
 async fn head(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
-    let cause = call.bucket(&request.bucket).await?.public_cause();
-    let cause = (!call.caller.is_anonymous()).then_some(cause.unwrap_or("no"));
-    Ok(head_bucket().with_headers(cause.map(|it| ("x-ullage-public", it.to_owned()))))
+    let bucket = call.bucket(&request.bucket).await?;
+    if call.caller.is_anonymous() {
+        return Ok(head_bucket());
+    }
+    Ok(head_bucket().with_headers([
+        (
+            "x-ullage-public",
+            bucket.public_cause().unwrap_or("no").to_owned(),
+        ),
+        ("x-ullage-public-acls", bucket.honours_public_acls().to_string()),
+    ]))
 }
 
 async fn delete(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
