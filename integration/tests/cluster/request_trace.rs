@@ -76,8 +76,7 @@ async fn traces_and_logs_the_requests_of_all_gateways() -> anyhow::Result<()> {
     let seed = seed::announce("traces_and_logs_the_requests_of_all_gateways");
     let mut cluster = Cluster::prepare(Plan {
         metads: 1,
-        agents: vec![AgentPlan::default()],
-        copies: 1,
+        agents: vec![AgentPlan::default(); 2],
         environment: vec![("ULLAGE_LOG".to_owned(), "warn,ullage_requests=debug".to_owned())],
         ..Plan::default()
     })?;
@@ -120,9 +119,10 @@ async fn traces_and_logs_the_requests_of_all_gateways() -> anyhow::Result<()> {
             assert!((1..=record.duration_us).contains(&time), "{record:?}");
         }
         wait_for_text(&cluster.metads[0].daemon, &record.request_id).await?;
-        wait_for_text(&cluster.agents[0].daemon, &record.request_id).await?;
+        // A vendor logs a transfer before it responds.
+        let logs = [cluster.agents[0].daemon.log()?, cluster.agents[1].daemon.log()?].concat();
+        assert!(logs.contains(&record.request_id) && !logs.contains(BUCKET));
     }
-    assert!(!cluster.agents[0].daemon.log()?.contains(BUCKET));
 
     check_denials(&cluster, &all).await?;
     check_interruptions(&mut cluster, &all).await?;
@@ -248,6 +248,7 @@ async fn check_interruptions(cluster: &mut Cluster, trace: &Daemon) -> anyhow::R
         let mut head = connection.read_head(false).await?;
         if error == "ResponseAborted" {
             cluster.agents[0].kill()?;
+            cluster.agents[1].kill()?;
             assert!(connection.skip_body(&mut head).await.is_err());
         }
         drop(connection);
