@@ -188,6 +188,12 @@ async fn check_denials(cluster: &Cluster, trace: &Daemon) -> anyhow::Result<()> 
             "ann",
             SECRET,
             encoded_url.as_str(),
+            "NoSuchKey is hidden from callers that may not list; s3:ListBucket: no policy allows it",
+        ),
+        (
+            "ann",
+            SECRET,
+            "large",
             "condition on aws:SourceIp in statement 1 (Office)",
         ),
         ("ann", "wrong", "large", "a signed header was changed: host ("),

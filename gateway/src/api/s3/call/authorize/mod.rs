@@ -341,7 +341,14 @@ impl Call<'_> {
             if (!has_both || need.of_existing == is_about_source)
                 && let Err(denied) = self.require_may_list(need).await
             {
-                return denied;
+                let Some(reason) = denied.private_reason() else {
+                    return denied;
+                };
+                let reason = format!(
+                    "{} is hidden from callers that may not list; {reason}",
+                    error.name()
+                );
+                return denied.with_private_reason(&reason);
             }
         }
         error
