@@ -264,13 +264,9 @@ async fn rotates_under_load_and_closes_connections_of_the_old_secret() -> anyhow
     s3.delete(BUCKET, "first").await?;
     let traffic = start_traffic(&s3, Some(Fault::Restart), 0, &History::default());
     restart(&mut cluster.metads).await?;
-    let log = cluster.gateways[1].daemon.log()?;
-    let started = log
-        .lines()
-        .rfind(|line| line.contains("the gateway is listening"));
-    let name = started.and_then(|line| line.split('"').nth(1));
-    let name = name.ok_or_else(|| anyhow::anyhow!("the gateway has not logged its name"))?;
-    ensure_step_rejected(&admin, &["rotate"], &format!("gateway {name}")).await?;
+    let instance = fs::read_to_string(cluster.gateways[1].data().join("instance"))?;
+    let end_of_name = format!(":{} {instance:.8}", cluster.gateways[1].address.port());
+    ensure_step_rejected(&admin, &["rotate"], &end_of_name).await?;
     restart(&mut cluster.gateways[1..]).await?;
     wait_for_finding(&admin, "second cluster secret").await?;
     let history = finish_traffic(traffic, &s3).await?;
