@@ -38,6 +38,8 @@ const SMALL_LIMITS: [&str; 4] = [
 ];
 /// openraft logs this error when a message arrives while its node is shutting down.
 const SHUTDOWN_ERROR: &str = "failed to send RaftMsg to RaftCore: raft stopped";
+/// A gateway logs this error while it reaches too few vendors. The failed request shows whether an outage explains it.
+const UNREADABLE_ERROR: &str = "no copy of a chunk can be read";
 
 pub struct Machine {
     // Declared first, so that the process is killed before its disks are unmounted.
@@ -265,7 +267,8 @@ impl Store {
         for (index, machine) in self.machines.iter_mut().enumerate() {
             let log = machine.daemon.log()?;
             for line in log[machine.checked_log_bytes..].lines() {
-                let is_error = line.contains(" ERROR ") && !line.contains(SHUTDOWN_ERROR);
+                let is_expected = line.contains(SHUTDOWN_ERROR) || line.contains(UNREADABLE_ERROR);
+                let is_error = line.contains(" ERROR ") && !is_expected;
                 if line.contains("panicked") || (is_error && damaged != Some(index)) {
                     load.problem(format!("{} logged: {line}", machine.daemon.name()));
                 }

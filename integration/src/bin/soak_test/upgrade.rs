@@ -33,6 +33,8 @@ pub async fn run(store: &mut Store, load: &Load) -> anyhow::Result<()> {
         .await?;
     }
     load.log("moving the data to the disks");
+    // A write gets 503 if its class or one of its vendors changes meanwhile.
+    load.begin_outage();
     store
         .run("class set STANDARD --data-shards 4 --parity-shards 2")
         .await?;
