@@ -114,4 +114,4 @@ class Store:
                 os.posix_fadvise(segment.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         for key, body in self.acknowledged.items():
             assert self.request("GET", key) == body, f"{self.name} cannot read {key}"
-        assert not any(vendor["quarantined_copies"] for vendor in self.status()["vendors"])
+        wait_for(f"{self.name} to report no lost chunks", lambda: self.status().get("chunks", {}).get("lost") == 0)
