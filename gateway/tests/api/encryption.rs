@@ -638,6 +638,33 @@ async fn completing_sse_c_upload_with_checksum_requires_customer_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn checksums_of_sse_c_uploads_are_returned_only_with_the_key() {
+    const CRC: &str = "rosUhgp5mIg=";
+    let (_gateway, client) = start().await;
+    let requested = [SSE_C, &[("x-amz-checksum-algorithm", "CRC64NVME")]].concat();
+    let with_checksum = [SSE_C, &[("x-amz-checksum-crc64nvme", CRC)]].concat();
+    let open = initiate_upload(&client, "/vault/open", &requested).await;
+    part(&client, &open, &with_checksum, b"123456789")
+        .await
+        .expect(200);
+    client
+        .send("GET", &open, OTHER_SSE_C, b"")
+        .await
+        .expect_error(400, "InvalidRequest");
+    // Without a checksum algorithm, an upload can be completed without the key, also repeatedly.
+    let upload = initiate_upload(&client, "/vault/k", SSE_C).await;
+    let stored = part(&client, &upload, &with_checksum, b"123456789")
+        .await
+        .expect(200);
+    for (key, expected) in [(NONE, None), (SSE_C, Some(CRC)), (NONE, None)] {
+        let listed = client.send("GET", &open, key, b"").await.expect(200);
+        assert_eq!(listed.element("ChecksumCRC64NVME").as_deref(), expected);
+        let completed = complete(&client, &upload, key, &stored).await.expect(200);
+        assert_eq!(completed.element("ChecksumCRC64NVME").as_deref(), expected);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn sse_c_etags_do_not_identify_the_content() {
     let (_gateway, client) = start().await;
     client

@@ -20,7 +20,7 @@ use ullage_model::namespace::rows::ObjectEncryption;
 use ullage_model::namespace::rows::{Metadata, UploadRow};
 use ullage_model::rejection::EncryptionProblem;
 use ullage_s3_protocol::metadata::Headers;
-use ullage_s3_protocol::sse::{AES256, CustomerKey, METHOD, Method, RequestedEncryption, describe};
+use ullage_s3_protocol::sse::{self, AES256, CustomerKey, METHOD, Method, RequestedEncryption, describe};
 use ullage_s3_protocol::{ErrorCode, Result, S3Error};
 
 pub(super) const OPERATIONS: &[Operation] = &[bucket::GET, bucket::PUT, bucket::DELETE, update::UPDATE];
@@ -161,6 +161,18 @@ pub(super) fn check_completion(upload: &UploadRow, customer: Option<&CustomerKey
     }
 }
 
+/// Returns whether the response may include an upload's checksums. They are computed from the plaintext, so with SSE-C the
+/// request must supply the key.
+pub(super) fn may_show_checksums(call: &Call<'_>, upload: &UploadRow) -> Result<bool> {
+    match &upload.metadata.extras().encryption {
+        Some(ObjectEncryption::Customer { .. }) => {
+            let customer = sse::customer_key(call.request.head)?;
+            Ok(verify_customer_key(&upload.metadata, customer.as_ref())?.is_some())
+        }
+        Some(ObjectEncryption::Kms(_)) | None => Ok(true),
+    }
+}
+
 /// Returns the ETag to store for data with this MD5. Listings show ETags to callers without the SSE-C key, who could confirm a
 /// guess of the content from its MD5. All parts of an upload share the object key, so a retried part keeps its ETag.
 pub(super) fn stored_etag(call: &Call<'_>, sealing: &Sealing, md5: Etag) -> Etag {
@@ -174,7 +186,7 @@ pub(super) fn stored_etag(call: &Call<'_>, sealing: &Sealing, md5: Etag) -> Etag
     }
 }
 
-/// If a write supplies an SSE-C key, checks that the upload or object was created with that key, and returns
+/// If a request supplies an SSE-C key, checks that the upload or object was created with that key, and returns
 /// the object key.
 fn verify_customer_key(metadata: &Metadata, customer: Option<&CustomerKey>) -> Result<Option<ObjectKey>> {
     let Some(customer) = customer else { return Ok(None) };

@@ -177,6 +177,7 @@ async fn complete(call: &Call<'_>, body: Body<'_>, request: &CompleteMultipartUp
     let parts = parts.collect::<Result<Vec<_>>>()?;
     check_composite(&row, &document.parts)?;
     encryption::check_completion(&row, request.customer_key.as_ref())?;
+    let shows_checksum = encryption::may_show_checksums(call, &row)?;
     let encryption_headers = sse::describe(&row.metadata, request.customer_key.as_ref());
     call.progress.set_encryption_headers(&encryption_headers);
     call.progress.allow_early_response();
@@ -222,7 +223,11 @@ async fn complete(call: &Call<'_>, body: Body<'_>, request: &CompleteMultipartUp
         bucket: bucket.clone(),
         key: key.clone(),
         etag: etag(&completed.etag),
-        checksum: completed.checksum.as_ref().and_then(object_checksum),
+        checksum: completed
+            .checksum
+            .as_ref()
+            .filter(|_| shows_checksum)
+            .and_then(object_checksum),
     };
     Ok(response
         .into_reply()

@@ -1,5 +1,6 @@
 //! ListMultipartUploads and ListParts.
 
+use super::encryption::may_show_checksums;
 use super::listing::{reserve_listing_memory, with_permit};
 use super::multipart::open_upload;
 use super::operation::Support::Yes;
@@ -124,7 +125,7 @@ async fn parts(call: &Call<'_>, request: &ListParts) -> Result<Reply> {
     let limit = request.max_parts as usize;
     let parts = call.store.parts(upload, request.part_number_marker, limit).await;
     let (parts, more) = parts.map_err(s3_error)?;
-    let shows_checksums = row.checksum.is_some();
+    let shows_checksums = row.checksum.is_some() && may_show_checksums(call, &row)?;
     let response = ListPartsResponse {
         parts: parts
             .into_iter()
