@@ -218,6 +218,10 @@ async fn check_denials(cluster: &Cluster, trace: &Daemon) -> anyhow::Result<()> 
             "{record:?}"
         );
     }
+    let garbled = format!("/traced/garbled?AWSAccessKeyId=ann&Signature=a&Expires=1%26token%3D{SECRET}");
+    assert_eq!(http_status(root.address(), &garbled).await?, 403);
+    let record = find(trace, |it| it.key.as_deref() == Some("garbled")).await?;
+    assert!(!record.to_json()?.contains(SECRET), "{record:?}");
     let expired =
         format!("/traced/url?AWSAccessKeyId=ann&Expires=1&Signature={SECRET}&x-amz-security-token={SECRET}");
     assert_eq!(http_status(root.address(), &expired).await?, 403);

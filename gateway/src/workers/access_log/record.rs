@@ -162,7 +162,7 @@ pub(crate) fn redact_secrets(url: &str) -> String {
 }
 
 /// Converts an operation name from the API reference to its name in access logs, such as
-/// `PAUSE_FACTOR.GET.OBJECT`.
+/// `REST.GET.OBJECT`.
 pub(crate) fn operation(method: &Method, name: &str) -> String {
     let resource = match name {
         "CopyObject" => return "REST.COPY.OBJECT".to_owned(),

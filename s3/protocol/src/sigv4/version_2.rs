@@ -204,6 +204,8 @@ fn check_expires(text: &str, now: UnixMs) -> Result<&str> {
             "Invalid date (should be seconds since epoch)",
         )
         .with("Expires", text)
+        // In a wrongly encoded URL, the text includes the following parameters, such as the session token.
+        .with_private_reason("the Expires parameter is not a number of seconds")
     })?;
     if now.seconds() > end {
         return Err(S3Error::new(ErrorCode::AccessDenied, "Request has expired")
