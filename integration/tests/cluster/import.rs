@@ -51,7 +51,7 @@ async fn another_node_continues_the_import_of_a_killed_node() -> anyhow::Result<
     let killed = nodes
         .machines
         .iter()
-        .position(|it| gateway.starts_with(&format!("{}:", it.ip)));
+        .position(|it| gateway.starts_with(&format!("{}:", it.daemon.name())));
     let killed = killed.with_context(|| format!("no node has the gateway {gateway}"))?;
     nodes.machines[killed].daemon.kill()?;
 
