@@ -37,6 +37,8 @@ use ullage_transport::supervisor::Supervisor;
 
 /// How long a stopping node waits for another node to take over as the leader.
 const LEADERSHIP_TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often a stopping node checks whether its calls have finished.
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often a starting node logs that it is still waiting to catch up.
 const READY_LOG_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -257,7 +259,7 @@ impl Node {
             };
             let metrics = CallMetrics::new(&registry)?;
             let metad = Metad::assemble(config, parts).await?;
-            let router = http::router(&metad, metrics);
+            let router = http::router(&metad, metrics.clone());
             let keeper = CaKeeper {
                 metad: Arc::clone(&metad),
                 probe: CaProbe {
@@ -289,6 +291,10 @@ impl Node {
             tasks.spawn(
                 "readiness",
                 await_ready(Arc::clone(&metad), Arc::clone(&ready), serving.clone()),
+            );
+            tasks.spawn(
+                "append stream shutdown",
+                close_append_streams(Arc::clone(&metad), metrics, limits.drain, serving.clone()),
             );
             let admin_task = tasks.sibling();
             admin_task.spawn(
@@ -359,6 +365,27 @@ impl Node {
             self.metad.shutdown().await;
         })
     }
+}
+
+/// The leader never ends its append stream, which would keep a stopping follower's server open for the whole drain timeout.
+/// The stream is closed after the last call, because a read may wait for entries, and a forwarded write for this node's
+/// acknowledgement.
+async fn close_append_streams(
+    metad: Arc<Metad>,
+    calls: CallMetrics,
+    drain: Duration,
+    stop: CancellationToken,
+) {
+    stop.cancelled().await;
+    let started = tokio::time::Instant::now();
+    loop {
+        // Calls still arrive until the clients have learned of the shutdown.
+        tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
+        if calls.in_flight.get() == 0 || started.elapsed() >= drain {
+            break;
+        }
+    }
+    metad.group.close_append_streams();
 }
 
 async fn listen(network: &dyn Network, key: &'static str, address: &str) -> Result<Box<dyn Listener>, Error> {

@@ -21,7 +21,7 @@ pub struct CallMetrics {
     /// One histogram per route, resolved in advance so that no call contends for the lock of the whole
     /// vector.
     seconds: Arc<BTreeMap<&'static str, Histogram>>,
-    pub(super) in_flight: IntGauge,
+    pub(crate) in_flight: IntGauge,
     pub(super) in_flight_bytes: IntGauge,
     pub(super) not_admitted: IntCounter,
     pub(super) forwarded: IntCounter,

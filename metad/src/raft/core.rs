@@ -26,6 +26,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
 use ullage_model::fat::query;
 use ullage_transport::identity::{Identity, Peer};
 
@@ -58,6 +59,8 @@ pub(super) struct Core {
     /// Held during a membership change.
     pub(super) membership_lock: tokio::sync::Mutex<()>,
     pub(super) idle: Duration,
+    /// Cancelled when a stopping node needs no further entries.
+    pub(super) appends_closed: CancellationToken,
     // Must be the last field, so that the directory is unlocked only after everything above is closed.
     pub(super) data: Arc<DataDirectory>,
 }

@@ -298,7 +298,14 @@ async fn start_append(
         budget.release_oldest();
         response.map_err(failed)
     });
-    Ok(responses.boxed())
+    let closed = core.appends_closed.clone();
+    let responses = responses.take_until(closed.clone().cancelled_owned());
+    // The error makes the leader treat its outstanding requests as failed.
+    let last = stream::once(async move {
+        let error: AppendStreamResult = Err(failed("the node is shutting down"));
+        stream::iter(closed.is_cancelled().then_some(error))
+    });
+    Ok(responses.chain(last.flatten()).boxed())
 }
 
 /// Limits the memory held by one stream's requests until their responses are sent. Permits are released in

@@ -344,6 +344,11 @@ impl Group {
             .unwrap_or_default()
     }
 
+    /// Ends the streams on which this node receives entries, including those that are opened later.
+    pub(crate) fn close_append_streams(&self) {
+        self.core.appends_closed.cancel();
+    }
+
     pub(super) fn core(&self) -> Arc<Core> {
         Arc::clone(&self.core)
     }

@@ -35,6 +35,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio_util::sync::CancellationToken;
 use ullage_transport::supervisor::Supervisor;
 
 impl Group {
@@ -161,6 +162,7 @@ impl Group {
             me,
             server: raft.server_metrics(),
             all: raft.metrics(),
+            appends_closed: CancellationToken::new(),
             rounds: ReadIndexRounds::new(raft.clone(), quorum, metrics.clone()),
             raft,
             states,
