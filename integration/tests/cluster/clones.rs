@@ -46,7 +46,7 @@ async fn original_keeps_serving_beside_cloned_nodes() -> anyhow::Result<()> {
                 ensure!(nodes.machines[clone].daemon.log()?.contains(REJECTED));
             }
             ensure_finding(&nodes, "vendor_cloned", "node-4")?;
-            ensure_finding(&nodes, "gateway_cloned", &nodes.machines[3].ip.to_string())
+            ensure_finding(&nodes, "gateway_cloned", "node-4:")
         })
         .await?;
     for clone in [renamed, same_name] {

@@ -491,7 +491,8 @@ async fn disks_wait_until_the_upgrade_is_finalized() -> anyhow::Result<()> {
     let mut nodes = with_one_disk(data.path())?;
     nodes.machines[0].daemon.wait_ready(ready_deadline()).await?;
     wait_for_log(&nodes.machines[0].daemon, "needs format level 8").await?;
-    nodes.admin(0).run(&["upgrade", "finalize"])?;
+    // The archive's vendors never start, but count as online until they time out.
+    nodes.admin(0).run(&["upgrade", "finalize", "--force"])?;
     wait_for_log(&nodes.machines[0].daemon, "disk is in use").await
 }
 

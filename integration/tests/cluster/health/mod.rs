@@ -223,14 +223,17 @@ async fn reports_vendor_with_closed_advertised_port() -> anyhow::Result<()> {
     store(&cluster, 4).await?;
     let mut drill = Drill::begin(&cluster).await?;
 
-    let agent = &mut cluster.agents[0];
+    // An empty vendor might leave the store healthy.
+    let name = cluster.admin(0).fullest_vendor()?.name;
+    let index = cluster.agent_named(&name)?;
+    let agent = &mut cluster.agents[index];
     let (open, closed) = listen_settings(agent);
     restart_with(agent, &open, &closed)?;
-    drill.expect(&cluster, &[(UNREACHABLE, &["vendor-1"])]).await?;
+    drill.expect(&cluster, &[(UNREACHABLE, &[&name])]).await?;
     settle::until(ready_deadline(), async || {
         let free = cluster.admin(0).status()?.room.free;
         ensure!(free <= 2 * DEVICE_BYTES, "{free} bytes are counted as free");
-        let log = cluster.agents[0].daemon.log()?;
+        let log = cluster.agents[index].daemon.log()?;
         ensure!(
             log.contains(UNREACHABLE.code.name()),
             "the vendor's log does not report the finding"
@@ -239,7 +242,7 @@ async fn reports_vendor_with_closed_advertised_port() -> anyhow::Result<()> {
     })
     .await?;
 
-    restart_with(&mut cluster.agents[0], &closed, &open)?;
+    restart_with(&mut cluster.agents[index], &closed, &open)?;
     drill.end(&cluster).await
 }
 
@@ -321,11 +324,19 @@ async fn reports_lost_vendors_offline_metadata_node_and_lost_quorum() -> anyhow:
     let objects = store(&cluster, 4).await?;
     let mut drill = Drill::begin(&cluster).await?;
 
-    cluster.agents[0].kill()?;
-    cluster.agents[1].kill()?;
-    drill
-        .expect(&cluster, &[(LOST, &["vendor-1", "vendor-2"])])
-        .await?;
+    // Empty vendors might leave the store healthy.
+    let fullest = cluster.admin(0).fullest_vendor()?.name;
+    let other = if fullest == "vendor-1" {
+        "vendor-2"
+    } else {
+        "vendor-1"
+    };
+    let names = [fullest.as_str(), other];
+    for name in names {
+        let index = cluster.agent_named(name)?;
+        cluster.agents[index].kill()?;
+    }
+    drill.expect(&cluster, &[(LOST, &names[..])]).await?;
 
     // Kill the followers, so that the last node is a leader that has to notice that it is alone.
     let leader = cluster.wait_for_leader(0).await?;
