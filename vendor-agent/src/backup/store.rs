@@ -289,6 +289,10 @@ impl BackupStore {
         if offset > length {
             return Err(BackupRejection::TooShort { bytes: length });
         }
+        // `NoSpace` would make the leader shorten this vendor's backup history.
+        if free.is_empty() {
+            return Err(BackupRejection::Device("it is offline or read-only".to_owned()));
+        }
         let chosen = match existing {
             Some((device, _)) => Some(device),
             None if self.file_count() >= FILES_MAX => None,

@@ -267,6 +267,15 @@ async fn file_of_an_offline_device_is_written_again_and_deleted_from_both() {
     assert_eq!(call(&metad, READ).await, data(b"abcd"));
     assert_eq!(call(&metad, DELETE).await, Ok(BackupOutcome::Deleted));
     assert!(large.list().unwrap().is_empty() && small.list().unwrap().is_empty());
+
+    for device in [large, small] {
+        device.set_faults(Faults {
+            gone: true,
+            ..Faults::default()
+        });
+    }
+    let result = call(&metad, append(0, b"a")).await;
+    assert!(matches!(result, Err(BackupRejection::Device(_))), "{result:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

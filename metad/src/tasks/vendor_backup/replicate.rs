@@ -21,6 +21,9 @@ const BACKOFF: Backoff = Backoff {
     first: RETRY_DELAY,
     max: Duration::from_secs(8),
 };
+/// While a vendor with a failed device reports no space, only one in this many attempts sends data. That one finds a device
+/// that has returned full.
+const ATTEMPTS_PER_PROBE: u32 = 32;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Transfer {
@@ -58,22 +61,33 @@ impl Writer<'_> {
     }
 
     async fn keep_sending(&self, vendor: VendorId, transfer: Transfer) {
-        let mut failures = 0;
+        let mut failures = 0_u32;
+        let mut device_failure = None;
         while self.backup.lock().copies.contains_key(&vendor) {
-            match self.send_next(vendor, transfer).await {
+            match self.send_next(vendor, transfer, device_failure.take()).await {
                 Ok(true) => failures = 0,
                 Ok(false) => self.wait().await,
                 Err(error) => {
                     self.record_failure(vendor, &error);
                     sleep(BACKOFF.delay(failures)).await;
                     failures += 1;
+                    if let WriteError::Vendor(CallError::Rejected(BackupRejection::Device(cause))) = error
+                        && !failures.is_multiple_of(ATTEMPTS_PER_PROBE)
+                    {
+                        device_failure = Some(cause);
+                    }
                 }
             }
         }
     }
 
-    /// Returns whether there was anything to send.
-    async fn send_next(&self, vendor: VendorId, transfer: Transfer) -> Result<bool, WriteError> {
+    /// Returns whether there was anything to send. `device_failure` is the cause for which the previous attempt was rejected.
+    async fn send_next(
+        &self,
+        vendor: VendorId,
+        transfer: Transfer,
+        device_failure: Option<String>,
+    ) -> Result<bool, WriteError> {
         if transfer == Transfer::Background {
             self.list_if_changed(vendor).await?;
             self.clean_holder(vendor).await?;
@@ -81,7 +95,7 @@ impl Writer<'_> {
         let Some((row, mut offset)) = self.next_missing(vendor, transfer) else {
             return Ok(false);
         };
-        self.check_accepts(vendor, row.id, offset)?;
+        self.check_accepts(vendor, row.id, offset, device_failure)?;
         let buffered = self
             .backup
             .lock()
@@ -113,7 +127,13 @@ impl Writer<'_> {
     }
 
     /// Fails if the vendor's report shows that it would reject the next batch. Sending it would still use up the owner's traffic.
-    fn check_accepts(&self, vendor: VendorId, id: u64, offset: u64) -> Result<(), CallError> {
+    fn check_accepts(
+        &self,
+        vendor: VendorId,
+        id: u64,
+        offset: u64,
+        device_failure: Option<String>,
+    ) -> Result<(), CallError> {
         let report = self
             .backup
             .reports
@@ -131,6 +151,8 @@ impl Writer<'_> {
             Err(BackupRejection::TrafficLimit.into())
         } else if is_out_of_space && report.free_bytes < missing.min(BATCH_BYTES as u64) {
             Err(BackupRejection::NoSpace.into())
+        } else if let Some(cause) = device_failure.filter(|_| report.free_bytes == 0) {
+            Err(BackupRejection::Device(cause).into())
         } else {
             Ok(())
         }
@@ -244,14 +266,20 @@ impl Writer<'_> {
         let reserved_bytes = self.backup.update(|state| {
             let catalog = state.catalog();
             if let Some(copy) = state.copies.get_mut(&vendor) {
-                copy.failure = Some(Failure::after(copy.failure.as_ref(), error.to_string()));
+                let reason = error.to_string();
+                let keeps_listing = match error {
+                    WriteError::Vendor(CallError::Rejected(BackupRejection::TrafficLimit)) => true,
+                    // A read-only device must remain a source. The vendor's revision shows any further change.
+                    WriteError::Vendor(CallError::Rejected(BackupRejection::Device(_))) => {
+                        copy.failure.as_ref().is_some_and(|last| last.reason == reason)
+                    }
+                    _ => false,
+                };
+                copy.failure = Some(Failure::after(copy.failure.as_ref(), reason));
                 copy.is_out_of_space = is_out_of_space;
                 if !is_out_of_space {
                     // After any other failure, the content of the copy is unknown.
-                    if !matches!(
-                        error,
-                        WriteError::Vendor(CallError::Rejected(BackupRejection::TrafficLimit))
-                    ) {
+                    if !keeps_listing {
                         copy.listed = None;
                     }
                 } else if !self.is_pinned() {

@@ -6,7 +6,7 @@
 //!
 //! Within a process the lock is shared, because a device is reopened while slow downloads still refer to its previous instance.
 
-use super::file_system::NFS_AND_SMB;
+use super::file_system::{NFS_AND_SMB, is_disconnected, is_shortage};
 use crate::error::AgentError;
 use parking_lot::Mutex;
 use rustix::fs::{Mode, OFlags};
@@ -34,6 +34,10 @@ pub(super) fn acquire(path: &Path) -> Result<Option<Arc<File>>, AgentError> {
         Ok(file) => Ok(Some(file)),
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
             Err(AgentError::DeviceInUse(path.to_owned()))
+        }
+        // These errors are temporary, and must not leave the device open without its lock.
+        Err(error) if is_shortage(&error) || is_disconnected(&error) => {
+            Err(AgentError::file("lock", path)(error))
         }
         Err(error) => {
             tracing::warn!(path = %path.display(), %error, "cannot lock the device; make sure that no other process uses it");
@@ -75,9 +79,11 @@ fn open(path: &Path, mut flags: OFlags) -> io::Result<File> {
 fn lock(file: File) -> io::Result<Arc<File>> {
     let metadata = file.metadata()?;
     let inode = (metadata.dev(), metadata.ino());
+    let is_on_server = rustix::fs::fcntl_getfl(&file)?.contains(OFlags::DIRECT);
     for _ in 0..ATTEMPTS {
         let own = HELD.lock().get(&inode).and_then(Weak::upgrade);
-        if let Some(own) = own {
+        // The server may have given the previous instance's lock to another machine.
+        if let Some(own) = own.filter(|own| !is_on_server || renew(own).is_ok()) {
             return Ok(own);
         }
         match file.try_lock() {
