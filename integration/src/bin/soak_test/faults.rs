@@ -10,7 +10,8 @@ use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{Rng as _, SeedableRng as _};
 use serde::Deserialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::Duration;
 use ullage_integration::admin_json::Id;
@@ -214,8 +215,13 @@ impl<'a> Injector<'a> {
         tables.retain(|path| path.extension().is_some_and(|it| it == "sst"));
         ensure!(!tables.is_empty(), "{} has no table files", metad.display());
         let bit = self.random.random();
+        // A snapshot has hard links to the same tables, and a second flip would undo the first.
+        let mut inodes = BTreeSet::new();
         for table in tables {
-            flip_bit(&table, table.metadata()?.len() / 4, bit)?;
+            let metadata = table.metadata()?;
+            if inodes.insert(metadata.ino()) {
+                flip_bit(&table, metadata.len() / 4, bit)?;
+            }
         }
         store.machines[node].spawn()?;
         settle::until(HEAL_TIMEOUT, async || {
