@@ -84,13 +84,17 @@ pub struct Route {
 }
 
 impl Route {
-    /// Whether the gateway writes an audit log entry for a call, even if it denies the call. The continuous backup's progress
-    /// reports are exempt, because one arrives every few seconds.
+    /// Whether the gateway writes an audit log entry for a call, even if it denies the call. It audits changes, and
+    /// the reads that need full rights because they return keys. The continuous backup's log requests and progress
+    /// reports are exempt, because they arrive every few seconds.
     #[must_use]
     pub fn is_audited(&self, has_full_rights: bool) -> bool {
-        let is_progress_report =
-            has_full_rights && self.name == crate::backups::RecordBackupProgress::ROUTE.name;
-        self.method != "GET" && !is_progress_report
+        let is_periodic = self.name == crate::backups::RecordBackupProgress::ROUTE.name
+            || self.name == crate::backups::GetBackupLog::ROUTE.name;
+        if has_full_rights && is_periodic {
+            return false;
+        }
+        self.method != "GET" || self.access == Access::Root
     }
 }
 

@@ -111,23 +111,26 @@ fn check_response(ok_text: &'static str, result: Result<(), &'static str>) -> Re
     }
 }
 
-/// A collector may read thousands of rows, which must not delay other requests.
 async fn scrape(registry: Registry, token: MetricsToken, headers: HeaderMap) -> Response {
     if let Some(refusal) = token.refusal(&headers) {
         return refusal.map(axum::body::Body::from);
     }
-    let response = tokio::task::spawn_blocking(move || metrics_response(&registry)).await;
-    response.unwrap_or_else(|error| (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response())
+    let (status, content_type, page) = metrics_page(registry).await;
+    (status, [(header::CONTENT_TYPE, content_type)], page).into_response()
 }
 
-fn metrics_response(registry: &Registry) -> Response {
-    match TextEncoder::new().encode_to_string(&registry.gather()) {
-        Ok(text) => ([(header::CONTENT_TYPE, prometheus::TEXT_FORMAT)], text).into_response(),
-        Err(error) => {
-            tracing::error!(%error, "cannot encode the metrics");
-            StatusCode::INTERNAL_SERVER_ERROR.into_response()
-        }
-    }
+/// Returns the status, content type and body of a response to [`METRICS`]. The caller checks the token.
+pub async fn metrics_page(registry: Registry) -> (StatusCode, &'static str, String) {
+    // A collector may read thousands of rows, which must not delay other requests.
+    let encode = move || TextEncoder::new().encode_to_string(&registry.gather());
+    let error = match tokio::task::spawn_blocking(encode).await {
+        Ok(Ok(page)) => return (StatusCode::OK, prometheus::TEXT_FORMAT, page),
+        Ok(Err(error)) => error.to_string(),
+        Err(error) => error.to_string(),
+    };
+    tracing::error!(%error, "cannot encode the metrics");
+    let message = "cannot encode the metrics; see the service's log\n".to_owned();
+    (StatusCode::INTERNAL_SERVER_ERROR, "text/plain", message)
 }
 
 /// Serves [`PUBLIC_ROUTES`] until `stop`.

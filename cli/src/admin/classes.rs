@@ -237,6 +237,7 @@ pub(super) async fn set(client: &Client, rule: &ClassRule, out: Printer) -> anyh
         ),
     }
     announce_conversion(&classes, &class.typed);
+    warn_about_inline_objects(constraints);
     warn_if_unsatisfiable(client, &class.typed).await;
     print_class(&class, out)
 }
@@ -292,6 +293,7 @@ pub(super) async fn update(client: &Client, update: &ClassUpdate, out: Printer) 
         );
     }
     announce_conversion(&classes, &class.typed);
+    warn_about_inline_objects(constraints);
     warn_if_unsatisfiable(client, &class.typed).await;
     print_class(&class, out)
 }
@@ -377,6 +379,16 @@ fn flag_values(class: &Class) -> [(&'static str, Option<String>); 11] {
         ("--chunk", Some(units::format_bytes(class.chunk_bytes))),
     ]
     .map(|(flag, value)| (flag, value.filter(|value| !value.is_empty())))
+}
+
+/// Operators set regions to meet data residency rules, so they need to know which data is exempt.
+fn warn_about_inline_objects(constraints: &PlacementConstraints) {
+    if !constraints.regions.is_empty() {
+        eprintln!(
+            "Note: --regions does not apply to the metadata and its backups, which include small (inline) objects. \
+             To store new small objects on this class's vendors, set `inline_bytes = 0` on every node and gateway."
+        );
+    }
 }
 
 async fn warn_if_unsatisfiable(client: &Client, class: &Class) {

@@ -184,6 +184,10 @@ async fn updates_classes(cluster: &Cluster) -> anyhow::Result<()> {
     .await?;
     expect_rejection(&admin, "class set EU --zones 1", "--copies").await?;
 
+    for command in ["class update EU", "class set EU --copies 3 --zones 2"] {
+        let output = admin.output(&split_arguments(&format!("{command} --regions eu-*")))?;
+        has_line(&String::from_utf8_lossy(&output.stderr), &["inline_bytes = 0"])?;
+    }
     let output = admin.output(&split_arguments("class set EU --copies 2 --zones 2"))?;
     let notes = String::from_utf8_lossy(&output.stderr);
     ensure!(

@@ -109,13 +109,17 @@ async fn rights_apply_at_once_on_all_gateways_and_console_sessions() -> anyhow::
     apply("none")?;
     vera.check(other, "GET", "v1/targets", 403).await?;
 
+    olga.run(&["backup", &directory.path().to_string_lossy()])?;
     settle::until(settle::deadline(), async || {
-        let log = cluster.gateways[0].daemon.log()?;
-        let words = ["admin rights change", "olga", "vera", "readonly"];
-        ensure!(
-            log.lines()
-                .any(|line| words.iter().all(|word| line.contains(word)))
-        );
+        for (gateway, words) in [
+            (0, ["admin rights change", "olga", "vera", "readonly"]),
+            (0, ["admin API read request", "olga", "/v1/backup", "done"]),
+            (1, ["admin API read request", "vera", "/v1/fat/proof", "false"]),
+        ] {
+            let log = cluster.gateways[gateway].daemon.log()?;
+            let is_record = |line: &str| words.iter().all(|word| line.contains(word));
+            ensure!(log.lines().any(is_record), "no audit record has {words:?}");
+        }
         check_dates(&cluster).await
     })
     .await?;

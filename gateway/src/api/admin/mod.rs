@@ -28,7 +28,7 @@ use futures::FutureExt as _;
 use http::request::Parts;
 use http::{Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
-use prometheus::{IntCounter, Registry, TextEncoder};
+use prometheus::{IntCounter, Registry};
 use response::{TEXT, finish_response, into_response, text};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -110,30 +110,12 @@ impl AdminApi {
             }
             health::READY if self.shared.is_ready() => text(StatusCode::OK, TEXT, "ready\n".to_owned()),
             health::READY => text(StatusCode::SERVICE_UNAVAILABLE, TEXT, "not ready\n".to_owned()),
-            health::METRICS => self.metrics().await,
+            health::METRICS => {
+                let (status, content_type, page) = health::metrics_page(self.registry.clone()).await;
+                text(status, content_type, page)
+            }
             _ => return None,
         })
-    }
-
-    async fn metrics(&self) -> Response<ResponseBody> {
-        // In a standalone store, the collectors also read thousands of metadata rows.
-        let registry = self.registry.clone();
-        let gathered =
-            tokio::task::spawn_blocking(move || TextEncoder::new().encode_to_string(&registry.gather()));
-        match gathered
-            .await
-            .unwrap_or_else(|error| Err(prometheus::Error::Msg(error.to_string())))
-        {
-            Ok(page) => text(StatusCode::OK, prometheus::TEXT_FORMAT, page),
-            Err(error) => {
-                error!(%error, "failed to encode the metrics");
-                text(
-                    StatusCode::INTERNAL_SERVER_ERROR,
-                    TEXT,
-                    "failed to encode the metrics\n".to_owned(),
-                )
-            }
-        }
     }
 
     /// Returns the per-bucket metrics if the request is for them and they are enabled.
@@ -221,7 +203,7 @@ impl AdminApi {
         if !route.is_audited(rights == AdminRights::Full) {
             return response.await;
         }
-        // Record who changed what in the audit log.
+        let kind = if route.method == "GET" { "read" } else { "change" };
         let line = AuditLine::new(|outcome| {
             info!(
                 target: AUDIT,
@@ -230,7 +212,7 @@ impl AdminApi {
                 method = %parts.method,
                 path = parts.uri.path(),
                 outcome,
-                "admin API change request"
+                "admin API {kind} request"
             );
         });
         line.during(response, |error| error.code).await
