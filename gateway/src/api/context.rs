@@ -283,7 +283,7 @@ impl ApiContext {
                         "all vendors are offline; run `ullage admin status`\n"
                     }
                     Ok(Ok(Some(VendorOutage::Unreachable))) => {
-                        "every vendor is unreachable, not ready or without an online device; run `ullage admin status`\n"
+                        "every vendor is unreachable, not ready or without an online device, or is at its monthly traffic limit; run `ullage admin status`\n"
                     }
                     Ok(Err(_)) | Err(_) => {
                         "the metadata service serves no objects; run `ullage admin status`\n"

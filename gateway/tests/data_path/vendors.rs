@@ -4,7 +4,7 @@
 use super::CHUNK;
 use crate::support::agents::{Agents, Fault, WRITE_FAULTS};
 use crate::support::harness::{Harness, ROOT, Setup};
-use crate::support::metad::{Metad, MetadFaults};
+use crate::support::metad::{Metad, MetadFaults, classes};
 use std::sync::Arc;
 use std::time::Duration;
 use ullage_gateway_core::data::outage::VendorOutage;
@@ -38,6 +38,21 @@ async fn write_recovers_from_every_vendor_fault_within_same_request() {
             "{fault:?}: the failed copies should be cleaned up"
         );
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn write_succeeds_right_after_another_gateway_lowers_the_copies() {
+    let harness = Harness::new(Setup {
+        vendors: 1,
+        ..Setup::default()
+    })
+    .await;
+    let mut class = classes().remove(0);
+    (class.copies, class.write_quorum, class.zones) = (1, 1, 1);
+    harness.metad.apply(&Command::SetClass((&class).into())).await;
+    let body = harness.body(2 * CHUNK);
+    harness.put("key", &body).await.unwrap();
+    assert_eq!(harness.get("key").await.unwrap().unwrap(), body);
 }
 
 #[tokio::test(start_paused = true)]

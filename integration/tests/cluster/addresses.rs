@@ -102,8 +102,7 @@ async fn gateway_follows_vendors_that_join_move_and_fail() -> anyhow::Result<()>
     for agent in &mut cluster.agents {
         agent.kill()?;
     }
-    let cause =
-        "every vendor is unreachable, not ready or without an online device; run `ullage admin status`";
+    let cause = "every vendor is unreachable, not ready or without an online device, or is at its monthly traffic limit; run `ullage admin status`";
     wait_for_gateway_health(&cluster, 503, cause).await?;
     let (status, _) = http_get(cluster.admin_address(0), "/health/ready").await?;
     ensure!(status == 200, "Kubernetes would cut off the admin API");

@@ -139,12 +139,19 @@ async fn nodes_start_without_a_taken_port_and_wait_for_an_empty_vendor_only_if_w
 
     let node = &mut nodes.machines[2].daemon;
     node.signal(rustix::process::Signal::TERM)?;
-    wait_for_log(node, "friend is offline").await?;
+    // Only this line shows that the leader has refused the shutdown under the old write quorum.
+    let is_refusal =
+        |line: &str| line.contains("waiting for the leader's approval") && line.contains("friend is offline");
+    settle::until(settle::deadline(), async || {
+        ensure!(node.log()?.lines().any(is_refusal), "{}", node.log_tail());
+        Ok(())
+    })
+    .await?;
     // The node may be the leader, and stop before it responds.
-    settle::until(ready_deadline(), async || {
+    settle::until(settle::deadline(), async || {
         admin.run(&["class", "update", "STANDARD", "--copies=2", "--write-quorum=2"])
     })
     .await?;
-    ensure!(node.wait_exit(ready_deadline()).await?.success());
+    ensure!(node.wait_exit(settle::deadline()).await?.success());
     Ok(())
 }

@@ -275,6 +275,8 @@ async fn stalled_readers_lose_counted_records_and_block_no_request() -> anyhow::
     const LONG_RECORDS: usize = 400;
     /// More than the log's queue holds.
     const SHORT_RECORDS: usize = 4100;
+    const CONCURRENT_REQUESTS: usize = 20;
+    const ATTEMPTS: usize = 5;
     let directory = tempfile::tempdir()?;
     let log = directory.path().join("requests");
     ensure!(Command::new("mkfifo").arg(&log).status()?.success());
@@ -285,38 +287,49 @@ async fn stalled_readers_lose_counted_records_and_block_no_request() -> anyhow::
     })
     .await?;
     let s3 = store.s3()?;
-    let mut trace = start_trace(
-        &directory.path().join("trace"),
-        store.admin_address(),
-        s3.credentials(),
-        &["--json"],
-    )?;
-    wait_for_text(&trace, "Tracing 1 gateway").await?;
-    trace.pause()?;
-    let long_path = format!("/traced/{}?Signature=a", "%01".repeat(1024));
-    for _ in 0..LONG_RECORDS {
-        http_status(s3.address(), &long_path).await?;
+    // A trace expires after 15 s without a read, and its count is lost. A loaded machine may need another attempt.
+    for attempt in 1..=ATTEMPTS {
+        let mut trace = start_trace(
+            &directory.path().join(format!("trace-{attempt}")),
+            store.admin_address(),
+            s3.credentials(),
+            &["--json"],
+        )?;
+        wait_for_text(&trace, "Tracing 1 gateway").await?;
+        trace.pause()?;
+        let long_path = format!("/traced/{}?Signature=a", "%01".repeat(1024));
+        for _ in 0..LONG_RECORDS / CONCURRENT_REQUESTS {
+            let requests = (0..CONCURRENT_REQUESTS).map(|_| http_status(s3.address(), &long_path));
+            futures::future::try_join_all(requests).await?;
+        }
+        trace.resume()?;
+        let is_counted = settle::until(settle::deadline(), async || {
+            let text = trace.log()?;
+            if text.contains("The trace restarted") {
+                return Ok(false);
+            }
+            let count = |line: &str| {
+                line.strip_prefix("Dropped ")?
+                    .split(' ')
+                    .next()?
+                    .parse::<usize>()
+                    .ok()
+            };
+            let dropped: usize = text.lines().filter_map(count).sum();
+            let shown = records(&text).len();
+            ensure!(
+                dropped > 0 && dropped + shown == LONG_RECORDS,
+                "{dropped} dropped, {shown} shown"
+            );
+            Ok(true)
+        })
+        .await?;
+        trace.kill()?;
+        if is_counted {
+            break;
+        }
+        ensure!(attempt < ATTEMPTS, "the trace expired in every attempt");
     }
-    trace.resume()?;
-    settle::until(settle::deadline(), async || {
-        let text = trace.log()?;
-        let count = |line: &str| {
-            line.strip_prefix("Dropped ")?
-                .split(' ')
-                .next()?
-                .parse::<usize>()
-                .ok()
-        };
-        let dropped: usize = text.lines().filter_map(count).sum();
-        let shown = records(&text).len();
-        ensure!(
-            dropped > 0 && dropped + shown == LONG_RECORDS,
-            "{dropped} dropped, {shown} shown"
-        );
-        Ok(())
-    })
-    .await?;
-    trace.kill()?;
 
     let mut connection = Connection::open(s3.address()).await?;
     for _ in 0..SHORT_RECORDS {

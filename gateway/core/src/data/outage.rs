@@ -16,6 +16,7 @@ use tokio::time::{Instant, timeout};
 use ullage_model::fat::rows::{DeviceState, VendorRow, VendorState};
 use ullage_model::ids::VendorId;
 use ullage_model::query::Query;
+use ullage_model::traffic::TrafficState;
 use ullage_model::typed::{Request as _, query};
 
 const SAMPLE_VENDORS: usize = 32;
@@ -70,6 +71,10 @@ fn usable_vendor(engine: &Engine) -> Option<VendorId> {
         let locally = engine.context.agents.can_serve_locally(row.vendor);
         // Unchecked vendors keep entering a partial view, so trusting their heartbeats would hide an outage.
         let if_unchecked = row.state == VendorState::Healthy && !view.is_partial;
+        let traffic = view.traffic.get(&row.vendor);
+        if traffic.is_some_and(|report| report.state() >= TrafficState::AtLimit) {
+            return false;
+        }
         locally
             .or_else(|| engine.reachability.can_serve(row))
             .unwrap_or(if_unchecked)

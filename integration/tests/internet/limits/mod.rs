@@ -8,7 +8,7 @@ use serde_json::Value;
 use ullage_integration::admin_json::{Admin, Status};
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan, SHORT_VENDOR_TIMEOUTS};
 use ullage_integration::content::Content;
-use ullage_integration::http1::Body;
+use ullage_integration::http1::{Body, http_status};
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
 use ullage_integration::{metrics, seed, settle};
@@ -294,6 +294,33 @@ async fn vendor_near_monthly_limit_is_avoided_and_keeps_reserve_for_urgent_repai
         .put(Some(Fault::Restart), "next month", OBJECT_BYTES)
         .await?;
     store.wait_for_holders("next month", &[0, 2]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cluster_health_fails_while_every_vendor_is_at_its_monthly_limit() -> anyhow::Result<()> {
+    let limited = agent("monthly_traffic = \"10GB\"\nshutdown_timeout_s = 0");
+    let mut store = Store::start("monthly-health", 2, vec![limited; 2]).await?;
+    store.put(None, "object", OBJECT_BYTES).await?;
+    store.wait_for_holders("object", &[0, 1]).await?;
+    for (vendor, percent, state, expected) in [
+        (0, 96, "at_limit", 200),
+        (1, 96, "at_limit", 503),
+        (0, 85, "near_limit", 200),
+    ] {
+        let used = ("sent_bytes", MONTHLY_BYTES / 100 * percent);
+        store.restart_with_usage(vendor, used, state).await?;
+        // The restart itself can cause a 503, so the status must outlast the gateway's next check of its vendors.
+        settle::until(TIMEOUT, async || {
+            for _ in 0..5 {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                let status = http_status(store.s3.address(), "/minio/health/cluster").await?;
+                ensure!(status == expected, "{status} with vendor {vendor} {state}");
+            }
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

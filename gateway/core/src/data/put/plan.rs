@@ -161,6 +161,17 @@ impl Plan {
         }
     }
 
+    /// Returns the same plan under the class in the current view, if its write quorum has been lowered. Stripes are
+    /// excluded, because the memory for parity was reserved under the old rule.
+    pub(super) fn with_lowered_quorum(&self) -> Option<Self> {
+        let view = self.session.view();
+        let class = view.classes.get(&self.class.name)?;
+        let applies = class.write_quorum < self.class.write_quorum
+            && class.chunk_bytes == self.class.chunk_bytes
+            && !class.is_stripe();
+        applies.then(|| self.with_rule(ClassRow::clone(class)))
+    }
+
     /// Wraps the blob's key for its object. This is done last, because the bucket's default encryption or the
     /// KEK may change during the upload.
     pub(super) fn wrap_key(&mut self, engine: &Engine, object: Option<&ObjectKey>) -> Result<(), Error> {

@@ -51,6 +51,9 @@ use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, Hop, HopReport, Signed
 use ullage_protocol::receipt_verifier::{ReceiptFault, SentCopy};
 use ullage_protocol::sequence::Sequence;
 
+/// How long a failed write waits to learn whether its class has changed.
+const CLASS_REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Stores all copies of `chunk`, or at least its write quorum if vendors are offline or slow.
 ///
 /// # Errors
@@ -61,7 +64,16 @@ pub fn send<'a>(
     chunk: &'a SealedChunk,
 ) -> BoxFuture<'a, Result<ValidatedChunk, Error>> {
     Box::pin(async move {
+        let lowered = plan.with_lowered_quorum();
+        let plan = lowered.as_ref().unwrap_or(plan);
         let mut sent = send_as_planned(engine, plan, chunk).await;
+        if matches!(sent, Err(Error::NotStored(_))) {
+            // The class may have been changed through another gateway. If the refresh fails, the first error stands.
+            let _ = tokio::time::timeout(CLASS_REFRESH_TIMEOUT, engine.keeper.refresh()).await;
+            if let Some(current) = plan.with_lowered_quorum() {
+                sent = send_as_planned(engine, &current, chunk).await;
+            }
+        }
         if let Some(fallback) = sent
             .as_ref()
             .err()
