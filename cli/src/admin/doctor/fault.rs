@@ -37,7 +37,8 @@ impl Fault {
             ),
             "AccessDenied" => (
                 format!("access key {access_key} is not authorized for this operation"),
-                "use the root user's credentials",
+                "use the root user's credentials, or an operator with the S3 policy `readwrite`; \
+                 admin rights alone do not allow the test upload",
             ),
             "AuthorizationHeaderMalformed" => (
                 message.to_owned(),
