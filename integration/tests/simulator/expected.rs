@@ -9,6 +9,10 @@ const UNREACHABLE_MIN: usize = 2;
 /// How long a fault can still have effects after it ends: dead connections must time out, and vendors must
 /// reconnect.
 const RECOVERY: Duration = Duration::from_secs(30);
+/// How long a leader may need to reconnect to a follower that has restarted.
+const RECONNECTION: Duration = Duration::from_secs(5);
+/// openraft logs this when a leader that has no quorum rejects a membership change.
+const NO_QUORUM_FOR_JOIN: &str = "the first step error: has to forward request to: None, None";
 
 /// Returns whether `error` is a vendor's report of a device loss that the plan injected.
 pub fn is_lost_device(plan: &Plan, error: &LoggedError) -> bool {
@@ -45,6 +49,20 @@ pub fn is_unreachable_chunk(plan: &Plan, faults_began: Duration, error: &LoggedE
             || events.any(|event| cuts_off(plan, &event.fault, gateway, vendor))
     });
     error.text.contains("no copy of a chunk can be read") && unreachable.count() >= UNREACHABLE_MIN
+}
+
+/// Returns whether `error` is the leader's rejection of the rebuilt node `joining` while the only other voter is down.
+pub fn is_postponed_join(plan: &Plan, faults_began: Duration, joining: usize, error: &LoggedError) -> bool {
+    let is_other_voter = |host: &Host| {
+        matches!(host, Host::Metad(number) if *number != joining) && host.to_string() != error.host
+    };
+    let removes_quorum = |event: &Event| {
+        let start = faults_began + Duration::from_millis(event.at_ms);
+        let end = start + Duration::from_millis(event.duration_ms) + RECONNECTION;
+        (start..=end).contains(&error.at)
+            && matches!(&event.fault, Fault::Crash(hosts) if hosts.iter().any(is_other_voter))
+    };
+    error.text.contains(NO_QUORUM_FOR_JOIN) && plan.events.iter().any(removes_quorum)
 }
 
 /// Returns whether `error` is the report of metadata node `number` about its own damage.
@@ -113,6 +131,15 @@ fn errors_are_expected_only_on_the_affected_host_during_the_fault() {
     assert!(!is_expected("gateway-0", 6, unreadable));
     assert!(!is_expected("gateway-0", 60, unreadable));
     assert!(!is_expected("gateway-0", 8, "cannot unwrap a stored key"));
+
+    let mut with_crash = plan.clone();
+    with_crash.events = vec![event(Fault::Crash(vec![Host::Metad(1)]))];
+    let is_postponed = |joining, at_s| {
+        let rejection = error("metad-2", at_s, NO_QUORUM_FOR_JOIN);
+        is_postponed_join(&with_crash, Duration::from_secs(2), joining, &rejection)
+    };
+    assert!(is_postponed(0, 8));
+    assert!(!is_postponed(1, 8) && !is_postponed(0, 6) && !is_postponed(0, 14));
 
     let lost = r#"mount or replace the devices devices="device-1" "#;
     assert!(is_lost_device(&plan, &error("vendor-2", 9, lost)));

@@ -237,7 +237,9 @@ impl Driver<'_, ClusterScenario> {
         damage: ReplicaDamage,
         canaries: &[ListedCopy],
     ) -> anyhow::Result<()> {
+        let began = self.sim.elapsed();
         self.expect_recovery(canaries)?;
+        monitor::discard_errors(|error| expected::is_postponed_join(&self.plan, began, victim, error));
         if damage == ReplicaDamage::Wiped {
             return Ok(());
         }
