@@ -55,7 +55,7 @@ impl ReadAhead {
             needed.start,
             ReadWriteFlags::NOWAIT,
         );
-        if probe == Err(Errno::OPNOTSUPP) {
+        if matches!(probe, Err(Errno::OPNOTSUPP | Errno::NOSYS)) {
             return Ok(false);
         }
         // This waits for the pages without copying them.

@@ -90,7 +90,14 @@ pub(super) fn read(
     IoSliceMut::advance_slices(&mut into, 0);
     while !into.is_empty() {
         let count = into.len().min(SLICES_PER_CALL);
-        match rustix::io::preadv2(file, &mut into[..count], offset, flags) {
+        let slices = &mut into[..count];
+        // Linux before 4.6, which many NAS boxes run, and qemu-user lack `preadv2`. That must not count as damage.
+        let result = match rustix::io::preadv2(file, slices, offset, flags) {
+            Err(rustix::io::Errno::NOSYS) if flags.is_empty() => rustix::io::preadv(file, slices, offset),
+            Err(rustix::io::Errno::NOSYS) => Err(rustix::io::Errno::OPNOTSUPP),
+            result => result,
+        };
+        match result {
             // The file is shorter than expected.
             Ok(0) => return Err(rustix::io::Errno::IO),
             Ok(read) => {
