@@ -42,11 +42,9 @@ def reinstall() -> None:
             wait("all Pods to terminate", 180, lambda: not store.pods())
             expect_failure(lambda: store.install({"vendor.replicas": 3}), "data-ullage-vendor-4", "vendor.replicas=5")
 
-        with step("the README's recovery Pods pass restricted Pod security"):
+        with step("the README's recovery Pod passes restricted Pod security"):
             readme = (CHART / "README.md").read_text()
-            fetch, recover = re.findall(r"```yaml\n(apiVersion: v1\nkind: Pod\n.*?)```", readme, re.DOTALL)
-            # The test has no image of the AWS CLI, so this Pod is only admitted.
-            store.kubectl("create", "--dry-run=server", "--filename=-", stdin=fetch)
+            (recover,) = re.findall(r"```yaml\n(apiVersion: v1\nkind: Pod\n.*?)```", readme, re.DOTALL)
             recover = recover.replace("metad-1", "metad-0").replace("--recover-alone", "--recover-alone, --accept-loss")
             store.kubectl("create", "--filename=-", stdin=recover)
             wait("the recovery", 120, lambda: store.get("pod", "recover")["status"]["phase"] in ("Succeeded", "Failed"))

@@ -2,6 +2,8 @@
 
 import json
 import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import boto3
@@ -26,8 +28,17 @@ class Webhook(BaseHTTPRequestHandler):
         """Keeps requests out of the test's output."""
 
 
+@contextmanager
+def webhook() -> Iterator[None]:
+    with ThreadingHTTPServer((NODE, WEBHOOK_PORT), Webhook) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        try:
+            yield
+        finally:
+            server.shutdown()
+
+
 def outside() -> None:
-    threading.Thread(target=ThreadingHTTPServer((NODE, WEBHOOK_PORT), Webhook).serve_forever, daemon=True).start()
     values: Values = {
         "networkPolicy.enabled": True,
         "networkPolicy.jobsEgress": [TO_NODE],
@@ -36,7 +47,7 @@ def outside() -> None:
         "serviceAccount.create": True,
         "backup": {"enabled": True, "target": "s3://backups/store", "endpoint": TARGET_URL, "existingSecret": "target-keys"},
     }
-    with release("target", SMALL) as target, release("outside", SMALL | values) as store:
+    with webhook(), release("target", SMALL) as target, release("outside", SMALL | values) as store:
         with step("install a store with network policies, and a second store as its target"):
             target.install({"buckets": [{"name": "backups"}, {"name": "replica", "versioning": "enabled"}]})
             access_key, secret_key = target.root_keys()
