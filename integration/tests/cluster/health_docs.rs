@@ -1,4 +1,4 @@
-//! The table in docs/operating/health.md agrees with the declared codes and with the shipped alert rules.
+//! The table in docs/runbooks/README.md agrees with the declared codes and with the shipped alert rules.
 
 use std::process::Command;
 
@@ -8,11 +8,11 @@ use ullage_integration::clients::{find, repository, skip};
 use ullage_model::health::{Code, Severity};
 
 /// Returns the cells of the table's rows, without the surrounding backticks.
-fn documented() -> anyhow::Result<Vec<[String; 5]>> {
-    let page = std::fs::read_to_string(repository().join("docs/operating/health.md"))?;
+fn documented() -> anyhow::Result<Vec<[String; 6]>> {
+    let page = std::fs::read_to_string(repository().join("docs/runbooks/README.md"))?;
     let (_, codes) = page
-        .split_once("\n## Codes\n")
-        .context("the page has no Codes section")?;
+        .split_once("\n## Findings\n")
+        .context("the page has no Findings section")?;
     let rows = codes.lines().filter(|line| line.starts_with("| `"));
     rows.map(|line| {
         let cells = line.trim_matches('|').split('|');
@@ -22,7 +22,7 @@ fn documented() -> anyhow::Result<Vec<[String; 5]>> {
         cells
             .try_into()
             .ok()
-            .with_context(|| format!("the row does not have five cells: {line}"))
+            .with_context(|| format!("the row does not have six cells: {line}"))
     })
     .collect()
 }
@@ -30,7 +30,7 @@ fn documented() -> anyhow::Result<Vec<[String; 5]>> {
 #[test]
 fn every_code_is_documented_as_declared() -> anyhow::Result<()> {
     let rows = documented()?;
-    let rows = rows.iter().map(|[code, severity, unhealthy, _, alert]| {
+    let rows = rows.iter().map(|[code, severity, unhealthy, _, _, alert]| {
         (
             code.as_str(),
             severity.as_str(),
@@ -65,7 +65,7 @@ fn every_code_fires_only_its_documented_alert() -> anyhow::Result<()> {
     };
     // Each code is reported by a separate cluster, so one run covers them all.
     let (mut series, mut firing) = (Vec::new(), Vec::new());
-    for [code, severity, _, _, alert] in documented()? {
+    for [code, severity, _, _, _, alert] in documented()? {
         series.push(json!({
             "series": format!(r#"ullage_health_finding{{cluster="{code}",code="{code}",severity="{severity}"}}"#),
             "values": "0x2 1x40 0x2",
