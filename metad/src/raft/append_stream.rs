@@ -132,7 +132,8 @@ where
     }
 
     fn acknowledge(&mut self) {
-        self.acknowledged += 1;
+        // A follower that shuts down or rejects the stream sends an error even if no request is in flight.
+        self.acknowledged = self.sent.min(self.acknowledged + 1);
         if let Some(waker) = self.waker.take() {
             waker.wake();
         }
@@ -211,7 +212,7 @@ where
             };
             {
                 let mut outgoing = self.outgoing.lock();
-                let in_flight = outgoing.sent.saturating_sub(outgoing.acknowledged);
+                let in_flight = outgoing.sent - outgoing.acknowledged;
                 let in_flight = i64::try_from(in_flight).unwrap_or(i64::MAX);
                 if in_flight > self.in_flight_peak.get() {
                     self.in_flight_peak.set(in_flight);
@@ -400,6 +401,18 @@ mod tests {
             "a delayed request is flushed when the input ends"
         );
         assert_eq!(fixture.poll_sent(), Some(None));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn response_without_a_request_acknowledges_nothing() {
+        let mut fixture = Fixture::new();
+        fixture.outgoing.acknowledge();
+        for prev in 0..3 {
+            fixture.produce(prev, 1, 0);
+        }
+        assert_eq!(fixture.poll_sent(), Some(Some((1, 0))));
+        assert_eq!(fixture.poll_sent(), Some(Some((1, 0))));
+        assert_eq!(fixture.poll_sent(), None);
     }
 
     #[tokio::test(start_paused = true)]
