@@ -166,6 +166,7 @@ impl<'a> Injector<'a> {
         wait_for_disk(store, node, disk, |row| row.state != "online").await?;
         self.hold().await?;
         store.machines[node].disks[disk].replace(Medium::MOUNT)?;
+        store.machines[node].flipped_disks.remove(&disk);
         // The old disk's row disappears when its data has been rebuilt.
         wait_for_disk(store, node, disk, |row| {
             row.state == "online" && row.vendor.as_ref() != Some(&old)
@@ -179,6 +180,7 @@ impl<'a> Injector<'a> {
         // The number of flips depends on the timing, and must not change the later faults.
         let mut random = StdRng::from_rng(&mut self.random);
         let vendor = wait_for_disk(store, node, disk, |row| row.state == "online").await?;
+        store.machines[node].flipped_disks.insert(disk);
         let machine = &store.machines[node];
         let damaged = || machine.metric(VENDOR_METRICS_PORT, "ullage_agent_damaged_copies_total");
         let before = damaged().await?;

@@ -22,7 +22,7 @@ use ullage_integration::seed::generator;
 use ullage_integration::settle;
 use ullage_model::limits::INLINE_BYTES_DEFAULT;
 
-pub const WRITERS: u64 = 48;
+pub const WRITERS: u64 = 128;
 /// How often a writer cycles through its keys during a run.
 const CYCLES: u64 = 20;
 const PART_BYTES: u64 = 5 << 20;

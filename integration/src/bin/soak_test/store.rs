@@ -4,6 +4,7 @@ use crate::ledger::within_timeout;
 use crate::load::{BUCKET, Load};
 use anyhow::{Context as _, bail, ensure};
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use ullage_admin_api::scrubs::{Scrub, StartedScrub};
@@ -38,13 +39,25 @@ const SMALL_LIMITS: [&str; 4] = [
 ];
 /// openraft logs this error when a message arrives while its node is shutting down.
 const SHUTDOWN_ERROR: &str = "failed to send RaftMsg to RaftCore: raft stopped";
-/// A gateway logs this error while it reaches too few vendors. The failed request shows whether an outage explains it.
-const UNREADABLE_ERROR: &str = "no copy of a chunk can be read";
+/// A gateway logs these errors while it is cut off from vendors or the leader. The failed request shows whether an outage explains
+/// them. Any other cause of an internal error has its own line.
+const OUTAGE_ERRORS: [&str; 3] = [
+    "no copy of a chunk can be read",
+    "internal error error=the request may or may not have been applied",
+    "S3 request failed with InternalError",
+];
+/// A replay or a compaction logs these errors when it meets bits that were flipped long before.
+const FLIP_ERRORS: [&str; 2] = [
+    "damaged bytes between",
+    "has live pieces that the scan did not find",
+];
 
 pub struct Machine {
     // Declared first, so that the process is killed before its disks are unmounted.
     pub daemon: Daemon,
     pub disks: Vec<Disk>,
+    /// The indexes of the disks on which bits have been flipped.
+    pub flipped_disks: BTreeSet<usize>,
     pub host: Host,
     pub data: PathBuf,
     pub binary: PathBuf,
@@ -65,6 +78,7 @@ impl Machine {
         Self {
             daemon: Daemon::new(name.to_owned(), data.with_extension("log"), host.at(ADMIN_PORT)),
             disks: Vec::new(),
+            flipped_disks: BTreeSet::new(),
             host,
             data,
             binary: binary.to_owned(),
@@ -87,6 +101,11 @@ impl Machine {
         self.arguments.push(format!("{flag}={}", path.display()));
         self.disks.push(Disk::create(path, Medium::MOUNT)?);
         Ok(())
+    }
+
+    fn is_earlier_flip(&self, line: &str) -> bool {
+        let is_named = |disk: &usize| line.contains(&*self.disks[*disk].path().to_string_lossy());
+        FLIP_ERRORS.iter().any(|it| line.contains(it)) && self.flipped_disks.iter().any(is_named)
     }
 
     pub async fn metric(&self, port: u16, name: &str) -> anyhow::Result<f64> {
@@ -267,7 +286,9 @@ impl Store {
         for (index, machine) in self.machines.iter_mut().enumerate() {
             let log = machine.daemon.log()?;
             for line in log[machine.checked_log_bytes..].lines() {
-                let is_expected = line.contains(SHUTDOWN_ERROR) || line.contains(UNREADABLE_ERROR);
+                let is_expected = line.contains(SHUTDOWN_ERROR)
+                    || OUTAGE_ERRORS.iter().any(|it| line.contains(it))
+                    || machine.is_earlier_flip(line);
                 let is_error = line.contains(" ERROR ") && !is_expected;
                 if line.contains("panicked") || (is_error && damaged != Some(index)) {
                     load.problem(format!("{} logged: {line}", machine.daemon.name()));
