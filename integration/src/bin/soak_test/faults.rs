@@ -221,7 +221,8 @@ impl<'a> Injector<'a> {
         let mut inodes = BTreeSet::new();
         for table in tables {
             let metadata = table.metadata()?;
-            if inodes.insert(metadata.ino()) {
+            // A kill during a flush or compaction can leave an empty table.
+            if metadata.len() > 0 && inodes.insert(metadata.ino()) {
                 flip_bit(&table, metadata.len() / 4, bit)?;
             }
         }

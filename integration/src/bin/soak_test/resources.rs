@@ -30,7 +30,9 @@ struct Series {
 
 enum Gauge {
     MemoryMib(u32),
-    DirectoryEntries(String),
+    Descriptors(u32),
+    DedicatedThreads(u32),
+    PooledThreads(u32),
     DiskMib(Vec<PathBuf>),
 }
 
@@ -41,8 +43,9 @@ impl Resources {
             let pid = machine.daemon.pid()?;
             let gauges = [
                 ("memory MiB", Gauge::MemoryMib(pid)),
-                ("descriptors", Gauge::DirectoryEntries(format!("/proc/{pid}/fd"))),
-                ("threads", Gauge::DirectoryEntries(format!("/proc/{pid}/task"))),
+                ("descriptors", Gauge::Descriptors(pid)),
+                ("dedicated threads", Gauge::DedicatedThreads(pid)),
+                ("pooled threads", Gauge::PooledThreads(pid)),
                 ("data MiB", Gauge::DiskMib(vec![machine.data.clone()])),
             ];
             series.extend(gauges.map(|(name, gauge)| (format!("{} {name}", machine.daemon.name()), gauge)));
@@ -106,7 +109,9 @@ impl Gauge {
     fn read(&self) -> anyhow::Result<u64> {
         Ok(match self {
             Self::MemoryMib(pid) => anonymous_bytes(*pid)? >> 20,
-            Self::DirectoryEntries(path) => std::fs::read_dir(path)?.count() as u64,
+            Self::Descriptors(pid) => std::fs::read_dir(format!("/proc/{pid}/fd"))?.count() as u64,
+            Self::DedicatedThreads(pid) => count_threads(*pid, |name| !is_pooled(name))?,
+            Self::PooledThreads(pid) => count_threads(*pid, is_pooled)?,
             Self::DiskMib(paths) => paths.iter().map(|it| disk_bytes(it)).sum::<u64>() >> 20,
         })
     }
@@ -115,10 +120,26 @@ impl Gauge {
     fn noise(&self) -> u64 {
         match self {
             Self::MemoryMib(_) => 16,
-            Self::DirectoryEntries(_) => 8,
+            Self::Descriptors(_) | Self::DedicatedThreads(_) => 8,
+            // Tokio's blocking threads take turns, so under load none expires, and the pool keeps the size of its largest burst.
+            Self::PooledThreads(_) => 48,
             Self::DiskMib(_) => 64,
         }
     }
+}
+
+fn is_pooled(thread_name: &str) -> bool {
+    thread_name == "tokio-rt-worker" || thread_name.starts_with("device-")
+}
+
+fn count_threads(pid: u32, is_counted: impl Fn(&str) -> bool) -> anyhow::Result<u64> {
+    let mut count = 0;
+    for task in std::fs::read_dir(format!("/proc/{pid}/task"))? {
+        // The thread may have exited since it was listed.
+        let name = std::fs::read_to_string(task?.path().join("comm"));
+        count += u64::from(name.is_ok_and(|name| is_counted(name.trim_end())));
+    }
+    Ok(count)
 }
 
 fn medians_of_thirds(samples: &[u64]) -> [u64; 3] {
