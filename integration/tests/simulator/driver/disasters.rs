@@ -156,6 +156,15 @@ impl Driver<'_, ClusterScenario> {
     /// Takes the space of the vendors with the most retained data, and waits until data that was deleted after `at` is reclaimed.
     fn fill_vendors(&mut self, count: usize, at: WallTime) -> anyhow::Result<()> {
         let (_, leader) = self.scenario.leading_metad().context("there is no leader")?;
+        // Space counts as retained only after the next garbage collection.
+        self.run_until("the deleted data is retained", |_| {
+            let state = leader.rows();
+            let vendors = query::vendor_rows(&**state).expect("read the vendors");
+            vendors
+                .iter()
+                .flat_map(|row| query::spaces(&**state, row.vendor).expect("read the space"))
+                .any(|(_, space)| space.retained > 0)
+        })?;
         let state = leader.rows();
         let mut vendors = Vec::new();
         for row in query::vendor_rows(&**state)? {
