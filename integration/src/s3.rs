@@ -83,7 +83,7 @@ impl<'a> Request<'a> {
 
 /// The errors that [`crate::settle`] does not simply wait out.
 #[derive(Debug)]
-pub(crate) enum Failure {
+pub enum Failure {
     /// A server error or a broken connection, which only a fault excuses.
     NotServed(String),
     /// No fault excuses this.
@@ -443,7 +443,7 @@ impl S3 {
                 ensure!(
                     keys.last()
                         .is_none_or(|last| last.as_bytes() < decoded.as_bytes()),
-                    "{decoded:?} is listed out of order"
+                    Failure::WrongData(format!("{decoded:?} is listed out of order"))
                 );
                 keys.push(decoded);
             }

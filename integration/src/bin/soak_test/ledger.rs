@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use ullage_integration::content::Content;
 use ullage_integration::history::{AllowedStates, History, Outcome, State};
 use ullage_integration::http1::Body;
-use ullage_integration::s3::{Request, Response, S3};
+use ullage_integration::s3::{Failure, Request, Response, S3};
 use ullage_integration::seed::generator;
 use ullage_integration::settle;
 use ullage_model::limits::INLINE_BYTES_DEFAULT;
@@ -188,6 +188,7 @@ impl Writer {
                 check_listing(&self.history, &keys)?;
                 self.load.add(Count::Listings, 1);
             }
+            Err(error) if matches!(error.downcast_ref(), Some(Failure::WrongData(_))) => return Err(error),
             Err(error) => self.fail_over(started, &error).await,
         }
         Ok(())
