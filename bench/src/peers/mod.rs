@@ -120,6 +120,9 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
                 objects: BTreeMap::new(),
             });
         }
+        for subject in &subjects {
+            runtime.block_on(subject.store.wait_until_idle())?;
+        }
         for row in rows {
             let result = measure(options, setup, &row, &mut subjects)?;
             eprint!("{}", result.table_row());
