@@ -120,7 +120,7 @@ test-install: build-needs ## Test the `cargo install --git` command of docs/gett
 	$(CARGO) build $(FLAGS) --bin ullage
 
 test-arm64: setup ## Cross-build for arm64, and run vendors and the format tests under qemu-user. Needs Debian on amd64 (not in CI).
-	$(SCRIPTS)/test-arm64.sh $(NEXTEST) $(TEST_FLAGS) $(TESTS)
+	ULLAGE_TEST_RELEASE=$(RELEASED) $(SCRIPTS)/test-arm64.sh $(NEXTEST) $(TEST_FLAGS) $(TESTS)
 
 test-compatibility: build ## Run other projects' S3 test suites; select some with SUITES='swift moto'. Needs Debian (not in CI).
 	integration/compatibility/run.sh target/compatibility target/release/ullage $(SUITES)

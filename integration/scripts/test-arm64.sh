@@ -29,9 +29,10 @@ rocksdb=$(CXX=aarch64-linux-gnu-g++ integration/scripts/rocksdb-library.sh --pri
     export ROCKSDB_LIB_DIR=$rocksdb ROCKSDB_INCLUDE_DIR=$rocksdb/include BINDGEN_EXTRA_CLANG_ARGS=--sysroot=$SYSROOT
     export CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=aarch64-linux-gnu-gcc CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_RUNNER=$emulator
     export CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0 JEMALLOC_SYS_WITH_LG_PAGE=16
-    cargo build "${flags[@]}" --bin ullage
     cargo test "${flags[@]}" --test golden
     cargo test "${flags[@]}" --lib golden
+    # Unoptimised and emulated, a vendor takes many minutes to scan its segments after a crash.
+    cargo build "${flags[@]}" --config profile.dev.package.ullage-vendor-agent.opt-level=1 --bin ullage
 )
 
 # run_emulated COMMAND FILTER NEXTEST_COMMAND...: runs tests in which `ullage COMMAND` is the arm64 binary.
@@ -50,4 +51,5 @@ SCRIPT
     [[ -e $wrapper.used ]] || fail "No test ran \`ullage $command\`, so the arm64 binary was not tested."
 }
 run_emulated vendor-agent 'test(corrupted_shards_are_rebuilt_once_repair_is_resumed) | test(rebalancing_and_drain_move_shards)' "$@"
-run_emulated standalone 'test(released_data::)' "$@"
+# One emulated store takes minutes to start, so the limits are longer, and the Makefile selects one release with ULLAGE_TEST_RELEASE.
+ULLAGE_TEST_READY_SECONDS=300 ULLAGE_TEST_SETTLE_SECONDS=600 NEXTEST_PROFILE=all run_emulated standalone 'test(released_data::)' "$@"

@@ -129,9 +129,12 @@ fn options(data: &Path) -> Options {
     Options::default().at(data)
 }
 
-/// Returns the directories of all releases whose data is checked in.
+/// Returns the directories of all releases whose data is checked in, or only the one that `ULLAGE_TEST_RELEASE` names.
 fn releases() -> anyhow::Result<Vec<PathBuf>> {
     let all = repository().join("integration/tests/released");
+    if let Some(name) = std::env::var_os("ULLAGE_TEST_RELEASE") {
+        return Ok(vec![all.join(name)]);
+    }
     let entries = std::fs::read_dir(&all).with_context(|| format!("read {}", all.display()))?;
     let mut found: Vec<_> = entries
         .flatten()
