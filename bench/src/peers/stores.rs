@@ -18,7 +18,7 @@ use ullage_integration::credentials::Credentials;
 use ullage_integration::daemon::{Daemon, binary, ready_deadline};
 use ullage_integration::disks::{DiskStore, Medium};
 use ullage_integration::nodes::Nodes;
-use ullage_integration::process::{processor_time, visit_files};
+use ullage_integration::process::{processor_times, visit_files};
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
 use ullage_integration::settle;
@@ -59,11 +59,10 @@ impl Store {
     /// master's `KeepConnected` stream, which distorts the rates of all stores.
     pub async fn wait_until_idle(&self) -> anyhow::Result<()> {
         let Target { pids, label, .. } = &self.target;
-        let cpu_time = || -> anyhow::Result<Duration> { pids.iter().map(|pid| processor_time(*pid)).sum() };
         settle::until(ready_deadline(), async || {
-            let before = cpu_time()?;
+            let before = processor_times(pids)?;
             tokio::time::sleep(Duration::from_secs(1)).await;
-            let cores = cpu_time()?.saturating_sub(before).as_secs_f64();
+            let cores = processor_times(pids)?.saturating_sub(before).as_secs_f64();
             ensure!(
                 cores < 0.5,
                 "{label} uses {cores:.1} cores without any requests; repeat this setup with --setups"
