@@ -408,10 +408,7 @@ async fn principals_have_exactly_the_permissions_in_the_matrix() {
         .await
         .expect(204);
     let initiated = root(&gateway, "POST", "/private/team/parts?uploads", &[], "").await;
-    let upload = initiated
-        .expect(200)
-        .element("UploadId")
-        .expect("missing UploadId");
+    let upload = initiated.expect_upload_id();
 
     let fill = |target: &str, caller: &str| target.replace("{}", caller).replace("{upload}", &upload);
     let principals: Vec<(usize, &str)> = PRINCIPALS.into_iter().enumerate().collect();

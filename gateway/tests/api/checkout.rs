@@ -15,12 +15,6 @@ use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm};
 const OFFER: (&str, &str) = ("x-ullage-release", "offer");
 const MIB: usize = 1 << 20;
 
-async fn bucket(gateway: &Gateway) -> Client {
-    let client = gateway.client();
-    client.send("PUT", "/cellar", &[], b"").await.expect(200);
-    client
-}
-
 fn content(bytes: usize) -> Vec<u8> {
     (0..bytes).map(|at| (at * 31 % 251) as u8).collect()
 }
@@ -93,7 +87,7 @@ fn sum(document: &Value, field: &str) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn downloaded_object_is_released_and_vendors_sign_deletion_receipts() {
     let gateway = Gateway::start_upgraded().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/cellar"]).await;
     let bytes = content(3 * MIB + 5);
     for algorithm in [
         ChecksumAlgorithm::Md5,
@@ -130,7 +124,7 @@ async fn downloaded_object_is_released_and_vendors_sign_deletion_receipts() {
 #[tokio::test(flavor = "multi_thread")]
 async fn offer_specifies_a_digest_algorithm_that_the_store_has() {
     let gateway = Gateway::start_upgraded().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/cellar"]).await;
     client.send("PUT", "/cellar/key", &[], b"red").await.expect(200);
     for method in ["GET", "HEAD"] {
         let plain = client.send(method, "/cellar/key", &[], b"").await.expect(200);
@@ -162,7 +156,7 @@ async fn offer_specifies_a_digest_algorithm_that_the_store_has() {
 #[tokio::test(flavor = "multi_thread")]
 async fn release_requires_a_valid_token_and_digest() {
     let gateway = Gateway::start_upgraded().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/cellar"]).await;
     let bytes = content(100_000);
     let valid_digest = digest(ChecksumAlgorithm::Sha256, &bytes);
     let token = put_and_get_offer(&client, "/cellar/key", &bytes).await;
@@ -212,7 +206,7 @@ async fn release_requires_a_valid_token_and_digest() {
 #[tokio::test(flavor = "multi_thread")]
 async fn release_does_not_affect_an_object_replaced_or_deleted_since_the_offer() {
     let gateway = Gateway::start_upgraded().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/cellar"]).await;
     let bytes = content(100_000);
     let valid_digest = digest(ChecksumAlgorithm::Md5, &bytes);
     let token = put_and_get_offer(&client, "/cellar/key", &bytes).await;
@@ -242,7 +236,7 @@ async fn release_does_not_affect_an_object_replaced_or_deleted_since_the_offer()
 #[tokio::test(flavor = "multi_thread")]
 async fn offer_expires_after_one_day() {
     let gateway = Gateway::start_upgraded().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/cellar"]).await;
     let bytes = content(5000);
     let valid_digest = digest(ChecksumAlgorithm::Md5, &bytes);
     let token = put_and_get_offer(&client, "/cellar/key", &bytes).await;
@@ -270,7 +264,7 @@ async fn offer_expires_after_one_day() {
 #[tokio::test(flavor = "multi_thread")]
 async fn offer_requires_delete_permission_and_is_bound_to_its_user() {
     let gateway = Gateway::start_upgraded().await;
-    let root = bucket(&gateway).await;
+    let root = gateway.client_with_buckets(&["/cellar"]).await;
     user(&gateway, "reader", json!("readonly")).await;
     user(&gateway, "writer", json!("readwrite")).await;
     let as_user = |name: &str| Client::new(gateway.s3, "s3", name, "long enough");
@@ -337,7 +331,7 @@ async fn offer_requires_delete_permission_and_is_bound_to_its_user() {
 #[tokio::test(flavor = "multi_thread")]
 async fn release_deletes_only_the_downloaded_version() {
     let gateway = Gateway::start_upgraded().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/cellar"]).await;
     let status = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
     client
         .send("PUT", "/cellar?versioning", &[], status)
@@ -380,7 +374,7 @@ async fn release_deletes_only_the_downloaded_version() {
 #[tokio::test(flavor = "multi_thread")]
 async fn data_shared_with_a_copied_object_is_retained_and_reported() {
     let gateway = Gateway::start_upgraded().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/cellar"]).await;
     let bytes = content(2 * MIB);
     let token = put_and_get_offer(&client, "/cellar/key", &bytes).await;
     let source = [("x-amz-copy-source", "cellar/key")];
@@ -407,9 +401,9 @@ async fn data_shared_with_a_copied_object_is_retained_and_reported() {
 #[tokio::test(flavor = "multi_thread")]
 async fn multipart_object_is_reread_only_for_a_digest_that_is_not_stored() {
     let gateway = Gateway::start_upgraded().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/cellar"]).await;
     let created = client.send("POST", "/cellar/key?uploads", &[], b"").await;
-    let upload = created.expect(200).element("UploadId").expect("missing UploadId");
+    let upload = created.expect_upload_id();
     let bytes = content(11 * MIB);
     let mut parts = String::new();
     for (number, part) in (1..).zip(bytes.chunks(6 * MIB)) {
@@ -449,7 +443,7 @@ async fn multipart_object_is_reread_only_for_a_digest_that_is_not_stored() {
 #[tokio::test(flavor = "multi_thread")]
 async fn offline_vendor_signs_later_and_false_deletion_receipt_is_detected() {
     let gateway = Gateway::start_upgraded().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/cellar"]).await;
     let bytes = content(8 * MIB);
     let token = put_and_get_offer(&client, "/cellar/key", &bytes).await;
     let holders = crate::support::metad::holders(&gateway.metad);
@@ -509,7 +503,7 @@ async fn offline_vendor_signs_later_and_false_deletion_receipt_is_detected() {
 #[tokio::test(flavor = "multi_thread")]
 async fn offers_are_rejected_until_the_upgrade_is_finalized() {
     let gateway = Gateway::start().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/cellar"]).await;
     client.send("PUT", "/cellar/key", &[], b"red").await.expect(200);
     let rejected = client.send("GET", "/cellar/key", &[OFFER], b"").await;
     rejected.expect_error(501, "NotImplemented");

@@ -24,12 +24,6 @@ const ALGORITHMS: [&str; 10] = [
 const FIRST_NEW_ALGORITHM: usize = 5;
 const CHECKSUM_MODE: [(&str, &str); 1] = [("x-amz-checksum-mode", "ENABLED")];
 
-async fn bucket(gateway: &Gateway) -> Client {
-    let client = gateway.client();
-    client.send("PUT", "/first", &[], b"").await.expect(200);
-    client
-}
-
 fn header(algorithm: &str) -> String {
     format!("x-amz-checksum-{}", algorithm.to_lowercase())
 }
@@ -55,7 +49,7 @@ fn checksum_headers<'a>(response: &'a TestResponse, algorithm: &str) -> (Option<
 #[tokio::test(flavor = "multi_thread")]
 async fn client_checksum_is_verified_stored_and_returned() {
     let gateway = Gateway::start_upgraded().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/first"]).await;
     for algorithm in ALGORITHMS {
         let right = checksum_of(algorithm, b"hello");
         let wrong = checksum_of(algorithm, b"other");
@@ -101,7 +95,7 @@ async fn client_checksum_is_verified_stored_and_returned() {
 #[tokio::test(flavor = "multi_thread")]
 async fn trailing_checksum_is_equivalent_to_header_checksum() {
     let gateway = Gateway::start_upgraded().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/first"]).await;
     for algorithm in ALGORITHMS {
         let right = checksum_of(algorithm, b"hello");
         let wrong = checksum_of(algorithm, b"other");
@@ -148,7 +142,7 @@ async fn trailing_checksum_is_equivalent_to_header_checksum() {
 #[tokio::test(flavor = "multi_thread")]
 async fn multipart_upload_with_checksum_algorithm_rejects_other_or_missing_checksums() {
     let gateway = Gateway::start_upgraded().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/first"]).await;
     let requested = [
         ("x-amz-checksum-algorithm", "SHA256"),
         ("x-amz-checksum-type", "COMPOSITE"),
@@ -304,7 +298,7 @@ async fn multipart(
 #[tokio::test(flavor = "multi_thread")]
 async fn part_checksums_are_combined_into_object_checksum() {
     let gateway = Gateway::start_upgraded().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/first"]).await;
     let parts = [vec![7; 5 * MIB], vec![9; 1000]];
     let whole = parts.concat();
     for (algorithm, full, composite) in [
@@ -351,16 +345,13 @@ async fn part_checksums_are_combined_into_object_checksum() {
 #[tokio::test(flavor = "multi_thread")]
 async fn newer_checksum_algorithms_require_finalized_upgrade() {
     let gateway = Gateway::start().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/first"]).await;
     client
         .send("PUT", "/first/source", &[], b"hello")
         .await
         .expect(200);
     let initiated = client.send("POST", "/first/plain?uploads=", &[], b"").await;
-    let upload = initiated
-        .expect(200)
-        .element("UploadId")
-        .expect("missing UploadId");
+    let upload = initiated.expect_upload_id();
     let part = format!("/first/plain?partNumber=1&uploadId={upload}");
     let whole = format!("/first/plain?uploadId={upload}");
     let requests = |algorithm: &'static str| {
@@ -411,7 +402,7 @@ async fn newer_checksum_algorithms_require_finalized_upgrade() {
 #[tokio::test(flavor = "multi_thread")]
 async fn empty_checksum_header_is_ignored() {
     let gateway = Gateway::start().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/first"]).await;
     for algorithm in ALGORITHMS {
         let empty = [(&*header(algorithm), "")];
         client

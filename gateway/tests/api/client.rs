@@ -59,6 +59,12 @@ impl TestResponse {
             .collect()
     }
 
+    /// Asserts that CreateMultipartUpload succeeded, and returns the upload's ID.
+    #[track_caller]
+    pub fn expect_upload_id(self) -> String {
+        self.expect(200).element("UploadId").expect("missing UploadId")
+    }
+
     #[track_caller]
     pub fn expect(self, status: u16) -> Self {
         assert_eq!(self.status, status, "{}", self.text());

@@ -38,10 +38,7 @@ async fn perform(client: &Client, operation: Operation, key: &str, headers: &[(&
         Operation::CopyFrom => copy(client, key, "/first/goal", headers).await,
         Operation::PartFrom => {
             let initiated = client.send("POST", "/first/goal?uploads=", &[], b"").await;
-            let upload = initiated
-                .expect(200)
-                .element("UploadId")
-                .expect("missing UploadId");
+            let upload = initiated.expect_upload_id();
             let part = format!("/first/goal?partNumber=1&uploadId={upload}");
             let response = copy(client, key, &part, headers).await;
             let listed = client

@@ -4,14 +4,6 @@ use super::Gateway;
 use super::client::{Client, TestResponse};
 use crate::support::metad::MetadFaults;
 
-async fn create_buckets(gateway: &Gateway) -> Client {
-    let client = gateway.client();
-    for bucket in ["/from", "/goal"] {
-        client.send("PUT", bucket, &[], b"").await.expect(200);
-    }
-    client
-}
-
 async fn copy(client: &Client, target: &str, source: &str, headers: &[(&str, &str)]) -> TestResponse {
     let headers = [&[("x-amz-copy-source", source)], headers].concat();
     client.send("PUT", target, &headers, b"").await
@@ -29,7 +21,7 @@ async fn body(client: &Client, target: &str) -> Vec<u8> {
 #[tokio::test(flavor = "multi_thread")]
 async fn copy_is_identical_to_source_and_outlives_it() {
     let gateway = Gateway::start().await;
-    let client = create_buckets(&gateway).await;
+    let client = gateway.client_with_buckets(&["/from", "/goal"]).await;
     let headers = [("content-type", "text/odd"), ("x-amz-meta-cask", "12")];
     // These lengths cover both inline objects and objects stored on vendors.
     for length in [0, 5, 100_000, 9 << 20] {
@@ -64,7 +56,7 @@ async fn copy_is_identical_to_source_and_outlives_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn replace_directive_replaces_headers_and_is_required_for_self_copy() {
     let gateway = Gateway::start().await;
-    let client = create_buckets(&gateway).await;
+    let client = gateway.client_with_buckets(&["/from", "/goal"]).await;
     let old = [("x-amz-meta-cask", "12"), ("content-type", "text/old")];
     client.send("PUT", "/from/key", &old, b"hello").await.expect(200);
     copy(&client, "/from/key", "from/key", &[])
@@ -95,7 +87,7 @@ async fn replace_directive_replaces_headers_and_is_required_for_self_copy() {
 #[tokio::test(flavor = "multi_thread")]
 async fn copy_to_another_class_rewrites_the_data() {
     let gateway = Gateway::start().await;
-    let client = create_buckets(&gateway).await;
+    let client = gateway.client_with_buckets(&["/from", "/goal"]).await;
     let bytes: Vec<u8> = (0..5 << 20).map(|at: usize| (at % 241) as u8).collect();
     let stored = client.send("PUT", "/from/key", &[], &bytes).await.expect(200);
     let class = [("x-amz-storage-class", "SINGLE")];
@@ -126,7 +118,7 @@ async fn copy_to_another_class_rewrites_the_data() {
 #[tokio::test(flavor = "multi_thread")]
 async fn copy_has_requested_checksum() {
     let gateway = Gateway::start().await;
-    let client = create_buckets(&gateway).await;
+    let client = gateway.client_with_buckets(&["/from", "/goal"]).await;
     let class = ("x-amz-storage-class", "SINGLE");
     for length in [0, 5, 5 << 20] {
         let bytes = vec![7; length];
@@ -155,7 +147,7 @@ async fn copy_has_requested_checksum() {
 #[tokio::test(flavor = "multi_thread")]
 async fn copy_enforces_source_and_destination_conditions() {
     let gateway = Gateway::start().await;
-    let client = create_buckets(&gateway).await;
+    let client = gateway.client_with_buckets(&["/from", "/goal"]).await;
     let stored = client.send("PUT", "/from/key", &[], b"hello").await.expect(200);
     let etag = stored.header("etag").expect("missing ETag").to_owned();
     for (header, value, status) in [
@@ -179,7 +171,7 @@ async fn copy_enforces_source_and_destination_conditions() {
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_copies_are_rejected_with_s3_error_codes() {
     let gateway = Gateway::start().await;
-    let client = create_buckets(&gateway).await;
+    let client = gateway.client_with_buckets(&["/from", "/goal"]).await;
     client.send("PUT", "/from/key", &[], b"hello").await.expect(200);
     for (source, headers, status, code) in [
         ("from/none", &[][..], 404, "NoSuchKey"),
@@ -226,22 +218,16 @@ async fn invalid_copies_are_rejected_with_s3_error_codes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn copy_reads_source_once_even_if_settings_change_meanwhile() {
     let gateway = Gateway::start().await;
-    let client = create_buckets(&gateway).await;
+    let client = gateway.client_with_buckets(&["/from", "/goal"]).await;
     let bytes: Vec<u8> = (0..3 << 20).map(|at: usize| (at % 239) as u8).collect();
     client.send("PUT", "/from/key", &[], &bytes).await.expect(200);
     let crc32 = ("x-amz-checksum-algorithm", "CRC32");
     let initiated = client.send("POST", "/goal/parts?uploads=", &[crc32], b"").await;
-    let upload = initiated
-        .expect(200)
-        .element("UploadId")
-        .expect("missing UploadId");
+    let upload = initiated.expect_upload_id();
     let part = format!("/goal/parts?partNumber=1&uploadId={upload}");
     let single = ("x-amz-storage-class", "SINGLE");
     let initiated = client.send("POST", "/goal/single?uploads=", &[single], b"").await;
-    let upload = initiated
-        .expect(200)
-        .element("UploadId")
-        .expect("missing UploadId");
+    let upload = initiated.expect_upload_id();
     let moved_part = format!("/goal/single?partNumber=1&uploadId={upload}");
     let range = ("x-amz-copy-source-range", "bytes=1-3000000");
     let changing = |settings_changes| MetadFaults {
@@ -275,7 +261,7 @@ async fn copy_reads_source_once_even_if_settings_change_meanwhile() {
 #[tokio::test(flavor = "multi_thread")]
 async fn plus_in_copy_source_is_decoded_as_space() {
     let gateway = Gateway::start().await;
-    let client = create_buckets(&gateway).await;
+    let client = gateway.client_with_buckets(&["/from", "/goal"]).await;
     client
         .send("PUT", "/from/my%20file.txt", &[], b"blank")
         .await

@@ -342,10 +342,7 @@ async fn forwarding_headers_from_clients_are_not_trusted() {
 /// Creates an upload with one part. Returns its ID and the document that completes it.
 async fn upload(client: &Client, target: &str, bytes: &[u8]) -> (String, String) {
     let initiated = client.send("POST", &format!("{target}?uploads="), &[], b"").await;
-    let id = initiated
-        .expect(200)
-        .element("UploadId")
-        .expect("missing UploadId");
+    let id = initiated.expect_upload_id();
     let part = format!("{target}?partNumber=1&uploadId={id}");
     let part = client.send("PUT", &part, &[], bytes).await.expect(200);
     let etag = part.header("etag").expect("missing ETag");

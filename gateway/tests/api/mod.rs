@@ -264,6 +264,15 @@ impl Gateway {
         Client::new(self.s3, "s3", ACCESS_KEY, SECRET_KEY)
     }
 
+    /// Creates the buckets at `paths`, and returns the client that created them.
+    async fn client_with_buckets(&self, paths: &[&str]) -> Client {
+        let client = self.client();
+        for path in paths {
+            client.send("PUT", path, &[], b"").await.expect(200);
+        }
+        client
+    }
+
     /// Returns an admin API client with the root keys.
     fn admin_client(&self) -> Client {
         Client::new(self.admin, "ullage", ACCESS_KEY, SECRET_KEY)

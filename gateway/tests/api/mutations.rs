@@ -116,10 +116,7 @@ impl MutationFixture {
         let (open, _) = self.target("/mutations/new?uploadId=UPLOAD", "");
         if self.upload.is_empty() || client.send("GET", &open, &[], b"").await.status != 200 {
             let initiated = client.send("POST", "/mutations/new?uploads=", &[], b"").await;
-            self.upload = initiated
-                .expect(200)
-                .element("UploadId")
-                .expect("missing UploadId");
+            self.upload = initiated.expect_upload_id();
         }
         let (part, _) = self.target("/mutations/new?partNumber=1&uploadId=UPLOAD", "");
         let part = self.client.send("PUT", &part, &[], b"part").await.expect(200);

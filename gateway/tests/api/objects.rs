@@ -1,21 +1,14 @@
 //! Tests of basic bucket, object, listing and delete operations.
 
 use super::Gateway;
-use super::client::Client;
 use crate::support::metad::MetadFaults;
 use ullage_model::namespace::request::Actor;
 use ullage_model::namespace::rows::{BucketAccess, ROOT_USER};
 
-async fn bucket(gateway: &Gateway) -> Client {
-    let client = gateway.client();
-    client.send("PUT", "/first", &[], b"").await.expect(200);
-    client
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn objects_round_trip_with_their_headers() {
     let gateway = Gateway::start().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/first"]).await;
     let headers = [
         ("content-type", "text/odd"),
         ("x-amz-meta-cask", "12"),
@@ -111,7 +104,7 @@ async fn objects_round_trip_with_their_headers() {
 #[tokio::test(flavor = "multi_thread")]
 async fn buckets_support_virtual_hosted_style_requests() {
     let gateway = Gateway::start().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/first"]).await;
     let virtual_host = client.at_host("first.s3.test");
     virtual_host.send("PUT", "/a/b", &[], b"hello").await.expect(200);
     assert_eq!(
@@ -143,7 +136,7 @@ async fn create_bucket_retries_when_settings_change_meanwhile() {
 #[tokio::test(flavor = "multi_thread")]
 async fn write_conditions_are_evaluated_atomically_with_write() {
     let gateway = Gateway::start().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/first"]).await;
     let absent = [("if-none-match", "*")];
     client
         .send("PUT", "/first/once", &absent, b"one")
@@ -173,7 +166,7 @@ async fn write_conditions_are_evaluated_atomically_with_write() {
 #[tokio::test(flavor = "multi_thread")]
 async fn buckets_can_be_created_listed_and_deleted() {
     let gateway = Gateway::start().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/first"]).await;
     client.send("PUT", "/first", &[], b"").await.expect(200);
     client.send("PUT", "/second", &[], b"").await.expect(200);
     let elsewhere = b"<CreateBucketConfiguration><LocationConstraint>mars-1</LocationConstraint></CreateBucketConfiguration>";
@@ -217,7 +210,7 @@ async fn buckets_can_be_created_listed_and_deleted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn listings_paginate_group_by_delimiter_and_reflect_deletes() {
     let gateway = Gateway::start().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/first"]).await;
     for key in ["a/1", "a/2", "b", "c/1", "d"] {
         client
             .send("PUT", &format!("/first/{key}"), &[], b"x")
@@ -293,7 +286,7 @@ fn crc32(bytes: &[u8]) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn multipart_uploads_can_be_created_completed_and_aborted() {
     let gateway = Gateway::start().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/first"]).await;
     let initiated = client
         .send("POST", "/first/parts?uploads=", &[], b"")
         .await
@@ -374,7 +367,7 @@ fn content(bytes: usize) -> Vec<u8> {
 #[tokio::test(flavor = "multi_thread")]
 async fn objects_with_many_chunks_or_parts_round_trip() {
     let gateway = Gateway::start().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/first"]).await;
     let body = content(9 * MIB + 77);
     client.send("PUT", "/first/large", &[], &body).await.expect(200);
     assert!(
@@ -436,7 +429,7 @@ async fn objects_with_many_chunks_or_parts_round_trip() {
 #[tokio::test(flavor = "multi_thread")]
 async fn corrupt_data_causes_error_or_closed_connection_never_short_response() {
     let gateway = Gateway::start().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/first"]).await;
     // Several times the size of the read-ahead window and the socket buffers.
     let body = content(32 * MIB);
     client.send("PUT", "/first/large", &[], &body).await.expect(200);
@@ -477,7 +470,7 @@ async fn corrupt_data_causes_error_or_closed_connection_never_short_response() {
 #[tokio::test(flavor = "multi_thread")]
 async fn expect_100_continue_with_empty_body_closes_connection() {
     let gateway = Gateway::start().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/first"]).await;
     let expect = [("expect", "100-continue")];
     let mut connection = client.connect().await;
     let head = client.head("PUT", "/first/full", &expect, 4);
@@ -508,7 +501,7 @@ async fn expect_100_continue_with_empty_body_closes_connection() {
 #[tokio::test(flavor = "multi_thread")]
 async fn content_encoding_is_returned_as_sent_except_for_aws_chunked() {
     let gateway = Gateway::start().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/first"]).await;
     let plain = [("content-encoding", "deflate, gzip")];
     client
         .send("PUT", "/first/plain", &plain, b"hello")
@@ -536,7 +529,7 @@ async fn content_encoding_is_returned_as_sent_except_for_aws_chunked() {
 #[tokio::test(flavor = "multi_thread")]
 async fn non_ascii_metadata_is_returned_in_encoding_that_all_clients_can_read() {
     let gateway = Gateway::start().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/first"]).await;
     let headers = [("x-amz-meta-name", "Müller"), ("x-amz-meta-cask", "No. 12")];
     client
         .send("PUT", "/first/key", &headers, b"hello")
@@ -603,7 +596,7 @@ async fn name_that_is_invalid_for_new_buckets_still_works_for_existing_bucket() 
 #[tokio::test(flavor = "multi_thread")]
 async fn sse_s3_header_is_accepted_only_on_writes() {
     let gateway = Gateway::start_upgraded().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/first"]).await;
     for (method, status) in [("PUT", 200), ("GET", 400), ("HEAD", 400)] {
         client
             .send(
@@ -622,7 +615,7 @@ async fn sse_s3_header_is_accepted_only_on_writes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn irrelevant_headers_are_ignored_but_meaningful_ones_never_are() {
     let gateway = Gateway::start().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/first"]).await;
     let (put, target) = (("x-amz-foo", "bar"), "/first/key");
     client.send("PUT", target, &[put], b"hello").await.expect(200);
     for (method, target, header, status) in [

@@ -6,14 +6,6 @@ use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm};
 
 const MIB: usize = 1 << 20;
 
-async fn create_buckets(gateway: &Gateway) -> Client {
-    let client = gateway.client();
-    for bucket in ["/from", "/goal"] {
-        client.send("PUT", bucket, &[], b"").await.expect(200);
-    }
-    client
-}
-
 fn content(bytes: usize) -> Vec<u8> {
     (0..bytes).map(|at| (at * 31 % 251) as u8).collect()
 }
@@ -23,7 +15,7 @@ async fn create_upload(client: &Client, target: &str, headers: &[(&str, &str)]) 
     let created = client
         .send("POST", &format!("{target}?uploads="), headers, b"")
         .await;
-    created.expect(200).element("UploadId").expect("missing UploadId")
+    created.expect_upload_id()
 }
 
 /// Returns the CompleteMultipartUpload XML for an uploaded or copied part: its ETag, and its checksum if it
@@ -79,7 +71,7 @@ async fn upload_in_parts(
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_part_by_number() {
     let gateway = Gateway::start().await;
-    let client = create_buckets(&gateway).await;
+    let client = gateway.client_with_buckets(&["/from", "/goal"]).await;
     let bytes = content(11 * MIB + 7);
     let lengths = [5 * MIB, 6 * MIB, 7];
     let crc32 = [("x-amz-checksum-algorithm", "CRC32")];
@@ -137,7 +129,7 @@ async fn reads_part_by_number() {
 #[tokio::test(flavor = "multi_thread")]
 async fn full_object_checksum_is_returned_for_a_part_only_if_it_is_the_only_part() {
     let gateway = Gateway::start().await;
-    let client = create_buckets(&gateway).await;
+    let client = gateway.client_with_buckets(&["/from", "/goal"]).await;
     let bytes = content(5 * MIB + 7);
     let full = [
         ("x-amz-checksum-algorithm", "CRC32"),
@@ -167,7 +159,7 @@ async fn full_object_checksum_is_returned_for_a_part_only_if_it_is_the_only_part
 #[tokio::test(flavor = "multi_thread")]
 async fn non_multipart_object_is_readable_as_part_one() {
     let gateway = Gateway::start().await;
-    let client = create_buckets(&gateway).await;
+    let client = gateway.client_with_buckets(&["/from", "/goal"]).await;
     let mode = [("x-amz-checksum-mode", "ENABLED")];
     for length in [1, 100_000] {
         let bytes = content(length);
@@ -209,7 +201,7 @@ async fn attributes(client: &Client, target: &str, headers: &[(&str, &str)]) -> 
 #[tokio::test(flavor = "multi_thread")]
 async fn get_object_attributes_returns_attributes_and_paginates_parts() {
     let gateway = Gateway::start().await;
-    let client = create_buckets(&gateway).await;
+    let client = gateway.client_with_buckets(&["/from", "/goal"]).await;
     let all = (
         "x-amz-object-attributes",
         "ETag,Checksum,ObjectParts,StorageClass,ObjectSize",
@@ -295,7 +287,7 @@ fn etag_of(response: &TestResponse) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn object_copied_by_parts_survives_deletion_of_its_source() {
     let gateway = Gateway::start().await;
-    let client = create_buckets(&gateway).await;
+    let client = gateway.client_with_buckets(&["/from", "/goal"]).await;
     let bytes = content(17 * MIB + 3);
     let lengths = [6 * MIB, 5 * MIB, 6 * MIB + 3];
     // Three cases: a copy by reference, a copy by reference that needs part checksums, and a copy into
@@ -365,7 +357,7 @@ async fn object_copied_by_parts_survives_deletion_of_its_source() {
 #[tokio::test(flavor = "multi_thread")]
 async fn copying_a_whole_object_into_a_part_keeps_its_etag_and_checksum() {
     let gateway = Gateway::start().await;
-    let client = create_buckets(&gateway).await;
+    let client = gateway.client_with_buckets(&["/from", "/goal"]).await;
     let (first, last) = (content(5 * MIB), b"in the FAT itself");
     let stored = client.send("PUT", "/from/first", &[], &first).await.expect(200);
     client.send("PUT", "/from/last", &[], last).await.expect(200);
@@ -412,7 +404,7 @@ async fn copying_a_whole_object_into_a_part_keeps_its_etag_and_checksum() {
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_part_copies_are_rejected_with_s3_error_codes() {
     let gateway = Gateway::start().await;
-    let client = create_buckets(&gateway).await;
+    let client = gateway.client_with_buckets(&["/from", "/goal"]).await;
     let stored = client.send("PUT", "/from/key", &[], b"hello").await.expect(200);
     let etag = stored.header("etag").unwrap();
     let upload = create_upload(&client, "/goal/copy", &[]).await;
@@ -495,7 +487,7 @@ async fn invalid_part_copies_are_rejected_with_s3_error_codes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn noncurrent_versions_can_be_read_by_part_and_copied_into_parts() {
     let gateway = Gateway::start().await;
-    let client = create_buckets(&gateway).await;
+    let client = gateway.client_with_buckets(&["/from", "/goal"]).await;
     let document = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
     let enable_versioning = client.send("PUT", "/from?versioning", &[], document.as_bytes());
     enable_versioning.await.expect(200);

@@ -326,11 +326,7 @@ async fn multipart_upload_uses_unreserved_space_when_its_reservation_does_not_ap
         client.send("POST", &target, &reservation_headers, b"").await
     };
     begin(&bert, "foreign").await.expect_error(403, "AccessDenied");
-    let upload = begin(&anna, "parts")
-        .await
-        .expect(200)
-        .element("UploadId")
-        .unwrap();
+    let upload = begin(&anna, "parts").await.expect_upload_id();
     let listed = anna.send("GET", "/cellar?uploads", &[], b"").await.expect(200);
     assert_eq!(listed.elements("UploadId"), std::slice::from_ref(&upload));
     let part = |number| format!("/cellar/parts?partNumber={number}&uploadId={upload}");

@@ -83,10 +83,7 @@ async fn every_kind_of_write_accepts_a_built_in_class() {
     root(&gateway, "PUT", "/first/copy", &copy, "").await.expect(200);
 
     let created = root(&gateway, "POST", "/first/parts?uploads", &GLACIER, "").await;
-    let upload = format!(
-        "/first/parts?uploadId={}",
-        created.expect(200).element("UploadId").unwrap()
-    );
+    let upload = format!("/first/parts?uploadId={}", created.expect_upload_id());
     let part = root(&gateway, "PUT", &format!("{upload}&partNumber=1"), &[], &body).await;
     let parts = format!(
         "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{}</ETag></Part></CompleteMultipartUpload>",

@@ -5,12 +5,6 @@ use super::client::{Client, TestResponse};
 
 const TAGGING: &str = "/first/key?tagging=";
 
-async fn bucket(gateway: &Gateway) -> Client {
-    let client = gateway.client();
-    client.send("PUT", "/first", &[], b"").await.expect(200);
-    client
-}
-
 fn document(tags: &[(&str, &str)]) -> String {
     let tag = |(key, value): &(&str, &str)| format!("<Tag><Key>{key}</Key><Value>{value}</Value></Tag>");
     let tags: String = tags.iter().map(tag).collect();
@@ -51,7 +45,7 @@ async fn check(client: &Client, key: &str, expected: &[(&str, &str)]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn tags_are_set_on_put_and_can_be_replaced_and_deleted() {
     let gateway = Gateway::start().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/first"]).await;
     let tagged = [("x-amz-tagging", "colour=dark%20red&empty=")];
     client
         .send("PUT", "/first/key", &tagged, b"hello")
@@ -79,7 +73,7 @@ async fn tags_are_set_on_put_and_can_be_replaced_and_deleted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn copies_and_multipart_uploads_get_the_requested_tags() {
     let gateway = Gateway::start().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/first"]).await;
     let tagged = [("x-amz-tagging", "a=1"), ("x-amz-meta-m", "n")];
     client
         .send("PUT", "/first/key", &tagged, b"hello")
@@ -130,7 +124,7 @@ async fn copies_and_multipart_uploads_get_the_requested_tags() {
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_tags_are_rejected_and_change_nothing() {
     let gateway = Gateway::start().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/first"]).await;
     client.send("PUT", "/first/key", &[], b"hello").await.expect(200);
     put(&client, &[("kept", "1")]).await.expect(200);
     let names: Vec<String> = (0..11).map(|number| format!("k{number}")).collect();
@@ -177,7 +171,7 @@ async fn invalid_tags_are_rejected_and_change_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn s3_control_changes_individual_bucket_tags() {
     let gateway = Gateway::start().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/first"]).await;
     let control = async |method: &str, rest: &str, body: &str| {
         let target = format!("/v20180820/tags/arn%3Aaws%3As3%3A%3A%3A{rest}");
         client

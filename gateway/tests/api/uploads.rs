@@ -11,16 +11,10 @@ async fn create_upload(client: &Client, key: &str) -> String {
     response.element("UploadId").expect("missing UploadId")
 }
 
-async fn bucket(gateway: &Gateway) -> Client {
-    let client = gateway.client();
-    client.send("PUT", "/buck", &[], b"").await.expect(200);
-    client
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn in_progress_uploads_are_listed_in_pages() {
     let gateway = Gateway::start().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/buck"]).await;
     let mut uploads = Vec::new();
     for key in ["a", "b", "b", "c/1", "c/2", "d"] {
         uploads.push((key.to_owned(), create_upload(&client, key).await));
@@ -87,7 +81,7 @@ async fn in_progress_uploads_are_listed_in_pages() {
 #[tokio::test(flavor = "multi_thread")]
 async fn parts_are_listed_with_their_checksums() {
     let gateway = Gateway::start().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/buck"]).await;
     let headers = [
         ("x-amz-checksum-algorithm", "CRC32C"),
         ("x-amz-checksum-type", "FULL_OBJECT"),
@@ -148,7 +142,7 @@ async fn parts_are_listed_with_their_checksums() {
 #[tokio::test(flavor = "multi_thread")]
 async fn incomplete_uploads_do_not_block_bucket_deletion_but_objects_do() {
     let gateway = Gateway::start().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/buck"]).await;
     for number in 0..40 {
         create_upload(&client, &format!("k{number}")).await;
     }
@@ -173,7 +167,7 @@ async fn incomplete_uploads_do_not_block_bucket_deletion_but_objects_do() {
 #[tokio::test(flavor = "multi_thread")]
 async fn complete_can_be_retried_only_with_the_same_parts() {
     let gateway = Gateway::start().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/buck"]).await;
     let target = format!("/buck/key?uploadId={}", create_upload(&client, "key").await);
     let mut parts = Vec::new();
     for (number, body) in [(1, b"one"), (2, b"two")] {

@@ -2,6 +2,7 @@
 //! reservations, drains, offline vendors and what-if queries.
 
 use crate::fixture::{ClusterFixture, LEASE_BYTES, raise_to};
+use crate::support::stripes::coded_class;
 use crate::support::{STANDARD, blob, chunk, class};
 use std::collections::BTreeMap;
 use ullage_model::admin::AdminCommand;
@@ -9,7 +10,7 @@ use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::choice::{self, SpaceRequest, VendorLoad};
 use ullage_model::fat::offline::{Offline, Position};
 use ullage_model::fat::reservation::spread;
-use ullage_model::fat::rows::{ClassRow, CopyKind, ErasureCode, Stripe, VendorState, default_write_quorum};
+use ullage_model::fat::rows::{ClassRow, CopyKind, ErasureCode, Stripe, VendorState};
 use ullage_model::fat::shortage::Shortage;
 use ullage_model::fat::site::Site;
 use ullage_model::fat::trust::Limit;
@@ -23,14 +24,6 @@ use ullage_model::units::{disk_space, stored_bytes};
 
 const CHUNK: u64 = CHUNK_BYTES_MIN;
 const SEVEN_ZONES: [&str; 7] = ["a", "b", "c", "d", "e", "f", "g"];
-
-fn coded(data: u32, parity: u32) -> ClassRow {
-    ClassRow {
-        data_shards: Some(data),
-        write_quorum: default_write_quorum(data + parity, Some(data)),
-        ..class(data + parity, 0)
-    }
-}
 
 /// Returns the space of one shard of a full chunk at 4+2.
 fn shard_space() -> u64 {
@@ -56,7 +49,7 @@ fn store_stripe(cluster: &mut ClusterFixture) {
     }
     row.stripe = Some(Box::new(Stripe {
         code: ErasureCode::CauchyGf256,
-        shape: coded(4, 2).stripe_shape(CHUNK).unwrap(),
+        shape: coded_class(4, 2).stripe_shape(CHUNK).unwrap(),
         digests: (0..6).map(|shard| Digest::of(&[shard])).collect(),
     }));
     let slice = world.slice(blob(cluster.session, 0), 0, vec![row]);
@@ -92,7 +85,7 @@ fn predict(cluster: &ClusterFixture, class: ClassRow, bytes: u64, without: &[usi
 
 #[test]
 fn lease_narrows_to_the_write_quorum_of_copies_as_vendors_go_offline() {
-    let mut cluster = cluster(coded(4, 2), &SEVEN_ZONES);
+    let mut cluster = cluster(coded_class(4, 2), &SEVEN_ZONES);
     for offline in 0..6 {
         assert_eq!(lease_width(&mut cluster), Ok(7 - offline));
         cluster.set_vendor_state(offline, VendorState::Stale);
@@ -106,13 +99,16 @@ fn lease_narrows_to_the_write_quorum_of_copies_as_vendors_go_offline() {
 
 #[test]
 fn lease_is_granted_in_a_cluster_that_is_too_small_for_a_full_stripe() {
-    assert_eq!(lease_width(&mut cluster(coded(4, 2), &SEVEN_ZONES[..3])), Ok(3));
-    assert!(lease_width(&mut cluster(coded(4, 2), &SEVEN_ZONES[..2])).is_err());
+    assert_eq!(
+        lease_width(&mut cluster(coded_class(4, 2), &SEVEN_ZONES[..3])),
+        Ok(3)
+    );
+    assert!(lease_width(&mut cluster(coded_class(4, 2), &SEVEN_ZONES[..2])).is_err());
 }
 
 #[test]
 fn full_vendors_do_not_narrow_a_lease() {
-    let mut cluster = cluster(coded(4, 2), &SEVEN_ZONES[..5]);
+    let mut cluster = cluster(coded_class(4, 2), &SEVEN_ZONES[..5]);
     cluster.world.vendor("full", "z", 1000);
     assert!(
         !lease_width(&mut cluster)
@@ -129,19 +125,22 @@ fn outlook_names_the_zone_limit_unless_the_class_opts_out() {
         (outlook.is_writable, outlook.limit)
     };
     assert_eq!(
-        outlook(coded(4, 2), &["a", "a", "b", "b", "c", "c"]),
+        outlook(coded_class(4, 2), &["a", "a", "b", "b", "c", "c"]),
         (true, None)
     );
     assert_eq!(
-        outlook(coded(4, 2), &["a", "a", "a", "b", "b", "b"]),
+        outlook(coded_class(4, 2), &["a", "a", "a", "b", "b", "b"]),
         (true, Some(Limit::Zone(2)))
     );
-    assert_eq!(outlook(coded(4, 2), &["a"; 6]), (false, Some(Limit::Zone(2))));
+    assert_eq!(
+        outlook(coded_class(4, 2), &["a"; 6]),
+        (false, Some(Limit::Zone(2)))
+    );
     assert_eq!(
         outlook(
             ClassRow {
                 zones: 1,
-                ..coded(4, 2)
+                ..coded_class(4, 2)
             },
             &["a"; 6]
         ),
@@ -164,8 +163,8 @@ fn capacity_counts_shards_and_is_bounded_by_the_smallest_zone() {
         });
         capacity::plaintext_of(class, capacity::space_per_copy(class, spaces)) / CHUNK
     };
-    assert_eq!(chunks(&coded(4, 2), &[("", 60); 6]), 60);
-    assert_eq!(chunks(&coded(4, 2), &[("", 60); 5]), 0);
+    assert_eq!(chunks(&coded_class(4, 2), &[("", 60); 6]), 60);
+    assert_eq!(chunks(&coded_class(4, 2), &[("", 60); 5]), 0);
     let uneven = [
         ("a", 60),
         ("a", 60),
@@ -175,22 +174,25 @@ fn capacity_counts_shards_and_is_bounded_by_the_smallest_zone() {
         ("c", 10),
         ("c", 10),
     ];
-    assert_eq!(chunks(&coded(4, 2), &uneven), 10);
+    assert_eq!(chunks(&coded_class(4, 2), &uneven), 10);
     assert_eq!(
         chunks(
             &ClassRow {
                 zones: 1,
-                ..coded(4, 2)
+                ..coded_class(4, 2)
             },
             &uneven
         ),
         20
     );
     // A chunk of 1 MiB has at most eight data shards, so 12+2 needs only ten vendors.
-    assert!(chunks(&coded(12, 2), &[("", 60); 10]) > 0);
-    assert_eq!(capacity::total_space(&coded(4, 2), CHUNK), 6 * shard_space());
+    assert!(chunks(&coded_class(12, 2), &[("", 60); 10]) > 0);
     assert_eq!(
-        capacity::total_space(&coded(4, 2), 10_000),
+        capacity::total_space(&coded_class(4, 2), CHUNK),
+        6 * shard_space()
+    );
+    assert_eq!(
+        capacity::total_space(&coded_class(4, 2), 10_000),
         3 * disk_space(10_000, 1)
     );
 }
@@ -198,7 +200,7 @@ fn capacity_counts_shards_and_is_bounded_by_the_smallest_zone() {
 #[test]
 fn reserved_space_is_one_shard_per_vendor_within_the_zone_limit() {
     let zones = ["a", "a", "a", "a", "b", "b", "c", "c"];
-    let (cluster, class) = (cluster(coded(4, 2), &zones), coded(4, 2));
+    let (cluster, class) = (cluster(coded_class(4, 2), &zones), coded_class(4, 2));
     let per_shard = capacity::space_for(&class, 100 * CHUNK);
     assert_eq!(per_shard, 100 * shard_space());
     let load = |_| VendorLoad::default();
@@ -214,7 +216,7 @@ fn reserved_space_is_one_shard_per_vendor_within_the_zone_limit() {
 
 #[test]
 fn rejects_drain_that_leaves_too_few_zones_for_the_shards() {
-    let mut cluster = cluster(coded(4, 2), &["a", "a", "a", "b", "b", "c", "c"]);
+    let mut cluster = cluster(coded_class(4, 2), &["a", "a", "a", "b", "b", "c", "c"]);
     let drain = |vendor| Command::DrainVendor {
         vendor,
         drain: true,
@@ -226,7 +228,7 @@ fn rejects_drain_that_leaves_too_few_zones_for_the_shards() {
 
 #[test]
 fn stripe_is_counted_once_as_unreadable_when_more_than_m_shards_are_offline() {
-    let mut cluster = cluster(coded(4, 2), &SEVEN_ZONES);
+    let mut cluster = cluster(coded_class(4, 2), &SEVEN_ZONES);
     store_stripe(&mut cluster);
     // The first shard stays online, so the chunk must be counted at another one.
     for (at, expected) in [(5, 0), (3, 0), (1, 1), (2, 1)] {
@@ -243,21 +245,30 @@ fn stripe_is_counted_once_as_unreadable_when_more_than_m_shards_are_offline() {
 
 #[test]
 fn what_if_moves_one_shard_for_a_drain_and_reads_a_whole_chunk_for_a_loss() {
-    let mut cluster = cluster(coded(4, 2), &SEVEN_ZONES);
+    let mut cluster = cluster(coded_class(4, 2), &SEVEN_ZONES);
     store_stripe(&mut cluster);
-    let one = predict(&cluster, coded(4, 2), 0, &[2]);
+    let one = predict(&cluster, coded_class(4, 2), 0, &[2]);
     assert_eq!(one.result.moves.to, [(cluster.vendors[6], shard_space())]);
     assert_eq!(one.layout.repair_bytes, stored_bytes(CHUNK));
     assert_eq!(one.layout.converted_chunks, 0);
-    assert_eq!(predict(&cluster, coded(4, 2), 0, &[1, 2]).result.moves.sole, 0);
-    assert_eq!(predict(&cluster, coded(4, 2), 0, &[1, 2, 3]).result.moves.sole, 1);
+    assert_eq!(
+        predict(&cluster, coded_class(4, 2), 0, &[1, 2]).result.moves.sole,
+        0
+    );
+    assert_eq!(
+        predict(&cluster, coded_class(4, 2), 0, &[1, 2, 3])
+            .result
+            .moves
+            .sole,
+        1
+    );
 }
 
 #[test]
 fn what_if_predicts_the_space_of_new_data_and_the_bytes_of_a_conversion() {
-    let mut cluster = cluster(coded(4, 2), &SEVEN_ZONES);
+    let mut cluster = cluster(coded_class(4, 2), &SEVEN_ZONES);
     store_stripe(&mut cluster);
-    let more = predict(&cluster, coded(4, 2), 40 * CHUNK, &[]);
+    let more = predict(&cluster, coded_class(4, 2), 40 * CHUNK, &[]);
     let space: u64 = more.result.places.iter().map(|place| place.space).sum();
     assert_eq!(space, 40 * 6 * shard_space());
     let replicated = predict(&cluster, class(3, 0), 0, &[]).layout;

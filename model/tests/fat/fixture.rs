@@ -123,6 +123,16 @@ impl ClusterFixture {
         );
     }
 
+    pub fn declare_lost(&mut self, at: usize) {
+        self.set_vendor_state(at, VendorState::Dead);
+        let vendor = self.vendors[at];
+        assert_eq!(
+            self.world.decide(&Command::DeclareVendorLost { vendor }),
+            Reply::Done
+        );
+        self.run_scans();
+    }
+
     /// Adds a copy as the leader would, if the chunk needs one. Returns the number of the vendor that
     /// received it.
     pub fn replicate(&mut self, place: ChunkLocation) -> Option<usize> {

@@ -137,13 +137,7 @@ pub fn copies_of_an_offline_vendor_count_until_it_is_declared_lost() {
 pub fn returning_vendor_cancels_repairs_that_have_not_started() {
     let mut cluster = ClusterFixture::new(class(2, 0), &["", "", ""]);
     let place = cluster.store(&[0, 1]);
-    cluster.set_vendor_state(1, VendorState::Dead);
-    let vendor = cluster.vendors[1];
-    assert_eq!(
-        cluster.world.decide(&Command::DeclareVendorLost { vendor }),
-        Reply::Done
-    );
-    cluster.run_scans();
+    cluster.declare_lost(1);
     assert_eq!(cluster.health(place), Health::Last);
     cluster.set_vendor_state(1, VendorState::Healthy);
     cluster.run_scans();
@@ -157,13 +151,7 @@ pub fn returning_vendor_cancels_repairs_that_have_not_started() {
 pub fn damage_reported_by_a_returning_vendor_survives_the_vendor_scan() {
     let mut cluster = ClusterFixture::new(class(2, 0), &["", "", ""]);
     let place = cluster.store(&[0, 1]);
-    cluster.set_vendor_state(1, VendorState::Dead);
-    let vendor = cluster.vendors[1];
-    assert_eq!(
-        cluster.world.decide(&Command::DeclareVendorLost { vendor }),
-        Reply::Done
-    );
-    cluster.run_scans();
+    cluster.declare_lost(1);
     cluster.set_vendor_state(1, VendorState::Healthy);
     cluster.damage(place, 1);
     cluster.run_scans();
@@ -412,13 +400,7 @@ pub fn class_change_applies_to_stored_chunks() {
 pub fn reports_why_a_chunk_cannot_be_repaired() {
     let mut cluster = ClusterFixture::new(class(2, 2), &["a", "b", "a"]);
     let place = cluster.store(&[0, 1]);
-    cluster.set_vendor_state(1, VendorState::Dead);
-    let vendor = cluster.vendors[1];
-    assert_eq!(
-        cluster.world.decide(&Command::DeclareVendorLost { vendor }),
-        Reply::Done
-    );
-    cluster.run_scans();
+    cluster.declare_lost(1);
     // Two copies in one zone are better than a single copy.
     assert_eq!(cluster.replicate(place), Some(2));
     assert_eq!(cluster.health(place), Health::Misplaced);

@@ -73,13 +73,7 @@ fn vendor_is_expected_back_until_its_own_timeout_expires_or_it_is_drained() {
 fn vendor_near_its_limit_is_not_a_target_and_at_its_limit_is_not_a_source() {
     let mut cluster = ClusterFixture::new(class(2, 0), &["", "", ""]);
     let place = cluster.store(&[0, 1]);
-    cluster.set_vendor_state(1, VendorState::Dead);
-    let vendor = cluster.vendors[1];
-    assert_eq!(
-        cluster.world.decide(&Command::DeclareVendorLost { vendor }),
-        Reply::Done
-    );
-    cluster.run_scans();
+    cluster.declare_lost(1);
     let need = |at: usize, state| {
         let mut vendors = Vendors::read(&cluster.world.rows).unwrap();
         vendors.all[at].traffic = state;

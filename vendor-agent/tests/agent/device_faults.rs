@@ -93,12 +93,6 @@ async fn start_with_config(config: Config, metad: &Arc<FakeMetad>) -> RunningAge
     start_with(config, environment, Arc::clone(metad), &peers).await
 }
 
-async fn stored_copies(running: &RunningAgent) -> Vec<CopyId> {
-    let all = running.agent.list_copies(None, 10_000).await.unwrap();
-    let with_pieces = all.into_iter().filter(|copy| !copy.pieces.is_empty());
-    with_pieces.map(|copy| copy.copy).collect()
-}
-
 /// Waits until a new heartbeat reports the first device in the state `expected`.
 async fn wait_for_state(running: &RunningAgent, expected: DeviceState) {
     running.metad.exchange(&running.agent).await;
@@ -152,7 +146,7 @@ async fn ramfs_device_overwrites_and_compacts_deleted_copies() {
     for _ in 0..2 {
         std::fs::remove_dir_all(dir.path().join("agent/index")).unwrap();
         let running = start(dir.path(), 1, &metad).await;
-        assert_eq!(stored_copies(&running).await, copies[36..]);
+        assert_eq!(running.stored_copies().await, copies[36..]);
         until("the segment is compacted", || {
             du(&device.join("segments")) < MIB / 2
         })
@@ -198,16 +192,16 @@ async fn agent_starts_reads_and_deletes_on_a_full_disk_and_becomes_writable_agai
 
         disk.empty();
         let running = start_with_config(config.clone(), &metad).await;
-        assert_eq!(stored_copies(&running).await, copies[5..]);
+        assert_eq!(running.stored_copies().await, copies[5..]);
         wait_for_state(&running, DeviceState::ReadOnly).await;
         data.empty();
         wait_for_state(&running, DeviceState::Healthy).await;
         put_ok(&running.agent, copy(1, 10), 200_000, 1).await;
-        let expected = stored_copies(&running).await;
+        let expected = running.stored_copies().await;
         assert_eq!(expected.len(), 6);
         running.stop().await;
         let running = start_with_config(config, &metad).await;
-        assert_eq!(stored_copies(&running).await, expected);
+        assert_eq!(running.stored_copies().await, expected);
         running.stop().await;
     }
 }
@@ -233,10 +227,10 @@ async fn devices_become_writable_again_after_the_index_ran_out_of_space() {
     data.empty();
     wait_for_state(&running, DeviceState::Healthy).await;
     put_ok(&running.agent, copy(1, 2), 5000, 1).await;
-    assert_eq!(stored_copies(&running).await, [copies[1], copy(1, 2)]);
+    assert_eq!(running.stored_copies().await, [copies[1], copy(1, 2)]);
     running.stop().await;
     let running = start_on(dir.path(), vec![Arc::new(device.restarted())], &metad).await;
-    assert_eq!(stored_copies(&running).await, [copies[1], copy(1, 2)]);
+    assert_eq!(running.stored_copies().await, [copies[1], copy(1, 2)]);
     running.stop().await;
 }
 
@@ -278,7 +272,7 @@ async fn full_file_system_without_preallocation_rejects_writes_and_still_deletes
 
     std::fs::remove_dir_all(dir.path().join("agent/index")).unwrap();
     let running = start(dir.path(), 1, &metad).await;
-    assert_eq!(stored_copies(&running).await, [copies[9], copy(1, 11)]);
+    assert_eq!(running.stored_copies().await, [copies[9], copy(1, 11)]);
     check_copy(&running.agent, copies[9], 200_000).await;
     running.stop().await;
 }
@@ -457,7 +451,7 @@ async fn hung_device_unblocks_its_callers_and_slow_device_stays_in_service() {
     .await;
     metad.delete_and_wait(&running.agent, &[on_hung, on_fast]).await;
     metad.close_and_wait(&running.agent, LeaseId(1)).await;
-    assert_eq!(stored_copies(&running).await, [copy(2, 0)]);
+    assert_eq!(running.stored_copies().await, [copy(2, 0)]);
     metad.with(|state| {
         assert!(state.damaged.is_empty());
         let mut slow_reports = state.heartbeats.iter().map(|beat| beat.devices[1].state);

@@ -30,12 +30,6 @@ fn list(devices: &[Arc<MemoryDevice>]) -> Vec<Arc<dyn Device>> {
     each.map(|device| device.clone() as Arc<dyn Device>).collect()
 }
 
-async fn stored_copies(running: &RunningAgent) -> Vec<CopyId> {
-    let all = running.agent.list_copies(None, 10_000).await.unwrap();
-    let with_pieces = all.into_iter().filter(|copy| !copy.pieces.is_empty());
-    with_pieces.map(|copy| copy.copy).collect()
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn agent_starts_on_full_devices_and_finishes_lease_closes_when_space_is_freed() {
     let dir = TempDir::new().unwrap();
@@ -80,7 +74,7 @@ async fn agent_starts_on_full_devices_and_finishes_lease_closes_when_space_is_fr
                 .contains(&CommandOutcome::LeaseClosed { lease: LeaseId(1) })
         })
         .await;
-    assert_eq!(stored_copies(&running).await, [copy(1, 0), copy(20, 0)]);
+    assert_eq!(running.stored_copies().await, [copy(1, 0), copy(20, 0)]);
     running.stop().await;
 }
 
@@ -96,12 +90,12 @@ async fn copies_on_a_full_device_are_deleted_with_tombstones_on_another() {
     }
     before[0].set_faults(out_of_space());
     metad.delete_and_wait(&running.agent, &names[..5]).await;
-    assert_eq!(stored_copies(&running).await, names[5..]);
+    assert_eq!(running.stored_copies().await, names[5..]);
     running.stop().await;
     std::fs::remove_dir_all(dir.path().join("agent/index")).unwrap();
     let after: Vec<Arc<MemoryDevice>> = before.iter().map(|device| Arc::new(device.restarted())).collect();
     let running = start_on(dir.path(), list(&after), &metad).await;
-    assert_eq!(stored_copies(&running).await, names[5..]);
+    assert_eq!(running.stored_copies().await, names[5..]);
     running.stop().await;
 }
 

@@ -1,7 +1,7 @@
 //! Tests of bodies with unusual framing or digests. The gateway accepts what Amazon S3 accepts, and never
 //! stores bytes that the client did not intend as data.
 
-use super::{Gateway, bucket, checksum_of};
+use super::{Gateway, checksum_of};
 
 const SHA256: &str = "x-amz-content-sha256";
 const HELLO_SHA256: &str = "2CF24DBA5FB0A30E26E83B2AC5B9E29E1B161E5C1FA7425E73043362938B9824";
@@ -11,7 +11,7 @@ const LENGTH: (&str, &str) = ("x-amz-decoded-content-length", "5");
 #[tokio::test(flavor = "multi_thread")]
 async fn only_reads_ignore_digest_of_absent_body() {
     let gateway = Gateway::start().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/first"]).await;
     client.send("PUT", "/first/key", &[], b"hello").await.expect(200);
     for digest in [
         (SHA256, HELLO_SHA256),
@@ -29,7 +29,7 @@ async fn only_reads_ignore_digest_of_absent_body() {
 #[tokio::test(flavor = "multi_thread")]
 async fn plain_body_labelled_aws_chunked_is_stored_only_if_digest_matches() {
     let gateway = Gateway::start().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/first"]).await;
     let headers = [("content-encoding", "aws-chunked"), (SHA256, HELLO_SHA256)];
     let put = async |headers: &[(&str, &str)], body: &str| {
         client.send("PUT", "/first/key", headers, body.as_bytes()).await
@@ -53,7 +53,7 @@ async fn plain_body_labelled_aws_chunked_is_stored_only_if_digest_matches() {
 #[tokio::test(flavor = "multi_thread")]
 async fn few_bytes_may_follow_last_chunk_if_they_cannot_be_data() {
     let gateway = Gateway::start().await;
-    let client = bucket(&gateway).await;
+    let client = gateway.client_with_buckets(&["/first"]).await;
     let put = async |headers: &[(&str, &str)], body: &str| {
         client.send("PUT", "/first/key", headers, body.as_bytes()).await
     };

@@ -1,32 +1,18 @@
 //! An account's quota, across its buckets and across the upgrade. The invariants check its total after every command.
 
 use super::world::{MIB, World};
-use crate::command::{Command, SessionCommand};
+use crate::command::SessionCommand;
 use crate::ids::AccountId;
 use crate::levels::{FEATURES_LEVEL, LIMITS_LEVEL};
 use crate::namespace::rows::Versioning;
 use crate::namespace::tenant_limits::{LimitsCommand, LimitsQuery, LimitsResponse};
 use crate::query::{Query, QueryResponse};
 use crate::rejection::{IdentityProblem, LimitProblem, Rejection};
-use crate::reply::Reply;
-use crate::signature::PublicKey;
 
 const EXCEEDED: Rejection = Rejection::Limit(LimitProblem::AccountQuota);
 
 fn set_quota(account: AccountId, bytes: Option<u64>) -> SessionCommand {
     SessionCommand::Limits(Box::new(LimitsCommand::SetAccountQuota(account, bytes)))
-}
-
-fn raise(world: &mut World, level: u32) {
-    let member = Command::SetMember {
-        node: 1,
-        address: String::new(),
-        issuer: PublicKey([1; 32]),
-        format_level: level,
-    };
-    for command in [member, Command::RaiseFormat { to: level }] {
-        assert_eq!(world.run(&command), Reply::Done);
-    }
 }
 
 fn put(world: &mut World, key: &str, bytes: u64) -> SessionCommand {
@@ -37,7 +23,7 @@ fn put(world: &mut World, key: &str, bytes: u64) -> SessionCommand {
 #[test]
 fn counts_data_stored_before_upgrade() {
     let mut world = World::new();
-    raise(&mut world, FEATURES_LEVEL);
+    world.raise_to(FEATURES_LEVEL);
     world.put("old", 1, 3000);
     world.bucket = world.make_bucket("second");
     let upload = world.upload("parts");
@@ -45,7 +31,7 @@ fn counts_data_stored_before_upgrade() {
     let early = world.rejected(set_quota(AccountId::FIRST, Some(6000)));
     assert!(early.to_string().contains("upgrade finalize"), "{early}");
 
-    raise(&mut world, LIMITS_LEVEL);
+    world.raise_to(LIMITS_LEVEL);
     world.done(set_quota(AccountId::FIRST, Some(6000)));
     let usage = LimitsResponse::AccountUsage(vec![(AccountId::FIRST, 5000, Some(6000))]);
     assert_eq!(

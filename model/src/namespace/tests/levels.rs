@@ -3,29 +3,13 @@
 use super::world::{World, etag, listed};
 use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind};
 use crate::codec::FORMAT_LEVEL;
-use crate::command::{Command, SessionCommand};
+use crate::command::SessionCommand;
 use crate::limits::{EXTENTS_PER_PAGE, OBJECT_BYTES_MAX, PART_BYTES_MAX, PARTS_PER_UPLOAD};
 use crate::namespace::request::{EtagMatch, ExpectedAttributes};
 use crate::namespace::rows::Metadata;
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::signature::PublicKey;
 use bytes::Bytes;
-
-/// Raises the cluster to the newest format level.
-fn finalize_upgrade(world: &mut World) {
-    for command in [
-        Command::SetMember {
-            node: 1,
-            address: "metad:9310".to_owned(),
-            issuer: PublicKey([1; 32]),
-            format_level: FORMAT_LEVEL,
-        },
-        Command::RaiseFormat { to: FORMAT_LEVEL },
-    ] {
-        assert_eq!(world.run(&command), Reply::Done);
-    }
-}
 
 #[track_caller]
 fn check_needs_upgrade(rejection: &Rejection) {
@@ -51,7 +35,7 @@ fn delete_conditions_on_size_and_time_require_finalized_upgrade() {
     };
     let by_size = delete(&world, "key", attributes(Some(5), None));
     check_needs_upgrade(&world.rejected(by_size));
-    finalize_upgrade(&mut world);
+    world.raise_to(FORMAT_LEVEL);
     let tag = |of| Some(vec![etag(of).to_string()]);
     for wrong in [
         attributes(Some(4), None),
@@ -116,7 +100,7 @@ fn largest_objects_require_finalized_upgrade() {
     // 1024 parts are 5 TiB.
     let rejection = build(&mut world).unwrap_err();
     assert!(matches!(rejection, (1025, Rejection::Size(_))), "{rejection:?}");
-    finalize_upgrade(&mut world);
+    world.raise_to(FORMAT_LEVEL);
     let manifest = build(&mut world).unwrap();
     let complete = world.complete_upload("whole", upload, manifest, 2);
     world.stored(SessionCommand::CompleteUpload(complete));
@@ -168,7 +152,7 @@ fn newer_checksum_algorithms_require_finalized_upgrade() {
         let create = of_upload(&world, algorithm);
         check_needs_upgrade(&world.rejected(create));
     }
-    finalize_upgrade(&mut world);
+    world.raise_to(FORMAT_LEVEL);
     for (algorithm, bytes) in later {
         let finalize = of_object(&mut world, checksum(algorithm, bytes));
         world.stored(finalize);

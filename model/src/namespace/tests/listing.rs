@@ -135,12 +135,12 @@ proptest! {
 }
 
 /// Counts the rows that scans visit.
-struct RowCounter {
-    inner: Memory,
-    rows: Cell<usize>,
+pub(super) struct RowCounter<'a, R> {
+    pub inner: &'a R,
+    pub rows: Cell<usize>,
 }
 
-impl Read for RowCounter {
+impl<R: Read> Read for RowCounter<'_, R> {
     fn get(&self, column: Column, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         self.inner.get(column, key)
     }
@@ -165,7 +165,7 @@ fn listing_reads_one_row_per_entry_plus_one() {
         .flat_map(|folder| (0..100).map(move |key| format!("{folder:02}/{key:02}")))
         .collect();
     let rows = RowCounter {
-        inner: table(&keys),
+        inner: &table(&keys),
         rows: Cell::new(0),
     };
     let mut request = ListRequest {

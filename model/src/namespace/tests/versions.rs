@@ -1,6 +1,7 @@
 //! Versioning: which versions a key keeps, which becomes current after a deletion, the cost of writes, and
 //! version listings.
 
+use super::listing::RowCounter;
 use super::objects::command_cost;
 use super::world::{MIB, ROOT, World, etag};
 use crate::command::SessionCommand;
@@ -14,8 +15,7 @@ use crate::namespace::rows::{BucketUsageRow, Content};
 use crate::query::{Query, QueryResponse};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
-use crate::store::{Column, Direction, KeyRange, Read, StoreError, Visit};
-use bytes::Bytes;
+use crate::store::Column;
 use std::cell::Cell;
 
 fn delete(world: &mut World, key: &str, version: Option<VersionName>) -> (bool, Option<VersionName>, bool) {
@@ -440,31 +440,6 @@ fn listing_resumes_after_cursor_version_is_deleted() {
     );
     delete(&mut world, "key", Some(VersionName::Id(oldest)));
     assert_eq!(rest(&world, VersionName::Null), Vec::<String>::new());
-}
-
-/// Counts rows that scans visit.
-struct RowCounter<'a, R> {
-    inner: &'a R,
-    rows: Cell<usize>,
-}
-
-impl<R: Read> Read for RowCounter<'_, R> {
-    fn get(&self, column: Column, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        self.inner.get(column, key)
-    }
-
-    fn scan(
-        &self,
-        column: Column,
-        range: &KeyRange,
-        direction: Direction,
-        visit: &mut Visit<'_>,
-    ) -> Result<(), StoreError> {
-        self.inner.scan(column, range, direction, &mut |key, value| {
-            self.rows.set(self.rows.get() + 1);
-            visit(key, value)
-        })
-    }
 }
 
 #[test]

@@ -139,19 +139,22 @@ impl World {
     /// Like [`World::new`], but at the newest format level and with the placement scan finished.
     pub fn upgraded() -> Self {
         let mut world = Self::new();
-        for command in [
-            Command::SetMember {
-                node: 1,
-                address: String::new(),
-                issuer: PublicKey([1; 32]),
-                format_level: FORMAT_LEVEL,
-            },
-            Command::RaiseFormat { to: FORMAT_LEVEL },
-        ] {
-            assert_eq!(world.run(&command), Reply::Done);
-        }
+        world.raise_to(FORMAT_LEVEL);
         while world.run(&Command::ScanPlacement) == (Reply::Progress { more: true }) {}
         world
+    }
+
+    /// Finalizes the upgrade to format level `level`.
+    pub fn raise_to(&mut self, level: u32) {
+        let member = Command::SetMember {
+            node: 1,
+            address: String::new(),
+            issuer: PublicKey([1; 32]),
+            format_level: level,
+        };
+        for command in [member, Command::RaiseFormat { to: level }] {
+            assert_eq!(self.run(&command), Reply::Done);
+        }
     }
 
     /// Opens a new session with a lease.

@@ -73,16 +73,6 @@ impl ClusterFixture {
         place
     }
 
-    fn declare_lost(&mut self, at: usize) {
-        self.set_vendor_state(at, VendorState::Dead);
-        let vendor = self.vendors[at];
-        assert_eq!(
-            self.world.decide(&Command::DeclareVendorLost { vendor }),
-            Reply::Done
-        );
-        self.run_scans();
-    }
-
     fn bring_back(&mut self, at: usize) {
         self.set_vendor_state(at, VendorState::Healthy);
         self.run_scans();

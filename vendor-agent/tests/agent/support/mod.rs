@@ -450,6 +450,13 @@ impl RunningAgent {
         self.task.await.unwrap().unwrap();
         close(self.agent).await;
     }
+
+    /// Returns the copies that have at least one stored piece.
+    pub async fn stored_copies(&self) -> Vec<CopyId> {
+        let all = self.agent.list_copies(None, 10_000).await.unwrap();
+        let with_pieces = all.into_iter().filter(|copy| !copy.pieces.is_empty());
+        with_pieces.map(|copy| copy.copy).collect()
+    }
 }
 
 /// Waits until this is the last reference to a stopped agent, and drops it. If another thread dropped it, its
