@@ -23,3 +23,11 @@ pub fn check(rows: &dyn Read) -> Result<(), StoreError> {
     key_use::check_invariants(rows)?;
     namespace::check(rows)
 }
+
+fn ensure(holds: bool, what: impl FnOnce() -> String) -> Result<(), StoreError> {
+    if holds {
+        Ok(())
+    } else {
+        Err(StoreError::Inconsistent(what()))
+    }
+}

@@ -26,9 +26,8 @@ use crate::rejection::{ClusterReason, Rejection};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use std::ops::{Bound, ControlFlow};
+use std::ops::Bound;
 
 /// Leases that one cleanup step closes.
 const LEASES_PER_STEP: usize = 256;
@@ -203,14 +202,7 @@ pub fn has_work(rows: &dyn Read, session: SessionId) -> Result<bool, StoreError>
 fn delete_outcomes(step: &mut Step<'_>, range: &KeyRange, limit: usize) -> Result<Option<u64>, StoreError> {
     let mut found = Vec::new();
     if limit > 0 && !range.is_empty() {
-        step.scan(Column::Outcomes, range, Direction::Forward, &mut |key, _| {
-            found.push(Bytes::copy_from_slice(key));
-            if found.len() == limit {
-                ControlFlow::Break(())
-            } else {
-                ControlFlow::Continue(())
-            }
-        })?;
+        found = step.row_keys(Column::Outcomes, range, Direction::Forward, limit)?;
     }
     let last = found.last().filter(|_| found.len() == limit).cloned();
     for key in found {

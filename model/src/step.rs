@@ -182,6 +182,44 @@ pub trait ReadRows: Read {
         })?;
         found.map(|(key, row)| Ok((key, row?))).transpose()
     }
+
+    /// Returns the first `limit` keys of `range` in the given direction. `limit` must be at least 1.
+    fn row_keys(
+        &self,
+        column: Column,
+        range: &KeyRange,
+        direction: Direction,
+        limit: usize,
+    ) -> Result<Vec<Bytes>, StoreError> {
+        let mut found = Vec::new();
+        self.scan(column, range, direction, &mut |key, _| {
+            found.push(Bytes::copy_from_slice(key));
+            if found.len() < limit {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
+        })?;
+        Ok(found)
+    }
+
+    /// Counts the rows of `range`, and stops at `limit`, which must be at least 1.
+    fn count_rows(&self, column: Column, range: &KeyRange, limit: u64) -> Result<u64, StoreError> {
+        let mut counted = 0;
+        self.scan(column, range, Direction::Forward, &mut |_, _| {
+            counted += 1;
+            if counted >= limit {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
+        })?;
+        Ok(counted)
+    }
+
+    fn has_rows(&self, column: Column, range: &KeyRange) -> Result<bool, StoreError> {
+        Ok(self.count_rows(column, range, 1)? > 0)
+    }
 }
 
 impl<R: Read + ?Sized> ReadRows for R {}

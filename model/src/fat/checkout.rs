@@ -26,7 +26,7 @@ use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use std::ops::{Bound, ControlFlow};
+use std::ops::Bound;
 
 pub(crate) fn check_level(step: &Step<'_>) -> Result<(), TransitionError> {
     Ok(rejection::check_level(step.level, CHECKOUT_LEVEL)?)
@@ -379,20 +379,7 @@ fn receipt_due(rows: &dyn Read, now: ClusterTime) -> Result<Option<(Bytes, u64)>
 }
 
 fn first_key(rows: &dyn Read, range: &KeyRange) -> Result<Option<Bytes>, StoreError> {
-    Ok(keys_of(rows, range, 1)?.pop())
-}
-
-fn keys_of(rows: &dyn Read, range: &KeyRange, limit: usize) -> Result<Vec<Bytes>, StoreError> {
-    let mut found = Vec::new();
-    rows.scan(Column::Blobs, range, Direction::Forward, &mut |key, _| {
-        found.push(Bytes::copy_from_slice(key));
-        if found.len() >= limit {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        }
-    })?;
-    Ok(found)
+    Ok(rows.row_keys(Column::Blobs, range, Direction::Forward, 1)?.pop())
 }
 
 /// Runs one bounded step of pruning: removes expired checkout records and receipts, and the oldest receipts
@@ -415,7 +402,8 @@ pub fn prune(step: &mut Step<'_>) -> Result<Reply, TransitionError> {
     while budget > 0
         && let Some((key, id)) = oldest_due(step, now)?
     {
-        let children = keys_of(step, &KeyRange::prefix(&keys::of_checkout(id)), budget)?;
+        let of_checkout = KeyRange::prefix(&keys::of_checkout(id));
+        let children = step.row_keys(Column::Blobs, &of_checkout, Direction::Forward, budget)?;
         budget -= children.len();
         for row in children {
             step.delete(Column::Blobs, row);

@@ -19,10 +19,9 @@ use crate::ids::{COUNTER_BITS, ClusterId, Epoch};
 use crate::levels::{BACKUP_LEVEL, RESTORED_INDEX_LEVEL};
 use crate::rejection::{ClusterReason, ClusterState, Rejection};
 use crate::reply::Reply;
-use crate::step::{LogPosition, Step, TransitionError};
+use crate::step::{LogPosition, ReadRows, Step, TransitionError};
 use crate::store::{Change, Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
-use std::ops::ControlFlow;
 
 /// The start of a new epoch, with the row changes that establish it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,7 +75,8 @@ pub fn begin(rows: &dyn Read, index: u64, now: WallTime) -> Result<NewEpoch, Sto
     };
     let mut step = Step::new(rows, at, cluster.format_level);
     for prefix in [keys::MEMBERS, keys::INVITES, lineage::PREFIX] {
-        for key in keys_of(&step, prefix)? {
+        let range = KeyRange::prefix(prefix);
+        for key in step.row_keys(Column::System, &range, Direction::Forward, usize::MAX)? {
             step.delete(Column::System, key);
         }
     }
@@ -186,14 +186,4 @@ pub(crate) fn check_level(step: &Step<'_>) -> Result<(), TransitionError> {
         return Err(ClusterReason::BackupsNeedLevel { needed: BACKUP_LEVEL }.into());
     }
     Ok(())
-}
-
-fn keys_of(rows: &dyn Read, prefix: &[u8]) -> Result<Vec<Bytes>, StoreError> {
-    let mut found = Vec::new();
-    let range = KeyRange::prefix(prefix);
-    rows.scan(Column::System, &range, Direction::Forward, &mut |key, _| {
-        found.push(Bytes::copy_from_slice(key));
-        ControlFlow::Continue(())
-    })?;
-    Ok(found)
 }

@@ -7,6 +7,7 @@ mod placement_history;
 mod retained;
 mod stripes;
 
+use super::ensure;
 use crate::fat::query::{self, scan_rows};
 use crate::fat::rows::{
     ChunkCounts, ChunkLocation, CopyState, DeletionOrderRow, GarbageEntry, Health, LeaseOriginRow,
@@ -54,14 +55,6 @@ pub(super) fn check(rows: &dyn Read) -> CheckResult {
     checkout::check(rows, &chunks.keys().map(|(blob, _)| *blob).collect())?;
     placement_history::check(rows, &chunks)?;
     check_outcomes(rows)
-}
-
-fn ensure(holds: bool, what: impl FnOnce() -> String) -> CheckResult {
-    if holds {
-        Ok(())
-    } else {
-        Err(StoreError::Inconsistent(what()))
-    }
 }
 
 fn each<T: crate::codec::Versioned>(

@@ -1,6 +1,7 @@
 //! Invariants between the namespace's rows, which must hold after every command: reference counts match the
 //! actual references, totals are exact, and everything that is stored has an owner.
 
+use super::ensure;
 use crate::fat;
 use crate::fat::rows::{CopyState, GarbageEntry, InlineRow, StoredChunk};
 use crate::ids::{BlobId, BucketId, ManifestId, SessionId, UploadId, UserId, VersionName};
@@ -55,14 +56,6 @@ struct NamespaceCheck {
     in_row_bytes: u64,
     /// The blobs that own chunk rows, with their numbers of chunks.
     owned: BTreeMap<BlobId, u32>,
-}
-
-fn ensure(holds: bool, what: impl FnOnce() -> String) -> Result<(), StoreError> {
-    if holds {
-        Ok(())
-    } else {
-        Err(StoreError::Inconsistent(what()))
-    }
 }
 
 /// Calls `visit` with each row whose key starts with `prefix`.

@@ -178,7 +178,7 @@ pub fn delete(step: &mut Step<'_>, actor: Actor, bucket: BucketRef) -> Result<Re
     revalidate::check_actor(step, actor)?;
     let versions = KeyRange::prefix(&row.bucket.0.to_be_bytes());
     let uploads = KeyRange::prefix(&keys::uploads_in_bucket(row.bucket));
-    if has_rows(step, Column::Versions, &versions)? || has_rows(step, Column::Uploads, &uploads)? {
+    if step.has_rows(Column::Versions, &versions)? || step.has_rows(Column::Uploads, &uploads)? {
         return Err(Rejection::BucketNotEmpty.into());
     }
     let created_count = count_by_creator(step, row.creator)?
@@ -274,13 +274,4 @@ fn number(bytes: &[u8]) -> Result<u64, StoreError> {
         ))
     })?;
     Ok(u64::from_be_bytes(bytes))
-}
-
-fn has_rows(rows: &dyn Read, column: Column, range: &KeyRange) -> Result<bool, StoreError> {
-    let mut found = false;
-    rows.scan(column, range, Direction::Forward, &mut |_, _| {
-        found = true;
-        ControlFlow::Break(())
-    })?;
-    Ok(found)
 }

@@ -13,6 +13,7 @@ use crate::namespace::rows::{
     BlobStorage, BucketRow, Content, Extent, ManifestPage, VersionEntry, VersionRow,
 };
 use crate::namespace::{bucket, version};
+use crate::step::ReadRows;
 use crate::store::{Column, Direction, KeyRange, Read, StoreError, after_prefix};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -180,17 +181,7 @@ fn any_lost(rows: &dyn Read, extents: &[Extent]) -> Result<bool, StoreError> {
 }
 
 fn is_any_lost(rows: &dyn Read, prefix: &[u8]) -> Result<bool, StoreError> {
-    let mut found = false;
-    rows.scan(
-        Column::Blobs,
-        &KeyRange::prefix(prefix),
-        Direction::Forward,
-        &mut |_, _| {
-            found = true;
-            ControlFlow::Break(())
-        },
-    )?;
-    Ok(found)
+    rows.has_rows(Column::Blobs, &KeyRange::prefix(prefix))
 }
 
 /// Returns the versions that `filter` accepts. The filter may charge additional rows to the remaining budget.

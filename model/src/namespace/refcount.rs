@@ -19,7 +19,7 @@ use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use crate::{fat, namespace};
 use bytes::Bytes;
-use std::ops::{Bound, ControlFlow};
+use std::ops::Bound;
 
 /// The namespace as the FAT's garbage collection sees it.
 pub(crate) struct Namespace;
@@ -265,15 +265,7 @@ pub fn expire_completed_uploads(step: &mut Step<'_>, now: ClusterTime) -> Result
         start: Bound::Included(first),
         end: Bound::Excluded(end_key),
     };
-    let mut due = Vec::new();
-    step.scan(Column::Uploads, &range, Direction::Forward, &mut |key, _| {
-        due.push(Bytes::copy_from_slice(key));
-        if due.len() == ROWS_PER_TICK / 2 {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        }
-    })?;
+    let due = step.row_keys(Column::Uploads, &range, Direction::Forward, ROWS_PER_TICK / 2)?;
     for key in due {
         let upload = fat::keys::tail::<8>(&key)
             .map(|id| UploadId(u64::from_be_bytes(id)))

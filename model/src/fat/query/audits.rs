@@ -8,7 +8,7 @@ use crate::step::ReadRows as _;
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use std::collections::BTreeSet;
-use std::ops::{Bound, ControlFlow};
+use std::ops::Bound;
 
 /// Returns a vendor's audit record.
 pub fn standing(rows: &dyn Read, vendor: VendorId) -> Result<StandingRow, StoreError> {
@@ -140,10 +140,5 @@ fn middle(lowest: &[u8], highest: &[u8]) -> Vec<u8> {
 
 /// Returns the first or last key in a range of copies.
 fn first(rows: &dyn Read, range: &KeyRange, direction: Direction) -> Result<Option<Bytes>, StoreError> {
-    let mut found = None;
-    rows.scan(Column::Copies, range, direction, &mut |key, _| {
-        found = Some(Bytes::copy_from_slice(key));
-        ControlFlow::Break(())
-    })?;
-    Ok(found)
+    Ok(rows.row_keys(Column::Copies, range, direction, 1)?.pop())
 }

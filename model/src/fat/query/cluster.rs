@@ -1,7 +1,7 @@
 //! Cluster-wide queries: identity, members, keys, classes and status counts.
 
 use super::garbage::garbage_range;
-use super::{count, live_sessions, select};
+use super::{live_sessions, select};
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::fat::class::{BUILT_IN, built_in};
 use crate::fat::cluster::STANDARD;
@@ -192,8 +192,8 @@ pub fn counts(rows: &dyn Read, limit: u64) -> Result<Counts, StoreError> {
     let limit = limit.min(BACKLOG_COUNTED_MAX);
     Ok(Counts {
         live_sessions: live_sessions(rows)?,
-        leases: count(rows, Column::Leases, &KeyRange::prefix(b"l"), u64::MAX)?,
-        deletion_orders: count(rows, Column::DeletionOrders, &KeyRange::all(), limit)?,
-        garbage_entries: count(rows, Column::GarbageQueue, &garbage_range(rows)?, limit)?,
+        leases: rows.count_rows(Column::Leases, &KeyRange::prefix(b"l"), u64::MAX)?,
+        deletion_orders: rows.count_rows(Column::DeletionOrders, &KeyRange::all(), limit)?,
+        garbage_entries: rows.count_rows(Column::GarbageQueue, &garbage_range(rows)?, limit)?,
     })
 }

@@ -47,19 +47,6 @@ use crate::step::decode_row;
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use std::ops::ControlFlow;
 
-fn count(rows: &dyn Read, column: Column, range: &KeyRange, limit: u64) -> Result<u64, StoreError> {
-    let mut counted = 0;
-    rows.scan(column, range, Direction::Forward, &mut |_, _| {
-        counted += 1;
-        if counted >= limit {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        }
-    })?;
-    Ok(counted)
-}
-
 /// Returns up to `limit` rows of `range` that satisfy `keep`.
 pub(crate) fn select<T: Versioned>(
     rows: &dyn Read,

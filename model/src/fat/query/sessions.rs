@@ -1,6 +1,6 @@
 //! Queries about gateway sessions.
 
-use super::{count, select};
+use super::select;
 use crate::fat::rows::{SessionRow, SessionState};
 use crate::ids::SessionId;
 use crate::limits::MOVER_INSTANCE;
@@ -25,7 +25,7 @@ pub fn sessions(rows: &dyn Read) -> Result<Vec<SessionRow>, StoreError> {
 /// Returns whether there are at least `number` sessions, live and ended.
 pub fn has_sessions(rows: &dyn Read, number: usize) -> Result<bool, StoreError> {
     let number = number as u64;
-    Ok(count(rows, Column::Sessions, &KeyRange::all(), number)? >= number)
+    Ok(rows.count_rows(Column::Sessions, &KeyRange::all(), number)? >= number)
 }
 
 /// Returns the number of live gateway sessions.

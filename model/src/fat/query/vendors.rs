@@ -1,6 +1,6 @@
 //! Queries about vendors, their space by device class, and the copies that they store.
 
-use super::{count, id_at_end, scan_rows, select};
+use super::{id_at_end, scan_rows, select};
 use crate::fat::keys;
 use crate::fat::rows::{ChunkLocation, SpaceRow, VendorReleaseRow, VendorRow, VendorState};
 use crate::ids::{CopyId, VendorId};
@@ -41,7 +41,7 @@ pub fn vendors_by_id(
 
 /// Counts the vendors, including revoked ones, up to `limit`.
 pub fn count_vendors(rows: &dyn Read, limit: u64) -> Result<u64, StoreError> {
-    count(rows, Column::Vendors, &KeyRange::prefix(b"i"), limit)
+    rows.count_rows(Column::Vendors, &KeyRange::prefix(b"i"), limit)
 }
 
 /// Returns the software releases of the vendors that have reported one.

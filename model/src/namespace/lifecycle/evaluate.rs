@@ -3,7 +3,6 @@
 //! Evaluation changes nothing. It reads at most two more versions of the key than a rule retains.
 
 use super::clock::Clock;
-use super::queue;
 use super::rules::{BucketLifecycle, Expiration, Noncurrent, Rule, Subject};
 use crate::cluster_time::WallTime;
 use crate::ids::{BucketId, VersionId};
@@ -248,7 +247,7 @@ impl RuleEvaluator {
             end: Bound::Excluded(keys::version(self.bucket, key, version)),
         };
         let limit = self.retained_counts(key).max().unwrap_or(0) + 1;
-        let newer = queue::row_keys(rows, Column::Versions, &range, Direction::Backward, limit)?;
+        let newer = rows.row_keys(Column::Versions, &range, Direction::Backward, limit)?;
         let Some(successor) = newer.first() else {
             return Ok(None);
         };

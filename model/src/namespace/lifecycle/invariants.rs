@@ -101,8 +101,7 @@ fn check_queued(rows: &dyn Read, evaluator: &RuleEvaluator) -> Result<(), StoreE
 }
 
 fn keys_with_prefix(rows: &dyn Read, prefix: &[u8]) -> Result<Vec<bytes::Bytes>, StoreError> {
-    queue::row_keys(
-        rows,
+    rows.row_keys(
         Column::Uploads,
         &KeyRange::prefix(prefix),
         Direction::Forward,

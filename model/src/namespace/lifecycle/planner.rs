@@ -7,6 +7,7 @@ use crate::cluster_time::{ClusterTime, WallTime};
 use crate::fat;
 use crate::fat::ledger::DAY_MS;
 use crate::ids::BucketId;
+use crate::step::ReadRows;
 use crate::store::{Column, Direction, Read, StoreError};
 use bytes::Bytes;
 
@@ -70,14 +71,9 @@ impl StepPlanner {
         } else {
             Bytes::new()
         };
-        let first = queue::row_keys(
-            rows,
-            Column::Uploads,
-            &queue::due(&from, clock),
-            Direction::Forward,
-            1,
-        )?
-        .pop();
+        let first = rows
+            .row_keys(Column::Uploads, &queue::due(&from, clock), Direction::Forward, 1)?
+            .pop();
         self.from = first
             .clone()
             .unwrap_or_else(|| queue::due_key(clock.after(1), &[]));

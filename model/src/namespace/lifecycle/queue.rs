@@ -18,10 +18,10 @@ use crate::fat;
 use crate::ids::{BlobId, BucketId, Digest, ManifestId, UploadId, VersionId};
 use crate::namespace::rows::{BlobStorage, Content};
 use crate::step::{ReadRows, Step};
-use crate::store::{Column, Direction, KeyRange, Read, StoreError};
+use crate::store::{Column, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use std::ops::{Bound, ControlFlow};
+use std::ops::Bound;
 
 pub(super) const BY_DUE: &[u8] = b"Ld";
 pub(super) const BY_NAME: &[u8] = b"Ln";
@@ -197,26 +197,6 @@ pub(super) fn remove(step: &mut Step<'_>, name: &[u8]) -> Result<(), StoreError>
         step.delete(Column::Uploads, name_key(name));
     }
     Ok(())
-}
-
-/// Returns the first `limit` keys of `range` in the given direction. `limit` must be at least 1.
-pub(super) fn row_keys(
-    rows: &dyn Read,
-    column: Column,
-    range: &KeyRange,
-    direction: Direction,
-    limit: usize,
-) -> Result<Vec<Bytes>, StoreError> {
-    let mut found = Vec::new();
-    rows.scan(column, range, direction, &mut |key, _| {
-        found.push(Bytes::copy_from_slice(key));
-        if found.len() < limit {
-            ControlFlow::Continue(())
-        } else {
-            ControlFlow::Break(())
-        }
-    })?;
-    Ok(found)
 }
 
 /// Decodes the last 8 bytes as a number.

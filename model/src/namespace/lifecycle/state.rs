@@ -7,10 +7,9 @@ use crate::fat;
 use crate::ids::BucketId;
 use crate::limits::BACKLOG_COUNTED_MAX;
 use crate::step::{ReadRows, Step};
-use crate::store::{Column, Direction, KeyRange, Read, StoreError};
+use crate::store::{Column, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use std::ops::ControlFlow;
 
 /// The key of the [`LifecycleState`] row in `Column::System`.
 const STATE: &[u8] = b"L";
@@ -69,27 +68,22 @@ pub fn status(rows: &dyn Read) -> Result<Option<LifecycleStatus>, StoreError> {
     let Some(state) = read(rows)? else { return Ok(None) };
     let clock = Clock::read(rows, fat::query::cluster_time(rows)?)?;
     Ok(Some(LifecycleStatus {
-        buckets: count(rows, Column::Buckets, &KeyRange::prefix(RULES))?,
-        walks: count(rows, Column::Buckets, &KeyRange::prefix(walk::WALKS))?,
-        due: count(rows, Column::Uploads, &queue::due(&state.performed_to, &clock))?,
+        buckets: rows.count_rows(Column::Buckets, &KeyRange::prefix(RULES), BACKLOG_COUNTED_MAX)?,
+        walks: rows.count_rows(
+            Column::Buckets,
+            &KeyRange::prefix(walk::WALKS),
+            BACKLOG_COUNTED_MAX,
+        )?,
+        due: rows.count_rows(
+            Column::Uploads,
+            &queue::due(&state.performed_to, &clock),
+            BACKLOG_COUNTED_MAX,
+        )?,
         transitions_pending: state.moves,
         clock_behind_ms: clock.leader.0.saturating_sub(clock.now.0),
         day_ms: state.day.0,
         done: state.done,
     }))
-}
-
-fn count(rows: &dyn Read, column: Column, range: &KeyRange) -> Result<u64, StoreError> {
-    let mut total = 0;
-    rows.scan(column, range, Direction::Forward, &mut |_, _| {
-        total += 1;
-        if total < BACKLOG_COUNTED_MAX {
-            ControlFlow::Continue(())
-        } else {
-            ControlFlow::Break(())
-        }
-    })?;
-    Ok(total)
 }
 
 pub(super) fn read(rows: &dyn Read) -> Result<Option<LifecycleState>, StoreError> {

@@ -290,7 +290,7 @@ fn moves(
     limit: usize,
 ) -> Result<Vec<bytes::Bytes>, StoreError> {
     let range = KeyRange::prefix(&queue::name_key(&content.moves_to(class)));
-    queue::row_keys(rows, Column::Uploads, &range, Direction::Forward, limit)
+    rows.row_keys(Column::Uploads, &range, Direction::Forward, limit)
 }
 
 /// Returns the reference count of `content`. A blob without a row belongs to a single version.

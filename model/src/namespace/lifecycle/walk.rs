@@ -106,7 +106,7 @@ pub(super) fn buckets(
     limit: usize,
 ) -> Result<Vec<BucketId>, StoreError> {
     let range = KeyRange::prefix(prefix).from(Bound::Included(bucket_key(prefix, from)));
-    let found = queue::row_keys(rows, Column::Buckets, &range, Direction::Forward, limit)?;
+    let found = rows.row_keys(Column::Buckets, &range, Direction::Forward, limit)?;
     found
         .iter()
         .map(|key| queue::last_number(key).map(BucketId))
@@ -174,13 +174,7 @@ fn next_row_keys(
     if let Some(passed) = walk.passed.as_ref().filter(|passed| passed.starts_with(&prefix)) {
         range.end = Bound::Excluded(passed.clone());
     }
-    queue::row_keys(
-        rows,
-        column,
-        &range,
-        Direction::Backward,
-        Budget::UNITS_PER_COMMAND,
-    )
+    rows.row_keys(column, &range, Direction::Backward, Budget::UNITS_PER_COMMAND)
 }
 
 fn common_prefix<'a>(one: &'a str, other: &'a str) -> &'a str {
