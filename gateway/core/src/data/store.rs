@@ -87,6 +87,7 @@ use ullage_model::namespace::rows::{
     BucketAccess, BucketDocumentKind, BucketRow, BucketUsageRow, VersionRow,
 };
 use ullage_model::query::{Query, QueryResponse};
+use ullage_model::rejection::check_level;
 use ullage_model::reply::Reply;
 use ullage_model::typed::{Request, query, session_command};
 use ullage_transport::supervisor::Supervisor;
@@ -398,6 +399,23 @@ impl Store {
     /// class was changed through this gateway.
     pub async fn refresh(&self) -> Result<(), Error> {
         self.engine.keeper.renew().await
+    }
+
+    /// Returns whether the cluster has reached format level `needed`. A view that shows a lower level is
+    /// refreshed first, because another gateway may have just finalized the upgrade.
+    pub async fn has_level(&self, needed: u32) -> Result<bool, Error> {
+        if self.view().format_level < needed {
+            Box::pin(self.refresh()).await?;
+        }
+        Ok(self.view().format_level >= needed)
+    }
+
+    /// Like [`Store::has_level`], but returns a rejection below that level.
+    async fn require_level(&self, needed: u32) -> Result<(), Error> {
+        if !self.has_level(needed).await? {
+            check_level(self.view().format_level, needed)?;
+        }
+        Ok(())
     }
 
     /// Queries the replicated state, if the cluster's format level supports the query.

@@ -11,7 +11,6 @@ use ullage_model::fat::prices::Prices;
 use ullage_model::ids::UserId;
 use ullage_model::levels::{ADMIN_LEVEL, OPERATORS_LEVEL, RESTORE_CHECK_LEVEL};
 use ullage_model::namespace::identity::{AdminRights, SetAdminRights};
-use ullage_model::rejection::check_level;
 use ullage_model::typed::{Request, admin_command, identity_query, query, session_command};
 
 /// The maximum number of class deletion steps in one call, which covers about half a million rows.
@@ -76,7 +75,7 @@ impl Store {
 
     /// Returns the users that have admin rights.
     pub async fn operators(&self) -> Result<BTreeMap<UserId, AdminRights>, Error> {
-        if !self.supports_operators().await? {
+        if !self.has_level(OPERATORS_LEVEL).await? {
             return Ok(BTreeMap::new());
         }
         self.query(identity_query::Operators).await
@@ -87,18 +86,9 @@ impl Store {
     /// # Errors
     /// Rejected below format level 8.
     pub async fn set_admin_rights(&self, command: SetAdminRights) -> Result<(), Error> {
-        if !self.supports_operators().await? {
-            check_level(self.view().format_level, OPERATORS_LEVEL)?;
-        }
+        self.require_level(OPERATORS_LEVEL).await?;
         let command = AdminCommand::SetAdminRights(command);
         self.submit(session_command::Admin(Box::new(command)), None).await
-    }
-
-    pub(super) async fn supports_operators(&self) -> Result<bool, Error> {
-        if self.view().format_level < OPERATORS_LEVEL {
-            Box::pin(self.refresh()).await?;
-        }
-        Ok(self.view().format_level >= OPERATORS_LEVEL)
     }
 
     /// Deletes an object version if its data is lost, and returns whether it did.
@@ -106,18 +96,12 @@ impl Store {
     /// # Errors
     /// Rejected below format level 8, if the version is locked, or if its bucket is being imported.
     pub async fn delete_lost(&self, version: LostVersion) -> Result<bool, Error> {
-        if self.view().format_level < RESTORE_CHECK_LEVEL {
-            Box::pin(self.refresh()).await?;
-            check_level(self.view().format_level, RESTORE_CHECK_LEVEL)?;
-        }
+        self.require_level(RESTORE_CHECK_LEVEL).await?;
         self.submit(admin_command::DeleteLost(version), None).await
     }
 
     async fn submit_admin<C: Request<SessionCommand>>(&self, command: C) -> Result<C::Response, Error> {
-        if self.view().format_level < ADMIN_LEVEL {
-            Box::pin(self.refresh()).await?;
-            check_level(self.view().format_level, ADMIN_LEVEL)?;
-        }
+        self.require_level(ADMIN_LEVEL).await?;
         self.submit(command, None).await
     }
 }

@@ -20,10 +20,7 @@ use ullage_model::typed::{admin_command, identity_query, session_command};
 impl Store {
     /// Returns whether the cluster's format level supports accounts and IAM.
     pub async fn has_identities(&self) -> Result<bool, Error> {
-        if self.view().format_level < FEATURES_LEVEL {
-            Box::pin(self.refresh()).await?;
-        }
-        Ok(self.view().format_level >= FEATURES_LEVEL)
+        self.has_level(FEATURES_LEVEL).await
     }
 
     /// Returns the creation date of the root user and the built-in policies: the first date that the store
@@ -121,10 +118,7 @@ impl Store {
 
     /// Returns whether the cluster's format level supports [`Store::update_entity`].
     pub async fn has_atomic_updates(&self) -> Result<bool, Error> {
-        if self.view().format_level < ATOMIC_UPDATE_LEVEL {
-            Box::pin(self.refresh()).await?;
-        }
-        Ok(self.view().format_level >= ATOMIC_UPDATE_LEVEL)
+        self.has_level(ATOMIC_UPDATE_LEVEL).await
     }
 
     /// Like [`Store::change_identities`], for several changes by the operator that take effect together.

@@ -17,7 +17,7 @@ use ullage_model::fat::rows::{
 use ullage_model::fat::vendor_backup::VendorBackupChange;
 use ullage_model::fat::what_if::{LayoutEffects, WhatIf, WhatIfResult};
 use ullage_model::ids::{CopyId, UserId, VendorId};
-use ullage_model::levels::{BOUNDS_LEVEL, DISKS_LEVEL, TRUST_LEVEL, UNREADABLE_LEVEL};
+use ullage_model::levels::{BOUNDS_LEVEL, DISKS_LEVEL, OPERATORS_LEVEL, TRUST_LEVEL, UNREADABLE_LEVEL};
 use ullage_model::limits::LIST_PAGE_KEYS_MAX;
 use ullage_model::namespace::lookup::UserObjectsCursor;
 use ullage_model::namespace::objects::UnreadableObject;
@@ -51,7 +51,7 @@ impl Store {
     ) -> Result<UserId, Error> {
         let name = name.to_owned();
         let key = self.new_access_key(access_key, secret);
-        if self.supports_operators().await? {
+        if self.has_level(OPERATORS_LEVEL).await? {
             return self
                 .submit(session_command::CreateDatedUser { name, policy, key }, None)
                 .await;
@@ -369,11 +369,7 @@ impl Store {
 
     /// Lists the disks of all nodes.
     pub async fn disks(&self) -> Result<Vec<DiskStatus>, Error> {
-        // Another gateway may have just raised the level.
-        if self.view().format_level < DISKS_LEVEL {
-            self.refresh().await?;
-        }
-        if self.view().format_level < DISKS_LEVEL {
+        if !self.has_level(DISKS_LEVEL).await? {
             return Ok(Vec::new());
         }
         Ok(self.engine.context.metad.list_disks().await?.disks)

@@ -10,7 +10,7 @@ use ullage_model::levels::RECOVERY_LEVEL;
 use ullage_model::namespace::encryption::rewrap::Subject;
 use ullage_model::namespace::recovery::{Cursor, Item, Page, Plan, Report};
 use ullage_model::recovery_outcome::{Outcome, Skip};
-use ullage_model::rejection::{Rejection, check_level};
+use ullage_model::rejection::Rejection;
 use ullage_model::typed::recovery_command;
 use ullage_protocol::recovery::{Preparation, RecoveryRequest, RecoveryResponse};
 
@@ -37,10 +37,7 @@ impl Store {
         mut request: RecoveryRequest,
     ) -> BoxFuture<'_, Result<RecoveryProgress, Error>> {
         Box::pin(async move {
-            if self.view().format_level < RECOVERY_LEVEL {
-                Box::pin(self.refresh()).await?;
-                check_level(self.view().format_level, RECOVERY_LEVEL)?;
-            }
+            self.require_level(RECOVERY_LEVEL).await?;
             let started = Instant::now();
             let mut progress = RecoveryProgress {
                 next: Some(request.cursor.clone()),

@@ -7,16 +7,12 @@ use ullage_model::ids::UserId;
 use ullage_model::levels::LIMITS_LEVEL;
 use ullage_model::namespace::rows::LimitScope;
 use ullage_model::namespace::tenant_limits::{LimitsCommand, ReservationLimit};
-use ullage_model::rejection::check_level;
 use ullage_model::typed::{limits_query, session_command};
 
 impl Store {
     /// Returns whether the cluster's format level supports these features.
     pub async fn has_limits(&self) -> Result<bool, Error> {
-        if self.view().format_level < LIMITS_LEVEL {
-            Box::pin(self.refresh()).await?;
-        }
-        Ok(self.view().format_level >= LIMITS_LEVEL)
+        self.has_level(LIMITS_LEVEL).await
     }
 
     /// Changes a limit. The caller must have checked that the operator requested it.
@@ -24,10 +20,7 @@ impl Store {
     /// # Errors
     /// Rejected below the required format level, and for an unknown account or user.
     pub async fn change_limits(&self, command: LimitsCommand) -> Result<(), Error> {
-        if self.view().format_level < command.level() {
-            Box::pin(self.refresh()).await?;
-            check_level(self.view().format_level, command.level())?;
-        }
+        self.require_level(command.level()).await?;
         let reply = self
             .submit(session_command::Limits(Box::new(command)), None)
             .await;

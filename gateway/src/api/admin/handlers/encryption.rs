@@ -180,11 +180,7 @@ fn kek_view(call: &Call, status: KekStatus) -> Kek {
 }
 
 async fn require_level(call: &Call) -> Result<()> {
-    let is_below = || call.store.view().format_level < FEATURES_LEVEL;
-    if is_below() {
-        call.store.refresh().await?;
-    }
-    if is_below() {
+    if !call.store.has_level(FEATURES_LEVEL).await? {
         return Err(AdminError::conflict(
             "keys cannot be managed until the cluster upgrade is finalized: run `ullage admin upgrade finalize`",
         ));

@@ -165,10 +165,7 @@ pub(crate) async fn check_level(store: &Store, policy: &Policy) -> Result<()> {
     } else {
         return Ok(());
     };
-    if store.view().format_level < needed {
-        Box::pin(store.refresh()).await.map_err(s3_error)?;
-    }
-    if store.view().format_level >= needed {
+    if store.has_level(needed).await.map_err(s3_error)? {
         return Ok(());
     }
     Err(S3Error::new(
