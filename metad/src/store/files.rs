@@ -74,6 +74,13 @@ pub(super) fn list(path: &Path) -> Result<Vec<PathBuf>, Error> {
     Ok(paths)
 }
 
+/// Returns the name of the file at `path`, and its length in bytes.
+pub(super) fn name_and_length(path: &Path) -> Result<(String, u64), Error> {
+    let found = fs::metadata(path).map_err(Error::io("inspect", path))?;
+    let name = path.file_name().unwrap_or_default();
+    Ok((name.to_string_lossy().into_owned(), found.len()))
+}
+
 /// Whether a file is part of a database's data. The lock file and RocksDB's info logs are not.
 pub(super) fn is_database_file(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();

@@ -1,7 +1,7 @@
 //! A partially received snapshot. Its directory survives an interrupted transfer and a restart, so that the
 //! next attempt can resume.
 
-use super::files::{list, make_directory, remove_tree, sync_tree};
+use super::files::{list, make_directory, name_and_length, remove_tree, sync_tree};
 use crate::error::Error;
 use bytes::Bytes;
 use std::fs::{self, File};
@@ -23,16 +23,10 @@ impl IncomingSnapshot {
 
     /// Returns the names and lengths of the files received so far.
     pub fn files(&self) -> Result<Vec<(String, u64)>, Error> {
-        let describe = |path: PathBuf| {
-            let found = fs::metadata(&path).map_err(Error::io("inspect", &path))?;
-            let name = path
-                .file_name()
-                .unwrap_or_default()
-                .to_string_lossy()
-                .into_owned();
-            Ok((name, found.len()))
-        };
-        list(&self.path)?.into_iter().map(describe).collect()
+        list(&self.path)?
+            .into_iter()
+            .map(|path| name_and_length(&path))
+            .collect()
     }
 
     /// Writes `bytes` at `offset` in a file, which is created if necessary.

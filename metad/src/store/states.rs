@@ -12,7 +12,8 @@
 //! is removed on open. A replaced directory is kept until its last handle is dropped.
 
 use super::files::{
-    is_database_file, link_database, list, make_directory, remove_tree, sync_directory, sync_tree,
+    is_database_file, link_database, list, make_directory, name_and_length, remove_tree, sync_directory,
+    sync_tree,
 };
 use super::incoming::{IncomingSnapshot, read_at};
 use super::memory::{Image, MemoryDisk, MemoryState};
@@ -100,19 +101,10 @@ impl SnapshotDirectory {
 
     /// Returns the sorted names and lengths of the files that a sender transfers.
     pub fn files(&self) -> Result<Vec<(String, u64)>, Error> {
-        let length = |path: PathBuf| {
-            let found = fs::metadata(&path).map_err(Error::io("inspect", &path))?;
-            let name = path
-                .file_name()
-                .unwrap_or_default()
-                .to_string_lossy()
-                .into_owned();
-            Ok((name, found.len()))
-        };
         list(&self.directory.path)?
             .into_iter()
             .filter(|path| is_database_file(path))
-            .map(length)
+            .map(|path| name_and_length(&path))
             .collect()
     }
 
