@@ -91,12 +91,6 @@ impl<E> CallError<E> {
             },
         }
     }
-
-    /// Whether the server may have executed the call despite the error.
-    #[must_use]
-    pub fn may_have_executed(&self) -> bool {
-        matches!(self, Self::Unknown { .. })
-    }
 }
 
 /// Client limits. Timeouts and sizes apply to a local network; [`crate::link`] scales them for other links.
