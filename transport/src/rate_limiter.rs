@@ -38,7 +38,8 @@ impl RateLimiter {
         let earned = allowance(self.rate, now.since(self.refilled));
         self.rate = rate.map_or(0, NonZeroU64::get);
         self.burst = burst;
-        self.refilled = now;
+        // Concurrent callers can read the clock in one order and get here in another.
+        self.refilled = self.refilled.max(now);
         self.balance = match self.rate {
             0 => 0,
             rate => self.balance.saturating_add(earned).min(allowance(rate, burst)),
@@ -77,6 +78,12 @@ impl RateLimiter {
             self.charge(tokens);
         }
         is_covered
+    }
+
+    /// Returns `tokens` to the bucket, up to its capacity.
+    pub fn refund(&mut self, tokens: u64) {
+        let balance = self.balance.saturating_add(i128::from(tokens) * NANOS_PER_SECOND);
+        self.balance = balance.min(allowance(self.rate, self.burst));
     }
 }
 
@@ -140,5 +147,23 @@ mod tests {
         assert_eq!((0..10_000).filter(|_| limiter.try_charge(1)).count(), 1000);
         limiter.charge(500);
         assert_eq!(limiter.delay(), Duration::from_millis(250));
+    }
+
+    #[test]
+    fn refund_is_limited_to_capacity() {
+        let mut limiter = RateLimiter::full(10, BURST);
+        limiter.charge(5);
+        limiter.refund(8);
+        assert_eq!((0..100).filter(|_| limiter.try_charge(1)).count(), 20);
+    }
+
+    #[test]
+    fn out_of_order_refills_add_no_allowance() {
+        let mut limiter = RateLimiter::full(10, BURST);
+        limiter.charge(20);
+        for milliseconds in [500, 100, 500] {
+            limiter.refill(MonotonicTime::from_millis(milliseconds));
+        }
+        assert_eq!((0..100).filter(|_| limiter.try_charge(1)).count(), 5);
     }
 }

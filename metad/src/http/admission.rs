@@ -18,6 +18,7 @@ use ullage_protocol::metad::MetadError;
 use ullage_protocol::routes::REQUEST_ID;
 use ullage_transport::api::{error_response, level_of, text_response};
 use ullage_transport::identity::{Identity, Peer};
+use ullage_transport::rate_limiter::RateLimiter;
 
 /// The limit on concurrent calls from gateways and from nodes that forward calls.
 const GATEWAY_CALLS: usize = 4096;
@@ -31,8 +32,9 @@ const BYTES: usize = 256 * 1024 * 1024;
 const UNKNOWN_LENGTH_BYTES: usize = 16 * 1024 * 1024;
 /// The number of enrolments that are allowed in a burst.
 const ENROLMENT_BURST: u32 = 64;
-/// After a burst, one enrolment is allowed per interval.
-const ENROLMENT_INTERVAL: Duration = Duration::from_millis(50);
+/// The rate that is allowed after a burst.
+const ENROLMENTS_PER_SECOND: u64 = 20;
+const ENROLMENT_INTERVAL: Duration = Duration::from_millis(1000 / ENROLMENTS_PER_SECOND);
 
 /// The timeout of an enrolment, including the time to receive its body.
 const ENROLMENT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -43,17 +45,10 @@ pub(super) struct Admission {
     vendors: Arc<Semaphore>,
     anonymous: Arc<Semaphore>,
     bytes: Arc<Semaphore>,
-    enrolments: Mutex<EnrolmentBucket>,
+    enrolments: Mutex<RateLimiter>,
     /// Join key attempts have their own bucket, so that wrong keys cannot block enrolments.
-    joins: Mutex<EnrolmentBucket>,
+    joins: Mutex<RateLimiter>,
     metrics: CallMetrics,
-}
-
-/// A token bucket for enrolments. It starts full and refills over time.
-#[derive(Debug, Default)]
-struct EnrolmentBucket {
-    taken: u32,
-    since: MonotonicTime,
 }
 
 /// The permits that a call holds while it is in flight.
@@ -66,13 +61,14 @@ struct AdmissionPermit {
 
 impl Admission {
     pub(super) fn new(metrics: CallMetrics) -> Self {
+        let burst = ENROLMENT_INTERVAL * ENROLMENT_BURST;
         Self {
             gateways: Arc::new(Semaphore::new(GATEWAY_CALLS)),
             vendors: Arc::new(Semaphore::new(VENDOR_CALLS)),
             anonymous: Arc::new(Semaphore::new(ENROLMENTS)),
             bytes: Arc::new(Semaphore::new(BYTES)),
-            enrolments: Mutex::default(),
-            joins: Mutex::default(),
+            enrolments: Mutex::new(RateLimiter::full(ENROLMENTS_PER_SECOND, burst)),
+            joins: Mutex::new(RateLimiter::full(ENROLMENTS_PER_SECOND, burst)),
             metrics,
         }
     }
@@ -103,8 +99,7 @@ impl Admission {
 
     /// Returns the token of an enrolment that used up an invitation, so that many vendors can join at once.
     pub(super) fn refund_enrolment(&self) {
-        let mut bucket = self.enrolments.lock();
-        bucket.taken = bucket.taken.saturating_sub(1);
+        self.enrolments.lock().refund(1);
     }
 
     /// Takes a token for one join key attempt, if one is available. `now` is monotonic time.
@@ -112,26 +107,13 @@ impl Admission {
         self.take_token(&self.joins, now)
     }
 
-    fn take_token(&self, bucket: &Mutex<EnrolmentBucket>, now: MonotonicTime) -> bool {
-        let take_token = bucket.lock().take(now);
+    fn take_token(&self, bucket: &Mutex<RateLimiter>, now: MonotonicTime) -> bool {
+        let mut bucket = bucket.lock();
+        bucket.refill(now);
+        let take_token = bucket.try_charge(1);
         if !take_token {
             self.metrics.not_admitted.inc();
         }
-        take_token
-    }
-}
-
-impl EnrolmentBucket {
-    fn take(&mut self, now: MonotonicTime) -> bool {
-        let refills = now.since(self.since).as_millis() / ENROLMENT_INTERVAL.as_millis();
-        if refills > 0 {
-            self.taken = self
-                .taken
-                .saturating_sub(u32::try_from(refills).unwrap_or(u32::MAX));
-            self.since = now;
-        }
-        let take_token = self.taken < ENROLMENT_BURST;
-        self.taken += u32::from(take_token);
         take_token
     }
 }

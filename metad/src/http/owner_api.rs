@@ -21,6 +21,7 @@ use ullage_protocol::owner::{DepartureRequest, EarningsRequest};
 use ullage_protocol::routes;
 use ullage_transport::api::{Api, Caller, level_of, read_message, unary_response};
 use ullage_transport::identity::{Identity, Peer};
+use ullage_transport::rate_limiter::RateLimiter;
 
 /// A request's cost is the interval at which such requests can be sustained.
 const READ_COST: Duration = Duration::from_millis(50);
@@ -30,20 +31,18 @@ const CHANGE_COST: Duration = Duration::from_secs(2);
 /// The cost that a vendor may incur in one burst.
 const BURST: Duration = Duration::from_secs(20);
 
-/// For each vendor, the time at which the cost of its requests so far is paid off.
+/// A token bucket for each vendor. A token is one millisecond of cost.
 #[derive(Default)]
-struct RateLimit(Mutex<BTreeMap<VendorId, MonotonicTime>>);
+struct RateLimit(Mutex<BTreeMap<VendorId, RateLimiter>>);
 
 impl RateLimit {
     fn allows(&self, vendor: VendorId, cost: Duration, now: MonotonicTime) -> bool {
         let mut vendors = self.0.lock();
-        let paid_off = vendors.entry(vendor).or_default();
-        let after = now.max(*paid_off) + cost;
-        let is_allowed = after <= now + BURST;
-        if is_allowed {
-            *paid_off = after;
-        }
-        is_allowed
+        let bucket = vendors
+            .entry(vendor)
+            .or_insert_with(|| RateLimiter::full(1000, BURST));
+        bucket.refill(now);
+        bucket.try_charge(u64::try_from(cost.as_millis()).unwrap_or(u64::MAX))
     }
 
     fn admit(
