@@ -18,12 +18,21 @@ if ! cargo-nextest nextest show-config version >/dev/null 2>&1 && ! conda_instal
 fi
 hash -r
 
+# A login shell allows 1,024 open files, and some tests open hundreds of connections or run several databases in one process.
+open_files=16384
+[ "$(ulimit -Sn)" -ge $open_files ] || ulimit -Sn $open_files 2>/dev/null || ulimit -Sn hard
+
 report=target/nextest/${NEXTEST_PROFILE:-default}/junit.xml
 rm -f "$report"
 status=0
 cargo-nextest nextest run "$@" || status=$?
-if skipped=$(grep --no-messages --only-matching 'SKIPPED[ :][^<]*' "$report"); then
-    printf 'These tests did not run:\n%s\n' "$skipped"
+if grep --no-messages --quiet 'SKIPPED[ :]' "$report"; then
+    echo "These tests did not run, or ran only in part:"
+    # The names come from the report, because a shared helper may not know which test has called it.
+    awk -F '"' '
+        /<testcase / { test = $4 " " $2 }
+        sub(/.*SKIPPED( [^:]*(::[^:]+)*)?: /, "") { sub(/<.*/, ""); print "SKIPPED " test ": " $0 }
+    ' "$report" | sort --unique
     [ "${CI:-}" != true ] || fail "CI must not skip tests."
 fi
 exit "$status"

@@ -10,14 +10,16 @@ tools=$(cd "$tools" && pwd)
 
 promtool=$(command -v promtool || echo "$tools/prometheus/usr/bin/promtool")
 if ! [ -x "$promtool" ]; then
-    if ! can_apt; then
+    if ! command -v apt-get >/dev/null 2>&1; then
         echo "Checking the alert rules needs promtool, which comes with Prometheus. Please put it on the PATH." >&2
         exit 1
     fi
     echo "downloading promtool" >&2
     work=$(mktemp -d)
     trap 'rm -rf "$work"' EXIT
-    apt-get update -qq >&2
+    if can_apt; then
+        apt-get update -qq >&2
+    fi
     (cd "$work" && apt-get download -qq -o APT::Sandbox::User=root prometheus >&2)
     dpkg -x "$work"/prometheus_*.deb "$tools/prometheus"
 fi

@@ -11,7 +11,7 @@ use crate::credentials::Credentials;
 use crate::standalone::Standalone;
 
 /// The environment variable with a directory that is searched for tools before `PATH`.
-pub const TOOLS_VARIABLE: &str = "ULLAGE_TEST_TOOLS";
+const TOOLS_VARIABLE: &str = "ULLAGE_TEST_TOOLS";
 /// The default of that variable, relative to the repository. `make setup` creates it.
 const INSTALLED_TOOLS: &str = "target/test-tools/venv/bin";
 
@@ -41,13 +41,21 @@ pub fn find(program: &str) -> Option<PathBuf> {
     candidates(program).into_iter().next()
 }
 
-/// Returns every file with this name, in search order.
-fn candidates(program: &str) -> Vec<PathBuf> {
+/// Returns the directories that [`find`] searches, in order.
+#[must_use]
+pub fn search_path() -> Vec<PathBuf> {
     let tools = std::env::var_os(TOOLS_VARIABLE).unwrap_or_else(|| repository().join(INSTALLED_TOOLS).into());
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&tools)
         .chain(std::env::split_paths(&path))
         .filter(|directory| !directory.as_os_str().is_empty())
+        .collect()
+}
+
+/// Returns every file with this name, in search order.
+fn candidates(program: &str) -> Vec<PathBuf> {
+    search_path()
+        .into_iter()
         .map(|directory| directory.join(program))
         .filter(|candidate| candidate.is_file())
         .collect()

@@ -10,6 +10,7 @@ import os
 import platform
 import shutil
 import subprocess
+import sys
 import tarfile
 import tomllib
 import unittest
@@ -35,6 +36,13 @@ def run(*command: str | Path, cwd: Path = ROOT, **variables: str) -> str:
     if result.returncode != 0:
         raise CommandError(result.stdout + result.stderr)
     return result.stdout
+
+
+def require(is_met: bool, test: str, reason: str) -> None:
+    """Skips a test visibly, because unittest only counts skipped tests. CI runs the test regardless."""
+    if not is_met and os.environ.get("CI") != "true":
+        print(f"\nSKIPPED {test}: {reason}", file=sys.stderr)
+        raise unittest.SkipTest(reason)
 
 
 def assemble(packages: Path, *architectures: str, repository: str = REPOSITORY) -> Path:
@@ -71,8 +79,15 @@ class ReleaseFiles(unittest.TestCase):
 
     @classmethod
     def setUpClass(cls) -> None:
-        if shutil.which("dpkg-shlibdeps") is None and os.environ.get("CI") != "true":
-            raise unittest.SkipTest("a release includes a .deb, which needs dpkg-dev")
+        require(bool(shutil.which("dpkg-shlibdeps")), cls.__name__, "a release includes a .deb, which needs dpkg-dev")
+        has_syft = (ROOT / TOOLS / "syft/installed").exists()
+        require(has_syft or bool(shutil.which("micromamba")), cls.__name__, "installing Syft needs micromamba")
+        # For root, the release scripts install the missing packages.
+        if os.geteuid() != 0:
+            require(any(map(shutil.which, ("helm", "helm3", "npm"))), cls.__name__, "needs Helm 3, or npm to download it")
+            # The image has files of two users, so Buildah needs subordinate user IDs.
+            probe = subprocess.run("buildah unshare setpriv --reuid=65532 true", shell=True, capture_output=True)
+            require(probe.returncode == 0, cls.__name__, "needs root, or buildah, uidmap and a range in /etc/subuid")
         cls.packages = Path(cls.enterClassContext(TemporaryDirectory()))
         for script in ("packaging/package.sh", "packaging/image.sh"):
             run(script, os.environ.get("ULLAGE_BIN", "target/release/ullage"), cls.packages)
@@ -126,8 +141,8 @@ class ReleaseFiles(unittest.TestCase):
         alerts = (ROOT / "docs/monitoring/alerts.yaml").read_bytes()
         self.assertEqual(read_member(chart.read_bytes(), "ullage/files/alerts.yaml"), alerts)
 
-    @unittest.skipUnless(os.geteuid() == 0 or os.environ.get("CI") == "true", "chroot needs root")
     def test_smoke_test_accepts_only_a_working_image(self) -> None:
+        require(os.geteuid() == 0, self.id(), "chroot needs root")
         run("integration/scripts/test-image.sh", self.packages / f"image-{NATIVE}.tar.gz")
         with self.assertRaisesRegex(CommandError, "The store exited"):
             run("integration/scripts/test-image.sh", self.packages / f"image-{OTHER}.tar.gz")

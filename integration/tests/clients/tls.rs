@@ -163,7 +163,7 @@ async fn boto3_works_under_tls_while_the_certificate_is_replaced() -> anyhow::Re
     };
     let store = store(&work, &ca).await?;
     ca.issue_server_certificate("next")?;
-    let Some(python) = Client::for_standalone(test, "python3", &store)? else {
+    let Some(python) = Client::for_standalone(test, "python", &store)? else {
         return Ok(());
     };
     let address = store.s3_address();

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use ullage_integration::clients::{TOOLS_VARIABLE, find, repository, skip};
+use ullage_integration::clients::{find, repository, search_path, skip};
 use ullage_integration::daemon::{binary, output_within, ready_deadline, ullage};
 use ullage_integration::process::visit_files;
 
@@ -159,14 +159,11 @@ fn copy_example(to: &Path) -> anyhow::Result<()> {
 /// Returns `PATH` with the directories of the binary under test and of the test tools prepended.
 fn path_with_tools() -> anyhow::Result<std::ffi::OsString> {
     let program = binary()?;
-    let tools = std::env::var_os(TOOLS_VARIABLE).unwrap_or_default();
-    let path = std::env::var_os("PATH").unwrap_or_default();
     let directories = program
         .parent()
         .map(Path::to_owned)
         .into_iter()
-        .chain(std::env::split_paths(&tools))
-        .chain(std::env::split_paths(&path));
+        .chain(search_path());
     Ok(std::env::join_paths(directories)?)
 }
 

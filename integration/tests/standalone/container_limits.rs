@@ -1,10 +1,12 @@
 //! The default sizes of the buffers respect a container's memory limit.
 
+use std::process::Command;
+
 use anyhow::{Context as _, ensure};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
 use ullage_integration::standalone::{Options, Standalone};
-use ullage_integration::{metrics, seed, settle};
+use ullage_integration::{clients, faults, metrics, seed, settle};
 
 /// Shows the process a limit of 512 MiB in both cgroup versions, in a private mount namespace.
 const WITH_LIMIT: &str = "g=/sys/fs/cgroup; mount -t tmpfs none $g && mkdir $g/memory && echo 536870912 > $g/memory.max \
@@ -21,6 +23,13 @@ async fn buffers_are_halved_in_a_container_of_512_mib() -> anyhow::Result<()> {
         WITH_LIMIT,
         "sh",
     ];
+    if let Err(error) = faults::run(Command::new(wrapper[0]).args(&wrapper[1..]).arg("true")) {
+        clients::skip(
+            "buffers_are_halved_in_a_container_of_512_mib",
+            &format!("needs permission to mount in a user namespace: {error:#}"),
+        );
+        return Ok(());
+    }
     let store = Standalone::start(Options {
         wrapper: wrapper.map(str::to_owned).to_vec(),
         ..Options::single()

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use futures::{StreamExt as _, TryStreamExt as _};
-use ullage_integration::clients::find;
+use ullage_integration::clients::{find, skip};
 use ullage_integration::cluster::{Cluster, Node, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::retry::Fault;
@@ -39,6 +39,14 @@ async fn write(cluster: &Cluster, number: usize) -> anyhow::Result<()> {
     .await
 }
 
+fn is_skipped(test: &str) -> bool {
+    let is_missing = find("strace").is_none();
+    if is_missing {
+        skip(test, "strace is not installed");
+    }
+    is_missing
+}
+
 /// Starts `node` under strace. `path` is the value of the last option.
 fn start_traced(node: &mut Node, options: &str, path: &Path) -> anyhow::Result<()> {
     let strace = find("strace").context("strace is not installed")?;
@@ -58,6 +66,9 @@ fn start_with_slow_transfers(node: &mut Node) -> anyhow::Result<()> {
 /// Writing back gigabytes at once would block the syncs of every other process on the disk.
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshot_is_synced_while_it_arrives() -> anyhow::Result<()> {
+    if is_skipped("snapshot_is_synced_while_it_arrives") {
+        return Ok(());
+    }
     let mut cluster = Cluster::start(Plan {
         metad_settings: "raft.keep_log_bytes = 16000\nraft.snapshot_after_bytes = '8MiB'".to_owned(),
         ..plan(1, 2)
@@ -115,6 +126,9 @@ async fn snapshot_is_synced_while_it_arrives() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_nodes_are_reported_and_catch_up_under_write_load() -> anyhow::Result<()> {
+    if is_skipped("slow_nodes_are_reported_and_catch_up_under_write_load") {
+        return Ok(());
+    }
     let mut cluster = Cluster::start(Plan {
         metad_settings: SETTINGS.to_owned(),
         ..plan(3, 2)
