@@ -25,7 +25,13 @@ open_files=16384
 report=target/nextest/${NEXTEST_PROFILE:-default}/junit.xml
 rm -f "$report"
 status=0
-cargo-nextest nextest run "$@" || status=$?
+# A test cannot remove its files if it is killed, or if a service still writes to them. The name is short, because the directory
+# contains Unix sockets.
+scratch=$(mktemp -d -t ullage.XXXX)
+trap 'rm -rf --one-file-system "$scratch" || true' EXIT
+TMPDIR=$scratch cargo-nextest nextest run "$@" || status=$?
+left=$(du --one-file-system --human-readable --threshold=10M --max-depth=2 "$scratch" || true)
+[ -z "$left" ] || printf 'Removing the files that tests have left behind:\n%s\n' "$left"
 if grep --no-messages --quiet 'SKIPPED[ :]' "$report"; then
     echo "These tests did not run, or ran only in part:"
     # The names come from the report, because a shared helper may not know which test has called it.
