@@ -161,18 +161,20 @@ async fn damaged_state_is_found_without_requests_and_rebuilt_from_the_log() -> a
 async fn damage_to_small_files_is_recovered_without_loss() -> anyhow::Result<()> {
     let mut store = store_with(0).await?;
     let metad = layout::metad(store.data());
+    let mut s3 = store.s3()?;
     for (number, (name, offset)) in (0..).zip([
         ("state/pointer", 6),
         ("ullage-metad", 50),
         ("raft-log/CURRENT", 12),
     ]) {
-        write(&store.s3()?.retrying(Fault::Restore), number..number + 1).await?;
+        write(&s3, number..number + 1).await?;
         store.kill()?;
         let file = metad.join(name);
         ullage_integration::faults::flip_bit(&file, offset, 1)?;
         ensure_stops(&mut store, file.parent().context("no parent")?).await?;
         accept_loss(&mut store, "log is complete").await?;
         read(&store.s3()?, 0..number + 1).await?;
+        s3 = store.s3()?.retrying(Fault::Restore);
         fs::remove_dir_all(metad.join("before-recovery"))?;
     }
     Ok(())
@@ -184,12 +186,13 @@ async fn invalid_record_type_stops_the_store_instead_of_hanging_it() -> anyhow::
     const HEADER: [u8; 7] = [1, 2, 3, 4, 0, 0, 5];
     let mut store = store_with(0).await?;
     let metad = layout::metad(store.data());
+    let mut s3 = store.s3()?;
     for (number, (database, kind)) in (0..).zip([
         ("state/db-1", "MANIFEST-"),
         ("raft-log", ".log"),
         ("raft-log", "MANIFEST-"),
     ]) {
-        write(&store.s3()?.retrying(Fault::Restore), number..number + 1).await?;
+        write(&s3, number..number + 1).await?;
         store.kill()?;
         let mut found = Vec::new();
         visit_files(&metad.join(database), &mut |path| found.push(path.to_owned()));
@@ -202,6 +205,7 @@ async fn invalid_record_type_stops_the_store_instead_of_hanging_it() -> anyhow::
         ensure_stops(&mut store, &file).await?;
         accept_loss(&mut store, "log is complete").await?;
         read(&store.s3()?, 0..number + 1).await?;
+        s3 = store.s3()?.retrying(Fault::Restore);
         let kept = metad.join("before-recovery");
         ensure!(fs::read(kept.join(file.strip_prefix(&metad)?))? == damaged);
         fs::remove_dir_all(kept)?;

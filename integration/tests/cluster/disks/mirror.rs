@@ -93,7 +93,7 @@ async fn repeats_a_rebuild_that_was_interrupted() -> anyhow::Result<()> {
     let (mut store, mut ledger) = start(1).await?;
     wait_for_mirrors(&store, 1, None).await?;
     for _ in 0..20 {
-        ledger.put(&s3(&store), INLINE_BYTES).await?;
+        ledger.put(&store.s3(0), INLINE_BYTES).await?;
     }
     let data = store.machine(0).data.join("metad");
     let scratch = data.join("rebuilding");
@@ -132,7 +132,7 @@ async fn mirrors_the_first_write_and_reports_a_missing_mirror() -> anyhow::Resul
         DiskStore::plan_in_memory(1, &[Medium::Directory])?.context("directories are always available")?;
     store.start_machine(0).await?;
     let mut ledger = Ledger::create(&store.s3(0), 1).await?;
-    ledger.put(&s3(&store), INLINE_BYTES).await?;
+    ledger.put(&store.s3(0), INLINE_BYTES).await?;
     store.lose_data(0)?;
     restart(&mut store, &mut ledger).await?;
 
@@ -159,7 +159,7 @@ async fn mirrors_the_first_write_and_reports_a_missing_mirror() -> anyhow::Resul
 async fn uses_a_dropped_mirror_only_if_the_operator_accepts_the_loss() -> anyhow::Result<()> {
     let (mut store, mut ledger) = start(3).await?;
     let dropped = wait_for_mirrors(&store, 1, None).await?[0];
-    let kept = ledger.put(&s3(&store), INLINE_BYTES).await?;
+    let kept = ledger.put(&store.s3(0), INLINE_BYTES).await?;
     store.disk(0, dropped).unmount()?;
     // Until the node notices that, it keeps adding the disk to its views, which changes the counts below.
     store.wait_for_log(0, "no disk is mounted").await?;
@@ -207,7 +207,7 @@ async fn refuses_changes_without_its_disks_and_a_restore_over_a_current_mirror()
     wait_for_mirrors(&store, 1, None).await?;
     let backup = store.nodes.directory().join("early.ullage-backup");
     store.admin(0).run(&["backup", &backup.to_string_lossy()])?;
-    ledger.put(&s3(&store), INLINE_BYTES).await?;
+    ledger.put(&store.s3(0), INLINE_BYTES).await?;
 
     store.machine(0).daemon.freeze()?;
     (0..2).try_for_each(|disk| store.disk(0, disk).unmount())?;
@@ -246,7 +246,7 @@ async fn renews_a_mirror_on_a_full_disk() -> anyhow::Result<()> {
         return Ok(());
     };
     store.start().await?;
-    let mut ledger = Ledger::create(&s3(&store), 1).await?;
+    let mut ledger = Ledger::create(&store.s3(0), 1).await?;
     wait_for_mirrors(&store, 1, None).await?;
     let first = only_mirror(&store, 0).await?;
     settle::until(settle::deadline(), async || {
@@ -298,7 +298,7 @@ async fn renews_a_mirror_on_a_full_disk() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_node_saves_its_clock_without_writing_to_the_mirror() -> anyhow::Result<()> {
     let (mut store, mut ledger) = start(1).await?;
-    ledger.put(&s3(&store), INLINE_BYTES).await?;
+    ledger.put(&store.s3(0), INLINE_BYTES).await?;
     let reached = wait_while_mirror_is_unchanged(&store, 15_000).await?;
     store.kill(0)?;
     restart(&mut store, &mut ledger).await?;
@@ -341,7 +341,7 @@ async fn replaces_a_hung_mirror_and_a_drained_one() -> anyhow::Result<()> {
         return Ok(());
     };
     store.start().await?;
-    let mut ledger = Ledger::create(&s3(&store), 1).await?;
+    let mut ledger = Ledger::create(&store.s3(0), 1).await?;
     store.admin(0).run(&["class", "set", "STANDARD", "--copies=2"])?;
     let hung = wait_for_mirrors(&store, 1, None).await?[0];
     store.disk(0, hung).hang().await?;

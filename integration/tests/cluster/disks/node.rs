@@ -314,7 +314,7 @@ async fn disk_that_becomes_read_only_is_reported_read_and_drained() -> anyhow::R
     run(init(&store.path(0, 0))?.arg(store.path(0, 1)))?;
     store.start_machine(0).await?;
     store.wait_for_disks(2).await?;
-    let (admin, s3) = (store.admin(0), store.s3(0).retrying(Fault::FailedDisk));
+    let (admin, s3) = (store.admin(0), store.s3(0));
     admin.run(&["class", "set", "STANDARD", "--copies=2", "--write-quorum=1"])?;
     let mut ledger = Ledger::create(&s3, 1).await?;
     let key = ledger.put(&s3, OBJECT_BYTES).await?;
@@ -328,6 +328,7 @@ async fn disk_that_becomes_read_only_is_reported_read_and_drained() -> anyhow::R
     let script = r#"mount -o remount,errors=remount-ro "$0" &&
         echo test > "/sys/fs/ext4/$(basename "$(findmnt -no SOURCE "$0")")/trigger_fs_error""#;
     run(Command::new("sh").args(["-c", script]).arg(store.path(0, 0)))?;
+    let s3 = s3.retrying(Fault::FailedDisk);
     // Recent kernels do not show this state in `statvfs`, so only a write reveals it.
     ledger.put(&s3, OBJECT_BYTES).await?;
     wait_for_state(&store, 0, "read-only", "").await?;
