@@ -8,6 +8,7 @@ use std::process::{Command, Output};
 use anyhow::{Context as _, ensure};
 
 use crate::credentials::Credentials;
+use crate::retry::{self, Fault};
 use crate::standalone::Standalone;
 
 /// The environment variable with a directory that is searched for tools before `PATH`.
@@ -159,6 +160,7 @@ impl Client {
             ("AWS_CONFIG_FILE", "/dev/null"),
             ("AWS_SHARED_CREDENTIALS_FILE", "/dev/null"),
             ("AWS_EC2_METADATA_DISABLED", "true"),
+            ("AWS_MAX_ATTEMPTS", "1"),
             ("AWS_PAGER", ""),
             ("S3_ENDPOINT_URL", endpoint.as_str()),
             ("RCLONE_CONFIG", "/dev/null"),
@@ -172,6 +174,12 @@ impl Client {
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .to_vec();
         Self { program, environment }
+    }
+
+    /// Lets boto3 and the AWS CLI retry, for use while the fault is in effect.
+    #[must_use]
+    pub fn retrying(self, _fault: Fault) -> Self {
+        self.with_env("AWS_MAX_ATTEMPTS", &retry::ATTEMPTS.to_string())
     }
 
     /// Adds an environment variable.

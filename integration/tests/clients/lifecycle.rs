@@ -5,6 +5,7 @@ use anyhow::ensure;
 use std::collections::BTreeSet;
 use ullage_integration::admin_json::Admin;
 use ullage_integration::clients::Client;
+use ullage_integration::retry::Fault;
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::{metrics, settle};
 
@@ -33,6 +34,7 @@ async fn lifecycle_expiry_and_transitions_survive_crash() -> anyhow::Result<()> 
     work.run(&python, &[&script.to_string_lossy(), "prepare"])?;
     store.kill()?;
     store.restart().await?;
+    let python = python.retrying(Fault::Kill);
 
     // Each chunk must have as many copies as its class requires, and the vendors must hold them. Surplus
     // copies are deleted only when the killed gateway's session expires, which the test does not wait for.

@@ -32,6 +32,7 @@ var (
 			os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"), ""),
 		EndpointResolver: s3.EndpointResolverFromURL(os.Getenv("AWS_ENDPOINT_URL")),
 		Region:           "us-east-1",
+		Retryer:          aws.NopRetryer{},
 		UsePathStyle:     true,
 	})
 )

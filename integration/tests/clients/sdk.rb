@@ -24,7 +24,7 @@ end
 Errors = Aws::S3::Errors
 KEY = 'odd key/+ %20 ünï/日本?&=#'.freeze
 # Older releases do not read AWS_ENDPOINT_URL themselves.
-client = Aws::S3::Client.new(endpoint: ENV.fetch('AWS_ENDPOINT_URL'), force_path_style: true)
+client = Aws::S3::Client.new(endpoint: ENV.fetch('AWS_ENDPOINT_URL'), force_path_style: true, retry_limit: 0)
 bucket = Aws::S3::Resource.new(client: client).bucket('sdk-ruby')
 check('bucket exists before creation', bucket.exists?, false)
 bucket.create

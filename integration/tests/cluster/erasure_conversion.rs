@@ -152,6 +152,7 @@ async fn aws_cli_stores_objects_as_shards_that_survive_two_lost_vendors() -> any
     }
     cluster.agents[0].kill()?;
     cluster.agents[1].kill()?;
+    let aws = aws.retrying(Fault::Kill);
     aws.run(directory.path(), &["s3", "cp", "s3://cellar/large", "read"])?;
     large.check_file(&directory.path().join("read"))?;
     for (content, key) in objects {

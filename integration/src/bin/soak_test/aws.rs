@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use ullage_integration::clients::Client;
 use ullage_integration::content::Content;
+use ullage_integration::retry::Fault;
 
 const INTERVAL: Duration = Duration::from_secs(20);
 const FILE_BYTES: u64 = 9 << 20;
@@ -16,7 +17,8 @@ pub async fn run(load: Arc<Load>, directory: PathBuf) -> anyhow::Result<()> {
     let mut stored: Option<String> = None;
     for (number, s3) in load.gateways.iter().cycle().enumerate() {
         let aws = Client::for_address("soak-test", "aws", s3.address(), s3.credentials())
-            .context("the AWS CLI is required")?;
+            .context("the AWS CLI is required")?
+            .retrying(Fault::Kill);
         if !load.runs_until(load.elapsed() + INTERVAL).await {
             break;
         }

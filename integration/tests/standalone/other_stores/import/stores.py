@@ -31,8 +31,10 @@ CONFIG = Config(request_checksum_calculation="when_required", response_checksum_
 
 
 def source_client(region: str) -> Any:
+    # The source is not under test, and may reject requests while it starts.
+    config = CONFIG.merge(Config(retries={"total_max_attempts": 5}))
     return client(
-        endpoint_url=URL, aws_access_key_id=ROOT_KEYS[0], aws_secret_access_key=ROOT_KEYS[1], region_name=region, config=CONFIG
+        endpoint_url=URL, aws_access_key_id=ROOT_KEYS[0], aws_secret_access_key=ROOT_KEYS[1], region_name=region, config=config
     )
 
 
