@@ -93,8 +93,8 @@ test-simulator: build-needs ## Run only the simulator.
 console-tools:
 	@$(SCRIPTS)/console-tools.sh --browser
 
-test-console: console-tools ## Run only the console's tests, in Chromium (after `make build`).
-	cd console && npm test
+test-console: ## Run only the console's tests, in Chromium (after `make build`).
+	$(SCRIPTS)/test-console.sh
 
 test-release: ## Run only the tests of the release scripts (after `make build`).
 	python3 -B -m unittest discover --start-directory packaging/tests
