@@ -285,6 +285,8 @@ impl Pool {
                 streams.is_none_or(|streams| streams >= BUSY_STREAMS) && !least_busy.is_some_and(is_shared);
             usize::from(is_busy && entry.open.len() < self.limits.connections_per_target.max(1))
         };
+        // An attempt removes itself before it completes, unless its task has panicked.
+        entry.connecting.take_if(|attempt| attempt.peek().is_some());
         if wanted > 0 && entry.connecting.is_none() {
             entry.connecting = Some(self.start_connecting(target.clone(), wanted));
         }
