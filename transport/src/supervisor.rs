@@ -1,4 +1,4 @@
-//! Supervision of a service's long-lived background tasks.
+//! Supervision of a service's background tasks.
 //!
 //! tokio catches a task's panic and keeps the process running, so a service could lose its session renewal or
 //! its chunk server and still pass its liveness check. A [`Supervisor`] records the first panic, and the
@@ -45,6 +45,12 @@ impl Supervisor {
 
     fn spawn_boxed(&self, name: &str, work: BoxFuture<'static, ()>) {
         self.tasks.lock().spawn(self.supervise(name, work));
+    }
+
+    /// Starts `work` without owning it, so it is neither aborted nor joined. Use this for tasks that start on
+    /// demand, because [`Supervisor::spawn`] keeps each finished task in memory until it is joined.
+    pub fn spawn_detached(&self, name: &str, work: BoxFuture<'static, ()>) {
+        tokio::spawn(self.supervise(name, work));
     }
 
     /// Wraps work that the caller runs itself, for example on a thread of its own.

@@ -136,6 +136,8 @@ pub fn run(
             certificate::register_expiry_metric(&parts.registry, port, tls).map_err(bad_metrics)?;
         }
         let (ready, signals) = (parts.ready.clone(), ShutdownSignals::default());
+        // Background tasks. They are aborted, wherever they are, once the listeners have stopped.
+        let background = Supervisor::default();
         let shared = Arc::new(ApiContext {
             s3: S3Address {
                 scheme: if settings.files.s3_tls.is_some() {
@@ -153,6 +155,7 @@ pub fn run(
             recorder: Arc::new(Recorder::new(
                 settings.config.request_log.as_deref(),
                 &parts.registry,
+                &background,
             )?),
             config: settings.config.clone(),
             root: settings.root,
@@ -173,8 +176,6 @@ pub fn run(
             clock: Arc::clone(&shared.clock),
             random: Arc::clone(&shared.random),
         });
-        // Background tasks. They are aborted, wherever they are, once the listeners have stopped.
-        let background = Supervisor::default();
         background.spawn(
             "replication and notifications",
             outbox::run_workers(&workers, &parts.registry).map_err(bad_metrics)?,

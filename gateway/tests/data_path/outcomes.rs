@@ -161,3 +161,19 @@ async fn requests_do_not_queue_behind_unavailable_metadata_service() {
     harness.metad.set_faults(MetadFaults::default());
     harness.put("key", &body).await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn panic_in_lease_request_reaches_supervisor() {
+    let harness = Harness::new(Setup::default()).await;
+    harness.metad.set_faults(MetadFaults {
+        panic_on_lease: true,
+        ..MetadFaults::default()
+    });
+    let body = harness.body(CHUNK + 1);
+    let failure = tokio::select! {
+        biased;
+        failure = harness.store.tasks().failed() => failure.to_string(),
+        put = harness.put("key", &body) => panic!("the upload ended first: {:?}", put.err()),
+    };
+    assert!(failure.contains("\"lease request\" panicked"), "{failure}");
+}

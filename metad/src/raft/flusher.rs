@@ -92,7 +92,7 @@ impl Flusher {
         let worker_shared = Arc::clone(&shared);
         if log.sync_delay().is_some() {
             let run = flush_simulated(worker_shared, log, high_water, metrics);
-            tokio::spawn(supervisor.supervise(NAME, Box::pin(run)));
+            supervisor.spawn_detached(NAME, Box::pin(run));
             return Ok(Self { shared, thread: None });
         }
         let run = async move {

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 use ullage_transport::client::CallError;
+use ullage_transport::supervisor::Supervisor;
 
 /// Maximum number of reads that may wait for a round.
 const PENDING_READS_MAX: usize = 65_536;
@@ -67,15 +68,22 @@ pub(super) struct ReadIndexRounds {
     raft: Raft<TypeConfig, StateMachine>,
     quorum: Quorum,
     metrics: Metrics,
+    supervisor: Supervisor,
     waiting: Mutex<PendingReads>,
 }
 
 impl ReadIndexRounds {
-    pub(super) fn new(raft: Raft<TypeConfig, StateMachine>, quorum: Quorum, metrics: Metrics) -> Arc<Self> {
+    pub(super) fn new(
+        raft: Raft<TypeConfig, StateMachine>,
+        quorum: Quorum,
+        metrics: Metrics,
+        supervisor: Supervisor,
+    ) -> Arc<Self> {
         Arc::new(Self {
             raft,
             quorum,
             metrics,
+            supervisor,
             waiting: Mutex::default(),
         })
     }
@@ -94,7 +102,8 @@ impl ReadIndexRounds {
         };
         if start {
             let this = Arc::clone(self);
-            tokio::spawn(async move { this.run(timeout).await });
+            let rounds = Box::pin(async move { this.run(timeout).await });
+            self.supervisor.spawn_detached("ReadIndex rounds", rounds);
         }
         match tokio::time::timeout(timeout, receiver).await {
             Ok(Ok(confirmed)) => confirmed.map_err(Error::from),

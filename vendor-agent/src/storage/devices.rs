@@ -61,6 +61,7 @@ pub struct OpenDevice {
     pub compactor: Arc<Compactor>,
     pub(super) move_reader: Arc<MoveReader>,
     pub(super) move_writer: Arc<MoveWriter>,
+    pub(super) supervisor: Supervisor,
     workers: Mutex<Vec<Worker>>,
 }
 
@@ -263,6 +264,7 @@ impl Devices {
             writer: device_writer,
             move_reader: Arc::default(),
             move_writer: Arc::default(),
+            supervisor: parts.supervisor.sibling(),
             compactor,
             workers: Mutex::new(vec![
                 compactor_worker.on_device(&monitor),
@@ -680,7 +682,7 @@ impl Devices {
         opened.flat_map(|opened| opened.stop()).collect()
     }
 
-    /// Waits until a writer or a compactor panics. All waiting writes then fail, because a compactor
+    /// Waits until one of a device's tasks panics. All waiting writes then fail, because a compactor
     /// that waits for a dead writer would block the shutdown.
     pub async fn worker_failure(&self) -> AgentError {
         let failure = self.parts.supervisor.failed().await;

@@ -12,6 +12,7 @@ use super::Storage;
 use super::device::monitor::Monitor;
 use super::device::time_share::Priority;
 use super::device::{Device, Location, Wait};
+use super::devices::OpenDevice;
 use crate::error::DeviceError;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -46,11 +47,7 @@ impl Storage {
         let mut reads = Vec::new();
         for (_, piece) in &entry.pieces {
             if let Ok(opened) = self.devices.get(piece.device) {
-                reads.push(
-                    opened
-                        .move_reader
-                        .push(&opened.monitor, piece.location(), priority),
-                );
+                reads.push(opened.move_reader.push(&opened, piece.location(), priority));
             }
         }
         reads
@@ -80,7 +77,7 @@ struct Read {
 impl MoveReader {
     fn push(
         self: &Arc<Self>,
-        monitor: &Arc<Monitor>,
+        device: &OpenDevice,
         record: Location,
         priority: Priority,
     ) -> oneshot::Receiver<()> {
@@ -90,7 +87,8 @@ impl MoveReader {
         waiters.retain(|waiter| !waiter.is_closed());
         waiters.push(waiter);
         if queue.priority.replace(priority).is_none() {
-            tokio::spawn(Arc::clone(self).run(Arc::clone(monitor)));
+            let reading = Arc::clone(self).run(Arc::clone(&device.monitor));
+            device.supervisor.spawn_detached("move reader", Box::pin(reading));
         }
         read
     }

@@ -103,12 +103,13 @@ impl Arrival {
             }
         }
         if queue.priority.replace(self.priority).is_none() {
-            tokio::spawn(Arc::clone(&device.move_writer).run(
+            let writing = Arc::clone(&device.move_writer).run(
                 Arc::clone(&device.monitor),
                 Arc::clone(&device.writer),
                 Arc::clone(&self.arrivals),
                 device.device.is_spinning(),
-            ));
+            );
+            device.supervisor.spawn_detached("move writer", Box::pin(writing));
         }
         drop(queue);
         self.end();

@@ -66,6 +66,7 @@ use ullage_protocol::metad::{
     AllocateRequest, AllocateReservedRequest, MetadError, OpenSessionReply, ProvisionalFat, QueryReply,
     RenewSessionReply, ResolveRequest, SubmitReply, SubmitRequest, VendorInfo,
 };
+use ullage_transport::supervisor::Supervisor;
 
 /// The gateway's snapshot of the cluster state. Each session renewal replaces it as a whole.
 #[derive(Clone, Debug)]
@@ -183,6 +184,8 @@ pub struct GatewayContext {
     /// Recent uses of access keys.
     pub key_uses: KeyUses,
     pub metrics: Metrics,
+    /// Only for detached tasks. A task that it owned would keep this context alive, and never be aborted.
+    pub(crate) supervisor: Supervisor,
 }
 
 /// Work that requests leave behind, which the keeper sends to the metadata service in the background.
@@ -497,13 +500,14 @@ impl Session {
         };
         let session = Arc::clone(self);
         let (lease_pool, class) = (Arc::clone(lease_pool), Arc::clone(class));
-        tokio::spawn(async move {
+        let request = Box::pin(async move {
             let result = session.allocate(&lease_pool, &class, bytes).await;
             let outcome = if result.is_ok() { "granted" } else { "refused" };
             session.context.metrics.leases.with_label_values(&[outcome]).inc();
             let result = result.map_err(|error| (NO_SPACE_CACHE_TTL, error));
             lease_pool.finish_request(&class.name, session.now(), result);
         });
+        self.context.supervisor.spawn_detached("lease request", request);
     }
 
     async fn allocate(

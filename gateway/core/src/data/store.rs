@@ -139,6 +139,7 @@ impl Store {
                 transfers: TransferCounters::default(),
                 key_uses: KeyUses::default(),
                 metrics: parts.metrics,
+                supervisor: Supervisor::default(),
             });
             let keeper = SessionKeeper::open(Arc::clone(&context), parts.name).await?;
             let engine = Arc::new(Engine {
@@ -156,7 +157,7 @@ impl Store {
                 keeper: Arc::clone(&keeper),
                 context,
             });
-            let tasks = Arc::new(Supervisor::default());
+            let tasks = Arc::new(engine.context.supervisor.sibling());
             let rotation = kek_rotation::follow_rotation(engine.context.kek.clone(), Arc::clone(&keeper));
             tasks.spawn("KEK rotation", rotation);
             tasks.spawn("session renewal", keeper.run());

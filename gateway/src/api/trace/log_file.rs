@@ -1,5 +1,6 @@
 //! Writes the request log on its own thread, which may block for as long as the disk or the pipe does.
 
+use futures::FutureExt as _;
 use parking_lot::Mutex;
 use prometheus::{IntCounter, Registry};
 use std::fs::{File, OpenOptions};
@@ -12,6 +13,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 use ullage_admin_api::trace::RequestRecord;
 use ullage_gateway_core::error::Error;
+use ullage_transport::supervisor::Supervisor;
 
 /// A record takes about 600 bytes, and at most 4 KiB.
 const QUEUED_RECORDS_MAX: usize = 4096;
@@ -48,7 +50,11 @@ impl Losses {
 
 impl LogFile {
     /// Registers the metric, and opens the log if there is a `path`.
-    pub(super) fn start(path: Option<&Path>, registry: &Registry) -> Result<Option<Self>, Error> {
+    pub(super) fn start(
+        path: Option<&Path>,
+        registry: &Registry,
+        supervisor: &Supervisor,
+    ) -> Result<Option<Self>, Error> {
         let records = IntCounter::new(
             "ullage_gateway_request_log_dropped_total",
             "Records that the request log lacks because its destination was slow or failed",
@@ -77,7 +83,9 @@ impl LogFile {
         };
         let (queue, messages) = mpsc::channel(QUEUED_RECORDS_MAX);
         let thread = std::thread::Builder::new().name("request-log".to_owned());
-        thread.spawn(move || writer.run(messages)).map_err(unusable)?;
+        let writing = supervisor.supervise("request log", Box::pin(async move { writer.run(messages) }));
+        // The writer blocks instead of awaiting, so one poll runs it to its end.
+        thread.spawn(move || writing.now_or_never()).map_err(unusable)?;
         Ok(Some(Self { queue, losses }))
     }
 

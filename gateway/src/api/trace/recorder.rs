@@ -17,6 +17,7 @@ use ullage_gateway_core::error::Error;
 use ullage_protocol::trace::{
     BATCH_BYTES_MAX, GatewayBatch, OpenTraces, TRACE_TTL_MS, TraceFilter, TraceQueue, TraceReport,
 };
+use ullage_transport::supervisor::Supervisor;
 
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 const TRACING_POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -40,10 +41,14 @@ struct Subscription {
 
 impl Recorder {
     /// Fails if the request log cannot be opened.
-    pub(crate) fn new(log: Option<&Path>, registry: &Registry) -> Result<Self, Error> {
+    pub(crate) fn new(
+        log: Option<&Path>,
+        registry: &Registry,
+        supervisor: &Supervisor,
+    ) -> Result<Self, Error> {
         Ok(Self {
             is_on: AtomicBool::new(log.is_some()),
-            log: LogFile::start(log, registry)?,
+            log: LogFile::start(log, registry, supervisor)?,
             subscriptions: Mutex::default(),
         })
     }

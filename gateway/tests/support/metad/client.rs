@@ -58,6 +58,8 @@ pub struct MetadFaults {
     pub omit_health: bool,
     /// Renewing a session panics in the caller's task.
     pub panic_on_renewal: bool,
+    /// Requesting a lease panics in the caller's task.
+    pub panic_on_lease: bool,
 }
 
 /// How a command is lost in transit.
@@ -87,6 +89,10 @@ impl MetadClient for Metad {
     }
 
     fn allocate(&self, request: AllocateRequest) -> MetadFuture<'_, ProvisionalFat> {
+        assert!(
+            !self.faults.lock().panic_on_lease,
+            "deliberate panic for the test"
+        );
         self.lease(self.service.allocate(request).boxed())
     }
 

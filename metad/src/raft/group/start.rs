@@ -163,7 +163,7 @@ impl Group {
             server: raft.server_metrics(),
             all: raft.metrics(),
             appends_closed: CancellationToken::new(),
-            rounds: ReadIndexRounds::new(raft.clone(), quorum, metrics.clone()),
+            rounds: ReadIndexRounds::new(raft.clone(), quorum, metrics.clone(), tasks.sibling()),
             raft,
             states,
             digests,
