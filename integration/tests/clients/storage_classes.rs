@@ -33,7 +33,7 @@ async fn glacier_objects_download_and_follow_standard_until_the_class_is_defined
         })
         .await
     };
-    s3("s3 mb s3://cold")?;
+    store.s3()?.create_bucket("cold").await?;
     s3("s3 cp --storage-class GLACIER tree/large s3://cold/large")?;
     has_copies(2).await?;
     s3("s3 cp s3://cold/large copied")?;

@@ -72,7 +72,7 @@ async fn wait_for_progress(traffic: &Traffic) -> anyhow::Result<()> {
     let before = traffic.acknowledged();
     settle::until(Duration::from_secs(30), async || {
         ensure!(
-            traffic.acknowledged() >= before + 50,
+            traffic.acknowledged() >= before + seed::ci_or_all(25, 50),
             "the writers are not making progress"
         );
         Ok(())
@@ -92,7 +92,7 @@ async fn metadata_nodes_scale_to_five_and_back_and_survive_disk_loss() -> anyhow
     .await?;
     cluster.s3(0).create_bucket(BUCKET).await?;
     let plan = traffic::Plan {
-        writers: 4,
+        writers: seed::ci_or_all(2, 4),
         lengths: vec![0, 700, 40_000],
         // Retry as SDKs do.
         attempts: 6,

@@ -131,7 +131,8 @@ async fn restore_recovers_backup_and_quarantines_newer_copies() -> anyhow::Resul
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
     let objects = |kind, count| Objects { seed, kind, count };
-    let (kept, deleted, later) = (objects("kept", 24), objects("gone", 4), objects("later", 8));
+    let kept = objects("kept", seed::ci_or_all(4, 24));
+    let (deleted, later) = (objects("gone", 4), objects("later", 8));
     kept.put(&s3).await?;
     deleted.put(&s3).await?;
 
@@ -341,6 +342,7 @@ async fn vendor_that_joined_after_backup_rejoins_automatically() -> anyhow::Resu
 async fn restore_finds_copies_that_moved_after_backup() -> anyhow::Result<()> {
     let seed = seed::announce("restore_finds_copies_that_moved_after_backup");
     let mut cluster = Cluster::start(Plan {
+        metads: seed::ci_or_all(1, 3),
         agents: vec![AgentPlan::default(); 2],
         gateways: 1,
         ..Plan::default()
@@ -348,7 +350,7 @@ async fn restore_finds_copies_that_moved_after_backup() -> anyhow::Result<()> {
     .await?;
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
-    let (kind, count) = ("kept", 24);
+    let (kind, count) = ("kept", seed::ci_or_all(8, 24));
     let kept = Objects { seed, kind, count };
     kept.put(&s3).await?;
     for _ in 0..2 {
@@ -383,7 +385,7 @@ async fn restore_finds_copies_that_moved_after_backup() -> anyhow::Result<()> {
     settle::during(Fault::Restore, COMPARISON_TIMEOUT, async || kept.check(&s3).await).await?;
     let chunks = cluster.admin(0).wait_until_replicated(COMPARISON_TIMEOUT).await?;
     // A quarter of the objects are inline, half have one chunk, and a quarter have three chunks.
-    ensure!(chunks.full == 6 * (1 + 1 + 3), "{chunks:?}");
+    ensure!(chunks.full == count as u64 / 4 * (1 + 1 + 3), "{chunks:?}");
     // A quarantined copy is not needed if its chunk was re-replicated before the vendor offered the copy.
     settle::until(COMPARISON_TIMEOUT, async || {
         cluster.admin(0).run(&["vendor", "delete-quarantined", "--yes"])?;

@@ -258,7 +258,7 @@ async fn interrupted_download_resumes_at_previous_offset() -> anyhow::Result<()>
 #[tokio::test(flavor = "multi_thread")]
 async fn checkout_loses_no_data_when_killed_at_random_times() -> anyhow::Result<()> {
     let seed = seed::announce("checkout_loses_no_data_when_killed_at_random_times");
-    let rounds = seed::number_from_env("ULLAGE_TEST_KILL_ROUNDS", 4);
+    let rounds = seed::number_from_env("ULLAGE_TEST_KILL_ROUNDS", seed::ci_or_all(2, 4));
     let cluster = cluster().await?;
     let (s3, gateway) = (cluster.s3(0), cluster.gateways[0].address);
     let mut random = seed::generator(seed, 1);

@@ -183,8 +183,7 @@ async fn placement_follows_class_constraints_and_is_explained() -> anyhow::Resul
 /// and restarts it.
 async fn restart_after_outage(cluster: &mut Cluster, admin: &Admin) -> anyhow::Result<()> {
     let name = cluster.agents[LOW_AVAILABILITY_VENDOR].name.as_str();
-    settle::until(settle::deadline(), async || {
-        let ledgers = run_json(admin, &["settlement"])?;
+    let check_outage = |ledgers: &Value| {
         let rows = ledgers.as_array().into_iter().flatten();
         let rows = rows.filter(|it| it["name"] == name);
         let missed = rows.filter_map(|it| Some(it["of_ms"].as_u64()? - it["heard_ms"].as_u64()?));
@@ -193,9 +192,13 @@ async fn restart_after_outage(cluster: &mut Cluster, admin: &Admin) -> anyhow::R
             missed > 25_000,
             "{name} has been offline for only {missed} ms: {ledgers}"
         );
-        Ok(())
+        anyhow::Ok(())
+    };
+    settle::until(settle::deadline(), async || {
+        check_outage(&admin.get::<Value>("/v1/settlement")?["accounts"])
     })
     .await?;
+    check_outage(&run_json(admin, &["settlement"])?)?;
     cluster.agents[LOW_AVAILABILITY_VENDOR].restart().await?;
     cluster.wait_for_vendors(VENDORS.len()).await
 }

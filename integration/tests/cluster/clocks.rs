@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use ullage_integration::clients::skip;
-use ullage_integration::cluster::Cluster;
+use ullage_integration::cluster::{self, AgentPlan, Cluster};
 use ullage_integration::content::Content;
 use ullage_integration::faults::{build_clock_skew_library, clock_skew_environment};
 use ullage_integration::history::History;
@@ -21,6 +21,15 @@ const OBSERVATION_PERIOD: Duration = Duration::from_secs(40);
 /// How long writes may stall. A disk can stall, and the Raft group may then elect a new leader.
 const MAX_STALL: Duration = Duration::from_secs(20);
 
+/// The second gateway stays idle, so only renewals keep its session alive.
+async fn start_cluster() -> anyhow::Result<Cluster> {
+    Cluster::start(cluster::Plan {
+        agents: vec![AgentPlan::default(); 3],
+        ..cluster::Plan::default()
+    })
+    .await
+}
+
 /// Runs traffic for a while, and checks that no session ends in that time and that no write is lost.
 async fn check_writes_continue(
     fault: Fault,
@@ -33,9 +42,9 @@ async fn check_writes_continue(
     let before = sessions(cluster).await?;
     let plan = Plan {
         fault: Some(fault),
-        writers: seed::ci_or_all(2, 8),
+        writers: seed::ci_or_all(1, 8),
         attempts: retry::ATTEMPTS,
-        pause: Duration::from_millis(750),
+        pause: Duration::from_millis(seed::ci_or_all(1500, 750)),
         ..Plan::varied(BUCKET, seed)
     };
     let traffic = Traffic::start(s3, &plan, round, history);
@@ -112,7 +121,7 @@ async fn leader_clock_skew_does_not_expire_leases_early() -> anyhow::Result<()> 
         skip(name, "no C compiler");
         return Ok(());
     };
-    let mut cluster = Cluster::start_default().await?;
+    let mut cluster = start_cluster().await?;
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
     let mut history = History::default();
@@ -130,7 +139,7 @@ async fn leader_clock_skew_does_not_expire_leases_early() -> anyhow::Result<()> 
 #[tokio::test(flavor = "multi_thread")]
 async fn paused_leader_does_not_expire_leases_early() -> anyhow::Result<()> {
     let seed = seed::announce("paused_leader_does_not_expire_leases_early");
-    let cluster = Cluster::start_default().await?;
+    let cluster = start_cluster().await?;
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
     let before = sessions(&cluster).await?;
@@ -147,7 +156,7 @@ async fn paused_leader_does_not_expire_leases_early() -> anyhow::Result<()> {
         .await
         .context("while the leader is paused")?;
         stored.push((key, content));
-        tokio::time::sleep(Duration::from_millis(200)).await;
+        tokio::time::sleep(Duration::from_millis(seed::ci_or_all(1000, 200))).await;
     }
     cluster.metads[leader].resume()?;
     let mut history = History::default();

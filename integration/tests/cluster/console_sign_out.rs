@@ -3,7 +3,7 @@
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
-use ullage_integration::cluster::Cluster;
+use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::credentials::Credentials;
 use ullage_integration::http1::{Body, Connection, Head};
 use ullage_integration::settle;
@@ -74,7 +74,12 @@ impl Browser {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sign_out_holds_on_all_gateways() -> anyhow::Result<()> {
-    let mut cluster = Cluster::start_default().await?;
+    let mut cluster = Cluster::start(Plan {
+        agents: vec![AgentPlan::default()],
+        copies: 1,
+        ..Plan::default()
+    })
+    .await?;
     let root = cluster.credentials().clone();
     let (first, second) = (cluster.admin_address(0), cluster.admin_address(1));
     let kept = Browser::sign_in(first, &root).await?;
