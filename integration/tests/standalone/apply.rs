@@ -14,7 +14,7 @@ use ullage_integration::credentials::Credentials;
 use ullage_integration::daemon::{output_within, ready_deadline, ullage};
 use ullage_integration::http1::Body;
 use ullage_integration::s3::S3;
-use ullage_integration::standalone::Standalone;
+use ullage_integration::standalone::{Options, Standalone};
 
 const DOCUMENT: &str = r#"
 # As a Kubernetes chart would write it.
@@ -410,7 +410,7 @@ async fn ann_can_read_with(store: &Standalone, secret: &str) -> anyhow::Result<b
 }
 
 async fn store_with_object() -> anyhow::Result<Standalone> {
-    let store = Standalone::start_default().await?;
+    let store = Standalone::start(Options::single()).await?;
     store.s3()?.create_bucket("sales").await?;
     store.s3()?.put("sales", "key", Body::Empty).await?;
     Ok(store)

@@ -7,7 +7,7 @@ use ullage_integration::credentials::Credentials;
 use ullage_integration::http1::{Body, Connection};
 use ullage_integration::process::anonymous_bytes;
 use ullage_integration::s3::{Request, Response, S3, content_md5};
-use ullage_integration::standalone::Standalone;
+use ullage_integration::standalone::{Options, Standalone};
 
 const BUCKET: &str = "strict";
 const MIB: u64 = 1 << 20;
@@ -20,7 +20,7 @@ struct TestServer {
 
 impl TestServer {
     async fn start() -> anyhow::Result<Self> {
-        let standalone = Standalone::start_default().await?;
+        let standalone = Standalone::start(Options::single()).await?;
         let s3 = standalone.s3()?;
         s3.create_bucket(BUCKET).await?;
         s3.put(BUCKET, "kept", Body::Bytes(b"as it was")).await?;

@@ -5,7 +5,7 @@ use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::{Request, S3, elements};
 use ullage_integration::seed;
-use ullage_integration::standalone::Standalone;
+use ullage_integration::standalone::{Options, Standalone};
 
 const KIB: u64 = 1 << 10;
 const MIB: u64 = 1 << 20;
@@ -114,7 +114,7 @@ async fn overwrites_and_deletes_are_visible_immediately() -> anyhow::Result<()> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_are_stored_verbatim_and_listed_in_byte_order() -> anyhow::Result<()> {
-    let standalone = Standalone::start_default().await?;
+    let standalone = Standalone::start(Options::single()).await?;
     let s3 = create_bucket(&standalone).await?;
     let long = "k".repeat(1024);
     let mut keys = vec![
@@ -163,7 +163,7 @@ async fn keys_are_stored_verbatim_and_listed_in_byte_order() -> anyhow::Result<(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn conditional_requests_are_evaluated_against_stored_object() -> anyhow::Result<()> {
-    let standalone = Standalone::start_default().await?;
+    let standalone = Standalone::start(Options::single()).await?;
     let s3 = create_bucket(&standalone).await?;
     let if_absent = [("if-none-match", "*")];
     let put = Request::object("PUT", "first", "once").headers(&if_absent);
@@ -233,7 +233,7 @@ async fn exactly_one_concurrent_conditional_put_succeeds() -> anyhow::Result<()>
 
 #[tokio::test(flavor = "multi_thread")]
 async fn metadata_and_system_headers_are_returned() -> anyhow::Result<()> {
-    let standalone = Standalone::start_default().await?;
+    let standalone = Standalone::start(Options::single()).await?;
     let s3 = create_bucket(&standalone).await?;
     let headers = [
         ("cache-control", "max-age=60"),

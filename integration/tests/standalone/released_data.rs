@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, ensure};
-use inventory::{Inventory, User};
+use inventory::{Bucket, Inventory, User};
 use serde::{Deserialize, Serialize};
 use ullage_admin_api::upgrade::Upgrade;
 use ullage_integration::admin_json::Admin;
@@ -242,11 +242,8 @@ async fn modify_objects(store: &Standalone, golden: &Golden) -> anyhow::Result<I
         .head
         .header("x-amz-version-id")
         .context("the delete marker has no version ID")?;
-    let oldest = Inventory::take(store, &golden.users).await?;
-    let oldest = oldest.buckets["versions"]
-        .versions
-        .iter()
-        .rfind(|version| version.key == key);
+    let bucket = Bucket::take(&s3, "versions").await?;
+    let oldest = bucket.versions.iter().rfind(|version| version.key == key);
     let oldest = &oldest.context("the key has no old version")?.version;
     for version in [marker, oldest] {
         let query = [("versionId", version)];

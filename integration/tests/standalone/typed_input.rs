@@ -6,7 +6,7 @@ use std::process::Output;
 use anyhow::ensure;
 use serde_json::{Value, json};
 use ullage_integration::daemon::{output_within, ready_deadline, ullage};
-use ullage_integration::standalone::{Standalone, free_addresses};
+use ullage_integration::standalone::{Options, Standalone, free_addresses};
 
 const SECRET: &str = "73196428";
 
@@ -86,7 +86,7 @@ fn assert_rejected(output: &Output, fragments: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn scalars_in_policies_and_names_keep_their_text() -> anyhow::Result<()> {
-    let store = Standalone::start_default().await?;
+    let store = Standalone::start(Options::single()).await?;
     let typed = [
         "000000000002",
         "1e3",
@@ -173,7 +173,7 @@ users:
 
 #[tokio::test(flavor = "multi_thread")]
 async fn permissions_are_reported_and_never_granted_by_empty_value() -> anyhow::Result<()> {
-    let store = Standalone::start_default().await?;
+    let store = Standalone::start(Options::single()).await?;
     let user = format!("users:\n  - access_key: ann\n    secret_key: {SECRET}\n");
     for (document, fragments) in [
         (
@@ -232,7 +232,7 @@ async fn permissions_are_reported_and_never_granted_by_empty_value() -> anyhow::
 
 #[tokio::test(flavor = "multi_thread")]
 async fn accepts_many_aliases_but_rejects_alias_bombs() -> anyhow::Result<()> {
-    let store = Standalone::start_default().await?;
+    let store = Standalone::start(Options::single()).await?;
     let mut document = "buckets:\n- {name: first, quota: &quota {bytes: 1GiB}}\n".to_owned();
     document.extend((0..150).map(|n| format!("- {{name: bucket-{n}, quota: *quota}}\n")));
     let data = store.data().to_string_lossy();

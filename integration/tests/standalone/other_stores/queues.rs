@@ -103,7 +103,10 @@ impl Source {
     /// Waits until the target, as `target list` shows it, satisfies `condition`.
     async fn wait_for_target(&self, condition: impl Fn(&Value) -> bool) -> anyhow::Result<Value> {
         settle::until(TIMEOUT, async || {
-            let targets: Value = serde_json::from_str(&self.admin.run(&["--json", "target", "list"])?)?;
+            // A request costs much less than a process.
+            let targets: Value = self.admin.get("/v1/targets")?;
+            ensure!(condition(&targets[0]), "{targets}");
+            let targets: Value = self.admin.json(&["target", "list"])?;
             ensure!(condition(&targets[0]), "{targets}");
             Ok(targets[0].clone())
         })

@@ -211,7 +211,7 @@ fn access_entry(who: &str, request: &Request<'_>) -> String {
 }
 
 impl Bucket {
-    async fn take(s3: &S3, name: &str) -> anyhow::Result<Self> {
+    pub async fn take(s3: &S3, name: &str) -> anyhow::Result<Self> {
         let mut bucket = Self::default();
         for setting in SETTINGS {
             let query = [(setting, "")];

@@ -3,6 +3,7 @@
 import json
 import os
 import subprocess
+import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -54,6 +55,17 @@ def status() -> Any:
     return admin("import status old")
 
 
+def until_command(description: str, condition: Callable[[], object]) -> None:
+    """As `until`, but a long wait polls less often, because each poll starts a process."""
+    started = time.monotonic()
+
+    def poll() -> object:
+        time.sleep(min((time.monotonic() - started) / 4, 0.9))
+        return condition()
+
+    until(description, poll)
+
+
 def wait_for(description: str, condition: Callable[[Any], object]) -> Any:
     """Returns the first status that meets the condition."""
     latest: dict[str, Any] = {}
@@ -63,7 +75,7 @@ def wait_for(description: str, condition: Callable[[Any], object]) -> Any:
         return condition(latest)
 
     try:
-        until(description, poll)
+        until_command(description, poll)
     except AssertionError as error:
         error.add_note(str(latest))
         raise
@@ -76,7 +88,7 @@ def wait_for_findings(*codes: str) -> None:
     def current() -> set[str]:
         return {it["code"] for it in json.loads(run("--json status").stdout)["findings"] if it["subject"]["kind"] == "import"}
 
-    until(f"the findings are {codes}", lambda: current() == set(codes))
+    until_command(f"the findings are {codes}", lambda: current() == set(codes))
 
 
 def assert_problems(*expected: tuple[str, str], flags: str = "") -> None:
