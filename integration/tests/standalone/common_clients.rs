@@ -135,7 +135,7 @@ async fn large_file_round_trips_and_fat_shows_its_placement() -> anyhow::Result<
         return Ok(());
     };
     let work = tempfile::tempdir()?;
-    let length = seed::number_from_env("ULLAGE_TEST_LARGE_MIB", seed::ci_or_all(128, 1024)) << 20;
+    let length = seed::number_from_env("ULLAGE_TEST_LARGE_MIB", seed::ci_or_all(72, 1024)) << 20;
     let content = Content::new(seed, "large", length);
     content.write_file(&work.path().join("large"))?;
     aws.run(work.path(), &["s3", "mb", "s3://cellar"])?;

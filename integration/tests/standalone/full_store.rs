@@ -137,6 +137,10 @@ async fn check_full_file_system(kind: FileSystem) -> anyhow::Result<()> {
     }
     let directory = tempfile::tempdir()?;
     let disk = LoopFileSystem::create(kind, directory.path(), 1 << 30)?;
+    if seed::ci_or_all(true, false) {
+        // Another file takes the space of six segments. A smaller disk would also have lower watermarks.
+        disk.fill(disk.free_bytes()? - 384 * MIB)?;
+    }
     // The configured capacity exceeds the size of the disk, so the file system itself fills up.
     let options = Options {
         device_capacity: Some(4 << 30),

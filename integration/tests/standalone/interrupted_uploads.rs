@@ -18,6 +18,8 @@ const MIB: u64 = 1 << 20;
 const SEGMENT_BYTES: u64 = 64 * MIB;
 /// The space that a vendor's index and garbage may use, in addition to two segments per device.
 const INDEX_BYTES: u64 = 64 * MIB;
+/// CI starts no further upload after this many bytes, which are enough to reveal a leak on disk.
+const CI_SENT_BYTES: u64 = 448 * MIB;
 
 /// Sends the headers and part of the body, then disconnects with either a reset or a normal close.
 async fn interrupt_upload(
@@ -50,6 +52,9 @@ async fn interrupt_many_uploads(s3: &S3, seed: u64, uploads: u64, largest: u64) 
     let mut total = 0;
     let mut tasks = tokio::task::JoinSet::new();
     for index in 0..uploads {
+        if total >= seed::ci_or_all(CI_SENT_BYTES, u64::MAX) {
+            break;
+        }
         let length = random.random_range(5 * MIB..largest);
         let sent = random.random_range(1..length);
         let key = format!("cut/{index}");
@@ -118,7 +123,7 @@ async fn space_and_local_fats_are_consistent_after_interrupted_uploads() -> anyh
     let before = wait_for_reclaimed_space(&admin, &admin.status()?).await?;
     let total = before.room.free + before.room.leased + before.room.used + before.room.erasing;
 
-    interrupt_many_uploads(&s3, seed, 30, 40 * MIB).await?;
+    interrupt_many_uploads(&s3, seed, seed::ci_or_all(12, 30), 40 * MIB).await?;
     send_rejected_uploads(&s3, seed).await?;
     let upload = s3.create_upload(BUCKET, "aborted").await?;
     for number in 1..=3 {

@@ -17,6 +17,7 @@ use ullage_integration::daemon::{Daemon, binary, isolated_command, output_within
 use ullage_integration::http1::Body;
 use ullage_integration::process::visit_files;
 use ullage_integration::s3::S3;
+use ullage_integration::seed;
 
 /// Packaging compresses the binary twice, with a fraction of a core while other tests run.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
@@ -32,6 +33,8 @@ fn run(command: &mut Command) -> anyhow::Result<String> {
 /// Builds both packages. The tarball comes first.
 fn packages(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut package = Command::new(repository().join("packaging/package.sh"));
+    // The default compression level costs several seconds of CPU time.
+    package.envs(seed::ci_or_all(Some(("GZIP", "-1")), None));
     let stdout = run(package.arg(binary()?).arg(directory))?;
     Ok(stdout.lines().map(PathBuf::from).collect())
 }

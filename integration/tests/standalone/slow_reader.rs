@@ -78,7 +78,7 @@ impl SlowReader {
 async fn slow_get_survives_delete_and_overwrite() -> anyhow::Result<()> {
     let seed = seed::announce("slow_get_survives_delete_and_overwrite");
     // The chunks are small, so that their locations span several pages.
-    let length = (seed::number_from_env("ULLAGE_TEST_LARGE_MIB", seed::ci_or_all(512, 1024)) << 20) / 4;
+    let length = (seed::number_from_env("ULLAGE_TEST_LARGE_MIB", seed::ci_or_all(384, 1024)) << 20) / 4;
     let standalone = Standalone::start_default().await?;
     Admin::for_standalone(&standalone)?.run(&[
         "class",
