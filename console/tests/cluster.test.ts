@@ -372,9 +372,9 @@ test("a standalone store offers no invitations, and offers a forced removal only
   // The single vendor has the only copy, so its removal is rejected regardless of its state.
   const store = await startStore({ ULLAGE_VENDORS: "1", ULLAGE_COPIES: "1" });
   t.after(store.stop);
-  await eventually(() => s3(store, "PUT", "/cellar"));
-  await eventually(() => s3(store, "PUT", "/cellar/note", { body: "short" }));
-  await eventually(() => s3(store, "PUT", "/cellar/photo", { body: randomBytes(100_000) }));
+  await s3(store, "PUT", "/cellar");
+  await s3(store, "PUT", "/cellar/note", { body: "short" });
+  await s3(store, "PUT", "/cellar/photo", { body: randomBytes(100_000) });
   await visit(store, "#/map?bucket=cellar&key=note", async (page) => {
     await page.getByText("It has no chunks on vendors").waitFor();
     await go(page, "#/vendors");

@@ -16,6 +16,11 @@ after(() => node.stop(/disk-d/));
 const pathOf = (disk: string) => join(node.folder, disk);
 
 test("disks are shown by machine and path, with the store's protection, also after one fails", async () => {
+  // The node is ready as soon as one disk is online.
+  await eventually(async () => {
+    const { protection } = await admin(node, "GET", "status");
+    assert.deepEqual([protection?.disks_online, protection?.written_as], [DISKS.length, "3+1 shards"]);
+  });
   await s3(node, "PUT", "/cellar");
   await s3(node, "PUT", "/cellar/cask", { body: Buffer.alloc(1024 * 1024) });
   await visit(node, "#/overview", async (page) => {

@@ -61,7 +61,7 @@ test("an import is started, paused, resumed and verified, and finishes only when
     await press(page, "Finish");
     await complete(page, "Finish");
     await see(page, "The import did not finish");
-    assert.equal((await tryS3(store, "PUT", "/photos/new")).ok, false);
+    assert.equal((await tryS3(store, "PUT", "/photos/new")).status, 403);
     await press(page, "Finish");
     await page.getByLabel("Accept problems").check();
     await complete(page, "Finish");

@@ -2,11 +2,9 @@
 
 import assert from "node:assert/strict";
 import { createHash, randomBytes } from "node:crypto";
-import { setTimeout as sleep } from "node:timers/promises";
 import aws4 from "aws4";
 import { type Query, queryString } from "../../src/api/http";
 import type { KnownPath, OptionsOf, ResponseOf } from "../../src/api/routes";
-import { TIMEOUT_MS } from "./wait";
 
 export interface Keys {
   accessKey: string;
@@ -24,20 +22,12 @@ interface Content {
   headers?: Record<string, string>;
 }
 
-/** Returns the S3 response for any status, and retries a 503 as SDKs do. `path` is percent-encoded, with any query. */
-export async function tryS3(
-  target: Target,
-  method: string,
-  path: string,
-  content: Content = {},
-): Promise<Response> {
-  const deadline = performance.now() + TIMEOUT_MS;
-  for (;;) {
-    const response = await sendSigned(target, "s3", method, new URL(target.s3Url + path), content);
-    if (response.status !== 503 || performance.now() > deadline) return response;
-    await response.arrayBuffer();
-    await sleep(100);
-  }
+/**
+ * Returns the S3 response for any status. `path` is percent-encoded, with any query. It never retries, so a test that
+ * injects a fault wraps its requests in `eventually`.
+ */
+export function tryS3(target: Target, method: string, path: string, content?: Content): Promise<Response> {
+  return sendSigned(target, "s3", method, new URL(target.s3Url + path), content ?? {});
 }
 
 /** Returns the body of the S3 response, which must be successful. */
