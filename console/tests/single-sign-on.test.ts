@@ -34,7 +34,8 @@ let onlyGateway: string | undefined;
 before(async () => {
   balancer = await startBalancer((method) => onlyGateway ?? gateways[method === "PUT" ? 1 : 0]);
   provider = await startProvider(`${balancer.url}/console/`, ACCOUNTS);
-  cluster = await Cluster.start(["a", "b", "c"].map((name) => ({ name, region: "eu", zone: name })));
+  const vendors = ["a", "b", "c"].map((name) => ({ name, region: "eu", zone: name }));
+  cluster = await Cluster.start(vendors, { metadataNodes: 1 });
   setClientSecret(CLIENT_SECRET);
   settings = {
     "oidc-issuers": provider.issuer,

@@ -1,14 +1,18 @@
 // Checks a page's accessibility and layout, at three widths and in both themes.
 
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { createRequire } from "node:module";
 import { join } from "node:path";
-import axe from "axe-core";
+import type axe from "axe-core";
 import type { Page } from "playwright-core";
 import { eventually } from "./wait";
 
 /** Phone, tablet and desktop. A test continues at the last width. */
 const WIDTHS = [390, 820, 1440];
 const SCREENSHOTS = process.env.ULLAGE_CONSOLE_SCREENSHOTS;
+/** Axe runs only in the page, so Node.js need not compile it. */
+const AXE_SOURCE = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
 
 /** Checks that axe finds no violation in either theme, and that nothing overflows at any width. */
 export async function checkAppearance(page: Page, name: string): Promise<void> {
@@ -34,7 +38,7 @@ export async function previewAppearance(page: Page, name: string): Promise<void>
 
 /** Fails if axe finds a violation of `rules`, or of any rule if `rules` is omitted. */
 export async function checkAccessibility(page: Page, rules?: string[]): Promise<void> {
-  if (!(await page.evaluate("'axe' in window"))) await page.evaluate(axe.source);
+  if (!(await page.evaluate("'axe' in window"))) await page.evaluate(AXE_SOURCE);
   const options: axe.RunOptions = { runOnly: rules, resultTypes: ["violations"], preload: false };
   // Axe runs asynchronously, and reports false violations for elements that a refresh removes meanwhile.
   await eventually(async () => {

@@ -13,6 +13,15 @@ import { TIMEOUT_MS } from "./wait";
 /** Resolves to 127.0.0.1 in the test browser but is not a secure context, like a store on a LAN. */
 export const LAN_HOST = "ullage.test";
 
+const DISABLED_FEATURES = [
+  // Every window would load the address bar's pop-ups and start a spare renderer, which takes seconds of CPU time.
+  "WebUIOmniboxPopup,WebUIOmniboxAimPopup,SpareRendererForSitePerProcess",
+  // Chromium obeys only the last --disable-features, so these repeat the list in Playwright's chromiumSwitches.js.
+  "AcceptCHFrame,AutoDeElevate,AvoidUnnecessaryBeforeUnloadCheckSync,DestroyProfileOnBrowserClose",
+  "DialMediaRouteProvider,GlobalMediaControls,HttpsUpgrades,LensOverlay,MediaRouter,PaintHolding",
+  "RenderDocument,ThirdPartyStoragePartitioning,Translate",
+];
+
 let browser: Promise<Browser> | undefined;
 let devBundle: ReturnType<typeof bundle> | undefined;
 after(async () => (await browser)?.close());
@@ -92,7 +101,10 @@ async function newContext(): Promise<BrowserContext> {
     // In an ASCII locale, Chromium discards download file names that contain non-ASCII characters.
     env: { ...process.env, LC_ALL: "C.UTF-8" },
     args: [
+      `--disable-features=${DISABLED_FEATURES.join()}`,
       "--disable-gpu",
+      "--disable-software-rasterizer",
+      "--force-prefers-reduced-motion",
       "--no-proxy-server",
       `--host-resolver-rules=MAP ${LAN_HOST} 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.*`,
     ],

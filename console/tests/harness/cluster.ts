@@ -1,4 +1,4 @@
-// A cluster of real processes, as in docs/examples/cluster: three metadata nodes, a gateway, and vendors.
+// A cluster of real processes, as in docs/examples/cluster: metadata nodes, a gateway, and vendors.
 
 import assert from "node:assert/strict";
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
@@ -40,10 +40,10 @@ export class Cluster implements Target {
   private hosts = 0;
 
   /** Resolves when every vendor is ready. A metadata node's service name is its address. */
-  static async start(vendors: VendorOptions[]): Promise<Cluster> {
+  static async start(vendors: VendorOptions[], { metadataNodes = 3 } = {}): Promise<Cluster> {
     const cluster = new Cluster(await eventually(reserveNetwork));
     try {
-      await cluster.startCore();
+      await cluster.startCore(metadataNodes);
       await Promise.all(vendors.map((vendor) => cluster.startVendor(vendor)));
       await eventually(async () => {
         const status = await admin(cluster, "GET", "status");
@@ -131,10 +131,10 @@ export class Cluster implements Target {
     );
   }
 
-  private async startCore(): Promise<void> {
+  private async startCore(metadataNodes: number): Promise<void> {
     for (const key of ["secret", "kek", "join-key"])
       execFileSync(BINARY, ["keygen", key], { cwd: this.folder, stdio: "pipe" });
-    const nodes = [this.newHost(), this.newHost(), this.newHost()];
+    const nodes = Array.from({ length: metadataNodes }, () => this.newHost());
     this.metad = nodes.map((node) => node.listen).join();
     const shared = {
       peers: this.metad,
