@@ -90,7 +90,8 @@ class ReleaseFiles(unittest.TestCase):
             require(probe.returncode == 0, cls.__name__, "needs root, or buildah, uidmap and a range in /etc/subuid")
         cls.packages = Path(cls.enterClassContext(TemporaryDirectory()))
         for script in ("packaging/package.sh", "packaging/image.sh"):
-            run(script, os.environ.get("ULLAGE_BIN", "target/release/ullage"), cls.packages)
+            # No test depends on the compression level, and gzip's default takes three times as long.
+            run(script, os.environ.get("ULLAGE_BIN", "target/release/ullage"), cls.packages, GZIP="-1")
         write_placeholders(cls.packages)
         (cls.packages / "ullage_0.0.1_amd64.deb").write_text("left over from an earlier version")
         cls.output = assemble(cls.packages, NATIVE, OTHER)
