@@ -55,9 +55,32 @@ pub fn has_finding(scrape: &Scrape, code: &str) -> bool {
     })
 }
 
+/// Returns the shipped recording rules and `alerts`. Evaluating the other alerts would only cost time.
+fn rules_for(alerts: &[&str]) -> anyhow::Result<String> {
+    let shipped = std::fs::read_to_string(repository().join("docs/monitoring/alerts.yaml"))?;
+    let mut is_needed = true;
+    let lines = shipped.split_inclusive('\n').filter(|line| {
+        match line.trim().split_once(": ") {
+            Some(("- alert", name)) => is_needed = alerts.contains(&name),
+            Some(("- record" | "- name", _)) => is_needed = true,
+            _ => {}
+        }
+        is_needed
+    });
+    Ok(lines.collect())
+}
+
 /// Checks that each of `alerts` fires on the second of `scrapes`, and neither on the first nor on the third.
 pub fn check_alerts(promtool: &Path, scrapes: [&Scrape; 3], alerts: &[&str]) -> anyhow::Result<()> {
-    let all: BTreeSet<&String> = scrapes.iter().flat_map(|scrape| scrape.keys()).collect();
+    let (rules, rule_file) = (rules_for(alerts)?, tempfile::NamedTempFile::new()?);
+    std::fs::write(rule_file.path(), &rules)?;
+    let mut all: BTreeSet<&String> = scrapes.iter().flat_map(|scrape| scrape.keys()).collect();
+    // The rules select series only by their literal metric names.
+    all.retain(|series| {
+        series
+            .split_once('{')
+            .is_some_and(|(name, _)| rules.contains(name))
+    });
     let input = all.into_iter().map(|series| {
         let phases = scrapes.iter().zip(SAMPLES);
         let values = phases.flat_map(|(scrape, samples)| {
@@ -79,7 +102,7 @@ pub fn check_alerts(promtool: &Path, scrapes: [&Scrape; 3], alerts: &[&str]) -> 
     }
     let interval = format!("{INTERVAL_MINUTES}m");
     let tests = json!({
-        "rule_files": [repository().join("docs/monitoring/alerts.yaml")],
+        "rule_files": [rule_file.path()],
         "evaluation_interval": interval,
         "tests": [{"interval": interval, "input_series": input.collect::<Vec<_>>(), "promql_expr_test": checks}],
     });
