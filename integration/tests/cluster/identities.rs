@@ -453,13 +453,13 @@ fn all_callers(ca: &CertificateAuthority) -> anyhow::Result<Vec<CallerCase>> {
     ])
 }
 
-/// Starts a small cluster, and returns it with its CA.
-async fn start() -> anyhow::Result<(Cluster, CertificateAuthority)> {
+#[tokio::test(flavor = "multi_thread")]
+async fn services_accept_only_permitted_callers() -> anyhow::Result<()> {
     let plan = Plan {
         agents: vec![AgentPlan::default(); 2],
         gateways: 1,
         vendor_port: true,
-        // These tests call individual nodes and use their first response, so a brief load spike must not
+        // These checks call individual nodes and use their first response, so a brief load spike must not
         // trigger an election.
         metad_settings: "raft.election_min_ms = 5000\nraft.election_max_ms = 6000".to_owned(),
         ..Plan::default()
@@ -467,7 +467,27 @@ async fn start() -> anyhow::Result<(Cluster, CertificateAuthority)> {
     let cluster = Cluster::start(plan).await?;
     let secret = ClusterSecret::read(&cluster.cluster_secret())?;
     let ca = CertificateAuthority::derive(&secret)?;
-    Ok((cluster, ca))
+    plain_http_serves_only_health_and_metrics(&cluster)
+        .await
+        .context("plain_http_serves_only_health_and_metrics")?;
+    vendor_cannot_act_for_another_vendor(&cluster, &ca)
+        .await
+        .context("vendor_cannot_act_for_another_vendor")?;
+    s3_api_rejects_unsigned_requests(&cluster)
+        .await
+        .context("s3_api_rejects_unsigned_requests")?;
+    admin_api_requires_root_except_for_user_routes(&cluster)
+        .await
+        .context("admin_api_requires_root_except_for_user_routes")?;
+    only_metadata_nodes_may_forward_calls_for_other_identities(&cluster, &ca)
+        .await
+        .context("only_metadata_nodes_may_forward_calls_for_other_identities")?;
+    tls_handshake_fails_with_invalid_client_certificates(&cluster, &ca)
+        .await
+        .context("tls_handshake_fails_with_invalid_client_certificates")?;
+    every_route_rejects_unauthorized_callers(&cluster, &ca)
+        .await
+        .context("every_route_rejects_unauthorized_callers")
 }
 
 fn metad_at(address: SocketAddr) -> Target {
@@ -489,13 +509,14 @@ fn vendors(cluster: &Cluster) -> anyhow::Result<Vec<VendorId>> {
     ids.collect()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn every_route_rejects_unauthorized_callers() -> anyhow::Result<()> {
+async fn every_route_rejects_unauthorized_callers(
+    cluster: &Cluster,
+    ca: &CertificateAuthority,
+) -> anyhow::Result<()> {
     let (metad, agent) = (ullage_metad::http::routes_served(), ullage_vendor_agent::ROUTES);
     covered(&metad, METAD_RULES)?;
     covered(agent, AGENT_RULES)?;
-    let (cluster, ca) = start().await?;
-    let all = all_callers(&ca)?;
+    let all = all_callers(ca)?;
     // The vendor port closes connections without a certificate, so the anonymous client gets no response.
     covered(VENDOR_PORT_ROUTES, VENDOR_PORT_RULES)?;
     let vendor_port = Target {
@@ -511,7 +532,7 @@ async fn every_route_rejects_unauthorized_callers() -> anyhow::Result<()> {
             .await
             .with_context(|| node.name.clone())?;
     }
-    for (node, vendor) in cluster.agents.iter().zip(vendors(&cluster)?) {
+    for (node, vendor) in cluster.agents.iter().zip(vendors(cluster)?) {
         let target = Target {
             address: node.address.to_string(),
             expect: Expect::Exactly(Identity::Vendor(vendor)),
@@ -526,9 +547,10 @@ async fn every_route_rejects_unauthorized_callers() -> anyhow::Result<()> {
     cluster.wait_for_vendors(cluster.agents.len()).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn tls_handshake_fails_with_invalid_client_certificates() -> anyhow::Result<()> {
-    let (cluster, ca) = start().await?;
+async fn tls_handshake_fails_with_invalid_client_certificates(
+    cluster: &Cluster,
+    ca: &CertificateAuthority,
+) -> anyhow::Result<()> {
     let other = CertificateAuthority::derive(&ClusterSecret::new([7; 32]))?;
     let now = SystemTime::now();
     let identities = [
@@ -695,12 +717,13 @@ impl rustls::client::danger::ServerCertVerifier for AcceptAnyServer {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn vendor_cannot_act_for_another_vendor() -> anyhow::Result<()> {
-    let (cluster, ca) = start().await?;
-    let ids = vendors(&cluster)?;
+async fn vendor_cannot_act_for_another_vendor(
+    cluster: &Cluster,
+    ca: &CertificateAuthority,
+) -> anyhow::Result<()> {
+    let ids = vendors(cluster)?;
     let (own, other) = (ids[0], ids[1]);
-    let vendor = TestCaller::with_identity("a vendor", &ca, Identity::Vendor(own))?;
+    let vendor = TestCaller::with_identity("a vendor", ca, Identity::Vendor(own))?;
     let query_for = |vendor| CopyVerdictRequest {
         vendor,
         copies: Vec::new(),
@@ -763,14 +786,15 @@ async fn call_with_retries<Req: Versioned, Resp: Versioned>(
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn only_metadata_nodes_may_forward_calls_for_other_identities() -> anyhow::Result<()> {
-    let (cluster, ca) = start().await?;
+async fn only_metadata_nodes_may_forward_calls_for_other_identities(
+    cluster: &Cluster,
+    ca: &CertificateAuthority,
+) -> anyhow::Result<()> {
     let (owner, thief) = (Identity::Gateway(0xa), Identity::Gateway(0xb));
-    let gateway = TestCaller::with_identity("the owner", &ca, owner)?;
-    let forger = TestCaller::with_identity("a gateway", &ca, thief)?;
-    let metad = TestCaller::with_identity("a metadata node", &ca, Identity::Metad(0xc))?;
-    let vendor = TestCaller::with_identity("a vendor", &ca, Identity::Vendor(vendors(&cluster)?[0]))?;
+    let gateway = TestCaller::with_identity("the owner", ca, owner)?;
+    let forger = TestCaller::with_identity("a gateway", ca, thief)?;
+    let metad = TestCaller::with_identity("a metadata node", ca, Identity::Metad(0xc))?;
+    let vendor = TestCaller::with_identity("a vendor", ca, Identity::Vendor(vendors(cluster)?[0]))?;
     let leader = metad_at(cluster.metads[cluster.wait_for_leader(0).await?].address);
     let kek = Kek::read(&cluster.kek())?;
     let opening = OpenSessionRequest {
@@ -843,13 +867,11 @@ async fn only_metadata_nodes_may_forward_calls_for_other_identities() -> anyhow:
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn plain_http_serves_only_health_and_metrics() -> anyhow::Result<()> {
+async fn plain_http_serves_only_health_and_metrics(cluster: &Cluster) -> anyhow::Result<()> {
     let expected = PUBLIC.to_vec();
     ensure!(ullage_metad::http::PUBLIC_ROUTES.to_vec() == expected);
     ensure!(ullage_vendor_agent::PUBLIC_ROUTES.to_vec() == expected);
     ensure!(gateway_admin::PUBLIC_ROUTES.to_vec() == [&expected[..], &["/health/cluster"]].concat());
-    let (cluster, _) = start().await?;
     let nodes = cluster.metads.iter().zip(std::iter::repeat(9311));
     let nodes = nodes.chain(cluster.agents.iter().zip(std::iter::repeat(9321)));
     for (node, port) in nodes {
@@ -920,8 +942,7 @@ async fn signed_status(
     Ok(send_head(address, method, head).await?.status)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn admin_api_requires_root_except_for_user_routes() -> anyhow::Result<()> {
+async fn admin_api_requires_root_except_for_user_routes(cluster: &Cluster) -> anyhow::Result<()> {
     for ullage_admin_api::Route { method, path, .. } in ullage_admin_api::routes() {
         let rules = ADMIN_RULES
             .iter()
@@ -936,7 +957,6 @@ async fn admin_api_requires_root_except_for_user_routes() -> anyhow::Result<()> 
         ullage_admin_api::routes().count() == ADMIN_RULES.len(),
         "a rule in this test has no route"
     );
-    let (cluster, _) = start().await?;
     cluster.s3(0).create_bucket("walked").await?;
     let (admin, root) = (cluster.admin(0), cluster.credentials());
     let user = Keys {
@@ -952,15 +972,15 @@ async fn admin_api_requires_root_except_for_user_routes() -> anyhow::Result<()> 
         "--secret-key",
         &user.secret_key,
     ])?;
-    let viewer = crate::operators::create(&cluster, "viewer", "readonly")?;
-    let operator = crate::operators::create(&cluster, "operator", "full")?;
+    let viewer = crate::operators::create(cluster, "viewer", "readonly")?;
+    let operator = crate::operators::create(cluster, "operator", "full")?;
     // A user can see only their own resources, so create a reservation for this user.
     let new = [
         "reserve", "create", "--size", "1MiB", "--for", "1h", "--user", "vintner",
     ];
     let reservation = admin.reservation(&new)?.reservation;
     let members = admin.members()?.members.len();
-    let vendor = vendors(&cluster)?[0].0;
+    let vendor = vendors(cluster)?[0].0;
     let address = cluster.admin_address(0);
     let impostor = Keys {
         secret_key: "another secret of his".to_owned(),
@@ -1048,9 +1068,7 @@ async fn admin_api_requires_root_except_for_user_routes() -> anyhow::Result<()> 
     cluster.wait_for_vendors(cluster.agents.len()).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn s3_api_rejects_unsigned_requests() -> anyhow::Result<()> {
-    let (cluster, _) = start().await?;
+async fn s3_api_rejects_unsigned_requests(cluster: &Cluster) -> anyhow::Result<()> {
     let address = cluster.gateways[0].address;
     cluster.s3(0).create_bucket("cellar").await?;
     cluster.s3(0).put("cellar", "bottle", Body::Bytes(b"red")).await?;
