@@ -1,8 +1,10 @@
 //! Writes to erasure-coded classes, and conversion between whole copies and shards.
 
 use anyhow::{Context as _, ensure};
-use serde::Deserialize;
+use serde_json::Value;
 use std::time::{Duration, Instant};
+use ullage_admin_api::fat::{FatChunk, GetFatObject};
+use ullage_admin_api::moves::GetConversion;
 use ullage_integration::admin_json::Admin;
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
@@ -14,32 +16,6 @@ use ullage_integration::{metrics, seed, settle};
 const BUCKET: &str = "cellar";
 const KIB: u64 = 1 << 10;
 const MIB: u64 = 1 << 20;
-
-#[derive(Debug, Deserialize)]
-struct Object {
-    chunks: Vec<Chunk>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Chunk {
-    stripe: Option<Stripe>,
-    copies: Vec<Copy>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Stripe {
-    data_shards: u8,
-}
-
-#[derive(Debug, Deserialize)]
-struct Copy {
-    state: String,
-}
-
-#[derive(Debug, Deserialize)]
-struct Conversion {
-    chunks_remaining: u64,
-}
 
 async fn run(admin: &Admin, command: &str) -> anyhow::Result<String> {
     let arguments: Vec<&str> = command.split(' ').collect();
@@ -72,9 +48,14 @@ async fn put(s3: &S3, seed: u64, key: &str, bytes: u64) -> anyhow::Result<Conten
 
 /// Returns the data shards (1 for whole copies) and the good copies of each chunk of an object.
 async fn layout(admin: &Admin, key: &str) -> anyhow::Result<Vec<(u8, usize)>> {
-    let object: Object =
-        serde_json::from_str(&run(admin, &format!("--json fat show {BUCKET}/{key}")).await?)?;
-    let of = |chunk: &Chunk| {
+    let request = GetFatObject {
+        bucket: BUCKET.to_owned(),
+        key: key.to_owned(),
+        version: None,
+        at: None,
+    };
+    let object = settle::until(settle::deadline(), async || admin.call(&request).await).await?;
+    let of = |chunk: &FatChunk| {
         let good = chunk.copies.iter().filter(|copy| copy.state == "good").count();
         (chunk.stripe.as_ref().map_or(1, |stripe| stripe.data_shards), good)
     };
@@ -94,13 +75,15 @@ async fn wait_for_layout(admin: &Admin, key: &str, expected: &[(u8, usize)]) -> 
 }
 
 async fn remaining(admin: &Admin) -> anyhow::Result<u64> {
-    let state: Conversion = serde_json::from_str(&run(admin, "--json conversion status").await?)?;
-    Ok(state.chunks_remaining)
+    let state: Value = serde_json::from_str(&run(admin, "--json conversion status").await?)?;
+    state["chunks_remaining"]
+        .as_u64()
+        .with_context(|| state.to_string())
 }
 
 async fn wait_for_remaining(admin: &Admin, is_reached: impl Fn(u64) -> bool) -> anyhow::Result<()> {
     settle::until(settle::deadline(), async || {
-        let chunks = remaining(admin).await?;
+        let chunks = admin.call(&GetConversion {}).await?.chunks_remaining;
         ensure!(is_reached(chunks), "{chunks} chunks remain");
         Ok(())
     })

@@ -9,6 +9,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use tempfile::TempDir;
+use ullage_admin_api::history::{GetHistory, HistoryEntry};
 use ullage_integration::admin_json::{Admin, Id};
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
@@ -129,11 +130,20 @@ impl Fixture {
         Ok(path)
     }
 
+    async fn history(&self) -> anyhow::Result<Vec<HistoryEntry>> {
+        let request = GetHistory {
+            bucket: BUCKET.to_owned(),
+            key: KEY.to_owned(),
+            version: None,
+        };
+        self.admin.call(&request).await
+    }
+
     /// Waits until the object's history has an event of this type whose `from` is `vendor`.
     async fn wait_for_event(&self, event: &str, vendor: &str) -> anyhow::Result<()> {
         settle::until(settle::deadline(), async || {
-            let events = self.rows(&["fat", "history", OBJECT])?;
-            let is_match = |it: &Value| it["event"] == event && it["from"] == vendor;
+            let events = self.history().await?;
+            let is_match = |it: &HistoryEntry| it.event == event && it.from == vendor;
             ensure!(events.iter().any(is_match), "{events:?}");
             Ok(())
         })
@@ -182,7 +192,7 @@ fn verify(arguments: &[&Path]) -> anyhow::Result<String> {
 async fn audits_pass_on_shards_and_catch_a_deleted_shard() -> anyhow::Result<()> {
     let fixture = Fixture::start("audits_pass_on_shards_and_catch_a_deleted_shard", SHARDS, 5).await?;
     settle::until(ready_deadline(), async || {
-        let records = fixture.rows(&["vendor", "audits"])?;
+        let records: Vec<Value> = fixture.admin.get("/v1/audits")?;
         let has_passed = |row: &Value| row["passed"].as_u64() >= Some(3) && row["wrong"] == 0;
         ensure!(
             records.len() == SHARDS && records.iter().all(has_passed),
@@ -332,11 +342,11 @@ async fn restore_adopts_a_shard_that_moved_after_the_backup() -> anyhow::Result<
 
     fixture.restore(backup).await?;
     settle::during(Fault::Restore, settle::deadline(), async || {
-        let events = fixture.rows(&["fat", "history", OBJECT])?;
+        let events = fixture.history().await?;
         ensure!(
             events
                 .iter()
-                .any(|it| it["event"] == "found" && it["to"] == target),
+                .any(|it| it.event == "found" && target == it.to.as_str()),
             "{events:?}"
         );
         fixture.cluster.s3(0).check(BUCKET, KEY, fixture.content).await
@@ -398,7 +408,7 @@ async fn quarantined_shards_are_protected_while_a_former_vendor_hides_the_loss_o
     fixture.restore(backup).await?;
 
     let only_quarantine = settle::until(settle::deadline(), async || {
-        let mut vendors = fixture.rows(&["vendor", "list"])?;
+        let mut vendors: Vec<Value> = fixture.admin.get("/v1/vendors")?;
         vendors.retain(|it| it["quarantined_bytes"] != 0 && it["name"] != holders[1].as_str());
         ensure!(vendors.len() == 3, "{vendors:?}");
         Ok(vendors[0]["vendor"].to_string())

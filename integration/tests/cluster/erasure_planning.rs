@@ -196,6 +196,7 @@ async fn vendors_of_a_zone_with_more_than_m_shards_restart_one_at_a_time() -> an
     let reads = async {
         while !is_done.load(Ordering::Relaxed) {
             s3.check(BUCKET, "object", content).await?;
+            tokio::time::sleep(Duration::from_millis(20)).await;
         }
         anyhow::Ok(())
     };

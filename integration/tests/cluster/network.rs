@@ -5,7 +5,7 @@ use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
 
 use anyhow::Context as _;
-use ullage_integration::clients::{repository, skip};
+use ullage_integration::clients::{find, repository, skip};
 use ullage_integration::cluster::{Direction, Host, Network, Placement};
 
 /// The initial TTL of datagrams on Linux.
@@ -18,7 +18,8 @@ fn datagrams(host: &Host, mode: &str, address: &Host) -> anyhow::Result<Command>
         .split_first()
         .context("the host has no network namespace")?;
     let mut command = Command::new(program);
-    command.args(arguments).arg("python3").arg(script);
+    let python = find("python3").context("python3 is not installed")?;
+    command.args(arguments).arg(python).arg(script);
     command.args([mode, &address.ip.to_string()]);
     Ok(command)
 }
