@@ -1,4 +1,4 @@
-//! End-to-end tests on a cluster of separate processes (3 metadata nodes, 4 vendors with 2 devices each, and
+//! End-to-end tests on a cluster of separate processes (1 or 3 metadata nodes, 4 vendors with 2 devices each, and
 //! 2 gateways), using third-party clients through both gateways. At the end, the FAT, the local FATs and the
 //! vendors' disk usage must agree.
 
@@ -8,7 +8,7 @@ use anyhow::ensure;
 use futures::{StreamExt as _, TryStreamExt as _};
 use ullage_integration::admin_json::{Copy, FatObject, Lease, Members, PathRow, Status, Vendor};
 use ullage_integration::clients::{repository, skip};
-use ullage_integration::cluster::Cluster;
+use ullage_integration::cluster::{Cluster, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
 use ullage_integration::{seed, settle};
@@ -72,7 +72,11 @@ async fn check_disks(cluster: &Cluster, stored: u64) -> anyhow::Result<()> {
 async fn files_of_all_sizes_round_trip_across_gateways() -> anyhow::Result<()> {
     let name = "files_of_all_sizes_round_trip_across_gateways";
     let seed = seed::announce(name);
-    let cluster = Cluster::start_default().await?;
+    let cluster = Cluster::start(Plan {
+        metads: seed::ci_or_all(1, 3),
+        ..Plan::default()
+    })
+    .await?;
     let (Some(one), Some(other)) = (cluster.client(name, "aws", 0), cluster.client(name, "aws", 1)) else {
         return Ok(());
     };
@@ -207,7 +211,7 @@ async fn writes_through_one_gateway_are_visible_through_the_other() -> anyhow::R
     }
     let script = |name: &str| repository().join("integration/tests/scripts").join(name);
     let endpoints = [0, 1].map(|gateway: usize| format!("http://{}", cluster.gateways[gateway].address));
-    let keys = seed::number_from_env("ULLAGE_TEST_CLUSTER_KEYS", seed::ci_or_all(2_100, 10_000));
+    let keys = seed::number_from_env("ULLAGE_TEST_CLUSTER_KEYS", seed::ci_or_all(1_100, 10_000));
     put_most_keys(&cluster, keys).await?;
     let keys = keys.to_string();
     let two = script("boto3_two_gateways.py");
@@ -216,9 +220,12 @@ async fn writes_through_one_gateway_are_visible_through_the_other() -> anyhow::R
         &[&two.to_string_lossy(), &endpoints[0], &endpoints[1], &keys],
     )?;
     assert!(printed.trim_end().ends_with("all checks passed"), "{printed}");
-    let basics = script("boto3_basics.py");
-    let printed = python.run(work.path(), &[&basics.to_string_lossy()])?;
-    assert!(printed.trim_end().ends_with("all checks passed"), "{printed}");
+    // CI runs this script on a standalone store.
+    if seed::ci_or_all(false, true) {
+        let basics = script("boto3_basics.py");
+        let printed = python.run(work.path(), &[&basics.to_string_lossy()])?;
+        assert!(printed.trim_end().ends_with("all checks passed"), "{printed}");
+    }
     cluster.settle(0).await
 }
 

@@ -4,17 +4,25 @@
 use std::time::Duration;
 
 use anyhow::ensure;
-use ullage_integration::cluster::Cluster;
+use ullage_integration::cluster::{Cluster, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::history::History;
 use ullage_integration::http1::Body;
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, S3};
-use ullage_integration::traffic::{Plan, Traffic};
+use ullage_integration::traffic::{self, Traffic};
 use ullage_integration::{seed, settle, validate};
 
 const BUCKET: &str = "gateways";
 const MIB: u64 = 1 << 20;
+
+async fn start() -> anyhow::Result<Cluster> {
+    Cluster::start(Plan {
+        metads: seed::ci_or_all(1, 3),
+        ..Plan::default()
+    })
+    .await
+}
 
 /// Waits until exactly `count` sessions are live.
 async fn wait_for_sessions(cluster: &Cluster, count: u64) -> anyhow::Result<()> {
@@ -29,7 +37,7 @@ async fn wait_for_sessions(cluster: &Cluster, count: u64) -> anyhow::Result<()> 
 #[tokio::test(flavor = "multi_thread")]
 async fn space_leased_by_killed_gateway_is_reclaimed() -> anyhow::Result<()> {
     let seed = seed::announce("space_leased_by_killed_gateway_is_reclaimed");
-    let mut cluster = Cluster::start_default().await?;
+    let mut cluster = start().await?;
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
     let kept = Content::new(seed, "kept", 10 * MIB);
@@ -122,13 +130,16 @@ async fn conditional_put(s3: S3, key: String, content: Content) -> (String, Cont
 #[tokio::test(flavor = "multi_thread")]
 async fn gateway_paused_past_session_expiry_responds_correctly() -> anyhow::Result<()> {
     let seed = seed::announce("gateway_paused_past_session_expiry_responds_correctly");
-    let cluster = Cluster::start_default().await?;
+    let cluster = start().await?;
     let (running, paused) = (cluster.s3(0), cluster.s3(1));
     for bucket in [BUCKET, "traffic"] {
         running.create_bucket(bucket).await?;
     }
     wait_for_sessions(&cluster, 2).await?;
-    let plan = Plan::varied("traffic", seed);
+    let plan = traffic::Plan {
+        writers: seed::ci_or_all(3, 8),
+        ..traffic::Plan::varied("traffic", seed)
+    };
     let traffic = Traffic::start(&paused, &plan, 0, &History::default());
     settle::until(Duration::from_secs(30), async || {
         ensure!(

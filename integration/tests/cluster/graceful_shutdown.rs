@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use rustix::process::Signal;
-use ullage_integration::cluster::{Cluster, Plan};
+use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::daemon::ready_deadline;
 use ullage_integration::http1::{Body, Connection, http_status};
 use ullage_integration::s3::{Request, S3};
@@ -18,6 +18,7 @@ const PIECE_BYTES: usize = 1024;
 async fn gateway_shutdown_lets_uploads_finish() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(Plan {
         metads: 1,
+        agents: vec![AgentPlan::default(); 2],
         gateways: 1,
         // Together these are longer than the default time that requests have to finish.
         gateway_settings: "shutdown_delay_s = \"12s\"\nshutdown_grace_s = \"10 min\"\n".to_owned(),

@@ -7,7 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, ensure};
 use ullage_integration::clients::repository;
-use ullage_integration::cluster::{Cluster, Node, Plan};
+use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::credentials::Credentials;
 use ullage_integration::disks::{DiskStore, Ledger, Medium};
@@ -328,7 +328,12 @@ async fn node_with_disks_exports_what_its_dashboard_queries() -> anyhow::Result<
 
 #[tokio::test(flavor = "multi_thread")]
 async fn metrics_show_loss_and_recovery_of_device_and_voter() -> anyhow::Result<()> {
-    let mut cluster = Cluster::start_default().await?;
+    let mut cluster = Cluster::start(Plan {
+        agents: vec![AgentPlan::default(); 2],
+        gateways: 1,
+        ..Plan::default()
+    })
+    .await?;
     let device = cluster.devices(0).into_iter().next().context("no device")?;
     let moved = device.with_extension("away");
     std::fs::rename(&device, &moved)?;

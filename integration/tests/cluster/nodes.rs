@@ -16,11 +16,14 @@ use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::{faults, layout, metrics, seed, settle};
 
 pub(super) const BUCKET: &str = "nodes";
+
 /// An inline object, a single chunk, and several chunks.
-const SIZES: [u64; 3] = [1000, 700_000, 9_000_000];
+pub(super) fn sizes() -> [u64; 3] {
+    [1000, 700_000, seed::ci_or_all(5_000_000, 9_000_000)]
+}
 
 pub(super) async fn write(s3: &S3, prefix: &str) -> anyhow::Result<()> {
-    for size in SIZES {
+    for size in sizes() {
         let (key, content) = (format!("{prefix}/{size}"), Content::new(1, prefix, size));
         let response = s3.put(BUCKET, &key, Body::Content(content)).await?;
         ensure!(response.etag() == content.md5_hex(), "{key} has the wrong ETag");
@@ -29,7 +32,7 @@ pub(super) async fn write(s3: &S3, prefix: &str) -> anyhow::Result<()> {
 }
 
 pub(super) async fn read(s3: &S3, prefix: &str) -> anyhow::Result<()> {
-    for size in SIZES {
+    for size in sizes() {
         s3.check(BUCKET, &format!("{prefix}/{size}"), Content::new(1, prefix, size))
             .await?;
     }
@@ -109,6 +112,8 @@ async fn three_nodes_replace_a_lost_machine_and_rotate_their_key_in_a_rolling_re
     }
     // The session of the lost gateway blocks the rotation until it expires.
     settle::until(settle::deadline(), async || {
+        let sessions = nodes.admin(0).status()?.sessions;
+        ensure!(sessions <= 3, "{sessions} sessions");
         nodes.admin(0).run(&["kek", "rotate"])
     })
     .await?;
@@ -127,8 +132,8 @@ async fn node_reads_its_own_copies_without_a_socket_unless_they_are_damaged() ->
     nodes.s3(0).create_bucket(BUCKET).await?;
     write(&nodes.s3(0), "a").await?;
 
-    // A busy machine may hedge some reads. Without the preference, a third of these 60 segments would be local.
-    let bytes = 5.0 * 9_700_000.0;
+    // A busy machine may hedge some reads. Without the preference, a third of the segments would be local.
+    let bytes = 5.0 * (sizes()[1] + sizes()[2]) as f64;
     settle::until(settle::deadline(), async || {
         let before = agent_metric(&nodes, 1, "ullage_agent_read_bytes_total", "").await?;
         for _ in 0..5 {

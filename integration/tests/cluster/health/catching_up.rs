@@ -10,7 +10,7 @@ use ullage_integration::clients::{find, skip};
 use ullage_integration::cluster::{Cluster, Node, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::retry::Fault;
-use ullage_integration::{metrics, settle};
+use ullage_integration::{metrics, seed, settle};
 use ullage_model::health::Code;
 
 use super::drill::{Drill, Row};
@@ -138,9 +138,10 @@ async fn slow_nodes_are_reported_and_catch_up_under_write_load() -> anyhow::Resu
     let mut drill = Drill::begin(&cluster).await?;
     let voter = (cluster.wait_for_leader(0).await? + 1) % 3;
     cluster.metads[voter].kill()?;
-    for number in 0..OBJECTS {
-        write(&cluster, number).await?;
-    }
+    futures::stream::iter(0..OBJECTS)
+        .map(Ok)
+        .try_for_each_concurrent(16, |number| write(&cluster, number))
+        .await?;
     settle::until(settle::deadline(), async || {
         let bytes = metric(&cluster.metads[cluster.leader(0)?], "log_bytes").await?;
         ensure!(
@@ -156,7 +157,8 @@ async fn slow_nodes_are_reported_and_catch_up_under_write_load() -> anyhow::Resu
         start_with_slow_transfers(&mut cluster.metads[node])?;
     }
     let load = async {
-        let mut pace = tokio::time::interval(Duration::from_millis(100));
+        // At either pace, the leader takes several snapshots during one transfer.
+        let mut pace = tokio::time::interval(Duration::from_millis(seed::ci_or_all(250, 100)));
         for number in 0.. {
             pace.tick().await;
             write(&cluster, number).await?;
