@@ -13,7 +13,7 @@ use ullage_integration::s3::{Request, S3};
 use ullage_integration::{seed, settle};
 
 const BUCKET: &str = "cellar";
-/// Slightly more than one chunk.
+/// Slightly more than one chunk of the default size.
 const BYTES: u64 = (4 << 20) + 17;
 /// Objects per class. There are enough that a rule which is only satisfied by chance is violated at least
 /// once.
@@ -120,11 +120,13 @@ async fn every_chunk_is_placed_according_to_its_class() -> anyhow::Result<()> {
     let (s3, admin) = (cluster.s3(0), cluster.admin(0));
     let indexes = vendor_indexes(&cluster)?;
     s3.create_bucket(BUCKET).await?.expect(200)?;
+    let chunk_mib: u64 = seed::ci_or_all(1, 4);
+    let chunk_size = format!("--chunk={chunk_mib}MiB");
     for (class, rule, is_valid_placement) in CLASSES {
-        admin.run(&[&["class", "set", class], rule].concat())?;
+        admin.run(&[&["class", "set", class, chunk_size.as_str()], rule].concat())?;
         for number in 0..OBJECTS {
             let key = format!("{class}-{number}");
-            let content = Content::new(seed, &key, BYTES);
+            let content = Content::new(seed, &key, (chunk_mib << 20) + 17);
             put(&s3, class, &key, content).await?;
             s3.check(BUCKET, &key, content).await?;
             let object = admin.fat_show(BUCKET, &key)?;

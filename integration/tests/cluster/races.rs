@@ -32,12 +32,13 @@ async fn conditional_put(
 #[tokio::test(flavor = "multi_thread")]
 async fn conditional_write_has_exactly_one_winner() -> anyhow::Result<()> {
     let seed = seed::announce("conditional_write_has_exactly_one_winner");
-    let rounds = seed::number_from_env("ULLAGE_TEST_RACES", seed::ci_or_all(200, 1000));
+    let rounds = seed::number_from_env("ULLAGE_TEST_RACES", seed::ci_or_all(60, 1000));
+    let keys = seed::ci_or_all(20, 100);
     let cluster = Cluster::start_default().await?;
     cluster.s3(0).create_bucket(BUCKET).await?;
     for round in 0..rounds {
-        let key = format!("race/{:03}", round % 100);
-        let first = round < 100;
+        let key = format!("race/{:03}", round % keys);
+        let first = round < keys;
         // Each key is created once, and then overwritten repeatedly on condition of its current ETag.
         let condition = if first {
             ("if-none-match", "*".to_owned())
@@ -55,7 +56,7 @@ async fn conditional_write_has_exactly_one_winner() -> anyhow::Result<()> {
                     &format!("{key}#{round}.{racer}"),
                     // The length always differs from that of the previous body. Otherwise the bodies could be
                     // equal by chance, and the ETag would not change.
-                    round / 100 + if round % 3 == 0 { 9000 } else { 90 },
+                    round / keys + if round % 3 == 0 { 9000 } else { 90 },
                 )
             })
             .collect();
@@ -163,10 +164,12 @@ async fn fill(s3: S3, seed: u64, gateway: usize, bytes: u64) -> anyhow::Result<B
 async fn concurrent_gateways_fill_store_without_overcommitting() -> anyhow::Result<()> {
     let seed = seed::announce("concurrent_gateways_fill_store_without_overcommitting");
     let plan = Plan {
+        metads: seed::ci_or_all(1, 3),
         agents: vec![
             AgentPlan {
                 devices: 1,
-                device_capacity: 768 * MIB,
+                // 128 MiB is reserved. The rest must exceed the first leases of both gateways, 64 MiB each.
+                device_capacity: seed::ci_or_all(320, 768) * MIB,
                 ..AgentPlan::default()
             };
             3

@@ -12,8 +12,8 @@ use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan};
 use ullage_integration::http1::Body;
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, S3};
-use ullage_integration::settle;
 use ullage_integration::vendor_backup::wait_for_backup;
+use ullage_integration::{seed, settle};
 use ullage_protocol::vendor_backup::KeptMarks;
 use ullage_s3_protocol::time::UnixMs;
 
@@ -38,6 +38,7 @@ async fn survives_the_loss_of_all_metadata_and_one_vendor_under_load() -> anyhow
     while acknowledged.len() < 20 || started.elapsed() < PROMISED_LAG + Duration::from_secs(3) {
         store.store_during(Fault::Restart, 1).await?;
         acknowledged.push(Instant::now());
+        tokio::time::sleep(Duration::from_millis(seed::ci_or_all(100, 0))).await;
     }
     let key = "in-flight";
     let s3 = store.cluster.s3(0);

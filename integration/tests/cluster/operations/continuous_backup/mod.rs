@@ -19,7 +19,7 @@ use ullage_integration::http1::Body;
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
 use ullage_integration::standalone::{Options, Standalone};
-use ullage_integration::{layout, metrics, settle};
+use ullage_integration::{layout, metrics, seed, settle};
 
 use super::fixture::{BUCKET, Fixture, TIMEOUT, json, metric, plan};
 use super::restore::wait_for_findings;
@@ -39,20 +39,20 @@ async fn every_object_survives_the_loss_of_all_metadata_nodes() -> anyhow::Resul
         },
     )
     .await?;
-    store.store(46).await?;
+    store.store(seed::ci_or_all(10, 46)).await?;
     let mut place = Place::new()?;
     place.use_new_key("key")?;
     let mut follower = follow(&store, &place, &[])?;
     backed_up(&store).await?;
-    store.store(40).await?;
+    store.store(seed::ci_or_all(10, 40)).await?;
 
     follower.kill()?;
-    store.store(40).await?;
+    store.store(seed::ci_or_all(10, 40)).await?;
     let _follower = follow(&store, &place, &[])?;
     backed_up(&store).await?;
     let leader = store.cluster.wait_for_leader(0).await?;
     store.cluster.metads[leader].kill()?;
-    store.store_during(Fault::Kill, 44).await?;
+    store.store_during(Fault::Kill, seed::ci_or_all(10, 44)).await?;
     let written = Instant::now();
     backed_up(&store).await?;
     let lag = written.elapsed();
@@ -339,7 +339,7 @@ async fn lag_stays_below_ten_seconds_under_load_and_a_deleted_segment_is_replace
         put_inline(&s3, "load", 32).await?;
         let lag = metrics::sum(&store.metrics().await?, LAG, "").context("no lag is reported")?;
         ensure!(lag < 10.0, "the backup is {lag} s behind");
-        tokio::time::sleep(Duration::from_millis(ullage_integration::seed::ci_or_all(200, 0))).await;
+        tokio::time::sleep(Duration::from_millis(seed::ci_or_all(200, 0))).await;
     }
     place.segments()?.iter().try_for_each(fs::remove_file)?;
     wait_for_log(&follower, "has been deleted").await?;
