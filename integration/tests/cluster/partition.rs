@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use ullage_integration::clients::skip;
-use ullage_integration::cluster::{Cluster, Direction, Host, Placement, Plan};
+use ullage_integration::cluster::{AgentPlan, Cluster, Direction, Host, Placement, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
 use ullage_integration::retry::Fault;
@@ -69,6 +69,7 @@ async fn minority_partition_serves_no_stale_reads_and_no_writes() -> anyhow::Res
     }
     let cluster = Cluster::start(Plan {
         placement: Placement::Namespaces,
+        agents: vec![AgentPlan::default(); 2],
         ..Plan::default()
     })
     .await?;

@@ -20,6 +20,7 @@ async fn cluster(name: &str, plan: Plan) -> anyhow::Result<Option<Cluster>> {
     }
     let plan = Plan {
         placement: Placement::Namespaces,
+        metads: 1,
         gateways: 1,
         ..plan
     };
