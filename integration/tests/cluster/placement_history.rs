@@ -97,7 +97,7 @@ fn fat_show_error(admin: &Admin, options: &[&str]) -> anyhow::Result<String> {
 /// Waits until `vendor` holds no copy of the object.
 async fn wait_until_moved_off(admin: &Admin, vendor: &Id) -> anyhow::Result<()> {
     settle::until(TIMEOUT, async || {
-        let current = copies(&fat_show(admin, &[])?);
+        let current = copies(&admin.fat_show(BUCKET, "wine")?);
         ensure!(current.iter().all(|(_, at, _)| at != vendor), "{current:?}");
         Ok(())
     })
@@ -148,7 +148,7 @@ async fn placement_history_shows_copies_before_drain_and_vendor_loss() -> anyhow
         .position(|agent| agent.name == vendors[lost_index].name);
     cluster.agents[agent.context("no such agent")?].kill()?;
     settle::until(TIMEOUT, async || {
-        let now = copies(&fat_show(&admin, &[])?);
+        let now = copies(&admin.fat_show(BUCKET, "wine")?);
         let good = now
             .iter()
             .filter(|(_, vendor, state)| state == "good" && *vendor != lost);

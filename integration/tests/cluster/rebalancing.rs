@@ -281,7 +281,7 @@ async fn repair_obeys_its_pause_and_limit_but_not_those_of_rebalancing() -> anyh
     );
 
     resume_within_limit(&admin, "repair", OBJECTS, async || {
-        Ok(moves(&admin, "repair").await?.moved_copies)
+        Ok(admin.get::<Moves>("/v1/repair")?.moved_copies)
     })
     .await?;
     wait_for_finding(&admin, "repair_paused", None).await?;

@@ -13,7 +13,7 @@ use ullage_integration::retry::Fault;
 use ullage_integration::s3::Request;
 use ullage_integration::{seed, settle};
 
-use super::fixture::{BUCKET, Fixture, TIMEOUT, json, plan};
+use super::fixture::{BUCKET, Fixture, TIMEOUT, plan};
 
 /// A node rejects new data when less than an eighth of a small disk is free.
 const DISK_BYTES: u64 = 1 << 30;
@@ -141,13 +141,12 @@ async fn follower_is_rebuilt_after_damage_to_its_write_ahead_file() -> anyhow::R
 async fn wait_until_caught_up(store: &Fixture) -> anyhow::Result<()> {
     let mut target = None;
     settle::until(TIMEOUT, async || {
-        let list = json(&store.admin, &["metad", "list"])?;
-        let members = list["members"].as_array().context("no members")?;
-        let indexes = || members.iter().map(|member| member["matched_index"].as_u64());
+        let list = store.admin.members()?;
+        let indexes = || list.members.iter().map(|member| member.matched_index);
         target = target.or(indexes().max().flatten());
         ensure!(
             target.is_some() && indexes().all(|index| index >= target),
-            "{list}"
+            "{list:?}"
         );
         Ok(())
     })

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, ensure};
 use std::time::Duration;
-use ullage_admin_api::deletion_delay::DeletionDelay;
+use ullage_admin_api::deletion_delay::{DeletionDelay, GetDeletionDelay};
 use ullage_integration::admin_json::Admin;
 use ullage_integration::cluster::{Cluster, Plan};
 use ullage_integration::content::Content;
@@ -144,7 +144,7 @@ async fn retained_data_survives_a_lost_vendor_and_drains_until_it_expires() -> a
                 0,
                 "{chunks:?}"
             );
-            let now = show(&admin)?;
+            let now = admin.call(&GetDeletionDelay {}).await?;
             ensure!(now.vendors.iter().all(|vendor| vendor.name != from), "{now:?}");
             ensure!(
                 now.total.retained_bytes == bytes && now.total.complete_since_ms == Some(0),
@@ -168,7 +168,7 @@ async fn retained_data_survives_a_lost_vendor_and_drains_until_it_expires() -> a
 
     admin.run(&["deletion-delay", "set", "1s"])?;
     settle::until(TIMEOUT, async || {
-        let now = show(&admin)?.total;
+        let now = admin.call(&GetDeletionDelay {}).await?.total;
         ensure!(
             now.retained_bytes == 0 && now.complete_since_ms > Some(0),
             "{now:?}"
