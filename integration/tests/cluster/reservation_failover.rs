@@ -303,7 +303,7 @@ async fn reserved_space_moves_off_failed_device_while_another_works() -> anyhow:
     // The vendor notices the failure when it writes.
     settle::during(Fault::FailedDisk, settle::deadline(), async || {
         put(&cluster.s3(0), "probe", &[]).await?;
-        let reservation = admin.reservation(&["reserve", "show", &name])?;
+        let reservation = admin.get::<Reservation>(&format!("/v1/reservations/{name}"))?;
         // The working device has 64 MiB of usable space.
         let mut parts = reservation.vendors.iter();
         let is_released = parts.all(|part| part.name != FAILING || part.reserved <= 64 * MIB);

@@ -80,6 +80,12 @@ fn ledger_entries(admin: &Admin) -> anyhow::Result<Vec<LedgerEntry>> {
     json(admin, &["settlement"])
 }
 
+/// Returns the unsorted entries from the admin API, which is cheaper than the command. They fit on one page.
+fn poll_ledger(admin: &Admin) -> anyhow::Result<Vec<LedgerEntry>> {
+    let mut page: serde_json::Value = admin.get("/v1/settlement")?;
+    Ok(serde_json::from_value(page["accounts"].take())?)
+}
+
 fn sum(ledger_entries: &[LedgerEntry], field: impl Fn(&LedgerEntry) -> u64) -> u64 {
     ledger_entries.iter().map(field).sum()
 }
@@ -108,7 +114,7 @@ struct UsageSampler {
 type UsageSamples = Vec<(f64, f64, BTreeMap<String, u64>)>;
 
 fn occupied_bytes(admin: &Admin) -> anyhow::Result<BTreeMap<String, u64>> {
-    let vendors = admin.vendors()?.into_iter();
+    let vendors = admin.vendors_without_paths()?.into_iter();
     Ok(vendors
         .map(|vendor| (vendor.name, vendor.room.used + vendor.room.erasing))
         .collect())
@@ -206,7 +212,7 @@ fn terms(owner: &str, price: &str) -> Vec<(String, String)> {
 
 async fn wait_for_state(admin: &Admin, vendor: &str, state: &str) -> anyhow::Result<()> {
     settle::until(TIMEOUT, async || {
-        let vendors = admin.vendors()?;
+        let vendors = admin.vendors_without_paths()?;
         let row = vendors.iter().find(|row| row.name == vendor);
         let found = &row.context("no such vendor")?.state;
         ensure!(found == state, "{vendor} is {found}");
@@ -243,7 +249,7 @@ async fn settlement_matches_stored_bytes_across_failures() -> anyhow::Result<()>
     // The gateway reports its traffic within half a minute.
     let stored = objects as u64 * (stored_bytes(4 << 20) + stored_bytes(17));
     settle::until(TIMEOUT, async || {
-        let entries = ledger_entries(&admin)?;
+        let entries = poll_ledger(&admin)?;
         let written = sum(&entries, |it| it.written_bytes);
         let read = sum(&entries, |it| it.read_bytes);
         ensure!(
@@ -285,7 +291,7 @@ async fn settlement_matches_stored_bytes_across_failures() -> anyhow::Result<()>
     .await?;
     s3.delete(BUCKET, &key(0)).await?;
     settle::until(TIMEOUT, async || {
-        let entries = ledger_entries(&admin)?;
+        let entries = poll_ledger(&admin)?;
         let days: Vec<&String> = entries.iter().filter(|it| it.settled).map(|it| &it.day).collect();
         let open = entries
             .iter()

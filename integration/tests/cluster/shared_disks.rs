@@ -335,7 +335,7 @@ async fn keep_free_reclaims_deleted_data_from_that_vendor_only() -> anyhow::Resu
     s3.put(BUCKET, "key", Body::Content(Content::new(seed, "key", DELETED)))
         .await?;
     s3.delete(BUCKET, "key").await?;
-    let show = || json(&admin, &["deletion-delay", "show"]);
+    let show = || admin.get::<Value>("/v1/deletion-delay");
     settle::until(TIMEOUT, async || {
         ensure!(show()?["retained_bytes"].as_u64() >= Some(2 * DELETED));
         Ok(())
@@ -364,7 +364,7 @@ async fn keep_free_reclaims_deleted_data_from_that_vendor_only() -> anyhow::Resu
         response.expect(200)
     })
     .await?;
-    let delay = show()?;
+    let delay = json(&admin, &["deletion-delay", "show"])?;
     ensure!(delay["complete_since_ms"] == 0, "{delay}");
     Ok(())
 }

@@ -99,13 +99,13 @@ async fn firewalled_vendor_is_offline_until_a_gateway_reaches_it() -> anyhow::Re
             log.contains(Code::VendorUnreachable.name()),
             "the finding is not in the vendor's log"
         );
-        let table = admin.run(&["vendor", "list"])?;
-        let row = table.lines().find(|row| row.contains(&address));
-        ensure!(row.is_some_and(|row| row.contains("unreachable")), "{table}");
         ensure!(
             is_declared_lost(&admin, &name)?,
             "the vendor is not declared lost"
         );
+        let table = admin.run(&["vendor", "list"])?;
+        let row = table.lines().find(|row| row.contains(&address));
+        ensure!(row.is_some_and(|row| row.contains("unreachable")), "{table}");
         Ok(())
     })
     .await?;
