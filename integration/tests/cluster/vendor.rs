@@ -32,6 +32,16 @@ enum Failure {
     Unreachable,
 }
 
+fn plan(vendors: usize, placement: Placement) -> Plan {
+    Plan {
+        metads: 1,
+        gateways: 1,
+        agents: vec![AgentPlan::default(); vendors],
+        placement,
+        ..Plan::default()
+    }
+}
+
 fn fail(cluster: &mut Cluster, vendor: usize, failure: Failure) -> anyhow::Result<()> {
     match failure {
         Failure::Killed => cluster.agents[vendor].kill(),
@@ -141,7 +151,7 @@ async fn upload_through_failure(
 #[tokio::test(flavor = "multi_thread")]
 async fn upload_survives_killed_or_paused_vendor() -> anyhow::Result<()> {
     let seed = seed::announce("upload_survives_killed_or_paused_vendor");
-    let mut cluster = Cluster::start_default().await?;
+    let mut cluster = Cluster::start(plan(4, Placement::Loopback)).await?;
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
     upload_through_failure(&mut cluster, &s3, seed, Failure::Killed).await?;
@@ -156,12 +166,7 @@ async fn upload_survives_unreachable_vendor() -> anyhow::Result<()> {
         skip(name, &reason);
         return Ok(());
     }
-    let plan = Plan {
-        placement: Placement::Namespaces,
-        agents: vec![AgentPlan::default(); 4],
-        ..Plan::default()
-    };
-    let mut cluster = Cluster::start(plan).await?;
+    let mut cluster = Cluster::start(plan(4, Placement::Namespaces)).await?;
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
     upload_through_failure(&mut cluster, &s3, seed, Failure::Unreachable).await
@@ -173,14 +178,7 @@ async fn upload_survives_unreachable_vendor() -> anyhow::Result<()> {
 async fn frozen_vendor_delays_requests_by_a_few_seconds() -> anyhow::Result<()> {
     const OBJECTS: usize = 8;
     const MAX_LATENCY: Duration = Duration::from_secs(20);
-    let cluster = Cluster::start(Plan {
-        metads: 1,
-        gateways: 1,
-        agents: vec![AgentPlan::default(); 3],
-        copies: 2,
-        ..Plan::default()
-    })
-    .await?;
+    let cluster = Cluster::start(plan(3, Placement::Loopback)).await?;
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
     let content = |key: &str| Content::new(1, key, MIB);
