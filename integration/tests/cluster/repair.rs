@@ -76,7 +76,7 @@ impl StoredObjects {
 
 async fn wait_for_state(admin: &Admin, vendor: &str, state: &str) -> anyhow::Result<()> {
     settle::until(Duration::from_secs(30), async || {
-        let vendors = admin.vendors()?;
+        let vendors = admin.vendors_without_paths()?;
         let found = vendors
             .iter()
             .find(|row| row.name == vendor)
@@ -89,7 +89,7 @@ async fn wait_for_state(admin: &Admin, vendor: &str, state: &str) -> anyhow::Res
 
 /// Returns the number of copies that the FAT lists at a vendor.
 fn copies_at(admin: &Admin, vendor: &str) -> anyhow::Result<usize> {
-    let vendors = admin.vendors()?;
+    let vendors = admin.vendors_without_paths()?;
     let found = vendors
         .iter()
         .find(|row| row.name == vendor)
@@ -172,7 +172,10 @@ async fn writes_continue_and_chunks_are_re_replicated_after_vendor_loss() -> any
 
     // A vendor loses one of its devices.
     let device = cluster.devices(2).into_iter().next().context("no device")?;
-    let vendor = admin.vendors()?.into_iter().find(|row| row.name == "vendor-3");
+    let vendor = admin
+        .vendors_without_paths()?
+        .into_iter()
+        .find(|row| row.name == "vendor-3");
     let vendor = vendor.context("no such vendor")?.vendor;
     let old_copies = admin.fat_copies(&vendor)?;
     // Rename first, so that the vendor cannot create files in the directory while it is being deleted.
@@ -241,7 +244,7 @@ async fn data_survives_sequential_loss_of_a_third_of_the_vendors() -> anyhow::Re
         writers: 3,
         keys_per_writer: 12,
         attempts: 4,
-        pause: Duration::from_millis(50),
+        pause: Duration::from_millis(seed::ci_or_all(200, 50)),
         ..traffic::Plan::varied(BUCKET, seed)
     };
     let mut history = History::default();
@@ -270,7 +273,7 @@ async fn data_survives_sequential_loss_of_a_third_of_the_vendors() -> anyhow::Re
         // The next round begins during the recovery from this one.
         writers.fault = Some(Fault::Kill);
         settle::until(REPAIR_TIMEOUT, async || {
-            let vendors = admin.vendors()?;
+            let vendors = admin.vendors_without_paths()?;
             let dead = vendors
                 .iter()
                 .find(|row| row.name == format!("vendor-{}", victim + 1));

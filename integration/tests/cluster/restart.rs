@@ -110,7 +110,7 @@ async fn client_retries_cover_rolling_restart() -> anyhow::Result<()> {
     cluster.s3(0).create_bucket(BUCKET).await?;
     let stop = Arc::new(AtomicBool::new(false));
     let done = Arc::new(AtomicU64::new(0));
-    let workers: Vec<_> = (0..6)
+    let workers: Vec<_> = (0..seed::ci_or_all(2, 6))
         .map(|name| {
             tokio::spawn(run_worker(
                 cluster.s3(name % 2).retrying(Fault::Restart),

@@ -68,7 +68,8 @@ fn start_traffic(s3: &S3, fault: Option<Fault>, round: u64, history: &History) -
         lengths: vec![40_000, 300_000],
         fault,
         attempts: 8,
-        pause: Duration::from_millis(20),
+        // Restarts take seconds. Without them, requests must be frequent enough to notice a brief interruption.
+        pause: Duration::from_millis(if fault.is_some() { 200 } else { 20 }),
         ..traffic::Plan::varied(BUCKET, 1)
     };
     Traffic::start(s3, &plan, round, history)

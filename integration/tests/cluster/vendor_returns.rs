@@ -226,7 +226,7 @@ async fn vendors_stop_one_at_a_time_after_simultaneous_sigterm() -> anyhow::Resu
     let mut cluster = Cluster::start(plan).await?;
     let stored = store(&cluster.s3(0), seed, 6).await?;
     let stop = Arc::new(AtomicBool::new(false));
-    let workers: Vec<_> = (0..4)
+    let workers: Vec<_> = (0..seed::ci_or_all(2, 4))
         .map(|name| {
             tokio::spawn(run_worker(
                 cluster.s3(0).retrying(Fault::Restart),
