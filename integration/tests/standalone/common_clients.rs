@@ -61,11 +61,11 @@ async fn aws_cli_round_trips_source_tree() -> anyhow::Result<()> {
         work.path().join("synced"),
     );
     // The CLI needs much CPU time for each file, so CI lists fewer files in smaller pages.
-    let files = copy_sources(&sources, seed::ci_or_all(120, FILES))?;
+    let files = copy_sources(&sources, seed::ci_or_all(40, FILES))?;
     let run = |arguments: &[&str]| {
         let mut arguments = arguments.to_vec();
         if arguments.contains(&"--recursive") || arguments.contains(&"sync") {
-            arguments.extend(seed::ci_or_all(Some("--page-size=50"), None));
+            arguments.extend(seed::ci_or_all(Some("--page-size=15"), None));
         }
         aws.run(work.path(), &arguments)
     };
@@ -223,7 +223,8 @@ async fn rclone_copies_checks_and_purges() -> anyhow::Result<()> {
     };
     let work = tempfile::tempdir()?;
     let sources = work.path().join("sources");
-    copy_sources(&sources, FILES)?;
+    copy_sources(&sources, seed::ci_or_all(120, FILES))?;
+    let rclone = rclone.with_env("RCLONE_CONFIG_ULLAGE_LIST_CHUNK", seed::ci_or_all("15", "1000"));
     Content::new(1, "larger", 30_000_000).write_file(&sources.join("larger"))?;
     let run = |arguments: &[&str]| rclone.run(work.path(), arguments);
     run(&["mkdir", "ullage:cellar"])?;

@@ -8,7 +8,7 @@ use std::process::{Command, Output};
 use ullage_integration::daemon::{binary, output_within, ready_deadline};
 use ullage_integration::http1::Body;
 use ullage_integration::layout;
-use ullage_integration::process::visit_files;
+use ullage_integration::process::{read_sparse, visit_files};
 use ullage_integration::standalone::{Options, Standalone, command, free_addresses};
 
 fn run(arguments: &[&str]) -> anyhow::Result<Output> {
@@ -156,10 +156,20 @@ fn keygen_creates_owner_only_secret_and_never_overwrites() -> anyhow::Result<()>
     Ok(())
 }
 
+/// Returns the length and the non-zero blocks of each file. Reading the holes of a segment would take seconds.
 fn contents(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut files = BTreeMap::new();
     visit_files(directory, &mut |path| {
-        files.insert(path.to_owned(), std::fs::read(path).unwrap_or_default());
+        let mut content = path.metadata().map_or(0, |it| it.len()).to_le_bytes().to_vec();
+        for (start, bytes) in read_sparse(path).unwrap_or_default() {
+            for (offset, block) in (start..).step_by(512).zip(bytes.chunks(512)) {
+                if ![0; 512].starts_with(block) {
+                    content.extend(offset.to_le_bytes());
+                    content.extend_from_slice(block);
+                }
+            }
+        }
+        files.insert(path.to_owned(), content);
     });
     files
 }

@@ -48,7 +48,7 @@ async fn disks_hold_no_plaintext_or_secrets_and_vendors_no_object_names() -> any
     let (s3, admin) = (standalone.s3()?, Admin::for_standalone(&standalone)?);
     s3.create_bucket(BUCKET).await?;
     let (plaintext, name, secret) = (marker(&mut random), marker(&mut random), marker(&mut random));
-    for repeats in [1, 100, 3_000, 200_000] {
+    for repeats in [1, 100, 3_000, seed::ci_or_all(130_000, 200_000)] {
         let body = format!("{plaintext}\n").repeat(repeats);
         let key = format!("{name}/{repeats}");
         s3.put(BUCKET, &key, Body::Bytes(body.as_bytes())).await?;

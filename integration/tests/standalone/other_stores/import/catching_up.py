@@ -84,7 +84,7 @@ def keep_writing() -> None:
         for bucket in ("plain", "later"):
             put(bucket, f"busy-{random.randrange(5)}")
             source.delete_object(Bucket=bucket, Key=f"busy-{random.randrange(5)}")
-        stopped.wait(0.02)
+        stopped.wait(0.1)
 
 
 # The missing bucket keeps these final passes from finishing the import.
