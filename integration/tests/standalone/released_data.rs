@@ -22,8 +22,8 @@ use ullage_integration::content::Content;
 use ullage_integration::daemon::binary;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::{Request, S3};
-use ullage_integration::settle;
 use ullage_integration::standalone::{Options, Standalone};
+use ullage_integration::{seed, settle};
 use ullage_model::levels::{ERASURE_LEVEL, FEATURES_LEVEL, REASONS_LEVEL};
 
 /// The prefix of the keys that this test modifies. All other keys must stay unchanged.
@@ -354,10 +354,13 @@ async fn check_release(release: &Path, released: Option<&ReleasedBinary>) -> any
         ensure!(format!("{error:#}").contains("format level"), "{error:#}");
     }
     store.restart().await?;
-    now.assert_matches(
-        &Inventory::take(&store, users).await?,
-        "after a crash at the new format level",
-    )?;
+    // An inventory is expensive, and the last one repeats this comparison for every release.
+    if seed::ci_or_all(golden.format_level >= ERASURE_LEVEL, true) {
+        now.assert_matches(
+            &Inventory::take(&store, users).await?,
+            "after a crash at the new format level",
+        )?;
+    }
     wait_for_consistency(&store).await?;
     exercise_features(&store, golden.format_level, "read").await?;
     now.assert_matches(&Inventory::take(&store, users).await?, "at the end")
