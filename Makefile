@@ -96,7 +96,7 @@ console-tools:
 test-console: ## Run only the console's tests, in Chromium (after `make build`).
 	$(SCRIPTS)/test-console.sh
 
-test-release: ## Run only the tests of the release scripts (after `make build`).
+test-release: ## Run only the tests of the release scripts and the build cache (after `make build`).
 	python3 -B -m unittest discover --start-directory packaging/tests
 
 test-image: ## Start a store from the image's files, and write and read an object (after `make package`). Needs Debian and root.

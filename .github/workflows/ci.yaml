@@ -44,7 +44,7 @@ jobs:
           path: |
             ~/.cache/ullage
             /usr/local/cargo/registry
-          key: ullage-${{ hashFiles('Cargo.*', 'integration/scripts/**') }}
+          key: ullage-${{ github.sha }}
           restore-keys: ullage-
       - run: rustup component add clippy rustfmt
       - run: .ci/run

@@ -6,9 +6,9 @@
 # few large translation units, like RocksDB's own unity build. It optimises only the files on the read, write and compaction
 # paths (with -O2, as in RocksDB's own releases).
 #
-# The library is written to rocksdb-KEY in the user's cache, where KEY is a hash of the sources, the compiler and the flags. It is
-# copied to .cargo, so that deleting the cache breaks no checkout. .cargo/config.toml points every cargo command in this checkout
-# to the copy. Without these files, cargo builds RocksDB the slow way.
+# The library is written to rocksdb-KEY in the user's cache, where KEY is a hash of the sources, the compiler and the flags.
+# .cargo/config.toml points every cargo command in this checkout to it. Without that file, cargo builds RocksDB the slow way. All
+# checkouts use the same path, because another one would make cargo rebuild the crates that build-cache.sh has restored.
 #
 # With --print-directory, it prints the library's directory in the cache and configures nothing. That is for a cross-compiler in CXX.
 set -euo pipefail
@@ -67,8 +67,10 @@ key=$({
     cat integration/scripts/rocksdb-crc32c.cc
     echo "$OPTIMISED_PARTS $UNOPTIMISED_PARTS $UNOPTIMISED ${flags[*]}"
 } | sha256sum | cut -c 1-16)
-library=.cargo/rocksdb-$key
-cached=$CACHE/rocksdb-$key
+library=$CACHE/rocksdb-$key
+mkdir -p .cargo
+# The user of a build container often has no home directory.
+mkdir -p "$CACHE" 2>/dev/null && [ -w "$CACHE" ] || library=$PWD/.cargo/rocksdb-$key
 
 # Prints the source directory of a crate, which is in cargo's registry cache or among vendored sources.
 sources_of() {
@@ -112,11 +114,11 @@ compile() {
     "${compiler[@]}" -r -nostdlib -o "$work/rocksdb.o" "$work"/O2-*.o "$work"/O0-*.o
 
     # Store the headers with the library, so that it is never used with the headers of another version.
-    rm -rf "$cached.new" "$cached"
-    mkdir -p "$cached.new"
-    ar crs "$cached.new/librocksdb.a" "$work/rocksdb.o"
-    cp -R "$crate/rocksdb/include" "$cached.new/include"
-    mv "$cached.new" "$cached"
+    rm -rf "$library.new" "$library"
+    mkdir -p "$library.new"
+    ar crs "$library.new/librocksdb.a" "$work/rocksdb.o"
+    cp -R "$crate/rocksdb/include" "$library.new/include"
+    mv "$library.new" "$library"
 }
 
 # Puts a static libstdc++ into a library's directory. The linker searches there first, so the binary needs no libstdc++.so.
@@ -133,44 +135,26 @@ add_static_libstdcxx() {
     fi
 }
 
-compile_once() {
-    exec 8>"$cached.lock"
-    flock 8
-    [ -s "$cached/librocksdb.a" ] || compile
-}
-
+exec 8>"$library.lock"
+flock 8
+[ -s "$library/librocksdb.a" ] || compile >&2
+add_static_libstdcxx "$library"
 if [ "${1:-}" = --print-directory ]; then
-    mkdir -p "$CACHE"
-    compile_once >&2
-    add_static_libstdcxx "$cached"
-    echo "$cached"
+    echo "$library"
     exit 0
 fi
-
-mkdir -p .cargo
-exec 9>.cargo/rocksdb.lock
-flock 9
-if [ ! -s "$library/librocksdb.a" ]; then
-    # The user of a build container often has no home directory.
-    mkdir -p "$CACHE" 2>/dev/null && [ -w "$CACHE" ] || cached=$library.built
-    compile_once
-    rm -rf "$library.new" "$library"
-    cp -a "$cached" "$library.new"
-    mv "$library.new" "$library"
-fi
-add_static_libstdcxx "$library"
 
 if [ ! -e "$config" ]; then
     cat >"$config.new" <<TOML
 $MARK
 [env]
-ROCKSDB_LIB_DIR = { value = "$library", relative = true }
-ROCKSDB_INCLUDE_DIR = { value = "$library/include", relative = true }
+ROCKSDB_LIB_DIR = "$library"
+ROCKSDB_INCLUDE_DIR = "$library/include"
 ROCKSDB_STATIC = "1"
 TOML
     mv "$config.new" "$config"
 elif ! grep -qF "\"$library\"" "$config"; then
-    sed -i "s,\.cargo/rocksdb-[0-9a-f]*,$library," "$config"
+    sed -i "/^ROCKSDB_/s|\"[^\"]*/rocksdb-[0-9a-f]*|\"$library|" "$config"
 fi
 
 # add_variable NAME VALUE: sets an environment variable for cargo, unless the configuration already does.
@@ -183,4 +167,4 @@ for name in AWS_LC_SYS_NO_JITTER_ENTROPY EXTRA_CFLAGS JEMALLOC_SYS_WITH_LG_PAGE;
 done
 # Unoptimised tests need more than the default stack of 2 MiB.
 add_variable RUST_MIN_STACK 33554432
-find .cargo -maxdepth 1 -name 'rocksdb-*' ! -path "$library" -exec rm -rf {} +
+find .cargo -maxdepth 1 -type d -name 'rocksdb-*' ! -samefile "$library" -exec rm -rf {} +

@@ -123,9 +123,7 @@ use ullage_model::signature::PublicKey;
 
 fn check<T: Versioned + PartialEq + Debug>(sample: &str, value: &T) {
     let name = format!("{}-{}-{sample}.hex", T::NAME, T::VERSION);
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR"))
-        .join("tests/golden")
-        .join(&name);
+    let path = PathBuf::from("tests/golden").join(&name);
     let encoded = encode(value);
     let mut hex = String::new();
     for byte in &encoded {

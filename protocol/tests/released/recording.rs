@@ -56,7 +56,7 @@ pub struct Entry {
 }
 
 pub fn read<T: DeserializeOwned>(release: &str, name: &str) -> Vec<T> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/released/{release}/{name}"));
+    let path = Path::new("tests/released").join(release).join(name);
     let text = File::open(&path)
         .and_then(|file| io::read_to_string(GzDecoder::new(file)))
         .unwrap_or_else(|error| panic!("cannot read {}: {error}", path.display()));

@@ -19,9 +19,7 @@ use ullage_model::ids::{ChunkId, CopyId, DeviceId, Digest, Epoch, LeaseId, Sessi
 
 /// Asserts that the golden file of `sample` contains `encoded`.
 fn check(sample: &str, encoded: &[u8]) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("tests/golden")
-        .join(format!("{sample}.hex"));
+    let path = Path::new("tests/golden").join(format!("{sample}.hex"));
     let hex: String = encoded.iter().map(|byte| format!("{byte:02x}")).collect();
     if !path.exists() && std::env::var_os("ULLAGE_WRITE_GOLDEN").is_some() {
         std::fs::write(&path, format!("{hex}\n")).unwrap();
