@@ -296,7 +296,7 @@ impl BackupStore {
         let chosen = match existing {
             Some((device, _)) => Some(device),
             None if self.file_count() >= FILES_MAX => None,
-            None => match self.storage.devices.backup_reservation() {
+            None => match self.storage.devices.unused_backup_space() {
                 Some((device, unused)) if unused >= bytes && has_space(&device, unused) => Some(device),
                 _ => free
                     .iter()

@@ -92,7 +92,7 @@ pub(crate) fn space_usage<'a>(
 
 /// Returns the device that keeps the unused part of the `reserved` space for backups, and the size of that part. It is the
 /// largest device rather than the emptiest, so that the reported capacities stay stable.
-pub(crate) fn backup_reservation(
+pub(crate) fn unused_backup_space(
     spaces: &BTreeMap<DeviceId, Space>,
     reserved: u64,
 ) -> Option<(DeviceId, u64)> {
@@ -106,11 +106,11 @@ pub(crate) fn backup_reservation(
 
 /// Returns `spaces` as they will be once backups fill the `reserved` space. Only reports use this, so a new reservation does
 /// not reject chunks that already have a lease.
-pub(crate) fn with_reservation(
+pub(crate) fn with_backup_space(
     mut spaces: BTreeMap<DeviceId, Space>,
     reserved: u64,
 ) -> BTreeMap<DeviceId, Space> {
-    if let Some((device, unused)) = backup_reservation(&spaces, reserved)
+    if let Some((device, unused)) = unused_backup_space(&spaces, reserved)
         && let Some(space) = spaces.get_mut(&device)
     {
         space.backup_bytes += unused;

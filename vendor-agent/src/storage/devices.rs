@@ -443,9 +443,9 @@ impl Devices {
         self.backup_reserved.store(bytes, Ordering::Relaxed);
     }
 
-    /// See [`capacity::backup_reservation`].
-    pub(crate) fn backup_reservation(&self) -> Option<(DeviceId, u64)> {
-        capacity::backup_reservation(&self.spaces.lock(), self.backup_reserved.load(Ordering::Relaxed))
+    /// See [`capacity::unused_backup_space`].
+    pub(crate) fn unused_backup_space(&self) -> Option<(DeviceId, u64)> {
+        capacity::unused_backup_space(&self.spaces.lock(), self.backup_reserved.load(Ordering::Relaxed))
     }
 
     /// Returns the space for backup files on each writable device, as of the last poll.
@@ -563,7 +563,7 @@ impl Devices {
     }
 
     fn reports_of(&self, spaces: BTreeMap<DeviceId, Space>) -> Vec<DeviceReport> {
-        let fresh = capacity::with_reservation(spaces, self.backup_reserved.load(Ordering::Relaxed));
+        let fresh = capacity::with_backup_space(spaces, self.backup_reserved.load(Ordering::Relaxed));
         self.slots()
             .iter()
             .map(|slot| {
@@ -602,7 +602,7 @@ impl Devices {
     pub(crate) fn disks(&self) -> DiskReport {
         let spaces = self.spaces.lock().clone();
         let reserved =
-            capacity::with_reservation(spaces.clone(), self.backup_reserved.load(Ordering::Relaxed));
+            capacity::with_backup_space(spaces.clone(), self.backup_reserved.load(Ordering::Relaxed));
         let disk = |slot: &Arc<Slot>| {
             let space = spaces
                 .get(&slot.id)

@@ -27,14 +27,14 @@ struct LogCursor {
     position: Option<LogPosition>,
     file: Option<OpenFile>,
     /// The segments that a quorum has not stored yet, oldest first.
-    pending: VecDeque<PendingSegment>,
+    pending: VecDeque<PendingLogSegment>,
     recorded_idle: u64,
     /// `None` if more entries are waiting.
     next_read: Option<Instant>,
 }
 
 #[derive(Clone, Copy)]
-struct PendingSegment {
+struct PendingLogSegment {
     file: BackupFileRow,
     position: LogPosition,
 }
@@ -96,7 +96,7 @@ impl Writer<'_> {
     }
 
     async fn record_stored_segments(&self, cursor: &mut LogCursor) -> Result<(), WriteError> {
-        while let Some(PendingSegment { file, position }) = cursor.pending.front().copied() {
+        while let Some(PendingLogSegment { file, position }) = cursor.pending.front().copied() {
             if !self.backup.lock().is_readable(file.id) {
                 self.rewind(cursor);
                 break;
@@ -115,7 +115,7 @@ impl Writer<'_> {
     /// Discards the pending segments, so that they are read again into a new file. No holder can append to a file whose start is lost.
     fn rewind(&self, cursor: &mut LogCursor) {
         let mut state = self.backup.lock();
-        for PendingSegment { file, .. } in cursor.pending.drain(..) {
+        for PendingLogSegment { file, .. } in cursor.pending.drain(..) {
             match state.files.get_mut(&file.id).filter(|file| file.row.bytes > 0) {
                 Some(recorded) => {
                     let read_failures = recorded.read_failures;
@@ -165,7 +165,7 @@ impl Writer<'_> {
         };
         if !is_idle {
             let file = self.append_segment(cursor, segment, stored).await?;
-            cursor.pending.push_back(PendingSegment { file, position });
+            cursor.pending.push_back(PendingLogSegment { file, position });
         } else if let Some(last) = cursor.pending.back_mut() {
             last.position = position;
         } else {
