@@ -104,7 +104,7 @@ pub(crate) fn unused_backup_space(
     Some((*device, reserved.saturating_sub(stored)))
 }
 
-/// Returns `spaces` as they will be once backups fill the `reserved` space. Only reports use this, so a new reservation does
+/// Returns `spaces` as they will be once backups fill the `reserved` space. Only reports use this, so raising it does
 /// not reject chunks that already have a lease.
 pub(crate) fn with_backup_space(
     mut spaces: BTreeMap<DeviceId, Space>,

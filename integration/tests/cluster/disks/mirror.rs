@@ -12,7 +12,7 @@ use ullage_integration::http1::http_get;
 use ullage_integration::nodes::NODE_PORT;
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
-use ullage_integration::{faults, metrics, process, seed, settle};
+use ullage_integration::{faults, metrics, process, settle};
 
 const REBUILDING: &str = "rebuilding the metadata from its mirror";
 const DEGRADED: &str = "metadata_mirror_degraded";
@@ -312,16 +312,13 @@ async fn idle_node_saves_its_clock_without_writing_to_the_mirror() -> anyhow::Re
 
 #[tokio::test(flavor = "multi_thread")]
 async fn waits_for_a_mirror_that_spins_up() -> anyhow::Result<()> {
-    // A disk counts as asleep only after a minute.
-    if seed::ci_or_all(true, false) {
-        return Ok(());
-    }
     let Some(mut store) = DiskStore::plan_in_memory(1, &[Medium::Fuse])? else {
         return Ok(());
     };
     store.start().await?;
     let client = store.s3(0);
     let mut ledger = Ledger::create(&client, 1).await?;
+    // A disk counts as asleep only after a minute.
     wait_while_mirror_is_unchanged(&store, 61_000).await?;
     let mirror = only_mirror(&store, 0).await?;
     store.disk(0, 0).hang().await?;
