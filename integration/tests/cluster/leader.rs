@@ -76,7 +76,7 @@ async fn conditional_put(s3: &S3, key: &str, content: Content) -> anyhow::Result
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_resume_and_nothing_is_lost_when_the_leader_is_killed() -> anyhow::Result<()> {
     let seed = seed::announce("writes_resume_and_nothing_is_lost_when_the_leader_is_killed");
-    let rounds = seed::number_from_env("ULLAGE_TEST_LEADER_KILLS", seed::ci_or_all(2, 20));
+    let rounds = seed::number_from_env("ULLAGE_TEST_LEADER_KILLS", seed::ci_or_all(4, 20));
     let mut cluster = Cluster::start_default().await?;
     let clients = [cluster.s3(0), cluster.s3(1)];
     clients[0].create_bucket(BUCKET).await?;

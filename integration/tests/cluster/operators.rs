@@ -6,7 +6,7 @@ use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use ullage_admin_api::users::ListUsers;
 use ullage_integration::admin_json::Admin;
-use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
+use ullage_integration::cluster::Cluster;
 use ullage_integration::credentials::Credentials;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::{Request, S3};
@@ -52,12 +52,7 @@ async fn iam(cluster: &Cluster, action: &str, element: &str) -> anyhow::Result<S
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rights_apply_at_once_on_all_gateways_and_console_sessions() -> anyhow::Result<()> {
-    let cluster = Cluster::start(Plan {
-        metads: 1,
-        agents: vec![AgentPlan::default(); 2],
-        ..Plan::default()
-    })
-    .await?;
+    let cluster = Cluster::start_default().await?;
     let other = cluster.admin_address(1);
     let olga = Admin::new(cluster.admin_address(0), create(&cluster, "olga", "full")?);
     let directory = tempfile::tempdir()?;

@@ -20,7 +20,7 @@ async fn cluster(name: &str, plan: Plan) -> anyhow::Result<Option<Cluster>> {
     }
     let plan = Plan {
         placement: Placement::Namespaces,
-        metads: 1,
+        metads: seed::ci_or_all(1, 3),
         gateways: 1,
         ..plan
     };

@@ -17,7 +17,7 @@ use ullage_integration::nodes::{NODE_PORT, Nodes};
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
 use ullage_integration::traffic::{self, Traffic};
-use ullage_integration::{metrics, settle, validate};
+use ullage_integration::{metrics, seed, settle, validate};
 use ullage_model::ids::VendorId;
 use ullage_model::rejection::Rejection;
 use ullage_protocol::enrol::JoinToken;
@@ -69,7 +69,11 @@ fn start_traffic(s3: &S3, fault: Option<Fault>, round: u64, history: &History) -
         fault,
         attempts: 8,
         // Restarts take seconds. Without them, requests must be frequent enough to notice a brief interruption.
-        pause: Duration::from_millis(if fault.is_some() { 200 } else { 20 }),
+        pause: Duration::from_millis(if fault.is_some() {
+            seed::ci_or_all(200, 20)
+        } else {
+            20
+        }),
         ..traffic::Plan::varied(BUCKET, 1)
     };
     Traffic::start(s3, &plan, round, history)

@@ -34,8 +34,8 @@ enum Failure {
 
 fn plan(vendors: usize, placement: Placement) -> Plan {
     Plan {
-        metads: 1,
-        gateways: 1,
+        metads: seed::ci_or_all(1, 3),
+        gateways: seed::ci_or_all(1, 2),
         agents: vec![AgentPlan::default(); vendors],
         placement,
         ..Plan::default()

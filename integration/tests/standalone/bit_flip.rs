@@ -61,7 +61,7 @@ fn good_copies(admin: &Admin, objects: &[(String, Content)]) -> anyhow::Result<B
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_survive_single_bit_flips() -> anyhow::Result<()> {
     let seed = seed::announce("reads_survive_single_bit_flips");
-    let rounds = seed::number_from_env("ULLAGE_TEST_FLIP_ROUNDS", seed::ci_or_all(4, 30));
+    let rounds = seed::number_from_env("ULLAGE_TEST_FLIP_ROUNDS", seed::ci_or_all(10, 30));
     let standalone = Standalone::start_default().await?;
     let (s3, objects) = put_objects(&standalone, seed).await?;
     let mut random = seed::generator(seed, 1);

@@ -199,7 +199,7 @@ async fn run(script: &str, options: Options, s3: &S3, mut source: Option<Source<
             "POLICY_SEED",
             seed::number_from_env(seed::SEED_VARIABLE, 1).to_string(),
         )
-        .env("POLICY_COUNT", seed::ci_or_all("4", "300"))
+        .env("POLICY_COUNT", seed::ci_or_all("15", "300"))
         .env("LARGE_DIRECTORY_KEYS", seed::ci_or_all("5", "1100"))
         .env("ULLAGE_BIN", binary()?)
         .env("STORE_DATA", store.data())
