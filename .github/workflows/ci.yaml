@@ -44,7 +44,8 @@ jobs:
           path: |
             ~/.cache/ullage
             /usr/local/cargo/registry
-          key: ullage-${{ github.sha }}
+          # A pull request has the key of its base, so it normally saves no cache that could evict the main branch's.
+          key: ullage-${{ github.event.pull_request.base.sha || github.sha }}
           restore-keys: ullage-
       - run: rustup component add clippy rustfmt
       - run: .ci/run

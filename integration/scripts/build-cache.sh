@@ -9,8 +9,13 @@ cd -P "$(dirname "${BASH_SOURCE[0]}")/../.."
 # shellcheck source=common.sh
 . integration/scripts/common.sh
 
+# Git lists the sources.
+[ -e .git ] || exit 0
+
 key=$({
-    cat Cargo.lock Cargo.toml integration/tests.toml integration/scripts/{build-cache,rustc-for-tests}.sh
+    cat Cargo.lock Cargo.toml integration/tests.toml integration/scripts/{build-cache.sh,rustc-for-tests.sh,arc4random.cc}
+    # Cargo notices an edit of these files, but not a new one.
+    git ls-files --cached --others --exclude-standard '*clippy.toml'
     grep ^export Makefile
     rustc --version --verbose
     cc --version
@@ -55,6 +60,11 @@ restore)
     [ -e "$archive" ] && [ ! -e target ] || exit 0
     mkdir -p target/restoring
     tar --extract --file "$archive" --directory target/restoring
+    if [ -n "$(find target/restoring -newermt now -print -quit)" ]; then
+        echo "Ignoring $archive, because it is dated in the future and would hide edits."
+        rm -r target
+        exit 0
+    fi
     restore_source_times target/restoring
     forget_crates_with_absolute_paths target/restoring
     mv target/restoring target/release
@@ -68,7 +78,7 @@ save)
     trap 'rm -f "$archive.$$"' EXIT
     # The POSIX format keeps fractions of seconds, which Cargo compares.
     tar --create --format=posix --file "$archive.$$" --directory target/release .fingerprint build deps checkout source-{checksums,times}
-    rm -f "$CACHE"/build-*.tar
+    rm -f "$CACHE"/*.tar
     mv "$archive.$$" "$archive"
     ;;
 *) fail "usage: build-cache.sh restore|save" ;;

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Functions shared by the build and test scripts. Source this file instead of running it.
 
-# RocksDB, compiled crates and tools, shared by all of this user's checkouts. It is safe to delete.
+# RocksDB, compiled crates and tools, shared by all of this user's checkouts. `make setup` recreates it.
 # shellcheck disable=SC2034 # The scripts that source this file use it.
 CACHE=${XDG_CACHE_HOME:-~/.cache}/ullage
 

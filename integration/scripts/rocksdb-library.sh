@@ -127,11 +127,12 @@ add_static_libstdcxx() {
     archive=$("${compiler[@]}" -print-file-name=libstdc++.a)
     if [ ! -e "$archive" ]; then
         echo "libstdc++.a is not installed (libstdc++-static on Fedora), so the binary will need this machine's libstdc++ version." >&2
-    elif [ ! "$copy" -nt integration/scripts/arc4random.cc ]; then
+    elif ! cmp --silent integration/scripts/arc4random.cc "$1/arc4random.cc"; then
         "${compiler[@]}" -c -O2 -fPIC integration/scripts/arc4random.cc -o "$1/arc4random.o"
         install -m 644 "$archive" "$copy.new"
         ar rs "$copy.new" "$1/arc4random.o"
         mv "$copy.new" "$copy"
+        cp integration/scripts/arc4random.cc "$1"
     fi
 }
 

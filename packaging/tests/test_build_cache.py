@@ -4,6 +4,7 @@ import os
 import re
 import shutil
 import subprocess
+import time
 import unittest
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -71,6 +72,15 @@ class BuildCache(unittest.TestCase):
         self.check_out("first")
         self.edit("plain/src/main.rs")
         self.assertEqual(self.restore_and_build(), {"plain"})
+
+    def test_ignores_a_cache_from_a_machine_whose_clock_is_ahead(self) -> None:
+        future = time.time() + 3600
+        for path in (self.checkout / "target").rglob("*"):
+            os.utime(path, (future, future))
+        self.execute("integration/scripts/build-cache.sh", "save")
+        self.check_out("first")
+        self.edit("plain/src/main.rs")
+        self.assertEqual(self.restore_and_build(), set(PROGRAMS))
 
     def test_another_directory_does_not_follow_the_saved_checkout(self) -> None:
         self.check_out("second")
