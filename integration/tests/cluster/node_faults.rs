@@ -1,6 +1,6 @@
 //! `ullage node` with a stalled disk, wrong settings, and lost metadata.
 
-use super::nodes::{BUCKET, agent_metric, ensure_rejected, read, sizes, write};
+use super::nodes::{BUCKET, agent_metric, ensure_rejected, read, write};
 use anyhow::ensure;
 use std::time::Duration;
 use ullage_integration::content::Content;
@@ -47,7 +47,7 @@ async fn node_serves_through_other_vendors_while_its_own_disk_hangs() -> anyhow:
             // This is sooner than the vendor declares its device hung.
             let result = tokio::time::timeout(Duration::from_secs(10), read(&s3, "before")).await;
             ensure!(
-                !matches!(result, Ok(Ok(()))) || remote().await? - before > sizes()[2] as f64,
+                !matches!(result, Ok(Ok(()))) || remote().await? - before > 9e6,
                 "the read was local"
             );
             Ok(result)

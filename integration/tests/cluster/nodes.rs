@@ -16,14 +16,11 @@ use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::{faults, layout, metrics, seed, settle};
 
 pub(super) const BUCKET: &str = "nodes";
-
 /// An inline object, a single chunk, and several chunks.
-pub(super) fn sizes() -> [u64; 3] {
-    [1000, 700_000, seed::ci_or_all(5_000_000, 9_000_000)]
-}
+const SIZES: [u64; 3] = [1000, 700_000, 9_000_000];
 
 pub(super) async fn write(s3: &S3, prefix: &str) -> anyhow::Result<()> {
-    for size in sizes() {
+    for size in SIZES {
         let (key, content) = (format!("{prefix}/{size}"), Content::new(1, prefix, size));
         let response = s3.put(BUCKET, &key, Body::Content(content)).await?;
         ensure!(response.etag() == content.md5_hex(), "{key} has the wrong ETag");
@@ -32,7 +29,7 @@ pub(super) async fn write(s3: &S3, prefix: &str) -> anyhow::Result<()> {
 }
 
 pub(super) async fn read(s3: &S3, prefix: &str) -> anyhow::Result<()> {
-    for size in sizes() {
+    for size in SIZES {
         s3.check(BUCKET, &format!("{prefix}/{size}"), Content::new(1, prefix, size))
             .await?;
     }
@@ -132,8 +129,8 @@ async fn node_reads_its_own_copies_without_a_socket_unless_they_are_damaged() ->
     nodes.s3(0).create_bucket(BUCKET).await?;
     write(&nodes.s3(0), "a").await?;
 
-    // A busy machine may hedge some reads. Without the preference, a third of the segments would be local.
-    let bytes = 5.0 * (sizes()[1] + sizes()[2]) as f64;
+    // A busy machine may hedge some reads. Without the preference, a third of these 60 segments would be local.
+    let bytes = 5.0 * 9_700_000.0;
     settle::until(settle::deadline(), async || {
         let before = agent_metric(&nodes, 1, "ullage_agent_read_bytes_total", "").await?;
         for _ in 0..5 {
