@@ -59,9 +59,9 @@ restore)
     # Older times would hide edits from an existing build, whatever its profile.
     [ -e "$archive" ] && [ ! -e target ] || exit 0
     mkdir -p target/restoring
-    tar --extract --file "$archive" --directory target/restoring
-    if [ -n "$(find target/restoring -newermt now -print -quit)" ]; then
-        echo "Ignoring $archive, because it is dated in the future and would hide edits."
+    # Files that are dated in the future would hide edits.
+    if ! tar --extract --file "$archive" --directory target/restoring || [ -n "$(find target/restoring -newermt now -print -quit)" ]; then
+        echo "Ignoring $archive, because it is damaged or dated in the future."
         rm -r target
         exit 0
     fi

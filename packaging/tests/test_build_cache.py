@@ -82,6 +82,11 @@ class BuildCache(unittest.TestCase):
         self.edit("plain/src/main.rs")
         self.assertEqual(self.restore_and_build(), set(PROGRAMS))
 
+    def test_ignores_a_truncated_archive(self) -> None:
+        os.truncate(next(self.directory.glob("cache/ullage/*.tar")), 100_001)
+        self.check_out("first")
+        self.assertEqual(self.restore_and_build(), set(PROGRAMS))
+
     def test_another_directory_does_not_follow_the_saved_checkout(self) -> None:
         self.check_out("second")
         self.edit("outside file")
