@@ -10,10 +10,21 @@ const UNOPTIMISED_STACK_BYTES: usize = 32 << 20;
 pub const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub fn start() -> anyhow::Result<Runtime> {
+    raise_file_limit();
     ullage_transport::ticks::share_origin();
     let mut builder = Builder::new_multi_thread();
     if cfg!(debug_assertions) {
         builder.thread_stack_size(UNOPTIMISED_STACK_BYTES);
     }
     builder.enable_all().build().context("cannot start the runtime")
+}
+
+/// Every vendor and client holds a connection, and the usual soft limit is only 1,024 files.
+fn raise_file_limit() {
+    use rustix::process::{Resource, getrlimit, setrlimit};
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum.or(limit.current);
+    if let Err(error) = setrlimit(Resource::Nofile, limit) {
+        tracing::warn!(%error, "cannot raise the limit on open files to the hard limit");
+    }
 }

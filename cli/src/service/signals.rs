@@ -14,7 +14,6 @@ pub fn serve<F>(service: impl FnOnce(CancellationToken) -> F) -> anyhow::Result<
 where
     F: Future<Output = anyhow::Result<()>>,
 {
-    raise_file_limit();
     let runtime = crate::runtime::start()?;
     let result = runtime.block_on(async {
         let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
@@ -49,14 +48,4 @@ pub fn log_hangups(message: &'static str) -> anyhow::Result<()> {
         }
     });
     Ok(())
-}
-
-/// Every vendor holds a connection, and the usual soft limit is only 1,024 files.
-fn raise_file_limit() {
-    use rustix::process::{Resource, getrlimit, setrlimit};
-    let mut limit = getrlimit(Resource::Nofile);
-    limit.current = limit.maximum.or(limit.current);
-    if let Err(error) = setrlimit(Resource::Nofile, limit) {
-        tracing::warn!(%error, "cannot raise the limit on open files to the hard limit");
-    }
 }
