@@ -19,8 +19,7 @@ fi
 hash -r
 
 # A login shell allows 1,024 open files, and some tests open hundreds of connections or run several databases in one process.
-# A gateway also lowers its default connection limit, which a test checks, unless it may open 16,640 files.
-open_files=32768
+open_files=16384
 [ "$(ulimit -Sn)" -ge $open_files ] || ulimit -Sn $open_files 2>/dev/null || ulimit -Sn hard
 
 report=target/nextest/${NEXTEST_PROFILE:-default}/junit.xml
