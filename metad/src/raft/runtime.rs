@@ -1,5 +1,5 @@
-//! The async runtime for openraft: tokio, with a random number generator that the simulator can seed and a
-//! longer timeout for votes.
+//! The async runtime for openraft: tokio, with supervised tasks, a random number generator that the simulator
+//! can seed and a longer timeout for votes.
 
 use super::types::TypeConfig;
 use futures::FutureExt;
@@ -14,6 +14,7 @@ use rand::{RngCore, SeedableRng};
 use std::any::type_name;
 use std::cell::RefCell;
 use std::time::Duration;
+use ullage_transport::supervisor::Supervisor;
 
 /// A candidate waits for a vote this many times as long as the shortest election timeout.
 ///
@@ -26,6 +27,33 @@ pub(super) const VOTE_TIMEOUT_FACTOR: u32 = 4;
 tokio::task_local! {
     /// The source of seeds for a seeded task and all tasks that it spawns.
     static SEEDS: RefCell<StdRng>;
+    static SUPERVISOR: Supervisor;
+}
+
+/// Runs `future` so that `supervisor` records a panic in any openraft task that descends from it. After a
+/// panic, openraft's metrics still show a running node.
+pub(super) fn supervised<F: Future>(
+    supervisor: &Supervisor,
+    future: F,
+) -> impl Future<Output = F::Output> + use<F> {
+    SUPERVISOR.scope(supervisor.sibling(), future)
+}
+
+fn inherit_supervisor<T: Send + 'static>(task: BoxFuture<'static, T>) -> BoxFuture<'static, T> {
+    // A task that serves a peer's request has no supervisor. Its panic fails only that request.
+    let Ok(supervisor) = SUPERVISOR.try_with(Supervisor::sibling) else {
+        return task;
+    };
+    let (sender, output) = tokio::sync::oneshot::channel();
+    let task = task.map(|value| drop(sender.send(value)));
+    let task = supervisor.supervise("Raft", Box::pin(supervised(&supervisor, task)));
+    Box::pin(async move {
+        task.await;
+        // openraft must see the panic too, when it joins the task.
+        output
+            .await
+            .unwrap_or_else(|error| std::panic::resume_unwind(Box::new(error)))
+    })
 }
 
 /// Runs `future` so that all randomness in the tasks that it spawns derives from `seed`, if one is given.
@@ -69,7 +97,7 @@ impl AsyncRuntime for Runtime {
         // Boxed, so that the code of each task is compiled once and tokio's task machinery once per output
         // type.
         let future: BoxFuture<'static, T::Output> = Box::pin(future);
-        TokioRuntime::spawn(seeded(next_seed(), future))
+        TokioRuntime::spawn(seeded(next_seed(), inherit_supervisor(future)))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

@@ -17,7 +17,7 @@ use crate::raft::quorum::Quorum;
 use crate::raft::restore::{self, RestoredState};
 use crate::raft::retention::{LogTrimmer, Retention, cover_purged};
 use crate::raft::rounds::ReadIndexRounds;
-use crate::raft::runtime::seeded;
+use crate::raft::runtime::{seeded, supervised};
 use crate::raft::snapshot_receiver::SnapshotReceiveSlot;
 use crate::raft::snapshot_sender::Verifier;
 use crate::raft::state_machine::{APPLIED_ROW, RAFT_ROWS, StateMachine};
@@ -152,8 +152,8 @@ impl Group {
             verifier: Arc::new(Verifier::new(health.clone())),
         });
         let network = Network::new(link.clone());
-        let raft = Raft::new(identity.node, raft_config, network, log.clone(), state_machine).await;
-        let raft = raft.map_err(stopped)?;
+        let raft = Raft::new(identity.node, raft_config, network, log.clone(), state_machine);
+        let raft = supervised(&tasks, raft).await.map_err(stopped)?;
         let log_trimmer = spawn_log_trimmer(&tasks, config, &raft, log, &states);
         let lease = Duration::from_millis(config.election_max_ms);
         let quorum = Quorum::new(identity.node, link.clone(), lease);

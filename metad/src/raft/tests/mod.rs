@@ -5,6 +5,7 @@ mod admission;
 mod crash;
 mod flush;
 mod suite;
+mod supervision;
 mod verification;
 
 use super::digest::DigestPoints;
