@@ -28,7 +28,7 @@ use crate::admin_json::{Admin, DEFAULT_CLASS, Member};
 use crate::clients::Client;
 use crate::credentials::Credentials;
 use crate::daemon::{Daemon, binary, output_within, ready_deadline, ullage};
-use crate::process::disk_bytes;
+use crate::process::{disk_bytes, read_sparse};
 use crate::s3::S3;
 use crate::settle;
 use delay_proxy::DelayProxy;
@@ -311,6 +311,29 @@ impl Cluster {
     pub fn device_bytes(&self) -> u64 {
         let devices = (0..self.agents.len()).flat_map(|agent| self.devices(agent));
         devices.map(|device| disk_bytes(&device)).sum()
+    }
+
+    /// Returns the size of all blocks in segment files that contain data. Unlike [`Self::device_bytes`], it
+    /// excludes preallocated space, so it reveals a leak that is smaller than a segment.
+    pub fn segment_data_bytes(&self) -> anyhow::Result<u64> {
+        const EMPTY_BLOCK: [u8; 4096] = [0; 4096];
+        let devices = (0..self.agents.len()).flat_map(|agent| self.devices(agent));
+        let mut total = 0;
+        for file in devices.flat_map(|device| crate::layout::segment_files(&device)) {
+            for (_, range) in read_sparse(&file)? {
+                let blocks = range
+                    .chunks(EMPTY_BLOCK.len())
+                    .filter(|block| *block != EMPTY_BLOCK);
+                total += blocks.map(|block| block.len() as u64).sum::<u64>();
+            }
+        }
+        Ok(total)
+    }
+
+    /// Returns whether deleted data leaves the segments at once. On Btrfs and ZFS, it stays until a compaction.
+    pub fn punches_holes(&self) -> anyhow::Result<bool> {
+        let magic_number = rustix::fs::statfs(&self.devices(0)[0])?.f_type;
+        Ok(!matches!(magic_number, 0x9123_683e | 0x2fc1_2fc1))
     }
 
     /// Waits until all unreferenced space has been freed: no deletion or garbage collection is pending, and

@@ -54,9 +54,11 @@ async fn check_disks(cluster: &Cluster, stored: u64) -> anyhow::Result<()> {
             "{disk} bytes on disk, {} used, {allowed} allowed",
             space.used
         );
+        let data = cluster.segment_data_bytes()?;
         ensure!(
-            disk >= stored,
-            "only {disk} bytes on disk, but {stored} are stored"
+            data >= stored && (data <= space.used + 4 * MIB || !cluster.punches_holes()?),
+            "segments contain {data} bytes, but {stored} are stored and {} used",
+            space.used
         );
         ensure!(
             space.used >= stored,

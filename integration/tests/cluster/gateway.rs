@@ -45,6 +45,7 @@ async fn space_leased_by_killed_gateway_is_reclaimed() -> anyhow::Result<()> {
     cluster.settle(0).await?;
     let before = cluster.admin(0).status()?;
     let (disk_before, survivors) = (cluster.device_bytes(), leases(&cluster)?);
+    let data_before = cluster.segment_data_bytes()?;
 
     let interrupted: Vec<_> = (0..4)
         .map(|index| {
@@ -54,7 +55,7 @@ async fn space_leased_by_killed_gateway_is_reclaimed() -> anyhow::Result<()> {
         })
         .collect();
     settle::until(Duration::from_secs(60), async || {
-        let grown = cluster.device_bytes().saturating_sub(disk_before);
+        let grown = cluster.segment_data_bytes()?.saturating_sub(data_before);
         ensure!(grown > 64 * MIB, "only {grown} bytes have been written so far");
         Ok(())
     })
@@ -93,6 +94,11 @@ async fn space_leased_by_killed_gateway_is_reclaimed() -> anyhow::Result<()> {
     settle::until(settle::deadline(), async || {
         let bytes = cluster.device_bytes();
         ensure!(bytes <= limit, "{bytes} bytes on the devices, {limit} allowed");
+        let left = cluster.segment_data_bytes()?.saturating_sub(data_before);
+        ensure!(
+            left <= 4 * MIB || !cluster.punches_holes()?,
+            "{left} bytes of the uploads remain in segments"
+        );
         Ok(())
     })
     .await?;
