@@ -217,7 +217,8 @@ async fn descriptor_shortage_is_reported_and_fails_no_device() -> anyhow::Result
 #[tokio::test(flavor = "multi_thread")]
 async fn connections_cannot_use_up_the_descriptors_of_the_devices() -> anyhow::Result<()> {
     let seed = seed::announce("connection_limit");
-    let wrapper = ["prlimit", "--nofile=320:320"].map(str::to_owned).to_vec();
+    // The store must raise its soft limit to the hard limit.
+    let wrapper = ["prlimit", "--nofile=64:320"].map(str::to_owned).to_vec();
     let store = Standalone::start(Options {
         wrapper,
         ..Options::default()
