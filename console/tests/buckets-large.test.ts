@@ -7,7 +7,7 @@ import { appendFile } from "node:fs/promises";
 import { Agent, request } from "node:http";
 import { after, type TestContext, test } from "node:test";
 import { choose, configure, createBucket, expectListing, file, MIB, numbered } from "./buckets/steps";
-import { admin, eventually, startStore, TIMEOUT_MS, tryS3, visit } from "./harness";
+import { admin, startStore, TIMEOUT_MS, tryS3, visit } from "./harness";
 import { follow, press, see } from "./harness/steps";
 
 const IS_FULL_SIZE = process.env.ULLAGE_TEST_ALL === "1";
@@ -97,8 +97,7 @@ async function fill(bucket: string, keys: string[]): Promise<void> {
   };
   const shared = keys.values();
   const work = async () => {
-    // A busy store may return SlowDown.
-    for (const key of shared) await eventually(() => put(key));
+    for (const key of shared) await put(key);
   };
   await Promise.all(Array.from({ length: 64 }, work)).finally(() => agent.destroy());
 }

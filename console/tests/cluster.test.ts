@@ -28,18 +28,14 @@ const cluster = await Cluster.start([
 ]);
 let stopLoad = async () => {};
 after(() => stopLoad().finally(() => cluster.stop()));
-await eventually(() =>
-  admin(cluster, "PUT", "classes/FINE", {
-    body: { copies: 2, least: 2, zones: 0, pieces: 1, chunk_bytes: "1MiB" },
-  }),
-);
-await eventually(() => s3(cluster, "PUT", "/cellar"));
-await eventually(() =>
-  s3(cluster, "PUT", `/cellar/${KEY.split("/").map(encodeURIComponent).join("/")}`, {
-    body: randomBytes(CHUNKS << 20),
-    headers: { "x-amz-storage-class": "FINE" },
-  }),
-);
+await admin(cluster, "PUT", "classes/FINE", {
+  body: { copies: 2, least: 2, zones: 0, pieces: 1, chunk_bytes: "1MiB" },
+});
+await s3(cluster, "PUT", "/cellar");
+await s3(cluster, "PUT", `/cellar/${KEY.split("/").map(encodeURIComponent).join("/")}`, {
+  body: randomBytes(CHUNKS << 20),
+  headers: { "x-amz-storage-class": "FINE" },
+});
 stopLoad = startLoad(cluster, "cellar");
 
 test("every page and each of its tabs opens without an error", () =>
@@ -66,7 +62,7 @@ test("the overview shows health, capacity, metadata nodes and traffic", () =>
   visit(cluster, "#/overview", async (page) => {
     await heading(page, "Healthy").waitFor();
     await eventually(async () => {
-      const { capacity } = spaceOf(await eventually(() => admin(cluster, "GET", "status")));
+      const { capacity } = spaceOf(await admin(cluster, "GET", "status"));
       assert.ok((await card(page, "Capacity").innerText()).includes(`free of ${formatBytes(capacity)}`));
     });
     await eventually(async () =>
@@ -77,7 +73,7 @@ test("the overview shows health, capacity, metadata nodes and traffic", () =>
         .getByRole("figure", { name })
         .getByText(/Peak .*[1-9]/)
         .waitFor();
-    await eventually(() => admin(cluster, "PUT", "backup/vendors", { body: { enabled: false } }));
+    await admin(cluster, "PUT", "backup/vendors", { body: { enabled: false } });
     await page.getByText(`--keep 14 --endpoint ${new URL(page.url()).origin}`).waitFor();
     await checkAppearance(page, "overview");
   }));
@@ -128,8 +124,8 @@ test("the map highlights the vendors that store an object, and renders all names
   }));
 
 test("a non-root user sees how their own objects are stored, but not other users' objects", async () => {
-  const user = await eventually(() => createUser(cluster, `guest-${Date.now()}`, "readwrite"));
-  await eventually(() => s3(user, "PUT", "/cellar/own", { body: randomBytes(100_000) }));
+  const user = await createUser(cluster, `guest-${Date.now()}`, "readwrite");
+  await s3(user, "PUT", "/cellar/own", { body: randomBytes(100_000) });
   await visit(user, "#/map?bucket=cellar&key=own", async (page) => {
     await page.getByText("1 chunk on vendors").waitFor();
     await go(page, `#/map?${OBJECT}`);
@@ -262,7 +258,7 @@ test("pasting an invitation's command into a shell joins a new vendor", () =>
     const response = page.waitForResponse(/what-if/);
     await go(page, "#/map?without=1");
     const query = Object.fromEntries(new URL((await response).url()).searchParams);
-    const simulation = await eventually(() => admin(cluster, "GET", "fat/what-if", { query }));
+    const simulation = await admin(cluster, "GET", "fat/what-if", { query });
     assert.equal(simulation.vendors.find((it) => it.refused === "assumed to be removed")?.vendor, 1);
   }));
 
@@ -340,7 +336,7 @@ test("open pages show a vendor's failure, and the repair of its chunks after its
 test("the overview names an offline metadata node, reports a lost quorum, and drops its verdict when the gateway stops", () =>
   visit(cluster, "#/overview", async (page) => {
     await stopLoad();
-    const { members } = await eventually(() => admin(cluster, "GET", "metad"));
+    const { members } = await admin(cluster, "GET", "metad");
     const { address } = members.find((it) => !it.leads) ?? assert.fail("the cluster has no follower");
     await cluster.kill(address);
     await page.locator("[data-code=metadata_node_offline]", { hasText: address }).waitFor();
@@ -408,15 +404,13 @@ function activate(control: Locator): Promise<void> {
   return control.and(control.page().locator(":not(:disabled, [aria-disabled])")).press("Enter");
 }
 
-/** Presses a button until its request succeeds, and waits for the button to disappear. */
+/** Presses a button, checks that its request succeeds, and waits for the button to disappear. */
 async function submit(page: Page, name: string): Promise<void> {
-  await eventually(async () => {
-    const [response] = await Promise.all([
-      page.waitForResponse((it) => it.request().method() === "POST"),
-      activate(button(page, name)),
-    ]);
-    assert.ok(response.ok(), `${name}: ${response.status()}`);
-  });
+  const [response] = await Promise.all([
+    page.waitForResponse((it) => it.request().method() === "POST"),
+    activate(button(page, name)),
+  ]);
+  assert.ok(response.ok(), `${name}: ${response.status()}`);
   await button(page, name).waitFor({ state: "detached" });
 }
 
@@ -435,12 +429,12 @@ async function chunks(): Promise<FatChunk[]> {
 }
 
 async function vendors(): Promise<Vendor[]> {
-  const all = await eventually(() => admin(cluster, "GET", "vendors", { query: { device_paths: false } }));
+  const all = await admin(cluster, "GET", "vendors", { query: { device_paths: false } });
   return all.filter((it) => it.state !== "revoked");
 }
 
 function fatObject(): Promise<FatObject> {
-  return eventually(() => admin(cluster, "GET", "fat/object", { query: { bucket: "cellar", key: KEY } }));
+  return admin(cluster, "GET", "fat/object", { query: { bucket: "cellar", key: KEY } });
 }
 
 function hrefsOf(links: Locator): Promise<string[]> {

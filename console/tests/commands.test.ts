@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { promisify } from "node:util";
 import type { Page } from "playwright-core";
-import { admin, BINARY, eventually, startStore, visit } from "./harness";
+import { admin, BINARY, startStore, visit } from "./harness";
 import { fill, press, submit } from "./harness/steps";
 
 const home = mkdtempSync(join(tmpdir(), "ullage-console-commands-"));
@@ -25,7 +25,7 @@ test("the backup command creates its directory and a backup, in a non-default re
   t.after(regional.stop);
   const keys = `--access-key ${regional.accessKey} --secret-key ${regional.secretKey} --region eu-west-1`;
   const disable = `ullage admin ${keys} --endpoint ${regional.adminUrl} backup disable --yes`;
-  await eventually(() => runInShell(disable));
+  await runInShell(disable);
   await visit(regional, "#/overview", async (page) => {
     await runInShell(await commandOfFinding(page, "backup_missing"), regional.secretKey);
     assert.match(readdirSync(join(home, "ullage-backups")).join(), /\.ullage-backup$/);
@@ -40,7 +40,7 @@ for (const [activity, code] of [
   test(`the command for ${code} resumes the activity, but not with a wrong secret key`, async () => {
     const isPaused = async () => (await admin(store, "GET", "status"))[activity].paused;
     const keys = `--access-key ${store.accessKey} --secret-key ${store.secretKey}`;
-    await eventually(() => runInShell(`ullage admin ${keys} --endpoint ${store.adminUrl} ${activity} pause`));
+    await runInShell(`ullage admin ${keys} --endpoint ${store.adminUrl} ${activity} pause`);
     await visit(store, "#/overview", async (page) => {
       const command = await commandOfFinding(page, code);
       assert.ok(!command.includes(store.secretKey));
@@ -65,10 +65,7 @@ test("the environment variables for a new key are enough to sign an S3 request",
       '--user "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY"',
       '--header "x-amz-content-sha256: UNSIGNED-PAYLOAD" "$AWS_ENDPOINT_URL/"',
     ].join(" ");
-    assert.match(
-      await eventually(() => runInShell(`${variables}\n${listBuckets}`)),
-      /ListAllMyBucketsResult/,
-    );
+    assert.match(await runInShell(`${variables}\n${listBuckets}`), /ListAllMyBucketsResult/);
   }));
 
 function commandOfFinding(page: Page, code: string): Promise<string> {

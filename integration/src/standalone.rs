@@ -11,6 +11,7 @@ use tempfile::TempDir;
 
 use crate::credentials::Credentials;
 use crate::daemon::{Daemon, binary, isolated_command, ready_deadline};
+use crate::metrics;
 use crate::s3::S3;
 
 /// Maximum number of start attempts, because another process can take a free port before the server binds it.
@@ -231,6 +232,28 @@ impl Standalone {
     /// Fetches the `/metrics` page.
     pub async fn metrics(&self) -> anyhow::Result<String> {
         self.daemon.metrics().await
+    }
+
+    /// Checks that no S3 request has got a retryable server error. Many clients cannot be kept from retrying.
+    pub async fn check_no_server_errors(&self) -> anyhow::Result<()> {
+        let page = self.metrics().await?;
+        let count = |status: u16| {
+            metrics::sum(
+                &page,
+                "ullage_gateway_requests_total",
+                &format!("status=\"{status}\""),
+            )
+        };
+        ensure!(count(200).is_some(), "the store has counted no requests");
+        for status in [500, 502, 503, 504] {
+            let errors = count(status).unwrap_or_default();
+            ensure!(
+                errors == 0.0,
+                "{errors} requests got status {status}:\n{}",
+                self.log_tail()
+            );
+        }
+        Ok(())
     }
 
     /// Returns the last lines of the log.

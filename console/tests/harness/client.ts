@@ -5,6 +5,7 @@ import { createHash, randomBytes } from "node:crypto";
 import aws4 from "aws4";
 import { type Query, queryString } from "../../src/api/http";
 import type { KnownPath, OptionsOf, ResponseOf } from "../../src/api/routes";
+import { ServerError } from "./wait";
 
 export interface Keys {
   accessKey: string;
@@ -22,10 +23,7 @@ interface Content {
   headers?: Record<string, string>;
 }
 
-/**
- * Returns the S3 response for any status. `path` is percent-encoded, with any query. It never retries, so a test that
- * injects a fault wraps its requests in `eventually`.
- */
+/** Returns the S3 response for any status, without retries. `path` is percent-encoded, with any query. */
 export function tryS3(target: Target, method: string, path: string, content?: Content): Promise<Response> {
   return sendSigned(target, "s3", method, new URL(target.s3Url + path), content ?? {});
 }
@@ -97,6 +95,8 @@ function sendSigned(keys: Keys, service: string, method: string, url: URL, { bod
 
 async function expectSuccess(response: Response): Promise<string> {
   const body = await response.text();
-  assert.ok(response.ok, `${response.url}: ${response.status} ${body}`);
+  const message = `${response.url}: ${response.status} ${body}`;
+  if (response.status >= 500) throw new ServerError(message);
+  assert.ok(response.ok, message);
   return body;
 }

@@ -35,6 +35,7 @@ export class Cluster implements Target {
   readonly folder = mkdtempSync(join(tmpdir(), "ullage-console-cluster-"));
   adminUrl = "";
   s3Url = "";
+  hasKilledService = false;
   private readonly services = new Map<string, Service>();
   private metad = "";
   private hosts = 0;
@@ -114,6 +115,7 @@ export class Cluster implements Target {
 
   async kill(name: string): Promise<void> {
     const service = this.services.get(name) ?? assert.fail(`there is no service ${name}`);
+    this.hasKilledService = true;
     service.child.kill("SIGKILL");
     await service.closed;
   }
@@ -210,16 +212,20 @@ export class Cluster implements Target {
 }
 
 /**
- * Writes objects into `bucket` and reads them back, a few per second, with retries as in S3 clients. The returned
- * function stops the load, and fails if a request never succeeded or an object was corrupted.
+ * Writes objects into `bucket` and reads them back, a few per second. The returned function stops the load, and
+ * fails on a corrupted object, a request that never succeeded, or a 5xx response before a service was killed.
  */
-export function startLoad(target: Target, bucket: string): () => Promise<void> {
+export function startLoad(cluster: Cluster, bucket: string): () => Promise<void> {
   let isRunning = true;
+  const hasFault = () => cluster.hasKilledService;
   const work = async () => {
     for (let round = 0; isRunning; round++) {
       const [path, body] = [`/${bucket}/load/${round % 8}`, randomBytes(16_384).toString("hex")];
-      await eventually(() => s3(target, "PUT", path, { body }));
-      assert.ok((await eventually(() => s3(target, "GET", path))) === body, `${path} was corrupted`);
+      await eventually(() => s3(cluster, "PUT", path, { body }), hasFault);
+      assert.ok(
+        (await eventually(() => s3(cluster, "GET", path), hasFault)) === body,
+        `${path} was corrupted`,
+      );
       await sleep(LOAD_PAUSE_MS);
     }
   };

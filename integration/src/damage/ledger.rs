@@ -41,8 +41,8 @@ impl Ledger {
         }
     }
 
-    /// Writes, overwrites and deletes objects in an undamaged store, which may still be electing a leader.
-    pub(super) async fn write_batch(&mut self, s3: &S3) -> anyhow::Result<()> {
+    /// Writes, overwrites and deletes objects in an undamaged store. Retries only if there is a `fault`.
+    pub(super) async fn write_batch(&mut self, s3: &S3, fault: Option<Fault>) -> anyhow::Result<()> {
         for _ in 0..BATCH_OPERATIONS {
             let key = format!("key-{}", self.random.random_range(0..KEYS));
             let length = LENGTHS[self.random.random_range(0..LENGTHS.len())];
@@ -52,7 +52,7 @@ impl Ledger {
             } else {
                 State::Holds(Content::new(self.random.random(), &key, length))
             };
-            settle::during(Fault::Restart, ready_deadline(), async || match state {
+            settle::during(fault, ready_deadline(), async || match state {
                 State::Absent => s3.delete(BUCKET, &key).await,
                 State::Holds(content) => s3.put(BUCKET, &key, Body::Content(content)).await,
             })

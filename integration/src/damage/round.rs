@@ -8,6 +8,7 @@ use super::plan::{Fault, Plan, Stop, Topology};
 use super::store::Store;
 use crate::daemon::{output_within, ready_deadline};
 use crate::process::read_sparse;
+use crate::retry;
 use crate::seed::generator;
 use crate::settle;
 use anyhow::{Context as _, ensure};
@@ -122,7 +123,7 @@ impl Round {
         self.store.start().await?;
         let s3 = self.store.nodes.s3(self.intact);
         s3.create_bucket(BUCKET).await?;
-        self.ledger.write_batch(&s3).await?;
+        self.ledger.write_batch(&s3, None).await?;
         if self.plan.has_tables {
             self.store.stop(&[self.damaged], Stop::Clean).await?;
             self.store.start().await?;
@@ -130,10 +131,12 @@ impl Round {
         self.store
             .frozen(self.damaged, || files::copy_directory(self.data(), &self.older()))?;
         self.ledger
-            .write_batch(&self.store.nodes.s3(self.damaged))
+            .write_batch(&self.store.nodes.s3(self.damaged), Some(retry::Fault::Pause))
             .await?;
         self.store.stop(self.lagging.as_slice(), Stop::Kill).await?;
-        self.ledger.write_batch(&s3).await?;
+        self.ledger
+            .write_batch(&s3, self.lagging.map(|_| retry::Fault::Kill))
+            .await?;
         self.ledger
             .record_chunks(&self.store.nodes.admin(self.intact))
             .await?;

@@ -20,7 +20,7 @@ async fn run_sdk(test: &str, program: &str, name: &str) -> anyhow::Result<()> {
     };
     let printed = WorkDir::new()?.run(&program, &[&script(name).to_string_lossy()])?;
     assert_eq!(printed.lines().last(), Some("all checks passed"), "{printed}");
-    Ok(())
+    store.check_no_server_errors().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -97,5 +97,5 @@ async fn mc_mirrors_checks_health_and_reports_unsupported_commands() -> anyhow::
     }
     run(&["rb", "--force", "ullage/cellar"])?;
     assert!(!run(&["ls", "ullage"])?.contains("cellar/"));
-    Ok(())
+    store.check_no_server_errors().await
 }

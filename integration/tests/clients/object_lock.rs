@@ -36,5 +36,6 @@ async fn locked_restic_repository_survives_deletion_by_root() -> anyhow::Result<
         &restic,
         &["--no-cache", "restore", "--target", "restored", "latest"],
     )?;
-    work.check_matches_tree("restored/tree")
+    work.check_matches_tree("restored/tree")?;
+    store.check_no_server_errors().await
 }

@@ -51,7 +51,7 @@ async fn object_store_puts_lists_reads_and_copies() -> anyhow::Result<()> {
     assert!(deleted.len() > 25, "{deleted:?}");
     assert!(client.list(None).next().await.is_none());
     store.s3()?.delete(BUCKET, "").await?;
-    Ok(())
+    store.check_no_server_errors().await
 }
 
 async fn whole_objects(client: &AmazonS3) -> anyhow::Result<()> {

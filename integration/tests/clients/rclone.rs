@@ -105,5 +105,5 @@ async fn check(test: &str, version: &str, bucket: &str) -> anyhow::Result<()> {
     assert_eq!(run(&["lsf", "-R", "--files-only", &remote("")])?, "copies/kept\n");
     run(&["purge", &remote("")])?;
     assert!(!run(&["lsd", "ullage:"])?.contains(bucket));
-    Ok(())
+    store.check_no_server_errors().await
 }

@@ -58,5 +58,6 @@ async fn restic_backs_up_checks_restores_and_prunes() -> anyhow::Result<()> {
     run(&["forget", "--keep-tag", "second", "--prune"])?;
     run(&["check", "--read-data"])?;
     run(&["restore", "--target", "pruned", "latest"])?;
-    work.check_matches_tree("pruned/tree")
+    work.check_matches_tree("pruned/tree")?;
+    store.check_no_server_errors().await
 }

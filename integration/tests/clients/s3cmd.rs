@@ -81,7 +81,7 @@ async fn s3cmd_puts_syncs_continues_and_modifies() -> anyhow::Result<()> {
             .any(|line| line.ends_with("s3://s3cmd")),
         "{buckets}"
     );
-    Ok(())
+    store.check_no_server_errors().await
 }
 
 /// Returns the first bytes of `tree/large`, as an interrupted download would leave them.

@@ -120,7 +120,7 @@ async fn s3fs_supports_ordinary_file_operations() -> anyhow::Result<()> {
     after_mounting_again(&mount.mount_point, &work)?;
     mount.unmount()?;
     assert_eq!(store.s3()?.list_keys("s3fs", "").await?, Vec::<String>::new());
-    Ok(())
+    store.check_no_server_errors().await
 }
 
 fn small_files(root: &Path) -> anyhow::Result<()> {

@@ -69,5 +69,5 @@ async fn s5cmd_copies_syncs_moves_and_removes() -> anyhow::Result<()> {
     run(&["rm", "s3://s5cmd/*"])?;
     run(&["rb", "s3://s5cmd"])?;
     assert!(!run(&["ls"])?.contains("s3://s5cmd"));
-    Ok(())
+    store.check_no_server_errors().await
 }

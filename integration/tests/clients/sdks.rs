@@ -17,7 +17,7 @@ pub async fn run_program(test: &str, program: &str, scripts: &[&str]) -> anyhow:
     let work = WorkDir::new()?;
     let printed = work.run(&program, &scripts.iter().map(String::as_str).collect::<Vec<_>>())?;
     assert_eq!(printed.lines().last(), Some("all checks passed"), "{printed}");
-    Ok(())
+    store.check_no_server_errors().await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -242,5 +242,5 @@ async fn rclone_copies_checks_and_purges() -> anyhow::Result<()> {
     assert_same_trees(&sources, &work.path().join("back"))?;
     run(&["purge", "ullage:cellar/tree"])?;
     assert_eq!(run(&["lsf", "-R", "ullage:cellar"])?, "");
-    Ok(())
+    standalone.check_no_server_errors().await
 }

@@ -80,7 +80,7 @@ async fn guide_moves_versions_and_keys_to_ullage() -> anyhow::Result<()> {
         "Written to Ullage\n"
     );
     assert_eq!(minio.s3.get("photos", "hello.txt").await?.status(), 404);
-    Ok(())
+    store.check_no_server_errors().await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -10,7 +10,6 @@ use anyhow::{Context as _, bail, ensure};
 use ullage_integration::clients::{self, Client, repository};
 use ullage_integration::daemon::binary;
 use ullage_integration::layout;
-use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
 use ullage_integration::seed;
 use ullage_integration::standalone::{Options, Standalone};
@@ -186,10 +185,6 @@ async fn run(script: &str, options: Options, s3: &S3, mut source: Option<Source<
     };
     let (directory, tests) = (tempfile::tempdir()?, repository().join("integration/tests"));
     let errors = directory.path().join("stderr");
-    let python = match script {
-        "outages.py" | "version_ids.py" => python.retrying(Fault::Kill),
-        _ => python,
-    };
     let mut command = python.command(directory.path(), &["-B"]);
     command
         .arg(tests.join("standalone/other_stores/import").join(script))
