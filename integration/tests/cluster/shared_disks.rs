@@ -321,9 +321,10 @@ async fn free_space_follows_the_file_system_and_counts_once() -> anyhow::Result<
 #[tokio::test(flavor = "multi_thread")]
 async fn keep_free_reclaims_deleted_data_from_that_vendor_only() -> anyhow::Result<()> {
     const TEST: &str = "keep_free_reclaims_deleted_data_from_that_vendor_only";
-    const DELETED: u64 = 96 * MIB;
+    // More than the 128 MiB that a device needs for writing and compaction, or erasing it would leave no capacity.
+    const DELETED: u64 = 208 * MIB;
     let seed = seed::announce(TEST);
-    let Some(mut disk) = SharedDisk::create(TEST, 512 * MIB)? else {
+    let Some(mut disk) = SharedDisk::create(TEST, 768 * MIB)? else {
         return Ok(());
     };
     let mut cluster = Cluster::prepare(plan(1))?;
