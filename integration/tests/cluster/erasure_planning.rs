@@ -56,6 +56,19 @@ async fn put(cluster: &Cluster, key: &str, content: Content, shards: usize) -> a
     admin.wait_until_replicated(TIMEOUT).await.map(drop)
 }
 
+/// Returns the index of the agent that holds each shard of an object's first chunk. Placement is random.
+fn agents_by_shard(cluster: &Cluster, key: &str) -> anyhow::Result<Vec<usize>> {
+    let admin = cluster.admin(0);
+    let vendors = admin.vendors()?;
+    let mut copies = admin.fat_show(BUCKET, key)?.chunks.remove(0).copies;
+    copies.sort_by_key(|copy| copy.shard);
+    let agents = copies.iter().map(|copy| {
+        let row = vendors.iter().find(|it| it.vendor == copy.vendor);
+        cluster.agent_named(&row.context("no such vendor")?.name)
+    });
+    agents.collect()
+}
+
 async fn wait_for_finding(admin: &Admin, code: &str, text: &str) -> anyhow::Result<Finding> {
     settle::until(TIMEOUT, async || {
         let findings = admin.findings()?;
@@ -105,9 +118,10 @@ async fn reports_offline_vendors_before_and_after_stripes_become_unreadable() ->
     let mut cluster = start(&["a", "b", "c", "d", "e", "f"], ("4", "2")).await?;
     let admin = cluster.admin(0);
     put(&cluster, "object", content, 6).await?;
+    let holders = agents_by_shard(&cluster, "object")?;
 
-    cluster.agents[0].kill()?;
-    cluster.agents[1].kill()?;
+    cluster.agents[holders[5]].kill()?;
+    cluster.agents[holders[4]].kill()?;
     wait_for_finding(
         &admin,
         "class_degraded",
@@ -120,7 +134,8 @@ async fn reports_offline_vendors_before_and_after_stripes_become_unreadable() ->
         "{status:?}"
     );
 
-    cluster.agents[2].kill()?;
+    // Without the first shard, a read fails before its response has started.
+    cluster.agents[holders[0]].kill()?;
     wait_for_finding(
         &admin,
         "data_unreadable",
@@ -134,12 +149,40 @@ async fn reports_offline_vendors_before_and_after_stripes_become_unreadable() ->
     );
     cluster.s3(0).get(BUCKET, "object").await?.expect(503)?;
 
-    cluster.agents[3].kill()?;
-    cluster.agents[4].kill()?;
+    cluster.agents[holders[1]].kill()?;
+    cluster.agents[holders[2]].kill()?;
     wait_for_finding(&admin, "class_unwritable", "5 offline").await?;
     let small = Body::Content(content.part(0, 40_000));
     let request = Request::object("PUT", BUCKET, "other");
     cluster.s3(0).send(&request, small).await?.expect(503).map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stripe_without_enough_shards_serves_only_the_ranges_that_remain() -> anyhow::Result<()> {
+    let content = Content::new(seed::announce("erasure_planning_partial"), "object", MIB);
+    let mut cluster = start(&["a", "b", "c", "d", "e", "f"], ("4", "2")).await?;
+    put(&cluster, "object", content, 6).await?;
+    for &agent in &agents_by_shard(&cluster, "object")?[3..] {
+        cluster.agents[agent].kill()?;
+    }
+    wait_for_finding(&cluster.admin(0), "data_unreadable", "1 chunk").await?;
+
+    let s3 = cluster.s3(0);
+    let read = async |range: &str| {
+        let headers = [("range", range)];
+        let request = Request::object("GET", BUCKET, "object").headers(&headers);
+        s3.send(&request, Body::Empty).await
+    };
+    let intact = MIB / 4 * 3;
+    read(&format!("bytes={intact}-")).await?.expect(503)?;
+    let response = read(&format!("bytes=0-{}", intact - 1)).await?.expect(206)?;
+    ensure!(response.body == content.part(0, intact).to_vec(), "wrong bytes");
+
+    // The response starts with the first shard, and is cut short at the missing one.
+    let whole = s3.get(BUCKET, "object").await.map(|it| it.status());
+    let outcome = format!("{whole:?}");
+    ensure!(outcome.contains("before the end of the body"), "{outcome}");
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
