@@ -29,6 +29,17 @@ async fn metric(node: &Node, name: &str, labels: &str) -> anyhow::Result<f64> {
     metrics::sum(&node.daemon.metrics().await?, name, labels).with_context(|| format!("no {name}"))
 }
 
+/// Returns an agent that the gateway does not avoid. One slow write can exclude a vendor for a minute.
+fn agent_that_receives_writes(cluster: &Cluster) -> anyhow::Result<&Node> {
+    let admin = cluster.admin(0);
+    let (vendors, paths) = (admin.vendors()?, admin.paths()?);
+    let path = paths.iter().find(|path| path.discarded.is_none());
+    let path = path.with_context(|| format!("the gateway avoids every vendor: {paths:?}"))?;
+    let row = vendors.iter().find(|row| row.vendor == path.vendor);
+    let index = cluster.agent_named(&row.context("no such vendor")?.name)?;
+    Ok(&cluster.agents[index])
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn chunks_of_an_upload_share_one_sync_at_each_slow_disk_of_a_chain() -> anyhow::Result<()> {
     let seed = seed::announce("chunks_of_an_upload_share_one_sync");
@@ -90,7 +101,7 @@ async fn spare_vendor_takes_the_copies_and_shards_of_a_frozen_one() -> anyhow::R
         &["--copies", "3"][..],
         &["--data-shards", "2", "--parity-shards", "1"],
     ];
-    for (frozen, layout) in cluster.agents.iter().zip(layouts) {
+    for layout in layouts {
         cluster
             .admin(0)
             .run(&[&["class", "set", "STANDARD"][..], layout].concat())?;
@@ -98,6 +109,7 @@ async fn spare_vendor_takes_the_copies_and_shards_of_a_frozen_one() -> anyhow::R
             s3.put(BUCKET, "object", Body::Content(content)).await?;
         }
         let races_before = races().await?;
+        let frozen = agent_that_receives_writes(&cluster)?;
         frozen.pause()?;
         // Placement is random. A copy that waited for its timeout instead would make the gateway avoid the vendor.
         for _ in 0..20 {
