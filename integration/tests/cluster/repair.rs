@@ -279,6 +279,9 @@ async fn data_survives_sequential_loss_of_a_third_of_the_vendors() -> anyhow::Re
                 .find(|row| row.name == format!("vendor-{}", victim + 1));
             let plan = dead.map(|row| row.plan.as_str());
             ensure!(plan == Some("given up"), "the vendor's plan is {plan:?}");
+            // Its chunks count as fully replicated until the vendor scan has reached them.
+            let status = admin.status()?;
+            ensure!(status.finding("placement_scan_running").is_none(), "{status:?}");
             Ok(())
         })
         .await?;
