@@ -29,15 +29,13 @@ async fn metric(node: &Node, name: &str, labels: &str) -> anyhow::Result<f64> {
     metrics::sum(&node.daemon.metrics().await?, name, labels).with_context(|| format!("no {name}"))
 }
 
-/// Returns an agent that the gateway does not avoid. One slow write can exclude a vendor for a minute.
-fn agent_that_receives_writes(cluster: &Cluster) -> anyhow::Result<&Node> {
+/// Returns the names of the vendors that the gateway avoids. One slow write can exclude a vendor for a minute.
+fn avoided_vendors(cluster: &Cluster) -> anyhow::Result<Vec<String>> {
     let admin = cluster.admin(0);
-    let (vendors, paths) = (admin.vendors()?, admin.paths()?);
-    let path = paths.iter().find(|path| path.discarded.is_none());
-    let path = path.with_context(|| format!("the gateway avoids every vendor: {paths:?}"))?;
-    let row = vendors.iter().find(|row| row.vendor == path.vendor);
-    let index = cluster.agent_named(&row.context("no such vendor")?.name)?;
-    Ok(&cluster.agents[index])
+    let (mut vendors, mut paths) = (admin.vendors()?, admin.paths()?);
+    paths.retain(|path| path.discarded.is_some());
+    vendors.retain(|row| paths.iter().any(|path| path.vendor == row.vendor));
+    Ok(vendors.into_iter().map(|row| row.name).collect())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -101,6 +99,7 @@ async fn spare_vendor_takes_the_copies_and_shards_of_a_frozen_one() -> anyhow::R
         &["--copies", "3"][..],
         &["--data-shards", "2", "--parity-shards", "1"],
     ];
+    let mut agents = cluster.agents.iter();
     for layout in layouts {
         cluster
             .admin(0)
@@ -109,7 +108,9 @@ async fn spare_vendor_takes_the_copies_and_shards_of_a_frozen_one() -> anyhow::R
             s3.put(BUCKET, "object", Body::Content(content)).await?;
         }
         let races_before = races().await?;
-        let frozen = agent_that_receives_writes(&cluster)?;
+        let avoided = avoided_vendors(&cluster)?;
+        let frozen = agents.find(|agent| !avoided.contains(&agent.name));
+        let frozen = frozen.with_context(|| format!("the gateway avoids {avoided:?}"))?;
         frozen.pause()?;
         // Placement is random. A copy that waited for its timeout instead would make the gateway avoid the vendor.
         for _ in 0..20 {
