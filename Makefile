@@ -48,7 +48,7 @@ endif
 .PHONY: help run build build-needs setup test test-all test-tools test-build test-rust test-fat test-unit test-cluster test-simulator test-console test-upgrade test-damage test-soak test-install test-arm64 test-compatibility test-kubernetes test-nas lint fmt docs scripts alerts chart console console-tools console-check clippy deny advisories bench bench-peers bench-spinning peer-programs dist package image release release-version test-release test-image workflows
 
 help: ## Show this list.
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "%-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "%-18s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 run: build ## Build, then start a store in ./ullage-data (DATA=DIR for another directory).
 	exec target/release/ullage standalone --data $(DATA) $(ARGS)
