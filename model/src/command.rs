@@ -27,9 +27,9 @@ use crate::fat::vendor_backup::VendorBackupChange;
 use crate::ids::{ClusterId, CopyId, Digest, Epoch, KekId, LeaseId, ReservationId, SessionId, VendorId};
 use crate::levels::{
     ADMIN_LEVEL, AUDITS_LEVEL, BACKUP_LEVEL, BACKUP_PROGRESS_LEVEL, BOUNDS_LEVEL, CA_LEVEL, CHECKOUT_LEVEL,
-    DEPARTURE_LEVEL, DISKS_LEVEL, ERASURE_LEVEL, FEATURES_LEVEL, HISTORY_LEVEL, LEDGER_LEVEL, LINEAGE_LEVEL,
-    LOST_AFTER_LEVEL, MEMBERS_LEVEL, MOVE_CONTROLS_LEVEL, NAMES_LEVEL, NOTES_LEVEL, REPAIR_LEVEL,
-    RESERVATION_LEVEL,
+    DEPARTURE_LEVEL, DISKS_LEVEL, ERASURE_LEVEL, FEATURES_LEVEL, LEDGER_LEVEL, LINEAGE_LEVEL,
+    LOST_AFTER_LEVEL, MEMBERS_LEVEL, MOVE_CONTROLS_LEVEL, NAMES_LEVEL, NOTES_LEVEL, PLACEMENT_HISTORY_LEVEL,
+    REPAIR_LEVEL, RESERVATION_LEVEL,
 };
 use crate::namespace::lifecycle::LifecycleStep;
 use crate::signature::PublicKey;
@@ -360,7 +360,7 @@ impl Command {
             Self::AddSelectedCopy(..) => NOTES_LEVEL,
             Self::CloseLedgerPeriods { .. } => LEDGER_LEVEL,
             Self::AcknowledgeSigned { .. } | Self::ForgetCheckouts => CHECKOUT_LEVEL,
-            Self::ExpireHistory => HISTORY_LEVEL,
+            Self::ExpireHistory => PLACEMENT_HISTORY_LEVEL,
             Self::PlaceReserved { .. } => RESERVATION_LEVEL,
             Self::SetBackupProgress(_) => BACKUP_PROGRESS_LEVEL,
             Self::SetPlaceProgress(..) => crate::levels::PLACE_PROGRESS_LEVEL,

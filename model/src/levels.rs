@@ -37,7 +37,7 @@ pub const BOUNDS_LEVEL: u32 = 5;
 /// Objects can be checked out.
 pub const CHECKOUT_LEVEL: u32 = 5;
 /// Placement history is recorded.
-pub const HISTORY_LEVEL: u32 = 5;
+pub const PLACEMENT_HISTORY_LEVEL: u32 = 5;
 /// Vendor ledgers are kept.
 pub const LEDGER_LEVEL: u32 = 5;
 /// Chunks record how their vendors were selected.
@@ -129,3 +129,6 @@ pub const SERVICE_LEVELS_LEVEL: u32 = 8;
 pub const SIGN_OUTS_LEVEL: u32 = 8;
 /// The metadata can be backed up to the store's own vendors.
 pub const VENDOR_BACKUP_LEVEL: u32 = 8;
+
+/// Vendors' stamps decide whether a copy of the metadata continues the store's history.
+pub const HISTORY_LEVEL: u32 = 9;

@@ -16,7 +16,7 @@ use crate::fat::rows::{
 };
 use crate::fat::{chunks, keys, ledger, query};
 use crate::ids::VendorId;
-use crate::levels::HISTORY_LEVEL;
+use crate::levels::PLACEMENT_HISTORY_LEVEL;
 use crate::limits::{
     HISTORY_EVENTS_MAX, HISTORY_EVENTS_PER_STEP, HISTORY_PAGE_EVENTS, HISTORY_RETENTION_MS,
     HISTORY_SUBJECTS_PER_QUERY,
@@ -112,7 +112,7 @@ pub(crate) fn record_chunk_change(
 ) -> Result<(), StoreError> {
     let copies = &chunk.row.copies;
     let is_released = copies.iter().all(|copy| copy.state == CopyState::Deleting);
-    if step.level < HISTORY_LEVEL || is_released {
+    if step.level < PLACEMENT_HISTORY_LEVEL || is_released {
         return Ok(());
     }
     let Some(before) = chunks::get(step, place)? else {
@@ -181,7 +181,7 @@ pub(crate) fn record_vendor_change(
     was: CopyState,
     is: CopyState,
 ) -> Result<(), StoreError> {
-    if step.level < HISTORY_LEVEL || was == is {
+    if step.level < PLACEMENT_HISTORY_LEVEL || was == is {
         return Ok(());
     }
     let last = last_of_vendor(step, vendor)?;
@@ -247,7 +247,7 @@ pub fn retained(rows: &dyn Read) -> Result<PlacementHistoryRow, StoreError> {
     Ok(rows.row(Column::System, keys::HISTORY)?.unwrap_or_default())
 }
 
-/// Returns the time from which the history is complete, or `None` below [`HISTORY_LEVEL`].
+/// Returns the time from which the history is complete, or `None` below [`PLACEMENT_HISTORY_LEVEL`].
 pub fn since(rows: &dyn Read) -> Result<Option<WallTime>, StoreError> {
     let Some(wall) = ledger::wall(rows)? else {
         return Ok(None);
@@ -291,9 +291,9 @@ pub fn is_due(rows: &dyn Read, now: ClusterTime) -> Result<bool, StoreError> {
 /// Runs one bounded step of pruning the oldest events.
 ///
 /// # Errors
-/// Rejected below [`HISTORY_LEVEL`].
+/// Rejected below [`PLACEMENT_HISTORY_LEVEL`].
 pub fn prune(step: &mut Step<'_>) -> Result<Reply, TransitionError> {
-    rejection::check_level(step.level, HISTORY_LEVEL)?;
+    rejection::check_level(step.level, PLACEMENT_HISTORY_LEVEL)?;
     let now = step.at.cluster_time;
     let wall = ledger::wall(step)?;
     let mut history = retained(step)?;

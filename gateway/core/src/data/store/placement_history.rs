@@ -5,7 +5,7 @@ use crate::error::Error;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::history::HistoryPage;
 use ullage_model::fat::rows::{CopyState, HistorySubject};
-use ullage_model::levels::HISTORY_LEVEL;
+use ullage_model::levels::PLACEMENT_HISTORY_LEVEL;
 use ullage_model::limits::{HISTORY_PAGE_EVENTS, HISTORY_SUBJECTS_PER_QUERY};
 use ullage_model::typed::query;
 
@@ -13,7 +13,7 @@ impl Store {
     /// Returns the time since which the history is complete, or `None` if the cluster's format level does not
     /// record it.
     pub async fn history_since(&self) -> Result<Option<WallTime>, Error> {
-        match self.view().format_level >= HISTORY_LEVEL {
+        match self.view().format_level >= PLACEMENT_HISTORY_LEVEL {
             true => Ok(self.query_history(Vec::new()).await?.1),
             false => Ok(None),
         }
@@ -28,7 +28,7 @@ impl Store {
         time: WallTime,
     ) -> Result<Vec<HistoryPage>, Error> {
         let mut histories = Vec::with_capacity(of.len());
-        if self.view().format_level < HISTORY_LEVEL {
+        if self.view().format_level < PLACEMENT_HISTORY_LEVEL {
             for of in of {
                 let moves = match of {
                     HistorySubject::Chunk(place) => self.moves(vec![*place]).await?.pop(),
