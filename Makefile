@@ -1,5 +1,5 @@
-# `make run` starts a store, `make test` runs the tests, and `make lint` runs the other checks that a change must pass.
-# CI runs the same targets (.ci/run).
+# `make run` starts a store, `make test` runs the core tests, and `make lint` runs the other checks that a change must pass.
+# CI runs the same targets, and then the extended tests (.ci/run).
 #
 # Every target builds the whole workspace. Selecting one package would enable different features in shared crates, and
 # rebuild them.
@@ -21,6 +21,11 @@ test_names = $(sort $(notdir $(basename $(wildcard $(1)/tests/*.rs)) $(patsubst 
 TESTS := --lib --bins $(addprefix --test ,$(filter-out fat,$(call test_names,*) $(call test_names,s3/*) $(call test_names,gateway/core)))
 # A nextest filter for the tests that start the real binary.
 CLUSTER_TESTS := (package(ullage) & kind(test))
+# The Rust tests outside the core of .config/nextest.toml, and the simulations, of which the core runs only the first seeds.
+EXTENDED_TESTS := (not default() | (binary(simulator) & test(/_seeds$$/))) - test(waits_for_a_mirror_that_spins_up)
+CORE_SEEDS := ULLAGE_SIM_SEEDS=2 ULLAGE_SIM_REPLAYED=0
+CONSOLE_CORE := $(patsubst %,tests/%.test.ts,buckets cluster-logic objects overview session text)
+CONSOLE_EXTENDED := $(filter-out $(CONSOLE_CORE),$(patsubst console/%,%,$(wildcard console/tests/*.test.ts)))
 
 SCRIPTS := integration/scripts
 # Tools are installed in the user's cache, under a hash of the files that select their versions.
@@ -45,10 +50,10 @@ export JEMALLOC_SYS_WITH_LG_PAGE := 16
 endif
 
 .NOTPARALLEL:
-.PHONY: help run build build-needs setup test test-all test-tools test-build test-rust test-fat test-unit test-cluster test-simulator test-console test-upgrade test-damage test-soak test-install test-arm64 test-compatibility test-kubernetes test-nas lint fmt docs scripts alerts chart console console-tools console-check clippy deny advisories bench bench-peers bench-spinning peer-programs dist package image release release-version test-release test-image workflows
+.PHONY: help run build build-needs setup test test-all test-tools test-build test-core test-extended test-console-core test-console-extended test-rust test-fat test-unit test-cluster test-simulator test-console test-upgrade test-damage test-soak test-install test-arm64 test-compatibility test-kubernetes test-nas lint fmt docs scripts alerts chart console console-tools console-check clippy deny advisories bench bench-peers bench-spinning peer-programs dist package image release release-version test-release test-image workflows
 
 help: ## Show this list.
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "%-18s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "%-22s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 run: build ## Build, then start a store in ./ullage-data (DATA=DIR for another directory).
 	exec target/release/ullage standalone --data $(DATA) $(ARGS)
@@ -62,11 +67,11 @@ build-needs:
 
 setup: build-needs test-tools ## Prepare this checkout for plain cargo commands and rust-analyzer.
 
-test: test-rust test-fat test-console test-release ## Run the unit tests, the cluster tests with real clients, the simulator, the console's browser tests and the release tests.
+test: test-core test-fat test-console-core ## Run the core tests (about 15 minutes after the build).
 
 test-all: export ULLAGE_TEST_ALL := 1
 test-all: export NEXTEST_PROFILE := all
-test-all: test ## Like `make test`, with every case of the wide test matrices and more simulator seeds (not in CI).
+test-all: test-rust test-fat test-console test-release ## Run the core and the extended tests, with every case of the wide test matrices and more simulator seeds (not in CI).
 
 test-tools: ## Install the clients that the tests use, and link target/test-tools to them.
 	@mkdir -p $(CACHE) && flock --close $(TOOLS).lock $(SCRIPTS)/test-tools.sh $(TOOLS)
@@ -74,6 +79,12 @@ test-tools: ## Install the clients that the tests use, and link target/test-tool
 
 test-build: build-needs
 	$(CARGO) test $(TEST_FLAGS) $(TESTS) --no-run
+
+test-core: setup
+	NEXTEST_PROFILE=core $(CORE_SEEDS) $(NEXTEST) $(TEST_FLAGS) $(TESTS)
+
+test-extended: setup ## Run the Rust tests that `make test` omits (PARTITION=1/4 for the first quarter).
+	NEXTEST_PROFILE=core $(NEXTEST) $(TEST_FLAGS) $(TESTS) --ignore-default-filter --filterset '$(EXTENDED_TESTS)' $(PARTITION:%=--partition hash:%)
 
 test-rust: setup
 	$(NEXTEST) $(TEST_FLAGS) $(TESTS)
@@ -96,7 +107,13 @@ console-tools:
 test-console: ## Run only the console's tests, in Chromium (after `make build`).
 	$(SCRIPTS)/test-console.sh
 
-test-release: ## Run only the tests of the release scripts and the build cache (after `make build`).
+test-console-core:
+	ULLAGE_CONSOLE_TESTS='$(CONSOLE_CORE)' $(SCRIPTS)/test-console.sh
+
+test-console-extended: ## Run the console's tests that `make test` omits (after `make build`).
+	ULLAGE_CONSOLE_TESTS='$(CONSOLE_EXTENDED)' $(SCRIPTS)/test-console.sh
+
+test-release: ## Run only the tests of the release scripts, the CI script and the build cache (after `make build`).
 	python3 -B -m unittest discover --start-directory packaging/tests
 
 test-image: ## Start a store from the image's files, and write and read an object (after `make package`). Needs Debian and root.

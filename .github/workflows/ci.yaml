@@ -24,7 +24,8 @@ jobs:
       image: rust:1.95-bookworm
       # The tests create network namespaces and loop devices, and mount file systems.
       options: --privileged --init --volume /dev:/dev
-    timeout-minutes: 90
+    # .ci/run ends within 90 minutes. The rest is for the setup and the cache.
+    timeout-minutes: 100
     steps:
       - uses: actions/checkout@v6
         with:
