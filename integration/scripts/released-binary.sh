@@ -20,7 +20,7 @@ if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then
     echo "This clone does not contain the released commit $commit. Run: git fetch --unshallow" >&2
     exit 1
 fi
-echo "Building the release at commit $commit. This is needed once, and takes about 10 minutes on two cores" >&2
+echo "Building the release at commit $commit. This is needed once, and takes about as long as a first build" >&2
 rm -rf "$directory/source"
 mkdir -p "$directory/source"
 git archive "$commit" | tar -x -C "$directory/source"

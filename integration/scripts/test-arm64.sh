@@ -52,4 +52,4 @@ SCRIPT
 }
 run_emulated vendor-agent 'test(corrupted_shards_are_rebuilt_once_repair_is_resumed) | test(rebalancing_and_drain_move_shards)' "$@"
 # One emulated store takes minutes to start, so the limits are longer, and the Makefile selects one release with ULLAGE_TEST_RELEASE.
-ULLAGE_TEST_READY_SECONDS=300 ULLAGE_TEST_SETTLE_SECONDS=600 NEXTEST_PROFILE=all run_emulated standalone 'test(released_data::)' "$@"
+ULLAGE_TEST_READY_SECONDS=300 ULLAGE_TEST_SETTLE_SECONDS=600 NEXTEST_PROFILE=all run_emulated standalone 'test(released_data::opens_data_)' "$@"

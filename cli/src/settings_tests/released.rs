@@ -1,4 +1,4 @@
-//! Every TOML key, flag and variable of the releases up to 816675d is still accepted. Renaming a field renames all three, which would break
+//! Every TOML key, flag and variable of the releases up to 0.3.0 is still accepted. Renaming a field renames all three, which would break
 //! operators' files and units, so nothing may be removed from these samples.
 
 use crate::Arguments;
@@ -19,6 +19,7 @@ const METAD: &str = r#"
     peers = ["m1:9310", "m2:9310"]
     cluster_secret_file = "secret"
     join_key_file = "key"
+    metrics_token_file = "token"
 "#;
 
 const METAD_AND_STANDALONE: &str = r#"
@@ -27,12 +28,14 @@ const METAD_AND_STANDALONE: &str = r#"
     restore_key_file = "key"
     restore_in_place = true
     lifecycle_day_ms = "10s"
+    initial_deletion_delay_ms = "24h"
     metadata_memory = "1GiB"
 "#;
 
 const METAD_AND_NODE: &str = r#"
     restore_after_rotation = true
     restore_without_peers = true
+    metadata_mirror = false
     [raft]
     heartbeat_ms = 100
     election_min_ms = 400
@@ -63,6 +66,7 @@ const GATEWAY_AND_STANDALONE: &str = r#"
     upload_memory = "1GiB"
     signature_v2 = false
     oidc_issuers = ["https://id.test"]
+    oidc_trusted_email_issuers = ["https://id.test"]
     oidc_ca_file = "ca"
     oidc_token_file = "token"
     console_oidc_issuer = "https://id.test"
@@ -73,6 +77,10 @@ const GATEWAY_AND_STANDALONE: &str = r#"
     console_oidc_root_claims = ["groups=admins"]
     console_oidc_roles = ["arn:aws:iam::000000000000:role/reader"]
     metrics_buckets = true
+    metrics_token_file = "token"
+    request_log = "requests"
+    admin_tls_cert_file = "certificate"
+    admin_tls_key_file = "key"
     tls_cert_file = "certificate"
     tls_key_file = "key"
     trusted_proxies = ["10.0.0.0/8", "::1"]
@@ -97,6 +105,7 @@ const NODE: &str = r#"
     secret_file = "secret"
     address = "n1"
     peers = ["n1", "n2"]
+    disk = ["disk,capacity=1TB,class=hdd,keep_free=10%"]
     bind = "10.0.0.1"
     vendor_region = "eu"
 "#;
@@ -119,6 +128,7 @@ const VENDOR_AGENT: &str = r#"
     metad = ["m1:9310", "m2:9310"]
     join_token_file = "token"
     join_key_file = "key"
+    metrics_token_file = "token"
     region = "eu"
     outbound_only = true
     upload_rate = "5Mbit/s"

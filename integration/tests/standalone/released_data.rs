@@ -8,6 +8,7 @@
 
 mod inventory;
 mod make;
+mod node;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -14,6 +14,7 @@ use ullage_model::fat::query::{CompareReply, CompareRequest, copies_digest};
 use ullage_model::fat::query::{CopyVerdictReply, CopyVerdictRequest};
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::{ChunkId, CopyId, LeaseId};
+use ullage_model::namespace::recovery::RecoveryRequest;
 use ullage_model::query::Query;
 use ullage_model::reply::Reply;
 use ullage_protocol::address_check::{
@@ -24,13 +25,16 @@ use ullage_protocol::agent::{
 };
 use ullage_protocol::backup::BackupLogRequest;
 use ullage_protocol::chunk::{
-    ACCESS_TOKEN_CONTEXT, AccessToken, AccessTokenBody, ChunkHeader, ChunkRejection, HopReport,
-    ListCopiesReply, ListCopiesRequest, RECEIPTS_CONTEXT, ReadRequest, ReceiptList, SignedReceipts,
+    ACCESS_TOKEN_CONTEXT, AccessToken, AccessTokenBody, ChunkHeader, ChunkRejection, DownloadConfirmation,
+    HopReport, ListCopiesReply, ListCopiesRequest, RECEIPTS_CONTEXT, ReadRequest, ReceiptList,
+    SignedReceipts,
 };
 use ullage_protocol::cluster_ca::{CaReply, CaReport, RotationRequest, RotationStatus};
 use ullage_protocol::enrol::{
     EnrolReply, EnrolRequest, InviteReply, InviteRequest, JoinReply, JoinRequest, JoinToken,
+    VendorCertificates,
 };
+use ullage_protocol::machine::{DiskList, MachineReport};
 use ullage_protocol::members::{MembersReply, MembersRequest};
 use ullage_protocol::metad::{
     AllocateRequest, AllocateReservedRequest, EmptyMessage, EndSessionRequest, MetadError, OpenSessionReply,
@@ -43,9 +47,14 @@ use ullage_protocol::probe::{Probe, ProbeCookie};
 use ullage_protocol::proof::{ProveReply, ProveRequest, STORAGE_CONTEXT, StorageList};
 use ullage_protocol::reachability::ReachabilityReport;
 use ullage_protocol::rebuild::ShardReadRequest;
+use ullage_protocol::recovery::RecoveryResponse;
+use ullage_protocol::registration::Registration;
 use ullage_protocol::repair::{OfferReply, OfferRequest, RepairStatusReply};
 use ullage_protocol::routes;
 use ullage_protocol::scrub::{ScrubRequest, ScrubResponse};
+use ullage_protocol::trace::{OpenTraces, TraceReport, TraceRequest, TraceResponse};
+use ullage_protocol::upgrade::OlderServices;
+use ullage_protocol::vendor_backup::{BackupMark, BackupPoll, BackupPollReply, KeptMarks};
 
 /// Pairs of a name in a recording and today's name, for fields and variants that were renamed in the source. Another
 /// type may still use the recorded name.
@@ -148,6 +157,8 @@ pub const MESSAGES: &[Message] = messages! {
     AddressCheck AddressCheckOrders AddressCheckReport AddressCheckResult BackupLogRequest CaReply CaReport DepartureRequest
     EarningsPage EarningsRequest ObservedAddress OwnStatus ReachabilityReport RotationRequest RotationStatus ScrubRequest
     ScrubResponse ShardReadRequest
+    BackupMark BackupPoll BackupPollReply DiskList DownloadConfirmation KeptMarks MachineReport OlderServices OpenTraces
+    RecoveryRequest RecoveryResponse Registration TraceReport TraceRequest TraceResponse VendorCertificates
 };
 
 macro_rules! routes {
@@ -161,7 +172,8 @@ pub fn constants() -> Vec<(&'static str, String)> {
         FORMAT_LEVEL FORWARDED_FOR HEARTBEAT INVITE JOIN EVALUATE_COPIES MEMBERS OFFER OPERATE PROBE_COOKIE QUERY QUERY_MANY
         REGISTER REPORT_DAMAGED REQUEST_ID RESERVE RESOLVE SESSION_END SESSION_OPEN SESSION_RENEW STATUS SUBMIT
         SUBMIT_MANY REPAIR_STATUS ADDRESS_CHECKS BACKUP_LOG CA_REPORT CA_ROTATION CHECK_ADDRESSES DEPARTURE OBSERVED_ADDRESS
-        OWN_EARNINGS OWN_STATUS REACHABILITY SCRUB SHARD_READ
+        OWN_EARNINGS OWN_STATUS REACHABILITY SCRUB SHARD_READ BACKUP_POLL CONFIRM_DOWNLOADS EXTEND_CERTIFICATE FORWARDED_LEVEL
+        LIST_DISKS MACHINE_REPORT OLDER_SERVICES RECOVERY_PAGE SEQUENCE TRACE_READ TRACE_REPORT
     };
     let token = JoinToken {
         authority: [1; 32],

@@ -3,19 +3,23 @@
 //! only in the log, because the store is killed at the end.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context as _, bail, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use sha2::{Digest as _, Sha256};
 use ullage_integration::admin_json::Admin;
 use ullage_integration::http1::Body;
-use ullage_integration::layout;
 use ullage_integration::s3::{Request, Response, S3, content_md5};
 use ullage_integration::standalone::Standalone;
+use ullage_integration::vendor_backup::wait_for_backup;
+use ullage_integration::{faults, layout, settle};
 use ullage_model::levels::{ERASURE_LEVEL, FEATURES_LEVEL};
 
 use super::inventory::{Inventory, User};
-use super::{CompletedUpload, Golden, SET_CODED_CLASS, content, exercise_features, options, run_upgrade};
+use super::{
+    CompletedUpload, Golden, SET_CODED_CLASS, content, exercise_features, node, options, run_upgrade,
+};
 
 /// The environment variable that names the output directory for the data and its inventory. The script
 /// creates the directory.
@@ -456,9 +460,7 @@ async fn restart_and_rotate_kek(store: &mut Standalone) -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "generates the data of a release; run by integration/scripts/golden-data.sh"]
 async fn make() -> anyhow::Result<()> {
-    let out = PathBuf::from(
-        std::env::var_os(OUT).with_context(|| format!("{OUT} must name the output directory"))?,
-    );
+    let out = output_directory()?;
     let data = out.join("data");
     let mut options = options(&data);
     options.device_capacity = Some(DEVICE_BYTES);
@@ -503,4 +505,60 @@ async fn make() -> anyhow::Result<()> {
     };
     std::fs::write(out.join("inventory.json"), serde_json::to_string_pretty(&golden)?)?;
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "generates the data of a release; run by integration/scripts/golden-data.sh"]
+async fn make_node() -> anyhow::Result<()> {
+    let out = output_directory()?;
+    let mut store = node::plan()?;
+    // This is the product's default, which the harness overrides.
+    store.set_flag(0, "--initial-deletion-delay-ms", "24h");
+    store.start().await?;
+    store.admin(0).wait_until_healthy(settle::deadline()).await?;
+    let mut generator = DataGenerator {
+        s3: store.s3(0),
+        admin: store.admin(0),
+        out: out.clone(),
+    };
+    generator.users()?;
+    generator.versions().await?;
+    store.stop(0).await?;
+    store.start().await?;
+    store.admin(0).wait_until_healthy(settle::deadline()).await?;
+    generator.s3 = store.s3(0);
+    generator.settings().await?;
+    generator.s3.create_bucket("shards").await?;
+    for (key, length) in [
+        ("inline", 100),
+        ("copies", 9000),
+        ("retained", 9000),
+        ("large", node::LARGE_BYTES),
+    ] {
+        generator.put("shards", key, length, &[]).await?;
+    }
+    generator.s3.delete("shards", "retained").await?;
+    let inventory = node::take_inventory(&generator.s3).await?;
+    wait_for_backup(&generator.admin)?;
+    generator.admin.wait_until_healthy(settle::deadline()).await?;
+    store.kill(0)?;
+    std::fs::create_dir(out.join("node"))?;
+    for (name, path) in node::files(&store) {
+        faults::run(
+            Command::new("cp")
+                .args(["-a", "--sparse=always"])
+                .arg(path)
+                .arg(out.join("node").join(name)),
+        )?;
+    }
+    std::fs::write(
+        out.join(node::INVENTORY),
+        serde_json::to_string_pretty(&inventory)?,
+    )?;
+    Ok(())
+}
+
+fn output_directory() -> anyhow::Result<PathBuf> {
+    let directory = std::env::var_os(OUT).with_context(|| format!("{OUT} must name the output directory"))?;
+    Ok(directory.into())
 }
