@@ -1,4 +1,4 @@
-//! Upgrades the cluster under load, as the manual describes. The previous release has no `--disk`, so the nodes get their disks
+//! Upgrades the cluster under load, as the manual describes. The nodes start without `--disk`, and get their disks
 //! after the upgrade is finalized. Their first vendors are then drained and removed, and the data is converted from 2+1 to 4+2.
 
 use crate::faults::kill_all;
@@ -41,7 +41,6 @@ pub async fn run(store: &mut Store, load: &Load) -> anyhow::Result<()> {
     for node in 0..NODES {
         store.run(&format!("vendor drain node-{node}")).await?;
     }
-    store.run("backup enable").await?;
     store.run("deletion-delay set 30s").await?;
     for node in 0..NODES {
         store.run(&format!("vendor remove node-{node}")).await?;

@@ -1,4 +1,4 @@
-//! `make test-upgrade`: upgrades a cluster of any released version under load, rolls it back, upgrades it
+//! `make test-upgrade`: upgrades a cluster of the previous release under load, rolls it back, upgrades it
 //! again, and finalizes the upgrade. The processes are replaced one at a time, so the two releases run
 //! together in many combinations.
 //!
@@ -8,6 +8,7 @@
 mod clients;
 mod older_services;
 mod secret;
+mod single_server;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -25,6 +26,7 @@ use ullage_integration::process::visit_files;
 use ullage_integration::seed::{announce, generator};
 use ullage_integration::{metrics, settle, validate};
 use ullage_model::codec::FORMAT_LEVEL;
+use ullage_model::levels::FIRST_FORMAT_LEVEL;
 
 /// The environment variable with the path of the released binary.
 const RELEASED_VARIABLE: &str = "ULLAGE_RELEASED_BIN";
@@ -39,8 +41,6 @@ const DIGEST_COMPARISON_TIME: Duration = Duration::from_secs(15);
 /// openraft logs this error when a message arrives while its node is shutting down. Ignoring it is safe,
 /// because a node whose Raft stopped unexpectedly is detected when it stops responding.
 const EXPECTED_SHUTDOWN_ERROR: &str = "failed to send RaftMsg to RaftCore: raft stopped";
-/// The format level of the first release, which has no command that reports it.
-const FIRST_LEVEL: u32 = 1;
 
 fn main() -> anyhow::Result<()> {
     let runtime = tokio::runtime::Runtime::new().context("start a runtime")?;
@@ -58,6 +58,7 @@ async fn run() -> anyhow::Result<()> {
     let (released, current) = (PathBuf::from(released), binary()?);
     ensure!(released.is_file(), "{} is not a file", released.display());
     let seed = announce("upgrade-test");
+    single_server::check(&released, &current).await?;
     older_services::check(&released, &current).await?;
     secret::check(&released, &current).await?;
 
@@ -214,14 +215,10 @@ impl Upgrade {
 
     /// Returns the format level that a new cluster of the released version reaches automatically.
     async fn released_level(&self) -> anyhow::Result<u32> {
-        if let Err(error) = self.levels("status") {
-            println!("assuming that this is the first release: {error:#}");
-            return Ok(FIRST_LEVEL);
-        }
         settle::until(ready_deadline(), async || {
             let levels = self.levels("status")?;
             ensure!(
-                levels.format_level > FIRST_LEVEL,
+                levels.format_level > FIRST_FORMAT_LEVEL,
                 "the format level has not been raised yet: {levels:?}"
             );
             Ok(levels.format_level)

@@ -59,12 +59,15 @@ pub(crate) async fn check(released: &Path, current: &Path) -> anyhow::Result<()>
     .await?;
     println!("{refusal}\n{}", admin.run(&["upgrade", "status"])?);
     settle::until(ready_deadline(), async || {
-        let result = cluster.admin(1).run(&["upgrade", "finalize", "--force"]);
+        let result = cluster.admin(1).run(&["upgrade", "finalize"]);
         let refusal = result
             .err()
             .context("the released gateway finalized")?
             .to_string();
-        ensure!(refusal.contains("this gateway supports only"), "{refusal}");
+        ensure!(
+            refusal.contains("have not reported support for format level"),
+            "{refusal}"
+        );
         Ok(())
     })
     .await?;
