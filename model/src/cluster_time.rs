@@ -58,6 +58,23 @@ impl WallTime {
     pub fn since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
     }
+
+    /// Whether this date is so far after `now` that one of the two clocks was wrong, and not merely skewed.
+    #[must_use]
+    pub fn is_far_after(self, now: Self) -> bool {
+        const SKEW_MS_MAX: u64 = 2 * 3_600_000;
+        self.since(now) > SKEW_MS_MAX
+    }
+
+    /// Returns the age of this date. A date far in the future counts as equally old, so that it cannot pass for a recent one.
+    #[must_use]
+    pub fn age_ms(self, now: Self) -> u64 {
+        if self.is_far_after(now) {
+            self.since(now)
+        } else {
+            now.since(self)
+        }
+    }
 }
 
 /// A reading of a process's monotonic clock. Its origin is arbitrary, so it is never stored or sent. Unlike an

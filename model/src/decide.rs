@@ -211,7 +211,10 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Transitio
         Command::ChangeCa(change) => fat::cluster_ca::change(step, *change),
         Command::SetLostAfter { vendor, offline_ms } => fat::lost_after::set(step, *vendor, *offline_ms),
         Command::ControlMoves { kind, change } => fat::move_controls::change(step, *kind, *change),
-        Command::CloseLedgerPeriods { now } => fat::ledger::settle(step, *now),
+        Command::CloseLedgerPeriods { now } => {
+            namespace::reports::follow_clock(step, *now)?;
+            fat::ledger::settle(step, *now)
+        }
         Command::Lifecycle(due) => namespace::lifecycle::apply_step(step, due),
     }
 }

@@ -132,3 +132,5 @@ pub const VENDOR_BACKUP_LEVEL: u32 = 8;
 
 /// Vendors' stamps decide whether a copy of the metadata continues the store's history.
 pub const HISTORY_LEVEL: u32 = 9;
+/// Backups on vendors expire by cluster time, and dates from a clock that was ahead are corrected.
+pub const CLOCK_CORRECTION_LEVEL: u32 = 9;

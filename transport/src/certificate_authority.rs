@@ -212,9 +212,8 @@ impl CertificateAuthority {
             .map_err(|error| unusable(what, error))?;
         params.subject_alt_names = vec![SanType::URI(uri)];
         params.serial_number = Some(random_serial()?);
-        let from = whole_seconds(now)?
-            .checked_sub(BACKDATED)
-            .ok_or_else(|| unusable(what, "its start time is out of range"))?;
+        // A machine without a clock battery starts in 1970.
+        let from = whole_seconds(now)?.max(UNIX_EPOCH + BACKDATED) - BACKDATED;
         params.not_before = from.into();
         params.not_after = (from + CERTIFICATE_LIFETIME).into();
         params.is_ca = IsCa::ExplicitNoCa;

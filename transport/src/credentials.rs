@@ -3,24 +3,30 @@
 use crate::certificate_authority::{CertificateAuthority, Fingerprint, TrustError, fingerprint_of, unusable};
 use crate::cluster_cas::ClusterCas;
 use crate::identity::{Identity, of_certificate};
+use crate::ticks::Ticks;
 use crate::tls;
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use futures::future::BoxFuture;
 use std::error::Error;
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
+use ullage_protocol::backoff::Backoff;
 use zeroize::Zeroizing;
 
 /// The validity period of a certificate. It is renewed halfway through, so clocks may differ by days.
 pub const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(14 * 24 * 3600);
-/// How often the wall clock is checked for a due renewal, because it may jump.
-const POLL_INTERVAL: Duration = Duration::from_secs(3600);
-/// The delay before a failed renewal is retried.
-const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+/// How often the wall clock is checked for a due renewal, because a jump can invalidate the certificate.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// The delay between renewals, if they fail or the issuer's clock differs.
+const RETRY_BACKOFF: Backoff = Backoff {
+    first: Duration::from_secs(2),
+    max: Duration::from_secs(60),
+};
 
 /// The DER bytes that precede an Ed25519 key in its `SubjectPublicKeyInfo` (RFC 8410, section 4).
 const SPKI_PREFIX: [u8; 12] = [
@@ -132,7 +138,7 @@ pub(crate) struct CredentialsSnapshot {
     /// The trusted CAs. A service with an identity has a certificate from each. Empty if servers are not verified.
     cas: Vec<Fingerprint>,
     renew_at: SystemTime,
-    valid_until: Option<SystemTime>,
+    validity: Option<Range<SystemTime>>,
     pub(crate) client: Arc<rustls::ClientConfig>,
     /// `None` without a certificate.
     pub(crate) server: Option<Arc<rustls::ServerConfig>>,
@@ -152,7 +158,7 @@ impl Credentials {
 
     /// Builds a vendor's credentials from the chain in its enrolment response, which is verified against the
     /// pinned fingerprint. This does not check that the certificate is currently valid: see
-    /// [`Credentials::renew_at`].
+    /// [`Credentials::is_valid_at`].
     ///
     /// # Errors
     /// If the chain, the key and the fingerprint do not match.
@@ -185,7 +191,7 @@ impl Credentials {
         Ok(Self::from_snapshot(CredentialsSnapshot {
             identity: Some(identity),
             renew_at: middle,
-            valid_until: Some(until),
+            validity: Some(from..until),
             client: Arc::new(tls::client(Some((key, chains)), Some(cas.clone()))?),
             server: Some(Arc::new(tls::server(key, chains)?)),
             cas,
@@ -215,7 +221,7 @@ impl Credentials {
             identity: None,
             cas: trusted.clone().unwrap_or_default(),
             renew_at: UNIX_EPOCH,
-            valid_until: None,
+            validity: None,
             client: Arc::new(tls::client(None, trusted)?),
             server: None,
         }))
@@ -278,7 +284,21 @@ impl Credentials {
     /// Returns when the certificate expires, or `None` if there is none.
     #[must_use]
     pub fn valid_until(&self) -> Option<SystemTime> {
-        self.current().valid_until
+        self.current().validity.as_ref().map(|validity| validity.end)
+    }
+
+    #[must_use]
+    pub fn is_valid_at(&self, now: SystemTime) -> bool {
+        self.current()
+            .validity
+            .as_ref()
+            .is_some_and(|validity| validity.contains(&now))
+    }
+
+    /// Whether the certificate is past half of its lifetime, or not valid yet because a clock was ahead when it was issued.
+    #[must_use]
+    pub fn needs_renewal(&self, now: SystemTime) -> bool {
+        now >= self.renew_at() || !self.is_valid_at(now)
     }
 
     pub(crate) fn current(&self) -> Arc<CredentialsSnapshot> {
@@ -347,33 +367,37 @@ fn validity(leaf: &[u8], key: &TlsKey) -> Result<(SystemTime, SystemTime), Trust
 
 pub type RenewalResult = Result<Credentials, Box<dyn Error + Send + Sync>>;
 
-/// Renews `credentials` until `stop`. Whenever they reach half of their lifetime, `renew` is called, and
+/// Renews `credentials` until `stop`. Whenever they [need it](Credentials::needs_renewal), `renew` is called, and
 /// retried until it succeeds.
 pub async fn keep_renewed<F>(credentials: Credentials, wall: WallClock, stop: CancellationToken, mut renew: F)
 where
     F: FnMut() -> BoxFuture<'static, RenewalResult> + Send,
 {
+    let ticks = Ticks::start();
+    let mut delay = RETRY_BACKOFF.first;
     loop {
-        let wait = match credentials.renew_at().duration_since(wall()) {
-            Ok(left) if !left.is_zero() => left.min(POLL_INTERVAL),
-            _ => {
-                let renewed = tokio::select! {
-                    () = stop.cancelled() => return,
-                    renewed = renew() => renewed,
-                };
-                match renewed {
-                    Ok(newer) => {
-                        credentials.replace(&newer);
-                        tracing::info!(renew_at = ?credentials.renew_at(), "renewed the certificate");
-                    }
-                    Err(error) => tracing::warn!(%error, "cannot renew the certificate; retrying"),
+        let next_check = if credentials.needs_renewal(wall()) {
+            match stop.run_until_cancelled(renew()).await {
+                None => return,
+                Some(Ok(newer)) => {
+                    credentials.replace(&newer);
+                    tracing::info!(renew_at = ?credentials.renew_at(), "renewed the certificate");
                 }
-                RETRY_INTERVAL
+                Some(Err(error)) => tracing::warn!(%error, "cannot renew the certificate; retrying"),
             }
+            let retry_at = tokio::time::Instant::now() + delay;
+            delay = RETRY_BACKOFF.after(delay);
+            retry_at
+        } else {
+            delay = RETRY_BACKOFF.first;
+            ticks.next_multiple(POLL_INTERVAL)
         };
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = tokio::time::sleep(wait) => {}
+        if stop
+            .run_until_cancelled(tokio::time::sleep_until(next_check))
+            .await
+            .is_none()
+        {
+            return;
         }
     }
 }
@@ -439,7 +463,7 @@ mod tests {
             wall.clone(),
             stop.clone(),
         ));
-        for _ in 0..60 {
+        for _ in 0..20 {
             tokio::time::sleep(CERTIFICATE_LIFETIME / 14).await;
             assert!(
                 credentials.renew_at() > wall() - Duration::from_secs(3700),

@@ -91,7 +91,7 @@ pub(crate) async fn identify_signer<'a>(
     let token = store
         .open_session_token(access_key, text)
         .ok_or(ErrorCode::InvalidToken)?;
-    if token.expires <= shared.clock.wall() {
+    if !token.is_valid_at(shared.clock.wall()) {
         return Err(ErrorCode::ExpiredToken.into());
     }
     if let Some(parent) = &token.terms.parent

@@ -1,6 +1,8 @@
 /* A preloaded library that shifts one process's wall clock by WRONG_CLOCK_SECONDS. Monotonic clocks are not affected.
+ * The clock is correct while the file that CLOCK_CORRECTED_FILE names exists.
  * libfaketime cannot be used, because it looks up symbols while the allocator starts, which deadlocks. */
 #define _GNU_SOURCE
+#include <errno.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <sys/syscall.h>
@@ -11,7 +13,11 @@
 static long offset(void)
 {
     const char *text = getenv("WRONG_CLOCK_SECONDS");
-    return text == NULL ? 0 : atol(text);
+    const char *file = getenv("CLOCK_CORRECTED_FILE");
+    int saved = errno;
+    int is_corrected = file != NULL && access(file, F_OK) == 0;
+    errno = saved;
+    return text == NULL || is_corrected ? 0 : atol(text);
 }
 
 int clock_gettime(clockid_t clock, struct timespec *now)

@@ -105,14 +105,19 @@ fn continuous_backup(place: &str, progress: BackupProgressRow, now: WallTime, fi
 
 fn full_backup(inputs: &Inputs<'_, impl Read>) -> Result<Option<Finding>, StoreError> {
     let now = inputs.metad.clock().wall();
-    let (code, cause) = match query::backup_time(inputs.rows)?.map(|time| now.0.saturating_sub(time.0)) {
+    let (code, cause) = match query::backup_time(inputs.rows)? {
         None if vendor_backup::get(inputs.rows)?.enabled => return Ok(None),
         None => (
             Code::BackupMissing,
             "the metadata has never been backed up".to_owned(),
         ),
-        Some(age_ms) if age_ms > BACKUP_OLD_MS => {
-            let age = duration(age_ms / 1000);
+        Some(time) if time.is_far_after(now) => (
+            Code::BackupOld,
+            "the last external backup of the metadata is dated in the future, so its age is unknown"
+                .to_owned(),
+        ),
+        Some(time) if now.since(time) > BACKUP_OLD_MS => {
+            let age = duration(now.since(time) / 1000);
             (
                 Code::BackupOld,
                 format!("the last external backup of the metadata is {age} old"),

@@ -32,11 +32,11 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
     let now = inputs.metad.clock().wall();
     let was_current = state
         .covered
-        .is_some_and(|covered| Duration::from_millis(now.since(covered.time)) <= GRACE);
+        .is_some_and(|covered| Duration::from_millis(covered.time.age_ms(now)) <= GRACE);
     if !was_current && state.started.is_some_and(|started| started.elapsed() > GRACE) {
         match state
             .restorable_time()
-            .map(|time| Duration::from_millis(now.since(time)))
+            .map(|time| Duration::from_millis(time.age_ms(now)))
         {
             None => report(
                 Code::VendorBackupLagging,

@@ -188,7 +188,7 @@ impl Metad {
         let has_keys = state.current_chain().is_some_and(|chain| chain.has_keys(keys));
         Ok(Some(VendorBackupStatus {
             time,
-            lag_ms: time.map(|time| self.clock().wall().since(time)),
+            lag_ms: time.map(|time| time.age_ms(self.clock().wall())),
             oldest,
             complete_since: oldest
                 .zip(retained::horizon(rows)?)

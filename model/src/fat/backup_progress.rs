@@ -26,7 +26,7 @@ versioned!(BackupProgressRow);
 impl BackupProgressRow {
     #[must_use]
     pub fn lag_ms(&self, now: WallTime) -> u64 {
-        now.0.saturating_sub(self.time.0)
+        self.time.age_ms(now)
     }
 }
 

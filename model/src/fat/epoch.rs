@@ -16,7 +16,7 @@ use crate::cluster_time::WallTime;
 use crate::fat::rows::{BackupRow, ClusterRow, CountersRow, IncarnationRow, QuarantineRow};
 use crate::fat::{cluster, keys, lineage, query, session};
 use crate::ids::{COUNTER_BITS, ClusterId, Epoch};
-use crate::levels::{BACKUP_LEVEL, RESTORED_INDEX_LEVEL};
+use crate::levels::{BACKUP_LEVEL, CLOCK_CORRECTION_LEVEL, RESTORED_INDEX_LEVEL};
 use crate::rejection::{ClusterReason, ClusterState, Rejection};
 use crate::reply::Reply;
 use crate::step::{LogPosition, ReadRows, Step, TransitionError};
@@ -164,14 +164,15 @@ pub fn end_quarantine(step: &mut Step<'_>, forced: bool) -> Result<Reply, Transi
     Ok(Reply::Done)
 }
 
-/// Records the completion of a backup that started at `time`. Only the newest is kept.
+/// Records the completion of a backup that started at `time`. Only the newest is kept, unless its clock was ahead.
 ///
 /// # Errors
 /// Rejected before the cluster is initialised, or below [`BACKUP_LEVEL`].
 pub fn record_backup(step: &mut Step<'_>, time: WallTime) -> Result<Reply, TransitionError> {
     check_level(step)?;
     cluster::epoch(step)?;
-    if query::backup_time(step)?.is_none_or(|before| before < time) {
+    let was_ahead = |before: WallTime| step.level >= CLOCK_CORRECTION_LEVEL && before.is_far_after(time);
+    if query::backup_time(step)?.is_none_or(|before| before < time || was_ahead(before)) {
         step.put(
             Column::System,
             Bytes::from_static(keys::BACKUP),

@@ -3,10 +3,10 @@
 //! The leader records a file's length once enough vendors have stored it. Its successor therefore knows where to continue, and what
 //! each copy must contain, without trusting a vendor's listing. A restore does not need these rows.
 
-use crate::cluster_time::WallTime;
+use crate::cluster_time::{ClusterTime, WallTime};
 use crate::codec::versioned;
 use crate::ids::{Digest, VendorId};
-use crate::levels::VENDOR_BACKUP_LEVEL;
+use crate::levels::{CLOCK_CORRECTION_LEVEL, VENDOR_BACKUP_LEVEL};
 use crate::rejection::check_level;
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
@@ -17,6 +17,8 @@ use serde::{Deserialize, Serialize};
 const STATE: &[u8] = b"vendor-backup/state";
 /// A key prefix in `Column::System`, followed by the file's ID.
 const FILES: &[u8] = b"vendor-backup/file/";
+/// Like [`FILES`]. The value is the cluster time at which a full backup was recorded, in 8 bytes.
+const RECORDED: &[u8] = b"vendor-backup/recorded/";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VendorBackupRow {
@@ -105,6 +107,16 @@ pub fn files(rows: &dyn Read) -> Result<Vec<BackupFileRow>, StoreError> {
     Ok(found.into_iter().map(|(_, file)| file).collect())
 }
 
+/// Returns the age of a full backup. Only one from before format level 9 depends on the wall clock `now`.
+pub fn age_ms(rows: &dyn Read, full: &BackupFileRow, now: WallTime) -> Result<u64, StoreError> {
+    let Some(value) = rows.get(Column::System, &recorded_key(full.id))? else {
+        return Ok(now.since(full.until));
+    };
+    let invalid = |_| StoreError::Inconsistent(format!("the time of backup file {} is invalid", full.id));
+    let recorded = <[u8; 8]>::try_from(value.as_ref()).map_err(invalid)?;
+    Ok(super::query::cluster_time(rows)?.since(ClusterTime(u64::from_be_bytes(recorded))))
+}
+
 pub(crate) fn enable_for_new_store(step: &mut Step<'_>) -> Result<(), StoreError> {
     update(step, |row| row.enabled = true)
 }
@@ -114,10 +126,19 @@ pub(crate) fn change(step: &mut Step<'_>, change: &VendorBackupChange) -> Result
     match change {
         VendorBackupChange::SetEnabled(enabled) => update(step, |row| row.enabled = *enabled)?,
         VendorBackupChange::SetHolders(holders) => update(step, |row| row.holders = holders.clone())?,
-        VendorBackupChange::RecordFile(file) => step.put(Column::System, file_key(file.id), file),
+        VendorBackupChange::RecordFile(file) => {
+            step.put(Column::System, file_key(file.id), file);
+            if file.is_full && step.level >= CLOCK_CORRECTION_LEVEL {
+                let now = Bytes::copy_from_slice(&step.at.cluster_time.0.to_be_bytes());
+                step.put_bytes(Column::System, recorded_key(file.id), now);
+            }
+        }
         VendorBackupChange::ForgetFiles(ids) => {
             for id in ids {
                 step.delete(Column::System, file_key(*id));
+                if step.get(Column::System, &recorded_key(*id))?.is_some() {
+                    step.delete(Column::System, recorded_key(*id));
+                }
             }
         }
         VendorBackupChange::RecordIdle(idle) => update(step, |row| row.idle = *idle)?,
@@ -135,4 +156,8 @@ fn update(step: &mut Step<'_>, change: impl FnOnce(&mut VendorBackupRow)) -> Res
 
 fn file_key(id: u64) -> Bytes {
     [FILES, &id.to_be_bytes()].concat().into()
+}
+
+fn recorded_key(id: u64) -> Bytes {
+    [RECORDED, &id.to_be_bytes()].concat().into()
 }

@@ -43,3 +43,4 @@ mod vendor_limits;
 mod vendor_selection;
 mod vendors;
 mod what_if;
+mod wrong_clock;

@@ -29,7 +29,7 @@ use ullage_protocol::metad::MetadError;
 use ullage_protocol::routes;
 use ullage_transport::certificate_authority::Fingerprint;
 use ullage_transport::client::{Client, ClientLimits};
-use ullage_transport::credentials::{CERTIFICATE_LIFETIME, Chain, Credentials, TlsKey, WallClock};
+use ullage_transport::credentials::{Chain, Credentials, TlsKey, WallClock};
 use ullage_transport::network::Network;
 use ullage_transport::whole_file;
 use zeroize::Zeroizing;
@@ -168,10 +168,10 @@ impl EnrolmentState {
         })
     }
 
-    /// Returns the stored credentials, unless they have expired.
+    /// Returns the stored credentials, if they are valid now.
     pub(crate) fn valid_credentials(&self, wall: &WallClock) -> Option<Credentials> {
         let credentials = self.credentials.as_ref()?;
-        let is_valid = credentials.valid_until().is_some_and(|until| until > wall());
+        let is_valid = credentials.is_valid_at(wall());
         is_valid.then(|| credentials.clone().with_wall_clock(Arc::clone(wall)))
     }
 
@@ -225,7 +225,7 @@ impl EnrolmentState {
     ) -> Result<(Credentials, Option<EnrolmentResult>), AgentError> {
         let mut secret = self.token.map(|token| token.secret);
         let mut previous = self.credentials;
-        if let Some(valid) = previous.take_if(|known| known.renew_at() > wall()) {
+        if let Some(valid) = previous.take_if(|known| !known.needs_renewal(wall())) {
             return Ok((valid, None));
         }
         let mut last_error = None;
@@ -242,9 +242,7 @@ impl EnrolmentState {
                 },
                 Err(error) => {
                     // If the old certificate is still valid, start with it. It is renewed in the background.
-                    if let Some(old) =
-                        previous.take_if(|old| old.renew_at() + CERTIFICATE_LIFETIME / 2 > wall())
-                    {
+                    if let Some(old) = previous.take_if(|old| old.is_valid_at(wall())) {
                         tracing::warn!(%error, "cannot renew the certificate yet");
                         return Ok((old, None));
                     }

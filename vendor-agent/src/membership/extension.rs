@@ -26,7 +26,7 @@ pub(crate) async fn extend_when_expiring(
     storage: Arc<Storage>,
     wall: WallClock,
 ) {
-    let is_expiring = || running.valid_until().is_some_and(|until| until < wall() + MARGIN);
+    let is_expiring = || !running.is_valid_at(wall() + MARGIN);
     loop {
         sleep(POLL_INTERVAL).await;
         if !is_expiring() {

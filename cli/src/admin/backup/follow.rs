@@ -432,7 +432,12 @@ impl Follower<'_> {
         while self.stop.run_until_cancelled(sleep(delay)).await.is_some() {
             let Some(log) = self.log.get() else { continue };
             let is_recent = |base: &ChainFile| {
-                Duration::from_millis(log.read_at.since(base.time_ms)) < self.options.full_every
+                // The local clock is consulted too, because `read_at` stands still while the log cannot be stored.
+                let now = log
+                    .read_at
+                    .max(WallTime(ullage_s3_client::signing::system_time().0));
+                !base.time_ms.is_far_after(now)
+                    && Duration::from_millis(log.read_at.since(base.time_ms)) < self.options.full_every
             };
             let mut result = Ok(());
             if !self.base().as_ref().is_some_and(is_recent) {

@@ -9,3 +9,4 @@ mod node;
 mod operator;
 mod placement;
 mod replacement;
+mod wrong_clock;

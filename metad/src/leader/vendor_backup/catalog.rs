@@ -79,9 +79,13 @@ impl Catalog {
         (!is_idle && end.last < next.last && end.until < time).then_some(end.until..next.until)
     }
 
-    /// Returns the index of the oldest full backup to keep. The history reaches back to `since` if that fits in `bytes_max`, and
+    /// Returns the index of the oldest full backup to keep. The history reaches back to one that `is_old` if that fits in `bytes_max`, and
     /// always includes the newest chain.
-    pub(crate) fn retention_start(&self, since: WallTime, bytes_max: u64) -> Option<u64> {
+    pub(crate) fn retention_start(
+        &self,
+        is_old: impl Fn(&BackupFileRow) -> bool,
+        bytes_max: u64,
+    ) -> Option<u64> {
         let mut start = None;
         let mut bytes = 0;
         for (count, file) in self.0.iter().rev().enumerate() {
@@ -91,7 +95,7 @@ impl Catalog {
             }
             if file.is_full {
                 start = Some(file.last);
-                if file.until <= since {
+                if is_old(file) {
                     break;
                 }
             }
@@ -123,7 +127,7 @@ impl FileChain {
         self.logs.iter().map(new_bytes).sum::<u64>() > self.full.bytes.max(log_bytes_min)
             || self.end().last - self.full.last > chain_entries_max(self.full.bytes)
             || self.logs.len() > CHAIN_FILES_MAX
-            || self.end().until.since(self.full.until) > CHAIN_SPAN_MS
+            || self.full.until.age_ms(self.end().until) > CHAIN_SPAN_MS
     }
 }
 
@@ -185,7 +189,10 @@ mod tests {
             (0, 599, 20),
             (0, 0, 30),
         ] {
-            assert_eq!(files.retention_start(WallTime(since), bytes), Some(start));
+            assert_eq!(
+                files.retention_start(|full| full.until.0 <= since, bytes),
+                Some(start)
+            );
         }
         assert_eq!(files.0.iter().filter(|file| is_needed_from(file, 20)).count(), 4);
     }

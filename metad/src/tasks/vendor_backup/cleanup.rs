@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use ullage_model::cluster_time::WallTime;
-use ullage_model::fat::query;
 use ullage_model::fat::rows::VendorState;
+use ullage_model::fat::{query, retained};
 use ullage_model::ids::VendorId;
 use ullage_model::store::StoreError;
 use ullage_protocol::vendor_backup::{BackupFile, BackupKind, BackupName, BackupOrder, BackupRejection};
@@ -89,9 +89,20 @@ impl Writer<'_> {
 
     /// Whether `name` belongs to an earlier incarnation that need no longer be restorable.
     fn is_superseded(&self, name: &BackupName, needs_space: bool) -> bool {
-        let age_ms = self.metad.clock().wall().since(WallTime(self.founded));
+        let is_old = matches!(self.incarnation_age_ms(), Ok(age_ms) if age_ms > EARLIER_INCARNATIONS_KEPT_MS);
         let is_settled = matches!(self.metad.newer_backup(), Ok(None));
-        name.founded < self.founded && is_settled && (needs_space || age_ms > EARLIER_INCARNATIONS_KEPT_MS)
+        name.founded < self.founded && is_settled && (needs_space || is_old)
+    }
+
+    /// The cluster time of a restore is recorded only in a store that has had a deletion delay.
+    fn incarnation_age_ms(&self) -> Result<u64, StoreError> {
+        let rows = self.metad.stale();
+        let restored = retained::state(&**rows)?.restored;
+        let age_ms = query::cluster_time(&**rows)?.since(restored);
+        Ok(match restored.0 {
+            0 => age_ms.min(self.metad.clock().wall().since(WallTime(self.founded))),
+            _ => age_ms,
+        })
     }
 
     pub(super) async fn keep_cleaning_former_holders(&self) {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use ullage_model::fat::rows::{DeviceState, VendorRow, VendorState};
-use ullage_model::fat::vendor_backup::{Holders, VendorBackupChange};
+use ullage_model::fat::vendor_backup::{self, BackupFileRow, Holders, VendorBackupChange};
 use ullage_model::fat::{query, retained};
 use ullage_model::ids::VendorId;
 use ullage_model::store::{Read, StoreError};
@@ -99,12 +99,18 @@ impl Writer<'_> {
     fn observe_holders(&self) -> Result<(), StoreError> {
         let rows = self.metad.stale();
         let history_ms = retained::state(&**rows)?.delay_ms().max(HISTORY_MS_MIN);
-        let since = self.metad.clock().wall().minus(history_ms);
         let may_delete = self.may_delete()?;
         let mut state = self.backup.lock();
         let holders = state.holders.clone();
         state.copies.retain(|vendor, _| holders.contains(*vendor));
         let catalog = state.catalog();
+        let mut old = BTreeSet::new();
+        for full in catalog.fulls() {
+            if vendor_backup::age_ms(&**rows, full, self.metad.clock().wall())? >= history_ms {
+                old.insert(full.id);
+            }
+        }
+        let is_old = |full: &BackupFileRow| old.contains(&full.id);
         let mut log_bytes = LOG_BYTES_MAX;
         for vendor in holders.all() {
             let row = query::vendor(&**rows, vendor)?;
@@ -124,12 +130,9 @@ impl Writer<'_> {
                 log_bytes = log_bytes.min(capacity / CAPACITY_PER_LOG);
             }
             let budget = self.history_budget(&**rows, vendor, capacity)?;
-            if let Some(start) = catalog.retention_start(since, budget).filter(|_| may_delete) {
+            if let Some(start) = catalog.retention_start(is_old, budget).filter(|_| may_delete) {
                 // While older files are unreachable, the oldest one in the catalog is not the start of the history.
-                if catalog
-                    .fulls()
-                    .any(|full| full.last < start || full.until <= since)
-                {
+                if catalog.fulls().any(|full| full.last < start || is_old(full)) {
                     copy.history_start = copy.history_start.max(start);
                 }
             }

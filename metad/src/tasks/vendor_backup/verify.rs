@@ -94,7 +94,14 @@ impl Writer<'_> {
         } else {
             INTERVAL_MS
         };
-        let is_due = self.metad.clock().wall().0.abs_diff(verified.max(oldest).0) >= interval_ms
+        let now = self.metad.clock().wall();
+        // Files from a clock that was ahead would otherwise be verified continuously.
+        let last = if oldest.since(now) >= interval_ms {
+            verified
+        } else {
+            verified.max(oldest)
+        };
+        let is_due = now.0.abs_diff(last.0) >= interval_ms
             || state
                 .copies
                 .values()

@@ -46,7 +46,7 @@ pub struct DelayRow {
     /// Nothing expires before this time.
     pub held_until: ClusterTime,
     /// When the metadata was last restored. Earlier deletions count their delay from here.
-    restored: ClusterTime,
+    pub restored: ClusterTime,
     /// The expiry queue is empty below this garbage index.
     pub(crate) expired_below: u64,
     /// The lowest garbage index that a new deletion order of a retained copy can have: see [`erasing`]. `None` until

@@ -11,6 +11,7 @@ pub use configurations::{
     CONFIGURATION_BYTES_MAX, ConfigurationKind, ConfigurationRow, ID_BYTES_MAX, SetConfiguration,
 };
 pub use page::{Cursor, InventoryEntry, InventoryPage, PageRequest};
+pub(crate) use schedule::follow_clock;
 pub use schedule::{Backlog, FAILURE_BYTES_MAX, Frequency, Schedule, backlog};
 
 use crate::cluster_time::WallTime;

@@ -9,11 +9,13 @@ use crate::fat;
 use crate::fat::ledger::DAY_MS;
 use crate::ids::{BucketId, SessionId};
 use crate::inventory::{Claim, InventoryName, Run};
+use crate::levels::CLOCK_CORRECTION_LEVEL;
+use crate::limits::ROWS_PER_COMMAND;
 use crate::namespace::bucket;
 use crate::rejection::{FeatureReason, Rejection, ReportsProblem};
 use crate::reply::{Reply, ReportsReply};
 use crate::step::{ReadRows, Step, TransitionError};
-use crate::store::{Column, KeyRange, Read, StoreError};
+use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::ops::Bound;
@@ -169,7 +171,7 @@ pub(super) fn finish(
     if let Some(long) = failure.filter(|reason| reason.len() > FAILURE_BYTES_MAX) {
         return Err(FeatureReason::FailureTooLong { bytes: long.len() }.into());
     }
-    let Some((mut row, before)) = run.claimed_inventory(step)? else {
+    let Some((row, before)) = run.claimed_inventory(step)? else {
         return Ok(Reply::Done);
     };
     let mut next = Schedule::new(before.frequency, before.frequency.next_after(now));
@@ -179,11 +181,41 @@ pub(super) fn finish(
         next.due = WallTime(now.0.saturating_add(pause_ms));
         next.failure = Some((failed.saturating_add(1), reason.to_owned()));
     }
-    dequeue(step, run.inventory.bucket, &row);
-    row.schedule = Some(next);
-    enqueue(step, run.inventory.bucket, &row);
-    step.put(Column::Uploads, run.inventory.key(), &row);
+    reschedule(step, &run.inventory, row, next);
     Ok(Reply::Done)
+}
+
+/// If the leader's clock is being set back to `now`, brings forward the reports that were scheduled while it was ahead.
+pub(crate) fn follow_clock(step: &mut Step<'_>, now: WallTime) -> Result<(), StoreError> {
+    /// Each inventory changes three rows, and the ledgers need the rest of the command.
+    const PER_QUEUE_MAX: usize = ROWS_PER_COMMAND / 12;
+    let before = fat::ledger::now(step, step.at.cluster_time)?;
+    if step.level < CLOCK_CORRECTION_LEVEL || !before.is_some_and(|before| before.is_far_after(now)) {
+        return Ok(());
+    }
+    for queue in [REGULAR, FAILED] {
+        for key in step.row_keys(
+            Column::Uploads,
+            &KeyRange::prefix(queue),
+            Direction::Backward,
+            PER_QUEUE_MAX,
+        )? {
+            if let Some(inventory) = step.row::<InventoryName>(Column::Uploads, &key)?
+                && let Some((row, mut schedule)) = inventory.read(step)?
+            {
+                schedule.due = schedule.due.min(schedule.frequency.next_after(now));
+                reschedule(step, &inventory, row, schedule);
+            }
+        }
+    }
+    Ok(())
+}
+
+fn reschedule(step: &mut Step<'_>, inventory: &InventoryName, mut row: ConfigurationRow, next: Schedule) {
+    dequeue(step, inventory.bucket, &row);
+    row.schedule = Some(next);
+    enqueue(step, inventory.bucket, &row);
+    step.put(Column::Uploads, inventory.key(), &row);
 }
 
 pub(super) fn next_due(

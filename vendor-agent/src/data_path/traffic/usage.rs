@@ -42,6 +42,16 @@ pub(super) struct Usage {
     /// The part of both that was backups of the metadata.
     #[serde(default)]
     pub(super) backup_bytes: u64,
+    /// The month that the clock showed before, in case it returns there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    other: Option<OtherMonth>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct OtherMonth {
+    date: (u64, u64),
+    /// Sent, received, and for backups.
+    bytes: [u64; 3],
 }
 
 /// Returns the traffic for backups in the month of `now`, as last saved in the data directory `data`. Blocks.
@@ -55,23 +65,18 @@ pub fn saved_backup_traffic(data: &Path, now: SystemTime) -> Result<u64, AgentEr
 }
 
 impl Usage {
-    /// Adds traffic at `now`. A new month starts from zero, but a clock that goes back never resets the
-    /// count.
+    /// Adds traffic at `now`. A later month starts from zero, and a clock that returns to a month continues that month's count.
     pub(super) fn add(&mut self, now: SystemTime, (sent, received): (u64, u64)) {
-        let (year, month) = month_of(now);
-        let (current, stored) = (
-            year * 12 + month,
-            self.year.saturating_mul(12).saturating_add(self.month),
-        );
-        if current > stored {
-            *self = Self {
-                year,
-                month,
-                ..Self::default()
+        let (current, date) = (month_of(now), (self.year, self.month));
+        if current > date || (current < date && current.0 >= YEAR_MIN) {
+            let bytes = [self.sent_bytes, self.received_bytes, self.backup_bytes];
+            [self.sent_bytes, self.received_bytes, self.backup_bytes] = match self.other {
+                Some(other) if other.date == current => other.bytes,
+                _ if current > date => [0; 3],
+                _ => bytes,
             };
-        } else if current + 1 < stored && year >= YEAR_MIN {
-            // The clock was far ahead. Without this, the count would not be reset until that date.
-            (self.year, self.month) = (year, month);
+            self.other = (date.0 > 0).then_some(OtherMonth { date, bytes });
+            (self.year, self.month) = current;
         }
         self.sent_bytes = self.sent_bytes.saturating_add(sent);
         self.received_bytes = self.received_bytes.saturating_add(received);
@@ -159,7 +164,20 @@ mod tests {
         };
         assert_eq!([MARCH - DAY, MARCH - 1, MARCH].map(&mut sent_after), [1, 2, 1]);
         // The clock steps back across midnight, and then the machine starts without a clock.
-        assert_eq!([MARCH - 1, MARCH, 0, MARCH].map(&mut sent_after), [2, 3, 4, 5]);
+        assert_eq!([MARCH - 1, MARCH, 0, MARCH].map(&mut sent_after), [3, 2, 3, 4]);
+    }
+
+    #[test]
+    fn count_survives_a_clock_that_was_wrong() {
+        for wrong in [MARCH + 40 * DAY, MARCH - 90 * DAY] {
+            let mut usage = Usage::default();
+            usage.add(at(MARCH), (5, 0));
+            usage.add(at(wrong), (0, 0));
+            usage.add(at(MARCH), (1, 0));
+            assert_eq!(usage.sent_bytes, 6);
+            usage.add(at(MARCH + 31 * DAY), (1, 0));
+            assert_eq!(usage.sent_bytes, 1);
+        }
     }
 
     #[test]

@@ -25,6 +25,14 @@ pub struct Token {
 
 versioned!(Token);
 
+impl Token {
+    /// A token from a clock that was ahead is rejected, because it would outlive its duration.
+    #[must_use]
+    pub fn is_valid_at(&self, now: WallTime) -> bool {
+        now < self.expires && !self.issued.is_far_after(now)
+    }
+}
+
 impl fmt::Debug for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Token({})", self.terms.principal)

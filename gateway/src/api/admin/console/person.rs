@@ -90,7 +90,7 @@ impl Console {
     ) -> Result<Option<(Identity<'_>, Federation)>> {
         let store = self.shared.store().ok_or_else(AdminError::starting)?;
         let token = store.open_session_token(access_key, sealed);
-        let token = token.filter(|token| token.expires > self.shared.clock.wall());
+        let token = token.filter(|token| token.is_valid_at(self.shared.clock.wall()));
         let (Some(token), Some(settings)) = (token, self.single_sign_on()?) else {
             return Ok(None);
         };

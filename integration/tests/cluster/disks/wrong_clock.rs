@@ -1,0 +1,91 @@
+//! A node that has booted with a wrong clock works normally once the clock is corrected.
+
+use anyhow::ensure;
+use std::time::UNIX_EPOCH;
+use ullage_integration::clients::skip;
+use ullage_integration::daemon::ready_deadline;
+use ullage_integration::disks::{DiskStore, Ledger, Medium};
+use ullage_integration::faults::{build_clock_skew_library, clock_skew_environment};
+use ullage_integration::http1::http_get;
+use ullage_integration::nodes::NODE_PORT;
+use ullage_integration::retry::Fault;
+use ullage_integration::vendor_backup::wait_for_backup;
+use ullage_integration::{metrics, settle};
+
+const DAY_S: i64 = 24 * 3600;
+const DISKS: usize = 2;
+
+#[derive(PartialEq)]
+enum Correction {
+    WhileRunning,
+    AtRestart,
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restarts_after_a_boot_with_the_clock_ahead() -> anyhow::Result<()> {
+    boot_with_wrong_clock(30 * DAY_S, Correction::AtRestart).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn follows_a_clock_that_is_set_back() -> anyhow::Result<()> {
+    boot_with_wrong_clock(30 * DAY_S, Correction::WhileRunning).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn follows_a_clock_that_starts_in_1970() -> anyhow::Result<()> {
+    let now_s = i64::try_from(UNIX_EPOCH.elapsed()?.as_secs())?;
+    boot_with_wrong_clock(-now_s, Correction::WhileRunning).await
+}
+
+async fn boot_with_wrong_clock(offset_s: i64, correction: Correction) -> anyhow::Result<()> {
+    let Some(mut store) = DiskStore::plan(1, &[Medium::Directory; DISKS])? else {
+        return Ok(());
+    };
+    let Some(library) = build_clock_skew_library(store.nodes.directory())? else {
+        skip("a boot with a wrong clock", "no C compiler");
+        return Ok(());
+    };
+    store.start().await?;
+    let mut ledger = Ledger::create(&store.s3(0), 1).await?;
+    ledger.put(&store.s3(0), 100_000).await?;
+    store.stop(0).await?;
+
+    let corrected = store.nodes.directory().join("clock-corrected");
+    let mut command = store.machine(0).command()?;
+    command.envs(clock_skew_environment(&library, &offset_s.to_string()));
+    command
+        .env("CLOCK_CORRECTED_FILE", &corrected)
+        .env("ULLAGE_LOG", "info");
+    let start = store.log(0)?.len();
+    store.machine(0).daemon.spawn(command)?;
+    store.machine(0).daemon.wait_ready(ready_deadline()).await?;
+    wait_for_lines(&store, start, "disk is in use", DISKS).await?;
+
+    if correction == Correction::AtRestart {
+        store.kill(0)?;
+        store.start_machine(0).await?;
+    } else {
+        std::fs::write(corrected, "")?;
+        // Open connections would hide invalid certificates.
+        wait_for_lines(&store, start, "renewed the certificate", DISKS + 2).await?;
+    }
+    let (_, page) = http_get((store.nodes.ip(1), NODE_PORT + 1).into(), "/metrics").await?;
+    let expiry_s = metrics::sum(&page, "ullage_metad_certificate_expiry_timestamp_seconds", "");
+    let days_left = (expiry_s.unwrap_or(0.0) - UNIX_EPOCH.elapsed()?.as_secs_f64()) / DAY_S as f64;
+    ensure!((12.0..14.0).contains(&days_left), "{days_left} days");
+    store.wait_for_disks(DISKS).await?;
+    let s3 = store.s3(0).retrying(Fault::ClockSkew);
+    ledger.put(&s3, 100_000).await?;
+    ledger.check(&s3).await?;
+    wait_for_backup(&store.admin(0))?;
+    store.admin(0).wait_until_healthy(settle::deadline()).await
+}
+
+async fn wait_for_lines(store: &DiskStore, start: usize, text: &str, count: usize) -> anyhow::Result<()> {
+    settle::until(ready_deadline(), async || {
+        let found = store.log(0)?[start..].matches(text).count();
+        ensure!(found >= count, "the log has {text:?} only {found} times");
+        Ok(())
+    })
+    .await
+}
