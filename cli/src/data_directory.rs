@@ -8,7 +8,7 @@ use std::fs::{self, File, TryLockError};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use ullage_transport::file_system::is_system_entry;
-use ullage_transport::fsync;
+use ullage_transport::{fsync, whole_file};
 
 /// The copy of the Raft log's high-water mark that is kept outside `metad/`.
 pub const HIGH_WATER_FILE: &str = "metad-high-water";
@@ -128,8 +128,11 @@ pub fn lock(root: &Path) -> anyhow::Result<File> {
     }
 }
 
-/// Atomically and durably replaces a file that only its owner can read.
+/// Atomically and durably replaces a file that only its owner can read. An unchanged one is kept, so that a start needs no space.
 pub fn replace(path: &Path, text: &str) -> anyhow::Result<()> {
+    if whole_file::read(path, whole_file::SMALL).is_ok_and(|stored| stored == text.as_bytes()) {
+        return sync_parent(path);
+    }
     let temporary = path.with_extension("new");
     remove(&temporary)?;
     write_private(&temporary, text.as_bytes())?;

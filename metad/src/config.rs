@@ -34,6 +34,16 @@ pub struct Surroundings {
     /// The data disks that a restore reads directly.
     pub local_vendors: Vec<Arc<dyn LocalVendor>>,
     pub last_backup: LastBackup,
+    pub log_overflow: LogOverflow,
+}
+
+/// How a replica uses the file in which its Raft log continues on a full disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LogOverflow {
+    #[default]
+    Unused,
+    Reserved,
+    InUse,
 }
 
 /// Lets a process that is about to stop its own vendors complete the backup on them first.

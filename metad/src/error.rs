@@ -190,6 +190,18 @@ impl Error {
         }
     }
 
+    /// Whether the disk is full or a quota is exhausted. RocksDB and Raft report the cause only as text.
+    pub(crate) fn is_out_of_space(&self) -> bool {
+        let text = match self {
+            Self::Io { source, .. } => source.to_string(),
+            other => other.to_string(),
+        };
+        !self.is_damage()
+            && ["no space left", "quota exceeded"]
+                .iter()
+                .any(|cause| text.to_lowercase().contains(cause))
+    }
+
     pub(crate) fn io(action: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> Self {
         let path = path.to_path_buf();
         move |source| Self::Io { action, path, source }

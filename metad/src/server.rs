@@ -2,6 +2,7 @@
 //! joins the other nodes. On shutdown it transfers its leadership before it closes the databases.
 
 mod from_mirror;
+mod full_disk;
 pub mod rebuild;
 
 use crate::backup::BackupSource;
@@ -81,6 +82,7 @@ pub fn run<'a>(
     Box::pin(async move {
         let mut failure: Option<Error> = None;
         let mut rebuilds = 0;
+        let mut full_disk = full_disk::FullDisk::default();
         while !stop.is_cancelled() {
             let mut environment = environment()?;
             Box::pin(restore_in_place(file, &mut environment)).await?;
@@ -97,7 +99,7 @@ pub fn run<'a>(
             }
             match failure.take() {
                 Some(error) => rebuild::run(file, environment, rebuild::reason(file, error)?, &stop).await?,
-                None => failure = run_replica(file, environment, &stop).await.err(),
+                None => failure = full_disk.run_replica(file, environment, &stop).await.err(),
             }
         }
         failure.map_or(Ok(()), |error| rebuild::reason(file, error).map(drop))

@@ -37,6 +37,7 @@ pub struct Space {
     capacity: AtomicU64,
     free: AtomicU64,
     low: AtomicBool,
+    is_known_full: bool,
     has_ballast_failed: AtomicBool,
 }
 
@@ -54,6 +55,7 @@ impl Space {
             capacity: AtomicU64::new(capacity),
             free: AtomicU64::new(free),
             low: AtomicBool::new(false),
+            is_known_full: false,
             has_ballast_failed: AtomicBool::new(false),
         };
         // On ZFS, earlier releases left a sparse file.
@@ -65,6 +67,14 @@ impl Space {
         Ok(space)
     }
 
+    /// Makes the space count as low whatever the file system reports, for a replica that was opened on a full disk.
+    pub(crate) fn known_full(self, is_known_full: bool) -> Self {
+        Self {
+            is_known_full,
+            ..self
+        }
+    }
+
     /// Whether a watermark or ballast is configured, so that monitoring is useful.
     #[must_use]
     pub fn is_enabled(&self) -> bool {
@@ -74,7 +84,7 @@ impl Space {
     /// Whether free space is so low that no data may be added.
     #[must_use]
     pub fn is_low(&self) -> bool {
-        self.low.load(Ordering::Relaxed)
+        self.is_known_full || self.low.load(Ordering::Relaxed)
     }
 
     /// Whether free space is less than a quarter above the watermark.
@@ -112,7 +122,7 @@ impl Space {
         }
         self.capacity.store(capacity, Ordering::Relaxed);
         self.free.store(free, Ordering::Relaxed);
-        let was_low = self.is_low();
+        let was_low = self.low.load(Ordering::Relaxed);
         let low =
             free < self.watermark || (was_low && free < self.watermark + self.watermark / HYSTERESIS_DIVISOR);
         self.low.store(low, Ordering::Relaxed);

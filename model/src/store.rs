@@ -320,7 +320,7 @@ impl Read for Memory {
 }
 
 /// Pending changes on top of a store. Reads see the changes, and only the last change to each row is kept.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Overlay<R> {
     base: R,
     changed: Rows<Option<Bytes>>,

@@ -82,7 +82,7 @@ impl Metad {
         random.fill_bytes(&mut seed);
         random.fill_bytes(&mut secrets_seed);
         let space = Space::open(data.path(), config.free_mark_bytes, config.ballast_bytes)?;
-        let space = Arc::new(space);
+        let space = Arc::new(space.known_full(data.is_full()));
         let token_signer = AccessTokenSigner::open(data.path(), seed)?;
         let metrics = Metrics::new(registry).map_err(|error| Error::Setting {
             key: "metrics",

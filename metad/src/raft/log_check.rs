@@ -85,7 +85,8 @@ pub(super) fn check(data: &DataDirectory, budget: &Budget) -> Result<(), Error> 
             return Err(Error::damaged(&data.state_path(), STATE_BEHIND_LOG));
         }
     }
-    if inspected.tail != Tail::Complete {
+    // On a full disk, the files stay as they are.
+    if inspected.tail != Tail::Complete && !data.is_full() {
         let kept = inspected.keep_wal(data.path())?;
         tracing::warn!(
             kept = %kept.display(),

@@ -149,7 +149,7 @@ impl LogTrimmer {
             .retention
             .snapshot_after_bytes
             .max(state_bytes / STATE_PER_LOG_MAX);
-        if self.log.bytes_after(snapshot)? < due_bytes {
+        if self.log.bytes_after(snapshot)? < due_bytes || self.states.current().is_overlaid() {
             return Ok(false);
         }
         self.raft.trigger().snapshot().await.map_err(stopped)?;

@@ -179,5 +179,10 @@ pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
 
 /// Wraps any error in the type that openraft expects.
 pub(super) fn fatal(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
-    io::Error::other(error)
+    let error = error.into();
+    // Raft keeps only the text, which must reveal a full disk.
+    match error.source().map(ToString::to_string) {
+        Some(cause) => io::Error::other(format!("{error}: {cause}")),
+        None => io::Error::other(error),
+    }
 }

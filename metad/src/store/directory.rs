@@ -26,15 +26,17 @@ use super::marker::{
 use super::memory::MemoryDisk;
 use super::options::Budget;
 use super::quarantine;
+use super::state::StateDatabase;
 use super::states::States;
 use super::steps::Steps;
-use crate::config::Surroundings;
+use crate::config::{LogOverflow, Surroundings};
 use crate::error::Error;
 use parking_lot::{Mutex, MutexGuard};
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::watch;
+use ullage_model::levels::LOG_OVERFLOW_LEVEL;
 use ullage_protocol::machine::MachineReport;
 
 /// The backup file in the data directory that a recovered node starts from. It is deleted once the group is
@@ -53,6 +55,7 @@ pub struct DataDirectory {
     high_water: Arc<HighWater>,
     cluster_data: Option<PathBuf>,
     disks: Option<watch::Receiver<MachineReport>>,
+    log_overflow: LogOverflow,
     _lock: Lock,
 }
 
@@ -148,6 +151,7 @@ impl DataDirectory {
             )?),
             cluster_data: quarantine::kept(path).pop(),
             disks: None,
+            log_overflow: LogOverflow::Unused,
             _lock: lock,
         })
     }
@@ -162,6 +166,12 @@ impl DataDirectory {
                 .ok_or_else(in_use)?
                 .add_copy(copy)?;
         }
+        // An earlier release would ignore the overflow file.
+        let format = self.marker().format;
+        self.log_overflow = match surroundings.log_overflow {
+            LogOverflow::InUse if format < LOG_OVERFLOW_LEVEL => LogOverflow::Unused,
+            requested => requested,
+        };
         self.disks.clone_from(&surroundings.disks);
         self.cluster_data = surroundings.cluster_data.clone().or(self.cluster_data);
         Ok(self)
@@ -246,6 +256,11 @@ impl DataDirectory {
         self.memory.is_none()
     }
 
+    /// Whether the databases are opened read-only, because the disk is full.
+    pub(crate) fn is_full(&self) -> bool {
+        self.log_overflow == LogOverflow::InUse
+    }
+
     /// Opens the log database without changing any file.
     pub(crate) fn inspect_log(&self, budget: &Budget) -> Result<InspectedLog, Error> {
         match &self.memory {
@@ -261,7 +276,14 @@ impl DataDirectory {
     /// Opens the log database.
     pub fn open_log(&self, budget: &Budget, steps: Steps) -> Result<LogDatabase, Error> {
         match &self.memory {
-            None => LogDatabase::open(&self.log_path(), budget, steps),
+            None if self.is_full() => LogDatabase::open_on_full_disk(&self.log_path(), budget, steps),
+            None => {
+                let log = LogDatabase::open(&self.log_path(), budget, steps)?;
+                if self.log_overflow == LogOverflow::Reserved {
+                    super::log_overflow::reserve(&self.log_path())?;
+                }
+                Ok(log)
+            }
             Some(disk) => Ok(LogDatabase::in_memory(disk, steps)),
         }
     }
@@ -274,6 +296,13 @@ impl DataDirectory {
         rows: &'static [&'static str],
     ) -> Result<States, Error> {
         match &self.memory {
+            None if self.is_full() => States::open_with(
+                &self.state_path(),
+                budget,
+                steps,
+                rows,
+                StateDatabase::open_on_full_disk,
+            ),
             None => States::open(&self.state_path(), budget, steps, rows),
             Some(disk) => States::in_memory(disk, steps, rows),
         }

@@ -35,7 +35,7 @@ pub struct LogEntry<'a> {
 pub(super) enum LogChange<'a> {
     Entry(LogEntry<'a>),
     /// A marker's name and value.
-    Mark(&'static [u8], &'a [u8]),
+    Mark(&'a [u8], &'a [u8]),
     /// Deletes the entries from this index on.
     Truncate(u64),
 }
@@ -73,6 +73,12 @@ impl LogDatabase {
     /// Opens or creates the database in `path`.
     pub fn open(path: &Path, budget: &Budget, steps: Steps) -> Result<Self, Error> {
         let backend = Backend::Rocks(RocksLog::open(path, budget)?);
+        Ok(Self::with_backend(backend, steps))
+    }
+
+    /// Opens the existing database in `path` without using more space; see [`super::log_overflow`].
+    pub fn open_on_full_disk(path: &Path, budget: &Budget, steps: Steps) -> Result<Self, Error> {
+        let backend = Backend::Rocks(RocksLog::open_on_full_disk(path, budget)?);
         Ok(Self::with_backend(backend, steps))
     }
 

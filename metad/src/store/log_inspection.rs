@@ -3,6 +3,7 @@
 
 use super::files::{is_immutable, list, make_directory, remove_tree, sync_directory};
 use super::log::{LogDatabase, log_error};
+use super::log_overflow::Overflow;
 use super::log_rocks::RocksLog;
 use super::options::{self, Budget, MARKS_COLUMN};
 use crate::error::Error;
@@ -83,7 +84,7 @@ impl InspectedLog {
             .filter_map(|file| u64::from_be_bytes(file.end_key?.try_into().ok()?).checked_add(1))
             .collect();
         Ok(Self {
-            log: Some(RocksLog(db).into()),
+            log: Some(RocksLog::read_only(db, Overflow::open(path, false)?).into()),
             tail,
             wal_files,
             file_boundaries,

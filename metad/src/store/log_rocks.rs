@@ -2,19 +2,32 @@
 //! separate column family.
 
 use super::log::{LogChange, log_error};
+use super::log_overflow::{self, Contents, Overflow};
 use super::options::{self, Budget, MARKS_COLUMN};
 use super::stalls::{self, Stalls};
 use crate::error::Error;
 use bytes::Bytes;
+use parking_lot::MutexGuard;
 use rocksdb::{ColumnFamily, DB, IteratorMode, ReadOptions, WriteBatch, WriteOptions};
 use std::ops::Range;
 use std::path::Path;
 
-pub(super) struct RocksLog(pub(super) DB);
+pub(super) struct RocksLog {
+    db: DB,
+    /// Present if `db` is read-only.
+    overflow: Option<Box<Overflow>>,
+}
+
+impl Drop for RocksLog {
+    /// Closing waits for RocksDB's automatic resume after a full disk, which may not end until it is cancelled.
+    fn drop(&mut self) {
+        self.db.cancel_all_background_work(true);
+    }
+}
 
 impl std::fmt::Debug for RocksLog {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("RocksLog").field(&self.0.path()).finish()
+        f.debug_tuple("RocksLog").field(&self.db.path()).finish()
     }
 }
 
@@ -40,7 +53,39 @@ impl RocksLog {
             .and_then(|options| DB::open_cf_descriptors(&options, path, columns))
             .map_err(|error| log_error("open", error))?;
         super::files::make_directory(path)?;
-        Ok(Self(db))
+        let log = Self { db, overflow: None };
+        let overflow = Contents::read(path)?;
+        let changes = overflow.changes();
+        if !changes.is_empty() {
+            log.write("move the overflow file into", &changes, true)?;
+        }
+        log_overflow::clear(path)?;
+        Ok(log)
+    }
+
+    pub(super) fn open_on_full_disk(path: &Path, budget: &Budget) -> Result<Self, Error> {
+        super::verify::record_types(path)?;
+        // As after a normal open, everything that can be read must be durable.
+        super::files::sync_tree(path)?;
+        let db = DB::open_cf_descriptors_read_only(
+            &options::log(budget),
+            path,
+            options::log_columns(budget),
+            false,
+        )
+        .map_err(|error| log_error("open", error))?;
+        Ok(Self::read_only(db, Overflow::open(path, true)?))
+    }
+
+    pub(super) fn read_only(db: DB, overflow: Overflow) -> Self {
+        Self {
+            db,
+            overflow: Some(Box::new(overflow)),
+        }
+    }
+
+    fn overflow(&self) -> Option<MutexGuard<'_, Contents>> {
+        self.overflow.as_ref().map(|overflow| overflow.contents())
     }
 
     /// Writes a batch atomically. With `sync`, this batch and all earlier ones are durable when it returns.
@@ -50,6 +95,11 @@ impl RocksLog {
         changes: &[LogChange<'_>],
         sync: bool,
     ) -> Result<(), Error> {
+        if let Some(overflow) = &self.overflow {
+            return overflow
+                .write(changes, sync)
+                .map_err(|error| log_error(action, error));
+        }
         let mut batch = WriteBatch::default();
         let mut value = Vec::new();
         for change in changes {
@@ -66,31 +116,48 @@ impl RocksLog {
         }
         let mut options = WriteOptions::default();
         options.set_sync(sync);
-        self.0
+        self.db
             .write_opt(batch, &options)
             .map_err(|error| log_error(action, error))
     }
 
     pub(super) fn sync(&self) -> Result<(), Error> {
-        self.0.flush_wal(true).map_err(|error| log_error("sync", error))
+        match &self.overflow {
+            Some(overflow) => overflow.sync().map_err(|error| log_error("sync", error)),
+            None => self.db.flush_wal(true).map_err(|error| log_error("sync", error)),
+        }
     }
 
     pub(super) fn reclaim(&self, purged: u64) -> Result<(), Error> {
-        self.0
+        if self.overflow.is_some() {
+            return Ok(());
+        }
+        self.db
             .delete_file_in_range(key(0), key(purged))
             .map_err(|error| log_error("reclaim", error))
     }
 
     pub(super) fn first(&self) -> Result<Option<u64>, Error> {
-        let Some(entry) = self.0.iterator(IteratorMode::Start).next() else {
-            return Ok(None);
-        };
-        let (key, _) = entry.map_err(|error| log_error("read", error))?;
-        index(&key).map(Some)
+        let entry = self.db.iterator(IteratorMode::Start).next().transpose();
+        let entry = entry.map_err(|error| log_error("read", error))?;
+        let first = entry.map(|(key, _)| index(&key)).transpose()?;
+        Ok(match self.overflow() {
+            Some(overflow) if first.is_none_or(|first| first >= overflow.first_hidden()) => {
+                overflow.entries.keys().next().copied()
+            }
+            _ => first,
+        })
     }
 
     pub(super) fn last(&self) -> Result<Option<(u64, Bytes)>, Error> {
-        let Some(entry) = self.0.iterator(IteratorMode::End).next() else {
+        let mut options = ReadOptions::default();
+        if let Some(overflow) = self.overflow() {
+            if let Some((index, entry)) = overflow.entries.last_key_value() {
+                return Ok(Some((*index, entry.clone())));
+            }
+            options.set_iterate_upper_bound(key(overflow.first_hidden()));
+        }
+        let Some(entry) = self.db.iterator_opt(IteratorMode::End, options).next() else {
             return Ok(None);
         };
         let (key, value) = entry.map_err(|error| log_error("read", error))?;
@@ -98,44 +165,70 @@ impl RocksLog {
     }
 
     pub(super) fn get(&self, index: u64) -> Result<Option<Bytes>, Error> {
-        let found = self.0.get(key(index)).map_err(|error| log_error("read", error))?;
+        if let Some(overflow) = self
+            .overflow()
+            .filter(|overflow| index >= overflow.first_hidden())
+        {
+            return Ok(overflow.entries.get(&index).cloned());
+        }
+        let found = self
+            .db
+            .get(key(index))
+            .map_err(|error| log_error("read", error))?;
         Ok(found.map(Bytes::from))
     }
 
     pub(super) fn entries(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<(u64, Bytes)>, Error> {
+        let overflow = self.overflow();
+        let first_hidden = overflow
+            .as_ref()
+            .map_or(u64::MAX, |overflow| overflow.first_hidden());
         let mut found = Vec::new();
         let mut options = ReadOptions::default();
         options.set_iterate_lower_bound(key(range.start));
-        options.set_iterate_upper_bound(key(range.end));
+        options.set_iterate_upper_bound(key(first_hidden.clamp(range.start, range.end)));
         options.set_auto_readahead_size(true);
         // A replica that catches up reads gigabytes once, which would evict the state's filters.
         options.fill_cache(false);
         let mut bytes = 0;
-        for entry in self.0.iterator_opt(IteratorMode::Start, options) {
+        let stored = self.db.iterator_opt(IteratorMode::Start, options).map(|entry| {
             let (key, value) = entry.map_err(|error| log_error("read", error))?;
+            Ok::<_, Error>((index(&key)?, Bytes::from(value)))
+        });
+        let newer = overflow
+            .iter()
+            .flat_map(|overflow| overflow.entries.range(range.clone()));
+        for entry in stored.chain(newer.map(|(index, value)| Ok((*index, value.clone())))) {
+            let (index, value) = entry?;
             bytes += value.len();
             if bytes > bytes_max && !found.is_empty() {
                 break;
             }
-            found.push((index(&key)?, Bytes::from(value)));
+            found.push((index, value));
         }
         Ok(found)
     }
 
     pub(super) fn mark(&self, name: &[u8]) -> Result<Option<Bytes>, Error> {
+        if let Some(mark) = self
+            .overflow()
+            .and_then(|overflow| overflow.marks.get(name).cloned())
+        {
+            return Ok(Some(mark));
+        }
         let found = self
-            .0
+            .db
             .get_cf(self.marks()?, name)
             .map_err(|error| log_error("read", error))?;
         Ok(found.map(Bytes::from))
     }
 
     pub(super) fn write_stalls(&self) -> Result<Stalls, Error> {
-        stalls::count_stalls(&self.0, [MARKS_COLUMN]).map_err(|error| log_error("inspect", error))
+        stalls::count_stalls(&self.db, [MARKS_COLUMN]).map_err(|error| log_error("inspect", error))
     }
 
     fn marks(&self) -> Result<&ColumnFamily, Error> {
-        self.0
+        self.db
             .cf_handle(MARKS_COLUMN)
             .ok_or_else(|| log_error("use", "the column family for markers is missing"))
     }

@@ -6,13 +6,16 @@ use super::memory::{Image, MemoryState};
 use super::options::{self, Budget, RAFT_COLUMN};
 use super::scan::scan;
 use super::stalls::{self, Stalls};
+use super::state_overlay::OverlaidState;
 use super::steps::{Step, Steps};
 use super::tombstones::Tombstones;
 use crate::error::{Error, is_damage_on_read};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use rocksdb::{
     ColumnFamily, DB, FlushOptions, Snapshot, WriteBatch, WriteOptions, checkpoint::Checkpoint, properties,
 };
+use rustix::io::Errno;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -41,7 +44,23 @@ pub struct StateDatabase {
 /// RocksDB, or the in-memory equivalent that simulations use.
 enum Backend {
     Rocks(DB),
+    /// The read-only database on a full disk, and the current state on top of it.
+    Overlaid(Arc<StateDatabase>, Mutex<Arc<OverlaidState>>),
     Memory(MemoryState),
+}
+
+fn current(state: &Mutex<Arc<OverlaidState>>) -> Arc<OverlaidState> {
+    Arc::clone(&state.lock())
+}
+
+impl Drop for StateDatabase {
+    /// Closing waits for RocksDB's automatic resume after a full disk, which may not end until it is cancelled. Like closing, this
+    /// flushes the memtables.
+    fn drop(&mut self) {
+        if let Some(db) = self.rocks() {
+            db.cancel_all_background_work(true);
+        }
+    }
 }
 
 impl std::fmt::Debug for StateDatabase {
@@ -49,6 +68,7 @@ impl std::fmt::Debug for StateDatabase {
         let mut debug = f.debug_struct("StateDatabase");
         match &self.backend {
             Backend::Rocks(db) => debug.field("path", &db.path()),
+            Backend::Overlaid(stored, _) => debug.field("stored", stored),
             Backend::Memory(_) => debug.field("path", &"memory"),
         };
         debug.finish_non_exhaustive()
@@ -93,6 +113,26 @@ impl StateDatabase {
             .and_then(|options| DB::open_cf_descriptors(&options, path, columns))
             .map_err(|error| state_error("open", format!("{error} (in {})", path.display())))?;
         Ok(Self::new(Backend::Rocks(db), steps))
+    }
+
+    /// Opens the existing database in `path` without using more space; see [`super::state_overlay`].
+    pub(super) fn open_on_full_disk(path: &Path, budget: &Budget, steps: Steps) -> Result<Self, Error> {
+        super::verify::record_types(path)?;
+        let db = DB::open_cf_descriptors_read_only(
+            &options::state(budget),
+            path,
+            options::state_columns(budget),
+            false,
+        )
+        .map_err(|error| state_error("open", format!("{error} (in {})", path.display())))?;
+        let stored = Arc::new(Self::new(Backend::Rocks(db), Steps::default()));
+        let state = Arc::new(OverlaidState::new(Arc::clone(&stored)));
+        Ok(Self::new(Backend::Overlaid(stored, Mutex::new(state)), steps))
+    }
+
+    /// Whether it was opened on a full disk, where it can be neither flushed nor checkpointed.
+    pub(crate) fn is_overlaid(&self) -> bool {
+        matches!(self.backend, Backend::Overlaid(..))
     }
 
     /// Wraps the state on a simulated disk.
@@ -142,20 +182,20 @@ impl StateDatabase {
     /// Whether operations on it may block; see [`super::run_blocking`].
     #[must_use]
     pub fn blocks(&self) -> bool {
-        self.rocks().is_some()
+        !matches!(self.backend, Backend::Memory(_))
     }
 
     pub(super) fn rocks(&self) -> Option<&DB> {
         match &self.backend {
             Backend::Rocks(db) => Some(db),
-            Backend::Memory(_) => None,
+            Backend::Overlaid(..) | Backend::Memory(_) => None,
         }
     }
 
     /// Returns the current state if the backend is in memory.
     pub(super) fn image(&self) -> Option<Arc<Image>> {
         match &self.backend {
-            Backend::Rocks(_) => None,
+            Backend::Rocks(_) | Backend::Overlaid(..) => None,
             Backend::Memory(state) => Some(state.image()),
         }
     }
@@ -189,7 +229,7 @@ impl StateDatabase {
             Backend::Rocks(db) => {
                 stalls::count_stalls(db, others).map_err(|error| state_error("inspect", error))
             }
-            Backend::Memory(_) => Ok(Stalls::default()),
+            Backend::Overlaid(..) | Backend::Memory(_) => Ok(Stalls::default()),
         }
     }
 
@@ -221,6 +261,7 @@ impl StateDatabase {
             .map_err(|error| state_error("write", error))?;
         let db = match &self.backend {
             Backend::Rocks(db) => db,
+            Backend::Overlaid(_, state) => return Arc::make_mut(&mut *state.lock()).write(write),
             Backend::Memory(state) => {
                 state.write(write);
                 return Ok(());
@@ -252,6 +293,7 @@ impl StateDatabase {
     pub fn raft_row(&self, name: &'static str) -> Result<Option<Bytes>, Error> {
         let db = match &self.backend {
             Backend::Rocks(db) => db,
+            Backend::Overlaid(_, state) => return current(state).raft_row(name),
             Backend::Memory(state) => return Ok(state.image().raft_row(name)),
         };
         let found = db
@@ -289,6 +331,7 @@ impl StateDatabase {
     pub(super) fn flush_once(&self) -> Result<(), Error> {
         let db = match &self.backend {
             Backend::Rocks(db) => db,
+            Backend::Overlaid(..) => return Err(state_error("flush", Errno::NOSPC)),
             Backend::Memory(state) => {
                 state.flush();
                 return Ok(());
@@ -309,10 +352,10 @@ impl StateDatabase {
     /// Writes may continue meanwhile. Flushes are atomic, so the checkpoint is the state after some write. It
     /// lacks writes from before the call only if flushing is more than [`FLUSH_WAIT`] behind.
     pub(super) fn checkpoint(&self, path: &Path) -> Result<(), Error> {
+        self.flush_once()?;
         let Backend::Rocks(db) = &self.backend else {
             return Err(state_error("checkpoint", "it is stored in memory"));
         };
-        self.flush_once()?;
         let started = Instant::now();
         while self.is_flushing()? && started.elapsed() < FLUSH_WAIT {
             std::thread::sleep(FLUSH_POLL_INTERVAL);
@@ -327,7 +370,10 @@ impl StateDatabase {
     /// Returns the first corruption that a read encountered, if any.
     #[must_use]
     pub fn corruption(&self) -> Option<&str> {
-        self.corrupt.get().map(String::as_str)
+        match &self.backend {
+            Backend::Overlaid(stored, _) => stored.corruption(),
+            _ => self.corrupt.get().map(String::as_str),
+        }
     }
 
     /// Returns a point-in-time view of the state. Disk space of overwritten rows is not reclaimed while it
@@ -342,6 +388,7 @@ impl StateDatabase {
                 corrupt: &self.corrupt,
                 tombstones: &self.tombstones,
             },
+            Backend::Overlaid(_, state) => View::Overlaid(current(state)),
             Backend::Memory(state) => View::Memory(state.image()),
         };
         StateSnapshot {
@@ -374,6 +421,7 @@ enum View<'a> {
         corrupt: &'a OnceLock<String>,
         tombstones: &'a Tombstones,
     },
+    Overlaid(Arc<OverlaidState>),
     Memory(Arc<Image>),
 }
 
@@ -397,6 +445,7 @@ impl StateSnapshot<'_> {
                     .map_err(|error| state_error("read", error))?
                     .map(Bytes::from))
             }
+            View::Overlaid(state) => state.raft_row(name),
             View::Memory(image) => Ok(image.raft_row(name)),
         }
     }
@@ -429,6 +478,7 @@ impl Read for StateDatabase {
                 let found = found.map_err(|error| read_error(&self.corrupt, column, &error))?;
                 Ok(found.map(Bytes::from))
             }
+            Backend::Overlaid(_, state) => current(state).rows.get(column, key),
             Backend::Memory(state) => state.image().get(column, key),
         }
     }
@@ -450,6 +500,7 @@ impl Read for StateDatabase {
                     .map(|gap| self.tombstones.record_scan(column, gap));
                 scanned.map_err(|error| read_error(&self.corrupt, column, &error))
             }
+            Backend::Overlaid(_, state) => current(state).rows.scan(column, range, direction, visit),
             Backend::Memory(state) => state.image().scan(column, range, direction, visit),
         }
     }
@@ -472,6 +523,7 @@ impl Read for StateSnapshot<'_> {
                 let found = found.map_err(|error| read_error(corrupt, column, &error))?;
                 Ok(found.map(Bytes::from))
             }
+            View::Overlaid(state) => state.rows.get(column, key),
             View::Memory(image) => image.get(column, key),
         }
     }
@@ -498,6 +550,7 @@ impl Read for StateSnapshot<'_> {
                     .map(|gap| tombstones.record_scan(column, gap));
                 scanned.map_err(|error| read_error(corrupt, column, &error))
             }
+            View::Overlaid(state) => state.rows.scan(column, range, direction, visit),
             View::Memory(image) => image.scan(column, range, direction, visit),
         }
     }

@@ -170,6 +170,16 @@ impl States {
         steps: Steps,
         rows: &'static [&'static str],
     ) -> Result<Self, Error> {
+        Self::open_with(root, budget, steps, rows, StateDatabase::open)
+    }
+
+    pub(super) fn open_with(
+        root: &Path,
+        budget: &Budget,
+        steps: Steps,
+        rows: &'static [&'static str],
+        open_database: fn(&Path, &Budget, Steps) -> Result<StateDatabase, Error>,
+    ) -> Result<Self, Error> {
         make_directory(root)?;
         let pointer = match read_pointer(root)? {
             Some(pointer) => {
@@ -184,7 +194,7 @@ impl States {
         sync_directory(root)?;
         let next = remove_unreferenced(root, pointer)?;
         let directory = numbered_directory(root, "db", pointer.state);
-        let database = StateDatabase::open(&directory.path, budget, steps.clone())?;
+        let database = open_database(&directory.path, budget, steps.clone())?;
         sync_opened(&directory.path)?;
         let snapshot = match pointer.snapshot {
             None => None,
@@ -334,9 +344,12 @@ impl States {
         if !self.blocks() {
             return self.checkpoint(&self.current())?.verify(self.rows, pace);
         }
+        let state = self.current();
+        if state.is_overlaid() {
+            return verify::state(state.path(), pace);
+        }
         let directory = numbered_directory(&self.root, "snapshot", self.next_number());
         directory.obsolete.store(true, Ordering::Release);
-        let state = self.current();
         state.checkpoint(&directory.path)?;
         let mut verified = verify::state(&directory.path, pace);
         if let Err(Error::Database { reason, .. }) = &mut verified {

@@ -8,6 +8,7 @@ mod full_disk;
 mod group;
 mod in_memory_store;
 mod kill;
+mod log_overflow;
 mod loopback;
 mod raft_cluster;
 mod service;

@@ -11,7 +11,7 @@ use std::time::Duration;
 #[derive(Clone, Debug)]
 enum BufferedLogChange {
     Entry(u64, Bytes),
-    Mark(&'static [u8], Bytes),
+    Mark(Bytes, Bytes),
     Truncate(u64),
 }
 
@@ -21,7 +21,9 @@ impl BufferedLogChange {
             LogChange::Entry(entry) => {
                 Self::Entry(entry.index, [entry.header, entry.payload].concat().into())
             }
-            LogChange::Mark(name, mark) => Self::Mark(name, Bytes::copy_from_slice(mark)),
+            LogChange::Mark(name, mark) => {
+                Self::Mark(Bytes::copy_from_slice(name), Bytes::copy_from_slice(mark))
+            }
             LogChange::Truncate(first) => Self::Truncate(*first),
         }
     }
@@ -30,7 +32,7 @@ impl BufferedLogChange {
 #[derive(Clone, Debug, Default)]
 pub(super) struct LogImage {
     entries: BTreeMap<u64, Bytes>,
-    marks: BTreeMap<&'static [u8], Bytes>,
+    marks: BTreeMap<Bytes, Bytes>,
 }
 
 impl LogImage {
@@ -38,7 +40,7 @@ impl LogImage {
         for change in batch {
             match change {
                 BufferedLogChange::Entry(index, entry) => drop(self.entries.insert(*index, entry.clone())),
-                BufferedLogChange::Mark(name, mark) => drop(self.marks.insert(name, mark.clone())),
+                BufferedLogChange::Mark(name, mark) => drop(self.marks.insert(name.clone(), mark.clone())),
                 BufferedLogChange::Truncate(first) => drop(self.entries.split_off(first)),
             }
         }

@@ -62,14 +62,25 @@ impl DataDir {
         &self,
         mut newer: StoredCredentials,
     ) -> Result<StoredCredentials, AgentError> {
+        let mut is_only_renewed = false;
         if let Some(previous) = self.credentials()? {
+            is_only_renewed =
+                previous.cas() == newer.cas() && newer.retired.iter().all(|ca| previous.retired.contains(ca));
             let reported = std::mem::replace(&mut newer.retired, previous.retired);
             newer.retire(&reported);
             if !newer.cas().contains(&previous.chain.fingerprint()) {
                 newer.retire(&[previous.chain.fingerprint()]);
             }
         }
-        self.save_credentials(&newer)?;
+        match self.save_credentials(&newer) {
+            // The next start can renew the certificate again, but must not forget a change of the trusted CAs.
+            Err(AgentError::File { source, path, .. })
+                if is_only_renewed && super::file_system::is_out_of_space(&source) =>
+            {
+                tracing::warn!(error = %source, path = %path.display(), "cannot save the renewed certificate; keeping it in memory");
+            }
+            saved => saved?,
+        }
         Ok(newer)
     }
 }
