@@ -136,3 +136,5 @@ pub const HISTORY_LEVEL: u32 = 9;
 pub const CLOCK_CORRECTION_LEVEL: u32 = 9;
 /// On a full disk, the Raft log continues in its overflow file.
 pub const LOG_OVERFLOW_LEVEL: u32 = 9;
+/// A checkout records the inline blob that it erases.
+pub const INLINE_CHECKOUT_LEVEL: u32 = 9;

@@ -18,7 +18,7 @@ use crate::fat::rows::{
     DeletionReceipt, DeletionReceiptRow, SharedBytesRow,
 };
 use crate::ids::{BlobId, CopyId, ManifestId, VendorId, VersionId};
-use crate::levels::{CHECKOUT_LEVEL, RECOVERY_LEVEL};
+use crate::levels::{CHECKOUT_LEVEL, INLINE_CHECKOUT_LEVEL, RECOVERY_LEVEL};
 use crate::limits::{CHECKOUT_KEPT_MS, CHECKOUT_RECEIPT_COPIES_MAX, CHECKOUT_ROWS_PER_STEP};
 use crate::rejection;
 use crate::reply::Reply;
@@ -89,6 +89,21 @@ pub(crate) fn took(
         .get(Column::Blobs, &keys::checked_out(&content, version))?
         .is_some()
         || first_key(rows, &later)?.is_some())
+}
+
+/// Records that checkout `id` erases an inline blob. Unlike chunks, its bytes remain in the backups that a recovery reads.
+pub(crate) fn record_inline(step: &mut Step<'_>, id: CheckoutId, blob: BlobId) {
+    if step.level >= INLINE_CHECKOUT_LEVEL {
+        let key = Bytes::from([&keys::checked_out_inline(blob)[..], &id.0.to_be_bytes()[..]].concat());
+        step.put_bytes(Column::Blobs, key.clone(), Bytes::new());
+        step.put_bytes(Column::Blobs, keys::checkout_inline(id), key);
+    }
+}
+
+/// Returns whether a checkout in any bucket has erased this inline blob.
+pub(crate) fn took_inline(rows: &dyn Read, blob: BlobId) -> Result<bool, StoreError> {
+    Ok(counts(rows)?.kept > 0
+        && first_key(rows, &KeyRange::prefix(&keys::checked_out_inline(blob)))?.is_some())
 }
 
 fn index_key(row: &CheckoutRow) -> Bytes {
@@ -402,6 +417,9 @@ pub fn prune(step: &mut Step<'_>) -> Result<Reply, TransitionError> {
     while budget > 0
         && let Some((key, id)) = oldest_due(step, now)?
     {
+        if let Some(inline) = step.get(Column::Blobs, &keys::checkout_inline(id))? {
+            step.delete(Column::Blobs, inline);
+        }
         let of_checkout = KeyRange::prefix(&keys::of_checkout(id));
         let children = step.row_keys(Column::Blobs, &of_checkout, Direction::Forward, budget)?;
         budget -= children.len();

@@ -232,6 +232,16 @@ pub(crate) fn checked_out(content: &[u8], version: VersionId) -> Bytes {
     ])
 }
 
+/// `Column::Blobs`: `ti` then an inline blob. The id of a checkout that erased it follows, and the value is empty.
+pub(crate) fn checked_out_inline(blob: BlobId) -> Bytes {
+    join(&[b"ti", &blob.to_bytes()])
+}
+
+/// `Column::Blobs`: [`of_checkout`], then `i`. The value is the checkout's key in [`checked_out_inline`].
+pub(crate) fn checkout_inline(id: CheckoutId) -> Bytes {
+    join(&[&of_checkout(id), b"i"])
+}
+
 /// `Column::Blobs`: `tb` then the blob; the value is the id of the checkout that is deleting it, 16 bytes.
 #[must_use]
 pub fn checkout_blob(blob: BlobId) -> Bytes {

@@ -86,8 +86,8 @@ fn storage_location(object: &VersionRow) -> CheckoutLocation {
 /// which data remains because it is shared.
 fn track_content(step: &mut Step<'_>, id: CheckoutId, object: &VersionRow) -> Result<(), StoreError> {
     match &object.content {
-        Content::Empty | Content::Held(..) => Ok(()),
-        Content::Single(extent) => track_blob(step, id, extent),
+        Content::Empty => Ok(()),
+        Content::Single(extent) | Content::Held(extent, _) => track_blob(step, id, extent),
         Content::Shared(extent) => match references(step, extent.blob)? {
             0 | 1 => track_blob(step, id, extent),
             _ => fat::checkout::record_shared_bytes(step, id, (extent.blob, extent.bytes)),
@@ -105,7 +105,10 @@ fn track_content(step: &mut Step<'_>, id: CheckoutId, object: &VersionRow) -> Re
 /// Inline bytes are deleted by the command itself, so there is no vendor to wait for.
 fn track_blob(step: &mut Step<'_>, id: CheckoutId, extent: &Extent) -> Result<(), StoreError> {
     match extent.storage {
-        BlobStorage::Inline => Ok(()),
+        BlobStorage::Inline => {
+            fat::checkout::record_inline(step, id, extent.blob);
+            Ok(())
+        }
         BlobStorage::Chunks(_) => fat::checkout::track_blob(step, id, extent.blob),
     }
 }

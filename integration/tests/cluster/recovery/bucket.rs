@@ -508,3 +508,40 @@ async fn recovered_objects_are_never_more_widely_readable() -> anyhow::Result<()
     rival.get(BUCKET, "open").await?.expect(403)?;
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn skips_inline_objects_that_were_moved_and_checked_out() -> anyhow::Result<()> {
+    let cluster = start(1, 2).await?;
+    let (admin, s3) = (cluster.admin(0), cluster.s3(0));
+    s3.create_bucket(BUCKET).await?;
+    s3.create_bucket("attic").await?;
+    let objects = [("copied", 100), ("held", 100), ("inline", 3000)];
+    for (key, bytes) in objects {
+        s3.put(BUCKET, key, Body::Content(Content::new(1, key, bytes)))
+            .await?;
+    }
+    let at = mark_time(&admin).await?;
+
+    let directory = tempfile::tempdir()?;
+    let endpoint = format!("http://{}", s3.address());
+    for (key, _) in objects {
+        let source = format!("{BUCKET}/{key}");
+        let headers = [("x-amz-copy-source", source.as_str())];
+        s3.send(
+            &Request::object("PUT", "attic", key).headers(&headers),
+            Body::Empty,
+        )
+        .await?
+        .expect(200)?;
+        // A user who can only read an object must not be able to prevent its recovery.
+        if key != "copied" {
+            s3.delete(BUCKET, key).await?;
+        }
+        let file = directory.path().join(key).display().to_string();
+        admin.run(&["checkout", &format!("attic/{key}"), &file, "--s3", &endpoint])?;
+    }
+    s3.delete(BUCKET, "copied").await?;
+    expect_counts(&recover(&admin, &at, &[])?, [1, 0, 2])?;
+    ensure!(s3.list_keys(BUCKET, "").await? == ["copied"]);
+    Ok(())
+}

@@ -79,6 +79,12 @@ pub(super) fn check(rows: &dyn Read, blobs: &BTreeSet<BlobId>) -> CheckResult {
             })?;
         }
     }
+    for (key, _) in raw_rows(rows, b"ti")? {
+        let listed = rows.get(Column::Blobs, &keys::checkout_inline(checkout::parse_id(&key)?))?;
+        ensure(listed.is_some_and(|listed| listed == key), || {
+            "an inline blob belongs to a checkout that no longer exists".to_owned()
+        })?;
+    }
     let counts = checkout::counts(rows)?;
     ensure(
         (counts.leaving, counts.kept, counts.receipt_copies) == (all, kept, copies) && by_age == kept,

@@ -51,7 +51,11 @@ pub(super) fn evaluate(
     let row = &item.row;
     let is_checked_out = |name| checkout::took(step, name, row.etag, row.version, batch.source_index);
     let is_locked = lock::check_removal(&row.metadata, Removal::at(batch.now), step.at.cluster_time).is_err();
-    let skip = if is_checked_out(&batch.source_name)? || is_checked_out(&bucket.name)? {
+    let is_erased_inline = match row.content.extent() {
+        Some(extent) if row.content.is_inlined() => checkout::took_inline(step, extent.blob)?,
+        _ => false,
+    };
+    let skip = if is_erased_inline || is_checked_out(&batch.source_name)? || is_checked_out(&bucket.name)? {
         Skip::CheckedOut
     } else if is_locked && lock::of_bucket(step, bucket.bucket)?.is_none() {
         Skip::NeedsLock
