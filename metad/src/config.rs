@@ -2,7 +2,7 @@
 //! file of a node that runs as its own process.
 
 use crate::backup::BackupSource;
-use crate::backup::vendors::{LocalVendor, WrappingKey};
+use crate::backup::vendors::{LocalVendor, SecretKeys, WrappingKey};
 use crate::error::Error;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -31,6 +31,8 @@ pub struct Surroundings {
     pub disks: Option<watch::Receiver<MachineReport>>,
     /// The keys of the KEKs, newest first. They protect a standalone store's backups, which a node can therefore restore.
     pub kek_keys: Vec<WrappingKey>,
+    /// The keys of the cluster secrets, which encrypt the metadata mirror.
+    pub mirror_keys: SecretKeys,
     /// The data disks that a restore reads directly.
     pub local_vendors: Vec<Arc<dyn LocalVendor>>,
     pub last_backup: LastBackup,

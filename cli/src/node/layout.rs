@@ -33,8 +33,10 @@ use crate::{BadConfiguration, text_file};
 use anyhow::{Context as _, bail};
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use ullage_metad::backup::vendors::secret_keys;
 use ullage_metad::config::Surroundings;
 use ullage_model::limits::FORMER_STANDALONE_RACK;
+use ullage_transport::cluster_cas::ClusterCas;
 use ullage_transport::secret_file;
 use ullage_vendor_agent::{Config as AgentConfig, DeviceConfig};
 
@@ -158,6 +160,7 @@ pub(super) fn prevent_second_cluster(
 /// Describes the node's other data to its metadata service. `disk_data` is a `--disk` that has any.
 pub(super) fn surroundings(
     config: &NodeConfig,
+    cas: &ClusterCas,
     disk_data: Option<PathBuf>,
     roster: Option<&Roster>,
     devices: Vec<PathBuf>,
@@ -167,6 +170,7 @@ pub(super) fn surroundings(
         cluster_data: disk_data.or_else(|| vendor_data(config)),
         disks: roster.map(Roster::subscribe),
         kek_keys: local::keys(&read_keks(&config.secret_file)?),
+        mirror_keys: secret_keys(cas),
         local_vendors: local::readers(devices),
         ..Surroundings::default()
     })

@@ -118,7 +118,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     let roster = survey
         .map(|survey| Roster::open(&config, &cas, &survey))
         .transpose()?;
-    let surroundings = layout::surroundings(&config, disk_data, roster.as_ref(), devices)?;
+    let surroundings = layout::surroundings(&config, &cas, disk_data, roster.as_ref(), devices)?;
     if options.recovery.recover_alone {
         let not_a_peer = || {
             BadConfiguration(

@@ -110,6 +110,7 @@ impl Metad {
         let restore_from = config.restore_from.clone();
         let group = GroupConfig {
             restore_from: restore_from.map(|source| RestoreFrom { source, ca, vendors }),
+            mirror_keys: config.surroundings.mirror_keys.clone(),
             ..group
         };
         let group = Arc::new(Group::start(&group, parts).await?);

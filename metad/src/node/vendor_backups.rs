@@ -2,7 +2,7 @@
 
 use super::{EnrolmentIssuer, Metad};
 use crate::backup::vendors::{
-    BackupKeys, Catalog, Exchange, INVENTORY_TIMEOUT, Inventories, Inventory, WrappingKey,
+    BackupKeys, Catalog, Exchange, INVENTORY_TIMEOUT, Inventories, Inventory, secret_keys,
 };
 use crate::config::MetadConfig;
 use crate::raft::{Replayed, VendorRestore};
@@ -14,7 +14,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 use ullage_model::cluster_time::WallTime;
-use ullage_model::fat::cluster_ca::{self, CaRow, Fingerprint};
+use ullage_model::fat::cluster_ca::{self, CaRow};
 use ullage_model::fat::rows::VendorRow;
 use ullage_model::fat::{query, restore};
 use ullage_model::ids::VendorId;
@@ -60,7 +60,7 @@ impl VendorBackups {
             keys: keys(config, issuing, None),
             key_ids: issuing
                 .into_iter()
-                .flat_map(secret_keys)
+                .flat_map(|issuing| secret_keys(&issuing.ca))
                 .map(|(ca, key)| (ca, key.id()))
                 .collect(),
             wait: Duration::from_millis(config.dead_ms),
@@ -156,22 +156,10 @@ impl Metad {
     }
 }
 
-/// Returns a key for each active secret, with the one that the cluster started the rotation from last.
-fn secret_keys(issuing: &EnrolmentIssuer) -> Vec<(Fingerprint, WrappingKey)> {
-    let cas = issuing
-        .ca
-        .active()
-        .into_iter()
-        .rev()
-        .filter_map(|ca| issuing.ca.get(ca));
-    cas.map(|ca| (ca.fingerprint(), WrappingKey::derive(ca.history_key())))
-        .collect()
-}
-
 /// `row` orders the secrets, which a node that has just joined has not done yet.
 fn keys(config: &MetadConfig, issuing: Option<&EnrolmentIssuer>, row: Option<CaRow>) -> BackupKeys {
     let keks = &config.surroundings.kek_keys;
-    let Some(mut secrets) = issuing.map(secret_keys) else {
+    let Some(mut secrets) = issuing.map(|issuing| secret_keys(&issuing.ca)) else {
         return BackupKeys::new(keks.clone());
     };
     if let Some(row) = row {

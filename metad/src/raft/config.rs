@@ -3,6 +3,7 @@
 use super::machine::Machine;
 use super::metrics::Metrics;
 use super::restore::RestoreFrom;
+use crate::backup::vendors::SecretKeys;
 use crate::config::{
     AUTO_PROMOTION_DEFAULT, ELECTION_MAX_MS_DEFAULT, ELECTION_MIN_MS_DEFAULT, KEEP_LOG_BYTES_DEFAULT,
     MetadFile, RAFT_HEARTBEAT_MS_DEFAULT, SNAPSHOT_AFTER_BYTES_DEFAULT,
@@ -50,6 +51,7 @@ pub struct GroupConfig {
     pub bootstrap: bool,
     /// Whether the only voter mirrors its metadata, if it has disks.
     pub mirror: bool,
+    pub mirror_keys: SecretKeys,
 }
 
 impl Default for GroupConfig {
@@ -69,6 +71,7 @@ impl Default for GroupConfig {
             auto_promotion: AUTO_PROMOTION_DEFAULT,
             bootstrap: true,
             mirror: true,
+            mirror_keys: SecretKeys::new(),
             restore_from: None,
         }
     }

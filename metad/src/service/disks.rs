@@ -49,7 +49,7 @@ impl Metad {
         let rows = state.snapshot();
         let vendors = query::vendors(&rows)?;
         let machines = leadership.soft.machines.current(self.clock().now());
-        let mirrors = self.group.mirror_status().current;
+        let mirrors = self.group.mirror_status();
         let mut list = DiskList::default();
         for disks::Disk { mut status, row } in disks::list(leadership, &rows, &vendors, &machines)? {
             if let Some(row) = row.filter(|_| status.state == DiskState::Draining) {
@@ -64,8 +64,13 @@ impl Metad {
                     Vec::from_iter(moves.waiting.keys().map(|reason| reword(reason))).join("; ")
                 };
             }
-            status.has_mirror = status.vendor.is_some_and(|vendor| mirrors.contains(&vendor));
-            if status.has_mirror && status.state == DiskState::Removed {
+            status.has_mirror = status
+                .vendor
+                .is_some_and(|vendor| mirrors.current.contains(&vendor));
+            let is_uncleared = status
+                .vendor
+                .is_some_and(|vendor| mirrors.uncleared.contains(&vendor));
+            if (status.has_mirror || is_uncleared) && status.state == DiskState::Removed {
                 status.state = DiskState::Draining;
                 status.is_draining = true;
                 status.cause = "waiting for the metadata mirror to move".to_owned();

@@ -49,8 +49,21 @@ impl Metad {
             RotationRequest::Rotate { force } => self.plan_rotation(&leadership, row, force)?,
             RotationRequest::Retire { force } => self.plan_retirement(&leadership, row, force)?,
         };
-        if let Some(CaChange::Finish(_)) = change {
+        if let Some(CaChange::Finish(new)) = change {
             self.require_backup_under_new_secret(&leadership)?;
+            // `secret retire` recognizes this wording, and retries.
+            if self
+                .group
+                .mirror_status()
+                .secrets
+                .iter()
+                .any(|cas| !cas.contains(&new))
+            {
+                return Err(rejected(
+                    "a metadata mirror has no backup of the metadata under the new cluster secret yet. It is rewritten \
+                     automatically: check the node's log for `a metadata mirror has failed`, and run this command again",
+                ));
+            }
         }
         if let Some(change) = change
             && let Reply::Refused(rejection) = self.propose(&Command::ChangeCa(change)).await?

@@ -6,6 +6,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use ullage_admin_api::secret::{RetireSecret, SecretRotationOptions};
 use ullage_integration::daemon::{output_within, ready_deadline};
 use ullage_integration::disks::{BUCKET, DiskStore, Ledger, Medium};
 use ullage_integration::http1::http_get;
@@ -16,6 +17,7 @@ use ullage_integration::{faults, metrics, process, settle};
 
 const REBUILDING: &str = "rebuilding the metadata from its mirror";
 const DEGRADED: &str = "metadata_mirror_degraded";
+const PRIVATE_NAME: &str = "zq7-merger-x9k";
 /// An object of this size exists only in the metadata.
 const INLINE_BYTES: u64 = 4000;
 
@@ -446,6 +448,72 @@ async fn repairs_silent_damage_in_a_mirror_and_in_a_running_replica() -> anyhow:
     store.admin(0).wait_until_healthy(settle::deadline()).await?;
     ledger.put(&s3(&store), 100_000).await?;
     ledger.check(&s3(&store)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn disks_reveal_no_names_and_a_removed_disk_keeps_no_mirror() -> anyhow::Result<()> {
+    let (mut store, mut ledger) = start(4).await?;
+    store.admin(0).run(&["class", "set", "STANDARD", "--copies=2"])?;
+    store.s3(0).create_bucket(PRIVATE_NAME).await?;
+    ledger.put(&store.s3(0), INLINE_BYTES).await?;
+    // The name is in the first mirror's log, and in the full backups of the later ones.
+    for removal in [&["disk", "drain"][..], &["disk", "forget", "--force"]] {
+        let disk = wait_for_mirrors(&store, 1, None).await?[0];
+        ensure!(!reveals_name(&store, disk), "the mirror is not encrypted");
+        store.admin(0).run(&[removal, &[&store.name(0, disk)]].concat())?;
+        settle::until(settle::deadline(), async || {
+            let disks: Vec<Value> = store.admin(0).get("/v1/disks")?;
+            ensure!(disks[disk]["state"] == "removed", "{disks:?}");
+            Ok(())
+        })
+        .await?;
+        assert_eq!(mirrors_on(&store.path(0, disk)), Vec::<PathBuf>::new());
+    }
+    store.lose_data(0)?;
+    store.start_machine(0).await?;
+    ledger.check(&s3(&store)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_secret_is_retired_only_when_the_new_one_opens_the_mirror() -> anyhow::Result<()> {
+    let (mut store, mut ledger) = start(1).await?;
+    let admin = store.admin(0);
+    settle::until(settle::deadline(), async || admin.run(&["secret", "status"])).await?;
+    store.stop(0).await?;
+    let file = store.nodes.secret_file.clone();
+    let old = fs::read_to_string(&file)?;
+    let old_line = old
+        .lines()
+        .find(|line| line.starts_with("cluster_secret"))
+        .context("no secret")?;
+    let new_line = format!("cluster_secret = {}", "5a".repeat(32));
+    fs::write(&file, format!("{old}\n{new_line}\n"))?;
+    // This file prevents a new mirror.
+    let obstacle = metadata(&store, 0).join("mirror-999999999");
+    fs::write(&obstacle, "")?;
+    store.start().await?;
+    settle::until(settle::deadline(), async || admin.run(&["secret", "rotate"])).await?;
+    settle::until(settle::deadline(), async || {
+        let body = SecretRotationOptions { force: false };
+        let response = format!("{:?}", admin.call(&RetireSecret { body }).await);
+        ensure!(response.contains("a metadata mirror has no backup"), "{response}");
+        Ok(())
+    })
+    .await?;
+    fs::remove_file(obstacle)?;
+    admin.run(&["secret", "retire"])?;
+    ledger.put(&s3(&store), INLINE_BYTES).await?;
+    store.lose_data(0)?;
+    fs::write(&file, old.replace(old_line, &new_line))?;
+    restart(&mut store, &mut ledger).await
+}
+
+fn reveals_name(store: &DiskStore, disk: usize) -> bool {
+    let mirrors = mirrors_on(&store.path(0, disk));
+    let mut files = mirrors
+        .iter()
+        .flat_map(|mirror| ["log", "full.ullage-backup"].map(|name| mirror.join(name)));
+    files.any(|file| fs::read(file).is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains(PRIVATE_NAME)))
 }
 
 async fn start(disks: usize) -> anyhow::Result<(DiskStore, Ledger)> {

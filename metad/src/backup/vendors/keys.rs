@@ -5,7 +5,9 @@
 
 use super::FileKey;
 use std::fmt;
+use ullage_model::fat::cluster_ca::Fingerprint;
 use ullage_protocol::vendor_backup::BackupMark;
+use ullage_transport::cluster_cas::ClusterCas;
 use zeroize::Zeroizing;
 
 /// The most keys that a file is wrapped under, and the most that it passes on.
@@ -30,7 +32,7 @@ impl WrappingKey {
     }
 
     /// No `purpose` may be a prefix of another.
-    pub(super) fn hasher(&self, purpose: &[u8]) -> blake3::Hasher {
+    pub(crate) fn hasher(&self, purpose: &[u8]) -> blake3::Hasher {
         let mut hasher = blake3::Hasher::new_keyed(&self.0);
         hasher.update(purpose);
         hasher
@@ -51,6 +53,18 @@ impl fmt::Debug for WrappingKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "WrappingKey({:016x})", self.id())
     }
+}
+
+/// The key of each cluster secret, with the secret's CA.
+pub type SecretKeys = Vec<(Fingerprint, WrappingKey)>;
+
+/// Returns a key for each active secret, with the one that the cluster started the rotation from last.
+#[must_use]
+pub fn secret_keys(cas: &ClusterCas) -> SecretKeys {
+    let active = cas.active().into_iter().rev().filter_map(|ca| cas.get(ca));
+    active
+        .map(|ca| (ca.fingerprint(), WrappingKey::derive(ca.history_key())))
+        .collect()
 }
 
 /// The keys of one node. Each list has the newest key first.

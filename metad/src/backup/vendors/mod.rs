@@ -17,11 +17,11 @@ mod tests;
 pub(crate) use catalog::{Catalog, Plan};
 pub use exchange::{CallError, Exchange, LocalVendor};
 pub(crate) use inventory::{INVENTORY_TIMEOUT, Inventories, Inventory};
-pub use keys::{BackupKeys, WrappingKey};
+pub use keys::{BackupKeys, SecretKeys, WrappingKey, secret_keys};
 pub(crate) use log_reader::LogReader;
 pub use reader::{FileReader, ReadError};
-pub(crate) use records::RECORD_PLAINTEXT_BYTES;
 pub use records::{FileKey, FileSealer, RECORD_BYTES_MAX, Record};
+pub(crate) use records::{RECORD_PLAINTEXT_BYTES, decrypt, encrypt};
 
 use super::{BackupSource, Chain};
 use std::fmt;

@@ -217,7 +217,7 @@ fn slot_key(key: &WrappingKey, salt: &[u8; 32], name: &BackupName) -> [u8; 32] {
 }
 
 /// Returns `head`, followed by the ciphertext and its tag.
-fn encrypt(key: &[u8; 32], offset: u64, head: &[u8], plaintext: &[u8]) -> io::Result<Vec<u8>> {
+pub(crate) fn encrypt(key: &[u8; 32], offset: u64, head: &[u8], plaintext: &[u8]) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::with_capacity(head.len() + plaintext.len() + TAG_BYTES);
     bytes.extend_from_slice(head);
     bytes.extend_from_slice(plaintext);
@@ -231,7 +231,7 @@ fn encrypt(key: &[u8; 32], offset: u64, head: &[u8], plaintext: &[u8]) -> io::Re
     Ok(bytes)
 }
 
-fn decrypt(key: &[u8; 32], offset: u64, head: &[u8], ciphertext: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn decrypt(key: &[u8; 32], offset: u64, head: &[u8], ciphertext: &[u8]) -> Option<Vec<u8>> {
     let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key).ok()?);
     let mut bytes = ciphertext.to_vec();
     let length = key

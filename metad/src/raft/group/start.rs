@@ -108,7 +108,10 @@ impl Group {
         let open_mirrors = {
             let (data, metrics, health) = (Arc::clone(&data), metrics.clone(), health.clone());
             let is_enabled = config.mirror;
-            move || Mirrors::open(&data, &log, is_enabled, metrics, health).map(|mirrors| (log, mirrors))
+            let keys = config.mirror_keys.clone();
+            move || {
+                Mirrors::open(&data, &log, is_enabled, &keys, metrics, health).map(|mirrors| (log, mirrors))
+            }
         };
         let (log, mirrors) = run_blocking(data.blocks(), open_mirrors).await??;
         let (open, closed) = mpsc::channel(1);

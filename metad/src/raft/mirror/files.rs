@@ -141,6 +141,7 @@ pub(super) fn tidy(directory: &Path, keep: Option<u64>, reserve_bytes: u64) -> i
     for number in format::list(directory)? {
         if Some(number) != keep {
             fs::remove_dir_all(directory.join(format::directory_name(number)))?;
+            fsync::directory(directory)?;
         }
     }
     let reserve = open_private(&directory.join(RESERVE))?;

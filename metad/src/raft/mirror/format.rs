@@ -3,7 +3,9 @@
 //! The log holds entries as Raft stores them. The segments of a continuous backup lack the terms, memberships and vote that a replica
 //! needs to continue under its own identity. A separate mark tells a torn tail from damage, like the local log's high-water mark.
 
-use super::disk::{Disk, FileReader};
+use super::cipher::{Cipher, MirrorKey, SALT_BYTES};
+use super::disk::Disk;
+use crate::backup::vendors::SecretKeys;
 use crate::backup::{Chain, StreamVerifier};
 use crate::raft::state_machine::Position;
 use crate::raft::types::{StoredMembership, decode, encode};
@@ -12,15 +14,18 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fs;
-use std::io::{self, Read};
+use std::io::{self, Cursor, Read};
 use std::path::{Path, PathBuf};
 
 pub(super) const FULL: &str = "full.ullage-backup";
 pub(super) const LOG: &str = "log";
 pub(super) const MARK: &str = "synced";
 const PREFIX: &str = "mirror-";
-const CHECKSUM_BYTES: usize = 16;
-const HEAD_BYTES: usize = 4 + CHECKSUM_BYTES;
+/// The first line of an encrypted mirror's log. An earlier release reads it as an invalid length.
+pub(super) const ENCRYPTED: &[u8] = b"ullage mirror 2\n";
+/// An encrypted record has its salt in place of the checksum.
+const CHECKSUM_BYTES: usize = SALT_BYTES;
+const LENGTH_BYTES: u64 = 4;
 /// A batch is closed at this size, unless it has only one entry.
 pub(super) const BATCH_BYTES: usize = 1024 * 1024;
 const RECORD_BYTES_MAX: usize = 2 * (BATCH_BYTES + ullage_model::limits::COMMAND_BYTES_MAX);
@@ -47,38 +52,84 @@ pub(super) struct Extent {
     pub(super) last_index: u64,
 }
 
+/// Returns an unencrypted record.
 pub(super) fn encode_record(value: &impl Serialize) -> io::Result<Vec<u8>> {
-    let body = encode(value)?;
-    let length = u32::try_from(body.len()).map_err(io::Error::other)?;
-    Ok([
-        &length.to_be_bytes()[..],
-        &blake3::hash(&body).as_bytes()[..CHECKSUM_BYTES],
-        &body,
-    ]
-    .concat())
+    frame(None, 0, &encode(value)?)
 }
 
-/// Reads the only record of a file.
-pub(super) fn read_record<T: DeserializeOwned>(input: &mut dyn Read) -> io::Result<T> {
-    decode(&read_body(input)?.ok_or_else(|| io::Error::other("a record does not match its checksum"))?)
-}
-
-/// Returns `None` unless an intact record follows.
-fn read_body(input: &mut dyn Read) -> io::Result<Option<Vec<u8>>> {
-    let mut head = Vec::new();
-    input.take(HEAD_BYTES as u64).read_to_end(&mut head)?;
-    let Some((length, checksum)) = head.split_first_chunk() else {
-        return Ok(None);
+/// Returns the record that stores `body` at `offset`.
+pub(super) fn frame(cipher: Option<&Cipher>, offset: u64, body: &[u8]) -> io::Result<Vec<u8>> {
+    let content = match cipher {
+        Some(cipher) => cipher.seal(offset, body)?,
+        None => [&blake3::hash(body).as_bytes()[..CHECKSUM_BYTES], body].concat(),
     };
-    let length = u32::from_be_bytes(*length);
-    if length as usize > RECORD_BYTES_MAX {
-        return Ok(None);
+    let length = u32::try_from(content.len() - CHECKSUM_BYTES).map_err(io::Error::other)?;
+    Ok([&length.to_be_bytes()[..], &content].concat())
+}
+
+/// Reads the only record of an unencrypted file.
+pub(super) fn read_record<T: DeserializeOwned>(input: &mut dyn Read) -> io::Result<T> {
+    let body = Records {
+        input,
+        cipher: None,
+        offset: 0,
     }
-    let mut body = Vec::new();
-    input.take(length.into()).read_to_end(&mut body)?;
-    let is_intact =
-        body.len() == length as usize && blake3::hash(&body).as_bytes()[..CHECKSUM_BYTES] == *checksum;
-    Ok(is_intact.then_some(body))
+    .next_body()?;
+    decode(&body.ok_or_else(|| io::Error::other("a record does not match its checksum"))?)
+}
+
+pub(super) struct Records<R = Box<dyn Read + Send>> {
+    input: R,
+    cipher: Option<Cipher>,
+    /// The end of the last intact record.
+    offset: u64,
+}
+
+impl<R: Read> Records<R> {
+    /// Returns `None` unless an intact record follows.
+    fn next_body(&mut self) -> io::Result<Option<Vec<u8>>> {
+        let head = read_up_to(&mut self.input, LENGTH_BYTES)?;
+        let length = head
+            .first_chunk()
+            .map(|length| u32::from_be_bytes(*length) as usize);
+        let Some(length) = length.filter(|length| *length <= RECORD_BYTES_MAX) else {
+            return Ok(None);
+        };
+        let mut content = read_up_to(&mut self.input, (CHECKSUM_BYTES + length) as u64)?;
+        let end = self.offset + LENGTH_BYTES + content.len() as u64;
+        let body = match &self.cipher {
+            _ if content.len() < CHECKSUM_BYTES + length => None,
+            Some(cipher) => cipher.open(self.offset, &content),
+            None => Some(content.split_off(CHECKSUM_BYTES))
+                .filter(|body| blake3::hash(body).as_bytes().starts_with(&content)),
+        };
+        Ok(body.inspect(|_| self.offset = end))
+    }
+
+    fn require<T: DeserializeOwned>(&mut self) -> io::Result<T> {
+        decode(&self.next_body()?.ok_or_else(|| damaged_at(self.offset))?)
+    }
+}
+
+fn read_up_to(input: &mut dyn Read, length: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    input.take(length).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+/// The plaintext of an encrypted full backup. It ends at a damaged record, which the backup's own digest reveals.
+struct Decrypted {
+    records: Records,
+    body: Cursor<Vec<u8>>,
+}
+
+impl Read for Decrypted {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.body.position() == self.body.get_ref().len() as u64 {
+            self.body = Cursor::new(self.records.next_body()?.unwrap_or_default());
+        }
+        self.body.read(buffer)
+    }
 }
 
 /// Returns the numbers of the mirrors in a disk's `directory`.
@@ -98,11 +149,12 @@ pub(super) fn directory_name(number: u64) -> String {
     format!("{PREFIX}{number}")
 }
 
-/// The location of one mirror.
+/// The location of one mirror, and the keys that may open it.
 #[derive(Clone, Debug)]
 pub(super) struct Mirror {
     pub(super) disk: Disk,
     pub(super) number: u64,
+    pub(super) keys: SecretKeys,
 }
 
 impl Mirror {
@@ -110,8 +162,42 @@ impl Mirror {
         self.disk.directory().join(directory_name(self.number))
     }
 
-    fn read(&self, name: &str, offset: u64) -> FileReader {
-        self.disk.read(self.directory().join(name), offset)
+    fn read(&self, name: &str, offset: u64) -> Box<dyn Read + Send> {
+        Box::new(self.disk.read(self.directory().join(name), offset))
+    }
+
+    fn records(&self, key: &MirrorKey, name: &str, offset: u64) -> Records {
+        Records {
+            input: self.read(name, offset),
+            cipher: key.cipher(name),
+            offset,
+        }
+    }
+
+    /// Reads the start of the log. The base is always read, so that a damaged first line cannot pass for an unencrypted mirror.
+    pub(super) fn open_log(&self) -> io::Result<(MirrorKey, Base, Records)> {
+        let mut key = MirrorKey::default();
+        let mut records = self.records(&key, LOG, 0);
+        let start = read_up_to(&mut records.input, ENCRYPTED.len() as u64)?;
+        if start == ENCRYPTED {
+            records.offset = start.len() as u64;
+            key = MirrorKey::open(&records.require()?, &self.keys)?;
+            records.cipher = key.cipher(LOG);
+        } else {
+            records.input = Box::new(Cursor::new(start).chain(records.input));
+        }
+        Ok((key, records.require()?, records))
+    }
+
+    fn read_full(&self) -> io::Result<Box<dyn Read + Send>> {
+        let records = self.records(&self.open_log()?.0, FULL, 0);
+        if records.cipher.is_none() {
+            return Ok(records.input);
+        }
+        Ok(Box::new(Decrypted {
+            records,
+            body: Cursor::default(),
+        }))
     }
 
     /// Returns a lower bound of what was synced.
@@ -120,16 +206,15 @@ impl Mirror {
     }
 
     pub(super) fn full(&self) -> io::Result<Chain> {
-        Chain::open(FULL.to_owned(), Box::new(self.read(FULL, 0))).map_err(io::Error::other)
+        let input = self.read_full()?;
+        Chain::open(FULL.to_owned(), input).map_err(io::Error::other)
     }
 
     /// Reads the whole log, which must reach `synced`.
     pub(super) fn log(&self, synced: Extent) -> io::Result<(Base, LogReader)> {
-        let mut input = self.read(LOG, 0);
-        let body = read_body(&mut input)?.ok_or_else(|| damaged_at(0))?;
-        let base: Base = decode(&body)?;
+        let (_, base, input) = self.open_log()?;
         let extent = Extent {
-            log_bytes: (HEAD_BYTES + body.len()) as u64,
+            log_bytes: input.offset,
             last_index: base.position.log_id.index,
             ..synced
         };
@@ -143,16 +228,16 @@ impl Mirror {
         ))
     }
 
-    pub(super) fn log_after(&self, synced: Extent) -> LogReader {
+    pub(super) fn log_after(&self, key: &MirrorKey, synced: Extent) -> LogReader {
         LogReader {
-            input: self.read(LOG, synced.log_bytes),
+            input: self.records(key, LOG, synced.log_bytes),
             extent: synced,
             synced,
         }
     }
 
     pub(super) fn verify(&self, synced: Extent, pace: &mut Pace) -> io::Result<()> {
-        let mut full = self.read(FULL, 0);
+        let mut full = self.read_full()?;
         let mut verifier = StreamVerifier::default();
         let mut block = vec![0; BATCH_BYTES];
         while let length @ 1.. = full.read(&mut block)? {
@@ -174,7 +259,7 @@ impl Mirror {
 }
 
 pub(super) struct LogReader {
-    input: FileReader,
+    input: Records,
     /// The end of what has been read.
     pub(super) extent: Extent,
     synced: Extent,
@@ -184,7 +269,7 @@ impl LogReader {
     /// Returns `None` at the end of the log, which may be a torn record.
     pub(super) fn next_batch(&mut self) -> io::Result<Option<Batch>> {
         let offset = self.extent.log_bytes;
-        let Some(body) = read_body(&mut self.input)? else {
+        let Some(body) = self.input.next_body()? else {
             return if offset < self.synced.log_bytes {
                 Err(damaged_at(offset))
             } else {
@@ -196,7 +281,7 @@ impl LogReader {
             return Err(damaged_at(offset));
         }
         self.extent.last_index += batch.entries.len() as u64;
-        self.extent.log_bytes += (HEAD_BYTES + body.len()) as u64;
+        self.extent.log_bytes = self.input.offset;
         Ok(Some(batch))
     }
 }
@@ -218,23 +303,36 @@ fn damaged_at(offset: u64) -> io::Error {
 
 #[cfg(test)]
 mod tests {
-    use super::{Batch, Bytes, Disk, Extent, LogReader, encode_record, fs, io};
+    use super::{
+        Batch, Bytes, Cipher, Cursor, Extent, LOG, LogReader, MirrorKey, Records, encode, frame, io,
+    };
+    use crate::backup::vendors::WrappingKey;
+    use ullage_model::fat::cluster_ca::Fingerprint;
 
     #[test]
     fn bad_record_is_a_torn_tail_only_beyond_the_mark() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let record = |index| {
-            encode_record(&Batch {
+        let keys = vec![(Fingerprint([1; 32]), WrappingKey::derive(b"secret"))];
+        let key = MirrorKey::open(&MirrorKey::wrap([9; 32], &keys).unwrap(), &keys).unwrap();
+        check_tail(None);
+        check_tail(key.cipher(LOG).as_ref());
+    }
+
+    fn check_tail(cipher: Option<&Cipher>) {
+        let mut log = Vec::new();
+        for index in [1, 2] {
+            let batch = Batch {
                 vote: None,
                 entries: vec![(index, Bytes::from_static(b"entry"))],
-            })
-            .unwrap()
-        };
-        let log = [record(1), record(2)].concat();
+            };
+            log.extend(frame(cipher, log.len() as u64, &encode(&batch).unwrap()).unwrap());
+        }
         let last_index = |content: &[u8], synced: usize| -> io::Result<u64> {
-            fs::write(file.path(), content)?;
             let mut reader = LogReader {
-                input: Disk::default().read(file.path().to_owned(), 0),
+                input: Records {
+                    input: Box::new(Cursor::new(content.to_vec())),
+                    cipher: cipher.cloned(),
+                    offset: 0,
+                },
                 extent: Extent::default(),
                 synced: Extent {
                     log_bytes: synced as u64,

@@ -7,11 +7,13 @@
 //! A current mirror has everything that the replica has acknowledged, so a [`rebuild`] keeps the node ID and the incarnation. To
 //! vendors, gateways and learners it looks like a restart.
 
+mod cipher;
 mod disk;
 mod files;
 mod format;
 mod placement;
 mod rebuild;
+mod removed;
 mod replay;
 mod saved_time;
 mod state;
@@ -25,6 +27,7 @@ pub(crate) use saved_time::SavedTime;
 use super::health::Health;
 use super::metrics::Metrics;
 use crate::activity::Activity;
+use crate::backup::vendors::SecretKeys;
 use crate::error::Error;
 use crate::store::{DataDirectory, LogDatabase};
 use disk::Disk;
@@ -35,6 +38,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::watch;
+use ullage_model::fat::cluster_ca::Fingerprint;
 use ullage_model::ids::VendorId;
 use ullage_protocol::machine::MachineReport;
 use view::LocalViews;
@@ -49,6 +53,10 @@ pub struct MirrorStatus {
     pub wanted: usize,
     /// The disks that hold every acknowledged write.
     pub current: Vec<VendorId>,
+    /// The attached disks that may hold files of a mirror, even of a dropped one.
+    pub uncleared: Vec<VendorId>,
+    /// For each encrypted mirror, the CAs of the secrets that open it.
+    pub secrets: Vec<Vec<Fingerprint>>,
     /// The disk and the cause.
     pub last_failure: Option<String>,
     /// A rebuild could take a dropped mirror for a current one, so no client's change may be acknowledged.
@@ -77,6 +85,7 @@ impl Mirrors {
         data: &DataDirectory,
         log: &LogDatabase,
         is_enabled: bool,
+        keys: &SecretKeys,
         metrics: Metrics,
         health: Health,
     ) -> Result<Option<Arc<Self>>, Error> {
@@ -129,7 +138,11 @@ impl Mirrors {
             );
             if is_enabled && let Some(&number) = state.views.current.mirrors.get(&found.vendor) {
                 match Writer::resume(
-                    Mirror { disk, number },
+                    Mirror {
+                        disk,
+                        number,
+                        keys: keys.clone(),
+                    },
                     log,
                     state.metrics.mirror_written_bytes.clone(),
                 ) {
@@ -209,7 +222,14 @@ impl Mirrors {
             .metrics
             .mirrors_wanted
             .set(i64::try_from(state.wanted).unwrap_or(i64::MAX));
+        let uncleared = state
+            .disks
+            .iter()
+            .filter(|(_, known)| (known.is_present || known.is_removed) && !known.is_cleared);
+        let secrets = state.writers.values().map(|writer| &writer.key.secrets);
         *self.status.lock() = MirrorStatus {
+            uncleared: uncleared.map(|(vendor, _)| *vendor).collect(),
+            secrets: secrets.filter(|cas| !cas.is_empty()).cloned().collect(),
             is_needed: state.is_needed,
             wanted: state.wanted,
             last_failure: state.last_failure.clone(),

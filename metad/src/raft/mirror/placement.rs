@@ -37,6 +37,9 @@ impl State {
             known.drive = path.and_then(|path| path.drive.clone());
             known.is_running = state == PathState::Running;
             known.is_present = known.is_running || state == PathState::Starting;
+            known.is_removed =
+                state == PathState::Removed && path.is_some_and(|path| path.vendor == Some(*vendor));
+            known.is_cleared &= known.is_removed;
             known.is_eligible =
                 (known.is_running || (known.is_present && has_mirror)) && !draining.contains(vendor);
             // A vendor also fails if its index in the data directory does. Its mirror stays for as long as it works and is needed.

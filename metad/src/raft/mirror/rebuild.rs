@@ -142,6 +142,7 @@ impl FoundMirrors {
             let mirror = Mirror {
                 disk: disk.clone(),
                 number,
+                keys: self.surroundings.mirror_keys.clone(),
             };
             match mirror
                 .mark()
@@ -183,6 +184,7 @@ impl FoundMirrors {
                 let mirror = Mirror {
                     disk: disk.clone(),
                     number,
+                    keys: self.surroundings.mirror_keys.clone(),
                 };
                 let mut extent = Extent::default();
                 if let Err(error) = measure(&mirror, &mut extent) {

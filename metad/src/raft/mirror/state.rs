@@ -66,6 +66,10 @@ pub(super) struct KnownDisk {
     pub(super) is_eligible: bool,
     /// It holds no dropped mirror, and its reserve has the right size.
     pub(super) is_tidy: bool,
+    /// Its vendor was removed from the store.
+    pub(super) is_removed: bool,
+    /// Its mirrors were deleted after that removal.
+    pub(super) is_cleared: bool,
     pub(super) view_retry: Retry,
     pub(super) mirror_retry: Retry,
 }

@@ -1,6 +1,7 @@
 //! The background tasks of the mirrors. They are separate, because writing or verifying a large mirror takes minutes.
 
 use super::Mirrors;
+use super::cipher::wanted_keys;
 use super::files;
 use super::format::Mirror;
 use super::state::State;
@@ -131,23 +132,25 @@ impl Tasks {
         Ok(CHECK_INTERVAL)
     }
 
-    /// Writes one mirror that is missing or whose log has grown too long, and deletes those that were replaced.
+    /// Writes one mirror that is missing, has outdated keys or too long a log, and deletes those that were replaced.
     fn replenish(&self, pace: &mut Pace) -> Result<Duration, Error> {
         let invalidations = self.mirrors.invalidations.load(Ordering::SeqCst);
         // Rolled-back metadata must not overwrite what may be the only copy of the lost writes.
         if self.core.states.current().rollback()?.is_some() {
             return Ok(RETRY_DELAY);
         }
+        self.mirrors.clear_removed_disk();
+        let keys = wanted_keys(&self.core.config.mirror_keys, &**self.core.states.current())?;
         let data_drive = self.mirrors.report.borrow().data_drive.clone();
         let state = self.mirrors.state.lock();
         if state.views.is_ambiguous() || state.view() != state.views.current {
             return Ok(POLL_INTERVAL);
         }
         let is_due = |vendor: &VendorId| state.disks[vendor].mirror_retry.is_due();
-        let due = state
-            .choose(data_drive.as_ref())
-            .into_iter()
-            .filter(|vendor| is_due(vendor) && state.log_space(*vendor) == 0);
+        let due = state.choose(data_drive.as_ref()).into_iter().filter(|vendor| {
+            is_due(vendor)
+                && (state.log_space(*vendor) == 0 || state.writers[vendor].key.is_outdated(keys.as_ref()))
+        });
         let due = due
             .min_by_key(|vendor| state.writers.contains_key(vendor))
             .filter(|_| self.core.leads());
@@ -163,6 +166,7 @@ impl Tasks {
         let mirror = Mirror {
             disk: state.disks[&vendor].disk.clone(),
             number: state.views.current.generation,
+            keys: self.core.config.mirror_keys.clone(),
         };
         drop(state);
         let result = self

@@ -1,15 +1,16 @@
 //! Feeds one mirror from the local log. Requests are queued for the disk's thread, so that all disks work at the same time.
 
+use super::cipher::{MirrorKey, wanted_keys};
 use super::disk::{BACKGROUND_TIMEOUT, COMMIT_TIMEOUT, Call};
 use super::files::Files;
-use super::format::{BATCH_BYTES, Base, Batch, Extent, Mirror, encode_record};
+use super::format::{BATCH_BYTES, Base, Batch, ENCRYPTED, Extent, FULL, LOG, Mirror, encode_record, frame};
 use crate::backup::{self, Header};
 use crate::clock::wall_time;
 use crate::error::Error;
 use crate::raft::log_check::{StoredEnds, corrupt};
 use crate::raft::restore::applied_position;
 use crate::raft::state_machine::{APPLIED_ROW, MEMBERSHIP_ROW};
-use crate::raft::types::{Vote, decode};
+use crate::raft::types::{Vote, decode, encode};
 use crate::store::{LogDatabase, LogEntry, Pace, StateSnapshot};
 use bytes::Bytes;
 use prometheus::IntCounter;
@@ -33,6 +34,7 @@ pub(super) enum Fault {
 /// An open mirror. Its files are closed when it is dropped, or when a request fails.
 pub(super) struct Writer {
     pub(super) mirror: Mirror,
+    pub(super) key: MirrorKey,
     /// Includes the requests that are pending.
     pub(super) extent: Extent,
     requests: Sender<Request>,
@@ -42,7 +44,7 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    fn open(mirror: Mirror, extent: Extent, written_bytes: IntCounter) -> Self {
+    fn open(mirror: Mirror, key: MirrorKey, extent: Extent, written_bytes: IntCounter) -> Self {
         let (requests, queue) = channel::<Request>();
         let directory = mirror.directory();
         let responses = mirror.disk.stream(move |respond| {
@@ -56,6 +58,7 @@ impl Writer {
         });
         Self {
             mirror,
+            key,
             extent,
             requests,
             responses,
@@ -73,10 +76,28 @@ impl Writer {
         pace: &mut Pace,
     ) -> Result<Self, Fault> {
         let (header, base) = describe(rows)?;
-        let mut writer = Self::open(mirror, Extent::default(), written_bytes);
-        writer.append(encode_record(&base)?, header.log_index, false);
-        backup::write(&header, rows, &mut |block: Bytes| {
+        let mut writer = Self::open(mirror, MirrorKey::default(), Extent::default(), written_bytes);
+        if let Some(keys) = wanted_keys(&writer.mirror.keys, rows).map_err(Error::from)? {
+            let wrapped = MirrorKey::wrap(rand::random(), &keys)?;
+            writer.key = MirrorKey::open(&wrapped, &keys)?;
+            writer.append(
+                [ENCRYPTED, &encode_record(&wrapped)?].concat(),
+                header.log_index,
+                false,
+            );
+        }
+        writer.append(writer.next_record(&base)?, header.log_index, false);
+        let cipher = writer.key.cipher(FULL);
+        backup::write(&header, rows, &mut |mut block: Bytes| {
             pace.step().map_err(io::Error::other)?;
+            if cipher.is_some() {
+                let mut records = Vec::new();
+                for part in block.chunks(BATCH_BYTES) {
+                    let offset = writer.extent.full_bytes + records.len() as u64;
+                    records.extend(frame(cipher.as_ref(), offset, part)?);
+                }
+                block = records.into();
+            }
             writer.extent.full_bytes += block.len() as u64;
             writer.written_bytes.inc_by(block.len() as u64);
             writer.send(Box::new(move |files| files.append_full(&block)));
@@ -97,9 +118,10 @@ impl Writer {
     ) -> Result<Self, Fault> {
         let local = StoredEnds::read(log)?.last.map_or(0, |last| last.index);
         let synced = mirror.mark()?;
+        let (key, ..) = mirror.open_log()?;
         let mut reader = match synced.last_index > local {
             true => mirror.log(synced)?.1,
-            false => mirror.log_after(synced),
+            false => mirror.log_after(&key, synced),
         };
         if reader.extent.last_index > local {
             return Err(super::outdated(&mirror.disk).into());
@@ -108,7 +130,7 @@ impl Writer {
             batch.entries.retain(|(index, _)| *index > local);
             store(&batch, log)?;
         }
-        let mut writer = Self::open(mirror, reader.extent, written_bytes);
+        let mut writer = Self::open(mirror, key, reader.extent, written_bytes);
         writer.send(Box::new(Files::sync_log));
         writer.wait(Instant::now(), BACKGROUND_TIMEOUT)?;
         Ok(writer)
@@ -132,7 +154,7 @@ impl Writer {
             }
             let next = first + batch.entries.len() as u64;
             self.append(
-                encode_record(&batch).map_err(corrupt)?,
+                self.next_record(&batch).map_err(corrupt)?,
                 next - 1,
                 then_sync && next >= end,
             );
@@ -155,6 +177,14 @@ impl Writer {
             since = Instant::now();
         }
         Ok(())
+    }
+
+    fn next_record(&self, value: &impl serde::Serialize) -> io::Result<Vec<u8>> {
+        frame(
+            self.key.cipher(LOG).as_ref(),
+            self.extent.log_bytes,
+            &encode(value)?,
+        )
     }
 
     fn append(&mut self, record: Vec<u8>, last_index: u64, then_sync: bool) {
