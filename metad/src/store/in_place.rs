@@ -4,10 +4,10 @@
 //! each takes effect only once. An empty directory lists it too: otherwise a node that joins later would discard its
 //! replica at its first restart.
 
-use super::directory::{RECOVERED, lock};
+use super::directory::lock;
 use super::files::{make_directory, read_text, sync_directory, write_temporary};
 use super::marker::check_format;
-use super::quarantine::{REPLICA_ENTRIES, move_entries};
+use super::quarantine::{entries, move_replica};
 use crate::error::Error;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -38,17 +38,7 @@ pub fn prepare_restore_in_place(data: &Path, until: WallTime, has_leader: bool) 
         );
         return Ok(());
     }
-    let mut entries = [&REPLICA_ENTRIES[..], &[RECOVERED]].concat();
-    entries.retain(|name| data.join(name).exists());
-    if entries.iter().any(|name| kept.join(name).exists()) {
-        return Err(Error::Setting {
-            key: "restore_in_place",
-            reason: format!(
-                "{} is left from an earlier restore to this time; remove the setting, or move that directory away",
-                kept.display()
-            ),
-        });
-    }
+    let entries = entries(data);
     if !entries.is_empty() {
         if has_leader {
             return Err(Error::Setting {
@@ -56,7 +46,13 @@ pub fn prepare_restore_in_place(data: &Path, until: WallTime, has_leader: bool) 
                 reason: "the other metadata nodes are still running; stop all of them first".to_owned(),
             });
         }
-        move_entries(data, &kept, &entries)?;
+        move_replica(data, &entries, [kept.clone()])?.ok_or_else(|| Error::Setting {
+            key: "restore_in_place",
+            reason: format!(
+                "{} is left from an earlier restore to this time; remove the setting, or move that directory away",
+                kept.display()
+            ),
+        })?;
         tracing::warn!(directory = %kept.display(), "moved the current metadata aside; keep it until the restore has succeeded");
     }
     let temporary = write_temporary(&file, format!("{applied}{until}\n").as_bytes())?;

@@ -12,9 +12,17 @@ use std::path::{Path, PathBuf};
 const FILE: &str = "quarantine";
 /// A disk that has damaged this many replicas needs an operator rather than another one.
 pub const KEPT_MAX: usize = 3;
-/// The marker is moved first and the quarantine file last, so that no node starts on the rest after an interruption.
-pub(super) const REPLICA_ENTRIES: [&str; 6] =
-    [MARKER, high_water::FILE, "grant-key", "raft-log", "state", FILE];
+/// The marker is moved before the databases and the quarantine file last, so that no node starts on the rest after an interruption.
+/// The result of an abandoned recovery goes too, because the new replica would found a second group from it.
+const ENTRIES: [&str; 7] = [
+    RECOVERED,
+    MARKER,
+    high_water::FILE,
+    "grant-key",
+    "raft-log",
+    "state",
+    FILE,
+];
 
 /// Durably quarantines `data`, so that it cannot be opened again. Only the first reason is kept.
 pub fn begin(data: &Path, reason: &str) -> Result<(), Error> {
@@ -45,37 +53,40 @@ pub fn kept(data: &Path) -> Vec<PathBuf> {
 pub fn move_aside(data: &Path, reason: &str) -> Result<PathBuf, Error> {
     let _lock = lock(data)?;
     begin(data, reason)?;
-    let is_free = |slot: &PathBuf| {
-        let collides = |name: &&str| data.join(name).exists() && slot.join(name).exists();
-        !REPLICA_ENTRIES.iter().any(collides)
-    };
-    let slot = slots(data).find(is_free).ok_or_else(|| {
+    move_replica(data, &entries(data), slots(data))?.ok_or_else(|| {
         let reason = format!("its replica was already rebuilt {KEPT_MAX} times; replace the disk, or delete the subdirectories replaced-N");
         Error::damaged(data, reason)
-    })?;
-    // The new replica would found a second group from the result of an abandoned recovery.
-    move_entries(data, &slot, &[RECOVERED])?;
-    move_replica(data, &slot)?;
-    Ok(slot)
+    })
 }
 
-/// Moves the replica in `data` to `target`. The caller must hold the directory's lock.
-pub(super) fn move_replica(data: &Path, target: &Path) -> Result<(), Error> {
-    move_entries(data, target, &REPLICA_ENTRIES)
+/// Returns the parts of a replica that `data` contains, in the order in which they must be moved.
+pub(super) fn entries(data: &Path) -> Vec<&'static str> {
+    ENTRIES
+        .into_iter()
+        .filter(|name| data.join(name).exists())
+        .collect()
 }
 
-pub(super) fn move_entries(data: &Path, target: &Path, names: &[&str]) -> Result<(), Error> {
-    make_directory(target)?;
-    for name in names {
+/// Moves `entries` into the first of `slots` that has none of them, and returns that. An interrupted move therefore continues in
+/// its own slot, and nothing is overwritten. The caller must hold the directory's lock.
+pub(super) fn move_replica(
+    data: &Path,
+    entries: &[&str],
+    slots: impl IntoIterator<Item = PathBuf>,
+) -> Result<Option<PathBuf>, Error> {
+    let is_free = |slot: &PathBuf| !entries.iter().any(|name| slot.join(name).exists());
+    let Some(slot) = slots.into_iter().find(is_free) else {
+        return Ok(None);
+    };
+    make_directory(&slot)?;
+    for name in entries {
         let from = data.join(name);
-        if from.exists() {
-            fs::rename(&from, target.join(name)).map_err(Error::io("move", &from))?;
-            // The entry must be durable at the target before it disappears from the source.
-            sync_directory(target)?;
-            sync_directory(data)?;
-        }
+        fs::rename(&from, slot.join(name)).map_err(Error::io("move", &from))?;
+        // The entry must be durable at the target before it disappears from the source.
+        sync_directory(&slot)?;
+        sync_directory(data)?;
     }
-    Ok(())
+    Ok(Some(slot))
 }
 
 fn slots(data: &Path) -> impl Iterator<Item = PathBuf> {
@@ -84,7 +95,23 @@ fn slots(data: &Path) -> impl Iterator<Item = PathBuf> {
 
 #[cfg(test)]
 mod tests {
-    use super::{MARKER, begin, fs, kept, move_aside, reason};
+    use super::{ENTRIES, MARKER, begin, entries, fs, kept, move_aside, move_replica, reason, slots};
+
+    #[test]
+    fn replica_stays_in_one_slot_wherever_its_move_is_interrupted() {
+        for moved in 0..ENTRIES.len() {
+            let directory = tempfile::tempdir().unwrap();
+            let data = directory.path();
+            for slot in slots(data) {
+                ENTRIES
+                    .iter()
+                    .for_each(|name| fs::write(data.join(name), "").unwrap());
+                move_replica(data, &ENTRIES[..moved], slots(data)).unwrap();
+                assert_eq!(move_aside(data, "again").unwrap(), slot);
+                assert!(entries(&slot) == ENTRIES && entries(data).is_empty(), "{moved}");
+            }
+        }
+    }
 
     #[test]
     fn resumes_an_interrupted_move_and_keeps_at_most_three_replicas() {

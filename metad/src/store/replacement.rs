@@ -68,17 +68,21 @@ impl Replacement {
             fs::hard_link(&key, self.path.join(TOKEN_KEY)).map_err(Error::io("link", &key))?;
         }
         let mut kept = None;
-        if quarantine::REPLICA_ENTRIES
-            .iter()
-            .any(|name| data.join(name).exists())
-        {
-            let slot = |number| data.join(format!("before-rebuild-{number}"));
-            let free = (1..quarantine::KEPT_MAX).map(slot).find(|slot| !slot.exists());
-            let target = free.unwrap_or_else(|| slot(quarantine::KEPT_MAX));
-            remove_tree(&target)?;
+        if !quarantine::entries(data).is_empty() {
             quarantine::begin(data, reason)?;
-            quarantine::move_replica(data, &target)?;
-            kept = Some(target);
+            let slot = |number| data.join(format!("before-rebuild-{number}"));
+            let move_replica = || {
+                quarantine::move_replica(
+                    data,
+                    &quarantine::entries(data),
+                    (1..=quarantine::KEPT_MAX).map(slot),
+                )
+            };
+            kept = move_replica()?;
+            if kept.is_none() {
+                remove_tree(&slot(quarantine::KEPT_MAX))?;
+                kept = move_replica()?;
+            }
         }
         // An older copy may have run, and marked entries that the new log does not have.
         if let Some(mark) = surroundings.high_water.as_ref().filter(|mark| mark.exists()) {

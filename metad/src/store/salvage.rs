@@ -122,7 +122,13 @@ impl Salvage {
 
     /// Moves the replica to `target`, which leaves the directory ready for a new one.
     pub(crate) fn move_replica(&self, target: &Path) -> Result<(), Error> {
-        quarantine::move_replica(&self.data, target)
+        let mut entries = quarantine::entries(&self.data);
+        entries.retain(|name| *name != super::RECOVERED);
+        let moved = quarantine::move_replica(&self.data, &entries, [target.to_owned()])?;
+        moved.map(drop).ok_or_else(|| Error::Recovery {
+            path: target.to_owned(),
+            reason: "it already holds a replica; move it elsewhere".to_owned(),
+        })
     }
 }
 
