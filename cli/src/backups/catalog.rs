@@ -1,4 +1,4 @@
-//! The names of the files in a place, and what follows from them: the chain to restore, and the files that have expired.
+//! The names of the files in a place, and what follows from them: the input of the restore planner, and the files that have expired.
 //!
 //! Every restore starts a new *timeline*. Within a timeline, a log index always denotes the same committed entry. Segments are
 //! therefore not tied to a full backup or to the process that wrote them, and may overlap. A chain never spans two timelines.
@@ -7,7 +7,10 @@ use super::prune::Retention;
 use anyhow::{Context as _, bail, ensure};
 use std::collections::BTreeSet;
 use std::fmt;
-use ullage_metad::backup::{CLOCK_SKEW_MS, FILE_EXTENSION, Header, LogSegment};
+use ullage_metad::backup::plan::{Incarnations, Item, Kind, Plan, Planner};
+use ullage_metad::backup::{
+    BackupError, CLOCK_SKEW_MS, Dated, FILE_EXTENSION, Header, LogSegment, RestoreError,
+};
 use ullage_model::cluster_time::WallTime;
 use ullage_s3_protocol::time::UnixMs;
 
@@ -15,6 +18,8 @@ pub const LOG_DIRECTORY: &str = "ullage-log/";
 const SEGMENT_EXTENSION: &str = ".ullage-log";
 /// A day, and two hours for a nightly backup to finish.
 const SINGLE_AGE_MAX_MS: u64 = 26 * 3_600_000;
+/// A restore of the newest state compares the headers of this many single backups.
+const SINGLES_OPENED_MAX: usize = 64;
 
 /// The history of one incarnation of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -122,10 +127,30 @@ impl FileName {
 }
 
 /// The files that restore one state.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Plan {
+#[derive(Debug, Default)]
+pub struct Selection {
     pub full: String,
     pub segments: Vec<ChainFile>,
+    /// Names the files around a hole that ends `segments` early.
+    pub hole: Option<String>,
+    pub plan: Plan,
+}
+
+impl Selection {
+    pub fn single(name: &str) -> Self {
+        Self {
+            full: name.to_owned(),
+            ..Self::default()
+        }
+    }
+}
+
+/// Reads what the names of the files do not show.
+pub trait Contents {
+    fn dates(&self, segment: ChainFile) -> Result<Vec<Dated>, BackupError>;
+
+    /// Returns the position of a single backup, unless it is unreadable.
+    fn position(&self, name: &str) -> Option<ChainFile>;
 }
 
 /// The backups in a place.
@@ -169,8 +194,8 @@ impl Catalog {
         self.fulls.last().copied()
     }
 
-    /// Selects the files that restore the state at `until`. Fails rather than silently restore an older state.
-    pub fn plan(&self, until: WallTime) -> anyhow::Result<Plan> {
+    /// Selects the files that restore the state at `until`. The caller checks where they end.
+    pub fn select(&self, until: WallTime, contents: &dyn Contents) -> anyhow::Result<Selection> {
         ensure!(
             !self.clusters.is_empty(),
             "the directory or prefix contains no backup; if one was renamed, specify that file"
@@ -180,129 +205,151 @@ impl Catalog {
             "it contains backups of several clusters ({}); move the files of the others away, or specify one file",
             Vec::from_iter(self.clusters.iter().map(|id| format!("{id:032x}"))).join(", ")
         );
-        let timeline = self
-            .files()
-            .map(|file| file.timeline)
-            .filter(|it| it.founded_ms <= until)
-            .max();
-        if let Some(timeline) = timeline {
-            self.check_earlier_timelines_ended(timeline)?;
-        }
-        let latest = self
-            .files()
-            .map(|file| file.time_ms)
-            .filter(|time| *time <= until)
-            .max();
-        let full = timeline.and_then(|timeline| self.newest_full(timeline, until));
-        let chain = full.map(|full| (full, self.segments_after(full, until)));
-        let reaches_until = chain
-            .as_ref()
-            .and_then(|(_, (segments, _))| segments.last())
-            .is_some_and(|last| last.time_ms >= until);
-        let single = self
-            .singles
-            .iter()
-            .rfind(|(time_ms, _)| time_ms.plus(999) <= until);
-        if let Some((time_ms, name)) = single.filter(|(time_ms, _)| !reaches_until && Some(*time_ms) > latest)
-        {
-            ensure!(
-                until == WallTime::MAX
-                    || until.since(*time_ms) <= SINGLE_AGE_MAX_MS
-                    || self.files().next().is_none(),
-                "the continuous backup does not cover the requested time, and the single backup {name} is more than 26 hours \
-                 older. Choose another time, or specify that file to restore it"
-            );
-            return Ok(Plan {
-                full: name.clone(),
-                segments: Vec::new(),
-            });
-        }
-        let Some((full, (segments, beyond_gap))) = chain else {
-            bail!(self.explain_missing_full(timeline));
+        let files = Vec::from_iter(self.files().copied());
+        let items = Vec::from_iter(files.iter().map(|file| self.item(file)));
+        let founded = match Incarnations::new(&items).choose(&[], until) {
+            Err(RestoreError::TwoWriters { original, copy }) => bail!(explain_two_writers(original, copy)),
+            chosen => chosen?,
         };
-        let end = segments.last().unwrap_or(&full);
-        if let Some(next) = beyond_gap {
-            bail!(
-                "log entries {} to {} are missing between {end} and {next}. {}",
-                end.last + 1,
-                next.first.unwrap_or(next.last) - 1,
-                restorable_until(end.time_ms)
-            );
+        let mut planner = Planner::new(&items, founded, until);
+        while let Some(id) = planner.next_to_date() {
+            match contents.dates(files[id]) {
+                Ok(dates) => planner.add_dates(id, dates, None),
+                Err(error) => planner.add_dates(id, Vec::new(), Some(format!("{}: {error}", files[id]))),
+            }
         }
-        Ok(Plan {
+        let plan = planner.finish()?;
+        if (!plan.is_exact || plan.fulls.is_empty())
+            && let Some(name) = self.later_single(until, contents)?
+        {
+            return Ok(Selection::single(name));
+        }
+        let Some(full) = plan.fulls.first().map(|id| files[*id]) else {
+            let oldest = self.singles.first().map(|(time, _)| time.plus(1000));
+            match oldest.filter(|time| until < *time && self.fulls.iter().all(|full| *time < full.time_ms)) {
+                Some(time) => bail!(
+                    "the earliest time that can be restored is {}",
+                    UnixMs(time.0).iso8601()
+                ),
+                None => bail!(plan.no_full_backup(None)),
+            }
+        };
+        let (segments, hole) = self.segments_after(full, plan.last_index());
+        Ok(Selection {
             full: full.to_string(),
             segments,
+            hole,
+            plan,
         })
+    }
+
+    /// Returns a single backup that is closer to `until` than the continuous backup. Its name has a date, but no position.
+    fn later_single(&self, until: WallTime, contents: &dyn Contents) -> anyhow::Result<Option<&str>> {
+        let singles = || {
+            self.singles
+                .iter()
+                .rev()
+                .filter(|(time, _)| time.plus(999) <= until)
+        };
+        let Some((time, name)) = singles().next() else {
+            return Ok(None);
+        };
+        let end = self.files().copied().filter(|file| file.time_ms <= until).max();
+        let is_later = end.is_none_or(|end| end.time_ms < *time);
+        if until == WallTime::MAX
+            && let Some(latest) = if is_later { contents.position(name) } else { end }
+        {
+            // The date selects only the timeline, because a clock may have been wrong.
+            let opened = singles()
+                .take(SINGLES_OPENED_MAX)
+                .filter_map(|(_, name)| Some((contents.position(name)?, Some(name.as_str()))));
+            let candidates = opened
+                .chain(end.map(|end| (end, None)))
+                .filter(|(file, _)| file.timeline == latest.timeline);
+            return Ok(candidates.max().and_then(|(_, name)| name));
+        }
+        ensure!(
+            !is_later
+                || until == WallTime::MAX
+                || until.since(*time) <= SINGLE_AGE_MAX_MS
+                || self.files().next().is_none(),
+            "the continuous backup does not cover the requested time, and the single backup {name} is more than 26 hours \
+             older. Choose another time, or specify that file to restore it"
+        );
+        Ok(is_later.then_some(name.as_str()))
     }
 
     fn files(&self) -> impl Iterator<Item = &ChainFile> {
         self.fulls.iter().chain(&self.segments)
     }
 
-    /// Fails if the original cluster kept writing here after `timeline` was restored from it, as in a restore drill.
-    fn check_earlier_timelines_ended(&self, timeline: Timeline) -> anyhow::Result<()> {
-        let overlapping = self.files().find(|file| {
-            file.timeline.cluster == timeline.cluster
-                && file.timeline < timeline
-                && file.time_ms.since(timeline.founded_ms) > CLOCK_SKEW_MS
+    fn item(&self, file: &ChainFile) -> Item {
+        let index = file.first.map_or(file.last, |first| first - 1);
+        // A segment continues the stored log, except after a gap, where a full backup is taken with it.
+        let next_full = self
+            .fulls
+            .range(
+                ChainFile {
+                    last: index,
+                    first: None,
+                    time_ms: WallTime(0),
+                    ..*file
+                }..,
+            )
+            .next();
+        let may_follow_gap = next_full.is_some_and(|full| {
+            full.timeline == file.timeline && full.time_ms.since(file.time_ms) <= CLOCK_SKEW_MS
         });
-        match overlapping {
-            Some(file) => bail!(explain_two_writers(file.timeline, timeline)),
-            None => Ok(()),
+        Item {
+            founded: file.timeline.founded_ms,
+            kind: file.first.map_or(Kind::Full, |_| Kind::Segment(file.last)),
+            index,
+            date: file.time_ms,
+            stored: if may_follow_gap { 0 } else { index },
         }
     }
 
     /// Fails if the running `timeline` shares the place with another incarnation of its cluster.
     pub fn check_only_writer(&self, timeline: Timeline) -> anyhow::Result<()> {
-        let newer = self
+        let own = self
             .files()
-            .find(|file| file.timeline.cluster == timeline.cluster && file.timeline > timeline);
-        match newer {
-            Some(file) => bail!(explain_two_writers(timeline, file.timeline)),
-            None => self.check_earlier_timelines_ended(timeline),
+            .filter(|file| file.timeline.cluster == timeline.cluster);
+        let (items, founded) = (
+            Vec::from_iter(own.map(|file| self.item(file))),
+            timeline.founded_ms,
+        );
+        if let Some(newer) = items.iter().find(|it| it.founded > founded) {
+            bail!(explain_two_writers(founded, newer.founded));
+        }
+        match Incarnations::new(&items).running_beside(founded) {
+            Some(original) => bail!(explain_two_writers(original, founded)),
+            None => Ok(()),
         }
     }
 
-    fn explain_missing_full(&self, timeline: Option<Timeline>) -> String {
-        let date = |time_ms: WallTime| UnixMs(time_ms.0).iso8601();
-        if let Some(timeline) = timeline
-            && self.fulls.first().is_some_and(|full| full.timeline < timeline)
-        {
-            return format!(
-                "the cluster was restored at {}, and no full backup was completed between then and the requested time. \
-                 To use the history before that restore, set restore_until (for verify, --until) to an earlier time",
-                date(timeline.founded_ms)
-            );
-        }
-        let singles = self.singles.iter().map(|(time_ms, _)| time_ms.plus(1000));
-        match self.fulls.iter().map(|full| full.time_ms).chain(singles).min() {
-            Some(oldest) => format!(
-                "no full backup precedes the requested time or the stored log; the earliest time that can be restored is {}",
-                date(oldest)
-            ),
-            None => "it contains log segments, but no complete full backup".to_owned(),
-        }
+    pub fn newest_full(&self, timeline: Timeline) -> Option<ChainFile> {
+        self.fulls.iter().copied().rfind(|full| full.timeline == timeline)
     }
 
-    pub fn newest_full(&self, timeline: Timeline, until: WallTime) -> Option<ChainFile> {
-        self.fulls
-            .iter()
-            .copied()
-            .rfind(|full| full.timeline == timeline && full.time_ms <= until)
-    }
-
-    /// Returns the segments that continue `full` up to `until`. If a gap ends them early, also returns the segment after it.
-    pub fn segments_after(&self, full: ChainFile, until: WallTime) -> (Vec<ChainFile>, Option<ChainFile>) {
+    /// Returns the segments that continue `full` up to the index `last`. If a hole ends them early, also describes that.
+    pub fn segments_after(&self, full: ChainFile, last: u64) -> (Vec<ChainFile>, Option<String>) {
         let (mut chain, mut end) = (Vec::new(), full);
         for segment in self.segments.iter().filter(|it| it.timeline == full.timeline) {
-            if segment.last <= end.last || end.time_ms >= until {
-                continue;
+            if let Some(first) = segment.first.filter(|first| *first > end.last + 1) {
+                let hole = format!(
+                    "log entries {} to {} are missing between {end} and {segment}",
+                    end.last + 1,
+                    first - 1
+                );
+                return (chain, Some(hole));
             }
-            if segment.first > Some(end.last + 1) {
-                return (chain, Some(*segment));
+            if segment.last > end.last {
+                if end.last >= last {
+                    break;
+                }
+                end = *segment;
+                chain.push(end);
             }
-            end = *segment;
-            chain.push(end);
         }
         (chain, None)
     }
@@ -329,14 +376,14 @@ impl Catalog {
     }
 }
 
-fn explain_two_writers(original: Timeline, copy: Timeline) -> String {
+fn explain_two_writers(original: WallTime, copy: WallTime) -> String {
     format!(
         "both the original cluster and a copy that was restored at {} have written backups here. Stop the backup of the one \
          that you do not need, and move its files away, including those in {LOG_DIRECTORY}. The copy's files match \
          *Z-???-{}-*, and the original's match *Z-???-{}-*",
-        UnixMs(copy.founded_ms.0).iso8601(),
-        copy.founded_ms.0,
-        original.founded_ms.0
+        UnixMs(copy.0).iso8601(),
+        copy.0,
+        original.0
     )
 }
 
@@ -375,6 +422,74 @@ mod tests {
         cluster: 1,
         founded_ms: hour(100),
     };
+
+    /// Segments have no ticks. A single backup's index is given by its name.
+    impl Contents for Vec<(String, u64)> {
+        fn dates(&self, file: ChainFile) -> Result<Vec<Dated>, BackupError> {
+            Ok(vec![Dated {
+                index: file.last,
+                date: file.time_ms,
+                cluster_time: None,
+            }])
+        }
+
+        fn position(&self, name: &str) -> Option<ChainFile> {
+            let (_, last) = self.iter().find(|(known, _)| known == name)?;
+            Some(ChainFile {
+                timeline: ORIGINAL,
+                last: *last,
+                first: None,
+                time_ms: hour(0),
+            })
+        }
+    }
+
+    impl Catalog {
+        fn plan(&self, until: WallTime) -> anyhow::Result<Selection> {
+            self.select(until, &Vec::new())
+        }
+    }
+
+    #[test]
+    fn time_in_a_gap_restores_the_state_before_it_but_a_deleted_segment_is_refused() {
+        let segment = |first, last| {
+            ChainFile {
+                timeline: ORIGINAL,
+                last,
+                first: Some(first),
+                time_ms: hour(last),
+            }
+            .to_string()
+        };
+        for (next_full, is_gap) in [(20, true), (30, false)] {
+            let names = [
+                full(ORIGINAL, 1),
+                segment(2, 5),
+                segment(20, 21),
+                full(ORIGINAL, next_full),
+            ];
+            let plan = Catalog::new(&names).plan(hour(10)).unwrap().plan;
+            assert!(plan.last_index() == 5 && plan.gap_warning().is_some());
+            assert_eq!(plan.check_end(5, hour(5), None).is_ok(), is_gap);
+        }
+    }
+
+    #[test]
+    fn single_backup_from_a_wrong_clock_is_not_the_newest() {
+        let single = |at| {
+            format!(
+                "ullage-{:032x}-{}{FILE_EXTENSION}",
+                1,
+                UnixMs(hour(at).0).amz_date()
+            )
+        };
+        let names = [single(720), single(2), full(ORIGINAL, 3)];
+        let positions = vec![(single(720), 1), (single(2), 2)];
+        for newest in [1, 2] {
+            let selected = Catalog::new(&names[..=newest]).select(WallTime::MAX, &positions);
+            assert_eq!(selected.unwrap().full, names[newest]);
+        }
+    }
 
     const fn hour(number: u64) -> WallTime {
         WallTime(1_800_000_000_000 + number * 3_600_000)

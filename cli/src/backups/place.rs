@@ -85,7 +85,7 @@ impl Place {
             .list(None, Some(LOG_DIRECTORY), is_backup)
             .await
             .with_context(context)?;
-        let full = Catalog::new(&names).newest_full(timeline, WallTime::MAX);
+        let full = Catalog::new(&names).newest_full(timeline);
         let start = timeline.name_before_segments(full.map_or(now, |full| full.time_ms));
         let segments = bucket.list(Some(&start), None, is_backup).await;
         names.extend(segments.with_context(context)?);

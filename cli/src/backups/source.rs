@@ -1,6 +1,6 @@
 //! Opens the chain that a restore or `ullage admin backup verify` replays. Reading must happen on one of the runtime's blocking threads.
 
-use super::catalog::{ChainFile, FileName, Plan, restorable_until};
+use super::catalog::{ChainFile, Contents, FileName, Selection, restorable_until};
 use super::encryption::{BackupKey, decrypt, read_up_to};
 use super::place::{IDLE_TIMEOUT, Place};
 use crate::{BadConfiguration, format_error_chain};
@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::runtime::Handle;
 use ullage_metad::backup::vendors::FromVendors;
-use ullage_metad::backup::{BackupError, BackupSource, Chain, FILE_EXTENSION, LOG_TARGET, LogSegment};
+use ullage_metad::backup::{BackupError, BackupSource, Chain, Dated, FILE_EXTENSION, LOG_TARGET, LogSegment};
 use ullage_metad::config::MetadFile;
 use ullage_model::cluster_time::WallTime;
 use ullage_protocol::backup::SEGMENT_BYTES_MAX;
@@ -127,23 +127,37 @@ impl Source {
             );
         }
         let until = self.until.map_or(WallTime::MAX, |until| WallTime(until.0));
-        let (place, Plan { full, segments }) = self.plan(until)?;
-        let files = Files {
-            place,
-            key: BackupKey::read(self.key_file.as_deref())?,
-        };
+        let (files, selection, newest) = self.select(until)?;
+        let Selection {
+            full,
+            segments,
+            hole,
+            plan,
+        } = selection;
         let mut chain = files.full(&full).with_context(|| format!("cannot open {full}"))?;
-        let start = chain.full.header().time_ms;
+        let base = ChainFile::full(chain.full.header())?;
+        let start = base.time_ms;
         ensure!(
-            start <= until,
+            plan.target.is_some() || start <= until,
             "{full} was taken at {}, after the requested time",
             UnixMs(start.0).iso8601()
         );
+        let end = segments.last().unwrap_or(&base);
+        plan.check_end(end.last, end.time_ms, hole)?;
+        if let Some(warning) = plan.gap_warning() {
+            tracing::warn!(target: LOG_TARGET, "{warning}");
+        }
+        // A name alone proves nothing, so the file is opened.
+        let newer = newest.filter(|file| file.timeline > base.timeline);
+        if let Some(file) = newer.and_then(|file| files.position(&file.to_string())) {
+            chain.newest_founded = file.timeline.founded_ms;
+        }
+        let plan = Arc::new(plan);
         let read = move |(file, previous): (ChainFile, WallTime)| {
             let segment = files.segment(file);
             let mut segment =
                 segment.map_err(|error| format!("{file}: {error}. {}", restorable_until(previous)))?;
-            segment.truncate_at(until);
+            plan.cut(&mut segment);
             Ok::<_, String>((file.to_string(), segment))
         };
         let previous_times = std::iter::once(start).chain(segments.iter().map(|file| file.time_ms));
@@ -163,26 +177,19 @@ impl Source {
         Ok(chain)
     }
 
-    fn plan(&self, until: WallTime) -> anyhow::Result<(Place, Plan)> {
+    /// Also returns the last full backup of the place's newest timeline.
+    fn select(&self, until: WallTime) -> anyhow::Result<(Files, Selection, Option<ChainFile>)> {
+        let key = BackupKey::read(self.key_file.as_deref())?;
         if self.is_file() {
             let place = Place::new(self.location.parent().unwrap_or(Path::new("")), IDLE_TIMEOUT)?;
-            let full = self
-                .location
-                .file_name()
-                .unwrap_or_default()
-                .display()
-                .to_string();
-            return Ok((
-                place,
-                Plan {
-                    full,
-                    segments: Vec::new(),
-                },
-            ));
+            let name = self.location.file_name().unwrap_or_default().to_string_lossy();
+            return Ok((Files { place, key }, Selection::single(&name), None));
         }
         let place = Place::new(&self.location, IDLE_TIMEOUT)?;
-        let plan = Handle::current().block_on(place.catalog())?.plan(until)?;
-        Ok((place, plan))
+        let catalog = Handle::current().block_on(place.catalog())?;
+        let files = Files { place, key };
+        let selection = catalog.select(until, &files)?;
+        Ok((files, selection, catalog.newest_full_of_any_timeline()))
     }
 }
 
@@ -210,6 +217,17 @@ impl Files {
         let segment = LogSegment::decode(&read_up_to(&mut input, SEGMENT_BYTES_MAX)?)?;
         check_name(file, ChainFile::segment(&segment))?;
         Ok(segment)
+    }
+}
+
+impl Contents for Files {
+    fn dates(&self, segment: ChainFile) -> Result<Vec<Dated>, BackupError> {
+        Ok(self.segment(segment)?.dates())
+    }
+
+    fn position(&self, name: &str) -> Option<ChainFile> {
+        let read = || ChainFile::full(self.full(name)?.full.header());
+        read().inspect_err(|error| tracing::warn!(target: LOG_TARGET, name, %error, "cannot read the header of a backup")).ok()
     }
 }
 

@@ -3,6 +3,7 @@
 use super::{BackupError, Header, LogSegment, Reader};
 use std::fmt;
 use std::io::{BufReader, Read};
+use ullage_model::cluster_time::WallTime;
 
 /// The location of a backup. It is displayed as the operator configured it.
 pub trait BackupSource: fmt::Debug + fmt::Display + Send + Sync {
@@ -13,7 +14,7 @@ pub trait BackupSource: fmt::Debug + fmt::Display + Send + Sync {
     fn open(&self) -> Result<Option<Chain>, String>;
 
     /// Returns the time in `restore_until`.
-    fn until(&self) -> Option<ullage_model::cluster_time::WallTime> {
+    fn until(&self) -> Option<WallTime> {
         self.vendors()?.until
     }
 
@@ -30,6 +31,8 @@ pub struct Chain {
     pub full: Reader<BufReader<Box<dyn Read>>>,
     /// The header of the chain's last file. The cluster's CA may have changed since the full backup.
     pub last_header: Header,
+    /// The highest incarnation number in the source, which the restore must exceed.
+    pub newest_founded: WallTime,
     /// The segments with their names, in order. They may overlap each other and the full backup.
     pub segments: Box<dyn Iterator<Item = Result<(String, LogSegment), String>>>,
 }
@@ -44,6 +47,7 @@ impl Chain {
         Ok(Self {
             name,
             last_header: full.header().clone(),
+            newest_founded: full.header().founded_ms,
             full,
             segments: Box::new(std::iter::empty()),
         })

@@ -42,6 +42,15 @@ pub struct LogSegmentHeader {
     pub history_at_end: HistoryMark,
 }
 
+/// A statement that the entries up to `index` were written by `date`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Dated {
+    pub index: u64,
+    pub date: WallTime,
+    /// It is unknown if the date comes from a file's name.
+    pub cluster_time: Option<ClusterTime>,
+}
+
 /// Consecutive entries of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogSegment {
@@ -119,14 +128,32 @@ impl LogSegment {
             })
     }
 
-    /// Drops the entries that may be later than `time_ms`.
-    pub fn truncate_at(&mut self, time_ms: WallTime) {
-        while self.header.time_ms > time_ms
-            && let Some(entry) = self.entries.pop()
-        {
-            if let Some(tick) = tick(&entry) {
-                self.header.rewind(tick);
-            }
+    /// Returns the date of the entry before each tick, and that of the last entry.
+    #[must_use]
+    pub fn dates(&self) -> Vec<Dated> {
+        let header = &self.header;
+        let end = Tick {
+            to: header.cluster_time_ms,
+            date: Some(header.time_ms),
+        };
+        let ticks = self.entries.iter().map(|entry| tick(entry)).chain([Some(end)]);
+        let dated = |(tick, index): (Option<Tick>, u64)| {
+            Some(Dated {
+                index,
+                date: header.date_of(tick?),
+                cluster_time: Some(tick?.to),
+            })
+        };
+        ticks.zip(header.after..).filter_map(dated).collect()
+    }
+
+    /// Drops the entries that follow `end`.
+    pub fn truncate(&mut self, end: Dated) {
+        if end.index < self.last() {
+            let kept = end.index.saturating_sub(self.header.after);
+            self.entries.truncate(usize::try_from(kept).unwrap_or(usize::MAX));
+            self.header.time_ms = end.date;
+            self.header.history_at_end = HistoryMark::default();
         }
     }
 
@@ -177,13 +204,14 @@ impl LogSegment {
 }
 
 impl LogSegmentHeader {
+    fn date_of(&self, tick: Tick) -> WallTime {
+        tick.date
+            .unwrap_or(self.time_ms.minus(self.cluster_time_ms.since(tick.to)))
+    }
+
     /// Sets both times back to those of an earlier tick.
     fn rewind(&mut self, tick: Tick) {
-        let elapsed_ms = self.cluster_time_ms.since(tick.to);
-        self.time_ms = tick
-            .date
-            .unwrap_or(self.time_ms.minus(elapsed_ms))
-            .min(self.time_ms);
+        self.time_ms = self.date_of(tick).min(self.time_ms);
         self.cluster_time_ms = self.cluster_time_ms.min(tick.to);
     }
 }
@@ -232,10 +260,13 @@ mod tests {
                 write(),
             ],
         };
-        for (until, last, reached) in [(3601, 6, 3601), (3600, 4, 3600), (1800, 3, 2), (1, 1, 1)] {
-            segment.truncate_at(at(until));
-            assert_eq!((segment.last(), segment.header.time_ms), (last, at(reached)));
-        }
+        let dates = segment.dates();
+        assert_eq!(
+            Vec::from_iter(dates.iter().map(|it| (it.index, it.date))),
+            [(1, at(1)), (3, at(2)), (4, at(3600)), (6, at(3601))]
+        );
+        segment.truncate(dates[1]);
+        assert_eq!((segment.last(), segment.header.time_ms), (3, at(2)));
     }
 
     #[test]
@@ -253,14 +284,14 @@ mod tests {
             cluster_time_ms: ClusterTime(9000),
             ..LogSegmentHeader::default()
         };
-        let mut segment = LogSegment::collect(header, |_| Ok::<_, ()>(log.to_vec()))
+        let segment = LogSegment::collect(header, |_| Ok::<_, ()>(log.to_vec()))
             .unwrap()
             .unwrap();
         assert_eq!((segment.last(), segment.header.time_ms), (3, WallTime(52_000)));
         assert!(LogSegment::decode(&segment.encode().unwrap()).unwrap() == segment);
-        for (time_ms, last) in [(52_000, 3), (51_999, 1), (51_000, 1), (50_999, 0)] {
-            segment.truncate_at(WallTime(time_ms));
-            assert_eq!(segment.last(), last, "at {time_ms}");
-        }
+        assert_eq!(
+            Vec::from_iter(segment.dates().iter().map(|it| (it.index, it.date.0))),
+            [(1, 51_000), (3, 52_000)]
+        );
     }
 }

@@ -7,15 +7,18 @@
 //! A continuous backup adds *segments* of the committed log. A full backup and the segments that follow it are a *chain*.
 
 mod chain;
+mod error;
 mod format;
 mod log_segment;
+pub mod plan;
 mod read;
 pub mod vendors;
 mod write;
 
 pub use chain::{BackupSource, Chain};
+pub use error::RestoreError;
 pub use format::{BackupPosition, FILE_EXTENSION, Header, HistoryMark};
-pub use log_segment::{LogSegment, LogSegmentHeader};
+pub use log_segment::{Dated, LogSegment, LogSegmentHeader};
 pub use read::{Decoder, Reader, StreamVerifier, Summary, TAIL_BYTES};
 pub(crate) use write::Encoder;
 pub use write::write;

@@ -1,8 +1,9 @@
 //! A node's access to the backups on the vendors, and what it has learned about backups that it did not restore.
 
 use super::{EnrolmentIssuer, Metad};
+use crate::backup::RestoreError;
 use crate::backup::vendors::{
-    BackupKeys, Catalog, Exchange, INVENTORY_TIMEOUT, Inventories, Inventory, secret_keys,
+    BackupKeys, Catalog, Exchange, INVENTORY_TIMEOUT, Inventories, Inventory, LocalMarks, secret_keys,
 };
 use crate::config::MetadConfig;
 use crate::raft::{Replayed, VendorRestore};
@@ -45,6 +46,13 @@ impl VendorBackups {
             exchange: Arc::new(Exchange::new(random, &config.surroundings.local_vendors)),
             newer: Mutex::default(),
             has_found_lost_cluster: AtomicBool::new(false),
+        }
+    }
+
+    pub(super) fn local_marks(&self, config: &MetadConfig, issuing: Option<&EnrolmentIssuer>) -> LocalMarks {
+        LocalMarks {
+            exchange: Arc::clone(&self.exchange),
+            keys: keys(config, issuing, None),
         }
     }
 
@@ -99,7 +107,7 @@ impl Metad {
         until: WallTime,
         purpose: &'static str,
         progress: &mut (dyn FnMut(&Replayed) + Send),
-    ) -> Result<(Seed, Replayed), String> {
+    ) -> Result<(Seed, Replayed), RestoreError> {
         let exchange = self.backup_exchange();
         let keys = &self.backup_keys();
         let mut running = FuturesUnordered::new();
@@ -115,7 +123,9 @@ impl Metad {
             inventories.insert(vendor, inventory);
         }
         drop(running);
-        let plan = Catalog::new(exchange, keys, &inventories).plan(self.cluster(), until)?;
+        let founded = WallTime(query::incarnation(&**self.stale())?.founded);
+        let catalog = Catalog::new(exchange, keys, &inventories);
+        let plan = catalog.plan(self.cluster(), founded, until).await?;
         self.group.replay_vendor_backup(&plan, purpose, progress).await
     }
 

@@ -1,21 +1,22 @@
 //! Reads the committed log for a continuous backup, and applies such a log to a full backup.
 //!
 //! Replay runs the same state machine as a replica, and extends the same digest. A segment carries the digest of the node that
-//! it was read from, so a replay that does not reproduce the cluster's state is detected. Rows go to a database on disk, and
-//! one segment is applied at a time.
+//! it was read from, so a replay that does not reproduce the cluster's state is detected. It also names the leaderships
+//! at its ends, which reveal a segment of another history. Rows go to a database on disk, and one segment is applied at a time.
 
 use super::digest::{self, Digest};
 use super::hot::{HotRead, HotRows};
 use super::log_store::PurgeMark;
 use super::machine::{Machine as _, ModelMachine};
 use super::types::{decode, decode_entry};
-use crate::backup::{BackupError, Chain, Decoder, Header, LogSegment, Summary};
+use crate::backup::{BackupError, Chain, Decoder, Header, HistoryMark, LogSegment, RestoreError, Summary};
 use crate::error::Error;
 use crate::store::{Budget, BulkLoad, LogDatabase, Seed, StateDatabase, StateWrite, run_blocking};
 use bytes::Bytes;
 use openraft::EntryPayload;
 use std::ops::Range;
 use std::path::Path;
+use ullage_model::fat::lineage;
 use ullage_model::store::{Change, Overlay};
 
 /// How much of the log is read from disk at once.
@@ -63,7 +64,7 @@ impl Replay {
     ///
     /// # Errors
     /// Fails if the backup is damaged or too new, or if the database cannot be written.
-    pub async fn load(self, bytes: Bytes) -> Result<Self, String> {
+    pub async fn load(self, bytes: Bytes) -> Result<Self, RestoreError> {
         self.step(move |state| state.load(&bytes)).await
     }
 
@@ -71,17 +72,17 @@ impl Replay {
     ///
     /// # Errors
     /// Fails if the full backup is incomplete, an entry is missing, or the result differs from the cluster's state.
-    pub async fn apply(self, segments: Vec<LogSegment>) -> Result<Self, String> {
+    pub async fn apply(self, segments: Vec<(String, LogSegment)>) -> Result<Self, RestoreError> {
         self.step(move |state| {
             state.check_loaded()?;
-            for segment in segments {
+            for (file, segment) in segments {
                 advance(
                     state.seed.rows(),
                     &mut state.hot,
-                    &mut state.done.header,
+                    &mut state.done,
+                    &file,
                     &segment,
                 )?;
-                state.done.segments += 1;
             }
             Ok(())
         })
@@ -100,7 +101,7 @@ impl Replay {
 
     /// # Errors
     /// Fails if the full backup is incomplete.
-    pub fn finish(self) -> Result<(Seed, Replayed), String> {
+    pub fn finish(self) -> Result<(Seed, Replayed), RestoreError> {
         self.0.check_loaded()?;
         let ReplayState { seed, done, .. } = *self.0;
         Ok((seed, done))
@@ -108,22 +109,22 @@ impl Replay {
 
     async fn step(
         mut self,
-        work: impl FnOnce(&mut ReplayState) -> Result<(), String> + Send + 'static,
-    ) -> Result<Self, String> {
+        work: impl FnOnce(&mut ReplayState) -> Result<(), RestoreError> + Send + 'static,
+    ) -> Result<Self, RestoreError> {
         let blocks = self.rows().blocks();
         let step = run_blocking(blocks, move || work(&mut self.0).map(|()| self));
-        step.await.map_err(message)?
+        step.await?
     }
 }
 
 impl ReplayState {
-    fn load(&mut self, bytes: &[u8]) -> Result<(), String> {
+    fn load(&mut self, bytes: &[u8]) -> Result<(), RestoreError> {
         self.decoder.push(bytes);
-        if let Some(header) = self.decoder.header().map_err(message)? {
+        if let Some(header) = self.decoder.header()? {
             self.done.header.clone_from(header);
         }
-        while let Some(rows) = self.decoder.rows().map_err(message)? {
-            self.load.add(self.seed.rows(), rows).map_err(message)?;
+        while let Some(rows) = self.decoder.rows()? {
+            self.load.add(self.seed.rows(), rows)?;
         }
         self.done.full = self.decoder.read_so_far();
         if self.decoder.is_complete() {
@@ -132,11 +133,11 @@ impl ReplayState {
         Ok(())
     }
 
-    fn check_loaded(&self) -> Result<(), String> {
+    fn check_loaded(&self) -> Result<(), RestoreError> {
         if self.decoder.is_complete() {
             Ok(())
         } else {
-            Err(message(BackupError::Truncated(self.done.full.bytes)))
+            Err(BackupError::Truncated(self.done.full.bytes).into())
         }
     }
 }
@@ -149,9 +150,9 @@ pub fn verify_chain(
     chain: Chain,
     scratch: &Path,
     progress: &mut dyn FnMut(&Replayed),
-) -> Result<Replayed, String> {
+) -> Result<Replayed, RestoreError> {
     let budget = Budget::new(VERIFY_MEMORY_BYTES, VERIFY_MEMORY_BYTES);
-    let seed = Seed::create(scratch, &budget).map_err(message)?;
+    let seed = Seed::create(scratch, &budget)?;
     replay(chain, &seed, progress)
 }
 
@@ -160,7 +161,7 @@ pub(super) fn replay(
     mut chain: Chain,
     seed: &Seed,
     progress: &mut dyn FnMut(&Replayed),
-) -> Result<Replayed, String> {
+) -> Result<Replayed, RestoreError> {
     let rows = seed.rows();
     let mut load = seed.bulk_load();
     let mut done = Replayed {
@@ -172,61 +173,82 @@ pub(super) fn replay(
         let block = chain
             .full
             .rows()
-            .map_err(|error| format!("{}: {error}", chain.name))?;
+            .map_err(|error| RestoreError::Source(format!("{}: {error}", chain.name)))?;
         done.full = chain.full.read_so_far().clone();
         let Some(changes) = block else { break };
-        load.add(rows, changes).map_err(message)?;
+        load.add(rows, changes)?;
         progress(&done);
     }
     let mut hot = finish_load(&mut load, rows)?;
     for segment in chain.segments {
-        let (name, segment) = segment?;
-        advance(rows, &mut hot, &mut done.header, &segment)
-            .map_err(|reason| format!("cannot apply {name}: {reason}"))?;
-        done.segments += 1;
+        let (file, segment) = segment.map_err(RestoreError::Source)?;
+        advance(rows, &mut hot, &mut done, &file, &segment)?;
         progress(&done);
     }
     Ok(done)
 }
 
-fn finish_load(load: &mut BulkLoad, rows: &StateDatabase) -> Result<HotRows, String> {
-    load.flush(rows).map_err(message)?;
-    HotRows::load(rows, 0).map_err(message)
+fn finish_load(load: &mut BulkLoad, rows: &StateDatabase) -> Result<HotRows, RestoreError> {
+    load.flush(rows)?;
+    Ok(HotRows::load(rows, 0)?)
 }
 
-fn message(error: impl ToString) -> String {
-    error.to_string()
-}
-
-/// Applies the entries of `segment` that follow `state`, and updates `state`.
+/// Checks that `segment` belongs to the replayed history, and applies its entries that follow `done`.
 fn advance(
     rows: &StateDatabase,
     hot: &mut HotRows,
-    state: &mut Header,
+    done: &mut Replayed,
+    file: &str,
     segment: &LogSegment,
-) -> Result<(), String> {
-    let overlap = state.log_index.checked_sub(segment.header.after);
-    let overlap = overlap.ok_or_else(|| format!("log entry {} is missing", state.log_index + 1))?;
+) -> Result<(), RestoreError> {
+    let (state, header) = (&done.header, &segment.header);
+    let (index, time) = (state.log_index, state.time_ms);
+    let Some(overlap) = index.checked_sub(header.after) else {
+        let cause = format!("log entry {} is missing before {file}", index + 1);
+        return Err(RestoreError::Incomplete { index, time, cause });
+    };
+    let check_history = |at: u64, theirs: &HistoryMark| -> Result<(), RestoreError> {
+        let ours = HistoryMark {
+            leadership: lineage::get(rows)?
+                .position(at)
+                .map(|it| format!("{:016x}", it.leadership)),
+            entry: state.history.entry.clone().filter(|_| at == index),
+        };
+        match ours.contradicts(theirs) {
+            true => Err(RestoreError::Forked {
+                file: file.to_owned(),
+                index: at,
+                time,
+            }),
+            false => Ok(()),
+        }
+    };
+    check_history(header.after, &header.history_before)?;
     let entries = usize::try_from(overlap)
         .ok()
-        .and_then(|overlap| segment.entries.get(overlap..));
-    let Some(entries @ [_, ..]) = entries else {
+        .and_then(|overlap| segment.entries.get(overlap..))
+        .unwrap_or_default();
+    let before =
+        blake3::Hash::from_hex(&state.changes).map_err(|error| BackupError::Corrupt(error.to_string()))?;
+    let changes = hex::encode(apply(rows, hot, index, before.into(), entries)?);
+    check_history(segment.last(), &header.history_at_end)?;
+    if entries.is_empty() {
         return Ok(());
-    };
-    let before = blake3::Hash::from_hex(&state.changes).map_err(message)?;
-    let digest = apply(rows, hot, state.log_index, before.into(), entries).map_err(message)?;
-    let (changes, source) = (hex::encode(digest), &segment.header.state);
-    if segment.is_current() && changes != source.changes {
-        return Err(format!(
-            "the replayed state differs from the cluster's at log entry {}; try release {}, which wrote the log, or an earlier time",
-            source.log_index, source.release
-        ));
     }
-    *state = Header {
+    if segment.is_current() && changes != header.state.changes {
+        return Err(RestoreError::Diverged {
+            file: file.to_owned(),
+            index: segment.last(),
+            release: header.state.release.clone(),
+        });
+    }
+    done.segments += 1;
+    done.header = Header {
         log_index: segment.last(),
         changes,
-        time_ms: segment.header.time_ms,
-        ..source.clone()
+        time_ms: header.time_ms,
+        history: header.history_at_end.clone(),
+        ..header.state.clone()
     };
     Ok(())
 }
@@ -332,12 +354,12 @@ mod tests {
             entries: vec![Bytes::new(); 2],
         };
         let from = |index, digest| {
-            advance(
-                seed.rows(),
-                &mut HotRows::default(),
-                &mut state(index, digest),
-                &segment,
-            )
+            let mut done = super::Replayed {
+                header: state(index, digest),
+                ..Default::default()
+            };
+            advance(seed.rows(), &mut HotRows::default(), &mut done, "file", &segment)
+                .map_err(|error| error.to_string())
         };
         assert_eq!(from(5, [1; 32]), Ok(()));
         assert!(from(5, [2; 32]).unwrap_err().contains("differs"));

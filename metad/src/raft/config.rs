@@ -3,7 +3,7 @@
 use super::machine::Machine;
 use super::metrics::Metrics;
 use super::restore::RestoreFrom;
-use crate::backup::vendors::SecretKeys;
+use crate::backup::vendors::{LocalMarks, SecretKeys};
 use crate::config::{
     AUTO_PROMOTION_DEFAULT, ELECTION_MAX_MS_DEFAULT, ELECTION_MIN_MS_DEFAULT, KEEP_LOG_BYTES_DEFAULT,
     MetadFile, RAFT_HEARTBEAT_MS_DEFAULT, SNAPSHOT_AFTER_BYTES_DEFAULT,
@@ -44,6 +44,7 @@ pub struct GroupConfig {
     pub idle_ms: u64,
     /// The backup to restore if the group is empty and this node bootstraps it.
     pub restore_from: Option<RestoreFrom>,
+    pub local_marks: Option<LocalMarks>,
     /// Whether the leader automatically promotes nodes at [`Peers::first`] to voters, and replaces members
     /// that have lost their data.
     pub auto_promotion: bool,
@@ -73,6 +74,7 @@ impl Default for GroupConfig {
             mirror: true,
             mirror_keys: SecretKeys::new(),
             restore_from: None,
+            local_marks: None,
         }
     }
 }

@@ -40,9 +40,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use ullage_model::address;
+use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::epoch;
 use ullage_model::fat::restore::{self, RestoreOrigin};
 use ullage_model::namespace::import;
+use ullage_protocol::vendor_backup::BackupMark;
 
 /// How often a long restore logs its progress.
 const PROGRESS_LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -202,8 +204,15 @@ pub(super) async fn prepare(
         );
         return Ok(RestorePreparation::default());
     }
+    let marks = match &config.local_marks {
+        Some(local) => Box::pin(local.read()).await,
+        None => Vec::new(),
+    };
     let (path, states, budget) = (from.path(), Arc::clone(states), budget.clone());
-    let restored = run_blocking(true, move || load_backup(&from, recovery_file, &states, &budget)).await??;
+    let restored = run_blocking(true, move || {
+        load_backup(&from, recovery_file, &marks, &states, &budget)
+    })
+    .await??;
     let missing = restored.is_none().then_some(path);
     if let Some(path) = &missing {
         if peers.is_none() {
@@ -227,6 +236,7 @@ fn remove(recovered: &Path) -> Result<(), Error> {
 fn load_backup(
     from: &RestoreFrom,
     recovery_file: Option<PathBuf>,
+    marks: &[BackupMark],
     states: &States,
     budget: &Budget,
 ) -> Result<Option<RestoredState>, Error> {
@@ -242,15 +252,22 @@ fn load_backup(
         target: LOG_TARGET, backup = chain.name, cluster = header.cluster, release = header.release, log_index = header.log_index,
         "restoring the metadata"
     );
+    let marks = marks
+        .iter()
+        .filter(|mark| mark.cluster.to_string() == header.cluster);
+    let newest_founded = marks
+        .map(|mark| WallTime(mark.founded))
+        .fold(chain.newest_founded, Ord::max);
     let seed = states.seed(budget)?;
-    let replayed = backup_log::replay(chain, &seed, &mut log_progress()).map_err(failed)?;
+    let replayed = backup_log::replay(chain, &seed, &mut log_progress())
+        .map_err(|error| from.error(error.to_string()))?;
     let origin = RestoreOrigin {
         is_recovery: recovery_file.is_some(),
         ..RestoreOrigin::default()
     };
     Ok(Some(RestoredState {
         recovery_file,
-        ..finish(from, seed, &replayed, origin)?
+        ..finish(from, seed, &replayed, origin, newest_founded)?
     }))
 }
 
@@ -273,6 +290,7 @@ pub(super) fn finish(
     seed: Seed,
     replayed: &Replayed,
     origin: RestoreOrigin,
+    newest_founded: WallTime,
 ) -> Result<RestoredState, Error> {
     let failed = |reason| from.error(reason);
     let Replayed {
@@ -283,7 +301,7 @@ pub(super) fn finish(
     let rows = seed.rows();
     backup_log::write(rows, import::pause_all(rows, header.log_index)?)?;
     // Vendors follow the incarnation that was founded last, even if this machine's clock is behind.
-    let earliest = origin.newest_seen.unwrap_or_default().0.plus(1);
+    let earliest = newest_founded.plus(1);
     let new_epoch = epoch::begin(rows, header.log_index, wall_time().max(earliest))?;
     let ca_changes = from.ca.changes(rows, header, new_epoch.index).map_err(failed)?;
     backup_log::write(rows, new_epoch.changes)?;

@@ -1,38 +1,31 @@
 //! Replays a backup on the vendors into a temporary database. The next piece is fetched while the previous one is applied.
 
 use super::backup_log::{Replay, Replayed};
-use crate::backup::LOG_TARGET;
-use crate::backup::vendors::{FileReader, LogReader, Plan};
+use crate::backup::vendors::{FileReader, LogReader, VendorPlan};
+use crate::backup::{LOG_TARGET, RestoreError};
 use crate::store::{Seed, States, run_blocking};
 use futures::future::{BoxFuture, join};
 use std::sync::Arc;
 
 pub(crate) type OnProgress<'a> = &'a mut (dyn FnMut(&Replayed) + Send);
 
-pub(super) struct VendorReplay {
-    pub(super) seed: Seed,
-    pub(super) replayed: Replayed,
-    /// The log continues beyond the requested time, so no vendor can have more of what precedes it.
-    pub(super) is_cut: bool,
-}
-
 /// Loads the newest readable full backup of `plan`, and applies its log. `purpose` names the database's directory.
 ///
 /// # Errors
 /// A message for the operator, also if the result would lack writes that the backup is known to have had.
 pub(super) fn replay<'a>(
-    plan: &'a Plan,
+    plan: &'a VendorPlan,
     states: &'a Arc<States>,
     purpose: &'static str,
     progress: OnProgress<'a>,
-) -> BoxFuture<'a, Result<VendorReplay, String>> {
+) -> BoxFuture<'a, Result<(Seed, Replayed), RestoreError>> {
     Box::pin(async move {
         let mut first_damage = None;
         for full in &plan.fulls {
             tracing::info!(target: LOG_TARGET, file = %full.name(), bytes = full.bytes(), "reading a full backup from the vendors");
             let shared = Arc::clone(states);
             let seed = run_blocking(states.blocks(), move || shared.scratch(purpose)).await;
-            let seed = seed.flatten().map_err(|error| error.to_string())?;
+            let seed = seed.flatten()?;
             match load(Replay::new(seed), full.reader(), &mut *progress).await? {
                 Loaded::Complete(replay) => return apply_log(replay, plan, progress).await,
                 Loaded::Unreadable(reason) => {
@@ -41,11 +34,7 @@ pub(super) fn replay<'a>(
                 }
             }
         }
-        let cause = first_damage.map_or_else(String::new, |reason| format!(": {reason}"));
-        Err(format!(
-            "the vendors have no readable full backup for the requested time{cause}. {}",
-            plan.without_full
-        ))
+        Err(plan.steps.no_full_backup(first_damage))
     })
 }
 
@@ -58,7 +47,7 @@ async fn load(
     mut replay: Replay,
     mut reader: FileReader,
     progress: OnProgress<'_>,
-) -> Result<Loaded, String> {
+) -> Result<Loaded, RestoreError> {
     let mut next = reader.next().await;
     loop {
         let record = match next {
@@ -78,9 +67,9 @@ async fn load(
 
 async fn apply_log(
     mut replay: Replay,
-    plan: &Plan,
+    plan: &VendorPlan,
     progress: OnProgress<'_>,
-) -> Result<VendorReplay, String> {
+) -> Result<(Seed, Replayed), RestoreError> {
     let mut log = LogReader::new(plan, replay.progress().header.log_index);
     let mut batch = log.next_batch().await;
     while !batch.is_empty() {
@@ -92,13 +81,6 @@ async fn apply_log(
     if let Some(reason) = &log.damage {
         tracing::warn!(target: LOG_TARGET, reason, "the log on the vendors ends with an unreadable record");
     }
-    if !log.is_cut {
-        plan.check_end(&replay.progress().header, log.damage)?;
-    }
-    let (seed, replayed) = replay.finish()?;
-    Ok(VendorReplay {
-        seed,
-        replayed,
-        is_cut: log.is_cut,
-    })
+    plan.check_end(&replay.progress().header, log.damage)?;
+    replay.finish()
 }

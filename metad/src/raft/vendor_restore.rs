@@ -9,11 +9,11 @@ use super::backup_log::Replayed;
 use super::link::Link;
 use super::restore::{self, RestoreFrom, RestoredState};
 use super::restore_ca::RestoreCa;
-use super::vendor_replay::{self, VendorReplay};
+use super::vendor_replay;
 use crate::backup::vendors::{
-    BackupKeys, Catalog, Exchange, INVENTORY_TIMEOUT, Inventories, Inventory, Plan,
+    BackupKeys, Catalog, Exchange, INVENTORY_TIMEOUT, Inventories, Inventory, VendorPlan,
 };
-use crate::backup::{LOG_TARGET, format_time};
+use crate::backup::{LOG_TARGET, RestoreError, format_time};
 use crate::error::Error;
 use crate::store::{Seed, States, run_blocking};
 use futures::future::{BoxFuture, join_all};
@@ -76,10 +76,9 @@ struct Responses {
 /// A replayed state, which is used unless another vendor knows better.
 struct Candidate {
     cluster: ClusterId,
-    plan: Plan,
+    plan: VendorPlan,
     seed: Seed,
     replayed: Replayed,
-    is_cut: bool,
     vendors: Vec<VendorRow>,
 }
 
@@ -141,7 +140,10 @@ impl Restoring<'_> {
                 self.await_vendors(responses, None, deadline).await;
             }
             let mut catalog = self.catalog(responses);
-            let candidate = match self.replay(&catalog).await {
+            let candidate = match Box::pin(self.replay(&catalog))
+                .await
+                .map_err(|error| error.to_string())
+            {
                 Ok(candidate) => candidate,
                 Err(reason) if is_last => {
                     let unasked = self.unasked(responses, &catalog, &[]);
@@ -164,10 +166,11 @@ impl Restoring<'_> {
                 self.await_vendors(responses, Some((&catalog, &candidate)), deadline)
                     .await;
                 catalog = self.catalog(responses);
-                let is_same = |(_, plan): (ClusterId, Plan)| {
-                    !plan.differs_from(&candidate.plan, &candidate.replayed.header)
-                };
-                if !self.plan(&catalog).is_ok_and(is_same) {
+                // The next replay reports an error.
+                if !Box::pin(self.is_confirmed(&catalog, &candidate))
+                    .await
+                    .unwrap_or(false)
+                {
                     continue;
                 }
             }
@@ -244,29 +247,74 @@ impl Restoring<'_> {
         )
     }
 
-    fn plan(&self, catalog: &Catalog) -> Result<(ClusterId, Plan), String> {
-        let cluster = catalog.cluster()?;
-        Ok((
-            cluster,
-            catalog.plan(cluster, self.vendors.until.unwrap_or(WallTime::MAX))?,
-        ))
+    fn until(&self) -> WallTime {
+        self.vendors.until.unwrap_or(WallTime::MAX)
     }
 
-    async fn replay(&self, catalog: &Catalog) -> Result<Candidate, String> {
-        let (cluster, plan) = self.plan(catalog)?;
-        let VendorReplay {
-            seed,
-            replayed,
-            is_cut,
-        } = vendor_replay::replay(&plan, self.states, "restore", &mut restore::log_progress()).await?;
-        let mut vendors = query::vendor_rows(seed.rows()).map_err(|error| error.to_string())?;
+    /// Returns the cluster and its incarnation. Only a replayed state shows which vendors have other owners, and therefore no vote.
+    async fn choose(&self, catalog: &Catalog) -> Result<(ClusterId, WallTime), RestoreError> {
+        let (cluster, until) = (catalog.cluster()?, self.until());
+        let (incarnations, mut witnesses) = catalog.witnesses(cluster, until, &[]);
+        let mut votes = incarnations.votes(&witnesses, until);
+        let is_disputed = votes.len() > 1;
+        while is_disputed && let Some((founded, _)) = votes.pop_last() {
+            match self.read_friends(catalog, cluster, founded).await {
+                Ok(friends) => {
+                    witnesses = catalog.witnesses(cluster, until, &friends).1;
+                    break;
+                }
+                Err(error) => {
+                    tracing::info!(target: LOG_TARGET, %error, "cannot read the vendors' owners from one of the histories")
+                }
+            }
+        }
+        Ok((cluster, incarnations.choose(&witnesses, until)?))
+    }
+
+    async fn read_friends(
+        &self,
+        catalog: &Catalog,
+        cluster: ClusterId,
+        founded: WallTime,
+    ) -> Result<Vec<VendorId>, RestoreError> {
+        let plan = catalog.plan(cluster, founded, self.until()).await?;
+        let (seed, _) =
+            vendor_replay::replay(&plan, self.states, "owners", &mut restore::log_progress()).await?;
+        let rules = query::trust_rules(seed.rows())?;
+        let revoked = query::vendor_rows(seed.rows())?
+            .into_iter()
+            .filter(|row| row.state == VendorState::Revoked);
+        Ok(revoked
+            .map(|row| row.vendor)
+            .chain(rules.owner_assigned)
+            .chain(rules.on_probation)
+            .collect())
+    }
+
+    /// Whether `catalog`, which has more vendors, leads to the same state as `candidate`.
+    async fn is_confirmed(&self, catalog: &Catalog, candidate: &Candidate) -> Result<bool, RestoreError> {
+        let reached = &candidate.replayed.header;
+        let (cluster, founded) = self.choose(catalog).await?;
+        Ok((cluster, founded) == (candidate.cluster, reached.founded_ms)
+            && (candidate.plan.steps.is_cut
+                || !catalog
+                    .plan(cluster, founded, self.until())
+                    .await?
+                    .differs_from(&candidate.plan, reached)))
+    }
+
+    async fn replay(&self, catalog: &Catalog) -> Result<Candidate, RestoreError> {
+        let (cluster, founded) = self.choose(catalog).await?;
+        let plan = catalog.plan(cluster, founded, self.until()).await?;
+        let (seed, replayed) =
+            vendor_replay::replay(&plan, self.states, "restore", &mut restore::log_progress()).await?;
+        let mut vendors = query::vendor_rows(seed.rows())?;
         vendors.retain(|row| row.state != VendorState::Revoked);
         Ok(Candidate {
             cluster,
             plan,
             seed,
             replayed,
-            is_cut,
             vendors,
         })
     }
@@ -317,30 +365,40 @@ impl Restoring<'_> {
         if !unasked.is_empty() {
             tracing::warn!(target: LOG_TARGET, vendors = unasked.join(", "), "these vendors could not be queried, and may hold a newer backup");
         }
-        let header = &candidate.replayed.header;
-        if let Some(end) = candidate.plan.gap_end(header).filter(|_| !candidate.is_cut) {
-            tracing::warn!(
-                target: LOG_TARGET, gap_start = format_time(header.time_ms), gap_end = format_time(end),
-                "restore_until is in a gap of the backup, so the older state at gap_start is restored. Unless the store was idle, writes before restore_until are missing. To include all writes of the gap, restore again with restore_until set to gap_end"
-            );
-        }
         let Candidate {
             cluster,
+            plan,
             seed,
             replayed,
-            is_cut,
             ..
         } = candidate;
+        if let Some(warning) = plan.steps.gap_warning() {
+            tracing::warn!(target: LOG_TARGET, "{warning}");
+        }
         let reached = (replayed.header.founded_ms, replayed.header.log_index);
-        let (founded, index) = catalog.newest_position(cluster).max(reached);
+        let mut positions = catalog.positions(cluster);
+        let newest_founded = positions.keys().copied().max().unwrap_or_default();
+        let (incarnations, holders) = catalog.witnesses(cluster, self.until(), &[]);
+        for (founded, names) in incarnations
+            .votes(&holders, self.until())
+            .split_off(&reached.0.plus(1))
+        {
+            tracing::warn!(
+                target: LOG_TARGET, restored_at = format_time(founded), on = names.join(", "),
+                "ignoring the history of a later restore, because most disks hold an earlier one. Unless that restore was a trial, restore again with only its disks"
+            );
+            // A member of the store that holds this history is then reported as `restore_missed_backup`.
+            positions.remove(&founded);
+        }
+        let (founded, index) = positions.into_iter().fold(reached, Ord::max);
         let origin = RestoreOrigin {
             unasked,
             // The highest index records that everything later was left out on purpose.
-            newest_seen: Some((founded, if is_cut { u64::MAX } else { index })),
+            newest_seen: Some((founded, if plan.steps.is_cut { u64::MAX } else { index })),
             ..RestoreOrigin::default()
         };
         run_blocking(self.states.blocks(), move || {
-            restore::finish(&from, seed, &replayed, origin)
+            restore::finish(&from, seed, &replayed, origin, newest_founded)
         })
         .await?
     }

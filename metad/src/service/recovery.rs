@@ -201,7 +201,7 @@ impl Metad {
             },
             Err(reason) => failed(format!(
                 "cannot read the metadata backup of that time: {}",
-                reason.replace("restore_until", "--at")
+                reason.to_string().replace("restore_until", "--at")
             )),
         }
     }

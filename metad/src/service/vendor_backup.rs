@@ -58,7 +58,11 @@ impl Metad {
             _reader: Arc::clone(&leadership.backup.pins),
         };
         let files = vendor_backup::files(&**self.stale()).map_err(unavailable)?;
-        if files.iter().any(|file| file.until > until) {
+        if files
+            .iter()
+            .max_by_key(|file| file.last)
+            .is_some_and(|file| file.until > until)
+        {
             let idle = leadership.backup.lock().log.map_or(row.idle, LogPosition::idle);
             return match Catalog::new(files).gap_around(until, idle) {
                 None => Ok(pin),

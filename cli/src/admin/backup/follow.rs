@@ -308,8 +308,8 @@ impl Follower<'_> {
         };
         let mut history = end.header.history_at_end;
         let (mut base, mut segments, mut restorable_until) = (None, Vec::new(), WallTime(0));
-        if let Some(full) = catalog.newest_full(timeline, WallTime::MAX) {
-            segments = catalog.segments_after(full, WallTime::MAX).0;
+        if let Some(full) = catalog.newest_full(timeline) {
+            segments = catalog.segments_after(full, u64::MAX).0;
             let last_segment = segments.last().copied();
             restorable_until = last_segment.unwrap_or(full).time_ms;
             match self.check_chain(full, last_segment).await? {

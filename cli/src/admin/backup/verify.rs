@@ -9,7 +9,7 @@ use anyhow::{Context as _, anyhow};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
-use ullage_metad::backup::Chain;
+use ullage_metad::backup::{Chain, RestoreError};
 use ullage_metad::raft::{Replayed, verify_chain};
 use ullage_s3_protocol::time::UnixMs;
 
@@ -46,6 +46,10 @@ pub(super) fn run(options: &Options, out: Printer) -> anyhow::Result<()> {
         }
     });
     runtime.shutdown_background();
+    let facts = facts.map_err(|error| match error.downcast_ref::<RestoreError>() {
+        Some(error) => anyhow!(error.to_string().replace("restore_until", "--until")),
+        None => error,
+    });
     let facts = facts.with_context(|| options.place.display().to_string())?;
     let conclusion = match scratch {
         Some(_) => "\nThe files that restore this time are intact. Use --until to check an earlier time.\n",

@@ -22,7 +22,7 @@ mod proofs;
 mod removal;
 mod reservation_bounds;
 mod restore;
-mod rollback;
+pub mod rollback;
 mod shutdown;
 mod standalone_restore;
 mod zones;

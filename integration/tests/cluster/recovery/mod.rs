@@ -4,6 +4,7 @@ mod backup;
 mod bucket;
 mod deletion_delay;
 mod expired_certificates;
+mod histories;
 mod in_place;
 mod nodes;
 mod restore;

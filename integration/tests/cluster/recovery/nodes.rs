@@ -264,7 +264,7 @@ pub(super) fn keep_only(directory: &Path, names: &[&str]) -> anyhow::Result<()> 
     Ok(())
 }
 
-fn directories(machines: usize, disks: usize) -> anyhow::Result<DiskStore> {
+pub(super) fn directories(machines: usize, disks: usize) -> anyhow::Result<DiskStore> {
     let mut store = DiskStore::plan_in_memory(machines, &vec![Medium::Directory; disks])?
         .context("directories are always available")?;
     store.set_flag_on_all("--vendors-dead-ms", DEAD_MS);

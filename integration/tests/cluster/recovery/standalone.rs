@@ -4,11 +4,16 @@ use super::nodes::{HINT, RESTORE, check, keep_only, write_objects};
 use anyhow::{Context as _, ensure};
 use std::fs;
 use std::path::Path;
+use std::time::SystemTime;
 use ullage_integration::admin_json::Admin;
+use ullage_integration::disks::BUCKET;
+use ullage_integration::faults::{build_clock_skew_library, clock_skew_environment};
+use ullage_integration::http1::Body;
 use ullage_integration::nodes::{NODE_PORT, Nodes};
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::vendor_backup::wait_for_backup;
 use ullage_integration::{layout, seed, settle};
+use ullage_s3_protocol::time::UnixMs;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn store_is_restored_elsewhere_from_two_vendors_and_its_rotated_key() -> anyhow::Result<()> {
@@ -96,6 +101,44 @@ async fn cluster_restores_the_backups_of_the_standalone_store_that_it_grew_from(
         fs::remove_dir_all(layout::metad(store.data()))?;
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn start_with_a_wrong_clock_does_not_shorten_a_later_restore() -> anyhow::Result<()> {
+    const TEST: &str = "start_with_a_wrong_clock_does_not_shorten_a_later_restore";
+    let directory = tempfile::tempdir()?;
+    let Some(library) = build_clock_skew_library(directory.path())? else {
+        ullage_integration::clients::skip(TEST, "there is no C compiler");
+        return Ok(());
+    };
+    let mut store = Standalone::start(Options::single()).await?;
+    wait_for_backup(&Admin::for_standalone(&store)?)?;
+    // Signatures tolerate this skew.
+    for (bucket, environment) in [
+        ("ahead", clock_skew_environment(&library, "800")),
+        ("corrected", Vec::new()),
+    ] {
+        store.stop().await?;
+        store.set_environment(environment);
+        store.restart().await?;
+        store.s3()?.create_bucket(bucket).await?;
+        wait_for_backup(&Admin::for_standalone(&store)?)?;
+    }
+    let mut ledger = write_objects(&store.s3()?, seed::announce(TEST)).await?;
+    store.stop().await?;
+    let until = UnixMs(SystemTime::UNIX_EPOCH.elapsed()?.as_millis().try_into()?);
+    store.restart().await?;
+    store.s3()?.put(BUCKET, "later", Body::Bytes(b"")).await?;
+    store.stop().await?;
+
+    fs::remove_dir_all(layout::metad(store.data()))?;
+    let mut options = Options::single().at(store.data());
+    options
+        .arguments
+        .extend([RESTORE.to_owned(), format!("--restore-until={}", until.iso8601())]);
+    let restored = Standalone::start(options).await?;
+    check(&mut ledger, &restored.s3()?).await?;
+    restored.s3()?.get(BUCKET, "later").await?.expect(404).map(drop)
 }
 
 fn restoring(data: &Path) -> Options {

@@ -1,12 +1,12 @@
-//! Combines the vendors' inventories, and selects the files that restore the state at a given time.
+//! Combines the vendors' inventories, and describes them to the [planner](crate::backup::plan).
 //!
-//! Only authentic marks and preambles count. Both state how far the backup had come at some time, which a replay must reach.
-//! Every restore founds a new incarnation with files of its own. A time belongs to the incarnation that was founded last before it,
-//! so a restore can be undone by restoring an earlier time.
+//! Only authentic marks and preambles count. Both state how far the backup had come, which a replay must reach.
 
+use super::log_reader::read_segment;
 use super::reader::Copies;
 use super::{BackupKeys, Exchange, FileKey, FileReader, Inventories};
-use crate::backup::{CLOCK_SKEW_MS, Header, format_time};
+use crate::backup::plan::{Incarnations, Item, Kind, Plan, Planner, Witness};
+use crate::backup::{Header, RestoreError, format_time};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use ullage_model::cluster_time::WallTime;
@@ -31,31 +31,21 @@ pub(crate) struct CatalogFile {
     key: FileKey,
 }
 
-/// The files of one incarnation from which the state at `until` is restored.
-pub(crate) struct Plan {
-    pub(super) until: WallTime,
-    /// Newest first. Any of them may be incomplete.
+/// A plan, with the files that it refers to.
+pub(crate) struct VendorPlan {
+    pub(crate) steps: Plan,
     pub(crate) fulls: Vec<CatalogFile>,
-    /// Sorted by their first index.
     pub(super) logs: Vec<CatalogFile>,
-    /// The log was stored at least up to this index, unless it passes `until` before.
-    pub(super) required_index: u64,
-    /// What the operator can do if none of `fulls` is readable.
-    pub(crate) without_full: String,
-    /// The latest file up to `until` that needs another secret.
+    /// The last file up to the requested time that needs another secret.
     locked: Option<BackupName>,
-    /// The first full backup after `until`.
-    next_full: Option<BackupName>,
 }
 
-/// An authentic statement that the backup of an incarnation had reached `index` by `time`.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Evidence {
-    time: WallTime,
-    index: u64,
-    founded: u64,
+/// An authentic file or mark.
+struct Evidence<'a> {
     cluster: ClusterId,
-    vendor: VendorId,
+    item: Item,
+    file: Option<&'a CatalogFile>,
+    holders: Vec<VendorId>,
 }
 
 impl Catalog {
@@ -118,26 +108,29 @@ impl Catalog {
     }
 
     /// Returns the cluster that most vendors belong to. There are several if a secret was reused.
-    pub(crate) fn cluster(&self) -> Result<ClusterId, String> {
-        let latest: BTreeMap<VendorId, ClusterId> = self
-            .evidence(false)
-            .iter()
-            .map(|it| (it.vendor, it.cluster))
-            .collect();
+    pub(crate) fn cluster(&self) -> Result<ClusterId, RestoreError> {
+        let mut evidence = self.evidence(false);
+        // The log indexes of two clusters are not comparable.
+        evidence.sort_by_key(|it| it.item.date);
+        let latest = BTreeMap::from_iter(
+            evidence
+                .iter()
+                .flat_map(|it| it.holders.iter().map(|vendor| (*vendor, it.cluster))),
+        );
         let mut members: BTreeMap<ClusterId, Vec<VendorId>> = BTreeMap::new();
         for (vendor, cluster) in latest {
             members.entry(cluster).or_default().push(vendor);
         }
         let mut ranked = Vec::from_iter(members);
         ranked.sort_by_key(|(_, vendors)| vendors.len());
+        let describe = |(cluster, vendors): &(ClusterId, Vec<VendorId>)| {
+            format!("{cluster} on {}", self.exchange.describe_all(vendors))
+        };
         match ranked.as_slice() {
-            [] => Err("no vendor has a backup that the configured secret opens. Check that the data disks are mounted, and that the \
-                       secret (for a standalone store, the KEK) is the current one".to_owned()),
-            [.., (one, ones), (other, others)] if ones.len() == others.len() => Err(format!(
-                "two clusters use this secret: {one} on {}, and {other} on {}. Stop the vendors of the one that you are not restoring",
-                self.exchange.describe_all(ones),
-                self.exchange.describe_all(others)
-            )),
+            [] => Err(RestoreError::NoBackup),
+            [.., one, other] if one.1.len() == other.1.len() => {
+                Err(RestoreError::TwoClusters(describe(one), describe(other)))
+            }
             [.., (cluster, _)] => Ok(*cluster),
         }
     }
@@ -154,170 +147,148 @@ impl Catalog {
             .map_or(&[], |mark| &mark.holders)
     }
 
-    /// Returns the newest incarnation, and the highest index that its backup is known to have reached.
-    pub(crate) fn newest_position(&self, cluster: ClusterId) -> (WallTime, u64) {
-        let evidence = self
-            .evidence(false)
+    /// Returns each incarnation, with the highest index that its backup is known to have reached.
+    pub(crate) fn positions(&self, cluster: ClusterId) -> BTreeMap<WallTime, u64> {
+        let evidence = self.usable(cluster, WallTime::MAX);
+        BTreeSet::from_iter(evidence.iter().map(|it| (it.item.founded, it.item.stored)))
             .into_iter()
-            .filter(|it| it.cluster == cluster);
-        evidence
-            .map(|it| (WallTime(it.founded), it.index))
-            .max()
-            .unwrap_or_default()
+            .collect()
     }
 
-    pub(crate) fn plan(&self, cluster: ClusterId, until: WallTime) -> Result<Plan, String> {
-        let of_cluster = || self.files.values().filter(|file| file.name().cluster == cluster);
-        let fulls = || of_cluster().filter(|file| file.name().kind == BackupKind::Full);
-        // A retired secret may have leaked, so it vouches only for the time before the current one took over.
-        let trusted_since = fulls()
-            .filter(|file| !file.key.is_inherited)
-            .map(|file| file.name().time)
-            .min();
-        let trusted_since = trusted_since.or_else(|| self.evidence(false).first().map(|it| it.time));
-        let with_inherited = Some(until) < trusted_since;
-        let mut evidence = self.evidence(with_inherited);
-        evidence.retain(|it| it.cluster == cluster);
-        let founded = evidence
-            .iter()
-            .map(|it| it.founded)
-            .filter(|founded| *founded <= until.0)
-            .max()
-            .unwrap_or(0);
-        self.check_earlier_incarnations_ended(&evidence, founded)?;
-        evidence.retain(|it| it.founded == founded);
-        // The first later statement reveals a truncated log. If the log ends because the store was idle, it has the same index.
-        evidence.truncate(evidence.partition_point(|it| it.time <= until) + 1);
+    /// Returns the incarnations, and all disks and vendors except `friends`.
+    pub(crate) fn witnesses(
+        &self,
+        cluster: ClusterId,
+        until: WallTime,
+        friends: &[VendorId],
+    ) -> (Incarnations, Vec<Witness>) {
+        let evidence = self.usable(cluster, until);
+        let mut held: BTreeMap<VendorId, BTreeSet<WallTime>> = BTreeMap::new();
+        for it in &evidence {
+            for vendor in &it.holders {
+                held.entry(*vendor).or_default().insert(it.item.founded);
+            }
+        }
+        held.retain(|vendor, _| !friends.contains(vendor) && !self.exchange.is_duplicate(*vendor));
+        // A vendor writes its marks to only some of its devices. The others may have nothing but old files.
+        held.retain(|disk, _| !self.exchange.is_local(*disk) || self.marks.iter().any(|(on, _)| on == disk));
+        let witnesses = held.into_iter().map(|(vendor, holds)| Witness {
+            name: self.exchange.describe(vendor),
+            holds,
+        });
+        let items = Vec::from_iter(evidence.iter().map(|it| it.item));
+        (Incarnations::new(&items), witnesses.collect())
+    }
 
-        let is_usable = |file: &&CatalogFile| {
-            file.name().founded == founded && (with_inherited || !file.key.is_inherited)
+    /// Plans the restore of the incarnation `founded`. It reads the log files around `until`.
+    pub(crate) async fn plan(
+        &self,
+        cluster: ClusterId,
+        founded: WallTime,
+        until: WallTime,
+    ) -> Result<VendorPlan, RestoreError> {
+        let evidence = self.usable(cluster, until);
+        let items = Vec::from_iter(evidence.iter().map(|it| it.item));
+        let mut planner = Planner::new(&items, founded, until);
+        while let Some(id) = planner.next_to_date()
+            && let Some(file) = evidence[id].file
+        {
+            let (mut reader, mut dates) = (file.reader(), Vec::new());
+            let damage = loop {
+                match Box::pin(read_segment(&mut reader)).await {
+                    Ok(Some(segment)) => dates.extend(segment.dates()),
+                    end => break end.err(),
+                }
+            };
+            planner.add_dates(id, dates, damage);
+        }
+        let mut steps = planner.finish()?;
+        let is_inherited = |file: &CatalogFile| {
+            file.key.is_inherited && (file.name().cluster, file.name().founded) == (cluster, founded.0)
         };
-        let earlier = fulls()
-            .filter(|file| !is_usable(file) && file.name().time <= until)
-            .map(CatalogFile::name)
-            .max();
-        let later = fulls()
-            .map(|file| file.name().time)
-            .filter(|time| *time > until)
-            .min();
-        let without_full = match (earlier, trusted_since, later) {
-            (Some(earlier), _, _) if earlier.founded < founded => format!(
-                "The store was already restored at {}. To return to the history before that, and lose every later write, set restore_until to {}",
-                format_time(WallTime(founded)),
-                format_time(WallTime(founded - 1))
-            ),
-            (Some(_), Some(since), _) => format!(
-                "To use a backup under the previous secret, and lose every later write, set restore_until to {}",
+        if let Some(since) = self.trusted_since(cluster)
+            && since <= until
+            && self.files.values().any(is_inherited)
+        {
+            steps.without_full = format!(
+                "to use a backup under the previous secret, and lose every later write, set restore_until to {}",
                 format_time(since.minus(1))
-            ),
-            (_, _, Some(time)) => format!("The earliest time that can be restored is {}", format_time(time)),
-            _ => "Start the vendors that hold the backup, or restore another backup".to_owned(),
-        };
-        let logs: Vec<CatalogFile> = of_cluster()
-            .filter(|file| is_usable(file) && file.name().kind == BackupKind::Log)
-            .cloned()
-            .collect();
-        // Writes after a gap are useless until the next full backup. They are not promised to a restore of the newest state.
-        let written = logs
-            .iter()
-            .map(CatalogFile::name)
-            .filter(|name| name.time <= until && until < WallTime::MAX);
-        let stored = evidence.iter().map(|it| it.index);
-        let required_index = stored
-            .chain(written.map(|name| name.first_index.saturating_sub(1)))
-            .max()
-            .unwrap_or(0);
+            );
+        }
+        let files = |ids: &[usize]| Vec::from_iter(ids.iter().filter_map(|id| evidence[*id].file.cloned()));
         let locked = self
             .locked
             .iter()
             .filter(|name| name.cluster == cluster && name.time <= until);
-        Ok(Plan {
-            until,
-            fulls: fulls()
-                .rev()
-                .filter(|file| is_usable(file) && file.name().time <= until)
-                .cloned()
-                .collect(),
-            logs,
-            required_index,
-            without_full,
-            locked: locked.max_by_key(|name| name.time).copied(),
-            next_full: fulls()
-                .filter(|file| is_usable(file) && file.name().time > until)
-                .map(CatalogFile::name)
-                .min(),
+        Ok(VendorPlan {
+            fulls: files(&steps.fulls),
+            logs: files(&steps.logs),
+            locked: locked
+                .max_by_key(|name| (name.founded, name.first_index))
+                .copied(),
+            steps,
         })
     }
 
-    /// Fails if the original cluster kept running after the incarnation `founded` was restored from it, as in a restore drill.
-    fn check_earlier_incarnations_ended(&self, evidence: &[Evidence], founded: u64) -> Result<(), String> {
-        if !evidence
-            .iter()
-            .any(|it| it.founded < founded && it.time.since(WallTime(founded)) > CLOCK_SKEW_MS)
-        {
-            return Ok(());
-        }
-        let vendors: BTreeSet<VendorId> = evidence
-            .iter()
-            .filter(|it| it.founded == founded)
-            .map(|it| it.vendor)
-            .collect();
-        Err(format!(
-            "the original cluster kept running after a copy of it was restored at {}. The copy's backups are on {}. Stop those vendors \
-             to restore the original, or the others to restore the copy",
-            format_time(WallTime(founded)),
-            self.exchange.describe_all(&Vec::from_iter(vendors))
-        ))
+    /// Returns when the current secret took over. A retired secret may have leaked, so it vouches only for the time before.
+    fn trusted_since(&self, cluster: ClusterId) -> Option<WallTime> {
+        let own = self
+            .evidence(false)
+            .into_iter()
+            .filter(|it| it.cluster == cluster);
+        own.map(|it| (it.item.kind != Kind::Full, it.item.date))
+            .min()
+            .map(|(_, date)| date)
     }
 
-    /// The result is sorted by time.
-    fn evidence(&self, with_inherited: bool) -> Vec<Evidence> {
-        let mut evidence = Vec::new();
-        for &(
-            vendor,
-            BackupMark {
-                cluster,
-                founded,
-                index,
-                time,
-                ..
+    fn usable(&self, cluster: ClusterId, until: WallTime) -> Vec<Evidence<'_>> {
+        let mut evidence = self.evidence(Some(until) < self.trusted_since(cluster));
+        evidence.retain(|it| it.cluster == cluster);
+        evidence
+    }
+
+    fn evidence(&self, with_inherited: bool) -> Vec<Evidence<'_>> {
+        let marks = self.marks.iter().map(|(vendor, mark)| Evidence {
+            cluster: mark.cluster,
+            item: Item {
+                founded: WallTime(mark.founded),
+                kind: Kind::Mark,
+                index: mark.index,
+                date: mark.time,
+                stored: mark.index,
             },
-        ) in &self.marks
-        {
-            evidence.push(Evidence {
-                time,
-                index,
-                founded,
-                cluster,
-                vendor,
-            });
-        }
-        for file in self
+            file: None,
+            holders: vec![*vendor],
+        });
+        let files = self
             .files
             .values()
-            .filter(|file| with_inherited || !file.key.is_inherited)
-        {
-            let BackupName {
-                cluster,
-                founded,
-                time,
-                ..
-            } = file.name();
-            let index = file.key.stored_index;
-            evidence.extend(file.copies.holders.iter().map(|&(vendor, _)| Evidence {
-                time,
-                index,
-                founded,
-                cluster,
-                vendor,
-            }));
-        }
-        evidence.sort_unstable();
-        evidence
+            .filter(|file| with_inherited || !file.key.is_inherited);
+        files.map(CatalogFile::evidence).chain(marks).collect()
     }
 }
 
 impl CatalogFile {
+    fn evidence(&self) -> Evidence<'_> {
+        let name = self.name();
+        let (kind, index) = match name.kind {
+            BackupKind::Full => (Kind::Full, name.first_index),
+            BackupKind::Log => (Kind::Log, name.first_index.saturating_sub(1)),
+        };
+        Evidence {
+            cluster: name.cluster,
+            item: Item {
+                founded: WallTime(name.founded),
+                kind,
+                index,
+                date: name.time,
+                stored: self.key.stored_index,
+            },
+            file: Some(self),
+            holders: self.copies.holders.iter().map(|(vendor, _)| *vendor).collect(),
+        }
+    }
+
     pub(crate) fn name(&self) -> BackupName {
         self.copies.name
     }
@@ -331,35 +302,18 @@ impl CatalogFile {
     }
 }
 
-impl Plan {
-    /// Returns when the backup resumes, if its log ends at `reached` and the requested time is in the gap after that. The files do
-    /// not show whether the missing entries were idle.
-    pub(crate) fn gap_end(&self, reached: &Header) -> Option<WallTime> {
-        let next = self.next_full?;
-        (reached.time_ms < self.until && reached.log_index < next.first_index).then_some(next.time)
-    }
-
+impl VendorPlan {
     /// Fails if a log that ends at `reached` lacks writes from before the requested time. `damage` is why it ends.
-    pub(crate) fn check_end(&self, reached: &Header, damage: Option<String>) -> Result<(), String> {
-        let time = format_time(reached.time_ms);
-        let cause = match self.locked.filter(|name| name.time > reached.time_ms) {
-            _ if reached.time_ms >= self.until => return Ok(()),
-            Some(name) => format!(
+    pub(crate) fn check_end(&self, reached: &Header, damage: Option<String>) -> Result<(), RestoreError> {
+        let (index, time) = (reached.log_index, reached.time_ms);
+        let is_later = |name: &BackupName| (name.founded, name.first_index) > (reached.founded_ms.0, index);
+        if let Some(name) = self.locked.filter(|name| !self.steps.is_exact && is_later(name)) {
+            let cause = format!(
                 "the configured secret does not open the later file {name}. Use the current secret (for a standalone store, the current KEK)"
-            ),
-            None if reached.log_index < self.required_index => format!(
-                "it had reached log entry {}: {}. Start the vendors that hold the rest",
-                self.required_index,
-                damage
-                    .as_deref()
-                    .unwrap_or("no vendor that responded has the next entry")
-            ),
-            None => return Ok(()),
-        };
-        Err(format!(
-            "the backup is readable up to {time} (log entry {}), but {cause}. To accept the loss of the later writes, set restore_until to {time}",
-            reached.log_index
-        ))
+            );
+            return Err(RestoreError::Incomplete { index, time, cause });
+        }
+        self.steps.check_end(index, time, damage)
     }
 
     /// Whether a replay of this plan, which was made with more vendors, could end differently than that of `earlier`.
@@ -372,6 +326,6 @@ impl Plan {
                 .collect()
         };
         lengths(self) != lengths(earlier)
-            || self.required_index > earlier.required_index.max(reached.log_index)
+            || self.steps.required_index > earlier.steps.required_index.max(reached.log_index)
     }
 }

@@ -250,6 +250,13 @@ impl Exchange {
         self.local.values().any(|disk| disk.vendor_name() == Some(name))
     }
 
+    /// Whether `source` is the agent of a disk that is also read directly.
+    pub(super) fn is_duplicate(&self, source: VendorId) -> bool {
+        let name = self.mailbox(source).activity.lock().name.clone();
+        let mut local = self.local.values().filter_map(|disk| disk.vendor_name());
+        name.is_some_and(|name| local.any(|it| it.chars().take(NAME_CHARS_MAX).eq(name.chars())))
+    }
+
     pub(super) fn is_local(&self, source: VendorId) -> bool {
         self.local.contains_key(&source)
     }

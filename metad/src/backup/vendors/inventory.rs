@@ -8,6 +8,7 @@ use super::{BackupKeys, CallError, Exchange, FileKey};
 use bytes::Bytes;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 use ullage_model::ids::VendorId;
 use ullage_protocol::vendor_backup::{BackupFile, BackupMark, BackupRejection};
@@ -87,5 +88,28 @@ impl Inventory {
             self.files.push((file, start));
         }
         result
+    }
+}
+
+/// Reads the marks on this machine's own disks, for a restore from another source or a recovery.
+#[derive(Clone, Debug)]
+pub struct LocalMarks {
+    pub exchange: Arc<Exchange>,
+    pub keys: BackupKeys,
+}
+
+impl LocalMarks {
+    pub(crate) async fn read(&self) -> Vec<BackupMark> {
+        let mut marks = Vec::new();
+        for disk in self.exchange.local_disks() {
+            match self.exchange.list(disk).await {
+                Ok(listing) => marks.extend(listing.marks),
+                Err(error) => {
+                    tracing::info!(%error, disk = self.exchange.describe(disk), "cannot check a disk for earlier restores")
+                }
+            }
+        }
+        marks.retain(|mark| self.keys.is_authentic(mark));
+        marks
     }
 }

@@ -1,92 +1,114 @@
 //! Reads the log that follows a full backup, from files that may overlap or end early.
 //!
-//! Within an incarnation, an index always denotes the same entry. The reader uses the file that starts last among those that can
-//! contain the next entry, so it never waits for the torn end of a file that has a successor. It returns to earlier files only
-//! if the log is known to continue.
+//! The reader begins with the file that starts last among those that can contain the next entry, and reads it and all later files
+//! to their ends. It also returns the segments that overlap, because they reveal a second history to the replay. It goes back to
+//! earlier files only if the log is known to continue.
 
 use super::catalog::CatalogFile;
-use super::{FileReader, Plan};
+use super::{FileReader, VendorPlan};
 use crate::backup::LogSegment;
+use std::time::Duration;
 use ullage_protocol::backup::SEGMENT_BYTES_MAX;
-use ullage_protocol::vendor_backup::BackupName;
 
 /// Small segments are returned together, until their entries have this size.
 const BATCH_BYTES: usize = 1024 * 1024;
 const BATCH_SEGMENTS_MAX: usize = 256;
+/// How long the reader waits for the end of a file that has a successor. A vendor may overstate every length, so it waits only once.
+const OVERLAP_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) struct LogReader<'a> {
-    plan: &'a Plan,
+    plan: &'a VendorPlan,
     /// The files that have not been read to their end, sorted by their first index.
     files: Vec<&'a CatalogFile>,
-    open: Option<(BackupName, FileReader)>,
-    /// The first index of the latest file that was read to its end.
-    finished_from: u64,
+    /// A position in `files`, and its reader.
+    open: Option<(usize, FileReader)>,
+    /// Files that start before this index are read only to fill a hole.
+    start: Option<u64>,
+    skips_overlaps: bool,
     /// The index of the last entry that was returned.
     index: u64,
-    /// The log continues beyond the requested time.
-    pub(crate) is_cut: bool,
     /// Why the entry after `index` could not be read.
     pub(crate) damage: Option<String>,
 }
 
 impl<'a> LogReader<'a> {
-    pub(crate) fn new(plan: &'a Plan, after: u64) -> Self {
+    pub(crate) fn new(plan: &'a VendorPlan, after: u64) -> Self {
         Self {
             plan,
             files: plan.logs.iter().collect(),
             open: None,
-            finished_from: 0,
+            start: None,
+            skips_overlaps: false,
             index: after,
-            is_cut: false,
             damage: None,
         }
     }
 
-    /// Returns the next segments, or none at the end of the readable log or at the requested time.
-    pub(crate) async fn next_batch(&mut self) -> Vec<LogSegment> {
+    /// Returns the next segments with their files' names, or none at the end of the readable log or at the plan's target.
+    pub(crate) async fn next_batch(&mut self) -> Vec<(String, LogSegment)> {
         let mut batch = Vec::new();
         let mut bytes = 0;
-        while !self.is_cut && bytes < BATCH_BYTES && batch.len() < BATCH_SEGMENTS_MAX {
-            let Some(mut segment) = self.next_segment().await else {
+        while self.index < self.plan.steps.last_index()
+            && bytes < BATCH_BYTES
+            && batch.len() < BATCH_SEGMENTS_MAX
+        {
+            let Some((name, mut segment)) = self.next_segment().await else {
                 break;
             };
-            self.is_cut = segment.header.time_ms > self.plan.until;
-            segment.truncate_at(self.plan.until);
-            self.index = self.index.max(segment.last());
-            self.damage = None;
+            self.plan.steps.cut(&mut segment);
+            if segment.last() > self.index {
+                self.index = segment.last();
+                self.damage = None;
+            }
             bytes += segment.entries.iter().map(|entry| entry.len()).sum::<usize>();
-            batch.push(segment);
+            batch.push((name, segment));
         }
         batch
     }
 
-    async fn next_segment(&mut self) -> Option<LogSegment> {
+    async fn next_segment(&mut self) -> Option<(String, LogSegment)> {
         loop {
             let started = self
                 .files
                 .partition_point(|file| file.name().first_index <= self.index + 1);
-            let position = started.checked_sub(1)?;
-            let file = self.files[position];
-            let name = file.name();
-            if name.first_index < self.finished_from && self.index >= self.plan.required_index {
+            let latest = started.checked_sub(1)?;
+            self.open
+                .take_if(|(position, _)| self.skips_overlaps && *position < latest);
+            let (position, reader) = self
+                .open
+                .get_or_insert_with(|| (latest, self.files[latest].reader()));
+            let (position, name) = (*position, self.files[*position].name());
+            if self.start.is_none() || self.skips_overlaps {
+                self.start = self.start.max(Some(name.first_index));
+            }
+            if Some(name.first_index) < self.start && self.index >= self.plan.steps.required_index {
                 return None;
             }
-            self.open.take_if(|(open, _)| *open != name);
-            let (_, reader) = self.open.get_or_insert_with(|| (name, file.reader()));
-            match read_segment(reader).await {
-                Ok(Some(segment)) if segment.last() <= self.index => continue,
-                Ok(Some(segment)) if segment.header.after <= self.index => return Some(segment),
-                Ok(_) => {}
-                Err(reason) => self.damage = self.damage.take().or(Some(reason)),
+            let result = match position < latest {
+                true => tokio::time::timeout(OVERLAP_TIMEOUT, read_segment(reader))
+                    .await
+                    .ok(),
+                false => Some(read_segment(reader).await),
+            };
+            match result {
+                Some(Ok(Some(segment))) if segment.header.after <= self.index => {
+                    return Some((name.to_string(), segment));
+                }
+                Some(Ok(_)) => {}
+                Some(Err(reason)) => self.damage = self.damage.take().or(Some(reason)),
+                None => {
+                    self.skips_overlaps = true;
+                    continue;
+                }
             }
-            self.finished_from = self.finished_from.max(name.first_index);
+            self.open = None;
             self.files.remove(position);
         }
     }
 }
 
 /// Returns `None` if the file ends before the segment does.
-async fn read_segment(reader: &mut FileReader) -> Result<Option<LogSegment>, String> {
+pub(super) async fn read_segment(reader: &mut FileReader) -> Result<Option<LogSegment>, String> {
     let mut message = Vec::new();
     while let Some(record) = reader.next().await.map_err(|error| error.to_string())? {
         message.extend_from_slice(&record.plaintext);

@@ -14,8 +14,9 @@ mod records;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use catalog::{Catalog, Plan};
+pub(crate) use catalog::{Catalog, VendorPlan};
 pub use exchange::{CallError, Exchange, LocalVendor};
+pub use inventory::LocalMarks;
 pub(crate) use inventory::{INVENTORY_TIMEOUT, Inventories, Inventory};
 pub use keys::{BackupKeys, SecretKeys, WrappingKey, secret_keys};
 pub(crate) use log_reader::LogReader;

@@ -143,28 +143,30 @@ async fn catalog(keys: &BackupKeys, vendors: Vec<Vendor>) -> Catalog {
 
 /// Returns the index that a restore reaches.
 async fn restore(catalog: &Catalog, until_ms: u64) -> Result<u64, String> {
-    let plan = catalog.plan(catalog.cluster()?, WallTime(until_ms))?;
-    let mut log_index = plan
-        .fulls
-        .first()
-        .ok_or(plan.without_full.clone())?
-        .name()
-        .first_index;
-    let mut log = LogReader::new(&plan, log_index);
-    while let Some(segment) = log.next_batch().await.pop() {
-        log_index = segment.last();
-    }
-    if !log.is_cut {
-        plan.check_end(
-            &Header {
-                log_index,
-                time_ms: WallTime(log_index * 1000),
-                ..Header::default()
-            },
-            log.damage,
-        )?;
-    }
-    Ok(log_index)
+    let attempt = async {
+        let (cluster, until) = (catalog.cluster()?, WallTime(until_ms));
+        let (incarnations, witnesses) = catalog.witnesses(cluster, until, &[]);
+        let plan = catalog
+            .plan(cluster, incarnations.choose(&witnesses, until)?, until)
+            .await?;
+        let mut log_index = plan
+            .fulls
+            .first()
+            .ok_or(plan.steps.no_full_backup(None))?
+            .name()
+            .first_index;
+        let mut log = LogReader::new(&plan, log_index);
+        while let Some(last) = log.next_batch().await.iter().map(|(_, it)| it.last()).max() {
+            log_index = log_index.max(last);
+        }
+        let reached = Header {
+            log_index,
+            time_ms: WallTime(log_index * 1000),
+            ..Header::default()
+        };
+        plan.check_end(&reached, log.damage).map(|()| log_index)
+    };
+    attempt.await.map_err(|error| error.to_string())
 }
 
 #[test]
@@ -208,7 +210,12 @@ async fn combines_large_records_from_copies_that_are_all_damaged() {
         vec![damaged([30, 3_500_000]), damaged([2_000_000, 5_000_000])],
     )
     .await;
-    let mut reader = catalog.plan(CLUSTER, WallTime::MAX).unwrap().fulls[0].reader();
+    let mut reader = catalog
+        .plan(CLUSTER, WallTime(0), WallTime::MAX)
+        .await
+        .unwrap()
+        .fulls[0]
+        .reader();
     let mut read = Vec::new();
     while let Some(record) = reader.next().await.unwrap() {
         read.extend_from_slice(&record.plaintext);

@@ -99,12 +99,11 @@ impl Group {
     /// See [`super::vendor_replay::replay`].
     pub(crate) async fn replay_vendor_backup(
         &self,
-        plan: &crate::backup::vendors::Plan,
+        plan: &crate::backup::vendors::VendorPlan,
         purpose: &'static str,
         progress: super::vendor_replay::OnProgress<'_>,
-    ) -> Result<(crate::store::Seed, super::Replayed), String> {
-        let done = super::vendor_replay::replay(plan, &self.core.states, purpose, progress).await?;
-        Ok((done.seed, done.replayed))
+    ) -> Result<(crate::store::Seed, super::Replayed), crate::backup::RestoreError> {
+        super::vendor_replay::replay(plan, &self.core.states, purpose, progress).await
     }
 
     /// Waits until the node can serve requests: it belongs to a cluster, has re-applied its own log, knows a

@@ -40,7 +40,8 @@ async fn commands_expiry_and_restarts_use_the_uncommitted_time() {
     let index = node.metad.applied().0;
     wait_until_idle(&node).await;
     let mut segment = node.metad.log_segment(Some(index - 3)).await.unwrap().unwrap();
-    segment.truncate_at(segment.header.time_ms.minus(250));
+    let until = segment.header.time_ms.minus(250);
+    segment.truncate(segment.dates().into_iter().rfind(|it| it.date <= until).unwrap());
     assert!(segment.entries.contains(&ullage_model::codec::encode(&invite)));
 
     eventually("the invitation is pruned", async || invites().is_empty()).await;

@@ -483,7 +483,9 @@ fn files_that_name_the_bucket(place: &Place) -> anyhow::Result<usize> {
 /// Checks that the time at the end of an error message can be restored.
 fn verify_advice(place: &Place, message: &str) -> anyhow::Result<()> {
     let time = message.split_whitespace().next_back().context("no message")?;
-    assert_eq!(place.verify(&["--until", time])?["time"], time);
+    let report = place.verify(&["--until", time])?;
+    let reached = report["time"].as_str().context("no time")?;
+    assert_eq!(reached.replace(".000Z", "Z"), time.replace(".000Z", "Z"));
     Ok(())
 }
 
