@@ -1,5 +1,6 @@
 //! The disks of nodes that run with `--disk`. Each is a vendor, so the routes for vendors cancel its drain or remove it.
 
+use crate::repair::{VendorPlanOptions, VendorPlanStatus};
 use crate::route::routes;
 use serde::{Deserialize, Serialize};
 use ullage_model::ids::VendorId;
@@ -11,6 +12,11 @@ routes! {
 
     /// Starts moving all data off a disk, which is removed from the store when it is empty.
     DrainDisk = POST "/v1/disks/{}/drain", Root, path(vendor: VendorId) -> Disk;
+
+    /// Rebuilds the data of a disk on the others, and then removes the disk.
+    /// Unless `forced` is set, this is rejected if the disk is online or its data cannot be rebuilt.
+    ForgetDisk = POST "/v1/disks/{}/forget", Root, path(vendor: VendorId), body(VendorPlanOptions = optional_json)
+        -> VendorPlanStatus;
 }
 
 /// A disk of a node, or a `--disk` path without one.

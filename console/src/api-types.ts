@@ -2483,6 +2483,11 @@ export interface Routes {
   "POST /v1/disks/{vendor}/drain": {
     response: Disk;
   };
+  /** Rebuilds the data of a disk on the others, and then removes the disk */
+  "POST /v1/disks/{vendor}/forget": {
+    body?: VendorPlanOptions;
+    response: VendorPlanStatus;
+  };
   /** Lists the events that affected an object's copies since it was stored, oldest first */
   "GET /v1/fat/history": {
     query: {

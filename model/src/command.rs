@@ -375,6 +375,10 @@ impl Command {
                 change: DepartureChange::Replace,
                 ..
             } => crate::levels::DISKS_LEVEL,
+            Self::ChangeDeparture {
+                change: DepartureChange::Forget,
+                ..
+            } => crate::levels::HISTORY_LEVEL,
             Self::ChangeDeparture { .. } => DEPARTURE_LEVEL,
             Self::ReadmitVendor(_) => ADMIN_LEVEL,
             Self::ChangeCa(_) => CA_LEVEL,
@@ -404,7 +408,7 @@ impl Command {
             | Self::SetClassBounds(_)
             | Self::ControlMoves { .. }
             | Self::ChangeDeparture {
-                change: DepartureChange::Request,
+                change: DepartureChange::Request | DepartureChange::Forget,
                 ..
             }
             | Self::SetLostAfter { .. } => true,

@@ -9,8 +9,8 @@ use clap::Subcommand;
 use serde_json::json;
 use std::path::Path;
 use std::time::Duration;
-use ullage_admin_api::disks::{Disk, DrainDisk, ListDisks};
-use ullage_admin_api::repair::{CancelVendorPlan, RemoveVendor, VendorPlanOptions};
+use ullage_admin_api::disks::{Disk, DrainDisk, ForgetDisk, ListDisks};
+use ullage_admin_api::repair::{CancelVendorPlan, VendorPlanOptions};
 use ullage_model::fat::names;
 use ullage_model::ids::VendorId;
 
@@ -35,11 +35,11 @@ pub(super) enum DiskCommand {
         /// MACHINE:PATH, or PATH if only one machine has it.
         disk: String,
     },
-    /// Permanently remove a dead disk that will not be replaced. Its data is rebuilt on the other disks.
+    /// Give up a dead disk that will not be replaced. It is removed once its data is rebuilt on the other disks.
     Forget {
         /// MACHINE:PATH, or PATH if only one machine has it.
         disk: String,
-        /// Forget the disk even if it is working, or if data cannot be read without it. That data is lost.
+        /// Forget the disk even if it is working, or if its data cannot be rebuilt or read without it.
         #[arg(long)]
         force: bool,
     },
@@ -98,11 +98,11 @@ pub(super) async fn run(client: &Client, command: &DiskCommand, out: Printer) ->
                 forced: *force,
                 for_ms: None,
             };
-            client.call(&RemoveVendor { vendor, body }).await?;
+            client.call(&ForgetDisk { vendor, body }).await?;
             (
                 disk,
                 "removed",
-                "is no longer part of the store. `ullage admin status` shows whether its data has been rebuilt",
+                "is forgotten. Do not erase it until `ullage admin status` shows that its data has been rebuilt",
             )
         }
     };

@@ -212,6 +212,7 @@ const ADMIN_RULES: &[(&str, &str, AdminAccess)] = &[
     ("POST", "/v1/vendors/{}/remove", AdminAccess::Root),
     ("GET", "/v1/disks", AdminAccess::ReadOnly),
     ("POST", "/v1/disks/{}/drain", AdminAccess::Root),
+    ("POST", "/v1/disks/{}/forget", AdminAccess::Root),
     ("GET", "/v1/upkeep", AdminAccess::ReadOnly),
     ("GET", "/v1/audits", AdminAccess::ReadOnly),
     ("GET", "/v1/imports", AdminAccess::ReadOnly),

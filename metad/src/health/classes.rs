@@ -124,7 +124,7 @@ fn evaluate(class: &ClassRow, outlook: &Outlook, is_standalone: bool) -> Option<
         }
         None => format!(
             "Bring vendors back, free space, or add vendors that suit the class ({add_vendors}). Otherwise \
-             relax the class with `ullage admin class update {argument}`."
+             relax the class with `ullage admin class update {argument}`, which can also lower the protection of stored data."
         ),
     };
     Some(Finding::new(code, Subject::Class(name.clone()), cause, next_step))

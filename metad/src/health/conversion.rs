@@ -38,7 +38,7 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
                 "conversion is failing, which leaves {waiting} in the previous layout: {}",
                 state.failure
             ),
-            "Bring vendors back, add vendors or free space, or choose fewer shards with `ullage admin class set`.",
+            "Bring vendors back, add vendors or free space, or choose fewer data shards with `ullage admin class update`.",
         )
     } else {
         return Ok(());

@@ -106,8 +106,8 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         add(Code::DataUnderReplicated, cause, WATCH_REPAIR);
     }
     if let Some(reasons) = waiting {
-        let next_step = "If this lasts, add or bring back a vendor that suits the storage class of these chunks, or \
-            relax the class (`ullage admin class list`).";
+        let next_step = "If this lasts, add or bring back a vendor that suits the storage class of these chunks \
+            (`ullage admin class list`). Relaxing the class can lower the protection of all its data.";
         add(
             Code::RepairBlocked,
             format!("copies cannot be placed for {reasons}"),

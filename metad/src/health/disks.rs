@@ -9,6 +9,7 @@ use crate::leader::disks::{self, Disk};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use ullage_model::disk_wording::reword;
+use ullage_model::fat::rebuild_check::{self, Obstacle};
 use ullage_model::fat::rows::{VendorRow, VendorState};
 use ullage_model::fat::vendor_backup;
 use ullage_model::fat::{departure, names, query};
@@ -46,10 +47,14 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         with_code(Code::VendorInMaintenance),
         with_code(Code::VendorUnreachable),
     );
+    let has_unreadable_data = findings
+        .iter()
+        .any(|it| it.is(Code::DataUnreadable) || it.is(Code::DataLost));
     let (mut added, mut covered) = (Vec::new(), BTreeSet::new());
     for machine in disks.chunk_by(|a, b| a.status.machine == b.status.machine) {
         let is_down = is_down(inputs, machine);
         let (mut offline, mut addresses) = (0u64, BTreeSet::new());
+        let mut is_needed = false;
         for Disk { status, row } in machine {
             let Some(row) = row else {
                 added.extend(unused(inputs, status));
@@ -64,6 +69,7 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
                     covered.insert(row.vendor);
                 }
             } else if is_down
+                && !departure::is_forgotten(inputs.rows, row)?
                 && matches!(
                     status.state,
                     DiskState::Offline | DiskState::Online | DiskState::Starting
@@ -71,18 +77,24 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
             {
                 covered.insert(row.vendor);
                 offline += 1;
-            } else if let Some(finding) = member(inputs, status, row)? {
+                is_needed = is_needed || rebuild_obstacle(inputs, row)?.is_some();
+            } else if let Some(finding) = member(inputs, status, row, has_unreadable_data)? {
                 covered.extend((finding.unhealthy || status.used_bytes == 0).then_some(row.vendor));
                 added.push(finding);
             }
         }
         if offline > 0 {
+            let remedy = match is_needed {
+                true => "add new disks, because the remaining ones cannot take their data",
+                false if has_unreadable_data => "`ullage admin fat lost` lists the affected objects",
+                false => "run `ullage admin disk forget` for each",
+            };
             added.push(Finding::new(
                 Code::MachineOffline,
                 Subject::Cluster,
                 format!("machine {} is offline with {}", machine[0].status.machine, count(offline, "disk")),
-                "Start its node, or check its log and its network. If the machine is broken, move its disks to another one. \
-                 If they are lost too, run `ullage admin disk forget` for each.",
+                format!("Start its node, or check its log and its network. If the machine is broken, move its disks to another one. \
+                 If they are lost too, {remedy}."),
             ));
         }
     }
@@ -145,6 +157,7 @@ fn member(
     inputs: &Inputs<'_, impl Read>,
     disk: &DiskStatus,
     row: &VendorRow,
+    has_unreadable_data: bool,
 ) -> Result<Option<Finding>, StoreError> {
     let argument = names::argument(row.vendor, &row.name);
     let left = format_bytes(disk.used_bytes);
@@ -153,23 +166,30 @@ fn member(
         && is_empty
         && !vendor_backup::is_holder(inputs.rows, row.vendor)?
         && !inputs.leadership.may_hold_quarantined(inputs.rows, row)?;
+    let is_replaced = disk.state == DiskState::Replaced;
+    let is_given_up = is_replaced || departure::is_forgotten(inputs.rows, row)?;
+    let fate = if is_replaced { "replaced" } else { "given up" };
     let (code, predicate, next_step) = match disk.state {
-        DiskState::Replaced if is_empty && disks::may_hold_unlisted(inputs.leadership, inputs.rows, row)? => (
+        _ if is_given_up && is_empty && disks::may_hold_unlisted(inputs.leadership, inputs.rows, row)? => (
             Code::DiskDraining,
-            "was replaced and rebuilt, but the old disk may hold data that the restored metadata does not list".to_owned(),
+            format!("was {fate} and rebuilt, but the old disk may hold data that the restored metadata does not list"),
             "It is removed when you complete the restore with `ullage admin vendor delete-quarantined`.".to_owned(),
         ),
-        DiskState::Replaced => (
+        _ if is_replaced || (is_given_up && !is_empty) => (
             Code::DiskRebuilding,
-            format!("was replaced, and {left} remain to be rebuilt"),
-            "No action is needed. Keep the other disks online, and do not erase the old disk until this finding has cleared.".to_owned(),
+            format!("was {fate}, and {left} remain to be rebuilt"),
+            match rebuild_obstacle(inputs, row)? {
+                Some(obstacle) => format!("The rebuild cannot finish, because {obstacle}. Add a disk, or mount the old one again. Do not erase it."),
+                None => "No action is needed. Keep the other disks online, and do not erase the old disk until this finding has cleared.".to_owned(),
+            },
         ),
-        state if state == DiskState::Draining || is_drained => (
+        state if state == DiskState::Draining || is_drained || is_given_up => (
             Code::DiskDraining,
             format!("is being drained, with {left} left"),
-            match departure::get(inputs.rows, row.vendor)? {
-                Some(_) => format!("It is removed when it is empty. `ullage admin disk cancel {argument}` keeps it."),
-                None => format!("Run `ullage admin disk drain {argument}` to have it removed when it is empty."),
+            match (rebuild_obstacle(inputs, row)?, departure::get(inputs.rows, row.vendor)?) {
+                (Some(obstacle), _) => format!("The drain cannot finish, because {obstacle}. Run `ullage admin disk cancel {argument}` to keep the disk, or add another."),
+                (None, Some(_)) => format!("It is removed when it is empty. `ullage admin disk cancel {argument}` keeps it."),
+                (None, None) => format!("Run `ullage admin disk drain {argument}` to have it removed when it is empty."),
             },
         ),
         DiskState::Online => return Ok(None),
@@ -185,10 +205,12 @@ fn member(
                 true if is_empty => " Its data has been rebuilt on the other disks.",
                 _ => "",
             };
-            let next_step = format!(
-                "{check} If the disk is broken, mount a new one at its path. To do without it, run \
-                 `ullage admin disk {verb} {argument}`.{rebuild}"
-            );
+            let alternative = match rebuild_obstacle(inputs, row)? {
+                Some(obstacle) => format!("Until then its data cannot be rebuilt, because {obstacle}."),
+                None if has_unreadable_data && !is_empty => "Do not erase it, because it may hold data that is unreadable now.".to_owned(),
+                None => format!("To do without it, run `ullage admin disk {verb} {argument}`.{rebuild}"),
+            };
+            let next_step = format!("{check} If the disk is broken, mount a new one at its path. {alternative}");
             (Code::DiskFailed, predicate, next_step)
         }
     };
@@ -199,6 +221,18 @@ fn member(
         cause,
         next_step,
     )))
+}
+
+fn rebuild_obstacle(inputs: &Inputs<'_, impl Read>, row: &VendorRow) -> Result<Option<Obstacle>, StoreError> {
+    let plans = query::vendor_plans(inputs.rows)?.into_iter().collect();
+    let (classes, trust) = (query::classes(inputs.rows)?, query::trust_rules(inputs.rows)?);
+    Ok(rebuild_check::obstacle(
+        row.vendor,
+        inputs.vendors,
+        &plans,
+        &classes,
+        &trust,
+    ))
 }
 
 /// Returns the finding about a path on which the store has no data.

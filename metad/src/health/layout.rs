@@ -1,11 +1,14 @@
 //! Findings about the layout of the default class in a store with disks.
 //!
 //! Another layout is suggested only if it is no less safe in any respect and the stored data fits, and never while a
-//! disk is offline or starting, because the hardware is then about to change.
+//! disk is offline or starting, because the hardware is then about to change. A class keeps its rule for zones. A redundant
+//! class that uses another owner's vendor is left alone, because no count of failures shows the value of that copy.
 
 use super::Inputs;
 use super::protection::{DiskState, default_class, is_any_starting};
+use std::collections::BTreeSet;
 use ullage_model::fat::layout::{self, Disk, Domains, Layout};
+use ullage_model::fat::placement::required_zones;
 use ullage_model::fat::rows::ClassRow;
 use ullage_model::fat::tolerance::Tolerance;
 use ullage_model::health::{Code, Finding, Subject};
@@ -40,6 +43,11 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
 }
 
 fn suggest(class: &ClassRow, disks: &[DiskState<'_>]) -> Option<Finding> {
+    let is_other_owners =
+        |disk: &DiskState<'_>| disk.site.on_probation || disk.site.owner != disks[0].site.owner;
+    if class.copies > 1 && disks.iter().any(is_other_owners) {
+        return None;
+    }
     let usable = || {
         disks
             .iter()
@@ -47,7 +55,10 @@ fn suggest(class: &ClassRow, disks: &[DiskState<'_>]) -> Option<Finding> {
     };
     let sizes: Vec<Disk<'_>> = usable().map(|disk| disk.with_size(disk.space.capacity)).collect();
     let sites = Vec::from_iter(usable().map(|disk| disk.site));
-    let better = layout::recommend(class, &sizes);
+    let better = with_zones_of(class, layout::recommend(class, &sizes))?;
+    if BTreeSet::from_iter(sites.iter().filter_map(|site| site.zone)).len() < required_zones(&better) {
+        return None;
+    }
     let (old, new) = (Layout::written(class, &sites, &sites)?, Layout::of(&better));
     let machines = Domains::machines(&sizes);
     let has_sites = Domains::sites(&sizes).is_some();
@@ -93,6 +104,18 @@ fn suggest(class: &ClassRow, disks: &[DiskState<'_>]) -> Option<Finding> {
         cause,
         next_step,
     ))
+}
+
+/// Returns `better` with the zones that `class` requires, or `None` if it would survive the loss of fewer zones.
+fn with_zones_of(class: &ClassRow, mut better: ClassRow) -> Option<ClassRow> {
+    let survived = Tolerance::of(class).zones;
+    if survived > 0 {
+        better.zones = match better.data_shards {
+            Some(_) => class.zones,
+            None => class.zones.max(2),
+        };
+    }
+    (better.zones <= better.copies && Tolerance::of(&better).zones >= survived).then_some(better)
 }
 
 fn describe(layout: Layout, losses: [usize; 3], usable_bytes: u64) -> String {

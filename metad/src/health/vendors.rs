@@ -102,8 +102,8 @@ fn offline(
 ) -> Finding {
     let argument = names::argument(row.vendor, &row.name);
     let restart = format!(
-        "{} If it is gone for good, run `ullage admin vendor remove {argument}`, unless \
-         `ullage admin fat lost` lists objects.",
+        "{} If it is gone for good, run `ullage admin vendor remove {argument}` once its data has been rebuilt, \
+         which may need another vendor.",
         how_to_start(row)
     );
     let own_remaining_ms = own.and_then(|own| own.remaining_ms);

@@ -8,8 +8,8 @@ use super::leadership::Leadership;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use ullage_model::fat::query::{self, VendorWithSpace};
-use ullage_model::fat::replacement;
 use ullage_model::fat::rows::{DeviceState, DiskLocation, VendorRow, VendorState};
+use ullage_model::fat::{departure, replacement};
 use ullage_model::ids::VendorId;
 use ullage_model::store::{Read, StoreError};
 use ullage_protocol::machine::{DiskState, DiskStatus, MachineReport, PathReport, PathState};
@@ -95,6 +95,9 @@ pub(crate) fn list<'a>(
                     .map(|fault| fault.cause)
                     .unwrap_or_default(),
             };
+        }
+        if departure::is_forgotten(rows, row)? {
+            "it is removed once the store no longer needs its data".clone_into(&mut status.cause);
         }
         disks.push(Disk {
             status,

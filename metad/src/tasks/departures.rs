@@ -3,6 +3,7 @@
 
 use super::{Task, TaskAction, TaskContext};
 use crate::error::Error;
+use crate::leader::disks;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use ullage_model::cluster_time::MonotonicTime;
@@ -33,6 +34,11 @@ impl Task for Departures {
         for row in departure::pending(&rows)? {
             let vendor = row.vendor;
             if query::vendor_plan(&rows, vendor)?.drain.is_some() && vendor_backup::is_holder(&rows, vendor)?
+            {
+                continue;
+            }
+            if departure::is_forgotten(&rows, &row)?
+                && disks::may_hold_unlisted(context.leadership, &rows, &row)?
             {
                 continue;
             }

@@ -4,12 +4,15 @@
 //! an operator. The drain is never forced, so it starts only when the storage classes can be satisfied
 //! without the vendor. Cancelling the request ends a drain only if the request started it, and never resets
 //! the vendor's audit record.
+//!
+//! A disk that the operator *forgets* departs in the same way, but is declared lost first. It is revoked only when no chunk
+//! lists it any longer, so its copies count again if it returns before they have been rebuilt.
 
 use crate::codec::versioned;
 use crate::fat::rows::{DeviceState, LeaseState, VendorRow, VendorState};
 use crate::fat::{keys, plan, query, replacement, vendor};
 use crate::ids::VendorId;
-use crate::levels::DEPARTURE_LEVEL;
+use crate::levels::{DEPARTURE_LEVEL, HISTORY_LEVEL};
 use crate::rejection::check_level;
 use crate::reply::Reply;
 use crate::step::{ReadRows as _, Step, TransitionError};
@@ -44,6 +47,8 @@ pub enum DepartureChange {
     Advance,
     /// The leader rebuilds or removes a replaced disk, if [`replacement::due`] still calls for it.
     Replace,
+    /// The operator gives up a disk, whether or not the classes can do without it. Requires format level 9.
+    Forget,
 }
 
 fn key(vendor: VendorId) -> Bytes {
@@ -66,6 +71,13 @@ pub fn pending(rows: &dyn Read) -> Result<Vec<VendorRow>, StoreError> {
         pending.extend(row.filter(|row| row.state != VendorState::Revoked));
     }
     Ok(pending)
+}
+
+/// Whether the vendor is a disk that the operator has forgotten, or that was lost during its drain.
+pub fn is_forgotten(rows: &dyn Read, row: &VendorRow) -> Result<bool, StoreError> {
+    Ok(row.characteristics.disk().is_some()
+        && get(rows, row.vendor)?.is_some()
+        && query::vendor_plan(rows, row.vendor)?.declared_lost)
 }
 
 /// Returns whether the drain of a departing vendor can start, or has finished.
@@ -128,6 +140,12 @@ pub fn change(step: &mut Step<'_>, id: VendorId, change: DepartureChange) -> Res
         }
         (DepartureChange::Advance, Some(departure)) => advance(step, &row, departure)?,
         (DepartureChange::Replace, _) => replacement::advance(step, &row)?,
+        (DepartureChange::Forget, _) => {
+            check_level(step.level, HISTORY_LEVEL)?;
+            plan::set_drain(step, &row, true, false)?;
+            self::change(step, id, DepartureChange::Request)?;
+            plan::declare_lost_now(step, id)?;
+        }
         (DepartureChange::Cancel, Some(departure)) => {
             step.delete(Column::Vendors, key(id));
             if departure.owns_drain && query::standing(step, id)?.distrusted.is_none() {

@@ -80,6 +80,7 @@ pub mod placement_scan;
 pub mod plan;
 pub mod prices;
 pub mod query;
+pub mod rebuild_check;
 pub mod replacement;
 pub mod reservation;
 pub mod restore;

@@ -19,7 +19,7 @@ use crate::fat::query::{self, DeletionPermit};
 use crate::fat::rows::{ClassRow, CopyState, Maintenance, VendorPlan, VendorRow, VendorScan, VendorState};
 use crate::fat::space::SpaceBatch;
 use crate::fat::trust::Limits;
-use crate::fat::{audit, close, garbage, history, keys, machines, placement, vendor};
+use crate::fat::{audit, close, garbage, history, keys, lost_after, machines, placement, vendor};
 use crate::ids::VendorId;
 use crate::levels::{DISKS_LEVEL, REPAIR_LEVEL};
 use crate::limits::{CHUNKS_PER_SCAN_STEP, MAINTENANCE_MS_MAX, ROWS_PER_COMMAND, VENDORS_PER_LEASE};
@@ -200,6 +200,14 @@ pub fn declare_lost(step: &mut Step<'_>, id: VendorId) -> Result<Reply, Transiti
     history::record_vendor_change(step, id, was, plan.copy_state(&row))?;
     put(step, id, &plan);
     Ok(Reply::Done)
+}
+
+/// Declares a vendor lost, whatever its state, timeout or maintenance window.
+pub(super) fn declare_lost_now(step: &mut Step<'_>, id: VendorId) -> Result<(), TransitionError> {
+    lost_after::set(step, id, 0)?;
+    set_maintenance(step, id, 0)?;
+    vendor::set_state(step, id, VendorState::Dead)?;
+    declare_lost(step, id).map(drop)
 }
 
 /// Creates plans for the vendors that are already dead or revoked when the cluster reaches the format level

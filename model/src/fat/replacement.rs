@@ -42,12 +42,7 @@ pub fn due(rows: &dyn Read, row: &VendorRow) -> Result<Option<Stage>, StoreError
 pub(super) fn advance(step: &mut Step<'_>, row: &VendorRow) -> Result<(), TransitionError> {
     check_level(step.level, DISKS_LEVEL)?;
     match due(step, row)? {
-        Some(Stage::Rebuild) => {
-            lost_after::set(step, row.vendor, 0)?;
-            plan::set_maintenance(step, row.vendor, 0)?;
-            vendor::set_state(step, row.vendor, VendorState::Dead)?;
-            plan::declare_lost(step, row.vendor)?;
-        }
+        Some(Stage::Rebuild) => plan::declare_lost_now(step, row.vendor)?,
         Some(Stage::Remove) => {
             vendor::revoke(step, row.vendor)?;
         }

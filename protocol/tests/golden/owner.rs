@@ -29,12 +29,16 @@ fn departures() {
         ("request-departure", DepartureChange::Request),
         ("cancel-departure", DepartureChange::Cancel),
         ("advance-departure", DepartureChange::Advance),
+        ("forget-disk", DepartureChange::Forget),
     ] {
         let command = Command::ChangeDeparture {
             vendor: VENDOR,
             change,
         };
-        assert_eq!(command.level(), 7);
+        assert_eq!(
+            command.level(),
+            if change == DepartureChange::Forget { 9 } else { 7 }
+        );
         check(name, &command);
     }
 }

@@ -175,3 +175,24 @@ async fn first_write_has_the_layout_of_all_peers_although_the_leader_has_no_disk
         .await?;
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn suggestion_keeps_the_zones_and_the_copy_of_another_owner() -> anyhow::Result<()> {
+    let mut store = DiskStore::plan(3, &[Medium::Directory; 2])?.context("directories need no privileges")?;
+    store.start().await?;
+    let admin = store.admin(0);
+    admin.run(&["class", "set", "STANDARD", "--copies=2", "--zones=2"])?;
+    let safer = store.wait_for_finding(0, "layout_safer_available").await?;
+    ensure!(safer.next_step.contains("--zones 2"), "{safer:?}");
+
+    admin.run(&["vendor", "probation", &store.vendor(2, 0)?.name, "--audits=100"])?;
+    for zones in ["--zones=2", "--zones=1"] {
+        admin.run(&["class", "set", "STANDARD", "--copies=2", zones])?;
+        let findings = admin.findings()?;
+        ensure!(
+            !findings.iter().any(|it| it.code.starts_with("layout_")),
+            "{findings:?}"
+        );
+    }
+    Ok(())
+}

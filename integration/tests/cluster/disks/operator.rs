@@ -4,6 +4,7 @@ use anyhow::{Context as _, ensure};
 use ullage_admin_api::disks::Disk;
 use ullage_admin_api::scrubs::Scrub;
 use ullage_integration::disks::{DiskStore, Ledger, Medium};
+use ullage_integration::retry::Fault;
 use ullage_integration::{seed, settle};
 
 /// Runs `disk VERB PATH` for a disk of the first machine.
@@ -137,6 +138,10 @@ async fn disks_are_replaced_drained_and_forgotten_without_lasting_findings() -> 
     store.disk(0, 2).unmount()?;
     // The leader rejects this until it has missed the disk's heartbeats.
     wait_until_stale(&store, 2).await?;
+    expect_error(disk(&store, "forget", 2), "cannot be rebuilt")?;
+    admin.run(&["class", "set", "STANDARD", "--copies=2"])?;
+    let failed = store.wait_for_finding(0, "disk_failed").await?;
+    ensure!(failed.next_step.contains("disk forget"), "{failed:?}");
     disk(&store, "forget", 2)?;
     wait_for_states(&store, &["online", "removed", "removed", "online"]).await?;
     expect_findings(&store, &[])?;
@@ -160,4 +165,41 @@ async fn offline_machine_and_duplicate_name_are_one_finding_each() -> anyhow::Re
     store.start().await?;
     store.wait_for_finding(0, "machine_name_conflict").await?;
     expect_findings(&store, &["machine_name_conflict"])
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn needed_disk_is_forgotten_only_by_force_and_gives_its_data_back() -> anyhow::Result<()> {
+    let mut store = DiskStore::plan(1, &[Medium::Directory; 4])?.context("directories need no privileges")?;
+    store.start().await?;
+    let (admin, s3) = (store.admin(0), store.s3(0));
+    let mut ledger = Ledger::create(&s3, seed::announce("forget")).await?;
+    ledger.put(&s3, 1 << 20).await?;
+    admin.wait_until_converted(settle::deadline()).await?;
+    admin.wait_until_healthy(settle::deadline()).await?;
+
+    store.disk(0, 3).unmount()?;
+    wait_until_stale(&store, 3).await?;
+    let failed = store.wait_for_finding(0, "disk_failed").await?;
+    ensure!(!failed.next_step.contains("disk forget"), "{failed:?}");
+    expect_error(disk(&store, "forget", 3), "cannot be rebuilt")?;
+    expect_error(
+        admin.run(&["vendor", "remove", &store.vendor(0, 3)?.name]),
+        "cannot be rebuilt",
+    )?;
+    admin.run(&["disk", "forget", "--force", &store.name(0, 3)])?;
+    store.wait_for_finding(0, "data_on_last_copy").await?;
+    expect_findings(&store, &["disk_rebuilding"])?;
+
+    store.disk(0, 0).unmount()?;
+    store.wait_for_finding(0, "data_unreadable").await?;
+    store.disk(0, 3).mount()?;
+    let draining = store.wait_for_finding(0, "disk_draining").await?;
+    ensure!(draining.next_step.contains("cannot finish"), "{draining:?}");
+    settle::during(Fault::FailedDisk, settle::deadline(), async || {
+        ledger.check(&s3).await
+    })
+    .await?;
+    disk(&store, "cancel", 3)?;
+    store.disk(0, 0).mount()?;
+    admin.wait_until_healthy(settle::deadline()).await
 }

@@ -200,7 +200,7 @@ async fn disk_init_keeps_a_disk_whose_removal_a_restore_can_undo() -> anyhow::Re
         .s3(0)
         .put(disks::BUCKET, "mistake", Body::Bytes(b""))
         .await?;
-    forget(&store, 2).await?;
+    remove(&store, 2).await?;
     wait_for_backup(&admin)?;
     admin.wait_until_healthy(settle::deadline()).await?;
     store.lose_data(0)?;
@@ -222,7 +222,7 @@ async fn disk_init_keeps_a_disk_whose_removal_a_restore_can_undo() -> anyhow::Re
 
     store.nodes.wait_until_serving([0]).await?;
     admin.wait_until_healthy(settle::deadline()).await?;
-    forget(&store, 2).await?;
+    remove(&store, 2).await?;
     admin.run(&["backup", "disable", "--yes"])?;
     ensure_rejected(&mut init(&store, 2)?, "the last metadata backups")?;
     admin.run(&["backup", "enable"])?;
@@ -285,10 +285,10 @@ fn init(store: &DiskStore, disk: usize) -> anyhow::Result<Command> {
 }
 
 /// Removes a disk without draining it, and waits until the disk records that.
-async fn forget(store: &DiskStore, disk: usize) -> anyhow::Result<()> {
+async fn remove(store: &DiskStore, disk: usize) -> anyhow::Result<()> {
     store
         .admin(0)
-        .run(&["disk", "forget", "--force", &store.name(0, disk)])?;
+        .run(&["vendor", "remove", "--force", &store.vendor(0, disk)?.name])?;
     settle::until(settle::deadline(), async || {
         let identity = fs::read_to_string(store.path(0, disk).join("ullage-disk/identity-copy"))?;
         ensure!(identity.contains(r#""is_removed":true"#), "{identity}");

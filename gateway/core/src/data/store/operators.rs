@@ -17,7 +17,9 @@ use ullage_model::fat::rows::{
 use ullage_model::fat::vendor_backup::VendorBackupChange;
 use ullage_model::fat::what_if::{LayoutEffects, WhatIf, WhatIfResult};
 use ullage_model::ids::{CopyId, UserId, VendorId};
-use ullage_model::levels::{BOUNDS_LEVEL, DISKS_LEVEL, OPERATORS_LEVEL, TRUST_LEVEL, UNREADABLE_LEVEL};
+use ullage_model::levels::{
+    BOUNDS_LEVEL, DISKS_LEVEL, HISTORY_LEVEL, OPERATORS_LEVEL, TRUST_LEVEL, UNREADABLE_LEVEL,
+};
 use ullage_model::limits::LIST_PAGE_KEYS_MAX;
 use ullage_model::namespace::lookup::UserObjectsCursor;
 use ullage_model::namespace::objects::UnreadableObject;
@@ -365,6 +367,20 @@ impl Store {
         let change = DepartureChange::Request;
         self.operate(Command::ChangeDeparture { vendor, change }, "drain disk")
             .await
+    }
+
+    /// Declares a disk lost, and has the leader remove it once its data has been rebuilt. Below [`HISTORY_LEVEL`], it is revoked at once.
+    pub async fn forget_disk(&self, vendor: VendorId) -> Result<(), Error> {
+        let change = DepartureChange::Forget;
+        let command = match self.has_level(HISTORY_LEVEL).await? {
+            true => Command::ChangeDeparture { vendor, change },
+            false => Command::RevokeVendor { vendor },
+        };
+        match self.operate(command, "forget disk").await {
+            // An earlier request has completed.
+            Err(Error::Rejected(Rejection::VendorRevoked(_))) => Ok(()),
+            result => result,
+        }
     }
 
     /// Lists the disks of all nodes.

@@ -7,8 +7,9 @@ use tracing::info;
 use ullage_admin_api::disks::{Disk, DrainDisk, ListDisks};
 use ullage_gateway_core::error::Error;
 use ullage_model::disk_wording::reword;
+use ullage_model::ids::VendorId;
 use ullage_model::rejection::Rejection;
-use ullage_protocol::machine::DiskState;
+use ullage_protocol::machine::{DiskState, DiskStatus};
 
 pub(super) const HANDLERS: &[Handler] = &[handler!(ListDisks => list), handler!(DrainDisk => drain)];
 
@@ -16,20 +17,19 @@ async fn list(call: &Call, _: ListDisks) -> Result<Vec<Disk>> {
     Ok(call.store.disks().await?.into_iter().map(Disk::from).collect())
 }
 
+pub(super) async fn find(call: &Call, vendor: VendorId) -> Result<DiskStatus> {
+    let disks = call.store.disks().await?;
+    let found = disks.into_iter().find(|disk| disk.vendor == Some(vendor));
+    found
+        .ok_or_else(|| AdminError::not_found(format!("{vendor} is not a disk: see `ullage admin disk list`")))
+}
+
 async fn drain(call: &Call, DrainDisk { vendor }: DrainDisk) -> Result<Disk> {
     let line = AuditLine::new(|outcome| {
         info!(target: AUDIT, user = call.name, vendor = vendor.0, of = %vendor, outcome, "disk drain requested");
     });
     let started = async {
-        let found = call
-            .store
-            .disks()
-            .await?
-            .into_iter()
-            .find(|disk| disk.vendor == Some(vendor));
-        let mut disk = found.ok_or_else(|| {
-            AdminError::not_found(format!("{vendor} is not a disk: see `ullage admin disk list`"))
-        })?;
+        let mut disk = find(call, vendor).await?;
         let requested = async {
             // Repeating the request would end a forced drain.
             if !disk.is_draining {

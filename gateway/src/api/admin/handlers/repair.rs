@@ -4,11 +4,13 @@ use crate::api::admin::call::{Call, Handler, handler};
 use crate::api::admin::error::{AdminError, Result};
 use crate::api::audit::{AUDIT, AuditLine};
 use tracing::info;
+use ullage_admin_api::disks::ForgetDisk;
 use ullage_admin_api::repair::{
     CancelVendorPlan, DrainVendor, GetRepairOverview, RemoveVendor, RepairOverview, SetLostAfter,
     StartMaintenance, VendorPlanOptions, VendorPlanStatus,
 };
 use ullage_model::cluster_time::{ClusterTime, WallTime};
+use ullage_model::fat::rebuild_check;
 use ullage_model::fat::rows::{SpaceRow, VendorRow, VendorState};
 use ullage_model::ids::VendorId;
 use ullage_model::units::format_bytes;
@@ -20,6 +22,7 @@ pub(super) const HANDLERS: &[Handler] = &[
     handler!(StartMaintenance => start_maintenance),
     handler!(SetLostAfter => set_lost_after),
     handler!(RemoveVendor => remove),
+    handler!(ForgetDisk => forget),
 ];
 
 /// A change to a vendor's plan. The audit log shows the variant's name.
@@ -30,6 +33,7 @@ enum PlanChange {
     Maintenance,
     LostAfter,
     Remove,
+    Forget,
 }
 
 impl PlanChange {
@@ -40,7 +44,7 @@ impl PlanChange {
             Self::Cancel => "end of a vendor's drain or maintenance requested",
             Self::Maintenance => "vendor maintenance requested",
             Self::LostAfter => "change of a vendor's --lost-after time requested",
-            Self::Remove => "vendor removal requested",
+            Self::Remove | Self::Forget => "vendor removal requested",
         }
     }
 }
@@ -87,6 +91,10 @@ async fn remove(call: &Call, request: RemoveVendor) -> Result<VendorPlanStatus> 
     change_plan(call, request.vendor, PlanChange::Remove, request.body).await
 }
 
+async fn forget(call: &Call, request: ForgetDisk) -> Result<VendorPlanStatus> {
+    change_plan(call, request.vendor, PlanChange::Forget, request.body).await
+}
+
 async fn change_plan(
     call: &Call,
     vendor: VendorId,
@@ -109,6 +117,13 @@ async fn change_plan(
             }
             PlanChange::Maintenance => store.maintain_vendor(vendor, for_ms?).await?,
             PlanChange::LostAfter => store.set_lost_after(vendor, for_ms?).await?,
+            PlanChange::Forget => {
+                super::disks::find(call, vendor).await?;
+                if !options.forced {
+                    check_safe_to_remove(call, vendor).await?;
+                }
+                store.forget_disk(vendor).await?;
+            }
             PlanChange::Remove => {
                 if !options.forced {
                     check_safe_to_remove(call, vendor).await?;
@@ -125,10 +140,11 @@ async fn change_plan(
 }
 
 /// Rejects the removal of a vendor that is online and holds copies, that has quarantined copies, or that
-/// holds the only readable copy of any chunk.
+/// holds the only readable copy of any chunk. A disk must also be rebuildable. Other vendors need not be, because
+/// their replacements may be waiting for their names.
 async fn check_safe_to_remove(call: &Call, vendor: VendorId) -> Result<()> {
     let vendors = call.store.vendors().await?;
-    let Some((row, spaces)) = vendors.into_iter().find(|(row, _)| row.vendor == vendor) else {
+    let Some((row, spaces)) = vendors.iter().find(|(row, _)| row.vendor == vendor) else {
         return Ok(());
     };
     let used: u64 = spaces.iter().map(|(_, space)| space.used).sum();
@@ -176,6 +192,19 @@ async fn check_safe_to_remove(call: &Call, vendor: VendorId) -> Result<()> {
              bring it or the other vendors back online first, or force its removal",
             row.name
         )));
+    }
+    if row.characteristics.disk().is_some() && row.state != VendorState::Revoked {
+        let classes = call.store.classes().await?;
+        let plans = status.vendors.iter().map(|it| (it.vendor, it.plan)).collect();
+        if let Some(obstacle) =
+            rebuild_check::obstacle(vendor, &vendors, &plans, &classes, &call.store.view().trust)
+        {
+            return Err(AdminError::conflict(format!(
+                "the data of disk {} cannot be rebuilt, because {obstacle}: bring the disk back, mount a new one at its path, \
+                 or add one with `--disk`. With `--force`, the store continues with less protection",
+                row.name
+            )));
+        }
     }
     Ok(())
 }
