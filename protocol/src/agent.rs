@@ -126,6 +126,8 @@ pub struct Heartbeat {
     /// The bytes of batched moves that it can have in flight in each direction, or 0 on a slow or limited link.
     /// `None` before format level 8; such a vendor cannot rebuild shards for other vendors either.
     pub move_window: Option<u64>,
+    /// It has started or a device has returned, and it has yet to report the copies that it lacks. False before format level 9.
+    pub is_uncompared: bool,
 }
 
 impl Heartbeat {
@@ -161,6 +163,7 @@ impl Heartbeat {
             instance: None,
             backup: BackupReport::default(),
             move_window: None,
+            is_uncompared: false,
         }
     }
 }

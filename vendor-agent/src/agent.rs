@@ -209,8 +209,11 @@ impl Agent {
             };
             if registered.is_ok() && !*shutdown.borrow() {
                 let tasks = &self.maintenance;
-                // A returning device may have pieces of writes that were aborted.
-                let on_return = || tasks.orders.trigger_reconciliation();
+                // A returning device may have pieces of writes that were aborted, or lack copies.
+                let on_return = || {
+                    tasks.orders.trigger_reconciliation();
+                    tasks.return_check.request();
+                };
                 // The fixed polling order keeps a simulation deterministic.
                 tokio::select! {
                     biased;
@@ -226,6 +229,7 @@ impl Agent {
                     () = tasks.auditor.run() => {}
                     () = tasks.offload.run() => {}
                     () = tasks.comparer.run() => {}
+                    () = tasks.return_check.run() => {}
                     () = &mut backups => {}
                     () = self.membership.witness.keep_saving() => {}
                     () = self.data_path.downloads.keep_saving() => {}

@@ -138,6 +138,7 @@ impl Heartbeats {
         self.maintenance.lost_devices.verify_after_clone().await;
         self.membership.set_active(true);
         // The FAT may list copies that only the clone has.
+        self.maintenance.return_check.request();
         self.maintenance.quarantine.recount();
         Ok(())
     }
@@ -309,6 +310,7 @@ impl Heartbeats {
                 instance: None,
                 backup: self.backups.report(),
                 move_window: Some(move_window),
+                is_uncompared: self.maintenance.return_check.is_pending(),
             },
         )
     }

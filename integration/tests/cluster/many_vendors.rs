@@ -22,7 +22,7 @@ use ullage_model::limits::SMALL_CLUSTER_VENDORS;
 use ullage_model::signature::{PublicKey, Signature};
 use ullage_protocol::agent::{Heartbeat, HeartbeatReply};
 use ullage_protocol::enrol::{EnrolReply, EnrolRequest, INVITE_MS_DEFAULT, InviteReply, InviteRequest};
-use ullage_protocol::legacy::heartbeat::{Heartbeat5, Heartbeat7};
+use ullage_protocol::legacy::heartbeat::{Heartbeat5, Heartbeat7, Heartbeat8};
 use ullage_protocol::legacy::session::RenewSessionRequest1;
 use ullage_protocol::metad::{
     EmptyMessage, MetadError, OpenSessionReply, OpenSessionRequest, RenewSessionReply, RenewSessionRequest,
@@ -278,7 +278,7 @@ async fn leader_sends_each_caller_only_what_it_needs() -> anyhow::Result<()> {
     let released: HeartbeatReply = vendor
         .call(
             routes::HEARTBEAT,
-            &Heartbeat5::from(&Heartbeat7::from(&heartbeat)),
+            &Heartbeat5::from(&Heartbeat7::from(&Heartbeat8::from(&heartbeat))),
         )
         .await?;
     assert_eq!(released.interval_ms, 10);

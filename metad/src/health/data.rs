@@ -114,7 +114,22 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
             next_step,
         );
     }
-    if is_scanning(inputs)? {
+    let uncompared = inputs.leadership.uncompared(inputs.rows)?;
+    if let Some((first, _)) = inputs
+        .vendors
+        .iter()
+        .find(|(row, _)| uncompared.contains(&row.vendor))
+    {
+        let cause = format!(
+            "the copies on {} are being compared with the metadata, and do not count as protection yet",
+            count(uncompared.len(), "returning vendor")
+        );
+        let next_step = format!(
+            "Take no other vendor offline. If this lasts, read the log of {}.",
+            first.name
+        );
+        add(Code::PlacementScanRunning, cause, &next_step);
+    } else if is_scanning(inputs)? {
         let cause =
             "copies are being evaluated after a change, so the chunk counts are incomplete".to_owned();
         add(Code::PlacementScanRunning, cause, "Wait for the scan to end.");

@@ -92,7 +92,7 @@ impl HealthCollector {
         else {
             return Vec::new();
         };
-        let report = match metad.protection(&leadership, &metad.stale().snapshot()) {
+        let report = match metad.protection(&leadership) {
             Ok(Some(report)) => report,
             Ok(None) => return Vec::new(),
             Err(error) => {

@@ -159,7 +159,8 @@ fn is_warm(metad: &Metad, leadership: &Leadership, rows: &impl Read) -> Result<b
     // Only a node's report shows its unused paths, and which of its disks share a drive.
     let machines = leadership.soft.machines.current(metad.clock().now());
     let mut disks = online.clone().filter_map(|row| row.characteristics.disk());
-    Ok(state.full_disks.lock().is_some()
+    Ok(leadership.uncompared(rows)?.is_empty()
+        && state.full_disks.lock().is_some()
         && disks.all(|disk| machines.iter().any(|report| report.machine == disk.machine))
         && members
             .iter()

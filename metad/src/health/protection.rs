@@ -1,8 +1,8 @@
 //! Reports how much a store with disks can still hold, and how many disks and machines may still fail.
 //!
 //! The figures for data come from the FAT's counts of chunks by margin, so their cost depends only on the number of
-//! vendors. Whatever the leader does not know counts against the store: a disk without a recent heartbeat is offline, and
-//! the disks of a machine without a report share one drive.
+//! vendors. Whatever the leader does not know counts against the store: a disk without a recent heartbeat is offline, a
+//! returning disk protects nothing until it has compared its copies, and the disks of a machine without a report share one drive.
 
 use super::Inputs;
 use super::metadata::Nodes;
@@ -14,6 +14,7 @@ use ullage_model::fat::margin::{self, Holder, Margin, MarginGroup, Tolerated};
 use ullage_model::fat::rows::{ClassRow, SpaceRow, VendorState};
 use ullage_model::fat::site::Site;
 use ullage_model::fat::{capacity, placement, query};
+use ullage_model::ids::VendorId;
 use ullage_model::limits::FORMER_STANDALONE_RACK;
 use ullage_model::store::{Read, StoreError};
 use ullage_protocol::machine::PathState;
@@ -112,11 +113,10 @@ impl<'a> DiskState<'a> {
 
 impl Metad {
     /// Returns `None` in a store without disks, and in a new one whose layout is not final.
-    pub(crate) fn protection(
-        &self,
-        leadership: &Leadership,
-        rows: &impl Read,
-    ) -> Result<Option<ProtectionReport>, StoreError> {
+    pub(crate) fn protection(&self, leadership: &Leadership) -> Result<Option<ProtectionReport>, StoreError> {
+        let state = self.stale();
+        let mut uncompared = leadership.uncompared(&**state)?;
+        let rows = &state.snapshot();
         let Some((class, margins)) = default_class(rows)?.zip(margin::get(rows)?) else {
             return Ok(None);
         };
@@ -128,6 +128,8 @@ impl Metad {
             machines: &leadership.soft.machines.current(self.clock().now()),
         };
         let disks = DiskState::read_all(&inputs, &class)?;
+        // A disk may have returned in the meantime.
+        uncompared.extend(leadership.uncompared(rows)?);
         let accepting: Vec<&DiskState<'_>> = disks.iter().filter(|disk| disk.accepts_data).collect();
         let sites = Vec::from_iter(accepting.iter().map(|disk| disk.site));
         let installed = Vec::from_iter(disks.iter().map(|disk| disk.site));
@@ -135,7 +137,7 @@ impl Metad {
         let data = match written_as {
             _ if margins.is_outdated => Tolerated::default(),
             Some(layout) if margins.groups.is_empty() => tolerated_by_new_data(layout, &accepting),
-            _ => tolerated_by_stored_data(&margins.groups, &disks),
+            _ => tolerated_by_stored_data(&margins.groups, &disks, &uncompared),
         };
         let all = || disks.iter().map(|disk| &disk.holder);
         let online = || all().filter(|disk| disk.is_online);
@@ -150,6 +152,7 @@ impl Metad {
             data,
             metadata: tolerated_by_metadata(&inputs),
             checking: margins.is_outdated
+                || !uncompared.is_empty()
                 || is_any_starting(&inputs)
                 || online().any(|disk| disk.drive == UNREPORTED_DRIVE),
         }))
@@ -207,13 +210,20 @@ fn holders<'a>(disks: &[&DiskState<'a>]) -> Vec<Holder<'a>> {
     holders
 }
 
-fn tolerated_by_stored_data(groups: &[MarginGroup], disks: &[DiskState<'_>]) -> Tolerated {
+fn tolerated_by_stored_data(
+    groups: &[MarginGroup],
+    disks: &[DiskState<'_>],
+    uncompared: &BTreeSet<VendorId>,
+) -> Tolerated {
     let holding = || disks.iter().filter(|disk| disk.holds_data);
     // The vendors of a former standalone store share an unknown machine, and usually a drive.
     if holding().any(|disk| disk.is_former_standalone) {
         return Tolerated::default();
     }
-    let holders = holders(&Vec::from_iter(holding()));
+    let mut holders = holders(&Vec::from_iter(holding()));
+    for holder in &mut holders {
+        holder.is_online &= !uncompared.contains(&holder.vendor);
+    }
     let weakest = |a: Tolerated, b: Tolerated| Tolerated {
         disks: a.disks.min(b.disks),
         machines: a.machines.min(b.machines),
@@ -285,7 +295,10 @@ mod tests {
         }];
         for (machine, is_disk, expected) in [("a", true, 1), ("b", false, 1), ("a", false, 0)] {
             let disks = [vendor(1, "a", "sda", true), vendor(2, machine, "other", is_disk)];
-            assert_eq!(tolerated_by_stored_data(&two_copies, &disks).disks, expected);
+            assert_eq!(
+                tolerated_by_stored_data(&two_copies, &disks, &[].into()).disks,
+                expected
+            );
         }
     }
 }

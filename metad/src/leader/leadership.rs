@@ -118,6 +118,39 @@ impl Leadership {
         Ok(!has_compared && query::quarantine_ends(rows)? < epoch)
     }
 
+    /// Whether the vendor is online, but may lack copies that the FAT lists, because it has not compared them since it returned.
+    pub(crate) fn is_uncompared(&self, rows: &dyn Read, row: &VendorRow) -> Result<bool, StoreError> {
+        // A registration is applied before it is recorded, so it is checked first.
+        Ok(row.state == VendorState::Healthy
+            && (self.soft.is_registering(&row.public_key)
+                || self
+                    .soft
+                    .vendor(row.vendor)
+                    .is_none_or(|report| report.is_uncompared))
+            && query::spaces(rows, row.vendor)?
+                .iter()
+                .any(|(_, space)| space.stored() > 0))
+    }
+
+    /// Returns the [uncompared](Self::is_uncompared) vendors that have contacted this leader. The losses of any other are
+    /// certain to be in a snapshot only if it is taken after this call.
+    pub(crate) fn uncompared(&self, rows: &dyn Read) -> Result<BTreeSet<VendorId>, StoreError> {
+        let mut candidates = Vec::new();
+        for key in self.soft.registering_keys() {
+            candidates.extend(query::vendor_by_key(rows, &key)?);
+        }
+        for vendor in self.soft.uncompared() {
+            candidates.extend(query::vendor(rows, vendor)?);
+        }
+        let mut vendors = BTreeSet::new();
+        for row in candidates {
+            if self.is_uncompared(rows, &row)? {
+                vendors.insert(row.vendor);
+            }
+        }
+        Ok(vendors)
+    }
+
     /// Returns which garbage no reader can still be using.
     pub(crate) fn deletion_permit(
         &self,

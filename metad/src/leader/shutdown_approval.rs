@@ -40,7 +40,7 @@ pub struct Neighbour {
     /// The region and zone, if copies are spread over zones. Vendors in the same zone may then be offline
     /// together.
     pub zone: Option<(String, String)>,
-    /// The vendor has sent no recent heartbeat, or does not serve reads yet.
+    /// The vendor has sent no recent heartbeat, does not serve reads yet, or has not compared its copies since it returned.
     pub is_unresponsive: bool,
     /// The vendor cannot read some copies that the FAT counts as good.
     pub has_unreadable_copies: bool,

@@ -44,6 +44,8 @@ pub struct LastVendorReport {
     pub quarantined: QuarantineUsage,
     /// The epoch for which the vendor has reported all of its missing copies, if its release reports that.
     pub compared: Option<Epoch>,
+    /// See [`Heartbeat::is_uncompared`]. It is also true between a registration and the next heartbeat.
+    pub is_uncompared: bool,
     /// The last search that the vendor has completed.
     pub searched: Option<u64>,
     /// False if the vendor runs an earlier release, which ignores search requests.
@@ -176,6 +178,7 @@ impl SoftState {
             offload_request: heartbeat.offload.clone(),
             scrub: heartbeat.scrub,
             quarantined: self.quarantined_of(heartbeat),
+            is_uncompared: heartbeat.is_uncompared,
             searched: heartbeat.witness.searched,
             can_search: heartbeat.witness.is_present,
             // The losses in this heartbeat are not committed yet, and more may follow.
@@ -243,6 +246,10 @@ impl SoftState {
         RegistrationGuard { soft: self, key }
     }
 
+    pub(super) fn registering_keys(&self) -> Vec<PublicKey> {
+        self.registering.lock().clone()
+    }
+
     /// Whether a registration with this key is in progress.
     pub(crate) fn is_registering(&self, key: &PublicKey) -> bool {
         self.registering.lock().contains(key)
@@ -253,7 +260,16 @@ impl SoftState {
         if self.last_contact(vendor).is_none() {
             *self.last_arrival.lock() = at;
         }
-        self.vendors.lock().entry(vendor).or_default().at = at;
+        let mut vendors = self.vendors.lock();
+        let report = vendors.entry(vendor).or_default();
+        report.at = at;
+        report.is_uncompared = true;
+    }
+
+    pub(super) fn uncompared(&self) -> Vec<VendorId> {
+        let vendors = self.vendors.lock();
+        let uncompared = vendors.iter().filter(|(_, report)| report.is_uncompared);
+        uncompared.map(|(vendor, _)| *vendor).collect()
     }
 
     /// Returns the latest report of `vendor` to this leader.

@@ -159,9 +159,16 @@ impl Metad {
         let has_missing_device = |device: &DeviceReport| device.state == DeviceState::Gone;
         let has_missing_device = heartbeat.devices.iter().any(has_missing_device);
         let stale = Duration::from_millis(self.config().stale_ms);
+        let was_uncompared = leadership
+            .is_uncompared(&**self.stale(), &row)
+            .map_err(unavailable)?;
         let steady = leadership
             .soft
             .record_heartbeat(&heartbeat, self.clock().now(), stale);
+        if was_uncompared && !heartbeat.is_uncompared {
+            // Its vendor scan may be waiting.
+            self.wake();
+        }
         self.record_heartbeat_for_reachability(&leadership, vendor);
         leadership.moves.lock().heartbeat(&heartbeat, self.clock().now());
         let offline = row.state != VendorState::Healthy;

@@ -39,6 +39,7 @@ impl Metad {
         row: &VendorRow,
     ) -> Result<ShutdownRequest, StoreError> {
         let state = self.stale();
+        let uncompared = leadership.uncompared(&**state)?;
         let rows = state.snapshot();
         let classes = query::classes(&rows)?;
         let chunks = query::chunk_counts(&rows)?;
@@ -64,6 +65,7 @@ impl Metad {
                 zone: zone.map(|(region, zone)| (region.to_owned(), zone.to_owned())),
                 is_unresponsive: last_seen
                     .is_none_or(|seen| seen.unready_since.is_some() || now.since(seen.at) > timeout)
+                    || uncompared.contains(&row.vendor)
                     || leadership.soft.reachability.verdict(row).is_some(),
             }
         };

@@ -42,7 +42,10 @@ impl Metad {
 
     fn read_repair_status(&self, leadership: &Leadership) -> Result<RepairStatusReply, MetadError> {
         let state = self.stale();
+        let mut uncompared = leadership.uncompared(&**state).map_err(unavailable)?;
         let rows = state.snapshot();
+        // A vendor may have returned in the meantime.
+        uncompared.extend(leadership.uncompared(&rows).map_err(unavailable)?);
         let now = self.clock().now();
         let dead = Duration::from_millis(self.config().dead_ms);
         let drained = query::vendor_plans(&rows).map_err(unavailable)?.into_iter();
@@ -94,7 +97,7 @@ impl Metad {
             };
             Ok(RepairStatusReply {
                 chunks: (level >= REPAIR_LEVEL).then(|| without_copies(counts, offline_copies, at_risk.last)),
-                scanning: query::placement_scan(&rows)?.is_some(),
+                scanning: query::placement_scan(&rows)?.is_some() || !uncompared.is_empty(),
                 vendors: vendors.into_iter().map(vendor_status).collect(),
                 moves: leadership.moves.done(),
                 waiting: waiting.into_iter().collect(),
@@ -109,7 +112,7 @@ impl Metad {
                 lost_after: own_timeouts(&rows, self.config().vendor_timeouts())?,
                 quarantine_holders,
                 repair_time_left_ms: repair_time_left_ms.filter(|_| !is_paused),
-                protection: self.protection(leadership, &rows)?,
+                protection: self.protection(leadership)?,
                 vendor_backup: self.vendor_backup_status(leadership, &rows)?,
             })
         };

@@ -5,6 +5,7 @@ use super::{Task, TaskAction, TaskContext};
 use crate::error::Error;
 use ullage_model::command::Command;
 use ullage_model::fat::query;
+use ullage_model::fat::rows::CopyState;
 
 /// Proposes the next step of a running scan. Vendor scans have priority, because they find lost copies.
 #[derive(Debug)]
@@ -16,6 +17,13 @@ impl Task for ChunkScans {
         let rows = &**state;
         for (vendor, plan) in query::vendor_plans(rows)? {
             if plan.scan.is_some() {
+                // The scan would count the copies of a returning vendor as good, and delete others as surplus.
+                if let Some(row) = query::vendor(rows, vendor)?
+                    && plan.copy_state(&row) == CopyState::Good
+                    && context.leadership.is_uncompared(rows, &row)?
+                {
+                    continue;
+                }
                 return Ok(TaskAction::Step(Command::ScanVendor { vendor }));
             }
         }

@@ -7,6 +7,7 @@ use crate::disks::DiskReport;
 use crate::link::LinkReport;
 use crate::outbound::GatewayPorts;
 use crate::rebuild::{RebuildOrder, RebuildReport};
+use crate::registration::AgentInstance;
 use crate::repair::{
     MoveHints, OffloadRequest, QuarantineUsage, ScrubState, SendOrder, SendResult, ShutdownApproval,
 };
@@ -22,7 +23,7 @@ use ullage_model::fat::rows::DeviceReport;
 use ullage_model::health::Finding;
 use ullage_model::ids::{ChunkId, ClusterIncarnation, CopyId, Epoch, LeaseId, VendorId};
 use ullage_model::levels::{
-    AUDITS_LEVEL, BACKUP_LEVEL, HEALTH_LEVEL, LINEAGE_LEVEL, MEMBERS_LEVEL, REPAIR_LEVEL,
+    AUDITS_LEVEL, BACKUP_LEVEL, HEALTH_LEVEL, HISTORY_LEVEL, LINEAGE_LEVEL, MEMBERS_LEVEL, REPAIR_LEVEL,
 };
 use ullage_model::signature::PublicKey;
 use ullage_model::traffic::TrafficReport;
@@ -297,11 +298,11 @@ pub struct HeartbeatReply7 {
 extends!(Heartbeat7 {
     vendor, devices, in_flight_bytes, outcomes, damaged, found, directory, sent, offload, scrub, release,
     leaving, quarantined, incarnation, audits, disks, scrubs, traffic, line, rebuilds, compared, is_unready
-} by Heartbeat {
+} by Heartbeat8 {
     faults: DeviceFaultReport::default(), scrub_ages: ScrubAges::default(), witness: WitnessReport::default(),
     instance: None, backup: BackupReport::default(), move_window: None
 });
-follows!(Heartbeat after Heartbeat7, level LINEAGE_LEVEL);
+follows!(Heartbeat8 after Heartbeat7, level LINEAGE_LEVEL);
 
 extends!(HeartbeatReply7 {
     epoch, term, cluster_time, issuers, revoked, directory, closed, close, deletions, interval_ms, leader,
@@ -311,3 +312,43 @@ extends!(HeartbeatReply7 {
     witness: WitnessOrders::default(), backup: BackupOrders::default(), moves: MoveHints::default()
 });
 follows!(HeartbeatReply after HeartbeatReply7, level LINEAGE_LEVEL);
+
+/// [`Heartbeat`] at format level 8.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Heartbeat8 {
+    pub vendor: VendorId,
+    pub devices: Vec<DeviceReport>,
+    pub in_flight_bytes: u64,
+    pub outcomes: Vec<CommandOutcome>,
+    pub damaged: Vec<DamagedCopy>,
+    pub found: Vec<CopyId>,
+    pub directory: u64,
+    pub sent: Vec<SendResult>,
+    pub offload: Option<OffloadRequest>,
+    pub scrub: ScrubState,
+    pub release: String,
+    pub leaving: bool,
+    pub quarantined: QuarantineUsage,
+    pub incarnation: Option<ClusterIncarnation>,
+    pub audits: Option<Vec<AuditResponse>>,
+    pub disks: DiskReport,
+    pub scrubs: ScrubReport,
+    pub traffic: TrafficReport,
+    pub line: LinkReport,
+    pub rebuilds: Option<RebuildReport>,
+    pub compared: Option<Epoch>,
+    pub is_unready: bool,
+    pub faults: DeviceFaultReport,
+    pub scrub_ages: ScrubAges,
+    pub witness: WitnessReport,
+    pub instance: Option<AgentInstance>,
+    pub backup: BackupReport,
+    pub move_window: Option<u64>,
+}
+
+extends!(Heartbeat8 {
+    vendor, devices, in_flight_bytes, outcomes, damaged, found, directory, sent, offload, scrub, release,
+    leaving, quarantined, incarnation, audits, disks, scrubs, traffic, line, rebuilds, compared, is_unready,
+    faults, scrub_ages, witness, instance, backup, move_window
+} by Heartbeat { is_uncompared: false });
+follows!(Heartbeat after Heartbeat8, level HISTORY_LEVEL);

@@ -6,6 +6,7 @@ use ullage_model::ids::{DeviceId, VendorId};
 use ullage_model::limits::DEVICES_PER_VENDOR;
 use ullage_protocol::agent::Heartbeat;
 use ullage_protocol::device_faults::{DeviceFault, DeviceFaultReport};
+use ullage_protocol::legacy::heartbeat::Heartbeat8;
 
 fn report(devices: usize, cause: &str) -> DeviceFaultReport {
     let fault = DeviceFault {
@@ -29,7 +30,7 @@ fn heartbeat() {
         faults: report(1, "Input/output error"),
         ..without_faults.clone()
     };
-    check("device-faults", &heartbeat);
+    check("device-faults", &Heartbeat8::from(&heartbeat));
     assert_eq!(
         decode::<Heartbeat>(&encode_at(&heartbeat, 7)).unwrap(),
         without_faults

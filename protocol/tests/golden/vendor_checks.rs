@@ -5,6 +5,7 @@ use ullage_model::ids::{DeviceId, VendorId};
 use ullage_protocol::agent::Heartbeat;
 use ullage_protocol::cluster_ca::ServiceKind;
 use ullage_protocol::enrol::{GatewayPort, InviteReply, JoinToken, VendorPortState};
+use ullage_protocol::legacy::heartbeat::Heartbeat8;
 use ullage_protocol::machine::{DiskList, DiskState, DiskStatus, MachineReport, PathReport, PathState};
 use ullage_protocol::reachability::{FailedChecks, ReachabilityReport};
 use ullage_protocol::scrub::{ScrubAge, ScrubAges, ScrubRequest, ScrubResponse};
@@ -69,7 +70,16 @@ fn heartbeat_with_scrub_ages() {
         scrub_ages: ScrubAges { devices: vec![age] },
         ..Heartbeat::new(VendorId(7), Vec::new())
     };
-    check("scrub-ages", &heartbeat);
+    check("scrub-ages", &Heartbeat8::from(&heartbeat));
+}
+
+#[test]
+fn heartbeat_before_the_comparison() {
+    let heartbeat = Heartbeat {
+        is_uncompared: true,
+        ..Heartbeat::new(VendorId(7), Vec::new())
+    };
+    check("uncompared", &heartbeat);
 }
 
 #[test]

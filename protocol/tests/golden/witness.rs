@@ -7,6 +7,7 @@ use ullage_model::fat::query::ClosedLeases;
 use ullage_model::ids::{ClusterId, LeaseId, VendorId};
 use ullage_model::signature::{PublicKey, Signature};
 use ullage_protocol::agent::Heartbeat;
+use ullage_protocol::legacy::heartbeat::Heartbeat8;
 use ullage_protocol::witness::{SignedPosition, WitnessOrders, WitnessReport};
 
 const POSITION: HistoryPosition = HistoryPosition {
@@ -71,9 +72,9 @@ fn rows_commands_and_report() {
     };
     check(
         "witness",
-        &Heartbeat {
+        &Heartbeat8::from(&Heartbeat {
             witness,
             ..Heartbeat::new(VendorId(7), Vec::new())
-        },
+        }),
     );
 }

@@ -33,9 +33,9 @@ use ullage_protocol::agent::COMPARE_INTERVAL_MS;
 use ullage_protocol::backoff::Backoff;
 
 /// The delay after startup, which allows closed leases to be reconciled first.
-const INITIAL_DELAY: Duration = Duration::from_secs(30);
+pub(super) const INITIAL_DELAY: Duration = Duration::from_secs(30);
 /// How often a comparison that is due checks whether the vendor is ready.
-const READY_POLL_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const READY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval between two comparisons, unless the leader extends it.
 const COMPARE_INTERVAL: Duration = Duration::from_millis(COMPARE_INTERVAL_MS);
 /// How long an idle vendor postpones a routine comparison, because reading the index may wake a disk.
@@ -43,7 +43,7 @@ const IDLE_DELAY: Duration = Duration::from_secs(23 * 3600);
 /// The delay after a comparison that could not be finished.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 /// The same while the leader waits for the comparison after a restore.
-const URGENT_RETRY: Backoff = Backoff {
+pub(super) const URGENT_RETRY: Backoff = Backoff {
     first: Duration::from_millis(500),
     max: Duration::from_secs(15),
 };
@@ -52,10 +52,10 @@ const URGENT_RETRY: Backoff = Backoff {
 /// the copies may be kept for weeks.
 const REOFFER_DELAY: Duration = Duration::from_secs(20);
 /// The maximum number of copies that one digest covers.
-const PAGE: usize = 4096;
+pub(super) const PAGE: usize = 4096;
 /// The pause for a heartbeat to report some missing copies, while more are missing than one heartbeat can
 /// hold.
-const REPORT_PAUSE: Duration = Duration::from_millis(20);
+pub(super) const REPORT_PAUSE: Duration = Duration::from_millis(20);
 
 /// The result of a comparison.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -106,10 +106,6 @@ impl Comparer {
     /// Runs comparisons periodically, until it is dropped.
     pub(crate) async fn run(&self) {
         let (mut pause, mut reoffer_delay) = (INITIAL_DELAY, REOFFER_DELAY);
-        *self.unindexed.lock() = &self.storage.devices.offline() - &self.storage.devices.gone();
-        if let Err(error) = self.compare_early_if_cloned().await {
-            tracing::warn!(%error, "cannot track whether the data directory has been copied");
-        }
         let mut retries = 0;
         let mut searches = self.quarantine.search.subscribe();
         if self.is_awaited() {
@@ -181,20 +177,6 @@ impl Comparer {
         totals.epoch < epoch || totals.searched != search
     }
 
-    /// A stale clone lacks copies that the FAT counts as good, so it does not wait for [`INITIAL_DELAY`].
-    async fn compare_early_if_cloned(&self) -> Result<(), AgentError> {
-        let checking = self
-            .storage
-            .blocking(|storage| storage.data_dir.lock().may_be_clone());
-        if checking.await?? {
-            while !self.membership.is_ready() {
-                sleep(READY_POLL_INTERVAL).await;
-            }
-            self.quarantine.recount();
-        }
-        self.storage.save(|data_dir| data_dir.save_lock_id()).await
-    }
-
     /// Compares the whole local FAT once. Returns `None` while a device is offline, because its copies are
     /// not known to be lost.
     ///
@@ -204,15 +186,39 @@ impl Comparer {
         let (mut summary, mut findings) = (ComparisonSummary::default(), QuarantineFindings::default());
         findings.totals.epoch = self.membership.incarnation().epoch;
         findings.totals.searched = *self.quarantine.search.borrow();
+        if !self.compare_all(&mut summary, Some(&mut findings)).await? {
+            return Ok(None);
+        }
+        self.offer_complete(&mut findings).await;
+        summary.quarantined = findings.totals.copies;
+        self.quarantine.set_totals(findings.totals);
+        self.unindexed.lock().clear();
+        Ok(Some(summary))
+    }
+
+    /// Only reports the copies that the FAT lists and the index lacks, which also works while an indexed device is offline. Returns
+    /// their number, or `None` if the vendor is not ready.
+    pub(super) async fn find_missing(&self) -> Result<Option<u64>, AgentError> {
+        let mut summary = ComparisonSummary::default();
+        let is_complete = self.compare_all(&mut summary, None).await?;
+        Ok(is_complete.then_some(summary.missing))
+    }
+
+    /// Returns whether it has reached the end. Without `findings`, copies that the FAT does not list are ignored.
+    async fn compare_all(
+        &self,
+        summary: &mut ComparisonSummary,
+        mut findings: Option<&mut QuarantineFindings>,
+    ) -> Result<bool, AgentError> {
         // A stack of ranges still to be compared, each with an exclusive start and an inclusive end.
         let mut ranges = vec![(None, LAST)];
         while let Some((after, until)) = ranges.pop() {
-            if !self.membership.is_ready() || !self.storage.gone_devices().await?.is_empty() {
-                return Ok(None);
+            if !self.membership.is_ready()
+                || (findings.is_some() && !self.storage.gone_devices().await?.is_empty())
+            {
+                return Ok(false);
             }
-            let (mut local, incomplete) = self.reconciled_copies(after, until).await?;
-            self.delete_unreferenced(&incomplete, &mut summary, &mut findings)
-                .await?;
+            let (mut local, mut unlisted) = self.reconciled_copies(after, until).await?;
             let mut until = until;
             if local.len() > PAGE {
                 local.truncate(PAGE);
@@ -232,20 +238,18 @@ impl Comparer {
                     ranges.push((after, middle));
                 }
                 CompareReply::These(listed) => {
-                    self.reconcile_range(&local, &listed, &mut summary, &mut findings)
-                        .await?;
+                    unlisted.extend(self.reconcile_range(&local, &listed, summary).await?)
                 }
             }
-            if findings.complete.len() >= OFFER_BATCH {
-                self.offer_complete(&mut findings).await;
+            if let Some(findings) = findings.as_deref_mut() {
+                self.delete_unreferenced(&unlisted, summary, findings).await?;
+                if findings.complete.len() >= OFFER_BATCH {
+                    self.offer_complete(findings).await;
+                }
             }
         }
-        self.check_open_leases(&mut summary).await?;
-        self.offer_complete(&mut findings).await;
-        summary.quarantined = findings.totals.copies;
-        self.quarantine.set_totals(findings.totals);
-        self.unindexed.lock().clear();
-        Ok(Some(summary))
+        self.check_open_leases(summary).await?;
+        Ok(true)
     }
 
     /// Offers the complete quarantined copies. The next comparison retries any that fail.
@@ -343,22 +347,20 @@ impl Comparer {
         Ok((found, incomplete))
     }
 
-    /// Reconciles one range, in which `listed` are the FAT's copies and `local` are this vendor's.
+    /// Reconciles one range, in which `listed` are the FAT's copies and `local` are this vendor's. Returns the unlisted ones.
     async fn reconcile_range(
         &self,
         local: &[CopyId],
         listed: &[CopyId],
         summary: &mut ComparisonSummary,
-        findings: &mut QuarantineFindings,
-    ) -> Result<(), AgentError> {
+    ) -> Result<Vec<CopyId>, AgentError> {
         let (ours, theirs): (BTreeSet<CopyId>, BTreeSet<CopyId>) =
             (local.iter().copied().collect(), listed.iter().copied().collect());
         summary.copies += ours.intersection(&theirs).count() as u64;
         // Some of these may be under a lease that closed only a moment ago.
         let others: Vec<CopyId> = theirs.difference(&ours).copied().collect();
         self.report_missing(&others, summary).await?;
-        let unlisted: Vec<CopyId> = ours.difference(&theirs).copied().collect();
-        self.delete_unreferenced(&unlisted, summary, findings).await
+        Ok(ours.difference(&theirs).copied().collect())
     }
 
     /// Reports as lost those copies in `listed`, the FAT's list, that this vendor does not have.
@@ -376,12 +378,16 @@ impl Comparer {
             };
             if known.as_ref().is_none_or(gone) {
                 summary.missing += 1;
-                while !self.storage.damage.try_queue_damaged(*copy, true, LOST_MAX) {
-                    sleep(REPORT_PAUSE).await;
-                }
+                self.report_lost(*copy).await;
             }
         }
         Ok(())
+    }
+
+    pub(super) async fn report_lost(&self, copy: CopyId) {
+        while !self.storage.damage.try_queue_damaged(copy, true, LOST_MAX) {
+            sleep(REPORT_PAUSE).await;
+        }
     }
 
     /// Deletes those of `copies` that are unreferenced and that the operator has released, and counts those

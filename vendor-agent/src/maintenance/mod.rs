@@ -15,6 +15,7 @@ mod offload;
 mod orders;
 mod quarantine;
 mod rebuilding;
+mod return_check;
 mod scrub;
 mod sending;
 
@@ -36,6 +37,7 @@ use orders::Orders;
 use parking_lot::Mutex;
 use quarantine::Quarantine;
 use rebuilding::Rebuilder;
+use return_check::ReturnCheck;
 use scrub::{ScrubTiming, Scrubber};
 use sending::{PACED_SENDS, SendQueue, Sender};
 use std::sync::Arc;
@@ -56,6 +58,7 @@ pub(crate) struct Maintenance {
     pub(crate) auditor: Auditor,
     pub(crate) offload: Offload,
     pub(crate) comparer: Arc<Comparer>,
+    pub(crate) return_check: ReturnCheck,
 }
 
 impl Maintenance {
@@ -92,7 +95,7 @@ impl Maintenance {
         });
         let comparer = Arc::new(Comparer {
             delay_ms: Default::default(),
-            unindexed: Default::default(),
+            unindexed: Mutex::new(&storage.devices.offline() - &storage.devices.gone()),
             storage: Arc::clone(storage),
             membership: Arc::clone(membership),
             leases: Arc::clone(leases),
@@ -165,6 +168,11 @@ impl Maintenance {
                 clients: Arc::clone(clients),
                 intake_memory: config.intake_memory,
                 high_water_percent: config.high_water_percent,
+            },
+            return_check: ReturnCheck {
+                comparer: Arc::clone(&comparer),
+                requests: tokio::sync::watch::Sender::new(1),
+                report: Arc::clone(report),
             },
             orders,
             quarantine,

@@ -10,4 +10,5 @@ mod node;
 mod operator;
 mod placement;
 mod replacement;
+mod returning;
 mod wrong_clock;

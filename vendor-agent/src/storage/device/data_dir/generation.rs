@@ -69,8 +69,6 @@ impl DataDir {
             return Ok(());
         }
         tracing::warn!(index = %index.display(), "the disk was last used with another index; rebuilding the index from the disk");
-        // The disk may be an old image that lacks copies, so it is compared with the FAT at once.
-        self.invalidate_lock_id()?;
         // An earlier rejection as a clone may have concerned another copy of the disk.
         let marker = self.path.join(clone_marker::FILE);
         ignore_not_found(std::fs::remove_file(&marker)).map_err(AgentError::file("delete", marker))?;

@@ -1,39 +1,14 @@
-//! The lock that keeps other processes out of the data directory. Its file stores the lock's own ID, which no
-//! longer matches in a clone.
+//! The lock that keeps other processes out of the data directory.
 
 use super::DataDir;
 use crate::error::AgentError;
 use std::fs::{File, TryLockError};
-use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 impl DataDir {
     /// Returns a value that distinguishes this directory from its copies.
     pub(crate) fn lock_id(&self) -> Result<u64, AgentError> {
         ullage_transport::lock_id::of(&self.lock.0).map_err(AgentError::file("read", self.path.join("lock")))
-    }
-
-    /// Whether the directory has been copied or moved, or its machine rebooted, since [`DataDir::save_lock_id`].
-    pub(crate) fn may_be_clone(&self) -> Result<bool, AgentError> {
-        let mut saved = [0; 8];
-        let read = self
-            .lock
-            .0
-            .read_at(&mut saved, 0)
-            .map_err(AgentError::file("read", self.path.join("lock")))?;
-        Ok(read > 0 && u64::from_be_bytes(saved) != self.lock_id()?)
-    }
-
-    /// Makes [`DataDir::may_be_clone`] return true.
-    pub(super) fn invalidate_lock_id(&self) -> Result<(), AgentError> {
-        let written = self.lock.0.write_all_at(&[0; 8], 0);
-        written.map_err(AgentError::file("write", self.path.join("lock")))
-    }
-
-    /// The ID is not synced, because losing it only changes the time of the first comparison with the FAT.
-    pub(crate) fn save_lock_id(&self) -> Result<(), AgentError> {
-        let written = self.lock.0.write_all_at(&self.lock_id()?.to_be_bytes(), 0);
-        written.map_err(AgentError::file("write", self.path.join("lock")))
     }
 }
 

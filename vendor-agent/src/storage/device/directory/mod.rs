@@ -571,8 +571,9 @@ impl Device for DirectoryDevice {
             table.next = table.next.max(from.segment.saturating_add(1));
             (table.list(from.segment..=u64::MAX), table.unsynced)
         };
+        let missing_bytes = self.missing_bytes(from)?;
         let mut summary = ScanSummary {
-            damaged_bytes: self.missing_bytes(from)?,
+            damaged_bytes: missing_bytes,
             ..ScanSummary::default()
         };
         for SegmentInfo { segment, .. } in segments {
@@ -587,7 +588,10 @@ impl Device for DirectoryDevice {
             // The records that were found may be only in the page cache. Seal the segment, because they
             // count as durable from now on.
             self.keep_tail(segment, &file, found.end);
-            self.seal(segment, &file, found.end)?;
+            // An older version of the segment has only preallocated space where the index expects records. Its length must show that.
+            let written = start.saturating_sub(missing_bytes);
+            let is_rolled_back = found.end == start && tails::is_blank(&file, written..start);
+            self.seal(segment, &file, if is_rolled_back { written } else { found.end })?;
             // Records are written before the segment's name is synced, and the process may have died in between.
             fsync::open_directory(&self.open_directory()?)
                 .map_err(|error| self.io_fault("sync the segment directory", &error))?;

@@ -9,6 +9,7 @@ use crate::error::AgentError;
 use crate::storage::device::files::{create_directories, replace};
 use std::fs::{self, File};
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
@@ -35,6 +36,19 @@ impl DirectoryDevice {
             }
         }
     }
+}
+
+/// Whether the file is known to have only zeros in `range`. An unreadable sector may hold data.
+pub(super) fn is_blank(file: &File, mut range: Range<u64>) -> bool {
+    let mut buffer = vec![0; STEP_BYTES];
+    while !range.is_empty() {
+        match file.read_at(&mut buffer, range.start) {
+            Ok(0) => break,
+            Ok(read) if buffer[..read].iter().all(|byte| *byte == 0) => range.start += read as u64,
+            _ => return false,
+        }
+    }
+    true
 }
 
 /// Returns the bytes from `offset` on, without the zeros of preallocated space.
