@@ -167,15 +167,15 @@ fn member(
         && !vendor_backup::is_holder(inputs.rows, row.vendor)?
         && !inputs.leadership.may_hold_quarantined(inputs.rows, row)?;
     let is_replaced = disk.state == DiskState::Replaced;
-    let is_given_up = is_replaced || departure::is_forgotten(inputs.rows, row)?;
-    let fate = if is_replaced { "replaced" } else { "given up" };
+    let is_retired = is_replaced || departure::is_forgotten(inputs.rows, row)?;
+    let fate = if is_replaced { "replaced" } else { "declared lost" };
     let (code, predicate, next_step) = match disk.state {
-        _ if is_given_up && is_empty && disks::may_hold_unlisted(inputs.leadership, inputs.rows, row)? => (
+        _ if is_retired && is_empty && disks::may_hold_unlisted(inputs.leadership, inputs.rows, row)? => (
             Code::DiskDraining,
             format!("was {fate} and rebuilt, but the old disk may hold data that the restored metadata does not list"),
             "It is removed when you complete the restore with `ullage admin vendor delete-quarantined`.".to_owned(),
         ),
-        _ if is_replaced || (is_given_up && !is_empty) => (
+        _ if is_replaced || (is_retired && !is_empty) => (
             Code::DiskRebuilding,
             format!("was {fate}, and {left} remain to be rebuilt"),
             match rebuild_obstacle(inputs, row)? {
@@ -183,7 +183,7 @@ fn member(
                 None => "No action is needed. Keep the other disks online, and do not erase the old disk until this finding has cleared.".to_owned(),
             },
         ),
-        state if state == DiskState::Draining || is_drained || is_given_up => (
+        state if state == DiskState::Draining || is_drained || is_retired => (
             Code::DiskDraining,
             format!("is being drained, with {left} left"),
             match (rebuild_obstacle(inputs, row)?, departure::get(inputs.rows, row.vendor)?) {
