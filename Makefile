@@ -123,9 +123,9 @@ test-upgrade: build-needs ## Test a rolling upgrade from the previous release, a
 	$(CARGO) build $(FLAGS) --bins
 	released=$$($(SCRIPTS)/released-binary.sh $(RELEASED)) && ULLAGE_RELEASED_BIN=$$released target/release/upgrade-test
 
-test-damage: build-needs ## Damage real data directories at random, and check that nothing is lost silently (ROUNDS=500; SEEDS='7 12' replays rounds; not in CI).
+test-damage: build-needs ## Damage files and disks at random, and check that nothing is lost silently (ONLY=files or accidents; ROUNDS=500; SEEDS='7 12' replays rounds; not in CI).
 	$(CARGO) build $(FLAGS) --bin ullage --bin damage-test
-	$(if $(ROUNDS),ULLAGE_TEST_DAMAGE_ROUNDS=$(ROUNDS)) target/release/damage-test $(SEEDS)
+	$(if $(ROUNDS),ULLAGE_TEST_DAMAGE_ROUNDS=$(ROUNDS)) target/release/damage-test $(ONLY) $(SEEDS)
 
 test-soak: build-needs test-tools ## Run a cluster under load and faults, and check for losses and leaks (MINUTES=60). Needs root (not in CI).
 	$(CARGO) build $(FLAGS) --bin ullage --bin soak-test

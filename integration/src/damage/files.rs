@@ -128,6 +128,23 @@ fn copy_file(from: &Path, to: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Returns the name and a digest of every file under `root`.
+pub(super) fn digests(root: &Path) -> anyhow::Result<BTreeSet<(PathBuf, Vec<u8>)>> {
+    let digest = |file: PathBuf| {
+        let mut hasher = Sha256::new();
+        for (start, bytes) in read_sparse(&root.join(&file))? {
+            // Preallocated space turns from a hole into zeros when it is read.
+            let blocks = (start / BLOCK_BYTES..).zip(bytes.chunks(usize::try_from(BLOCK_BYTES)?));
+            for (number, block) in blocks.filter(|(_, block)| block.iter().any(|it| *it != 0)) {
+                hasher.update(number.to_le_bytes());
+                hasher.update(block);
+            }
+        }
+        Ok((file, hasher.finalize().to_vec()))
+    };
+    regular_files(root).into_iter().map(digest).collect()
+}
+
 fn regular_files(root: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     visit_files(root, &mut |path| {

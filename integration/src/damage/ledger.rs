@@ -27,14 +27,23 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct Ledger {
     random: StdRng,
+    lengths: &'static [u64],
     history: History,
+    /// The same history, but with every write since the snapshot in doubt.
+    since_snapshot: History,
     /// The chunks of each object that was written before the fault.
     chunks: BTreeMap<String, Vec<String>>,
 }
 
 impl Ledger {
     pub(super) fn new(seed: u64) -> Self {
+        Self::with_lengths(seed, &LENGTHS)
+    }
+
+    pub(super) fn with_lengths(seed: u64, lengths: &'static [u64]) -> Self {
         Self {
+            lengths,
+            since_snapshot: History::default(),
             random: generator(seed, 3),
             history: History::default(),
             chunks: BTreeMap::new(),
@@ -45,13 +54,14 @@ impl Ledger {
     pub(super) async fn write_batch(&mut self, s3: &S3, fault: Option<Fault>) -> anyhow::Result<()> {
         for _ in 0..BATCH_OPERATIONS {
             let key = format!("key-{}", self.random.random_range(0..KEYS));
-            let length = LENGTHS[self.random.random_range(0..LENGTHS.len())];
+            let length = self.lengths[self.random.random_range(0..self.lengths.len())];
             let exists = self.history.allowed(&key).confirmed != State::Absent;
             let state = if exists && self.random.random() {
                 State::Absent
             } else {
                 State::Holds(Content::new(self.random.random(), &key, length))
             };
+            self.record_attempt(&key, state);
             settle::during(fault, ready_deadline(), async || match state {
                 State::Absent => s3.delete(BUCKET, &key).await,
                 State::Holds(content) => s3.put(BUCKET, &key, Body::Content(content)).await,
@@ -69,7 +79,7 @@ impl Ledger {
             let content = Content::new(0, &key, length);
             let state = State::Holds(content);
             if self.history.allowed(&key).confirmed != state {
-                self.history.record(&key, state, Outcome::Unknown);
+                self.record_attempt(&key, state);
                 send(s3, &Request::object("PUT", BUCKET, &key), Body::Content(content))
                     .await?
                     .expect(200)?;
@@ -77,6 +87,20 @@ impl Ledger {
             }
         }
         Ok(())
+    }
+
+    fn record_attempt(&mut self, key: &str, state: State) {
+        self.history.record(key, state, Outcome::Unknown);
+        self.since_snapshot.record(key, state, Outcome::Unknown);
+    }
+
+    pub(super) fn mark_snapshot(&mut self) {
+        self.since_snapshot = self.history.clone();
+    }
+
+    /// Allows each key to have any state that it has had since the snapshot.
+    pub(super) fn accept_loss_since_snapshot(&mut self) {
+        self.history = self.since_snapshot.clone();
     }
 
     pub(super) async fn record_chunks(&mut self, admin: &Admin) -> anyhow::Result<()> {
@@ -116,6 +140,19 @@ impl Ledger {
 
     /// Lists the bucket and reads every key. The error is a [`Violation`] if a response is wrong rather than missing.
     pub(super) async fn check(&self, s3: &S3, survivors: &Copies) -> anyhow::Result<()> {
+        let may_fail = |key: &str| match self.chunks.get(key) {
+            Some(chunks) => chunks.iter().any(|chunk| survivors.of(chunk) == 0),
+            None => self.has_destroyed_chunk(survivors),
+        };
+        self.check_except(s3, may_fail).await.map(drop)
+    }
+
+    /// As [`Ledger::check`], but the caller decides which reads may fail. Returns whether all have succeeded.
+    pub(super) async fn check_except(
+        &self,
+        s3: &S3,
+        may_fail: impl Fn(&str) -> bool,
+    ) -> anyhow::Result<bool> {
         let listing = send(s3, &Request::object("GET", BUCKET, ""), Body::Empty).await?;
         ensure!(
             listing.status() != 404,
@@ -136,17 +173,14 @@ impl Ledger {
             );
         }
         // This is a separate loop, so that a failed read cannot hide a key that is missing from the listing.
+        let mut is_readable = true;
         for (key, _) in self.history.keys() {
-            let may_fail = match self.chunks.get(key) {
-                Some(chunks) => chunks.iter().any(|chunk| survivors.of(chunk) == 0),
-                None => self.has_destroyed_chunk(survivors),
-            };
             match self.read(s3, key).await {
-                Err(error) if may_fail && !error.is::<Violation>() => {}
+                Err(error) if may_fail(key) && !error.is::<Violation>() => is_readable = false,
                 result => result?,
             }
         }
-        Ok(())
+        Ok(is_readable)
     }
 
     async fn read(&self, s3: &S3, key: &str) -> anyhow::Result<()> {

@@ -3,8 +3,9 @@
 //! erases a chunk.
 //!
 //! Each round has its own store and one fault. The seed determines the requests, the fault and the kind of file, but the
-//! store's IDs and timing vary, so a replay may hit another record of that file.
+//! store's IDs and timing vary, so a replay may hit another record of that file. [`accidents`] has the rounds that affect whole disks.
 
+pub mod accidents;
 mod copies;
 mod files;
 mod ledger;

@@ -12,8 +12,10 @@ pub enum Outcome {
     Reported,
     /// The damaged process exits and names the file. The other nodes of a cluster serve everything.
     Stopped,
-    /// As `Stopped`, and the store then starts after `--accept-loss`.
+    /// As `Stopped`, and the store then starts after `--accept-loss`, or from a backup that lacks the last writes.
     LossAccepted,
+    /// It stops, and the command that it prints brings back all metadata.
+    Restored,
 }
 
 /// The ways in which a store can break the rule.
@@ -23,6 +25,10 @@ pub enum Violation {
     WrongData,
     ChunkErased,
     NotHealed,
+    /// An intact store has stopped.
+    Refused,
+    /// A stopped store prints no command that makes it serve again.
+    AdviceFailed,
     FileNotNamed,
     EvidenceDestroyed,
     Panicked,

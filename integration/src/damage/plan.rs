@@ -107,7 +107,7 @@ impl Plan {
     }
 }
 
-fn weighted<T: Copy>(random: &mut StdRng, choices: &[(T, usize)]) -> T {
+pub(super) fn weighted<T: Copy>(random: &mut StdRng, choices: &[(T, usize)]) -> T {
     let repeated = choices.iter().flat_map(|(choice, weight)| vec![*choice; *weight]);
     let all: Vec<T> = repeated.collect();
     all[random.random_range(0..all.len())]

@@ -5,7 +5,7 @@ use super::files;
 use super::ledger::{BUCKET, Ledger};
 use super::outcome::{Outcome, Violation};
 use super::plan::{Fault, Plan, Stop, Topology};
-use super::store::Store;
+use super::store::{Store, check_no_panic, check_voters, exit_message};
 use crate::daemon::{output_within, ready_deadline};
 use crate::process::read_sparse;
 use crate::retry;
@@ -110,12 +110,7 @@ impl Round {
         }
         self.store.stop(&self.store.all(), Stop::Kill).await?;
         self.check_nothing_erased()?;
-        for machine in &self.store.nodes.machines {
-            ensure!(
-                !machine.daemon.log()?.contains("panicked at"),
-                Violation::Panicked.with(machine.daemon.name())
-            );
-        }
+        check_no_panic(&self.store.nodes)?;
         Ok(outcome)
     }
 
@@ -241,7 +236,7 @@ impl Round {
         if has_exited {
             return Ok(Outcome::Stopped);
         }
-        self.store.check_voters(self.intact).await?;
+        check_voters(&self.store.nodes, self.intact).await?;
         let problems = self.store.problems(self.intact).await?;
         // A vendor's older files can bring back deleted copies, which only the operator can distinguish from lost objects.
         let has_only_surplus = problems
@@ -326,11 +321,7 @@ impl Round {
     }
 
     fn exit_message(&self) -> String {
-        let tail = self.store.nodes.machines[self.damaged].daemon.log_tail();
-        let message = tail
-            .rsplit_once("\nullage: ")
-            .map_or("no error was printed", |it| it.1);
-        message.replace('\n', " ")
+        exit_message(&self.store.nodes.machines[self.damaged].daemon)
     }
 
     /// Follows the advice of a standalone store, and returns whether it runs again. Too little may be readable for that.

@@ -1,8 +1,9 @@
 //! Starts, stops and inspects the processes of a round: a standalone store or three nodes.
 
 use super::copies::Copies;
+use super::outcome::Violation;
 use super::plan::{Plan, Stop, Topology};
-use crate::daemon::ready_deadline;
+use crate::daemon::{Daemon, ready_deadline};
 use crate::nodes::Nodes;
 use crate::seed::generator;
 use crate::standalone::read_credentials;
@@ -77,7 +78,7 @@ impl Store {
         settle::until(ready_deadline(), async || {
             let vendors = self.vendors(0).await?;
             ensure!(vendors.len() == VENDORS, "only {vendors:?} have joined");
-            self.check_voters(0).await?;
+            check_voters(&self.nodes, 0).await?;
             let problems = self.problems(0).await?;
             ensure!(problems.is_empty(), "{problems:?}");
             Ok(())
@@ -93,27 +94,8 @@ impl Store {
         Ok(())
     }
 
-    /// Stops `machines` at the same time. A damaged process may have exited already, or exit with an error.
-    pub(super) async fn stop(&mut self, machines: &[usize], stop: Stop) -> anyhow::Result<()> {
-        let mut started = machines.to_vec();
-        started.retain(|index| self.nodes.machines[*index].daemon.is_started());
-        for index in &started {
-            let daemon = &mut self.nodes.machines[*index].daemon;
-            if !daemon.has_exited()? {
-                daemon.signal(if stop == Stop::Kill {
-                    Signal::KILL
-                } else {
-                    Signal::TERM
-                })?;
-            }
-        }
-        for index in started {
-            self.nodes.machines[index]
-                .daemon
-                .wait_exit(ready_deadline())
-                .await?;
-        }
-        Ok(())
+    pub(super) async fn stop(&mut self, machines: &[usize], how: Stop) -> anyhow::Result<()> {
+        stop(&mut self.nodes, machines, how).await
     }
 
     /// Freezes a running machine during `action`, so that its files do not change meanwhile.
@@ -152,24 +134,6 @@ impl Store {
         Ok(unhealthy.map(|it| it.code).collect())
     }
 
-    /// Checks that every machine votes and has the log up to now.
-    pub(super) async fn check_voters(&self, gateway: usize) -> anyhow::Result<()> {
-        if self.is_standalone() {
-            return Ok(());
-        }
-        let admin = self.nodes.admin(gateway);
-        let applied = admin.call(&GetStatus {}).await?.applied_index;
-        let members = admin.call(&ListMembers {}).await?.members;
-        let are_current = members
-            .iter()
-            .all(|it| it.voter && (it.leads || it.matched_index >= Some(applied)));
-        ensure!(
-            members.len() == self.nodes.machines.len() && are_current,
-            "{members:?}"
-        );
-        Ok(())
-    }
-
     async fn vendors(&self, gateway: usize) -> anyhow::Result<Vec<VendorId>> {
         let request = ListVendors {
             device_paths: Some(false),
@@ -186,4 +150,60 @@ impl Store {
         }
         Ok(())
     }
+}
+
+/// Stops `machines` at the same time. A damaged process may have exited already, or exit with an error.
+pub(super) async fn stop(nodes: &mut Nodes, machines: &[usize], stop: Stop) -> anyhow::Result<()> {
+    let mut started = machines.to_vec();
+    started.retain(|index| nodes.machines[*index].daemon.is_started());
+    for index in &started {
+        let daemon = &mut nodes.machines[*index].daemon;
+        if !daemon.has_exited()? {
+            daemon.signal(if stop == Stop::Kill {
+                Signal::KILL
+            } else {
+                Signal::TERM
+            })?;
+        }
+    }
+    for index in started {
+        nodes.machines[index].daemon.wait_exit(ready_deadline()).await?;
+    }
+    Ok(())
+}
+
+/// Checks that every machine votes and has the log up to now.
+pub(super) async fn check_voters(nodes: &Nodes, gateway: usize) -> anyhow::Result<()> {
+    if nodes.machines.len() == 1 {
+        return Ok(());
+    }
+    let admin = nodes.admin(gateway);
+    let applied = admin.call(&GetStatus {}).await?.applied_index;
+    let members = admin.call(&ListMembers {}).await?.members;
+    let are_current = members
+        .iter()
+        .all(|it| it.voter && (it.leads || it.matched_index >= Some(applied)));
+    ensure!(
+        members.len() == nodes.machines.len() && are_current,
+        "{members:?}"
+    );
+    Ok(())
+}
+
+pub(super) fn check_no_panic(nodes: &Nodes) -> anyhow::Result<()> {
+    for machine in &nodes.machines {
+        ensure!(
+            !machine.daemon.log()?.contains("panicked at"),
+            Violation::Panicked.with(machine.daemon.name())
+        );
+    }
+    Ok(())
+}
+
+pub(super) fn exit_message(daemon: &Daemon) -> String {
+    let tail = daemon.log_tail();
+    let message = tail
+        .rsplit_once("\nullage: ")
+        .map_or("no error was printed", |it| it.1);
+    message.replace('\n', " ")
 }

@@ -92,7 +92,7 @@ impl Disk {
         Ok(found.f_blocks * found.f_frsize)
     }
 
-    pub(super) fn works(&self) -> bool {
+    pub(crate) fn works(&self) -> bool {
         self.is_mounted && !self.is_dead && !self.is_hung
     }
 
@@ -190,6 +190,27 @@ impl Disk {
         self.mount()
     }
 
+    /// Copies the image of a mounted [`Medium::Ext4`], and returns the copy's path. No process may write meanwhile.
+    pub fn snapshot(&self) -> anyhow::Result<PathBuf> {
+        rustix::fs::syncfs(File::open(&self.path)?)?;
+        let copy = self.new_backing();
+        run(Command::new("cp").arg(&self.backing).arg(&copy))?;
+        Ok(copy)
+    }
+
+    /// Mounts a copy of any disk's [`Disk::snapshot`] in place of this disk.
+    pub fn restore(&mut self, snapshot: &Path) -> anyhow::Result<()> {
+        self.unmount()?;
+        self.replace_image(snapshot)?;
+        self.mount()
+    }
+
+    fn replace_image(&mut self, source: &Path) -> anyhow::Result<()> {
+        let copy = self.new_backing();
+        run(Command::new("cp").arg(source).arg(&copy))?;
+        Ok(fs::remove_file(std::mem::replace(&mut self.backing, copy))?)
+    }
+
     /// Exchanges the disks of two mount points.
     pub(super) fn swap(&mut self, other: &mut Self) -> anyhow::Result<()> {
         self.unmount()?;
@@ -203,9 +224,7 @@ impl Disk {
     fn mount_image(&mut self) -> anyhow::Result<()> {
         if self.is_dead {
             // While a file is open, mounting the same image would return the dead file system. A real disk returns as a new device too.
-            let copy = self.new_backing();
-            run(Command::new("cp").arg(&self.backing).arg(&copy))?;
-            fs::remove_file(std::mem::replace(&mut self.backing, copy))?;
+            self.replace_image(&self.backing.clone())?;
         }
         run(Command::new("mount")
             .args(["-t", "ext4", "-o", "loop,noinit_itable,no_prefetch_block_bitmaps"])

@@ -1,0 +1,211 @@
+//! Starts and stops the machines of a round, and handles their disks. Every disk is an ext4 image, so a snapshot is a copy of its blocks.
+
+use super::plan::{ADDED_DISKS, Slot, Slots, WrongClock};
+use crate::daemon::{DELETION_DELAY_VARIABLE, Daemon};
+use crate::damage::plan::Stop;
+use crate::damage::store::{check_voters, stop};
+use crate::disks::{Disk, DiskStore, Medium};
+use crate::faults::{build_clock_skew_library, clock_skew_environment};
+use crate::{settle, vendor_backup};
+use anyhow::{Context as _, ensure};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+const SYSTEM_DISK: Medium = Medium::Ext4 { mib: 4096 };
+/// How long a boot with a wrong clock lasts. Waiting for the node to become ready would not do, because it may never be.
+const WRONG_CLOCK_TIME: Duration = Duration::from_secs(15);
+const SECONDS_PER_DAY: i64 = 86_400;
+
+/// Returns the reason why the rounds cannot run on this machine, if any.
+#[must_use]
+pub fn unavailable() -> Option<String> {
+    Medium::MOUNT.unavailable()
+}
+
+pub(super) struct Machines {
+    pub(super) store: DiskStore,
+    /// Flags that every start adds to the usual command.
+    pub(super) flags: Vec<String>,
+    /// The index in `store` of each machine's data disks, by their number in the plan. Stray and cloned disks are not listed.
+    order: Vec<Vec<usize>>,
+}
+
+impl Machines {
+    pub(super) fn new((machines, disks): (usize, usize)) -> anyhow::Result<Self> {
+        let mut store =
+            DiskStore::plan(machines, &vec![Medium::MOUNT; disks])?.context("cannot mount disks")?;
+        for machine in 0..machines {
+            store.data(machine).replace(SYSTEM_DISK)?;
+        }
+        Ok(Self {
+            store,
+            flags: Vec::new(),
+            order: vec![(0..disks).collect(); machines],
+        })
+    }
+
+    pub(super) fn all(&self) -> Vec<usize> {
+        (0..self.order.len()).collect()
+    }
+
+    pub(super) fn daemon(&mut self, machine: usize) -> &mut Daemon {
+        &mut self.store.machine(machine).daemon
+    }
+
+    pub(super) fn disk(&mut self, slot: Slot) -> &mut Disk {
+        match slot {
+            Slot::System(machine) => self.store.data(machine),
+            Slot::Data(machine, disk) => self.store.disk(machine, self.order[machine][disk]),
+        }
+    }
+
+    fn slots(&self, machines: &[usize]) -> Slots {
+        let of_machine = |&machine: &usize| {
+            let disks = (0..self.order[machine].len()).map(move |disk| Slot::Data(machine, disk));
+            disks.chain([Slot::System(machine)])
+        };
+        machines.iter().flat_map(of_machine).collect()
+    }
+
+    /// Starts the stopped machines whose system disk is mounted, without waiting for them.
+    pub(super) fn spawn(&mut self) -> anyhow::Result<()> {
+        self.spawn_with(&self.all(), &[])
+    }
+
+    fn spawn_with(&mut self, machines: &[usize], environment: &[(String, String)]) -> anyhow::Result<()> {
+        for &machine in machines {
+            if !self.daemon(machine).is_started() && self.store.data(machine).works() {
+                let mut command = self.store.machine(machine).command()?;
+                command
+                    .args(&self.flags)
+                    .env_remove(DELETION_DELAY_VARIABLE)
+                    .envs(environment.iter().cloned());
+                self.daemon(machine).spawn(command)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts an intact store, and waits until it is healthy.
+    pub(super) async fn start(&mut self) -> anyhow::Result<()> {
+        self.spawn()?;
+        self.store.start().await?;
+        settle::until(settle::deadline(), async || self.check_complete().await).await?;
+        self.store.admin(0).wait_until_healthy(settle::deadline()).await
+    }
+
+    /// Checks that every machine votes and every disk is online.
+    pub(super) async fn check_complete(&self) -> anyhow::Result<()> {
+        check_voters(&self.store.nodes, 0).await?;
+        let disks: Vec<Value> = self.store.admin(0).get("/v1/disks")?;
+        let online = disks.iter().filter(|it| it["state"] == "online").count();
+        ensure!(
+            online >= self.order.iter().flatten().count(),
+            "only {online} disks are online: {}",
+            Value::from(disks)
+        );
+        Ok(())
+    }
+
+    pub(super) async fn stop(&mut self, machines: &[usize], how: Stop) -> anyhow::Result<()> {
+        stop(&mut self.store.nodes, machines, how).await
+    }
+
+    pub(super) async fn kill_all(&mut self) -> anyhow::Result<()> {
+        self.stop(&self.all(), Stop::Kill).await
+    }
+
+    /// Kills `machines`, and discards what they have not synced.
+    pub(super) async fn cut_power(&mut self, machines: &[usize]) -> anyhow::Result<()> {
+        machines.iter().try_for_each(|it| self.daemon(*it).pause())?;
+        let slots = self.slots(machines);
+        slots.iter().try_for_each(|it| self.disk(*it).die())?;
+        self.stop(machines, Stop::Kill).await?;
+        slots.iter().try_for_each(|it| self.disk(*it).mount())
+    }
+
+    /// Leaves all machines stopped. Only the clocks of their processes are wrong.
+    pub(super) async fn boot_with(&mut self, clock: WrongClock) -> anyhow::Result<()> {
+        let library = build_clock_skew_library(self.store.nodes.directory())?
+            .context("a wrong clock needs a C compiler")?;
+        let environment = clock_skew_environment(&library, &(clock.days * SECONDS_PER_DAY).to_string());
+        let machines = clock.machine.map_or(self.all(), |it| vec![it]);
+        self.stop(&machines, Stop::Kill).await?;
+        self.spawn_with(&machines, &environment)?;
+        self.spawn()?;
+        tokio::time::sleep(WRONG_CLOCK_TIME).await;
+        self.kill_all().await
+    }
+
+    pub(super) async fn grow(&mut self) -> anyhow::Result<()> {
+        self.store.stop(0).await?;
+        self.store.set_flag(0, "--peers", self.store.nodes.peers());
+        for _ in 0..2 {
+            let machine = self.store.add_machine(&[Medium::MOUNT; ADDED_DISKS])?;
+            self.store.data(machine).replace(SYSTEM_DISK)?;
+            self.order.push((0..ADDED_DISKS).collect());
+        }
+        self.start().await
+    }
+
+    /// Returns images of all disks of the running store, taken at one instant.
+    pub(super) fn snapshot(&mut self) -> anyhow::Result<BTreeMap<Slot, PathBuf>> {
+        let all = self.all();
+        all.iter().try_for_each(|it| self.daemon(*it).freeze())?;
+        let images = self
+            .slots(&all)
+            .into_iter()
+            .map(|it| Ok((it, self.disk(it).snapshot()?)))
+            .collect();
+        all.iter().try_for_each(|it| self.daemon(*it).resume())?;
+        images
+    }
+
+    /// Mounts a copy of `image` at an additional `--disk` path, and returns that path.
+    pub(super) fn attach(&mut self, machine: usize, image: &Path) -> anyhow::Result<PathBuf> {
+        let disk = self.store.add_disk(machine, Medium::MOUNT)?;
+        self.store.disk(machine, disk).restore(image)?;
+        Ok(self.store.path(machine, disk))
+    }
+
+    pub(super) fn number_mirrors_first(&mut self) -> anyhow::Result<()> {
+        let mirrors = self.mirrors()?;
+        self.order[0].sort_by_key(|disk| !mirrors.contains(&Slot::Data(0, *disk)));
+        Ok(())
+    }
+
+    pub(super) fn mirrors(&self) -> anyhow::Result<Slots> {
+        self.listed_disks(|disk| self.order.len() == 1 && disk["metadata_mirror"] == true)
+    }
+
+    /// Waits until the backup on the vendors has every acknowledged write, and returns the disks that hold it.
+    pub(super) fn wait_for_backup(&self) -> anyhow::Result<Slots> {
+        let backup = vendor_backup::wait_for_backup(&self.store.admin(0))?;
+        let holders = backup["holders"]
+            .as_array()
+            .context("the backup has no holders")?;
+        let slots = self.listed_disks(|disk| holders.iter().any(|it| it["vendor"] == disk["vendor"]))?;
+        ensure!(
+            slots.len() == holders.len(),
+            "{slots:?} are not the holders of {backup}"
+        );
+        Ok(slots)
+    }
+
+    /// Returns the disks whose row in `disk list` matches.
+    fn listed_disks(&self, matches: impl Fn(&Value) -> bool) -> anyhow::Result<Slots> {
+        let rows: Vec<Value> = self.store.admin(0).get("/v1/disks")?;
+        let mut slots = self.slots(&self.all());
+        slots.retain(|slot| {
+            let Slot::Data(machine, disk) = *slot else {
+                return false;
+            };
+            let path = self.store.path(machine, self.order[machine][disk]);
+            rows.iter()
+                .any(|it| it["path"].as_str() == path.to_str() && matches(it))
+        });
+        Ok(slots)
+    }
+}

@@ -1,0 +1,17 @@
+//! Combines two or three operating accidents on one or three nodes with `--disk` and default settings.
+//!
+//! A round writes objects, takes a snapshot of every disk, and writes, overwrites and deletes more. It then stops machines,
+//! rearranges their disks and flags, and reads from the moment that they start again. An intact store must serve every
+//! acknowledged write. Any other store may stop instead, but must name flags that bring it back with everything that was
+//! backed up. `expectation.rs` derives which case applies from the accidents, without using the product's own rule.
+
+mod advice;
+mod expectation;
+mod machines;
+mod observe;
+mod plan;
+mod round;
+
+pub use machines::unavailable;
+pub use plan::Plan;
+pub use round::run;
