@@ -21,6 +21,11 @@ pub enum RestoreError {
     )]
     TiedIncarnations(String, String),
     #[error(
+        "the disks hold two histories of the store. Most hold {0}, but {1} has later writes. Unmount the disks, or stop the vendors, \
+         of the one that you are not restoring, and start again"
+    )]
+    OutlivedMajority(String, String),
+    #[error(
         "the original cluster kept running after a copy of it was restored at {}, and both have written backups. Stop the vendors \
          of the one that you are not restoring. The names of the copy's backup files contain -{}-", format_time(*.copy), .copy.0
     )]

@@ -9,6 +9,9 @@ use crate::backup::{CLOCK_SKEW_MS, RestoreError, format_time};
 use std::collections::{BTreeMap, BTreeSet};
 use ullage_model::cluster_time::WallTime;
 
+/// An incarnation that has written this much later than another is probably not just a trial.
+const OUTLIVED_MS: u64 = 3_600_000;
+
 /// A disk or vendor, and the incarnations of which it holds an authentic file or mark.
 #[derive(Clone, Debug)]
 pub struct Witness {
@@ -77,7 +80,26 @@ impl Incarnations {
             [.., one, other] if one.1.len() == other.1.len() => {
                 Err(RestoreError::TiedIncarnations(describe(one), describe(other)))
             }
-            [.., (founded, _)] => Ok(*founded),
+            [losers @ .., winner] => {
+                let copy = winner.0;
+                let end = |founded: &WallTime| self.0.get(founded).map_or(*founded, |it| it.end);
+                // The majority may be disks that were retired before a real restore.
+                let has_outlived = |(founded, _): &&(WallTime, _)| {
+                    *founded > copy && end(founded).since(end(&copy)) > OUTLIVED_MS
+                };
+                if let Some(later) = losers.iter().find(has_outlived) {
+                    return Err(RestoreError::OutlivedMajority(describe(winner), describe(later)));
+                }
+                // The only own disks may be those of a trial, while other owners hold the store's backup.
+                let is_on_own_disk =
+                    |founded: &WallTime| witnesses.iter().any(|witness| witness.holds.contains(founded));
+                match self.running_beside(copy) {
+                    Some(original) if !is_on_own_disk(&original) => {
+                        Err(RestoreError::TwoWriters { original, copy })
+                    }
+                    _ => Ok(copy),
+                }
+            }
             [] => {
                 let copy = self
                     .0

@@ -132,3 +132,40 @@ fn incarnation_with_a_number_in_the_future_begins_with_its_files() {
     let chosen = [5, 12].map(|until| Incarnations::new(&items).choose(&[], minute(until)).unwrap());
     assert_eq!(chosen, [WallTime(0), future]);
 }
+
+#[test]
+fn refuses_a_majority_whose_history_another_has_outlived() {
+    let (original, restored) = (WallTime(0), minute(10));
+    let choose = |original_end, restored_end, disks: &[WallTime]| {
+        let witnesses = Vec::from_iter(disks.iter().map(|holds| Witness {
+            name: String::new(),
+            holds: [*holds].into(),
+        }));
+        Incarnations::new(&[
+            full(original, 1, minute(original_end)),
+            full(restored, 2, minute(restored_end)),
+        ])
+        .choose(&witnesses, WallTime::MAX)
+    };
+    assert!(matches!(
+        choose(9, 999, &[original, original, restored]),
+        Err(RestoreError::OutlivedMajority(..))
+    ));
+    assert!(matches!(
+        choose(999, 11, &[restored]),
+        Err(RestoreError::TwoWriters { .. })
+    ));
+    assert_eq!(choose(9, 999, &[restored]).unwrap(), restored);
+}
+
+#[test]
+fn time_before_the_first_backup_does_not_select_a_boot_with_an_earlier_clock() {
+    let date = |index| {
+        if (40..60).contains(&index) {
+            WallTime(minute(index).0 - MONTH)
+        } else {
+            minute(index)
+        }
+    };
+    assert!(plan(true, &date, WallTime(minute(0).0 - MONTH / 2)).is_err());
+}

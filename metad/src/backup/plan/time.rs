@@ -26,6 +26,11 @@ pub(super) fn locate(points: &[(Dated, bool)], until: WallTime) -> Result<Option
         let (found, _) = run[at];
         match run.get(at + 1) {
             Some((next, _)) if keeps_pace(found, *next) => paced.push(found),
+            // The clock was behind, and has jumped back to dates that the history had already passed.
+            Some((next, _))
+                if points.iter().any(|(it, _)| {
+                    it.index < found.index && it.date.since(until) > CLOCK_SKEW_MS && it.date <= next.date
+                }) => {}
             None if runs.peek().is_some() => {}
             _ => others.push(found),
         }
