@@ -24,6 +24,8 @@ use std::path::Path;
 use ullage_transport::whole_file;
 
 const FILE: &str = "overflow";
+/// The entries are also kept in memory, and a disk without free inodes would let the file grow without end.
+const BYTES_MAX: u64 = 128 << 20;
 const RESERVED_BYTES: u64 = 32 << 20;
 /// At most 1/N of the file system is reserved.
 const RESERVED_DIVISOR: u64 = 64;
@@ -146,6 +148,9 @@ impl Overflow {
         let length = u32::try_from(body.len()).map_err(io::Error::other)?.to_be_bytes();
         let mut contents = self.contents();
         let record = [&length[..], &contents.next_checksum(&body)[..], &body[..]].concat();
+        if contents.length + record.len() as u64 > BYTES_MAX {
+            return Err(rustix::io::Errno::NOSPC.into());
+        }
         self.file()?.write_all_at(&record, contents.length)?;
         contents.add(batch, &body);
         drop(contents);
