@@ -10,7 +10,7 @@ use serde_json::json;
 use std::path::Path;
 use std::time::Duration;
 use ullage_admin_api::disks::{Disk, DrainDisk, ForgetDisk, ListDisks};
-use ullage_admin_api::repair::{CancelVendorPlan, VendorPlanOptions};
+use ullage_admin_api::repair::{CancelVendorPlan, RemoveVendor, VendorPlanOptions};
 use ullage_model::fat::names;
 use ullage_model::ids::VendorId;
 
@@ -39,7 +39,8 @@ pub(super) enum DiskCommand {
     Forget {
         /// MACHINE:PATH, or PATH if only one machine has it.
         disk: String,
-        /// Forget the disk even if it is working, or if its data cannot be rebuilt or read without it.
+        /// Forget the disk even if it is working, or if its data cannot be rebuilt or read without it. Until an upgrade from 0.3 is
+        /// finalized, the disk cannot return, and such data is lost.
         #[arg(long)]
         force: bool,
     },
@@ -94,11 +95,31 @@ pub(super) async fn run(client: &Client, command: &DiskCommand, out: Printer) ->
                 location(disk),
                 names::argument(vendor, &disk.name)
             );
-            let body = VendorPlanOptions {
+            let options = || VendorPlanOptions {
                 forced: *force,
                 for_ms: None,
             };
-            client.call(&ForgetDisk { vendor, body }).await?;
+            if let Err(error) = client
+                .call(&ForgetDisk {
+                    vendor,
+                    body: options(),
+                })
+                .await
+            {
+                // A gateway of release 0.3 lacks the route.
+                if error
+                    .downcast_ref::<AdminApiError>()
+                    .is_none_or(|error| error.status != 404)
+                {
+                    return Err(error);
+                }
+                client
+                    .call(&RemoveVendor {
+                        vendor,
+                        body: options(),
+                    })
+                    .await?;
+            }
             (
                 disk,
                 "removed",

@@ -180,6 +180,7 @@ fn member(
             format!("was {fate}, and {left} remain to be rebuilt"),
             match rebuild_obstacle(inputs, row)? {
                 Some(obstacle) => format!("The rebuild cannot finish, because {obstacle}. Add a disk, or mount the old one again. Do not erase it."),
+                None if has_unreadable_data => "Some data is unreadable, so the rebuild may be unable to finish. Mount the old disk again if you can, and do not erase it. `ullage admin fat lost` lists the affected objects.".to_owned(),
                 None => "No action is needed. Keep the other disks online, and do not erase the old disk until this finding has cleared.".to_owned(),
             },
         ),

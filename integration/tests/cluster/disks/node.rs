@@ -334,7 +334,7 @@ async fn disk_that_becomes_read_only_is_reported_read_and_drained() -> anyhow::R
     wait_for_state(&store, 0, "read-only", "").await?;
     let failed = store.wait_for_finding(0, "disk_failed").await?;
     ensure!(
-        failed.cause.contains(&store.name(0, 0)) && failed.next_step.contains("disk drain"),
+        failed.cause.contains(&store.name(0, 0)) && failed.next_step.contains("too few other disks"),
         "{failed:?}"
     );
 
@@ -349,6 +349,16 @@ async fn disk_that_becomes_read_only_is_reported_read_and_drained() -> anyhow::R
     store
         .wait_for_no_finding(0, "metadata_mirror_unreachable")
         .await?;
+    // A drain is advised only now that it can finish.
+    settle::until(settle::deadline(), async || {
+        let findings = admin.findings()?;
+        ensure!(
+            findings.iter().any(|it| it.next_step.contains("disk drain")),
+            "{findings:?}"
+        );
+        Ok(())
+    })
+    .await?;
     admin.run(&["disk", "drain", "--no-wait", &store.name(0, 0)])?;
     wait_for_state(&store, 0, "removed", "").await?;
     ensure!(store.vendor(0, 2)?.room.used > 0, "the new disk has no copy");
