@@ -67,6 +67,8 @@ pub struct Environment {
     pub local_agents: Option<Arc<dyn AgentClient>>,
     /// The state of the `--disk` paths, if this process is a node that has any.
     pub machine: Option<watch::Receiver<MachineReport>>,
+    /// Names the metadata replica in this process, if there is one.
+    pub local_replica: Option<watch::Receiver<Option<http::HeaderValue>>>,
     /// The node's name or the host name, after which the gateway is named.
     pub machine_name: Option<String>,
     /// Used if `vendor_listen` is not set.
@@ -86,6 +88,7 @@ impl Environment {
             connections_per_target: ullage_transport::resources::connections_per_target(),
             local_agents: None,
             machine: None,
+            local_replica: None,
             machine_name: None,
             default_vendor_port: None,
         }
@@ -119,6 +122,9 @@ pub fn run(
             None => Instance::ephemeral(&*environment.random),
         };
         let mut connections = connect(cas, &config.metad, instance.number(), &environment)?;
+        if let Some(claim) = environment.local_replica.clone() {
+            connections.metad.claim_local_replica(claim);
+        }
         let settings = ServerSettings::new(config.clone(), root)?;
         let listeners = Listeners {
             s3: listen("listen", config.listen)?,

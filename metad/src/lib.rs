@@ -15,6 +15,7 @@ pub mod config;
 mod connections;
 pub mod error;
 mod health;
+pub mod history;
 pub mod http;
 pub mod leader;
 mod member_routes;

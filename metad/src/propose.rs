@@ -15,7 +15,7 @@ use crate::raft::{Group, ProposalPermit, ProposalReplies, ReplyReceiver, proposa
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -64,6 +64,7 @@ pub struct Proposer {
     pub(crate) activity: Arc<Activity>,
     /// A command has been submitted that no tick follows yet.
     has_undated: Arc<AtomicBool>,
+    last_change: Arc<AtomicU64>,
 }
 
 impl Proposer {
@@ -78,6 +79,7 @@ impl Proposer {
             clock: Arc::new(SystemClock::default()),
             activity: Arc::default(),
             has_undated: Arc::default(),
+            last_change: Arc::default(),
         }
     }
 
@@ -89,6 +91,11 @@ impl Proposer {
     /// Returns whether a command was submitted since the last call.
     pub(crate) fn take_undated(&self) -> bool {
         self.has_undated.swap(false, Ordering::SeqCst)
+    }
+
+    /// Returns the log index of the last command that was acknowledged here, other than a tick.
+    pub(crate) fn last_change(&self) -> u64 {
+        self.last_change.load(Ordering::Relaxed)
     }
 
     /// Commits a `DatedTick`, which does not count as activity.
@@ -159,7 +166,9 @@ impl Proposer {
         let permit = self.admit(command.len())?;
         let reply = self.group.submit(command, permit).await?;
         self.record_submission();
-        self.wait_for_reply(reply).await
+        let (index, reply) = self.wait_for_reply(reply).await?;
+        self.last_change.fetch_max(index, Ordering::Relaxed);
+        Ok((index, reply))
     }
 
     async fn wait_for_reply(&self, reply: ReplyReceiver) -> Result<(u64, Bytes), Error> {
@@ -221,6 +230,9 @@ impl Proposer {
             results.push(Err(admission_error.take().unwrap_or(Error::Overloaded)));
         }
         results.drain(..usize::from(time.is_some()));
+        if let Some((index, _)) = results.iter().flatten().next_back() {
+            self.last_change.fetch_max(*index, Ordering::Relaxed);
+        }
         results
     }
 

@@ -10,7 +10,7 @@ use crate::backup::{self, Header};
 use crate::clock::wall_time;
 use crate::config::Surroundings;
 use crate::error::Error;
-use crate::raft::{FoundMirrors, Survivor, SurvivorSummary, applied_position, is_recoverable};
+use crate::raft::{DiskSurvey, Survivor, SurvivorSummary, applied_position, is_recoverable};
 use crate::store::{RECOVERED, Replacement, Salvage, ca_record, quarantine, sync_directory};
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -80,7 +80,7 @@ struct Mirrored {
 
 impl Mirrored {
     fn load(data: &Path, surroundings: &Surroundings) -> Result<Option<Self>, Error> {
-        let found = FoundMirrors::scan(data, surroundings);
+        let found = DiskSurvey::read(data, surroundings, None).into_most_supported();
         let Some(directory) = found.map(|found| found.salvage()).transpose()?.flatten() else {
             return Ok(None);
         };

@@ -1,9 +1,11 @@
 //! Runs a metadata node as a process. It opens the data directory, issues its own certificate, listens and
 //! joins the other nodes. On shutdown it transfers its leadership before it closes the databases.
 
-mod from_mirror;
+mod evidence;
 mod full_disk;
 pub mod rebuild;
+mod start;
+mod watch;
 
 use crate::backup::BackupSource;
 use crate::clock::Clock;
@@ -87,8 +89,8 @@ pub fn run<'a>(
             let mut environment = environment()?;
             Box::pin(restore_in_place(file, &mut environment)).await?;
             let damage = failure.as_ref().and_then(|error| rebuild::damage(file, error));
-            if failure.is_none() || (damage.is_some() && rebuilds < from_mirror::REBUILDS_MAX) {
-                let rebuilding = Box::pin(from_mirror::run(file, &mut environment, damage));
+            if failure.is_none() || (damage.is_some() && rebuilds < start::REBUILDS_MAX) {
+                let rebuilding = Box::pin(start::run(file, &mut environment, damage));
                 let Some(is_rebuilt) = stop.run_until_cancelled(rebuilding).await else {
                     break;
                 };
@@ -106,11 +108,26 @@ pub fn run<'a>(
     })
 }
 
+/// Returns the header with which the gateway in this process names the replica. It is valid before the replica has started.
+#[must_use]
+pub fn gateway_claim(
+    file: &MetadFile,
+    surroundings: &Surroundings,
+) -> tokio::sync::watch::Receiver<Option<::http::HeaderValue>> {
+    if let Some(identity) = DataDirectory::identity_of(&file.data) {
+        surroundings
+            .replica
+            .claim_unread(identity.node, file.advertised());
+    }
+    surroundings.replica.gateway_claim()
+}
+
 async fn restore_in_place(file: &MetadFile, environment: &mut Environment) -> Result<(), Error> {
     let until = environment.backup.as_ref().and_then(|source| source.until());
     let Some(until) = until.filter(|_| file.restore_in_place) else {
         return Ok(());
     };
+    start::check_rewind(file, environment).await?;
     let cas = ClusterCas::read(&file.cluster_secret_file).map_err(secret_error)?;
     let node = environment.random.next_u64();
     let client = rebuild::client(&cas, node, &environment.network, &environment.wall)?;
@@ -120,12 +137,15 @@ async fn restore_in_place(file: &MetadFile, environment: &mut Environment) -> Re
 
 async fn run_replica(
     file: &MetadFile,
-    environment: Environment,
+    mut environment: Environment,
     stop: &CancellationToken,
 ) -> Result<(), Error> {
+    let collector = evidence::Collector::new(file, &mut environment);
     let last_backup = environment.surroundings.last_backup.clone();
     let mut node = Node::start(file, environment).await?;
     let metad = Arc::clone(node.metad());
+    let watched = Arc::clone(&metad);
+    let refuted = Box::pin(async move { watch::until_refuted(&watched, &collector).await });
     let stopped = async move {
         let finishing = last_backup.on_request(Box::pin(metad.finish_vendor_backup()));
         stop.run_until_cancelled(finishing).await;
@@ -133,6 +153,7 @@ async fn run_replica(
     };
     let failure = tokio::select! {
         () = stopped => None,
+        () = refuted => None,
         failure = node.failed() => Some(failure),
     };
     node.stop().await;

@@ -248,6 +248,8 @@ codes! {
     LeftoversHeld = "leftovers_held", Info, unhealthy: false;
     /// The metadata has lost committed log entries that a vendor or a metadata node has seen.
     MetadataRolledBack = "metadata_rolled_back", Critical, unhealthy: true;
+    /// The leader serves no object yet, because most disks have not confirmed its history since the start.
+    MetadataUnconfirmed = "metadata_unconfirmed", Warning, unhealthy: true;
     /// The leader of a Raft group has the node ID of another running metadata node.
     MetadataCloned = "metadata_cloned", Critical, unhealthy: true;
     /// A vendor claims to have seen another history of the metadata, but cannot prove it.

@@ -39,6 +39,7 @@ pub mod repair;
 pub mod routes;
 pub mod scrub;
 pub mod sequence;
+pub mod stamp_file;
 pub mod trace;
 pub mod upgrade;
 pub mod vendor_backup;

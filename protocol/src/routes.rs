@@ -15,6 +15,8 @@ pub const FORMAT_LEVEL: &str = "x-ullage-format-level";
 /// The header with the IDs of the S3 requests that a call serves, for logs only: 16 hexadecimal digits each, separated by
 /// commas.
 pub const REQUEST_ID: &str = "x-ullage-request-id";
+/// The header with which a node's gateway names the metadata replica in its process, so that a clone's gateway can be rejected.
+pub const LOCAL_REPLICA: &str = "x-ullage-local-replica";
 /// The optional header of [`CHUNK_PUT`] with the chunk's [`crate::sequence::Sequence`].
 pub const SEQUENCE: &str = "x-ullage-sequence";
 

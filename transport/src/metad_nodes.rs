@@ -4,9 +4,11 @@
 
 use crate::client::{CallError, Client, Target};
 use crate::identity::Expect;
-use http::HeaderMap;
+use http::{HeaderMap, HeaderValue};
 use parking_lot::{Mutex, MutexGuard};
+use std::sync::OnceLock;
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::Instant;
 use ullage_model::codec::Versioned;
 use ullage_protocol::cluster_ca::{CaReply, CaReport};
@@ -23,6 +25,7 @@ pub struct MetadNodes {
     channel: u8,
     addresses: Mutex<MetadAddresses>,
     random: Random,
+    local_replica: OnceLock<watch::Receiver<Option<HeaderValue>>>,
 }
 
 impl std::fmt::Debug for MetadNodes {
@@ -42,7 +45,20 @@ impl MetadNodes {
             channel,
             addresses: Mutex::new(MetadAddresses::new(addresses)),
             random,
+            local_replica: OnceLock::new(),
         }
+    }
+
+    /// Sends `claim` as the header [`routes::LOCAL_REPLICA`] of all later calls.
+    pub fn claim_local_replica(&self, claim: watch::Receiver<Option<HeaderValue>>) {
+        self.local_replica.get_or_init(|| claim);
+    }
+
+    fn with_claim(&self, mut headers: HeaderMap) -> HeaderMap {
+        if let Some(claim) = self.local_replica.get().and_then(|claim| claim.borrow().clone()) {
+            headers.insert(routes::LOCAL_REPLICA, claim);
+        }
+        headers
     }
 
     /// Returns the underlying client, for streaming calls.
@@ -134,7 +150,7 @@ impl MetadNodes {
             }
             match self
                 .client
-                .call_with(&target, path, headers.clone(), request, timeout)
+                .call_with(&target, path, self.with_claim(headers.clone()), request, timeout)
                 .await
             {
                 Ok(response) => {

@@ -133,11 +133,7 @@ impl Agent {
         )?);
         let devices = ConfiguredDevices::new(Arc::clone(&storage), config.name.clone(), configured, mounts);
         let clock = Arc::clone(&environment.clock);
-        let membership = Arc::new(Membership::load(
-            Arc::clone(&storage),
-            config.name.clone(),
-            clock,
-        )?);
+        let membership = Arc::new(Membership::load(Arc::clone(&storage), &config, clock)?);
         let data_path = DataPath::new(
             &config,
             &environment,
@@ -231,7 +227,7 @@ impl Agent {
                     () = tasks.comparer.run() => {}
                     () = tasks.return_check.run() => {}
                     () = &mut backups => {}
-                    () = self.membership.witness.keep_saving() => {}
+                    () = self.membership.witness.run() => {}
                     () = self.data_path.downloads.keep_saving() => {}
                     () = stopped(&mut shutdown) => {}
                 }
@@ -239,7 +235,7 @@ impl Agent {
             self.stop_accepting();
             drop(backups);
             self.heartbeats.backups.shut_down().await;
-            self.membership.witness.save().await;
+            self.membership.witness.shut_down().await;
             self.data_path.downloads.save().await;
             let closed = self.storage.shut_down().await;
             registered.and(closed)

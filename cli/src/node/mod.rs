@@ -213,6 +213,7 @@ async fn serve(
                 host: Host::clone(host),
                 local: local.clone(),
                 roster: Arc::clone(&roster),
+                replica: config.metad.as_ref().map(|_| surroundings.replica.clone()),
                 stop: vendors.stop.clone(),
             };
             vendors
@@ -226,6 +227,10 @@ async fn serve(
         registry,
         local_agents: Some(Arc::new(local.clone())),
         machine: surroundings.disks.clone(),
+        local_replica: config
+            .metad
+            .as_ref()
+            .map(|settings| ullage_metad::server::gateway_claim(settings, &surroundings)),
         machine_name: Some(config.agent.name.clone()),
         default_vendor_port: config.default_vendor_port,
         ..ullage_gateway::Environment::real()

@@ -28,6 +28,7 @@ mod gateway;
 mod graceful_shutdown;
 mod health;
 mod health_docs;
+mod history;
 mod identities;
 mod import;
 mod invitations;

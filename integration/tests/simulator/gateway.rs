@@ -104,6 +104,7 @@ pub async fn run(host: GatewayHost) -> anyhow::Result<()> {
         root_keys: None,
         local_agents: None,
         machine: None,
+        local_replica: None,
         machine_name: None,
         default_vendor_port: None,
     };

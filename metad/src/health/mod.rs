@@ -137,6 +137,7 @@ impl Metad {
         empty_vendors::check(&inputs, &mut findings)?;
         // Last, because it replaces and rewords the findings about vendors.
         disks::check(&inputs, &mut findings)?;
+        rollback::hide_consequences(&inputs, &mut findings);
         findings.sort_by_key(|finding| Reverse((finding.severity, finding.unhealthy)));
         Ok(HealthReport { findings, unreadable })
     }

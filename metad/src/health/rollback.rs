@@ -1,22 +1,50 @@
 //! Reports a rollback of the metadata, and the copies that vendors keep in case there was one.
 
 use super::Inputs;
+use crate::history::{GRACE_PERIOD, TIMEOUT};
 use crate::leader::witnesses::Dispute;
 use ullage_model::fat::lineage::RollbackRow;
 use ullage_model::fat::rows::{VendorRow, VendorState};
+use ullage_model::fat::vendor_backup;
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::store::{Read, StoreError};
 use ullage_model::units::format_bytes;
 
+const RESTORE: &str = "Do not erase anything. Start any offline metadata node, because it may have the lost writes. If this advice \
+    remains, stop all metadata nodes, and then start each with `--restore-from vendors` added to its usual command. That keeps \
+    everything that was backed up. See docs/operating/metadata-rollback.md.";
+
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
     if let Some(rollback) = inputs.metad.rollback()? {
         let mut finding = rolled_back(&rollback);
+        // A metadata node that has the lost writes is better than any backup. It may itself be a snapshot, only a later one.
+        let is_node = rollback.witness.starts_with("metadata node");
+        if rollback.replaced_cluster.is_none()
+            && (!is_node || inputs.leadership.witnesses.lock().newest_lost_index() > Some(rollback.index))
+            && inputs.metad.issuing().is_some()
+            && vendor_backup::get(inputs.rows)?.enabled
+        {
+            RESTORE.clone_into(&mut finding.next_step);
+            if is_node {
+                finding.next_step += " The vendors have seen later writes than the node that is named here, so recover from it only \
+                                      if you know that it was not rolled back.";
+            }
+        }
         let has_backup = &inputs.metad.vendor_backups.has_found_lost_cluster;
         if has_backup.load(std::sync::atomic::Ordering::Relaxed) {
             finding.next_step += " The vendors hold a backup, which `--restore-from vendors` restores.";
         }
         findings.push(finding);
         return Ok(());
+    }
+    // Requests wait for that long without failing.
+    if !inputs.metad.is_witnessed() && inputs.leadership.health.started.elapsed() > 2 * GRACE_PERIOD {
+        findings.push(Finding::new(
+            Code::MetadataUnconfirmed,
+            Subject::Cluster,
+            "no object is served yet, because most disks have not reported since the start, and they may know of newer metadata",
+            format!("Mount the missing disks, and start their nodes. The store continues without them after {} seconds.", TIMEOUT.as_secs()),
+        ));
     }
     let witnesses = inputs.leadership.witnesses.lock().vendors.clone();
     let disputing = inputs.leadership.witnesses.lock().disputing.clone();
@@ -35,8 +63,8 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
             findings.push(Finding::new(
                 Code::WitnessUnsaved,
                 Subject::Vendor(row.vendor, name.clone()),
-                format!("vendor {name} cannot write the file `witness`, so it may miss a rollback of the metadata after a restart"),
-                "Check that its data directory is writable and has free space. Its log has the cause, and it retries automatically.",
+                format!("vendor {name} cannot write the file `witness` or `ullage-stamp`, so it may miss a rollback of the metadata after a restart"),
+                "Check that its data directory and devices are writable and have free space. Its log has the cause, and it retries automatically.",
             ));
         }
         if witness.unknown_copies > 0 {
@@ -65,6 +93,18 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
     Ok(())
 }
 
+/// Removes the other findings about vendors that hold evidence of another history. They would advise replacing those.
+pub(super) fn hide_consequences(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) {
+    let disputing = inputs.leadership.witnesses.lock().disputing.clone();
+    findings.retain(|finding| match &finding.subject {
+        Subject::Vendor(vendor, _) if finding.code != Code::MetadataHistoryDisputed.name() => !matches!(
+            disputing.get(vendor),
+            Some(Dispute::Fork | Dispute::LaterIncarnation)
+        ),
+        _ => true,
+    });
+}
+
 fn rolled_back(rollback: &RollbackRow) -> Finding {
     let RollbackRow {
         witness,
@@ -77,7 +117,8 @@ fn rolled_back(rollback: &RollbackRow) -> Finding {
                 "the metadata was rolled back: {witness} has seen committed writes up to log index {index} that the \
                  leader does not have, so no object is served and no copy is deleted"
             ),
-            "Do not erase any metadata directory. Stop all metadata nodes, and add `--recover-alone` to the command of \
+            "Do not erase any metadata directory. First bring all disks and vendors online. If this advice remains, \
+             stop all metadata nodes, and add `--recover-alone` to the command of \
              the one with the newest data, or restore a backup. A standalone store can continue without those writes \
              after `ullage standalone --data DIR --accept-loss`. See docs/operating/metadata-rollback.md.",
         ),
@@ -101,7 +142,7 @@ fn disputed(row: &VendorRow, dispute: Dispute) -> Finding {
                 "vendor {name} deletes nothing, because it reports newer metadata that was signed with an unknown key"
             ),
             "If an older copy of the metadata was put back, follow docs/operating/metadata-rollback.md. Otherwise \
-             stop the vendor, delete the file `witness` in its data directory, and start it again.",
+             stop the vendor, delete the file `witness` in its data directory and `ullage-stamp` on its devices, and start it again.",
         ),
         Dispute::LaterIncarnation => (
             format!(
@@ -109,6 +150,13 @@ fn disputed(row: &VendorRow, dispute: Dispute) -> Finding {
             ),
             "If an older copy of the metadata was put back, follow docs/operating/metadata-rollback.md. If the vendor only \
              took part in a restore drill, remove it.",
+        ),
+        Dispute::Fork => (
+            format!(
+                "vendor {name} is not used, because it has followed a clone or an older copy of the metadata"
+            ),
+            "It may hold the only copy of what was written there, so it is left untouched. See docs/operating/metadata-rollback.md \
+             before you replace it.",
         ),
         Dispute::LostLeases => (
             format!(

@@ -45,8 +45,12 @@ pub(super) fn add(api: Api<State>) -> Api<State> {
         routes::SESSION_RENEW,
         |metad, context, request: RenewSessionRequest| {
             async move {
-                metad.check_session_owner(request.session, context).await?;
-                metad.renew_session(request).await
+                match metad.check_session_owner(request.session, context).await {
+                    Ok(()) => metad.renew_session(request).await,
+                    // A stale leader may have given the same ID to this gateway, which must then open a new session.
+                    Err(MetadError::Refused(_)) => Err(MetadError::Refused(Rejection::SessionGone)),
+                    Err(error) => Err(error),
+                }
             }
             .boxed()
         },

@@ -6,6 +6,7 @@ mod agent_api;
 mod backup_api;
 mod ca_api;
 mod caller;
+mod cloned_gateways;
 mod extension;
 mod forward;
 mod gateway_api;
@@ -143,6 +144,7 @@ pub fn router(metad: &Arc<Metad>, metrics: CallMetrics) -> Router {
     let services = upgrade_api::add(services);
     let services = owner_api::add(ca_api::add(extension::add(services)))
         .into_router()
+        .layer(from_fn_with_state(Arc::clone(metad), cloned_gateways::reject))
         .layer(from_fn_with_state(Arc::clone(&state.admission), admission::admit));
     // Raft's routes bypass admission control, so that they never wait behind other calls.
     let peers = peer_api(Api::new(Arc::clone(metad)), |metad: &Arc<Metad>| {

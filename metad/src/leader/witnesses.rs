@@ -1,10 +1,11 @@
 //! What vendors have reported to this leader about the history of the metadata.
 
-use std::collections::{BTreeMap, BTreeSet};
+use crate::history::Stamp;
+use std::collections::BTreeMap;
 use tokio::time::Instant;
 use ullage_model::fat::lineage::RollbackRow;
 use ullage_model::fat::query::ClosedLeases;
-use ullage_model::ids::{ClusterId, VendorId};
+use ullage_model::ids::VendorId;
 use ullage_protocol::witness::SignedPosition;
 
 #[derive(Debug, Default)]
@@ -12,8 +13,10 @@ pub(crate) struct Witnesses {
     pub(crate) vendors: BTreeMap<VendorId, VendorWitness>,
     /// The vendors whose last report contradicts this history without proof.
     pub(crate) disputing: BTreeMap<VendorId, Dispute>,
-    /// The vendors that have proven that they follow a later incarnation, or another cluster with this secret.
-    pub(crate) elsewhere: BTreeSet<(ClusterId, VendorId)>,
+    /// The last stamp of each vendor that has reported, unless it contradicts this history without a valid signature.
+    pub(crate) stamps: BTreeMap<VendorId, Option<Stamp>>,
+    /// The stamps of another cluster with this secret, in which the IDs mean different vendors.
+    pub(crate) of_other_clusters: BTreeMap<VendorId, Stamp>,
     /// A rollback that a vendor has proven. Below format level 8 it cannot be replicated.
     pub(crate) rollback: Option<RollbackRow>,
     /// The leases that were closed when the operator last ended the quarantine. The order is not replicated, so
@@ -21,6 +24,30 @@ pub(crate) struct Witnesses {
     pub(crate) released: ClosedLeases,
     /// The last signed position, and when it was signed.
     pub(crate) signed: Option<(Instant, SignedPosition)>,
+}
+
+impl Witnesses {
+    /// Returns the highest index that a vendor has seen in a fork or a lost part of this history.
+    pub(crate) fn newest_lost_index(&self) -> Option<u64> {
+        let forks = self
+            .disputing
+            .iter()
+            .filter(|(_, dispute)| **dispute == Dispute::Fork);
+        forks
+            .filter_map(|(vendor, _)| Some(self.stamps.get(vendor)?.as_ref()?.position?.index))
+            .max()
+    }
+
+    pub(crate) fn dispute(&mut self, vendor: VendorId, dispute: Option<Dispute>) {
+        let earlier = match dispute {
+            Some(dispute) => self.disputing.insert(vendor, dispute),
+            None => self.disputing.remove(&vendor),
+        };
+        if dispute.is_some() && dispute != earlier {
+            // The operator did not have this evidence when ordering the deletion.
+            self.released = ClosedLeases::default();
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,12 +58,12 @@ pub(crate) enum Dispute {
     LostLeases,
     /// The vendor follows a later incarnation, but too few others do.
     LaterIncarnation,
+    /// The vendor has followed a fork of this incarnation.
+    Fork,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct VendorWitness {
-    /// It has presented a position, and has no dispute.
-    pub(crate) confirms: bool,
     pub(crate) is_unsaved: bool,
     pub(crate) unknown_copies: u64,
     pub(crate) leftover_bytes: u64,

@@ -11,11 +11,10 @@ pub(crate) mod scratch;
 mod take_over;
 mod task_states;
 mod vendor_backups;
+mod verdict;
 
 pub(crate) use first_level::FirstLevel;
 pub use lifecycle::MetadParts;
-
-pub(crate) use rollback::WITNESS_TIMEOUT;
 
 use crate::access_tokens::AccessTokenSigner;
 use crate::activity::Activity;

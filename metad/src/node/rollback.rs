@@ -7,6 +7,7 @@
 
 use super::Metad;
 use crate::error::Error;
+use crate::history::GRACE_PERIOD;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -17,9 +18,7 @@ use ullage_model::levels::LINEAGE_LEVEL;
 use ullage_model::store::StoreError;
 use ullage_protocol::metad::MetadError;
 
-/// How long the leader waits for vendors. Those that are offline must not keep the store down.
-pub(crate) const WITNESS_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a call waits. It exceeds the time that the leader waits for vendors.
+/// How long a call waits. It exceeds the time that the leader usually waits for vendors.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -38,7 +37,7 @@ impl Metad {
         }
         let state = self.stale();
         let age = Duration::from_millis(query::cluster_time(&**state).map_err(Error::from)?.0);
-        if age < WITNESS_TIMEOUT && query::is_unused(&**state).map_err(Error::from)? {
+        if age < GRACE_PERIOD && query::is_unused(&**state).map_err(Error::from)? {
             return Err(MetadError::Unavailable(
                 "the cluster has just been created, and is waiting for its first vendor".to_owned(),
             ));

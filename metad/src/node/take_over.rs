@@ -100,7 +100,7 @@ impl Metad {
         self.reads.linearizable().await?;
         self.initialise().await?;
         self.load_saved_time().await?;
-        let id = self.random();
+        let id = crate::history::leadership_id(self.random(), self.group.is_sole_voter_and_leader());
         if let Some(command) = self.lineage_update(id, term)? {
             self.propose(&command).await?;
         }

@@ -35,7 +35,8 @@ use ullage_transport::client::{CallError, Target};
 pub(super) struct Divergence {
     /// Set once the group exists, which is after its network.
     local: OnceLock<(Weak<Core>, Weak<LogDatabase>)>,
-    members: Mutex<BTreeMap<u64, RollbackRow>>,
+    /// A member without evidence has forked on its own.
+    members: Mutex<BTreeMap<u64, Option<RollbackRow>>>,
 }
 
 impl Divergence {
@@ -52,7 +53,11 @@ impl Divergence {
     }
 
     pub(super) fn rollback(&self) -> Option<RollbackRow> {
-        self.members().values().max_by_key(|row| row.index).cloned()
+        self.members()
+            .values()
+            .flatten()
+            .max_by_key(|row| row.index)
+            .cloned()
     }
 
     fn core(&self) -> Result<Arc<Core>, Error> {
@@ -60,7 +65,7 @@ impl Divergence {
         core.ok_or_else(|| stopped("the Raft group is not running"))
     }
 
-    fn members(&self) -> MutexGuard<'_, BTreeMap<u64, RollbackRow>> {
+    fn members(&self) -> MutexGuard<'_, BTreeMap<u64, Option<RollbackRow>>> {
         self.members.lock()
     }
 }
@@ -114,12 +119,24 @@ impl Link {
             self.divergence.members().remove(&node);
             return unless_cloned(PeerHistory::Compatible);
         }
+        // A snapshot from before the group grew elects itself. Its entries never had a quorum of this group.
+        let members = self.identify(&target.address).await?.members;
+        if members.len() == 1 && core.membership().voter_ids().count() > 1 {
+            self.divergence.members().insert(node, None);
+            return Err(failed("it runs alone with metadata from before it had peers; restart it with all of them in --peers".to_owned()));
+        }
         let evidence = RollbackRow {
             witness: format!("metadata node {}", target.address),
             index: entry.index,
             replaced_cluster: None,
         };
-        if self.divergence.members().insert(node, evidence).is_none() {
+        if self
+            .divergence
+            .members()
+            .insert(node, Some(evidence))
+            .flatten()
+            .is_none()
+        {
             tracing::error!(
                 address = target.address,
                 index = entry.index,

@@ -20,7 +20,7 @@ use ullage_transport::client::{CallError, Client, Target};
 use ullage_transport::identity::{self, Expect};
 
 /// Timeout for identifying a node whose cluster or address may be wrong.
-const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(3);
 const CONFIRM_TIMEOUT_MS: u64 = 2000;
 
 /// Requests of the same kind share a connection.
@@ -305,7 +305,7 @@ pub(crate) async fn cluster_led_at(client: &Client, group: u64, from: u64, addre
     Some(confirmed_leader(client, group, from, address).await?.cluster)
 }
 
-async fn identify(client: &Client, group: u64, address: &str) -> Result<PeerInfo, Error> {
+pub(super) async fn identify(client: &Client, group: u64, address: &str) -> Result<PeerInfo, Error> {
     let target = Target {
         address: address.to_owned(),
         expect: Expect::AnyMetad,

@@ -34,9 +34,8 @@ pub(super) async fn run(core: Arc<Core>, first: Vec<String>) {
     let mut rivals = BTreeSet::new();
     loop {
         if let Some(successor) = find_successor(&core, &link, &first, &mut rivals).await {
-            core.health.mark_untrusted(format!(
-                "its data is stale: the cluster was restored or recovered without it, and the node at {successor} belongs to the new incarnation"
-            ));
+            core.health
+                .mark_untrusted(superseded_by(&format!("the node at {successor}")));
             return;
         }
         let is_stable = core.leader().is_some() && started.elapsed() > STARTUP_PERIOD;
@@ -47,6 +46,13 @@ pub(super) async fn run(core: Arc<Core>, first: Vec<String>) {
         })
         .await;
     }
+}
+
+/// Returns the reason with which a superseded replica is quarantined. `successor` is a phrase.
+pub(crate) fn superseded_by(successor: &str) -> String {
+    format!(
+        "its data is stale: the cluster was restored or recovered without it, and {successor} belongs to the new incarnation"
+    )
 }
 
 /// Returns the address of a node from a later incarnation of this cluster, if one responds. `rivals` has the nodes

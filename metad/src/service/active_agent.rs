@@ -93,7 +93,7 @@ impl Metad {
             && row.characteristics.address != instance.address
             && seen.cluster == self.cluster()
             && seen.founded == query::incarnation(&**state).map_err(unavailable)?.founded
-            && self.lacks(seen)?
+            && self.relation(seen)?.is_contradiction()
         {
             return Err(in_use(&row));
         }

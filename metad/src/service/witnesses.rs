@@ -5,23 +5,21 @@
 //! known. An unknown key may belong to another secret of a rotation, so it only suspends deletion on that vendor. A
 //! position with an invalid signature is damaged, and is replaced.
 //!
-//! A position from a later incarnation or from another cluster may also come from a restore drill or a reused secret.
-//! It therefore counts only if such vendors outnumber those that remain.
+//! [`crate::history`] decides whether a contradiction stops the store. A vendor whose stamp is outvoted gets no orders, and neither does
+//! a node's disk with any contradiction, so that they stay as the other history has left them.
 
 use super::member_calls::is_signed;
 use crate::error::Error;
+use crate::history::{Relation, Stamp};
 use crate::leader::leadership::Leadership;
 use crate::leader::witnesses::{Dispute, VendorWitness};
 use crate::node::Metad;
 use crate::raft::applied_position;
 use ed25519_dalek::{Signer as _, SigningKey};
-use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
-use ullage_model::fat::lineage::{self, RollbackRow};
+use ullage_model::fat::lineage;
 use ullage_model::fat::query;
-use ullage_model::fat::query::ClosedLeases;
-use ullage_model::fat::rows::VendorState;
 use ullage_model::ids::VendorId;
 use ullage_model::namespace::grants::GrantsQuery;
 use ullage_model::query::Query;
@@ -38,31 +36,63 @@ impl Metad {
     /// because it joined in the lost history.
     ///
     /// # Errors
-    /// Fails if the vendor belongs to another cluster, where its ID means a different vendor.
+    /// Fails if the vendor belongs to another cluster, where its ID means a different vendor, or must stay untouched.
     pub(super) async fn check_witness(
         &self,
         leadership: &Leadership,
         vendor: VendorId,
         report: &WitnessReport,
     ) -> Result<Option<Dispute>, MetadError> {
-        if let Some(seen) = &report.seen
-            && self.is_contradicted_by(leadership, seen).await?
-        {
-            let is_issuer = |key: &SigningKey| key.verifying_key().to_bytes() == seen.issuer.0;
-            if !self.history_keys().iter().any(is_issuer) {
-                return Ok(Some(Dispute::UnknownSigner));
-            }
-            self.record_contradiction(leadership, vendor, seen)?;
-            if seen.cluster != self.cluster() {
-                return Err(MetadError::Unavailable(format!(
-                    "this vendor belongs to cluster {}, but the metadata nodes have founded cluster {}; check their \
-                     data directories, or restore a backup",
-                    seen.cluster,
-                    self.cluster()
-                )));
-            }
+        let lost_leases = report.knows_lost_leases.then_some(Dispute::LostLeases);
+        let record = |stamp| leadership.witnesses.lock().stamps.insert(vendor, stamp) != Some(stamp);
+        let Some(seen) = &report.seen else {
+            record(None);
+            return Ok(lost_leases);
+        };
+        let stamp = Stamp::from(seen);
+        let relation = self.verified_relation(leadership, seen).await?;
+        let Some(relation) = relation.filter(|relation| relation.is_contradiction()) else {
+            record(relation.map(|_| stamp));
+            return Ok(lost_leases);
+        };
+        let is_issuer = |key: &SigningKey| key.verifying_key().to_bytes() == seen.issuer.0;
+        let is_proven = self.history_keys().iter().any(is_issuer);
+        let is_other_cluster = is_proven && seen.cluster != self.cluster();
+        let is_new = match is_other_cluster {
+            true => leadership
+                .witnesses
+                .lock()
+                .of_other_clusters
+                .insert(vendor, stamp)
+                .is_none(),
+            false => record(is_proven.then_some(stamp)),
+        };
+        if is_new && is_proven {
+            self.evaluate_vendors(leadership)?;
         }
-        Ok(report.knows_lost_leases.then_some(Dispute::LostLeases))
+        if is_other_cluster {
+            return Err(MetadError::Unavailable(format!(
+                "this vendor belongs to cluster {}, but the metadata nodes have founded cluster {}; check their \
+                 data directories, or restore a backup",
+                seen.cluster,
+                self.cluster()
+            )));
+        }
+        let dispute = match relation {
+            _ if !is_proven => Dispute::UnknownSigner,
+            Relation::Foreign => Dispute::LaterIncarnation,
+            _ => Dispute::Fork,
+        };
+        leadership.witnesses.lock().dispute(vendor, Some(dispute));
+        let row = query::vendor(&**self.stale(), vendor).map_err(Error::from)?;
+        let is_disk = row.is_some_and(|row| row.characteristics.disk().is_some());
+        if is_disk || (is_proven && self.rollback().map_err(Error::from)?.is_none()) {
+            return Err(MetadError::Unavailable(
+                "this vendor has seen writes that the metadata lacks, so this metadata is stale, or the vendor has followed a copy of \
+                 the store; run `ullage admin status`".to_owned(),
+            ));
+        }
+        Ok(Some(dispute))
     }
 
     /// Records a vendor's report, and adds the resulting orders to `reply`.
@@ -75,21 +105,13 @@ impl Metad {
         reply: &mut HeartbeatReply,
     ) -> Result<(), Error> {
         let witness = VendorWitness {
-            confirms: report.seen.is_some() && dispute.is_none(),
             is_unsaved: report.is_unsaved,
             unknown_copies: report.unknown_copies,
             leftover_bytes: report.leftover_bytes,
         };
         let mut witnesses = leadership.witnesses.lock();
         witnesses.vendors.insert(vendor, witness);
-        let earlier = match dispute {
-            Some(dispute) => witnesses.disputing.insert(vendor, dispute),
-            None => witnesses.disputing.remove(&vendor),
-        };
-        if dispute.is_some() && dispute != earlier {
-            // The operator did not have this evidence when ordering the deletion.
-            witnesses.released = ClosedLeases::default();
-        }
+        witnesses.dispute(vendor, dispute);
         let is_admitted =
             |vendor: &VendorId| !matches!(self.admitted_vendor(*vendor), Err(MetadError::Refused(_)));
         reply.witness.keeps_leftovers = witnesses.disputing.keys().any(is_admitted);
@@ -125,55 +147,6 @@ impl Metad {
         Ok(())
     }
 
-    fn record_contradiction(
-        &self,
-        leadership: &Leadership,
-        vendor: VendorId,
-        seen: &SignedPosition,
-    ) -> Result<(), Error> {
-        if self.rollback()?.is_some() {
-            return Ok(());
-        }
-        let state = self.stale();
-        let cluster = self.cluster();
-        let replaced_cluster = (seen.cluster != cluster).then_some(seen.cluster);
-        let row = query::vendor(&**state, vendor)?.filter(|_| replaced_cluster.is_none());
-        if row.as_ref().is_some_and(|row| row.state == VendorState::Revoked) {
-            return Ok(());
-        }
-        let mut witnesses = leadership.witnesses.lock();
-        if replaced_cluster.is_some() || seen.founded != query::incarnation(&**state)?.founded {
-            if row.is_some() {
-                witnesses.disputing.insert(vendor, Dispute::LaterIncarnation);
-            }
-            let elsewhere = &mut witnesses.elsewhere;
-            if !elsewhere.insert((seen.cluster, vendor)) {
-                return Ok(());
-            }
-            let mut remaining = query::vendor_rows(&**state)?;
-            remaining.retain(|row| {
-                row.state != VendorState::Revoked && !elsewhere.contains(&(cluster, row.vendor))
-            });
-            // A vendor counts once, however many clusters it presents.
-            let moved: BTreeSet<VendorId> = elsewhere.iter().map(|(_, vendor)| *vendor).collect();
-            if moved.len() <= remaining.len() {
-                return Ok(());
-            }
-        }
-        let index = seen.position.index;
-        tracing::error!(%vendor, index, "the metadata was rolled back: it lacks a committed log entry that a vendor has seen; run `ullage admin status`");
-        witnesses.rollback = Some(RollbackRow {
-            witness: row.map_or_else(
-                || "a vendor that it does not list".to_owned(),
-                |row| format!("vendor {}", row.name),
-            ),
-            index,
-            replaced_cluster,
-        });
-        self.wake();
-        Ok(())
-    }
-
     /// Returns the keys of the cluster secrets, the current one first, and then this node's own. A standalone store has
     /// only that one.
     fn history_keys(&self) -> Vec<SigningKey> {
@@ -190,39 +163,36 @@ impl Metad {
         keys
     }
 
-    async fn is_contradicted_by(
+    /// Returns `None` if `seen` contradicts this history only because it is damaged.
+    async fn verified_relation(
         &self,
         leadership: &Leadership,
         seen: &SignedPosition,
-    ) -> Result<bool, Error> {
-        if !self.lacks(seen)? {
-            return Ok(false);
+    ) -> Result<Option<Relation>, Error> {
+        let relation = self.relation(seen)?;
+        if !relation.is_contradiction() {
+            return Ok(Some(relation));
         }
         let signed = SignedPosition::signed_bytes(seen.cluster, seen.founded, seen.position);
         if !is_signed(&seen.issuer, &signed, &seen.signature) {
-            return Ok(false);
+            return Ok(None);
         }
         // A deposed leader also lacks what its successor has committed.
         self.confirmed(leadership).await?;
-        self.lacks(seen)
+        self.relation(seen).map(Some)
     }
 
-    pub(super) fn lacks(&self, seen: &SignedPosition) -> Result<bool, Error> {
-        let state = self.stale();
-        let rows = state.snapshot();
-        let founded = query::incarnation(&rows)?.founded;
-        if seen.cluster != self.cluster() || seen.founded > founded {
-            return Ok(true);
-        }
-        Ok(seen.founded == founded
-            && lineage::get(&rows)?.lacks(seen.position, applied_position(&rows)?.index))
+    pub(super) fn relation(&self, seen: &SignedPosition) -> Result<Relation, Error> {
+        Ok(self
+            .history()?
+            .ok_or(Error::LeaderNotReady)?
+            .relation(&seen.into()))
     }
 
     fn signed_position(&self, leadership: &Leadership) -> Result<Option<SignedPosition>, Error> {
-        // An idle log grows only by checkpoints, for which no vendor should wake its disks.
-        let idle_since = self.activity().idle_since();
+        // No vendor should wake its disks for the ticks of the clock.
         if let Some((at, signed)) = &leadership.witnesses.lock().signed
-            && (at.elapsed() < SIGNATURE_REUSE || idle_since.is_some_and(|since| *at >= since))
+            && (at.elapsed() < SIGNATURE_REUSE || signed.position.index >= self.proposer.last_change())
         {
             return Ok(Some(signed.clone()));
         }

@@ -115,8 +115,7 @@ impl StateDatabase {
         Ok(Self::new(Backend::Rocks(db), steps))
     }
 
-    /// Opens the existing database in `path` without using more space; see [`super::state_overlay`].
-    pub(super) fn open_on_full_disk(path: &Path, budget: &Budget, steps: Steps) -> Result<Self, Error> {
+    pub(super) fn open_read_only(path: &Path, budget: &Budget) -> Result<Self, Error> {
         super::verify::record_types(path)?;
         let db = DB::open_cf_descriptors_read_only(
             &options::state(budget),
@@ -125,7 +124,12 @@ impl StateDatabase {
             false,
         )
         .map_err(|error| state_error("open", format!("{error} (in {})", path.display())))?;
-        let stored = Arc::new(Self::new(Backend::Rocks(db), Steps::default()));
+        Ok(Self::new(Backend::Rocks(db), Steps::default()))
+    }
+
+    /// Opens the existing database in `path` without using more space; see [`super::state_overlay`].
+    pub(super) fn open_on_full_disk(path: &Path, budget: &Budget, steps: Steps) -> Result<Self, Error> {
+        let stored = Arc::new(Self::open_read_only(path, budget)?);
         let state = Arc::new(OverlaidState::new(Arc::clone(&stored)));
         Ok(Self::new(Backend::Overlaid(stored, Mutex::new(state)), steps))
     }

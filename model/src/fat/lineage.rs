@@ -79,7 +79,8 @@ impl LineageRow {
         }
     }
 
-    fn lead(&mut self, start: HistoryPosition) {
+    /// Records the start of a leadership, unless it is the current one.
+    pub fn lead(&mut self, start: HistoryPosition) {
         if self
             .starts
             .last()

@@ -4,6 +4,7 @@
 
 pub(crate) mod ca_rotation;
 mod clock;
+mod device_stamps;
 pub(crate) mod enrol;
 pub(crate) mod extension;
 mod findings;
@@ -15,6 +16,7 @@ pub(crate) mod renewal;
 mod shutdown_approval;
 mod witness;
 
+use crate::config::Config;
 use crate::environment::MonotonicClock;
 use crate::error::AgentError;
 use crate::storage::Storage;
@@ -53,15 +55,19 @@ impl Membership {
     /// Loads the state from the data directory. The vendor is not ready yet.
     pub(crate) fn load(
         storage: Arc<Storage>,
-        name: String,
+        config: &Config,
         clock: Arc<dyn MonotonicClock>,
     ) -> Result<Self, AgentError> {
         let identity = storage.data_dir.lock().identity()?;
         let incarnation = storage.data_dir.lock().incarnation();
         Ok(Self {
-            witness: Witness::load(Arc::clone(&storage), identity.map(|(cluster, _)| cluster)),
+            witness: Witness::load(
+                Arc::clone(&storage),
+                identity.map(|(cluster, _)| cluster),
+                config.disk.is_some(),
+            ),
             storage,
-            name,
+            name: config.name.clone(),
             identity: Mutex::new(identity),
             incarnation: Mutex::new(incarnation),
             ready: AtomicBool::new(false),

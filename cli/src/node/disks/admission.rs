@@ -55,6 +55,14 @@ impl Unusable {
         ))
     }
 
+    pub(super) fn restored_elsewhere(path: &Path) -> Self {
+        Self::failed(format!(
+            "the disk belongs to a copy of this store that was restored from a backup, and is left untouched. If that was only a trial, \
+             delete {} to use it as a new disk",
+            disk::directory(path).display()
+        ))
+    }
+
     pub(super) fn io(action: &str, path: &Path, error: &io::Error) -> Self {
         let mut cause = format!("cannot {action} the disk: {error}");
         if error.kind() == ErrorKind::PermissionDenied {

@@ -201,6 +201,16 @@ impl Roster {
         })
     }
 
+    /// Whether the disk at `path` has run with this data directory before.
+    pub(super) fn has_registered(&self, path: &Path) -> bool {
+        self.state
+            .lock()
+            .record
+            .paths
+            .get(path)
+            .is_some_and(|disk| disk.vendor.is_some())
+    }
+
     pub(super) fn release(&self, path: &Path) {
         self.state.lock().claims.remove(path);
     }

@@ -18,6 +18,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
+use ullage_metad::history::LocalReplica;
+use ullage_metad::raft::incarnation_on;
 use ullage_model::levels::DISKS_LEVEL;
 use ullage_model::limits::NAME_BYTES_MAX;
 use ullage_protocol::machine::PathState;
@@ -37,6 +39,8 @@ pub(in crate::node) struct Supervisor {
     pub(in crate::node) host: Host,
     pub(in crate::node) local: DirectAgents,
     pub(in crate::node) roster: Arc<Roster>,
+    /// `None` if the node stores no metadata.
+    pub(in crate::node) replica: Option<LocalReplica>,
     pub(in crate::node) stop: CancellationToken,
 }
 
@@ -54,6 +58,12 @@ impl Supervisor {
                 true => self.report(&Unusable::removed(self.path())),
                 false if retries == 0 => self.roster.set_state(self.path(), PathState::Starting, ""),
                 false => {}
+            }
+            tokio::select! {
+                biased;
+                () = self.stop.cancelled() => break,
+                () = Box::pin(self.until_accepted(&disk)) => {}
+                () = Box::pin(self.until_lost(&disk, None)) => continue,
             }
             let vendor = Vendor::new(&self.local, &self.stop);
             let start = self
@@ -90,6 +100,28 @@ impl Supervisor {
             };
         }
         Ok(())
+    }
+
+    /// Waits until the node has selected its history, and that accepts the disk. Starting the vendor would already write to the disk.
+    async fn until_accepted(&self, disk: &Disk) {
+        let Some(replica) = self.replica.as_ref().filter(|_| disk.has_joined()) else {
+            return;
+        };
+        // The leader must get the stamp of a disk that the node lists, because the node may be the stale one.
+        let mut incarnation = None;
+        while !self.roster.has_registered(self.path()) {
+            let path = self.path().to_owned();
+            match detached::run(move || Ok(incarnation_on(&path))).await {
+                Ok(found) => {
+                    incarnation = found;
+                    break;
+                }
+                Err(error) => self.report(&Unusable::io("read", self.path(), &error)),
+            }
+            sleep(TICK).await;
+        }
+        let reject = || self.report(&Unusable::restored_elsewhere(self.path()));
+        replica.until_accepted(incarnation, &reject).await;
     }
 
     /// Waits until the path holds a disk that it may use, and claims the disk.

@@ -14,8 +14,9 @@ use ullage_integration::cluster::{AgentPlan, Node, Plan};
 use ullage_integration::daemon::output_within;
 use ullage_integration::http1::{Body, http_status};
 use ullage_integration::retry::Fault;
-use ullage_integration::settle;
+use ullage_integration::{process, settle};
 use ullage_model::signature::{PublicKey, Signature};
+use ullage_protocol::stamp_file;
 use ullage_protocol::witness::SignedPosition;
 
 use super::fixture::{BUCKET, Fixture, TIMEOUT, plan};
@@ -330,6 +331,11 @@ async fn wait_for_witnessed_leadership(store: &Fixture, earlier: Option<u64>) ->
 fn forget_positions(store: &Fixture) -> anyhow::Result<()> {
     for agent in &store.cluster.agents {
         fs::write(agent.data().join("witness"), "{")?;
+        process::visit_files(&agent.directory, &mut |file| {
+            if file.ends_with(stamp_file::FILE) {
+                fs::write(file, "{").expect("overwrite a stamp");
+            }
+        });
     }
     Ok(())
 }

@@ -253,6 +253,14 @@ impl Group {
             && voters.next().is_none()
     }
 
+    /// Returns the address under which the membership lists `node`.
+    pub(crate) fn address_of(&self, node: u64) -> Option<String> {
+        self.core
+            .membership()
+            .get_node(&node)
+            .map(|member| member.addr.clone())
+    }
+
     /// Returns the id and advertised address of the leader, if one is known.
     #[must_use]
     pub fn leader(&self) -> Option<(u64, String)> {

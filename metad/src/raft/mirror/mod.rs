@@ -17,12 +17,15 @@ mod removed;
 mod replay;
 mod saved_time;
 mod state;
+mod survey;
 pub(super) mod tasks;
 mod view;
 mod writer;
 
 pub(crate) use rebuild::FoundMirrors;
 pub(crate) use saved_time::SavedTime;
+pub(crate) use survey::DiskSurvey;
+pub use survey::incarnation_on;
 
 use super::health::Health;
 use super::metrics::Metrics;

@@ -1,6 +1,7 @@
 //! Follows the node's disks, and decides which of them hold the mirrors.
 
 use super::state::{KnownDisk, State};
+use crate::history::Relation;
 use std::collections::BTreeSet;
 use ullage_model::ids::VendorId;
 use ullage_protocol::machine::{MachineReport, PathState};
@@ -10,7 +11,7 @@ impl State {
     pub(super) fn observe(&mut self, report: &MachineReport, draining: &BTreeSet<VendorId>, losses: usize) {
         // The mirrors from before a restore are revoked without waiting for their vendors.
         for (disk, found) in std::mem::take(&mut self.foreign) {
-            if self.origin.supersedes(&found.view.origin) {
+            if self.origin.relation(&found.view.origin) == Relation::Superseded {
                 self.disks.entry(found.vendor).or_default().disk = disk;
             }
         }

@@ -1,101 +1,49 @@
-//! Decides whether a data directory has to be rebuilt from a mirror, and whether a mirror is provably current. Nothing here writes to
-//! the disks.
+//! Rebuilds a data directory from a mirror, and decides whether a mirror is provably current. Nothing here writes to the disks.
 
 use super::disk::Disk;
 use super::format::{self, Extent, Mirror};
 use super::replay::replay;
-use super::view::{self, DiskView, LocalViews, View};
+use super::view::{DiskView, LocalViews, View};
 use super::writer::Fault;
 use crate::backup::LOG_TARGET;
 use crate::config::Surroundings;
 use crate::error::Error;
-use crate::store::{DataDirectory, Identity, NO_CLUSTER, Pace, Replacement};
+use crate::history::{History, Incarnation};
+use crate::raft::StoredReplica;
+use crate::store::{Identity, Pace, Replacement};
 use std::cmp::Reverse;
 use std::io;
-use std::path::{Path, PathBuf};
-use ullage_protocol::machine::PathState;
+use std::path::PathBuf;
 
 /// The lost replica may have sent further views to the disks that are absent. A rebuilt one skips their generations.
 const GENERATION_GAP: u64 = 1_000_000;
 
-/// What a node's disks record about the replica that belongs in its data directory.
+/// The mirrors of one replica on a node's disks.
 #[derive(Debug)]
 pub(crate) struct FoundMirrors {
-    data: PathBuf,
-    surroundings: Surroundings,
-    /// The replica in the data directory, unless that is empty or its marker is damaged.
-    identity: Option<Identity>,
-    local: Option<LocalViews>,
+    pub(super) data: PathBuf,
+    pub(super) surroundings: Surroundings,
     /// The newest view.
-    view: View,
-    disks: Vec<(Disk, DiskView)>,
+    pub(super) view: View,
+    pub(super) disks: Vec<(Disk, DiskView)>,
+    /// Whether a mirror must reach the high-water mark of the replica in `data`.
+    pub(super) trusts_high_water: bool,
     /// The disks were written under another machine name.
     pub(crate) is_moved: bool,
 }
 
 impl FoundMirrors {
-    /// Returns `None` if no disk has a view that applies to `data`.
-    pub(crate) fn scan(data: &Path, surroundings: &Surroundings) -> Option<Self> {
-        let report = surroundings.disks.as_ref()?.borrow().clone();
-        let identity = DataDirectory::identity_of(data).filter(|identity| identity.cluster != NO_CLUSTER);
-        let local = identity.and_then(|identity| LocalViews::read(data, identity));
-        let own = local.as_ref().map(|local| &local.current);
-        let mut disks = view::scan(&report);
-        // The node reports another store's disks as failed.
-        let is_accepted = |disk: &Disk| {
-            report
-                .disks
-                .iter()
-                .any(|path| path.path == disk.path && path.state != PathState::Failed)
-        };
-        let stores: Vec<_> = disks
-            .iter()
-            .filter(|(disk, _)| is_accepted(disk))
-            .map(|(_, found)| found.view.origin.store)
-            .collect();
-        disks.retain(|(_, found)| {
-            let origin = &found.view.origin;
-            identity.map_or(stores.contains(&origin.store), |identity| {
-                identity == origin.identity()
-            }) || own.is_some_and(|own| origin.supersedes(&own.origin))
-        });
-        // Single disks may come from another store or machine.
-        let views = || disks.iter().map(|(_, found)| &found.view);
-        let rank = |view: &&View| {
-            let of_store = views()
-                .filter(|other| other.origin.store == view.origin.store)
-                .count();
-            let of_replica = views()
-                .filter(|other| other.origin.identity() == view.origin.identity())
-                .count();
-            (of_store, view.origin.founded, of_replica, view.generation)
-        };
-        let view = views().chain(own).max_by_key(rank)?.clone();
-        disks.retain(|(_, found)| found.view.origin.identity() == view.origin.identity());
-        Some(Self {
-            data: data.to_owned(),
-            surroundings: surroundings.clone(),
-            is_moved: identity.is_none() && view.origin.machine != report.machine,
-            identity,
-            local,
-            view,
-            disks,
-        })
+    pub(crate) fn identity(&self) -> Identity {
+        self.view.origin.identity()
+    }
+
+    pub(crate) fn incarnation(&self) -> Incarnation {
+        self.view.origin.incarnation()
     }
 
     /// Whether the mirrors were switched off, or retired because of further voters.
     pub(crate) fn is_retired(&self) -> bool {
         self.view.wanted == 0 && self.view.mirrors.is_empty()
-    }
-
-    pub(crate) fn is_data_empty(&self) -> bool {
-        self.identity.is_none()
-    }
-
-    pub(crate) fn is_data_older(&self) -> bool {
-        !self.is_data_empty()
-            && !self.view.mirrors.is_empty()
-            && self.local.as_ref().is_none_or(|local| local.current != self.view)
     }
 
     /// Returns why no mirror can be shown to be current, as far as the views tell.
@@ -117,22 +65,26 @@ impl FoundMirrors {
             .then(|| "none of the readable disks holds a current mirror".to_owned())
     }
 
-    /// Replaces the content of the data directory, which is unusable for `reason`.
+    /// Replaces the content of the data directory, which is unusable for `reason`, unless there is an `objection` to the mirror's history.
     ///
     /// # Errors
     /// [`Error::NoCurrentMirror`] if acknowledged writes might be lost. The replica is unchanged then.
-    pub(crate) fn rebuild(&self, reason: &str, pace: &mut Pace) -> Result<(), Error> {
+    pub(crate) fn rebuild(
+        &self,
+        reason: &str,
+        objection: impl FnOnce(History) -> Result<Option<String>, Error>,
+        pace: &mut Pace,
+    ) -> Result<(), Error> {
         let refuse = |obstacle| Error::NoCurrentMirror {
             path: self.data.clone(),
             reason: reason.to_owned(),
             obstacle,
         };
-        if let Some(obstacle) = self.obstacle() {
-            return Err(refuse(obstacle));
-        }
         let identity = self.view.origin.identity();
         let replacement = Replacement::begin(&self.data)?;
-        let synced = replacement.synced_index(identity.node, &self.surroundings)?;
+        let synced = replacement
+            .synced_index(identity.node, &self.surroundings)?
+            .filter(|_| self.trusts_high_water);
         let mut problems = Vec::new();
         let mut candidates = Vec::new();
         for (disk, found) in &self.disks {
@@ -160,6 +112,11 @@ impl FoundMirrors {
         tracing::warn!(reason, "rebuilding the metadata from its mirror");
         let format = load_longest(candidates, &replacement, &mut problems, pace)?
             .ok_or_else(|| refuse(problems.join("; ")))?;
+        let loaded = StoredReplica::read(replacement.path(), identity)?;
+        let loaded = loaded.ok_or_else(|| refuse("the mirror lists no metadata node".to_owned()))?;
+        if let Some(obstacle) = objection(loaded.history)? {
+            return Err(refuse(obstacle));
+        }
         let mut views = LocalViews {
             current: self.view.clone(),
             unrevoked: Vec::new(),

@@ -5,6 +5,7 @@ use super::files::log_allowance;
 use super::view::{DiskView, LocalViews, Origin, View};
 use super::writer::Writer;
 use crate::error::Error;
+use crate::history::Relation;
 use crate::raft::metrics::Metrics;
 use crate::store::LogDatabase;
 use std::collections::{BTreeMap, BTreeSet};
@@ -253,15 +254,14 @@ impl Update {
         match DiskView::read(directory) {
             Ok(DiskView { vendor, view: old }) => {
                 let is_same_replica = old.origin.identity() == new.origin.identity();
-                let is_newer = old.origin.supersedes(&new.origin)
-                    || (is_same_replica && old.generation >= new.generation);
+                let is_newer = is_same_replica && old.generation >= new.generation;
                 if is_newer && self.keeps_newer && !old.mirrors.is_empty() {
                     return Ok(None);
                 }
                 // The node's report may not show yet that two disks have changed places.
                 let is_swapped =
                     vendor != self.new.vendor && (!self.is_running || new.disks.contains(&vendor));
-                if is_swapped || old.origin.store != new.origin.store {
+                if is_swapped || new.origin.relation(&old.origin) == Relation::Foreign {
                     return Err(io::Error::other(format!(
                         "{} was written for another disk or store; delete it if that is no longer needed",
                         directory.display()

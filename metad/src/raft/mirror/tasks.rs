@@ -146,7 +146,9 @@ impl Tasks {
         if state.views.is_ambiguous() || state.view() != state.views.current {
             return Ok(POLL_INTERVAL);
         }
-        let is_due = |vendor: &VendorId| state.disks[vendor].mirror_retry.is_due();
+        // A disk runs only once the leader has accepted its stamp. Until then, its old mirror may have writes that this replica lacks.
+        let is_due =
+            |vendor: &VendorId| state.disks[vendor].is_running && state.disks[vendor].mirror_retry.is_due();
         let due = state.choose(data_drive.as_ref()).into_iter().filter(|vendor| {
             is_due(vendor)
                 && (state.log_space(*vendor) == 0 || state.writers[vendor].key.is_outdated(keys.as_ref()))

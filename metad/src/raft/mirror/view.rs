@@ -8,6 +8,7 @@
 use super::disk::{Disk, open_private};
 use super::format::{encode_record, read_record};
 use crate::error::Error;
+use crate::history::{History, Incarnation, Relation, Stamp};
 use crate::store::Identity;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,14 +16,14 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
-use ullage_model::ids::VendorId;
+use ullage_model::ids::{ClusterId, VendorId};
 use ullage_protocol::machine::{MachineReport, PathState};
 use ullage_transport::fsync;
 
 const DISK_FILE: &str = "view";
 const LOCAL_FILE: &str = "mirror-view";
 /// How long a start waits for the views on the disks.
-const SCAN_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The replica that wrote a view.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,8 +48,19 @@ impl Origin {
         }
     }
 
-    pub(super) fn supersedes(&self, other: &Self) -> bool {
-        self.store == other.store && self.founded > other.founded
+    pub(super) fn incarnation(&self) -> Incarnation {
+        Incarnation {
+            cluster: ClusterId(self.store),
+            founded: self.founded,
+        }
+    }
+
+    /// Returns what the view of `other` is to this replica.
+    pub(super) fn relation(&self, other: &Self) -> Relation {
+        History::unread(self.incarnation()).relation(&Stamp {
+            incarnation: other.incarnation(),
+            position: None,
+        })
     }
 }
 

@@ -49,6 +49,7 @@ use std::fmt;
 use std::io::IoSliceMut;
 use std::ops::RangeInclusive;
 use ullage_model::ids::{CopyId, DeviceId};
+use ullage_protocol::witness::SignedPosition;
 
 /// The location of a record on its device.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -284,6 +285,19 @@ pub trait Device: Send + Sync + 'static {
     /// # Errors
     /// Fails on an I/O error, or if the device accepts no writes.
     fn record_scrub(&self, _ended_s: u64) -> Result<(), AgentError> {
+        Ok(())
+    }
+
+    /// Returns the stamp that the device had when it was opened. Never blocks.
+    fn opening_stamp(&self) -> Option<SignedPosition> {
+        None
+    }
+
+    /// Durably stores the last position of the metadata that a leader has signed.
+    ///
+    /// # Errors
+    /// Fails on an I/O error, or if the device accepts no writes.
+    fn save_stamp(&self, _seen: &SignedPosition) -> Result<(), AgentError> {
         Ok(())
     }
 

@@ -16,6 +16,7 @@ use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use ullage_model::ids::{CopyId, DeviceId};
+use ullage_protocol::witness::SignedPosition;
 
 /// The start and the ticks of each running read, oldest first.
 #[derive(Default)]
@@ -86,6 +87,15 @@ impl Device for TimedDevice {
     fn read(&self, segment: u64, offset: u64, bytes: usize, wait: Wait) -> Result<bytes::Bytes, DeviceError> {
         let _running = self.reads.begin();
         self.inner.read(segment, offset, bytes, wait)
+    }
+
+    fn opening_stamp(&self) -> Option<SignedPosition> {
+        self.inner.opening_stamp()
+    }
+
+    fn save_stamp(&self, seen: &SignedPosition) -> Result<(), AgentError> {
+        let _running = self.reads.begin();
+        self.inner.save_stamp(seen)
     }
 
     fn recorded_scrub_s(&self) -> Option<u64> {

@@ -90,6 +90,11 @@ impl NetworkMetad {
         }
     }
 
+    /// See [`MetadNodes::claim_local_replica`].
+    pub fn claim_local_replica(&self, claim: tokio::sync::watch::Receiver<Option<HeaderValue>>) {
+        self.nodes.claim_local_replica(claim);
+    }
+
     /// Periodically refreshes the addresses of the members, so that the gateway still finds the group after
     /// all of its nodes have been replaced one by one. Never returns.
     pub async fn refresh_members(&self) {

@@ -9,6 +9,7 @@
 //! | `ullage-device-copy` | a copy of the marker, from which a damaged marker is restored |
 //! | `ullage-lock` | empty; locked while the device is open |
 //! | `ullage-reserve` | zeros; becomes a segment for tombstones when the file system is full |
+//! | `ullage-stamp` | the last position in the metadata's history that a leader has signed |
 //! | `ullage-scrubbed` | the end of the last complete scrub, in seconds since 1970 |
 //! | `segments/<16 hex digits>.seg` | the segment with that id, a sequence of [`super::record`]s and then its summary |
 //! | `tails/<16 hex digits>.tail` | the unreadable end of that segment, which was truncated at startup |
@@ -26,6 +27,7 @@ mod fault;
 mod reserve;
 mod roll;
 mod scrub_date;
+mod stamp;
 mod summaries;
 mod table;
 mod tails;
@@ -67,6 +69,7 @@ use std::time::Instant;
 use table::{SegmentSize, SegmentTable};
 use ullage_model::ids::{CopyId, DeviceId};
 use ullage_model::limits::{BLOCK_BYTES, SEGMENT_BYTES};
+use ullage_protocol::witness::SignedPosition;
 use ullage_transport::fsync;
 
 /// The maximum number of files kept open for reading, per device.
@@ -115,6 +118,7 @@ pub struct DirectoryDevice {
     options: DirectoryOptions,
     segments_path: PathBuf,
     recorded_scrub_s: Option<u64>,
+    opening_stamp: Option<SignedPosition>,
     marker_inode: (u64, u64),
     /// An open file keeps its inode number on every file system.
     pinned_marker: Option<File>,
@@ -218,6 +222,7 @@ impl DirectoryDevice {
             last_trial_write: LastCheck::default(),
             backups: Mutex::new(BackupDirectory::of(path)),
             backup_bytes: AtomicU64::new(0),
+            opening_stamp: stamp::read(&options.path).map(|slot| slot.seen),
             recorded_scrub_s: scrub_date::read(&options.path),
             options,
         };
@@ -450,6 +455,14 @@ impl Device for DirectoryDevice {
 
     fn id(&self) -> DeviceId {
         self.id
+    }
+
+    fn opening_stamp(&self) -> Option<SignedPosition> {
+        self.opening_stamp.clone()
+    }
+
+    fn save_stamp(&self, seen: &SignedPosition) -> Result<(), AgentError> {
+        stamp::write(self, seen)
     }
 
     fn recorded_scrub_s(&self) -> Option<u64> {

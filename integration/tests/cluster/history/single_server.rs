@@ -1,0 +1,181 @@
+//! One server whose system disk returns to a snapshot, or that is given a disk of another history.
+
+use super::{ADVICE, Snapshot, check, files, start, write, write_until_stamped};
+use crate::nodes::ensure_rejected;
+use anyhow::{Context as _, ensure};
+use serde_json::Value;
+use std::time::SystemTime;
+use ullage_integration::daemon::{output_within, ready_deadline};
+use ullage_integration::disks::{BUCKET, DiskStore, Medium};
+use ullage_integration::retry::Fault;
+use ullage_integration::settle;
+use ullage_integration::vendor_backup::wait_for_backup;
+use ullage_s3_protocol::time::UnixMs;
+
+const DISKS: usize = 4;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn disk_from_a_trial_restore_is_rejected_and_left_untouched() -> anyhow::Result<()> {
+    let (mut store, mut ledger) = start(1, DISKS).await?;
+    let backup = store.nodes.directory().join("trial.ullage-backup");
+    store.admin(0).run(&["backup", &backup.to_string_lossy()])?;
+    write(&store, 0, &mut ledger).await?;
+    store.stop(0).await?;
+    let trial = store.add_machine(&[Medium::Directory])?;
+    store.remove_flag(trial, "--peers");
+    store.set_flag(trial, "--restore-from", backup.display());
+    store.start_machine(trial).await?;
+    settle::until(settle::deadline(), async || {
+        let disks: Vec<Value> = store.admin(trial).get("/v1/disks")?;
+        ensure!(
+            disks.iter().any(|disk| disk["metadata_mirror"] == true),
+            "{disks:?}"
+        );
+        Ok(())
+    })
+    .await?;
+    store.kill(trial)?;
+    let stray = store.add_disk(0, Medium::Directory)?;
+    store.swap((0, stray), (trial, 0))?;
+    let before = files(&store.path(0, stray));
+
+    for loses_data in [false, true] {
+        if loses_data {
+            store.lose_data(0)?;
+        }
+        store.start_machine(0).await?;
+        check(&store, 0, &mut ledger).await?;
+        write(&store, 0, &mut ledger).await?;
+        settle::until(settle::deadline(), async || {
+            let findings = format!("{:?}", store.admin(0).findings()?);
+            ensure!(
+                findings.contains("restored from a backup, and is left untouched"),
+                "{findings}"
+            );
+            Ok(())
+        })
+        .await?;
+        assert_eq!(files(&store.path(0, stray)), before);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn older_system_disk_waits_for_a_late_mirror_despite_a_leftover_restore_flag() -> anyhow::Result<()> {
+    let (mut store, mut ledger) = start(1, DISKS).await?;
+    let snapshot = Snapshot::take(&mut store, 0, &[])?;
+    write(&store, 0, &mut ledger).await?;
+    // The first snapshot is from the same run, and the second from an earlier one.
+    for _ in 0..2 {
+        let mirror = mirror_disk(&store).await?;
+        store.kill(0)?;
+        snapshot.put_back()?;
+        store.disk(0, mirror).unmount()?;
+        let logged = store.log(0)?.len();
+        store.machine(0).spawn()?;
+        settle::until(ready_deadline(), async || {
+            let log = store.log(0)?.split_off(logged);
+            ensure!(log.contains("may have newer metadata") || log.contains("disk is in use"));
+            Ok(())
+        })
+        .await?;
+        store.disk(0, mirror).mount()?;
+        store.start().await?;
+        check(&store, 0, &mut ledger).await?;
+        write(&store, 0, &mut ledger).await?;
+        store.set_flag(0, "--restore-from", "vendors");
+    }
+    ensure!(!store.log(0)?.contains("restoring the backup"));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mirror_that_was_rolled_back_too_is_refused_and_the_advised_restore_works() -> anyhow::Result<()> {
+    let (mut store, mut ledger) = start(1, DISKS).await?;
+    let mirror = mirror_disk(&store).await?;
+    let snapshot = Snapshot::take(&mut store, 0, &[mirror])?;
+    write(&store, 0, &mut ledger).await?;
+    let other = store.path(0, (mirror + 1) % DISKS);
+    write_until_stamped(&store, &mut ledger, std::slice::from_ref(&other)).await?;
+    wait_for_backup(&store.admin(0))?;
+    store.kill(0)?;
+    snapshot.put_back()?;
+    let before = files(&other);
+    let output = output_within(&mut store.machine(0).command()?, ready_deadline())?;
+    let message = String::from_utf8(output.stderr)?;
+    ensure!(
+        !output.status.success() && message.contains("the mirror lacks writes") && message.contains(ADVICE),
+        "{message}"
+    );
+    assert_eq!(files(&other), before);
+
+    store.set_flag(0, "--restore-from", "vendors");
+    store.start().await?;
+    check(&store, 0, &mut ledger).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mirror_that_misses_the_start_stops_the_store_and_is_kept() -> anyhow::Result<()> {
+    let (mut store, mut ledger) = start(1, DISKS).await?;
+    let mirror = mirror_disk(&store).await?;
+    let others: Vec<usize> = (0..DISKS).filter(|disk| *disk != mirror).collect();
+    let snapshot = Snapshot::take(&mut store, 0, &others)?;
+    let path = store.path(0, mirror);
+    write_until_stamped(&store, &mut ledger, std::slice::from_ref(&path)).await?;
+    store.kill(0)?;
+    snapshot.put_back()?;
+    let evidence = || {
+        ["metadata", "device/backup"]
+            .map(|name| path.join("ullage-disk").join(name))
+            .map(|path| path.exists().then(|| files(&path)))
+    };
+    let before = evidence();
+    store.disk(0, mirror).unmount()?;
+    store.start().await?;
+
+    store.disk(0, mirror).mount()?;
+    let finding = store.wait_for_finding(0, "metadata_rolled_back").await?;
+    ensure!(finding.cause.contains(&store.name(0, mirror)), "{finding:?}");
+    store.s3(0).get(BUCKET, "object-1").await?.expect(503)?;
+    store.kill(0)?;
+    assert_eq!(evidence(), before);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leftover_restore_in_place_is_not_repeated_on_an_older_system_disk() -> anyhow::Result<()> {
+    let (mut store, _) = start(1, 1).await?;
+    let snapshot = Snapshot::take(&mut store, 0, &[])?;
+    wait_for_backup(&store.admin(0))?;
+    store.stop(0).await?;
+    let arguments = store.machine(0).arguments.clone();
+    let now = UnixMs(u64::try_from(SystemTime::UNIX_EPOCH.elapsed()?.as_millis())?);
+    store.set_flag(0, "--restore-from", "vendors");
+    store.set_flag(0, "--restore-until", now.iso8601());
+    store.machine(0).arguments.push("--restore-in-place".to_owned());
+    store.start().await?;
+    mirror_disk(&store).await?;
+    let s3 = store.s3(0).retrying(Fault::Restore);
+    s3.create_bucket("later").await?;
+    store.kill(0)?;
+    snapshot.put_back()?;
+    ensure_rejected(
+        &mut store.machine(0).command()?,
+        "Start without --restore-in-place",
+    )?;
+
+    store.machine(0).arguments = arguments;
+    store.start().await?;
+    s3.list_keys("later", "").await.map(drop)
+}
+
+async fn mirror_disk(store: &DiskStore) -> anyhow::Result<usize> {
+    settle::until(settle::deadline(), async || {
+        let disks: Vec<Value> = store.admin(0).get("/v1/disks")?;
+        disks
+            .iter()
+            .position(|disk| disk["metadata_mirror"] == true)
+            .context("no disk has a mirror")
+    })
+    .await
+}

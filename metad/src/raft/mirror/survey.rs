@@ -1,0 +1,200 @@
+//! Collects what a node's disks record about the history of the metadata: their stamps, and the mirrors that their views name.
+//! Nothing here writes to the disks or selects a history.
+
+use super::disk::Disk;
+use super::rebuild::FoundMirrors;
+use super::view::{DiskView, LocalViews, SCAN_TIMEOUT, View};
+use crate::config::Surroundings;
+use crate::history::{Incarnation, Report, Source, Stamp, Witness};
+use crate::store::{DataDirectory, Identity, NO_CLUSTER};
+use std::collections::BTreeSet;
+use std::io;
+use std::path::Path;
+use std::time::Instant;
+use ullage_protocol::machine::{MachineReport, PathReport, PathState};
+use ullage_protocol::stamp_file::{self, Slot};
+use ullage_transport::whole_file;
+
+#[derive(Debug, Default)]
+pub(crate) struct DiskSurvey {
+    /// Each `--disk` path, and its report.
+    pub(crate) witnesses: Vec<(String, Witness)>,
+    /// One entry for each incarnation.
+    pub(crate) mirrors: Vec<FoundMirrors>,
+    /// A disk that the data directory lists as a current mirror is absent.
+    pub(crate) awaits_mirror: bool,
+}
+
+/// What one disk records.
+#[derive(Default)]
+struct Records {
+    view: Option<DiskView>,
+    stamp: Option<Stamp>,
+}
+
+/// Returns the incarnation of the store that last used the disk at `path`. Blocks.
+#[must_use]
+pub fn incarnation_on(path: &Path) -> Option<Incarnation> {
+    let records = Records::read(&Disk::new(&path.to_string_lossy()).directory());
+    records.stamp.map(|stamp| stamp.incarnation)
+}
+
+impl DiskSurvey {
+    /// `replica` is the incarnation in `data`, if that is readable. Blocks.
+    pub(crate) fn read(data: &Path, surroundings: &Surroundings, replica: Option<Incarnation>) -> Self {
+        let Some(report) = surroundings.disks.as_ref().map(|report| report.borrow().clone()) else {
+            return Self::default();
+        };
+        let identity = DataDirectory::identity_of(data).filter(|identity| identity.cluster != NO_CLUSTER);
+        let local = identity.and_then(|identity| LocalViews::read(data, identity));
+        let own = replica.or(local.as_ref().map(|local| local.current.origin.incarnation()));
+        let found = read_all(&report);
+        // The node reports another store's disks as failed.
+        let accepted = found.iter().filter(|(path, _)| path.state != PathState::Failed);
+        let mut stores: Vec<_> = accepted
+            .filter_map(|(_, records)| Some(records.as_ref()?.stamp?.incarnation.cluster))
+            .collect();
+        stores.extend(own.map(|own| own.cluster));
+        let has_list = own.is_some() || report.disks.iter().any(|path| path.vendor.is_some());
+        let mut survey = Self::default();
+        let mut views = Vec::new();
+        for (path, records) in found {
+            let stamp = records.as_ref().and_then(|records| records.stamp);
+            if stamp.is_some_and(|stamp| !stores.contains(&stamp.incarnation.cluster)) {
+                continue;
+            }
+            let is_absent = records.is_none() || (stamp.is_none() && path.state == PathState::Failed);
+            let is_listed = stamp
+                .is_some_and(|stamp| !has_list || path.vendor.is_some() || Some(stamp.incarnation) == own);
+            let witness = Witness {
+                source: match (is_listed || is_absent) && path.state != PathState::Removed {
+                    true => Source::Disk,
+                    false => Source::Outsider,
+                },
+                report: match is_absent {
+                    true => Report::Absent,
+                    false => stamp.map_or(Report::Blank, Report::Stamp),
+                },
+            };
+            survey.witnesses.push((path.path.clone(), witness));
+            views.extend(records.and_then(|records| Some((Disk::new(&path.path), records.view?))));
+        }
+        let is_present = |vendor| views.iter().any(|(_, found)| found.vendor == vendor);
+        survey.awaits_mirror = local
+            .as_ref()
+            .is_some_and(|local| !local.current.mirrors.keys().copied().all(is_present));
+        // A replica that has run without its disks has acknowledged nothing since, so its records must not overrule theirs.
+        let is_ambiguous = local.as_ref().is_some_and(LocalViews::is_ambiguous) && !views.is_empty();
+        let local = local.filter(|_| !is_ambiguous).map(|local| local.current);
+        for view in newest_views(&views, local.as_ref(), identity, own) {
+            let is_its_disk =
+                |(_, found): &&(Disk, DiskView)| found.view.origin.identity() == view.origin.identity();
+            survey.mirrors.push(FoundMirrors {
+                data: data.to_owned(),
+                surroundings: surroundings.clone(),
+                is_moved: identity.is_none() && view.origin.machine != report.machine,
+                trusts_high_water: !is_ambiguous,
+                disks: views.iter().filter(is_its_disk).cloned().collect(),
+                view,
+            });
+        }
+        survey
+    }
+
+    /// Returns the mirrors of the incarnation that most of the node's own disks record, for a recovery. The earliest wins a tie, because a
+    /// later one may be a trial.
+    pub(crate) fn into_most_supported(self) -> Option<FoundMirrors> {
+        let votes = |found: &FoundMirrors| {
+            let supports = |(_, witness): &&(String, Witness)| {
+                witness.source == Source::Disk
+                    && matches!(witness.report, Report::Stamp(stamp) if stamp.incarnation == found.incarnation())
+            };
+            self.witnesses.iter().filter(supports).count()
+        };
+        self.mirrors
+            .into_iter()
+            .rev()
+            .filter(|found| votes(found) > 0)
+            .max_by_key(votes)
+    }
+}
+
+/// Returns the newest view of each incarnation that could take the place of the replica `identity`, earliest incarnation first.
+fn newest_views(
+    disks: &[(Disk, DiskView)],
+    local: Option<&View>,
+    identity: Option<Identity>,
+    own: Option<Incarnation>,
+) -> Vec<View> {
+    let mut views: Vec<&View> = disks.iter().map(|(_, found)| &found.view).chain(local).collect();
+    views.retain(|view| {
+        let other = view.origin.incarnation();
+        identity.is_none_or(|identity| identity == view.origin.identity())
+            || own.is_some_and(|own| other.cluster == own.cluster && other.founded > own.founded)
+    });
+    // Single disks may come from another machine of the store.
+    let disks_of = |view: &View| {
+        views
+            .iter()
+            .filter(|other| other.origin.identity() == view.origin.identity())
+            .count()
+    };
+    let incarnations: BTreeSet<_> = views
+        .iter()
+        .map(|view| (view.origin.founded, view.origin.store))
+        .collect();
+    let newest = |incarnation| {
+        let its_views = views
+            .iter()
+            .copied()
+            .filter(|view| (view.origin.founded, view.origin.store) == incarnation);
+        its_views
+            .max_by_key(|view| (disks_of(view), view.generation))
+            .cloned()
+    };
+    incarnations.into_iter().filter_map(newest).collect()
+}
+
+/// Returns `None` for a path without a disk that responds.
+fn read_all(report: &MachineReport) -> Vec<(&PathReport, Option<Records>)> {
+    let start = |path: &PathReport| match path.state {
+        PathState::Missing | PathState::Empty | PathState::Hung => None,
+        _ => Some(Disk::new(&path.path).call(|directory| Ok(Records::read(directory)))),
+    };
+    let calls: Vec<_> = report.disks.iter().map(start).collect();
+    let deadline = Instant::now() + SCAN_TIMEOUT;
+    // The node reports a hung disk.
+    let records = calls.into_iter().map(|call| call?.wait_until(deadline).ok());
+    report.disks.iter().zip(records).collect()
+}
+
+impl Records {
+    /// `directory` is that of the mirrors.
+    fn read(directory: &Path) -> Self {
+        let view = readable(DiskView::read(directory), directory);
+        let file = directory.with_file_name("device").join(stamp_file::FILE);
+        let slot =
+            readable(whole_file::read(&file, whole_file::SMALL), &file).and_then(|file| Slot::newest(&file));
+        // A view shows a restore before the vendor has a new stamp. Earlier releases wrote only views.
+        let from_view = view.as_ref().map(|found| Stamp {
+            incarnation: found.view.origin.incarnation(),
+            position: None,
+        });
+        let stamps = from_view
+            .into_iter()
+            .chain(slot.map(|slot| Stamp::from(&slot.seen)));
+        Self {
+            stamp: stamps.max_by_key(|stamp| stamp.incarnation.founded),
+            view,
+        }
+    }
+}
+
+fn readable<T>(read: io::Result<T>, path: &Path) -> Option<T> {
+    if let Err(error) = &read
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        tracing::warn!(%error, path = %path.display(), "cannot read what a disk records about the metadata");
+    }
+    read.ok()
+}

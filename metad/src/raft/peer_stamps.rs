@@ -1,0 +1,77 @@
+//! Requests a peer's stamp, for a sole voter that may have forgotten that it has peers.
+
+use super::link::{ConnectionKind, IDENTIFY_TIMEOUT, identify};
+use super::wire::{Addressed, COMMITTED, Committed, CommittedRequest, PeerError, PeerHeader, PeerResponse};
+use crate::history::{Incarnation, Report, Stamp};
+use crate::store::Identity;
+use std::collections::BTreeSet;
+use ullage_model::ids::ClusterId;
+use ullage_transport::client::{CallError, Client, Target};
+use ullage_transport::identity::{self, Expect};
+
+pub(crate) struct PeerProbe<'a> {
+    pub(crate) client: &'a Client,
+    /// The ID in the client's certificate, which is no member's.
+    pub(crate) caller: u64,
+    pub(crate) replica: Identity,
+    pub(crate) incarnation: Incarnation,
+    /// The nodes that are no witnesses.
+    pub(crate) ignored: &'a BTreeSet<u64>,
+}
+
+impl PeerProbe<'_> {
+    pub(crate) async fn report(&self, address: &str) -> Report {
+        let Ok(peer) = identify(self.client, self.replica.group, address).await else {
+            return Report::Absent;
+        };
+        // A peer with this replica's ID is its clone, which `displacement` handles.
+        if !peer.initialised || peer.node == self.replica.node || self.ignored.contains(&peer.node) {
+            return Report::Blank;
+        }
+        if peer.cluster != self.replica.cluster {
+            let incarnation = Incarnation {
+                cluster: ClusterId(peer.origin),
+                founded: peer.founded,
+            };
+            return match incarnation.cluster == self.incarnation.cluster && peer.leader.is_some() {
+                true => Report::Stamp(Stamp {
+                    incarnation,
+                    position: None,
+                }),
+                false => Report::Blank,
+            };
+        }
+        let target = Target {
+            address: address.to_owned(),
+            expect: Expect::Exactly(identity::Identity::Metad(peer.node)),
+            channel: ConnectionKind::Other as u8,
+        };
+        let request = Addressed {
+            head: PeerHeader {
+                cluster: peer.cluster,
+                group: peer.group,
+                from: self.caller,
+                to: peer.node,
+            },
+            body: CommittedRequest {
+                address: String::new(),
+                followers: Vec::new(),
+            },
+        };
+        let call = self.client.call::<_, PeerResponse<Committed>, PeerError>(
+            &target,
+            COMMITTED,
+            &request,
+            IDENTIFY_TIMEOUT,
+        );
+        match call.await {
+            Ok(PeerResponse(committed)) => Report::Stamp(Stamp {
+                incarnation: self.incarnation,
+                position: committed.position,
+            }),
+            // An older release lacks the route.
+            Err(CallError::Status { status: 404, .. }) => Report::Blank,
+            Err(_) => Report::Absent,
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! Collects the evidence about a node's replica from its data directory, disks and peers. Nothing is written.
+
+use super::{Environment, rebuild, secret_error};
+use crate::config::{MetadFile, Surroundings};
+use crate::error::Error;
+use crate::history::{
+    Evidence, History, Incarnation, Mirror, Replica, Restore, Source, Waited, Witness, refutation,
+};
+use crate::raft::{DiskSurvey, FoundMirrors, PeerProbe, StoredReplica};
+use crate::store::{DataDirectory, Identity, NO_CLUSTER, ca_record, quarantine, run_blocking};
+use futures::future::join_all;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use ullage_transport::client::Client;
+use ullage_transport::cluster_cas::ClusterCas;
+use ullage_transport::credentials::WallClock;
+use ullage_transport::network::Network;
+
+pub(super) enum DataState {
+    Empty,
+    /// The replica has just failed for this reason.
+    Damaged(String),
+    Intact(Identity, StoredReplica),
+}
+
+impl DataState {
+    /// Returns `None` for a replica that cannot be read. Opening it finds and reports the cause.
+    pub(super) async fn read(file: &MetadFile) -> Result<Option<Self>, Error> {
+        let Some(identity) =
+            DataDirectory::identity_of(&file.data).filter(|identity| identity.cluster != NO_CLUSTER)
+        else {
+            return Ok(Some(Self::Empty));
+        };
+        if !matches!(quarantine::reason(&file.data), Ok(None)) {
+            return Ok(None);
+        }
+        let data = file.data.clone();
+        let stored = run_blocking(true, move || StoredReplica::read(&data, identity)).await?;
+        let stored = stored.unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot read the history of the metadata before opening it");
+            None
+        });
+        Ok(stored.map(|stored| Self::Intact(identity, stored)))
+    }
+
+    pub(super) fn stored(&self) -> Option<&StoredReplica> {
+        match self {
+            Self::Intact(_, stored) => Some(stored),
+            Self::Empty | Self::Damaged(_) => None,
+        }
+    }
+
+    fn replica(&self, witnesses: &[Witness], awaits_mirror: bool) -> Replica {
+        match self {
+            Self::Empty => Replica::Empty,
+            Self::Damaged(_) => Replica::Damaged,
+            Self::Intact(_, stored) => Replica::Intact {
+                history: match stored.history.is_sole_voter {
+                    true => stored.history.clone(),
+                    false => History::unread(stored.history.incarnation),
+                },
+                // A member that was offline or has diverged never gets the leader's record.
+                is_stopped: stored.is_stopped || refutation(&stored.history, witnesses).is_some(),
+                awaits_mirror,
+            },
+        }
+    }
+}
+
+pub(super) struct Collected {
+    pub(super) evidence: Evidence,
+    /// A phrase for each witness.
+    pub(super) names: Vec<String>,
+    /// The files of each mirror.
+    pub(super) mirrors: Vec<Arc<FoundMirrors>>,
+}
+
+pub(super) struct Collector<'a> {
+    pub(super) file: &'a MetadFile,
+    pub(super) surroundings: Surroundings,
+    network: Arc<dyn Network>,
+    wall: WallClock,
+    /// The node ID for calls to the peers.
+    caller: u64,
+    restore: Option<Restore>,
+    pub(super) uses_mirrors: bool,
+}
+
+impl<'a> Collector<'a> {
+    pub(super) fn new(file: &'a MetadFile, environment: &mut Environment) -> Self {
+        Self {
+            file,
+            surroundings: environment.surroundings.clone(),
+            network: Arc::clone(&environment.network),
+            wall: Arc::clone(&environment.wall),
+            caller: environment.random.next_u64(),
+            restore: environment.backup.as_ref().map(|source| {
+                match source.vendors().is_some() && source.until().is_none() {
+                    true => Restore::Newest,
+                    false => Restore::Older,
+                }
+            }),
+            uses_mirrors: file.metadata_mirror != Some(false),
+        }
+    }
+
+    pub(super) fn has_peers(&self) -> bool {
+        rebuild::other_peers(self.file).next().is_some()
+    }
+
+    pub(super) async fn collect(&self, state: &DataState, waited: Waited) -> Result<Collected, Error> {
+        let stored = state.stored();
+        let survey = self
+            .survey(stored.map(|stored| stored.history.incarnation))
+            .await?;
+        let mut mirrors = survey.mirrors;
+        // In a cluster, a mirror under another machine's name has come with that machine's disk.
+        mirrors.retain(|found| {
+            self.uses_mirrors && !found.is_retired() && !(found.is_moved && self.has_peers())
+        });
+        let disks = survey.witnesses.into_iter();
+        let mut witnesses: Vec<_> = disks
+            .map(|(path, witness)| (format!("the disk {path}"), witness))
+            .collect();
+        // A member of a group learns the rest from Raft, and must not wait for its peers here.
+        let needs_peers = stored
+            .is_some_and(|stored| stored.history.is_sole_voter || self.restore == Some(Restore::Newest))
+            || !mirrors.is_empty();
+        let mut has_other_leader = false;
+        if needs_peers && self.has_peers() {
+            let client = self.client()?;
+            match (state, mirrors.first()) {
+                (DataState::Intact(identity, stored), _) if stored.history.is_sole_voter => {
+                    witnesses.extend(
+                        self.peers(&client, *identity, stored.history.incarnation, &stored.removed)
+                            .await,
+                    );
+                }
+                (DataState::Empty | DataState::Damaged(_), Some(found)) => {
+                    witnesses.extend(
+                        self.peers(&client, found.identity(), found.incarnation(), &BTreeSet::new())
+                            .await,
+                    );
+                }
+                _ => {}
+            }
+            has_other_leader = rebuild::has_leader(self.file, &client, self.caller).await;
+        }
+        let (names, witnesses): (_, Vec<_>) = witnesses.into_iter().unzip();
+        let describe = |found: &FoundMirrors| Mirror {
+            history: History::unread(found.incarnation()),
+            is_current: found.obstacle().is_none(),
+        };
+        Ok(Collected {
+            evidence: Evidence {
+                replica: state.replica(&witnesses, survey.awaits_mirror && self.uses_mirrors),
+                mirrors: mirrors.iter().map(describe).collect(),
+                witnesses,
+                has_other_leader,
+                restore: self.restore,
+                waited,
+            },
+            names,
+            mirrors: mirrors.into_iter().map(Arc::new).collect(),
+        })
+    }
+
+    pub(super) async fn survey(&self, replica: Option<Incarnation>) -> Result<DiskSurvey, Error> {
+        let data = self.file.data.clone();
+        let surroundings = self.surroundings.clone();
+        run_blocking(true, move || DiskSurvey::read(&data, &surroundings, replica)).await
+    }
+
+    pub(super) async fn peers(
+        &self,
+        client: &Client,
+        replica: Identity,
+        incarnation: Incarnation,
+        ignored: &BTreeSet<u64>,
+    ) -> Vec<(String, Witness)> {
+        let probe = PeerProbe {
+            client,
+            caller: self.caller,
+            replica,
+            incarnation,
+            ignored,
+        };
+        let calls: Vec<_> = rebuild::other_peers(self.file)
+            .map(|address| probe.report(address))
+            .collect();
+        let reports = join_all(calls).await;
+        let named = rebuild::other_peers(self.file)
+            .zip(reports)
+            .map(|(address, report)| {
+                (
+                    format!("the metadata node {address}"),
+                    Witness {
+                        source: Source::Peer,
+                        report,
+                    },
+                )
+            });
+        named.collect()
+    }
+
+    /// A wait may outlast a certificate, so each round gets a new client.
+    pub(super) fn client(&self) -> Result<Client, Error> {
+        let cas = ClusterCas::read(&self.file.cluster_secret_file).map_err(secret_error)?;
+        if DataDirectory::identity_of(&self.file.data).is_some() {
+            ca_record::load_into(&self.file.data, &cas)?;
+        }
+        rebuild::client(&cas, self.caller, &self.network, &self.wall)
+    }
+}

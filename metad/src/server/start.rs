@@ -1,0 +1,341 @@
+//! Carries out the verdict of [`evaluate`] before a node starts Raft. Until then the node elects no leader, and its disks' vendors do not
+//! run, so that a stale replica changes nothing.
+
+use super::evidence::{Collected, Collector, DataState};
+use super::{Environment, listen};
+use crate::config::MetadFile;
+use crate::error::Error;
+use crate::history::{
+    self, History, Obstacle, Relation, Report, Restore, Source, Verdict, Waited, Witness, evaluate,
+};
+use crate::raft::superseded_by;
+use crate::store::{DataDirectory, Pace, RECOVERED, before_restore, quarantine, run_blocking};
+use prometheus::Registry;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+use ullage_transport::health::{self, Health};
+
+/// A disk that keeps damaging the replica of one process needs an operator.
+pub(super) const REBUILDS_MAX: usize = 3;
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Returns whether the replica was replaced or moved away. `damage` is why it has just failed.
+pub(super) async fn run(
+    file: &MetadFile,
+    environment: &mut Environment,
+    damage: Option<String>,
+) -> Result<bool, Error> {
+    let state = match damage {
+        _ if file.data.join(RECOVERED).exists() => None,
+        Some(damage) => Some(DataState::Damaged(damage)),
+        None => DataState::read(file).await?,
+    };
+    let replica = &environment.surroundings.replica;
+    match &state {
+        Some(DataState::Intact(identity, stored)) => {
+            replica.claim(identity.node, file.advertised(), Some(&stored.history))
+        }
+        // The gateway keeps serving through the other nodes.
+        _ => replica.claim(
+            DataDirectory::identity_of(&file.data).map_or(0, |identity| identity.node),
+            file.advertised(),
+            None,
+        ),
+    }
+    let Some(state) = state else { return Ok(false) };
+    let mut collector = Collector::new(file, environment);
+    let until = environment.backup.as_ref().and_then(|source| source.until());
+    // Unless the replica was just moved aside, `--data` was lost, and the setting may be left over from an earlier restore.
+    if matches!(state, DataState::Empty)
+        && until.is_some_and(|until| before_restore(&file.data, until).exists())
+    {
+        collector.uses_mirrors = false;
+    }
+    let listener = listen(&*environment.network, "admin_listen", &file.admin_listen).await?;
+    let health = Health::new(Registry::new(), || {
+        Err("this node is comparing its metadata with its disks and peers")
+    });
+    let done = CancellationToken::new();
+    let serving = health::serve(
+        listener,
+        health.with_metrics_token(file.metrics_token()?),
+        done.clone(),
+    );
+    let mut start = Start {
+        collector,
+        state,
+        rejected_mirror: None,
+    };
+    let deciding = async {
+        let _done = done.drop_guard();
+        Box::pin(start.decide()).await
+    };
+    tokio::join!(serving, deciding).1
+}
+
+/// Rejects a restore in place of a replica from before the last restore. Its settings have returned with it from a snapshot, or were never
+/// removed, and would undo all writes since.
+pub(super) async fn check_rewind(file: &MetadFile, environment: &mut Environment) -> Result<(), Error> {
+    let Some(DataState::Intact(_, stored)) = DataState::read(file).await? else {
+        return Ok(());
+    };
+    let incarnation = stored.history.incarnation;
+    let collector = Collector::new(file, environment);
+    let deadline = Instant::now() + history::TIMEOUT;
+    let mut witnesses = loop {
+        let named = collector.survey(Some(incarnation)).await?.witnesses;
+        let witnesses: Vec<_> = named.into_iter().map(|(_, witness)| witness).collect();
+        let absent = witnesses
+            .iter()
+            .filter(|witness| witness.report == Report::Absent)
+            .count();
+        if absent == 0 || 2 * absent < witnesses.len() || Instant::now() >= deadline {
+            break witnesses;
+        }
+        sleep(POLL_INTERVAL).await;
+    };
+    witnesses.retain(|witness| witness.report != Report::Absent);
+    match history::refutation(&History::unread(incarnation), &witnesses) {
+        None => Ok(()),
+        Some(_) => Err(Error::Setting {
+            key: "restore_in_place",
+            reason: "the disks show that the store was restored after this copy of the metadata was made. Start without \
+                     --restore-in-place and --restore-until to keep the writes since then".to_owned(),
+        }),
+    }
+}
+
+struct Start<'a> {
+    collector: Collector<'a>,
+    state: DataState,
+    /// Why a loaded mirror was unusable with these disks. Loading takes long, so it is repeated only when they change.
+    rejected_mirror: Option<(Vec<Witness>, String)>,
+}
+
+impl Start<'_> {
+    async fn decide(&mut self) -> Result<bool, Error> {
+        let started = Instant::now();
+        // A process also reopens its replica, for example when the disk fills up.
+        let has_waited =
+            self.state.stored().is_some() && self.collector.surroundings.replica.has_awaited_disks();
+        let timeout = if has_waited {
+            Duration::ZERO
+        } else {
+            history::TIMEOUT
+        };
+        let mut logged: Option<(Verdict, Instant)> = None;
+        loop {
+            let waited = Waited::of(started.elapsed(), timeout);
+            let mut found = self.collector.collect(&self.state, waited).await?;
+            self.rejected_mirror
+                .take_if(|(disks, _)| *disks != disks_of(&found));
+            for mirror in &mut found.evidence.mirrors {
+                mirror.is_current &= self.rejected_mirror.is_none();
+            }
+            let verdict = evaluate(&found.evidence);
+            let is_log_due = logged.is_none_or(|(last, at)| last != verdict || at.elapsed() >= LOG_INTERVAL);
+            if is_log_due {
+                logged = Some((verdict, Instant::now()));
+            }
+            match verdict {
+                Verdict::Wait if is_log_due => tracing::warn!(
+                    "waiting up to {} seconds for {}, which may have newer metadata",
+                    history::TIMEOUT.as_secs(),
+                    absent(&found)
+                ),
+                Verdict::Wait => {}
+                Verdict::Rebuild(index) | Verdict::Stop(Obstacle::NewerMirror(index)) => {
+                    if self.rebuild(found, index).await? {
+                        return Ok(true);
+                    }
+                }
+                Verdict::Stop(_) if !self.collector.has_peers() => return Err(self.refusal(&found)),
+                Verdict::Stop(Obstacle::Refuted(_)) => {
+                    if let Some(successor) = self.successor(&found) {
+                        quarantine::begin(&self.collector.file.data, &superseded_by(successor))?;
+                        return Ok(false);
+                    }
+                    if is_log_due {
+                        tracing::error!(error = %self.refusal(&found), "waiting for the other metadata nodes");
+                    }
+                }
+                Verdict::Stop(Obstacle::NoCurrentMirror) => {
+                    tracing::error!(error = %self.refusal(&found), "waiting for the other metadata nodes");
+                    return Ok(self.keep_replica());
+                }
+                Verdict::Serve => return Ok(self.keep_replica()),
+                Verdict::Join | Verdict::Restore => return self.discard_replica(&found, verdict).await,
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn keep_replica(&self) -> bool {
+        let history = self.state.stored().map(|stored| &stored.history);
+        self.collector.surroundings.replica.select(
+            history.map(|history| history.incarnation),
+            history.is_some_and(|history| history.is_sole_voter),
+        );
+        false
+    }
+
+    /// Moves the replica into a subdirectory, so that the node joins or restores as an empty one does.
+    async fn discard_replica(&self, found: &Collected, verdict: Verdict) -> Result<bool, Error> {
+        if verdict == Verdict::Restore && !found.mirrors.is_empty() {
+            let obstacle = self.obstacle(found);
+            tracing::warn!(
+                obstacle,
+                "restoring the backup, because no metadata mirror is current and intact"
+            );
+        }
+        match self.state {
+            DataState::Empty => return Ok(self.keep_replica()),
+            // It stays until the others have a leader: see `rebuild`.
+            DataState::Damaged(_) if self.collector.has_peers() => return Ok(self.keep_replica()),
+            DataState::Damaged(_) | DataState::Intact(..) => {}
+        }
+        let data = self.collector.file.data.clone();
+        let reason = self.reason(found);
+        let recorded = reason.clone();
+        let kept = run_blocking(true, move || quarantine::move_aside(&data, &recorded)).await??;
+        let source = if verdict == Verdict::Join {
+            "the other nodes"
+        } else {
+            "the backup"
+        };
+        tracing::warn!(reason, kept = %kept.display(), "rebuilding this metadata replica from {source}");
+        let joined = self.state.stored().filter(|_| verdict == Verdict::Join);
+        self.collector
+            .surroundings
+            .replica
+            .select(joined.map(|stored| stored.history.incarnation), false);
+        Ok(true)
+    }
+
+    /// Loads a mirror, and installs it if the verdict stands now that its log is known.
+    async fn rebuild(&mut self, mut found: Collected, index: usize) -> Result<bool, Error> {
+        let reason = self.reason(&found);
+        let disks = disks_of(&found);
+        let mirrors = Arc::clone(&found.mirrors[index]);
+        let incarnation = mirrors.incarnation();
+        let ignores_backup = found.evidence.restore == Some(Restore::Newest);
+        let overwrite = overwrites_mirror(self.collector.file);
+        let objection = move |loaded: History| {
+            let witness = history::refutation(&loaded, &found.evidence.witnesses);
+            found.evidence.mirrors[index].history = loaded;
+            let name = witness.map_or("another disk", |witness| &found.names[witness]);
+            match evaluate(&found.evidence) {
+                Verdict::Rebuild(chosen) if chosen == index => Ok(None),
+                Verdict::Stop(Obstacle::NewerMirror(_)) => Err(overwrite),
+                _ => Ok(Some(format!("the mirror lacks writes that {name} has seen"))),
+            }
+        };
+        match Pace::default()
+            .run(true, move |pace| mirrors.rebuild(&reason, objection, pace))
+            .await
+        {
+            Err(Error::NoCurrentMirror { obstacle, .. }) => {
+                self.rejected_mirror = Some((disks, obstacle));
+                Ok(false)
+            }
+            rebuilt => {
+                rebuilt?;
+                if ignores_backup {
+                    tracing::warn!(
+                        "using the metadata mirror instead of the backup on the vendors, because the mirror has every acknowledged write"
+                    );
+                }
+                self.collector
+                    .surroundings
+                    .replica
+                    .select(Some(incarnation), true);
+                Ok(true)
+            }
+        }
+    }
+
+    /// Returns a peer that leads a later incarnation.
+    fn successor<'a>(&self, found: &'a Collected) -> Option<&'a str> {
+        let history = &self.state.stored()?.history;
+        let is_successor = |witness: &Witness| {
+            witness.source == Source::Peer
+                && matches!(&witness.report, Report::Stamp(stamp) if history.relation(stamp) == Relation::Foreign)
+        };
+        Some(&found.names[found.evidence.witnesses.iter().position(is_successor)?])
+    }
+
+    fn refusal(&self, found: &Collected) -> Error {
+        Error::NoCurrentMirror {
+            path: self.collector.file.data.clone(),
+            reason: self.reason(found),
+            obstacle: self.obstacle(found),
+        }
+    }
+
+    /// Returns why the replica cannot be used.
+    fn reason(&self, found: &Collected) -> String {
+        match &self.state {
+            DataState::Empty => {
+                "the metadata directory in --data is empty, or its marker file is unreadable".to_owned()
+            }
+            DataState::Damaged(damage) => damage.clone(),
+            DataState::Intact(_, stored) => {
+                match history::refutation(&stored.history, &found.evidence.witnesses) {
+                    Some(witness) => format!(
+                        "it was rolled back to an older copy: {} has seen later writes",
+                        found.names[witness]
+                    ),
+                    None => "it was rolled back to an older copy".to_owned(),
+                }
+            }
+        }
+    }
+
+    /// Returns why no mirror can be used.
+    fn obstacle(&self, found: &Collected) -> String {
+        let rejected = self
+            .rejected_mirror
+            .as_ref()
+            .map(|(_, obstacle)| obstacle.clone());
+        let known = rejected.or_else(|| found.mirrors.iter().find_map(|mirrors| mirrors.obstacle()));
+        known.unwrap_or_else(|| match found.mirrors.is_empty() {
+            true => "the disks hold no mirror. If this server has joined a cluster since, give it its --address and --peers again, and \
+                     start the other nodes".to_owned(),
+            false => "too few of the --disk paths confirm the mirror. Remove the flags of dead disks, and of disks from a trial restore".to_owned(),
+        })
+    }
+}
+
+fn disks_of(found: &Collected) -> Vec<Witness> {
+    let witnesses = found.evidence.witnesses.iter().copied();
+    witnesses
+        .filter(|witness| witness.source != Source::Peer)
+        .collect()
+}
+
+fn absent(found: &Collected) -> String {
+    let named = found.names.iter().zip(&found.evidence.witnesses);
+    let absent =
+        named.filter(|(_, witness)| witness.report == Report::Absent && witness.source != Source::Outsider);
+    absent
+        .map(|(name, _)| name.as_str())
+        .collect::<Vec<_>>()
+        .join(" and ")
+}
+
+fn overwrites_mirror(file: &MetadFile) -> Error {
+    let (key, flag, goal) = match file.restore_until {
+        Some(_) => ("restore_until", "--restore-until", "return to that time"),
+        None => ("restore_from", "--restore-from", "restore the backup"),
+    };
+    Error::Setting {
+        key,
+        reason: format!(
+            "the disks hold a current mirror of the metadata, which the restore would overwrite. Start without {flag} to keep every \
+             write. To {goal} anyway, add --metadata-mirror false for this one start"
+        ),
+    }
+}
