@@ -167,5 +167,7 @@ fn time_before_the_first_backup_does_not_select_a_boot_with_an_earlier_clock() {
             minute(index)
         }
     };
-    assert!(plan(true, &date, WallTime(minute(0).0 - MONTH / 2)).is_err());
+    let plan = plan(true, &date, minute(0).minus(MONTH / 2)).unwrap();
+    assert!(plan.fulls.is_empty(), "{plan:?}");
+    assert!(plan.without_full.contains("the earliest time"), "{plan:?}");
 }
