@@ -416,6 +416,12 @@ impl Admin {
 
     /// Runs a command and returns its output regardless of the exit code.
     pub fn output(&self, arguments: &[&str]) -> anyhow::Result<Output> {
+        self.command(arguments)?
+            .output()
+            .with_context(|| format!("run ullage admin {arguments:?}"))
+    }
+
+    pub fn command(&self, arguments: &[&str]) -> anyhow::Result<Command> {
         let mut command = Command::new(binary()?);
         command
             .arg("admin")
@@ -423,9 +429,7 @@ impl Admin {
             .args(arguments);
         command.env("AWS_ACCESS_KEY_ID", &self.credentials.access_key);
         command.env("AWS_SECRET_ACCESS_KEY", &self.credentials.secret_key);
-        command
-            .output()
-            .with_context(|| format!("run ullage admin {arguments:?}"))
+        Ok(command)
     }
 
     /// Returns the status. If no metadata leader responds, returns the error, which also has `healthy` and `findings`.

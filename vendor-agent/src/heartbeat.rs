@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 use ullage_model::fat::query::ClosedLeases;
 use ullage_model::fat::rows::{DeviceReport, DeviceState};
 use ullage_model::fat::vendor::RegisterRequest;
-use ullage_model::ids::{ClusterIncarnation, CopyId, Epoch, LeaseId, VendorId};
+use ullage_model::ids::{ClusterId, ClusterIncarnation, CopyId, Epoch, LeaseId, VendorId};
 use ullage_protocol::agent::{Heartbeat, HeartbeatReply};
 use ullage_protocol::link::{DISTANT_ALLOWANCE, LinkReport};
 
@@ -84,10 +84,7 @@ impl Heartbeats {
             match timeout(self.response_timeout(), self.metad.register(request)).await {
                 Ok(Ok(reply)) => {
                     let (cluster, vendor) = (reply.cluster, reply.vendor);
-                    self.storage
-                        .save(move |data_dir| data_dir.bind(cluster, vendor))
-                        .await?;
-                    self.membership.set_identity(cluster, vendor);
+                    self.bind(cluster, vendor).await?;
                     tracing::info!(%vendor, %cluster, "registered");
                     return Ok(());
                 }
@@ -115,10 +112,18 @@ impl Heartbeats {
                 // The vendor already has an ID. The first heartbeat reveals whether this incarnation of the
                 // metadata is the one to follow.
                 Ok(Err(MetadError::Unknown(_))) if self.membership.vendor().is_some() => return Ok(()),
+                // The vendor has lost its data directory, and the metadata is from before it joined. A stamp names its cluster, so that
+                // it can continue as above. Devices of release 0.3.0 have none.
                 Ok(Err(MetadError::Unknown(vendor))) => {
-                    return Err(AgentError::Metad(format!(
-                        "{vendor} is not registered in the cluster"
-                    )));
+                    match self
+                        .membership
+                        .witness
+                        .report(self.membership.incarnation().epoch)
+                        .seen
+                    {
+                        Some(seen) => return self.bind(seen.cluster, vendor).await,
+                        None => self.membership.registration.mark_unknown(vendor),
+                    }
                 }
                 Ok(Err(MetadError::Unavailable(reason))) => {
                     tracing::warn!(reason, "cannot register with the metadata service; retrying");
@@ -127,6 +132,14 @@ impl Heartbeats {
             }
             sleep(RETRY_PAUSE).await;
         }
+    }
+
+    async fn bind(&self, cluster: ClusterId, vendor: VendorId) -> Result<(), AgentError> {
+        self.storage
+            .save(move |data_dir| data_dir.bind(cluster, vendor))
+            .await?;
+        self.membership.set_identity(cluster, vendor);
+        Ok(())
     }
 
     /// Takes the vendor back from a clone that registered while this agent was unresponsive. Fails if the clone

@@ -49,6 +49,7 @@ mod trusted_proxy;
 mod unconfigured_features;
 mod unknown_length;
 mod uploads;
+mod vendor_removal;
 mod versioning;
 mod website;
 

@@ -128,7 +128,13 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
             "Take no other vendor offline. If this lasts, read the log of {}.",
             first.name
         );
-        add(Code::PlacementScanRunning, cause, &next_step);
+        let subject = Subject::Vendor(first.vendor, first.name.clone());
+        findings.push(Finding::new(
+            Code::PlacementScanRunning,
+            subject,
+            cause,
+            next_step,
+        ));
     } else if is_scanning(inputs)? {
         let cause =
             "copies are being evaluated after a change, so the chunk counts are incomplete".to_owned();

@@ -3,22 +3,67 @@
 
 use super::{History, Incarnation, Relation, Stamp};
 use http::HeaderValue;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
 use tokio::sync::watch;
+use ullage_model::cluster_time::WallTime;
+use ullage_model::fat::epoch;
 use ullage_model::fat::lineage::HistoryPosition;
-use ullage_model::ids::ClusterId;
+use ullage_model::ids::{ClusterId, VendorId};
 
 #[derive(Clone, Debug, Default)]
 pub struct LocalReplica {
     selection: watch::Sender<Option<Selection>>,
     claim: watch::Sender<Option<HeaderValue>>,
+    /// The stamps of the mirrors on the disks that no leader has accepted yet.
+    mirror_stamps: Arc<Mutex<BTreeMap<VendorId, Stamp>>>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// What a disk records about the metadata, before its vendor starts.
+#[derive(Debug)]
+pub struct DiskHistory {
+    pub(crate) path: String,
+    pub(crate) vendor: Option<VendorId>,
+    pub(crate) incarnation: Option<Incarnation>,
+    pub(crate) mirror_stamp: Option<Stamp>,
+    /// Its view names current mirrors.
+    pub(crate) knows_mirrors: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Selection {
-    /// `None` while the node has no metadata. A restore needs all disks then.
+    /// `None` while the node has no metadata.
     incarnation: Option<Incarnation>,
+    /// As in [`History`].
+    unrelated: Range<u64>,
     has_awaited_disks: bool,
+    /// The paths whose disks could still make a restore unnecessary.
+    absent: Vec<String>,
+    /// One of those disks has arrived. No vendor starts until the node has selected again.
+    is_withdrawn: bool,
+}
+
+impl Selection {
+    fn rejects(&self, disk: &DiskHistory) -> bool {
+        let Some(incarnation) = disk.incarnation else {
+            return false;
+        };
+        let stamp = Stamp {
+            incarnation,
+            position: None,
+        };
+        let is_foreign = self
+            .incarnation
+            .is_some_and(|own| History::unread(own).relation(&stamp) == Relation::Foreign);
+        // One of the store's own disks may have followed an abandoned restore, and its chunks are still needed.
+        let has_joined_there = disk
+            .vendor
+            .is_some_and(|vendor| epoch::is_allocated_since(vendor.0, WallTime(incarnation.founded)));
+        is_foreign || (has_joined_there && self.unrelated.contains(&incarnation.founded))
+    }
 }
 
 /// The replica beside a gateway, which the gateway names in each call.
@@ -48,55 +93,97 @@ impl LocalReplica {
         self.claim.subscribe()
     }
 
-    /// Waits until the history is selected and accepts a disk of `incarnation`. Calls `on_rejection` while it does not.
-    pub async fn until_accepted(&self, incarnation: Option<Incarnation>, on_rejection: &(dyn Fn() + Sync)) {
+    /// Waits until the history is selected and accepts `disk`. Calls `on_rejection` while it does not. The leader must get the stamp of a
+    /// disk that `is_registered` with this node, because the node may be the stale one.
+    pub async fn until_accepted(
+        &self,
+        disk: &DiskHistory,
+        is_registered: bool,
+        on_rejection: &(dyn Fn() + Sync),
+    ) {
+        if let Some(vendor) = disk.vendor {
+            self.forget_mirror_stamp(vendor);
+            self.mirror_stamps
+                .lock()
+                .extend(disk.mirror_stamp.map(|stamp| (vendor, stamp)));
+        }
         let is_accepted = |selection: &Option<Selection>| {
-            let Some(selection) = selection else { return false };
-            let is_foreign = selection
-                .incarnation
-                .zip(incarnation)
-                .is_some_and(|(own, incarnation)| {
-                    let stamp = Stamp {
-                        incarnation,
-                        position: None,
-                    };
-                    History::unread(own).relation(&stamp) == Relation::Foreign
-                });
-            if is_foreign {
+            let Some(selection) = selection.as_ref().filter(|selection| !selection.is_withdrawn) else {
+                return false;
+            };
+            let is_rejected = !is_registered && selection.rejects(disk);
+            if is_rejected {
                 on_rejection();
             }
-            !is_foreign
+            !is_rejected
         };
-        // This cannot fail, because `self` has a sender.
+        // These cannot fail, because `self` has a sender.
+        drop(self.selection.subscribe().wait_for(Option::is_some).await);
+        self.selection.send_modify(|selection| {
+            if let Some(selection) = selection {
+                selection.is_withdrawn |= disk.knows_mirrors && selection.absent.contains(&disk.path);
+            }
+        });
         drop(self.selection.subscribe().wait_for(is_accepted).await);
+    }
+
+    /// Records that a leader has accepted the disk of `vendor`.
+    pub fn forget_mirror_stamp(&self, vendor: VendorId) {
+        self.mirror_stamps.lock().remove(&vendor);
+    }
+
+    pub(crate) fn mirror_stamp(&self, vendor: VendorId) -> Option<Stamp> {
+        self.mirror_stamps.lock().get(&vendor).copied()
     }
 
     /// Whether the start has already waited for the node's own disks.
     pub(crate) fn has_awaited_disks(&self) -> bool {
         self.selection
             .borrow()
+            .as_ref()
             .is_some_and(|selection| selection.has_awaited_disks)
     }
 
-    pub(crate) fn select(&self, incarnation: Option<Incarnation>, has_awaited_disks: bool) {
+    pub(crate) fn is_withdrawn(&self) -> bool {
+        self.selection
+            .borrow()
+            .as_ref()
+            .is_some_and(|selection| selection.is_withdrawn)
+    }
+
+    pub(crate) fn clear_if_withdrawn(&self) {
+        self.selection
+            .send_if_modified(|selection| selection.take_if(|selection| selection.is_withdrawn).is_some());
+    }
+
+    pub(crate) fn select(&self, history: &History, has_awaited_disks: bool) {
         let new = Some(Selection {
-            incarnation,
+            incarnation: Some(history.incarnation),
+            unrelated: history.unrelated.clone(),
             has_awaited_disks,
+            ..Selection::default()
         });
         self.selection
-            .send_if_modified(|old| std::mem::replace(old, new) != new);
+            .send_if_modified(|old| std::mem::replace(old, new.clone()) != new);
+    }
+
+    /// Lets the disks of a node without metadata start, because a restore needs them. Those that have joined a later incarnation than the
+    /// `presumed` one wait for the metadata. A disk that arrives at an `absent` path withdraws this selection.
+    pub(crate) fn select_none(&self, presumed: Option<Incarnation>, absent: Vec<String>) {
+        self.selection.send_replace(Some(Selection {
+            unrelated: presumed.map_or(0..0, |presumed| presumed.founded.saturating_add(1)..u64::MAX),
+            absent,
+            ..Selection::default()
+        }));
     }
 
     /// Follows a running replica, which may join, be restored or get a new leader.
     pub(crate) fn follow(&self, node: u64, address: &str, history: Option<&History>) {
-        let selected = self
-            .selection
-            .borrow()
-            .and_then(|selection| selection.incarnation);
-        self.select(
-            history.map(|history| history.incarnation).or(selected),
-            self.has_awaited_disks(),
-        );
+        if let Some(history) = history {
+            self.select(history, self.has_awaited_disks());
+        } else if self.selection.borrow().is_none() {
+            self.select_none(None, Vec::new());
+        }
         self.claim(node, address, history);
     }
 

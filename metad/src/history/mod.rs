@@ -10,16 +10,18 @@ mod rule;
 mod stamp;
 
 pub(crate) use local::GatewayClaim;
-pub use local::LocalReplica;
+pub use local::{DiskHistory, LocalReplica};
 pub(crate) use rule::{
     Evidence, Mirror, Obstacle, Replica, Report, Restore, Source, Verdict, Waited, Witness, evaluate,
     refutation,
 };
-pub use stamp::Incarnation;
-pub(crate) use stamp::{History, Relation, Stamp, leadership_id};
+pub(crate) use stamp::{History, Incarnation, Relation, Stamp, leadership_id};
 
+use crate::error::Error;
+use crate::raft::applied_position;
+use crate::store::StateSnapshot;
 use std::time::Duration;
-use ullage_model::fat::{lineage, query};
+use ullage_model::fat::{lineage, query, restore};
 use ullage_model::store::{Read, StoreError};
 use ullage_protocol::witness::SignedPosition;
 
@@ -41,6 +43,14 @@ impl Waited {
 }
 
 impl History {
+    /// Returns the history that a running replica has applied, or `None` if it is empty.
+    pub(crate) fn applied(rows: &StateSnapshot<'_>, is_sole_voter: bool) -> Result<Option<Self>, Error> {
+        if query::cluster(rows)?.is_none() {
+            return Ok(None);
+        }
+        Ok(Self::of(rows, applied_position(rows)?.index, is_sole_voter)?)
+    }
+
     /// Returns the history of a state at `last_index`, or `None` if the state has no cluster yet.
     pub(crate) fn of(
         rows: &dyn Read,
@@ -50,11 +60,20 @@ impl History {
         let Some(row) = query::cluster(rows)? else {
             return Ok(None);
         };
+        // An external backup does not show whether the store was restored after it was taken.
+        let unrelated = restore::last(rows)?.and_then(|restored| {
+            let predecessor = match restored.origin.is_recovery {
+                true => restored.origin.founded,
+                false => restored.origin.newest_seen?.0,
+            };
+            Some(predecessor.plus(1).0..restored.founded)
+        });
         Ok(Some(Self {
             incarnation: Incarnation {
                 cluster: row.cluster,
                 founded: query::incarnation(rows)?.founded,
             },
+            unrelated: unrelated.unwrap_or_default(),
             lineage: lineage::get(rows)?,
             last_index: Some(last_index),
             is_sole_voter,

@@ -126,6 +126,7 @@ enum Clause {
     JoinLeader,
     OlderBackupSparesMirror,
     RestoreSparesLoneMirror,
+    RestoreSparesAbsentMirror,
     RestoreStoppedReplica,
 }
 
@@ -192,7 +193,9 @@ impl<'a> Rule<'a> {
         if !is_member && self.must_wait(history, *awaits_mirror, evidence.waited) {
             return Verdict::Wait;
         }
-        let restores = evidence.restore == Some(Restore::Newest) && !evidence.has_other_leader;
+        let restores = evidence.restore == Some(Restore::Newest)
+            && !evidence.has_other_leader
+            && !self.may_miss_mirror(evidence);
         match *is_stopped && restores && self.has(Clause::RestoreStoppedReplica) {
             true => Verdict::Restore,
             false => Verdict::Serve,
@@ -223,6 +226,7 @@ impl<'a> Rule<'a> {
             Verdict::Wait
         } else if (restores_older || evidence.restore == Some(Restore::Newest))
             && !evidence.mirrors.iter().any(|mirror| self.is_undisputed(mirror))
+            && (is_empty || !self.may_miss_mirror(evidence))
         {
             Verdict::Restore
         } else {
@@ -273,6 +277,14 @@ impl<'a> Rule<'a> {
             && votes.superseded + votes.contradicting == 0
             && self.refutation(&mirror.history).is_none()
             && self.has(Clause::RestoreSparesLoneMirror)
+    }
+
+    /// Whether an absent disk may hold the writes that the backup lacks. A restore setting may be left over, so it does not show that the
+    /// disk is dead. The operator confirms that by removing its path, or by emptying the replica.
+    fn may_miss_mirror(&self, evidence: &Evidence) -> bool {
+        !evidence.mirrors.is_empty()
+            && self.is_absent(Source::Disk)
+            && self.has(Clause::RestoreSparesAbsentMirror)
     }
 
     fn must_wait(&self, history: &History, awaits_mirror: bool, waited: Waited) -> bool {

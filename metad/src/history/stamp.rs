@@ -1,5 +1,7 @@
 //! Compares one stamp with one history.
 
+use serde::{Deserialize, Serialize};
+use std::ops::Range;
 use ullage_model::fat::lineage::{HistoryPosition, LineageRow};
 use ullage_model::ids::ClusterId;
 
@@ -8,15 +10,15 @@ const SOLE_VOTER_PREFIX: u64 = 0x50_1e_00;
 const SOLE_VOTER_RANDOM_BITS: u32 = 40;
 
 /// A store between two restores or recoveries.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Incarnation {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Incarnation {
     pub(crate) cluster: ClusterId,
     /// A fencing number, which is 0 until the first restore. A higher one does not prove that its history is the current one.
     pub(crate) founded: u64,
 }
 
-/// The newest committed position that a disk, vendor or peer has seen.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The newest committed position that a disk, vendor or peer has seen. Mirrors store it, so its layout is fixed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Stamp {
     pub(crate) incarnation: Incarnation,
     /// `None` if a disk records only the incarnation.
@@ -27,6 +29,8 @@ pub(crate) struct Stamp {
 #[derive(Clone, Debug)]
 pub(crate) struct History {
     pub(crate) incarnation: Incarnation,
+    /// The earlier incarnations from which it is known not to descend, such as trial restores.
+    pub(crate) unrelated: Range<u64>,
     pub(crate) lineage: LineageRow,
     /// `None` if positions cannot be compared: a follower may lag behind its disks, and a mirror has to be loaded first.
     pub(crate) last_index: Option<u64>,
@@ -60,9 +64,18 @@ impl History {
     pub(crate) fn unread(incarnation: Incarnation) -> Self {
         Self {
             incarnation,
+            unrelated: 0..0,
             lineage: LineageRow::default(),
             last_index: None,
             is_sole_voter: false,
+        }
+    }
+
+    /// Returns the stamp of its last entry.
+    pub(crate) fn stamp(&self) -> Stamp {
+        Stamp {
+            incarnation: self.incarnation,
+            position: self.last_index.and_then(|index| self.lineage.position(index)),
         }
     }
 

@@ -111,6 +111,7 @@ impl Metad {
         let group = GroupConfig {
             restore_from: restore_from.map(|source| RestoreFrom { source, ca, vendors }),
             mirror_keys: config.surroundings.mirror_keys.clone(),
+            replica: config.surroundings.replica.clone(),
             local_marks: Some(vendor_backups.local_marks(&config, issuing.as_ref())),
             ..group
         };

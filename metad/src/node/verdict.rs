@@ -6,7 +6,6 @@ use crate::history::{
     self, Evidence, History, Obstacle, Replica, Report, Source, Stamp, Verdict, Waited, Witness, evaluate,
 };
 use crate::leader::leadership::Leadership;
-use crate::raft::applied_position;
 use std::collections::BTreeSet;
 use ullage_model::fat::lineage::RollbackRow;
 use ullage_model::fat::query;
@@ -17,17 +16,7 @@ use ullage_protocol::machine::PathState;
 impl Metad {
     /// Returns the history that this replica has applied, or `None` if it is empty.
     pub(crate) fn history(&self) -> Result<Option<History>, Error> {
-        let state = self.stale();
-        let rows = state.snapshot();
-        if query::cluster(&rows)?.is_none() {
-            return Ok(None);
-        }
-        let applied = applied_position(&rows)?.index;
-        Ok(History::of(
-            &rows,
-            applied,
-            self.group.is_sole_voter_and_leader(),
-        )?)
+        History::applied(&self.stale().snapshot(), self.group.is_sole_voter_and_leader())
     }
 
     /// Records a rollback that the vendors prove. Returns false while the leader has to wait for more of them.

@@ -9,6 +9,7 @@ use crate::config::{
     MetadFile, RAFT_HEARTBEAT_MS_DEFAULT, SNAPSHOT_AFTER_BYTES_DEFAULT,
 };
 use crate::error::Error;
+use crate::history::LocalReplica;
 use crate::store::{Budget, DataDirectory, Identity, Steps};
 use openraft::{Config, SnapshotPolicy};
 use std::sync::Arc;
@@ -53,6 +54,7 @@ pub struct GroupConfig {
     /// Whether the only voter mirrors its metadata, if it has disks.
     pub mirror: bool,
     pub mirror_keys: SecretKeys,
+    pub replica: LocalReplica,
 }
 
 impl Default for GroupConfig {
@@ -73,6 +75,7 @@ impl Default for GroupConfig {
             bootstrap: true,
             mirror: true,
             mirror_keys: SecretKeys::new(),
+            replica: LocalReplica::default(),
             restore_from: None,
             local_marks: None,
         }

@@ -60,6 +60,8 @@ pub(super) async fn run(core: Arc<Core>, first: Vec<String>) {
             continue;
         }
         let status = match core.initialised().await {
+            // The node is about to restart, and must not install a restored state before that.
+            Ok(false) if core.config.replica.is_withdrawn() => continue,
             Ok(false) => form(&core, &link, &first).await,
             Ok(true) if leader_seen.elapsed() < ANNOUNCE_INTERVAL && !has_moved(&core) => {
                 Ok(FormationStatus::Done)

@@ -73,6 +73,10 @@ pub(super) struct Collected {
     pub(super) names: Vec<String>,
     /// The files of each mirror.
     pub(super) mirrors: Vec<Arc<FoundMirrors>>,
+    /// The `--disk` paths without a disk that responds.
+    pub(super) absent_paths: Vec<String>,
+    /// The incarnation of most of the node's own disks.
+    pub(super) presumed: Option<Incarnation>,
 }
 
 pub(super) struct Collector<'a> {
@@ -113,6 +117,7 @@ impl<'a> Collector<'a> {
         let survey = self
             .survey(stored.map(|stored| stored.history.incarnation))
             .await?;
+        let (absent_paths, presumed) = (survey.absent_paths(), survey.most_supported_incarnation());
         let mut mirrors = survey.mirrors;
         // In a cluster, a mirror under another machine's name has come with that machine's disk.
         mirrors.retain(|found| {
@@ -161,6 +166,8 @@ impl<'a> Collector<'a> {
                 waited,
             },
             names,
+            absent_paths,
+            presumed,
             mirrors: mirrors.into_iter().map(Arc::new).collect(),
         })
     }

@@ -34,6 +34,7 @@ pub(super) async fn run(
         None => DataState::read(file).await?,
     };
     let replica = &environment.surroundings.replica;
+    replica.clear_if_withdrawn();
     match &state {
         Some(DataState::Intact(identity, stored)) => {
             replica.claim(identity.node, file.advertised(), Some(&stored.history))
@@ -86,12 +87,9 @@ pub(super) async fn check_rewind(file: &MetadFile, environment: &mut Environment
     let collector = Collector::new(file, environment);
     let deadline = Instant::now() + history::TIMEOUT;
     let mut witnesses = loop {
-        let named = collector.survey(Some(incarnation)).await?.witnesses;
-        let witnesses: Vec<_> = named.into_iter().map(|(_, witness)| witness).collect();
-        let absent = witnesses
-            .iter()
-            .filter(|witness| witness.report == Report::Absent)
-            .count();
+        let survey = collector.survey(Some(incarnation)).await?;
+        let absent = survey.absent_paths().len();
+        let witnesses: Vec<_> = survey.witnesses.into_iter().map(|(_, witness)| witness).collect();
         if absent == 0 || 2 * absent < witnesses.len() || Instant::now() >= deadline {
             break witnesses;
         }
@@ -164,22 +162,36 @@ impl Start<'_> {
                 }
                 Verdict::Stop(Obstacle::NoCurrentMirror) => {
                     tracing::error!(error = %self.refusal(&found), "waiting for the other metadata nodes");
-                    return Ok(self.keep_replica());
+                    return Ok(self.keep_replica(&found));
                 }
-                Verdict::Serve => return Ok(self.keep_replica()),
+                Verdict::Serve => return Ok(self.keep_replica(&found)),
                 Verdict::Join | Verdict::Restore => return self.discard_replica(&found, verdict).await,
             }
             sleep(POLL_INTERVAL).await;
         }
     }
 
-    fn keep_replica(&self) -> bool {
-        let history = self.state.stored().map(|stored| &stored.history);
-        self.collector.surroundings.replica.select(
-            history.map(|history| history.incarnation),
-            history.is_some_and(|history| history.is_sole_voter),
-        );
+    fn keep_replica(&self, found: &Collected) -> bool {
+        let replica = &self.collector.surroundings.replica;
+        match self.state.stored() {
+            Some(stored) => replica.select(&stored.history, stored.history.is_sole_voter),
+            None => self.select_none(found),
+        }
         false
+    }
+
+    fn select_none(&self, found: &Collected) {
+        let prefers_mirror = self.collector.uses_mirrors && found.evidence.restore.is_some();
+        let absent = if prefers_mirror {
+            found.absent_paths.clone()
+        } else {
+            Vec::new()
+        };
+        let replaced = self.state.stored().map(|stored| stored.history.incarnation);
+        self.collector
+            .surroundings
+            .replica
+            .select_none(found.presumed.or(replaced), absent);
     }
 
     /// Moves the replica into a subdirectory, so that the node joins or restores as an empty one does.
@@ -192,9 +204,9 @@ impl Start<'_> {
             );
         }
         match self.state {
-            DataState::Empty => return Ok(self.keep_replica()),
+            DataState::Empty => return Ok(self.keep_replica(found)),
             // It stays until the others have a leader: see `rebuild`.
-            DataState::Damaged(_) if self.collector.has_peers() => return Ok(self.keep_replica()),
+            DataState::Damaged(_) if self.collector.has_peers() => return Ok(self.keep_replica(found)),
             DataState::Damaged(_) | DataState::Intact(..) => {}
         }
         let data = self.collector.file.data.clone();
@@ -207,11 +219,10 @@ impl Start<'_> {
             "the backup"
         };
         tracing::warn!(reason, kept = %kept.display(), "rebuilding this metadata replica from {source}");
-        let joined = self.state.stored().filter(|_| verdict == Verdict::Join);
-        self.collector
-            .surroundings
-            .replica
-            .select(joined.map(|stored| stored.history.incarnation), false);
+        match self.state.stored().filter(|_| verdict == Verdict::Join) {
+            Some(stored) => self.collector.surroundings.replica.select(&stored.history, false),
+            None => self.select_none(found),
+        }
         Ok(true)
     }
 
@@ -220,7 +231,6 @@ impl Start<'_> {
         let reason = self.reason(&found);
         let disks = disks_of(&found);
         let mirrors = Arc::clone(&found.mirrors[index]);
-        let incarnation = mirrors.incarnation();
         let ignores_backup = found.evidence.restore == Some(Restore::Newest);
         let overwrite = overwrites_mirror(self.collector.file);
         let objection = move |loaded: History| {
@@ -242,16 +252,13 @@ impl Start<'_> {
                 Ok(false)
             }
             rebuilt => {
-                rebuilt?;
+                let history = rebuilt?;
                 if ignores_backup {
                     tracing::warn!(
                         "using the metadata mirror instead of the backup on the vendors, because the mirror has every acknowledged write"
                     );
                 }
-                self.collector
-                    .surroundings
-                    .replica
-                    .select(Some(incarnation), true);
+                self.collector.surroundings.replica.select(&history, true);
                 Ok(true)
             }
         }

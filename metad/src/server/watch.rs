@@ -1,4 +1,5 @@
-//! Follows a running replica: publishes its history to the node's other services, and notices peers that have missed the start.
+//! Follows a running replica: publishes its history to the node's other services, and notices peers and mirrors that have missed
+//! the start.
 
 use super::evidence::Collector;
 use crate::error::Error;
@@ -10,7 +11,8 @@ use ullage_model::fat::query;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns when a peer refutes a sole voter. The node must then be started again, which decides what happens next.
+/// Returns when a peer refutes a sole voter, or a restore may have become unnecessary. The node must then be started again, which
+/// decides what happens next.
 pub(super) async fn until_refuted(metad: &Metad, collector: &Collector<'_>) {
     loop {
         match is_refuted(metad, collector).await {
@@ -26,10 +28,12 @@ pub(super) async fn until_refuted(metad: &Metad, collector: &Collector<'_>) {
 
 async fn is_refuted(metad: &Metad, collector: &Collector<'_>) -> Result<bool, Error> {
     let known = metad.history()?;
-    collector
-        .surroundings
-        .replica
-        .follow(metad.node(), collector.file.advertised(), known.as_ref());
+    let replica = &collector.surroundings.replica;
+    replica.follow(metad.node(), collector.file.advertised(), known.as_ref());
+    if replica.is_withdrawn() {
+        tracing::warn!("interrupting the restore, because a late disk may make the metadata mirror usable");
+        return Ok(true);
+    }
     let Some(known) = known
         .filter(|known| known.is_sole_voter && collector.has_peers() && metad.active_leadership().is_some())
     else {

@@ -91,19 +91,26 @@ impl Metad {
         let founded = query::incarnation(&**self.stale()).map_err(unavailable)?.founded;
         let files = vendor_backup::files(&**self.stale()).map_err(unavailable)?;
         let oldest = files.iter().map(|file| file.created).min();
+        let now = self.clock().wall();
+        // After a clock was ahead, only the dates inside the log show how far it reaches. The planner reads those.
+        let has_wrong_date = files.iter().any(|file| {
+            file.founded == founded
+                && file
+                    .created
+                    .max(WallTime(founded))
+                    .is_far_after(file.until.min(now))
+        });
         // In the first and last cases the store cannot know which objects were checked out since.
         let cause = match oldest {
-            _ if at.0 < founded => format!(
+            _ if at.0 < founded && !has_wrong_date => format!(
                 "before the store was restored at {}",
                 format_time(WallTime(founded))
             ),
-            Some(oldest) if at < oldest => format!(
+            Some(oldest) if at < oldest && !has_wrong_date => format!(
                 "before the oldest metadata backup, which is from {}",
                 format_time(oldest)
             ),
-            _ if at.0.saturating_add(CHECKOUT_KEPT_MS) < self.clock().wall().0 => {
-                "more than 30 days ago".to_owned()
-            }
+            _ if at.0.saturating_add(CHECKOUT_KEPT_MS) < now.0 => "more than 30 days ago".to_owned(),
             _ => return Ok(None),
         };
         Ok(Some(format!(

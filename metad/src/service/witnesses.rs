@@ -31,6 +31,14 @@ use ullage_protocol::witness::{SignedPosition, WitnessReport};
 /// Heartbeats share one signature for this long.
 const SIGNATURE_REUSE: Duration = Duration::from_millis(250);
 
+/// A vendor's stamp, and what it is to this history.
+struct Compared {
+    stamp: Stamp,
+    relation: Relation,
+    /// It is a contradiction that the vendor cannot have invented.
+    is_proven: bool,
+}
+
 impl Metad {
     /// Records the rollback that a report proves, and returns what it claims without proof. The vendor may be unknown,
     /// because it joined in the lost history.
@@ -45,19 +53,20 @@ impl Metad {
     ) -> Result<Option<Dispute>, MetadError> {
         let lost_leases = report.knows_lost_leases.then_some(Dispute::LostLeases);
         let record = |stamp| leadership.witnesses.lock().stamps.insert(vendor, stamp) != Some(stamp);
-        let Some(seen) = &report.seen else {
+        let Some(Compared {
+            stamp,
+            relation,
+            is_proven,
+        }) = self.compare_stamp(leadership, vendor, report).await?
+        else {
             record(None);
             return Ok(lost_leases);
         };
-        let stamp = Stamp::from(seen);
-        let relation = self.verified_relation(leadership, seen).await?;
-        let Some(relation) = relation.filter(|relation| relation.is_contradiction()) else {
-            record(relation.map(|_| stamp));
+        if !relation.is_contradiction() {
+            record(Some(stamp));
             return Ok(lost_leases);
-        };
-        let is_issuer = |key: &SigningKey| key.verifying_key().to_bytes() == seen.issuer.0;
-        let is_proven = self.history_keys().iter().any(is_issuer);
-        let is_other_cluster = is_proven && seen.cluster != self.cluster();
+        }
+        let is_other_cluster = is_proven && stamp.incarnation.cluster != self.cluster();
         let is_new = match is_other_cluster {
             true => leadership
                 .witnesses
@@ -74,7 +83,7 @@ impl Metad {
             return Err(MetadError::Unavailable(format!(
                 "this vendor belongs to cluster {}, but the metadata nodes have founded cluster {}; check their \
                  data directories, or restore a backup",
-                seen.cluster,
+                stamp.incarnation.cluster,
                 self.cluster()
             )));
         }
@@ -161,6 +170,36 @@ impl Metad {
         }
         keys.push(self.token_signer().key().clone());
         keys
+    }
+
+    /// Returns `None` if the vendor has no intact stamp.
+    async fn compare_stamp(
+        &self,
+        leadership: &Leadership,
+        vendor: VendorId,
+        report: &WitnessReport,
+    ) -> Result<Option<Compared>, Error> {
+        // A mirror on one of this node's disks is stamped sooner than the device. The node has read that stamp itself.
+        if let Some(stamp) = self.config().surroundings.replica.mirror_stamp(vendor) {
+            let relation = self.history()?.ok_or(Error::LeaderNotReady)?.relation(&stamp);
+            if matches!(relation, Relation::Ahead | Relation::Forked) {
+                return Ok(Some(Compared {
+                    stamp,
+                    relation,
+                    is_proven: true,
+                }));
+            }
+        }
+        let Some(seen) = &report.seen else { return Ok(None) };
+        let is_issuer = |key: &SigningKey| key.verifying_key().to_bytes() == seen.issuer.0;
+        Ok(self
+            .verified_relation(leadership, seen)
+            .await?
+            .map(|relation| Compared {
+                stamp: seen.into(),
+                relation,
+                is_proven: relation.is_contradiction() && self.history_keys().iter().any(is_issuer),
+            }))
     }
 
     /// Returns `None` if `seen` contradicts this history only because it is damaged.

@@ -52,6 +52,12 @@ fn first_counter(now: WallTime) -> u64 {
     seconds.min(u64::from(u32::MAX)) << IDS_PER_SECOND_BITS
 }
 
+/// Whether `id` was allocated by the incarnation that was founded at `founded`, or by a later one.
+#[must_use]
+pub fn is_allocated_since(id: u64, founded: WallTime) -> bool {
+    id % (1 << COUNTER_BITS) >= first_counter(founded)
+}
+
 /// Starts a new epoch for the table `rows`, which is at log `index`. The new incarnation is dated `now`, or
 /// just after the previous one if the clock is behind that.
 ///

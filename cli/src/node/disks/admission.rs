@@ -58,7 +58,7 @@ impl Unusable {
     pub(super) fn restored_elsewhere(path: &Path) -> Self {
         Self::failed(format!(
             "the disk belongs to a copy of this store that was restored from a backup, and is left untouched. If that was only a trial, \
-             delete {} to use it as a new disk",
+             delete {} to use it as a new disk. If it has ever held this store's data, read docs/operating/metadata-rollback.md first",
             disk::directory(path).display()
         ))
     }

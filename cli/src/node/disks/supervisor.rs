@@ -18,8 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
-use ullage_metad::history::LocalReplica;
-use ullage_metad::raft::incarnation_on;
+use ullage_metad::history::{DiskHistory, LocalReplica};
 use ullage_model::levels::DISKS_LEVEL;
 use ullage_model::limits::NAME_BYTES_MAX;
 use ullage_protocol::machine::PathState;
@@ -107,21 +106,18 @@ impl Supervisor {
         let Some(replica) = self.replica.as_ref().filter(|_| disk.has_joined()) else {
             return;
         };
-        // The leader must get the stamp of a disk that the node lists, because the node may be the stale one.
-        let mut incarnation = None;
-        while !self.roster.has_registered(self.path()) {
+        let history = loop {
             let path = self.path().to_owned();
-            match detached::run(move || Ok(incarnation_on(&path))).await {
-                Ok(found) => {
-                    incarnation = found;
-                    break;
-                }
+            match detached::run(move || Ok(DiskHistory::read(&path))).await {
+                Ok(history) => break history,
                 Err(error) => self.report(&Unusable::io("read", self.path(), &error)),
             }
             sleep(TICK).await;
-        }
+        };
         let reject = || self.report(&Unusable::restored_elsewhere(self.path()));
-        replica.until_accepted(incarnation, &reject).await;
+        replica
+            .until_accepted(&history, self.roster.has_registered(self.path()), &reject)
+            .await;
     }
 
     /// Waits until the path holds a disk that it may use, and claims the disk.
@@ -273,6 +269,9 @@ impl Supervisor {
                 (_, Some((cluster, id))) if agent.is_ready() => {
                     // A restored cluster may give the vendor another ID.
                     if recorded.replace(id) != Some(id) {
+                        if let Some(replica) = &self.replica {
+                            replica.forget_mirror_stamp(id);
+                        }
                         let store = self.roster.set_registered(self.path(), cluster, id);
                         let edit = |identity: &mut Identity| {
                             identity.store = Some(store);

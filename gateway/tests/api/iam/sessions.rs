@@ -232,8 +232,13 @@ async fn session_token_needs_its_own_keys_expires_and_never_acts_as_cluster_root
         3_600_000,
         "a root user's session should be limited to one hour"
     );
-    token.expires.0 = token.issued.0 - 60_000;
+    let issued = token.issued;
+    token.issued = issued.plus(3 * 3_600_000);
+    token.expires = token.issued.plus(3_600_000);
+    let from_the_future = gateway.store.seal_session_token(&session.access, &token);
+    (token.issued, token.expires) = (issued, issued.minus(60_000));
     for (token, status, code) in [
+        (Some(from_the_future), 400, "ExpiredToken"),
         (
             Some(gateway.store.seal_session_token(&session.access, &token)),
             400,

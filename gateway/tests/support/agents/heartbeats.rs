@@ -42,6 +42,10 @@ impl Agents {
         self.with(vendor, |agent| agent.traffic = traffic);
     }
 
+    pub fn set_uncompared(&self, vendor: VendorId, is_uncompared: bool) {
+        self.with(vendor, |agent| agent.is_uncompared = is_uncompared);
+    }
+
     /// Runs until `vendor` is revoked. A vendor that is down or stopped continues too: those faults affect only gateways.
     pub async fn send_heartbeats(self: Arc<Self>, service: Arc<Service>, vendor: VendorId) {
         let mut outcomes = Vec::new();
@@ -49,6 +53,7 @@ impl Agents {
             let heartbeat = self.with(vendor, |agent| Heartbeat {
                 outcomes: outcomes.clone(),
                 traffic: agent.traffic,
+                is_uncompared: agent.is_uncompared,
                 ..Heartbeat::new(vendor, agent.devices())
             });
             let mut interval_ms = SHORT_INTERVAL_MS;

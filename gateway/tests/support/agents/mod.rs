@@ -87,6 +87,7 @@ struct Agent {
     used: BTreeMap<LeaseId, u64>,
     down: bool,
     traffic: TrafficReport,
+    is_uncompared: bool,
     deletion_behaviour: DeletionBehaviour,
     proof_behaviour: ProofBehaviour,
     /// The first storage receipt that this vendor signed.
@@ -124,6 +125,7 @@ impl Agents {
             used: BTreeMap::new(),
             down: false,
             traffic: TrafficReport::default(),
+            is_uncompared: false,
             deletion_behaviour: DeletionBehaviour::default(),
             proof_behaviour: ProofBehaviour::default(),
             first_proof: None,

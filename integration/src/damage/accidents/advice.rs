@@ -22,3 +22,9 @@ pub(super) fn flags(message: &str) -> Vec<String> {
         })
         .collect()
 }
+
+/// Returns the end of the log from the report of `--recover-alone`, or `None` if the node has no metadata.
+pub(super) fn last_index(report: &str) -> Option<u64> {
+    let (_, rest) = report.split_once("up to log entry ")?;
+    rest.split_once('.')?.0.parse().ok()
+}

@@ -34,6 +34,7 @@ impl Expectation {
         let has_majority = 2 * current(&systems, absent) > systems.len() && !may_lack_last_entries;
         let paths = disks.len() + usize::from(plan.stray.is_some()) + usize::from(plan.cloned.is_some());
         let has_mirror = plan.leftover != Some(Leftover::MirrorDisabled)
+            && !plan.requests_rewind()
             && current(mirrors, &plan.missing) > 0
             && 2 * current(&disks, &plan.missing) > paths;
         // Without most of its disks, a single server commits nothing.

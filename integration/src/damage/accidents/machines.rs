@@ -1,7 +1,7 @@
 //! Starts and stops the machines of a round, and handles their disks. Every disk is an ext4 image, so a snapshot is a copy of its blocks.
 
 use super::plan::{ADDED_DISKS, Slot, Slots, WrongClock};
-use crate::daemon::{DELETION_DELAY_VARIABLE, Daemon};
+use crate::daemon::{DELETION_DELAY_VARIABLE, Daemon, output_within, ready_deadline};
 use crate::damage::plan::Stop;
 use crate::damage::store::{check_voters, stop};
 use crate::disks::{Disk, DiskStore, Medium};
@@ -137,6 +137,30 @@ impl Machines {
         self.spawn()?;
         tokio::time::sleep(WRONG_CLOCK_TIME).await;
         self.kill_all().await
+    }
+
+    /// Follows "Recover from lost quorum" in docs/operating/backup.md. All machines must be stopped.
+    pub(super) fn recover_alone(&mut self) -> anyhow::Result<()> {
+        let mut longest = None;
+        for machine in self.all() {
+            let output = output_within(
+                self.store.machine(machine).command()?.arg("--recover-alone"),
+                ready_deadline(),
+            )?;
+            let report = String::from_utf8(output.stdout)?;
+            longest = longest.max(super::advice::last_index(&report).map(|index| (index, machine)));
+        }
+        let (_, survivor) = longest.context("no node has a log")?;
+        let mut command = self.store.machine(survivor).command()?;
+        let output = output_within(
+            command.args(["--recover-alone", "--accept-loss"]),
+            ready_deadline(),
+        )?;
+        ensure!(output.status.success(), "{output:?}");
+        for machine in self.all().into_iter().filter(|it| *it != survivor) {
+            std::fs::remove_dir_all(self.store.machine(machine).data.join("metad"))?;
+        }
+        Ok(())
     }
 
     pub(super) async fn grow(&mut self) -> anyhow::Result<()> {

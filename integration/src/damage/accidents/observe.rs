@@ -11,9 +11,12 @@ use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// A node can report a rollback and then heal it, so the finding counts as a stop only if it lasts this long.
-const STOP_TIME: Duration = Duration::from_secs(10);
-const ROLLBACK_CODES: [&str; 2] = ["metadata_rolled_back", "restore_missed_backup"];
+/// The findings that count as a stop, and how long each must last. A node can heal a rollback, and a start waits 30 s for its peers.
+const STOPS: [(&str, Duration); 3] = [
+    ("metadata_rolled_back", Duration::from_secs(10)),
+    ("restore_missed_backup", Duration::from_secs(10)),
+    ("metadata_no_quorum", Duration::from_secs(100)),
+];
 
 pub(super) enum State {
     Serving,
@@ -49,7 +52,7 @@ impl Observer<'_> {
     /// Waits for a lasting state. A serving store must accept new objects, whose keys begin with `prefix`.
     pub(super) async fn wait(&mut self, prefix: &str) -> anyhow::Result<State> {
         let started = Instant::now();
-        let mut stopped_since = None;
+        let mut stopped_since: Option<(Instant, Duration)> = None;
         loop {
             if let Some(message) = self.exit_message()? {
                 ensure!(!self.expected.must_serve, Violation::Refused.with(message));
@@ -59,10 +62,10 @@ impl Observer<'_> {
                 Err(error) if !self.is_fatal(&error) => error,
                 result => return result,
             };
-            if let Some(finding) = self.rollback_finding() {
-                if stopped_since.get_or_insert_with(Instant::now).elapsed() > STOP_TIME
-                    && !self.expected.must_serve
-                {
+            if let Some((finding, duration)) = self.stop_finding() {
+                stopped_since.take_if(|(_, before)| *before != duration);
+                let (since, _) = stopped_since.get_or_insert((Instant::now(), duration));
+                if since.elapsed() > duration && !self.expected.must_serve {
                     return Ok(State::Stopped(finding));
                 }
                 error = Violation::Refused.with(finding);
@@ -152,14 +155,15 @@ impl Observer<'_> {
     }
 
     /// A node that does not respond yet has no findings.
-    fn rollback_finding(&self) -> Option<String> {
+    fn stop_finding(&self) -> Option<(String, Duration)> {
         let responses = self
             .running()
             .into_iter()
             .filter_map(|it| self.machines.store.admin(it).findings().ok());
-        let finding = responses
-            .flatten()
-            .find(|it| ROLLBACK_CODES.contains(&it.code.as_str()))?;
-        Some(format!("{}. {}", finding.cause, finding.next_step))
+        let findings: Vec<_> = responses.flatten().collect();
+        STOPS.into_iter().find_map(|(code, duration)| {
+            let finding = findings.iter().find(|it| it.code == code)?;
+            Some((format!("{}. {}", finding.cause, finding.next_step), duration))
+        })
     }
 }

@@ -193,7 +193,12 @@ impl Plan {
                 ));
             }
             Kind::Rollback => self.rolled_back = self.draw_rollback(random),
-            Kind::Emptied => self.emptied = Some(Slot::System(machine)),
+            Kind::Emptied => {
+                self.emptied = Some(Slot::System(machine));
+                if self.machines() > 1 && self.rolled_back.len() > 1 {
+                    self.rolled_back.remove(&Slot::System(machine));
+                }
+            }
             Kind::Late => self.late = self.draw_absent(random),
             Kind::Missing => self.missing = self.draw_absent(random),
             Kind::Stray => {
@@ -277,18 +282,23 @@ impl Plan {
     /// Rejects contradictory plans, and those in which an empty `--data` is the documented way to request a new or older store.
     fn is_accident(&self) -> bool {
         let is_valid = |emptied: Slot| {
-            let rewinds = matches!(
-                self.leftover,
-                Some(Leftover::RestoreFromOldBackup | Leftover::RestoreUntilSnapshot)
-            );
             let present = &(&self.slots() - &self.late) - &self.missing;
-            present
-                .iter()
-                .any(|it| !it.is_system() && it.machine() == emptied.machine())
-                && (self.machines() > 1 || !rewinds)
-                && !self.rolled_back.iter().any(|it| it.is_system())
+            let is_new_store = present.iter().all(|it| it.is_system());
+            // Only a usable mirror shows that the flags of a rewind are left over.
+            let may_lack_mirror = self.stale().len() > 1 || !self.missing.is_empty();
+            let is_request = is_new_store || (self.requests_rewind() && may_lack_mirror);
+            !self.rolled_back.contains(&emptied) && (self.machines() > 1 || !is_request)
         };
         self.late.is_disjoint(&self.missing) && self.emptied.is_none_or(is_valid)
+    }
+
+    /// Whether an empty node has the flags that restore an older state.
+    pub(super) fn requests_rewind(&self) -> bool {
+        self.emptied.is_some()
+            && matches!(
+                self.leftover,
+                Some(Leftover::RestoreFromOldBackup | Leftover::RestoreUntilSnapshot)
+            )
     }
 
     /// Returns the number of machines after any growth.

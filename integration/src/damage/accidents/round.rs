@@ -292,6 +292,9 @@ impl Round<'_> {
                 self.ledger.accept_loss_since_snapshot();
             }
             self.machines.kill_all().await?;
+            if advised.pop_if(|it| it == "--recover-alone").is_some() {
+                self.machines.recover_alone()?;
+            }
             self.machines.flags.clone_from(&advised);
             self.machines.spawn()?;
         }

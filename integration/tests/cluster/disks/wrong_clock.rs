@@ -1,10 +1,11 @@
 //! A node that has booted with a wrong clock works normally once the clock is corrected.
 
+use crate::recovery::bucket::mark_time;
 use anyhow::ensure;
 use std::time::UNIX_EPOCH;
 use ullage_integration::clients::skip;
-use ullage_integration::daemon::ready_deadline;
-use ullage_integration::disks::{DiskStore, Ledger, Medium};
+use ullage_integration::daemon::{Daemon, ready_deadline};
+use ullage_integration::disks::{BUCKET, DiskStore, Ledger, Medium};
 use ullage_integration::faults::{build_clock_skew_library, clock_skew_environment};
 use ullage_integration::http1::http_get;
 use ullage_integration::nodes::NODE_PORT;
@@ -35,6 +36,75 @@ async fn follows_a_clock_that_is_set_back() -> anyhow::Result<()> {
 async fn follows_a_clock_that_starts_in_1970() -> anyhow::Result<()> {
     let now_s = i64::try_from(UNIX_EPOCH.elapsed()?.as_secs())?;
     boot_with_wrong_clock(-now_s, Correction::WhileRunning).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backups_that_were_taken_with_the_clock_ahead_stay_usable_and_are_renewed() -> anyhow::Result<()> {
+    let Some(mut store) = DiskStore::plan(1, &[Medium::Directory; DISKS])? else {
+        return Ok(());
+    };
+    let Some(library) = build_clock_skew_library(store.nodes.directory())? else {
+        skip("a boot with a wrong clock", "no C compiler");
+        return Ok(());
+    };
+    let ahead = clock_skew_environment(&library, &(30 * DAY_S).to_string());
+    let mut command = store.machine(0).command()?;
+    command.envs(ahead.clone());
+    store.machine(0).daemon.spawn(command)?;
+    store.machine(0).daemon.wait_ready(ready_deadline()).await?;
+    let place = store.nodes.directory().join("place");
+    std::fs::create_dir(&place)?;
+    let (address, client) = (store.s3(0).address(), store.admin(0));
+    let admin = |arguments: &[&str], clock: &[(String, String)]| {
+        let mut command = client.command(arguments)?;
+        command.envs(clock.to_vec());
+        anyhow::Ok(command)
+    };
+    let follow = ["backup", &place.to_string_lossy(), "--follow"];
+    let mut follower = Daemon::new("backup".to_owned(), place.with_extension("log"), address);
+    let wait_for_full_backups = async |count| {
+        settle::until(ready_deadline(), async || {
+            let files = std::fs::read_dir(&place)?.flatten();
+            let found = files
+                .filter(|it| it.path().extension().is_some_and(|it| it == "ullage-backup"))
+                .count();
+            ensure!(found == count, "there are {found} full backups");
+            Ok(())
+        })
+        .await
+    };
+    let single = place.with_extension("ullage-backup");
+    ensure!(
+        admin(&["backup", &single.to_string_lossy()], &ahead)?
+            .status()?
+            .success()
+    );
+    follower.spawn(admin(&follow, &ahead)?)?;
+    wait_for_full_backups(1).await?;
+    follower.kill()?;
+    settle::until(ready_deadline(), async || {
+        ensure!(std::fs::read_dir(store.path(0, 0).join("ullage-disk/device/backup"))?.count() > 1);
+        Ok(())
+    })
+    .await?;
+    store.stop(0).await?;
+
+    store.start().await?;
+    let finding = store.wait_for_finding(0, "backup_old").await?;
+    ensure!(finding.cause.contains("dated in the future"), "{finding:?}");
+    follower.spawn(admin(&follow, &[])?)?;
+    wait_for_full_backups(2).await?;
+    store.wait_for_no_finding(0, "backup_old").await?;
+
+    let s3 = store.s3(0);
+    let mut ledger = Ledger::create(&s3, 1).await?;
+    let key = ledger.put(&s3, 100).await?;
+    let time = mark_time(&store.admin(0)).await?;
+    s3.delete(BUCKET, &key).await?;
+    store
+        .admin(0)
+        .run(&["bucket", "recover", BUCKET, "--at", &time])?;
+    ledger.check(&s3).await
 }
 
 async fn boot_with_wrong_clock(offset_s: i64, correction: Correction) -> anyhow::Result<()> {

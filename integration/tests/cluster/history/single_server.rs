@@ -4,12 +4,14 @@ use super::{ADVICE, Snapshot, check, files, start, write, write_until_stamped};
 use crate::nodes::ensure_rejected;
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
+use std::fs;
 use std::time::SystemTime;
 use ullage_integration::daemon::{output_within, ready_deadline};
 use ullage_integration::disks::{BUCKET, DiskStore, Medium};
 use ullage_integration::retry::Fault;
 use ullage_integration::settle;
 use ullage_integration::vendor_backup::wait_for_backup;
+use ullage_protocol::stamp_file;
 use ullage_s3_protocol::time::UnixMs;
 
 const DISKS: usize = 4;
@@ -39,9 +41,17 @@ async fn disk_from_a_trial_restore_is_rejected_and_left_untouched() -> anyhow::R
     store.swap((0, stray), (trial, 0))?;
     let before = files(&store.path(0, stray));
 
-    for loses_data in [false, true] {
+    for (loses_data, restores) in [(false, false), (true, false), (true, true), (false, false)] {
+        if restores {
+            wait_for_backup(&store.admin(0))?;
+            store.set_flag(0, "--restore-from", "vendors");
+            store.set_flag(0, "--metadata-mirror", false);
+        }
         if loses_data {
             store.lose_data(0)?;
+        } else if store.machine(0).daemon.is_started() {
+            store.kill(0)?;
+            store.remove_flag(0, "--metadata-mirror");
         }
         store.start_machine(0).await?;
         check(&store, 0, &mut ledger).await?;
@@ -56,6 +66,40 @@ async fn disk_from_a_trial_restore_is_rejected_and_left_untouched() -> anyhow::R
         })
         .await?;
         assert_eq!(files(&store.path(0, stray)), before);
+    }
+    ensure!(store.log(0)?.contains("metadata restored"));
+
+    store.kill(0)?;
+    fs::remove_dir_all(store.path(0, stray).join("ullage-disk/metadata"))?;
+    store.start_machine(0).await?;
+    store.wait_for_disks(DISKS + 1).await?;
+    check(&store, 0, &mut ledger).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn disk_that_is_newer_than_the_backup_returns_its_data_without_the_system_disk() -> anyhow::Result<()> {
+    for has_stamp in [true, false] {
+        let (mut store, mut ledger) = start(1, 1).await?;
+        let backup = store.nodes.directory().join("old.ullage-backup");
+        store.admin(0).run(&["backup", &backup.to_string_lossy()])?;
+        store.stop(0).await?;
+        let new = store.add_disk(0, Medium::Directory)?;
+        store.start().await?;
+        store.admin(0).run(&["disk", "drain", &store.name(0, 0)])?;
+        store.lose_data(0)?;
+        if !has_stamp {
+            fs::remove_file(
+                store
+                    .path(0, new)
+                    .join("ullage-disk/device")
+                    .join(stamp_file::FILE),
+            )?;
+        }
+        store.set_flag(0, "--restore-from", backup.display());
+        store.set_flag(0, "--metadata-mirror", false);
+        store.start().await?;
+        store.admin(0).wait_until_healthy(settle::deadline()).await?;
+        check(&store, 0, &mut ledger).await?;
     }
     Ok(())
 }
@@ -101,12 +145,7 @@ async fn mirror_that_was_rolled_back_too_is_refused_and_the_advised_restore_work
     store.kill(0)?;
     snapshot.put_back()?;
     let before = files(&other);
-    let output = output_within(&mut store.machine(0).command()?, ready_deadline())?;
-    let message = String::from_utf8(output.stderr)?;
-    ensure!(
-        !output.status.success() && message.contains("the mirror lacks writes") && message.contains(ADVICE),
-        "{message}"
-    );
+    expect_restore_advice(&mut store, "the mirror lacks writes")?;
     assert_eq!(files(&other), before);
 
     store.set_flag(0, "--restore-from", "vendors");
@@ -115,30 +154,86 @@ async fn mirror_that_was_rolled_back_too_is_refused_and_the_advised_restore_work
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mirror_that_misses_the_start_stops_the_store_and_is_kept() -> anyhow::Result<()> {
+async fn disk_that_misses_the_start_stops_the_store_and_is_kept() -> anyhow::Result<()> {
+    check_late_evidence(false).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn late_mirror_proves_a_write_that_no_device_was_stamped_with() -> anyhow::Result<()> {
+    check_late_evidence(true).await
+}
+
+/// Rolls back everything but one disk, which is mounted only when the store already serves.
+async fn check_late_evidence(is_mirror: bool) -> anyhow::Result<()> {
     let (mut store, mut ledger) = start(1, DISKS).await?;
-    let mirror = mirror_disk(&store).await?;
-    let others: Vec<usize> = (0..DISKS).filter(|disk| *disk != mirror).collect();
+    let late = (mirror_disk(&store).await? + usize::from(!is_mirror)) % DISKS;
+    let others: Vec<usize> = (0..DISKS).filter(|disk| *disk != late).collect();
+    let path = store.path(0, late);
+    let stamp = path.join("ullage-disk/device").join(stamp_file::FILE);
+    let old_stamp = fs::read(&stamp)?;
     let snapshot = Snapshot::take(&mut store, 0, &others)?;
-    let path = store.path(0, mirror);
-    write_until_stamped(&store, &mut ledger, std::slice::from_ref(&path)).await?;
+    // The first write is in the mirror's stamp long before the second is in the device's.
+    for _ in 0..2 {
+        write_until_stamped(&store, &mut ledger, std::slice::from_ref(&path)).await?;
+    }
     store.kill(0)?;
     snapshot.put_back()?;
+    if is_mirror {
+        fs::write(&stamp, old_stamp)?;
+    }
     let evidence = || {
         ["metadata", "device/backup"]
             .map(|name| path.join("ullage-disk").join(name))
             .map(|path| path.exists().then(|| files(&path)))
     };
     let before = evidence();
-    store.disk(0, mirror).unmount()?;
+    store.disk(0, late).unmount()?;
     store.start().await?;
 
-    store.disk(0, mirror).mount()?;
+    store.disk(0, late).mount()?;
     let finding = store.wait_for_finding(0, "metadata_rolled_back").await?;
-    ensure!(finding.cause.contains(&store.name(0, mirror)), "{finding:?}");
+    ensure!(finding.cause.contains(&store.name(0, late)), "{finding:?}");
     store.s3(0).get(BUCKET, "object-1").await?.expect(503)?;
     store.kill(0)?;
     assert_eq!(evidence(), before);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leftover_restore_flag_does_not_replace_the_metadata_while_a_disk_is_missing() -> anyhow::Result<()> {
+    let (mut store, mut ledger) = start(1, DISKS).await?;
+    let mirror = mirror_disk(&store).await?;
+    let snapshot = Snapshot::take(&mut store, 0, &[])?;
+    write_until_stamped(&store, &mut ledger, &[store.path(0, (mirror + 1) % DISKS)]).await?;
+    wait_for_backup(&store.admin(0))?;
+    store.kill(0)?;
+    snapshot.put_back()?;
+    store.disk(0, mirror).unmount()?;
+    store.set_flag(0, "--restore-from", "vendors");
+    expect_restore_advice(&mut store, "remove the --disk flags of dead disks")?;
+
+    let flag = format!("--disk={}", store.path(0, mirror).display());
+    store.machine(0).arguments.retain(|argument| *argument != flag);
+    store.set_flag(0, "--vendors-dead-ms", 10_000);
+    store.start().await?;
+    check(&store, 0, &mut ledger).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mirror_that_arrives_during_a_restore_is_used_instead() -> anyhow::Result<()> {
+    let (mut store, mut ledger) = start(1, DISKS).await?;
+    let mirror = mirror_disk(&store).await?;
+    wait_for_backup(&store.admin(0))?;
+    write(&store, 0, &mut ledger).await?;
+    store.lose_data(0)?;
+    store.disk(0, mirror).unmount()?;
+    store.set_flag(0, "--restore-from", "vendors");
+    store.machine(0).spawn()?;
+    store.wait_for_log(0, "may know of a newer backup").await?;
+    store.disk(0, mirror).mount()?;
+    store.start().await?;
+    check(&store, 0, &mut ledger).await?;
+    ensure!(!store.log(0)?.contains("metadata restored"));
     Ok(())
 }
 
@@ -167,6 +262,16 @@ async fn leftover_restore_in_place_is_not_repeated_on_an_older_system_disk() -> 
     store.machine(0).arguments = arguments;
     store.start().await?;
     s3.list_keys("later", "").await.map(drop)
+}
+
+fn expect_restore_advice(store: &mut DiskStore, text: &str) -> anyhow::Result<()> {
+    let output = output_within(&mut store.machine(0).command()?, ready_deadline())?;
+    let message = String::from_utf8(output.stderr)?;
+    ensure!(
+        !output.status.success() && message.contains(text) && message.contains(ADVICE),
+        "{message}"
+    );
+    Ok(())
 }
 
 async fn mirror_disk(store: &DiskStore) -> anyhow::Result<usize> {

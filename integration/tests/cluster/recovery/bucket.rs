@@ -81,7 +81,7 @@ pub(super) async fn mark_instant(admin: &Admin) -> anyhow::Result<UnixMs> {
     Ok(now)
 }
 
-pub(super) async fn mark_time(admin: &Admin) -> anyhow::Result<String> {
+pub(crate) async fn mark_time(admin: &Admin) -> anyhow::Result<String> {
     Ok(mark_instant(admin).await?.iso8601())
 }
 

@@ -1,7 +1,7 @@
 //! Backups on vendors, restores from them, the deletion delay and `bucket recover`.
 mod after_restore;
 mod backup;
-mod bucket;
+pub(crate) mod bucket;
 mod deletion_delay;
 mod expired_certificates;
 mod histories;

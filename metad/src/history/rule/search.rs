@@ -45,6 +45,7 @@ fn removing_any_clause_gives_a_counterexample() {
         Clause::JoinLeader,
         Clause::OlderBackupSparesMirror,
         Clause::RestoreSparesLoneMirror,
+        Clause::RestoreSparesAbsentMirror,
         Clause::RestoreStoppedReplica,
     ] {
         match search(Some(clause), 3) {
@@ -323,8 +324,10 @@ impl State {
         if is_order_irrelevant && has_acted && outcome != last {
             return Err("the order of arrival changes the outcome");
         }
-        if *outcome == Outcome::Restores && start.disks[0] && self.has_mirror() {
-            return Err("a restore overwrites the current mirror");
+        // A restore into an empty directory is how an operator continues without the mirror's disk.
+        let is_requested = self.world.replica.is_none() && !start.disks[0];
+        if *outcome == Outcome::Restores && !is_requested && self.has_mirror() {
+            return Err("a restore supersedes the current mirror");
         }
         let must_serve = !self.has_lost_replica && start.waited == Waited::Timeout && start.peers > 0;
         if must_serve && *outcome != Outcome::Serves(self.current.clone()) {

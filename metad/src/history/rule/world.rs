@@ -3,7 +3,7 @@
 //! Raft commits and changes of the mirror's view are atomic. Dates are not modelled, because the rule reads none. A stamp is stored as
 //! the whole log up to its position, so that the properties can compare writes without using the rule's own comparison.
 
-use super::super::stamp::{History, Incarnation, Stamp, leadership_id};
+use super::super::stamp::{History, Incarnation, leadership_id};
 use super::{Clause, Evidence, Mirror, Replica, Report, Restore, Rule, Source, Verdict, Waited, Witness};
 use ullage_model::fat::lineage::{HistoryPosition, LineageRow};
 use ullage_model::ids::ClusterId;
@@ -55,6 +55,7 @@ impl Log {
                 cluster: ClusterId(1),
                 founded: self.founded.into(),
             },
+            unrelated: 0..0,
             lineage,
             last_index: Some(self.entries.len() as u64),
             is_sole_voter: self.is_sole(),
@@ -62,11 +63,7 @@ impl Log {
     }
 
     fn witness(&self, source: Source) -> Witness {
-        let history = self.history();
-        let report = Report::Stamp(Stamp {
-            incarnation: history.incarnation,
-            position: history.lineage.position(self.entries.len() as u64),
-        });
+        let report = Report::Stamp(self.history().stamp());
         Witness { source, report }
     }
 }

@@ -5,7 +5,8 @@
 //! directory is ever created, so nothing is written to a bare mount point.
 
 use super::disk::open_private;
-use super::format::{self, Extent, FULL, LOG, MARK, encode_record};
+use super::format::{self, Extent, FULL, LOG, MARK, STAMP_OFFSET, encode_record};
+use crate::history::Stamp;
 use crate::space::query_file_system;
 use rustix::fs::{FallocateFlags, fallocate};
 use std::fs::{self, DirBuilder, File};
@@ -85,6 +86,11 @@ impl Files {
         self.mark.write_all_at(&encode_record(&self.extent)?, 0)?;
         self.is_mark_dirty = true;
         self.check_presence()
+    }
+
+    pub(super) fn write_stamp(&mut self, stamp: &Stamp) -> io::Result<()> {
+        self.is_mark_dirty = true;
+        self.mark.write_all_at(&encode_record(stamp)?, STAMP_OFFSET)
     }
 
     pub(super) fn sync_all(&mut self) -> io::Result<()> {

@@ -7,6 +7,7 @@ use super::cipher::{Cipher, MirrorKey, SALT_BYTES};
 use super::disk::Disk;
 use crate::backup::vendors::SecretKeys;
 use crate::backup::{Chain, StreamVerifier};
+use crate::history::Stamp;
 use crate::raft::state_machine::Position;
 use crate::raft::types::{StoredMembership, decode, encode};
 use crate::store::Pace;
@@ -14,12 +15,14 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fs;
-use std::io::{self, Cursor, Read};
+use std::io::{self, Cursor, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 pub(super) const FULL: &str = "full.ullage-backup";
 pub(super) const LOG: &str = "log";
 pub(super) const MARK: &str = "synced";
+/// Where the stamp follows the extent in the mark. Release 0.3.0 reads and writes only the extent.
+pub(super) const STAMP_OFFSET: u64 = 64;
 const PREFIX: &str = "mirror-";
 /// The first line of an encrypted mirror's log. An earlier release reads it as an invalid length.
 pub(super) const ENCRYPTED: &[u8] = b"ullage mirror 2\n";
@@ -143,6 +146,18 @@ pub(super) fn list(directory: &Path) -> io::Result<Vec<u64>> {
         );
     }
     Ok(numbers)
+}
+
+/// Returns the last position that a mirror in a disk's `directory` records as committed, unless that record is missing or torn.
+pub(super) fn read_stamp(directory: &Path, number: u64) -> io::Result<Option<Stamp>> {
+    let mut input = fs::File::open(directory.join(directory_name(number)).join(MARK))?;
+    input.seek(SeekFrom::Start(STAMP_OFFSET))?;
+    let mut records = Records {
+        input,
+        cipher: None,
+        offset: STAMP_OFFSET,
+    };
+    records.next_body()?.map(|body| decode(&body)).transpose()
 }
 
 pub(super) fn directory_name(number: u64) -> String {

@@ -25,7 +25,6 @@ mod writer;
 pub(crate) use rebuild::FoundMirrors;
 pub(crate) use saved_time::SavedTime;
 pub(crate) use survey::DiskSurvey;
-pub use survey::incarnation_on;
 
 use super::health::Health;
 use super::metrics::Metrics;

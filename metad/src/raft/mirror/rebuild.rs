@@ -74,7 +74,7 @@ impl FoundMirrors {
         reason: &str,
         objection: impl FnOnce(History) -> Result<Option<String>, Error>,
         pace: &mut Pace,
-    ) -> Result<(), Error> {
+    ) -> Result<History, Error> {
         let refuse = |obstacle| Error::NoCurrentMirror {
             path: self.data.clone(),
             reason: reason.to_owned(),
@@ -114,7 +114,7 @@ impl FoundMirrors {
             .ok_or_else(|| refuse(problems.join("; ")))?;
         let loaded = StoredReplica::read(replacement.path(), identity)?;
         let loaded = loaded.ok_or_else(|| refuse("the mirror lists no metadata node".to_owned()))?;
-        if let Some(obstacle) = objection(loaded.history)? {
+        if let Some(obstacle) = objection(loaded.history.clone())? {
             return Err(refuse(obstacle));
         }
         let mut views = LocalViews {
@@ -125,7 +125,7 @@ impl FoundMirrors {
         views.write(replacement.path())?;
         let kept = replacement.install(identity, format, reason, &self.surroundings)?;
         tracing::info!(target: LOG_TARGET, old_files = kept.map(|path| path.display().to_string()), "rebuilt the metadata from its mirror without loss");
-        Ok(())
+        Ok(loaded.history)
     }
 
     /// Loads the mirror that reaches furthest, even if it was dropped or its log is damaged.

@@ -2,11 +2,13 @@
 //! Nothing here writes to the disks or selects a history.
 
 use super::disk::Disk;
+use super::format;
 use super::rebuild::FoundMirrors;
 use super::view::{DiskView, LocalViews, SCAN_TIMEOUT, View};
 use crate::config::Surroundings;
-use crate::history::{Incarnation, Report, Source, Stamp, Witness};
+use crate::history::{DiskHistory, Incarnation, Report, Source, Stamp, Witness};
 use crate::store::{DataDirectory, Identity, NO_CLUSTER};
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
@@ -26,17 +28,27 @@ pub(crate) struct DiskSurvey {
 }
 
 /// What one disk records.
-#[derive(Default)]
 struct Records {
     view: Option<DiskView>,
+    /// The newest of all its stamps.
     stamp: Option<Stamp>,
+    mirror_stamp: Option<Stamp>,
 }
 
-/// Returns the incarnation of the store that last used the disk at `path`. Blocks.
-#[must_use]
-pub fn incarnation_on(path: &Path) -> Option<Incarnation> {
-    let records = Records::read(&Disk::new(&path.to_string_lossy()).directory());
-    records.stamp.map(|stamp| stamp.incarnation)
+impl DiskHistory {
+    /// Reads the disk at a `--disk` path. Blocks.
+    #[must_use]
+    pub fn read(path: &Path) -> Self {
+        let disk = Disk::new(&path.to_string_lossy());
+        let records = Records::read(&disk.directory());
+        Self {
+            path: disk.path,
+            vendor: records.view.as_ref().map(|found| found.vendor),
+            incarnation: records.stamp.map(|stamp| stamp.incarnation),
+            mirror_stamp: records.mirror_stamp,
+            knows_mirrors: records.view.is_some_and(|found| !found.view.mirrors.is_empty()),
+        }
+    }
 }
 
 impl DiskSurvey {
@@ -101,21 +113,40 @@ impl DiskSurvey {
         survey
     }
 
-    /// Returns the mirrors of the incarnation that most of the node's own disks record, for a recovery. The earliest wins a tie, because a
-    /// later one may be a trial.
-    pub(crate) fn into_most_supported(self) -> Option<FoundMirrors> {
-        let votes = |found: &FoundMirrors| {
-            let supports = |(_, witness): &&(String, Witness)| {
-                witness.source == Source::Disk
-                    && matches!(witness.report, Report::Stamp(stamp) if stamp.incarnation == found.incarnation())
-            };
-            self.witnesses.iter().filter(supports).count()
-        };
-        self.mirrors
+    pub(crate) fn absent_paths(&self) -> Vec<String> {
+        let absent = self
+            .witnesses
+            .iter()
+            .filter(|(_, witness)| witness.report == Report::Absent);
+        absent.map(|(path, _)| path.clone()).collect()
+    }
+
+    pub(crate) fn most_supported_incarnation(&self) -> Option<Incarnation> {
+        self.votes().max_by_key(|incarnation| self.support(*incarnation))
+    }
+
+    /// Returns the mirrors of the incarnation that most of the node's own disks record, for a recovery.
+    pub(crate) fn into_most_supported(mut self) -> Option<FoundMirrors> {
+        std::mem::take(&mut self.mirrors)
             .into_iter()
-            .rev()
-            .filter(|found| votes(found) > 0)
-            .max_by_key(votes)
+            .filter(|found| self.votes().any(|vote| vote == found.incarnation()))
+            .max_by_key(|found| self.support(found.incarnation()))
+    }
+
+    /// Ranks incarnations by their votes. The earliest wins a tie, because a later one may be a trial.
+    fn support(&self, incarnation: Incarnation) -> (usize, Reverse<u64>) {
+        let votes = self.votes().filter(|vote| *vote == incarnation).count();
+        (votes, Reverse(incarnation.founded))
+    }
+
+    /// Returns the incarnation of each of the node's own disks.
+    fn votes(&self) -> impl Iterator<Item = Incarnation> {
+        self.witnesses
+            .iter()
+            .filter_map(|(_, witness)| match witness.report {
+                Report::Stamp(stamp) if witness.source == Source::Disk => Some(stamp.incarnation),
+                _ => None,
+            })
     }
 }
 
@@ -180,11 +211,21 @@ impl Records {
             incarnation: found.view.origin.incarnation(),
             position: None,
         });
-        let stamps = from_view
+        let order = |stamp: &Stamp| {
+            (
+                stamp.incarnation.founded,
+                stamp.position.map(|position| position.index),
+            )
+        };
+        let mirrors = readable(format::list(directory), directory).unwrap_or_default();
+        let mirror_stamp = mirrors
             .into_iter()
-            .chain(slot.map(|slot| Stamp::from(&slot.seen)));
+            .filter_map(|number| readable(format::read_stamp(directory, number), directory)?)
+            .max_by_key(order);
+        let stamps = [from_view, mirror_stamp, slot.map(|slot| Stamp::from(&slot.seen))];
         Self {
-            stamp: stamps.max_by_key(|stamp| stamp.incarnation.founded),
+            stamp: stamps.into_iter().flatten().max_by_key(order),
+            mirror_stamp,
             view,
         }
     }

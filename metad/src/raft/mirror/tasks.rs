@@ -8,17 +8,19 @@ use super::state::State;
 use super::view::{DiskView, Origin};
 use super::writer::{Fault, Writer};
 use crate::error::Error;
+use crate::history::{History, Stamp};
+use crate::raft::applied_position;
 use crate::raft::core::{Core, stopped};
 use crate::raft::types::StoredMembership;
-use crate::store::{LogDatabase, Pace};
+use crate::store::{LogDatabase, Pace, StateSnapshot};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
-use ullage_model::fat::query;
 use ullage_model::fat::rows::ClassRow;
+use ullage_model::fat::{lineage, query};
 use ullage_model::ids::VendorId;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -80,7 +82,7 @@ impl Tasks {
             .any(|voters| voters.iter().eq([&self.core.me.node]))
     }
 
-    /// Follows the membership, the classes and the disks.
+    /// Follows the membership, the classes, the disks and the committed position.
     fn follow(&self, _: &mut Pace) -> Result<Duration, Error> {
         let (newest, committed) = self.core.memberships();
         let Some((store, founded)) = self.core.origin().filter(|_| newest.voter_ids().next().is_some())
@@ -100,7 +102,11 @@ impl Tasks {
             draining.extend(query::vendor_plan(&**rows, vendor)?.drain.map(|_| vendor));
         }
         let identity = self.core.me.identity();
+        let stamp = confirmed_stamp(&rows.snapshot())?;
         self.mirrors.update(|state| {
+            if let Some(stamp) = stamp {
+                state.writers.values_mut().for_each(|writer| writer.stamp(stamp));
+            }
             state.origin = Origin {
                 store,
                 // The state is behind while the log is applied after a restart.
@@ -286,6 +292,17 @@ impl Tasks {
         *self.next_verification.lock() = Instant::now() + pause;
         Ok(pause)
     }
+}
+
+/// Returns the applied position once the vendors have confirmed its history. A stale leader that never serves must leave no stamp,
+/// because that would refute the current history.
+fn confirmed_stamp(rows: &StateSnapshot<'_>) -> Result<Option<Stamp>, Error> {
+    let Some(history) = History::applied(rows, true)? else {
+        return Ok(None);
+    };
+    let is_confirmed =
+        history.lineage.witnessed_term >= applied_position(rows)?.term && lineage::rollback(rows)?.is_none();
+    Ok(is_confirmed.then(|| history.stamp()))
 }
 
 impl State {

@@ -7,6 +7,7 @@ use super::format::{BATCH_BYTES, Base, Batch, ENCRYPTED, Extent, FULL, LOG, Mirr
 use crate::backup::{self, Header};
 use crate::clock::wall_time;
 use crate::error::Error;
+use crate::history::Stamp;
 use crate::raft::log_check::{StoredEnds, corrupt};
 use crate::raft::restore::applied_position;
 use crate::raft::state_machine::{APPLIED_ROW, MEMBERSHIP_ROW};
@@ -37,6 +38,7 @@ pub(super) struct Writer {
     pub(super) key: MirrorKey,
     /// Includes the requests that are pending.
     pub(super) extent: Extent,
+    stamp: Option<Stamp>,
     requests: Sender<Request>,
     responses: Call<()>,
     pending: usize,
@@ -60,6 +62,7 @@ impl Writer {
             mirror,
             key,
             extent,
+            stamp: None,
             requests,
             responses,
             pending: 0,
@@ -161,6 +164,13 @@ impl Writer {
             if next >= end {
                 return Ok(());
             }
+        }
+    }
+
+    /// Queues a committed position. The end of the log proves nothing, because it may never have been acknowledged.
+    pub(super) fn stamp(&mut self, stamp: Stamp) {
+        if self.stamp.replace(stamp) != Some(stamp) {
+            self.send(Box::new(move |files| files.write_stamp(&stamp)));
         }
     }
 

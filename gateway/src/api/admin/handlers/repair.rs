@@ -3,6 +3,8 @@
 use crate::api::admin::call::{Call, Handler, handler};
 use crate::api::admin::error::{AdminError, Result};
 use crate::api::audit::{AUDIT, AuditLine};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
 use tracing::info;
 use ullage_admin_api::disks::ForgetDisk;
 use ullage_admin_api::repair::{
@@ -12,8 +14,12 @@ use ullage_admin_api::repair::{
 use ullage_model::cluster_time::{ClusterTime, WallTime};
 use ullage_model::fat::rebuild_check;
 use ullage_model::fat::rows::{SpaceRow, VendorRow, VendorState};
+use ullage_model::health::{Code, Finding};
 use ullage_model::ids::VendorId;
 use ullage_model::units::format_bytes;
+
+const COMPARISON_TIMEOUT: Duration = Duration::from_secs(5);
+const COMPARISON_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) const HANDLERS: &[Handler] = &[
     handler!(GetRepairOverview => overview),
@@ -139,6 +145,26 @@ async fn change_plan(
     status.ok_or_else(|| AdminError::not_found(format!("there is no vendor {}", vendor.0)))
 }
 
+/// Until a returning vendor has compared its copies, the FAT may list some that only `removed` still has.
+async fn wait_for_returning_vendors(call: &Call, removed: &VendorRow) -> Result<()> {
+    let deadline = Instant::now() + COMPARISON_TIMEOUT;
+    loop {
+        let health = call.store.repair_status().await?.health;
+        let findings = health.map_or_else(Vec::new, |report| report.findings);
+        let is_comparison = |it: &Finding| it.is(Code::PlacementScanRunning) && it.subject.vendor().is_some();
+        let Some(comparison) = findings.into_iter().find(is_comparison) else {
+            return Ok(());
+        };
+        if Instant::now() >= deadline {
+            return Err(AdminError::conflict(format!(
+                "{} may hold the last copies of some chunks, because {}: try again later, or force its removal",
+                removed.name, comparison.cause
+            )));
+        }
+        sleep(COMPARISON_POLL_INTERVAL).await;
+    }
+}
+
 /// Rejects the removal of a vendor that is online and holds copies, that has quarantined copies, or that
 /// holds the only readable copy of any chunk. A disk must also be rebuildable. Other vendors need not be, because
 /// their replacements may be waiting for their names.
@@ -180,6 +206,9 @@ async fn check_safe_to_remove(call: &Call, vendor: VendorId) -> Result<()> {
             "{} may have the only intact backup of the metadata: drain it first, or force its removal",
             row.name
         )));
+    }
+    if used > 0 {
+        wait_for_returning_vendors(call, row).await?;
     }
     let (mut sole, mut after) = call.store.sole_copies(vendor, None).await?;
     while after.is_some() {
