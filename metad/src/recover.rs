@@ -10,6 +10,7 @@ use crate::backup::{self, Header};
 use crate::clock::wall_time;
 use crate::config::Surroundings;
 use crate::error::Error;
+use crate::history::{History, Report, Source, Witness};
 use crate::raft::{DiskSurvey, Survivor, SurvivorSummary, applied_position, is_recoverable};
 use crate::store::{RECOVERED, Replacement, Salvage, ca_record, quarantine, sync_directory};
 use std::fs::{self, File};
@@ -29,7 +30,7 @@ pub const OLD_DATA_DIRECTORY: &str = "before-recovery";
 pub async fn inspect(data: &Path, surroundings: &Surroundings) -> Result<SurvivorSummary, Error> {
     let mirror = Mirrored::load(data, surroundings)?;
     let salvage = open(data, mirror.as_ref())?;
-    let survivor = furthest(&salvage, mirror.as_ref(), surroundings).await?;
+    let survivor = read_survivor(data, &salvage, mirror.as_ref(), surroundings).await?;
     Ok(survivor.summary)
 }
 
@@ -58,7 +59,7 @@ pub async fn recover_alone(
                 "it holds data from an earlier recovery; delete it, or move it elsewhere to keep it",
             ));
         }
-        let survivor = furthest(&salvage, mirror.as_ref(), surroundings).await?;
+        let survivor = read_survivor(data, &salvage, mirror.as_ref(), surroundings).await?;
         save(&survivor.state.snapshot(), &recovered, ca)?;
         summary = Some(survivor.summary);
     }
@@ -89,6 +90,26 @@ impl Mirrored {
             _directory: directory,
         }))
     }
+}
+
+/// Also compares the survivor with the disks, because a replica that was rolled back is complete in itself.
+async fn read_survivor(
+    data: &Path,
+    own: &Salvage,
+    mirror: Option<&Mirrored>,
+    surroundings: &Surroundings,
+) -> Result<Survivor, Error> {
+    let mut survivor = furthest(own, mirror, surroundings).await?;
+    let history = History::of(&**survivor.state, survivor.summary.last_index, true)?;
+    let is_later = |witness: &Witness| match (&history, &witness.report) {
+        (Some(history), Report::Stamp(stamp)) => {
+            witness.source == Source::Disk && history.relation(stamp).is_contradiction()
+        }
+        _ => false,
+    };
+    let mut disks = DiskSurvey::read(data, surroundings, None).witnesses.into_iter();
+    survivor.summary.later_disk = disks.find(|(_, witness)| is_later(witness)).map(|(path, _)| path);
+    Ok(survivor)
 }
 
 /// Reads the node's own replica or the mirrored one, whichever has more of the log.

@@ -81,10 +81,17 @@ pub fn accept(data: &Path, surroundings: &Surroundings, ca: Option<&ClusterCas>)
 }
 
 fn describe_loss(summary: &SurvivorSummary) -> String {
-    match summary.lost {
+    let stored = match summary.lost {
+        Some(0) if summary.later_disk.is_some() => "This replica is out of date.".to_owned(),
         Some(0) => "This replica's log is complete.".to_owned(),
         Some(lost) => format!("The last {lost} log entries that this replica had stored are lost."),
         None => "It is unknown whether this replica had stored more log entries.".to_owned(),
+    };
+    match &summary.later_disk {
+        Some(disk) => format!(
+            "{stored} The disk {disk} has seen later writes, which a recovery loses. The backup on the vendors may have them."
+        ),
+        None => stored,
     }
 }
 

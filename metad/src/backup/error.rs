@@ -48,7 +48,8 @@ pub enum RestoreError {
     },
     #[error(
         "the backup mixes two histories, because the metadata was rolled back or cloned: {file} has another log entry {index} than \
-         the files before it. Move the files of the unwanted history away, or keep what was replayed so far: set restore_until to {}",
+         the files before it. They cannot be merged. Move the files of the unwanted history away, or keep only the writes up to this \
+         time: set restore_until to {}",
         format_time(*.time)
     )]
     Forked {

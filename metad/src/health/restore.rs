@@ -87,16 +87,16 @@ fn progress(inputs: &Inputs<'_, impl Read>, stage: RestoreStage) -> Result<Findi
             list(awaited.iter().map(|row| row.name.as_str()))
         );
     }
-    let next_step = match awaited.first() {
+    let mut next_step = match awaited.first() {
         Some(row) if row.state != VendorState::Healthy => {
             let argument = names::argument(row.vendor, &row.name);
-            let command = match row.characteristics.disk() {
-                Some(_) => "disk forget",
-                None => "vendor remove",
+            let (command, warning) = match row.characteristics.disk() {
+                Some(_) => ("disk forget", ""),
+                None => ("vendor remove", ", which cannot be undone"),
             };
             format!(
                 "Start the offline vendors. The check continues without them once they are declared lost. If {} was removed or \
-                 destroyed, you need not wait: run `ullage admin {command} {argument} --force`, which cannot be undone.",
+                 destroyed, you need not wait: run `ullage admin {command} {argument} --force`{warning}.",
                 row.name
             )
         }
@@ -112,6 +112,12 @@ fn progress(inputs: &Inputs<'_, impl Read>, stage: RestoreStage) -> Result<Findi
               must be drained and removed if it has a failed device that will not return."
             .to_owned(),
     };
+    if awaited
+        .iter()
+        .any(|row| inputs.leadership.soft.last_heartbeat(row.vendor).is_none())
+    {
+        next_step += " If this restore is only a trial, never give it the original's vendors.";
+    }
     Ok(Finding::new(
         Code::RestoreChecking,
         Subject::Cluster,

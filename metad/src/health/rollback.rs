@@ -12,8 +12,8 @@ use ullage_model::units::format_bytes;
 
 const RESTORE: &str = "Do not erase anything. Start any offline metadata node, because it may have the lost writes. If this advice \
     remains, stop all metadata nodes, and then start each with `--restore-from vendors` added to its usual command. That keeps \
-    everything that was backed up. A single server restores only when every --disk is mounted, so remove the flags of dead disks. \
-    See docs/operating/metadata-rollback.md.";
+    everything that was backed up, unless the store has served since the rollback: only one of the two histories can be kept. A single \
+    server restores only when every --disk is mounted, so remove the flags of dead disks. See docs/operating/metadata-rollback.md.";
 
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
     if let Some(rollback) = inputs.metad.rollback()? {

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::watch;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::epoch;
@@ -20,6 +21,7 @@ pub struct LocalReplica {
     claim: watch::Sender<Option<HeaderValue>>,
     /// The stamps of the mirrors on the disks that no leader has accepted yet.
     mirror_stamps: Arc<Mutex<BTreeMap<VendorId, Stamp>>>,
+    has_restarted_for_peers: Arc<AtomicBool>,
 }
 
 /// What a disk records about the metadata, before its vendor starts.
@@ -142,6 +144,11 @@ impl LocalReplica {
             .borrow()
             .as_ref()
             .is_some_and(|selection| selection.has_awaited_disks)
+    }
+
+    /// Returns true once. A replica that survives a restart with empty peers would survive the next one too.
+    pub(crate) fn is_first_restart_for_peers(&self) -> bool {
+        !self.has_restarted_for_peers.swap(true, Ordering::Relaxed)
     }
 
     pub(crate) fn is_withdrawn(&self) -> bool {

@@ -14,6 +14,8 @@ pub(crate) struct Evidence {
     pub(crate) replica: Replica,
     /// At most one for each incarnation.
     pub(crate) mirrors: Vec<Mirror>,
+    /// The replica was restored, and has now been given disks with a current mirror of the store that it was restored from.
+    pub(crate) has_originals_mirror: bool,
     pub(crate) witnesses: Vec<Witness>,
     /// A quorum of the other nodes has confirmed one of them as the leader.
     pub(crate) has_other_leader: bool,
@@ -27,7 +29,7 @@ pub(crate) enum Replica {
     Damaged,
     Intact {
         history: History,
-        /// A leader has recorded in it that it was rolled back, or it is a member that lacks writes which its own disks have seen.
+        /// A leader has recorded in it that it was rolled back, or it lacks writes that its disks have seen and most peers are empty.
         is_stopped: bool,
         /// A disk that it lists as a current mirror is absent.
         awaits_mirror: bool,
@@ -103,6 +105,8 @@ pub(crate) enum Obstacle {
     NoCurrentMirror,
     /// The requested restore would overwrite the current mirror at this index.
     NewerMirror(usize),
+    /// The replica may be a trial, which must not take over the original's disks.
+    OriginalsMirror,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -128,6 +132,7 @@ enum Clause {
     RestoreSparesLoneMirror,
     RestoreSparesAbsentMirror,
     RestoreStoppedReplica,
+    TrialSparesOriginal,
 }
 
 pub(crate) fn evaluate(evidence: &Evidence) -> Verdict {
@@ -180,6 +185,9 @@ impl<'a> Rule<'a> {
         };
         // The leader of a group decides for its members, unless a mirror shows that the group has ended.
         let is_member = history.last_index.is_none();
+        if !is_member && evidence.has_originals_mirror && self.has(Clause::TrialSparesOriginal) {
+            return Verdict::Stop(Obstacle::OriginalsMirror);
+        }
         if let Some(witness) = self.refutation(history) {
             match self.replace(evidence, Obstacle::Refuted(witness)) {
                 rebuild @ Verdict::Rebuild(_) => return rebuild,

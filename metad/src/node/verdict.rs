@@ -43,6 +43,7 @@ impl Metad {
                 awaits_mirror: false,
             },
             mirrors: Vec::new(),
+            has_originals_mirror: false,
             witnesses,
             has_other_leader: false,
             restore: None,

@@ -12,7 +12,7 @@ use std::path::Path;
 use ullage_model::codec;
 use ullage_model::command::Command;
 use ullage_model::fat::lineage::{HistoryPosition, LineageChange};
-use ullage_model::fat::query;
+use ullage_model::fat::{query, restore};
 use ullage_model::ids::ClusterId;
 
 const READ_BYTES: usize = 1 << 20;
@@ -22,6 +22,8 @@ pub(crate) struct StoredReplica {
     pub(crate) history: History,
     /// A leader has recorded a rollback.
     pub(crate) is_stopped: bool,
+    /// The incarnation from which it was restored or recovered.
+    pub(crate) origin: Option<Incarnation>,
     /// The nodes that it has recently removed. They may not know that, and must not overrule it.
     pub(crate) removed: BTreeSet<u64>,
 }
@@ -46,8 +48,13 @@ impl StoredReplica {
             cluster: ClusterId(identity.cluster),
             founded: 0,
         };
+        let history = History::of(&state, 0, false)?.unwrap_or_else(|| History::unread(first));
         let mut replica = Self {
-            history: History::of(&state, 0, false)?.unwrap_or_else(|| History::unread(first)),
+            origin: restore::last(&state)?.map(|restored| Incarnation {
+                founded: restored.origin.founded.0,
+                ..history.incarnation
+            }),
+            history,
             is_stopped: state.rollback()?.is_some(),
             removed: query::members(&state)?.iter().map(|member| member.node).collect(),
         };

@@ -44,6 +44,8 @@ pub struct SurvivorSummary {
     pub uncommitted: u64,
     /// Number of later entries that this node had synced, but that cannot be applied. `None` if that is unknown.
     pub lost: Option<u64>,
+    /// One of the node's disks that has seen writes which this log lacks.
+    pub later_disk: Option<String>,
 }
 
 impl Survivor {
@@ -81,6 +83,7 @@ impl Survivor {
             last_index,
             uncommitted: last_index.saturating_sub(committed.map_or(0, |committed| committed.index)),
             lost: synced.and(known_end).map(|end| end.saturating_sub(last_index)),
+            later_disk: None,
         };
         Ok(Self { state, summary })
     }

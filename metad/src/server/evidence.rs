@@ -4,7 +4,7 @@ use super::{Environment, rebuild, secret_error};
 use crate::config::{MetadFile, Surroundings};
 use crate::error::Error;
 use crate::history::{
-    Evidence, History, Incarnation, Mirror, Replica, Restore, Source, Waited, Witness, refutation,
+    Evidence, History, Incarnation, Mirror, Replica, Report, Restore, Source, Waited, Witness, refutation,
 };
 use crate::raft::{DiskSurvey, FoundMirrors, PeerProbe, StoredReplica};
 use crate::store::{DataDirectory, Identity, NO_CLUSTER, ca_record, quarantine, run_blocking};
@@ -50,7 +50,7 @@ impl DataState {
         }
     }
 
-    fn replica(&self, witnesses: &[Witness], awaits_mirror: bool) -> Replica {
+    fn replica(&self, witnesses: &[Witness], awaits_mirror: bool, has_empty_peers: bool) -> Replica {
         match self {
             Self::Empty => Replica::Empty,
             Self::Damaged(_) => Replica::Damaged,
@@ -59,8 +59,9 @@ impl DataState {
                     true => stored.history.clone(),
                     false => History::unread(stored.history.incarnation),
                 },
-                // A member that was offline or has diverged never gets the leader's record.
-                is_stopped: stored.is_stopped || refutation(&stored.history, witnesses).is_some(),
+                // A member that was offline or has diverged never gets the leader's record. Lagging behind its disks alone is normal.
+                is_stopped: stored.is_stopped
+                    || (has_empty_peers && refutation(&stored.history, witnesses).is_some()),
                 awaits_mirror,
             },
         }
@@ -152,14 +153,28 @@ impl<'a> Collector<'a> {
             has_other_leader = rebuild::has_leader(self.file, &client, self.caller).await;
         }
         let (names, witnesses): (_, Vec<_>) = witnesses.into_iter().unzip();
+        let has_empty_peers = match state {
+            DataState::Intact(identity, stored) => {
+                self.are_peers_restoring(*identity, stored.history.incarnation)
+                    .await?
+            }
+            DataState::Empty | DataState::Damaged(_) => false,
+        };
+        let origin = stored.and_then(|stored| stored.origin);
         let describe = |found: &FoundMirrors| Mirror {
             history: History::unread(found.incarnation()),
             is_current: found.obstacle().is_none(),
         };
         Ok(Collected {
             evidence: Evidence {
-                replica: state.replica(&witnesses, survey.awaits_mirror && self.uses_mirrors),
+                replica: state.replica(
+                    &witnesses,
+                    survey.awaits_mirror && self.uses_mirrors,
+                    has_empty_peers,
+                ),
                 mirrors: mirrors.iter().map(describe).collect(),
+                has_originals_mirror: self.uses_mirrors
+                    && origin.is_some_and(|origin| survey.unlisted_mirrors.contains(&origin)),
                 witnesses,
                 has_other_leader,
                 restore: self.restore,
@@ -170,6 +185,22 @@ impl<'a> Collector<'a> {
             presumed,
             mirrors: mirrors.into_iter().map(Arc::new).collect(),
         })
+    }
+
+    /// Whether this node is set to restore the newest backup, and so many peers are empty that its group has no quorum.
+    pub(super) async fn are_peers_restoring(
+        &self,
+        replica: Identity,
+        incarnation: Incarnation,
+    ) -> Result<bool, Error> {
+        if self.restore != Some(Restore::Newest) || !self.has_peers() {
+            return Ok(false);
+        }
+        let peers = self
+            .peers(&self.client()?, replica, incarnation, &BTreeSet::new())
+            .await;
+        let empty = peers.iter().filter(|(_, peer)| peer.report == Report::Blank);
+        Ok(2 * empty.count() > peers.len())
     }
 
     pub(super) async fn survey(&self, replica: Option<Incarnation>) -> Result<DiskSurvey, Error> {

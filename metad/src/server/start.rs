@@ -150,6 +150,7 @@ impl Start<'_> {
                         return Ok(true);
                     }
                 }
+                Verdict::Stop(Obstacle::OriginalsMirror) => return Err(takes_over_original()),
                 Verdict::Stop(_) if !self.collector.has_peers() => return Err(self.refusal(&found)),
                 Verdict::Stop(Obstacle::Refuted(_)) => {
                     if let Some(successor) = self.successor(&found) {
@@ -267,18 +268,19 @@ impl Start<'_> {
     /// Returns a peer that leads a later incarnation.
     fn successor<'a>(&self, found: &'a Collected) -> Option<&'a str> {
         let history = &self.state.stored()?.history;
-        let is_successor = |witness: &Witness| {
-            witness.source == Source::Peer
-                && matches!(&witness.report, Report::Stamp(stamp) if history.relation(stamp) == Relation::Foreign)
-        };
+        let is_successor = |witness: &Witness| witness.source == Source::Peer && is_foreign(history, witness);
         Some(&found.names[found.evidence.witnesses.iter().position(is_successor)?])
     }
 
     fn refusal(&self, found: &Collected) -> Error {
+        let mut obstacle = self.obstacle(found);
+        if !found.absent_paths.is_empty() {
+            obstacle += &format!(". No disk responds at {}", found.absent_paths.join(", "));
+        }
         Error::NoCurrentMirror {
             path: self.collector.file.data.clone(),
             reason: self.reason(found),
-            obstacle: self.obstacle(found),
+            obstacle,
         }
     }
 
@@ -291,6 +293,13 @@ impl Start<'_> {
             DataState::Damaged(damage) => damage.clone(),
             DataState::Intact(_, stored) => {
                 match history::refutation(&stored.history, &found.evidence.witnesses) {
+                    Some(witness) if is_foreign(&stored.history, &found.evidence.witnesses[witness]) => {
+                        format!(
+                            "{} has since been used by a restored copy of the store; if that was only a trial, use --recover-alone and \
+                         not a restore",
+                            found.names[witness]
+                        )
+                    }
                     Some(witness) => format!(
                         "it was rolled back to an older copy: {} has seen later writes",
                         found.names[witness]
@@ -314,6 +323,10 @@ impl Start<'_> {
             false => "too few of the --disk paths confirm the mirror. Remove the flags of dead disks, and of disks from a trial restore".to_owned(),
         })
     }
+}
+
+fn is_foreign(history: &History, witness: &Witness) -> bool {
+    matches!(&witness.report, Report::Stamp(stamp) if history.relation(stamp) == Relation::Foreign)
 }
 
 fn disks_of(found: &Collected) -> Vec<Witness> {
@@ -344,5 +357,15 @@ fn overwrites_mirror(file: &MetadFile) -> Error {
             "the disks hold a current mirror of the metadata, which the restore would overwrite. Start without {flag} to keep every \
              write. To {goal} anyway, add --metadata-mirror false for this one start"
         ),
+    }
+}
+
+fn takes_over_original() -> Error {
+    Error::Setting {
+        key: "disk",
+        reason: "this store was restored without these disks, and they hold a current mirror of the original's metadata. Using them \
+                 would undo the original's later writes. If this is a trial, remove their --disk flags. To return to the original, and \
+                 lose the writes since the restore, start with only its disks, and with its own or an empty --data. To keep the restored \
+                 store, add --metadata-mirror false for this one start".to_owned(),
     }
 }

@@ -6,13 +6,14 @@ use crate::error::Error;
 use crate::history;
 use crate::node::Metad;
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use ullage_model::fat::query;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns when a peer refutes a sole voter, or a restore may have become unnecessary. The node must then be started again, which
-/// decides what happens next.
+/// Returns when a peer refutes a sole voter, or a restore may have become necessary or unnecessary. The node must then be started again,
+/// which decides what happens next.
 pub(super) async fn until_refuted(metad: &Metad, collector: &Collector<'_>) {
     loop {
         match is_refuted(metad, collector).await {
@@ -32,6 +33,18 @@ async fn is_refuted(metad: &Metad, collector: &Collector<'_>) -> Result<bool, Er
     replica.follow(metad.node(), collector.file.advertised(), known.as_ref());
     if replica.is_withdrawn() {
         tracing::warn!("interrupting the restore, because a late disk may make the metadata mirror usable");
+        return Ok(true);
+    }
+    if let Some(known) = &known
+        && metad.lacks_quorum.load(Ordering::Relaxed)
+        && collector
+            .are_peers_restoring(metad.group.identity(), known.incarnation)
+            .await?
+        && replica.is_first_restart_for_peers()
+    {
+        tracing::warn!(
+            "most other metadata nodes are empty; restarting this one to check whether it was rolled back too"
+        );
         return Ok(true);
     }
     let Some(known) = known

@@ -14,6 +14,17 @@ const REJOINS: &str = "rebuilding this metadata replica from the other nodes";
 #[tokio::test(flavor = "multi_thread")]
 async fn three_older_system_disks_stop_the_store_and_the_advised_restore_loses_nothing() -> anyhow::Result<()>
 {
+    roll_back_three_system_disks(false).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leftover_restore_flag_waits_for_a_leaders_verdict_and_a_node_that_missed_it_follows()
+-> anyhow::Result<()> {
+    roll_back_three_system_disks(true).await
+}
+
+/// If the restore flag `is_left_over`, the third machine also stays off until the store has stopped.
+async fn roll_back_three_system_disks(is_left_over: bool) -> anyhow::Result<()> {
     let (mut store, mut ledger) = start(3, 1).await?;
     let snapshots = [0, 1, 2].map(|machine| Snapshot::take(&mut store, machine, &[]));
     write(&store, 0, &mut ledger).await?;
@@ -25,12 +36,18 @@ async fn three_older_system_disks_stop_the_store_and_the_advised_restore_loses_n
     .await?;
     wait_for_backup(&store.admin(0))?;
     (0..3).try_for_each(|machine| store.kill(machine))?;
-    for (machine, snapshot) in snapshots.into_iter().enumerate() {
-        snapshot?.put_back()?;
-        store.machine(machine).spawn()?;
+    snapshots
+        .into_iter()
+        .try_for_each(|snapshot| snapshot?.put_back())?;
+    if is_left_over {
+        store.set_flag_on_all("--restore-from", "vendors");
     }
+    let running = 0..if is_left_over { 2 } else { 3 };
+    running
+        .clone()
+        .try_for_each(|machine| store.machine(machine).spawn())?;
     // The snapshots differ, so the node with the latest one may be unable to follow the leader.
-    let mut machines = (0..3).cycle();
+    let mut machines = running.clone().cycle();
     let stopped = settle::during(Fault::Restore, settle::deadline(), async || {
         let machine = machines.next().unwrap_or(0);
         let status = store.admin(machine).status()?;
@@ -45,8 +62,12 @@ async fn three_older_system_disks_stop_the_store_and_the_advised_restore_loses_n
     .await?;
     store.s3(stopped).get(BUCKET, "object-1").await?.expect(503)?;
 
-    (0..3).try_for_each(|machine| store.kill(machine))?;
+    running.into_iter().try_for_each(|machine| store.kill(machine))?;
     store.set_flag_on_all("--restore-from", "vendors");
+    if is_left_over {
+        store.machine(2).spawn()?;
+        store.wait_for_finding(2, "metadata_no_quorum").await?;
+    }
     store.start().await?;
     check(&store, 1, &mut ledger).await?;
     write(&store, 2, &mut ledger).await

@@ -17,7 +17,7 @@ use ullage_s3_protocol::time::UnixMs;
 const DISKS: usize = 4;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn disk_from_a_trial_restore_is_rejected_and_left_untouched() -> anyhow::Result<()> {
+async fn trial_restore_and_original_leave_each_others_disks_untouched() -> anyhow::Result<()> {
     let (mut store, mut ledger) = start(1, DISKS).await?;
     let backup = store.nodes.directory().join("trial.ullage-backup");
     store.admin(0).run(&["backup", &backup.to_string_lossy()])?;
@@ -37,6 +37,14 @@ async fn disk_from_a_trial_restore_is_rejected_and_left_untouched() -> anyhow::R
     })
     .await?;
     store.kill(trial)?;
+    let originals = Vec::from_iter((0..DISKS).map(|disk| store.path(0, disk)));
+    let original_files = || Vec::from_iter(originals.iter().map(|path| files(path)));
+    let before = original_files();
+    let mut takeover = store.machine(trial).command()?;
+    takeover.args(originals.iter().map(|path| format!("--disk={}", path.display())));
+    ensure_rejected(&mut takeover, "If this is a trial")?;
+    assert_eq!(original_files(), before);
+
     let stray = store.add_disk(0, Medium::Directory)?;
     store.swap((0, stray), (trial, 0))?;
     let before = files(&store.path(0, stray));
@@ -146,6 +154,15 @@ async fn mirror_that_was_rolled_back_too_is_refused_and_the_advised_restore_work
     snapshot.put_back()?;
     let before = files(&other);
     expect_restore_advice(&mut store, "the mirror lacks writes")?;
+    let output = output_within(
+        store.machine(0).command()?.arg("--recover-alone"),
+        ready_deadline(),
+    )?;
+    let report = String::from_utf8(output.stdout)?;
+    ensure!(
+        report.contains("has seen later writes") && !report.contains("is complete"),
+        "{report}"
+    );
     assert_eq!(files(&other), before);
 
     store.set_flag(0, "--restore-from", "vendors");
@@ -210,7 +227,8 @@ async fn leftover_restore_flag_does_not_replace_the_metadata_while_a_disk_is_mis
     snapshot.put_back()?;
     store.disk(0, mirror).unmount()?;
     store.set_flag(0, "--restore-from", "vendors");
-    expect_restore_advice(&mut store, "remove the --disk flags of dead disks")?;
+    let missing = format!("No disk responds at {}", store.path(0, mirror).display());
+    expect_restore_advice(&mut store, &missing)?;
 
     let flag = format!("--disk={}", store.path(0, mirror).display());
     store.machine(0).arguments.retain(|argument| *argument != flag);

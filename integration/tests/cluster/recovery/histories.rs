@@ -51,8 +51,8 @@ async fn disk_of_a_trial_restore_is_outvoted_and_a_tie_is_refused() -> anyhow::R
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn log_files_of_two_histories_are_refused() -> anyhow::Result<()> {
-    let seed = seed::announce("log_files_of_two_histories_are_refused");
+async fn two_histories_are_refused_and_the_advised_time_restores_all_of_the_first() -> anyhow::Result<()> {
+    let seed = seed::announce("two_histories_are_refused_and_the_advised_time_restores_all_of_the_first");
     let mut store = directories(1, 1)?;
     store.start().await?;
     let mut ledger = write_objects(&store.s3(0), seed).await?;
@@ -61,12 +61,22 @@ async fn log_files_of_two_histories_are_refused() -> anyhow::Result<()> {
     let paths = [store.machine(0).data.clone(), store.path(0, 0)];
     let snapshots = [Snapshot::of(&paths[0])?, Snapshot::of(&paths[1])?];
     let mut logs = Vec::new();
-    for bucket in ["first-history", "second-history"] {
-        snapshots
-            .iter()
-            .zip(&paths)
-            .try_for_each(|(snapshot, path)| snapshot.put_back(path))?;
+    // The second history has two files, and both end before the first history does.
+    for (bucket, writes) in [
+        ("first-history", 100),
+        ("second-history", 0),
+        ("after-restart", 0),
+    ] {
+        if bucket != "after-restart" {
+            snapshots
+                .iter()
+                .zip(&paths)
+                .try_for_each(|(snapshot, path)| snapshot.put_back(path))?;
+        }
         store.start().await?;
+        for _ in 0..writes {
+            ledger.put(&store.s3(0), 10).await?;
+        }
         store.s3(0).create_bucket(bucket).await?;
         wait_for_backup(&store.admin(0))?;
         store.stop(0).await?;
@@ -87,7 +97,10 @@ async fn log_files_of_two_histories_are_refused() -> anyhow::Result<()> {
         time.split_inclusive('Z').next().context("no time")?,
     );
     store.start_machine(0).await?;
-    check(&mut ledger, &store.s3(0)).await
+    check(&mut ledger, &store.s3(0)).await?;
+    store.s3(0).list_keys("first-history", "").await?;
+    ensure!(store.s3(0).list_keys("second-history", "").await.is_err());
+    Ok(())
 }
 
 /// Destroys `--data` and the mirrors, and configures a restore from `disks`.

@@ -71,7 +71,7 @@ pub struct Planner<'a> {
     damage: Option<String>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Plan {
     /// Newest first. Any of them may be incomplete.
     pub fulls: Vec<usize>,

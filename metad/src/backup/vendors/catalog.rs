@@ -2,7 +2,7 @@
 //!
 //! Only authentic marks and preambles count. Both state how far the backup had come, which a replay must reach.
 
-use super::log_reader::read_segment;
+use super::log_reader::Outline;
 use super::reader::Copies;
 use super::{BackupKeys, Exchange, FileKey, FileReader, Inventories};
 use crate::backup::plan::{Incarnations, Item, Kind, Plan, Planner, Witness};
@@ -32,12 +32,15 @@ pub(crate) struct CatalogFile {
 }
 
 /// A plan, with the files that it refers to.
+#[derive(Clone)]
 pub(crate) struct VendorPlan {
     pub(crate) steps: Plan,
     pub(crate) fulls: Vec<CatalogFile>,
     pub(super) logs: Vec<CatalogFile>,
     /// The last file up to the requested time that needs another secret.
     locked: Option<BackupName>,
+    /// The leadership of the segment that ends exactly at the requested time. It selects one side of a fork.
+    pub(crate) leadership: Option<String>,
 }
 
 /// An authentic file or mark.
@@ -190,17 +193,13 @@ impl Catalog {
         let evidence = self.usable(cluster, until);
         let items = Vec::from_iter(evidence.iter().map(|it| it.item));
         let mut planner = Planner::new(&items, founded, until);
+        let mut leadership = None;
         while let Some(id) = planner.next_to_date()
             && let Some(file) = evidence[id].file
         {
-            let (mut reader, mut dates) = (file.reader(), Vec::new());
-            let damage = loop {
-                match Box::pin(read_segment(&mut reader)).await {
-                    Ok(Some(segment)) => dates.extend(segment.dates()),
-                    end => break end.err(),
-                }
-            };
-            planner.add_dates(id, dates, damage);
+            let outline = Outline::read(file.reader()).await;
+            leadership = leadership.or_else(|| outline.leadership_at(until));
+            planner.add_dates(id, outline.dates, outline.damage);
         }
         let mut steps = planner.finish()?;
         let is_inherited = |file: &CatalogFile| {
@@ -227,6 +226,7 @@ impl Catalog {
                 .max_by_key(|name| (name.founded, name.first_index))
                 .copied(),
             steps,
+            leadership,
         })
     }
 

@@ -6,8 +6,9 @@
 
 use super::catalog::CatalogFile;
 use super::{FileReader, VendorPlan};
-use crate::backup::LogSegment;
+use crate::backup::{Dated, LogSegment};
 use std::time::Duration;
+use ullage_model::cluster_time::WallTime;
 use ullage_protocol::backup::SEGMENT_BYTES_MAX;
 
 /// Small segments are returned together, until their entries have this size.
@@ -107,8 +108,42 @@ impl<'a> LogReader<'a> {
     }
 }
 
+/// A log file without its entries.
+#[derive(Default)]
+pub(super) struct Outline {
+    pub(super) dates: Vec<Dated>,
+    /// The end of each segment, and the leadership there.
+    pub(super) ends: Vec<(Dated, Option<String>)>,
+    /// Why the rest of the file is unreadable.
+    pub(super) damage: Option<String>,
+}
+
+impl Outline {
+    pub(super) async fn read(mut reader: FileReader) -> Self {
+        let mut outline = Self::default();
+        outline.damage = loop {
+            match Box::pin(read_segment(&mut reader)).await {
+                Ok(Some(segment)) => {
+                    outline.dates.extend(segment.dates());
+                    let leadership = segment.header.history_at_end.leadership;
+                    outline
+                        .ends
+                        .extend(outline.dates.last().map(|end| (*end, leadership)));
+                }
+                end => break end.err(),
+            }
+        };
+        outline
+    }
+
+    /// Returns the leadership of the segment that ends exactly at `time`.
+    pub(super) fn leadership_at(&self, time: WallTime) -> Option<String> {
+        self.ends.iter().rfind(|(end, _)| end.date == time)?.1.clone()
+    }
+}
+
 /// Returns `None` if the file ends before the segment does.
-pub(super) async fn read_segment(reader: &mut FileReader) -> Result<Option<LogSegment>, String> {
+async fn read_segment(reader: &mut FileReader) -> Result<Option<LogSegment>, String> {
     let mut message = Vec::new();
     while let Some(record) = reader.next().await.map_err(|error| error.to_string())? {
         message.extend_from_slice(&record.plaintext);

@@ -6,6 +6,7 @@
 
 mod catalog;
 mod exchange;
+mod fork;
 mod inventory;
 mod keys;
 mod log_reader;

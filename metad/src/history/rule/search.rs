@@ -47,6 +47,7 @@ fn removing_any_clause_gives_a_counterexample() {
         Clause::RestoreSparesLoneMirror,
         Clause::RestoreSparesAbsentMirror,
         Clause::RestoreStoppedReplica,
+        Clause::TrialSparesOriginal,
     ] {
         match search(Some(clause), 3) {
             Ok(_) => panic!("{clause:?} is not needed"),
@@ -223,11 +224,7 @@ impl State {
                 }
             }
             Step::Stray(disk) => {
-                let trial = Log {
-                    founded: TRIAL,
-                    entries: Vec::new(),
-                }
-                .led(TRIAL);
+                let trial = Log::trial();
                 world.disks[disk] = Disk {
                     mirror: Some(trial.clone()),
                     stamp: trial,
@@ -385,6 +382,13 @@ impl State {
         let has_intact_peers = world.peers.is_some() && !self.has_rewound;
         if (has_mirror || has_intact_peers) && *outcome != expected {
             return Err("the intact mirror or majority is not used, or a request to rewind it is ignored");
+        }
+        let trial = World {
+            replica: Some(Log::trial()),
+            ..world.clone()
+        };
+        if has_mirror && trial.start(start) != Outcome::Stops {
+            return Err("a trial restore takes over the original's disks");
         }
         let is_stopped = *outcome == Outcome::Stops && world.peers.is_none();
         if is_stopped && start.restore == Some(Restore::Newest) {

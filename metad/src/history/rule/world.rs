@@ -26,6 +26,14 @@ pub struct Log {
 }
 
 impl Log {
+    pub fn trial() -> Self {
+        Self {
+            founded: TRIAL,
+            entries: Vec::new(),
+        }
+        .led(TRIAL)
+    }
+
     pub fn is_sole(&self) -> bool {
         !self.entries.contains(&Entry::Grow)
     }
@@ -135,6 +143,7 @@ impl World {
                 awaits_mirror: false,
             },
             mirrors: Vec::new(),
+            has_originals_mirror: false,
             witnesses,
             has_other_leader: false,
             restore: None,
@@ -170,6 +179,9 @@ impl World {
                 history: log.history(),
                 is_current: log.founded == TRIAL || !self.is_mirror_dropped,
             })),
+            has_originals_mirror: self.replica.as_ref().is_some_and(|log| log.founded == TRIAL)
+                && !self.is_mirror_dropped
+                && mirrors.iter().any(|log| log.founded != TRIAL),
             witnesses: self.disk_witnesses(start, self.replica.is_some()),
             has_other_leader: self.peers.is_some() && start.peers == 2,
             restore: start.restore,

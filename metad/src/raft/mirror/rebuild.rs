@@ -46,23 +46,8 @@ impl FoundMirrors {
         self.view.wanted == 0 && self.view.mirrors.is_empty()
     }
 
-    /// Returns why no mirror can be shown to be current, as far as the views tell.
     pub(crate) fn obstacle(&self) -> Option<String> {
-        let is_present = |vendor| self.disks.iter().any(|(_, found)| found.vendor == vendor);
-        let absent = self
-            .view
-            .disks
-            .iter()
-            .filter(|vendor| !is_present(**vendor))
-            .count();
-        if absent > self.view.absences_tolerated() {
-            return Some(format!(
-                "{absent} of its {} disks cannot be read, and they may record that the other mirrors are out of date",
-                self.view.disks.len()
-            ));
-        }
-        (!self.view.mirrors.keys().copied().any(is_present))
-            .then(|| "none of the readable disks holds a current mirror".to_owned())
+        self.view.obstacle(&self.disks)
     }
 
     /// Replaces the content of the data directory, which is unusable for `reason`, unless there is an `objection` to the mirror's history.

@@ -25,6 +25,8 @@ pub(crate) struct DiskSurvey {
     pub(crate) mirrors: Vec<FoundMirrors>,
     /// A disk that the data directory lists as a current mirror is absent.
     pub(crate) awaits_mirror: bool,
+    /// The incarnations that have a current mirror on disks that the node does not list.
+    pub(crate) unlisted_mirrors: Vec<Incarnation>,
 }
 
 /// What one disk records.
@@ -90,6 +92,18 @@ impl DiskSurvey {
             };
             survey.witnesses.push((path.path.clone(), witness));
             views.extend(records.and_then(|records| Some((Disk::new(&path.path), records.view?))));
+        }
+        let is_unlisted = |(disk, _): &&(Disk, DiskView)| {
+            report
+                .disks
+                .iter()
+                .any(|path| path.path == disk.path && path.vendor.is_none())
+        };
+        let unlisted: Vec<_> = views.iter().filter(is_unlisted).cloned().collect();
+        for view in newest_views(&unlisted, None, None, None) {
+            if view.obstacle(&unlisted).is_none() {
+                survey.unlisted_mirrors.push(view.origin.incarnation());
+            }
         }
         let is_present = |vendor| views.iter().any(|(_, found)| found.vendor == vendor);
         survey.awaits_mirror = local

@@ -81,6 +81,24 @@ impl View {
         let others = self.disks.len().saturating_sub(1);
         (others / 2).max(self.wanted.min(others).saturating_sub(1))
     }
+
+    /// Returns why the `readable` disks do not show that one of its mirrors is current.
+    pub(super) fn obstacle(&self, readable: &[(Disk, DiskView)]) -> Option<String> {
+        let is_present = |vendor: &VendorId| {
+            readable.iter().any(|(_, found)| {
+                found.vendor == *vendor && found.view.origin.identity() == self.origin.identity()
+            })
+        };
+        let absent = self.disks.iter().filter(|vendor| !is_present(vendor)).count();
+        if absent > self.absences_tolerated() {
+            return Some(format!(
+                "{absent} of its {} disks cannot be read, and they may record that the other mirrors are out of date",
+                self.disks.len()
+            ));
+        }
+        (!self.mirrors.keys().any(is_present))
+            .then(|| "none of the readable disks holds a current mirror".to_owned())
+    }
 }
 
 /// The file in the data directory. It is written before the disks, so a disk with a newer view reveals an older copy.

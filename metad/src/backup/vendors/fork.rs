@@ -1,0 +1,48 @@
+//! Separates the two histories in the backup of a store that has served after a rollback.
+//!
+//! The second history begins with a new leader, and thus with a new file, after the first has ended. A restore that meets both names the
+//! last date of the first. The operator selects that history by requesting exactly that date.
+
+use super::VendorPlan;
+use super::catalog::CatalogFile;
+use super::log_reader::Outline;
+use crate::backup::Dated;
+use std::collections::BTreeSet;
+use ullage_model::cluster_time::WallTime;
+
+impl VendorPlan {
+    /// Returns the last date of the first history. The newest of the files that were `read` until the two met belongs to the second, but
+    /// the replay may have skipped earlier files of the second.
+    pub(crate) async fn end_before_fork(&self, read: &[String]) -> Option<WallTime> {
+        let names = self.fulls.iter().chain(&self.logs).map(CatalogFile::name);
+        let forked = names
+            .filter(|name| read.contains(&name.to_string()))
+            .map(|name| name.time)
+            .max()?;
+        let mut earlier = Vec::from_iter(self.logs.iter().filter(|file| file.name().time < forked));
+        earlier.sort_by_key(|file| file.name().time);
+        let mut leaderships = BTreeSet::new();
+        let mut last: Option<Dated> = None;
+        for file in earlier {
+            for (end, leadership) in Outline::read(file.reader()).await.ends {
+                let is_new = leaderships.insert(leadership);
+                match last {
+                    // Within one history, a new leadership begins after all earlier entries.
+                    Some(last) if is_new && end.index <= last.index => return Some(last.date),
+                    Some(last) if end.index < last.index => {}
+                    _ => last = Some(end),
+                }
+            }
+        }
+        last.map(|last| last.date)
+    }
+
+    /// If the requested time selects a leadership, and files were begun after it, returns the plan without those.
+    pub(crate) fn without_later_files(&self) -> Option<Self> {
+        let until = self.steps.target.filter(|_| self.leadership.is_some())?.date;
+        let mut plan = self.clone();
+        plan.fulls.retain(|file| file.name().time <= until);
+        plan.logs.retain(|file| file.name().time <= until);
+        (plan.fulls.len() < self.fulls.len() || plan.logs.len() < self.logs.len()).then_some(plan)
+    }
+}
