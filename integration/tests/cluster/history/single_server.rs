@@ -92,6 +92,9 @@ async fn disk_that_is_newer_than_the_backup_returns_its_data_without_the_system_
         store.admin(0).run(&["backup", &backup.to_string_lossy()])?;
         store.stop(0).await?;
         let new = store.add_disk(0, Medium::Directory)?;
+        store
+            .admin(0)
+            .run(&["disk", "init", &store.path(0, new).to_string_lossy()])?;
         store.start().await?;
         store.admin(0).run(&["disk", "drain", &store.name(0, 0)])?;
         store.lose_data(0)?;
