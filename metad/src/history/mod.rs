@@ -17,9 +17,6 @@ pub(crate) use rule::{
 };
 pub(crate) use stamp::{History, Incarnation, Relation, Stamp, leadership_id};
 
-use crate::error::Error;
-use crate::raft::applied_position;
-use crate::store::StateSnapshot;
 use std::time::Duration;
 use ullage_model::fat::{lineage, query, restore};
 use ullage_model::store::{Read, StoreError};
@@ -43,14 +40,6 @@ impl Waited {
 }
 
 impl History {
-    /// Returns the history that a running replica has applied, or `None` if it is empty.
-    pub(crate) fn applied(rows: &StateSnapshot<'_>, is_sole_voter: bool) -> Result<Option<Self>, Error> {
-        if query::cluster(rows)?.is_none() {
-            return Ok(None);
-        }
-        Ok(Self::of(rows, applied_position(rows)?.index, is_sole_voter)?)
-    }
-
     /// Returns the history of a state at `last_index`, or `None` if the state has no cluster yet.
     pub(crate) fn of(
         rows: &dyn Read,

@@ -1,11 +1,12 @@
-//! Reads the history of a replica that is not running, including the log entries that its state does not have yet.
+//! Reads the history of a replica. If it is not running, that includes the log entries that its state does not have yet.
 
 use super::log_check::corrupt;
+use super::restore::applied_position;
 use super::state_machine::{APPLIED_ROW, MEMBERSHIP_ROW, Position};
 use super::types::{StoredMembership, decode, decode_entry};
 use crate::error::Error;
 use crate::history::{History, Incarnation};
-use crate::store::{self, Identity};
+use crate::store::{self, Identity, StateSnapshot};
 use openraft::EntryPayload;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -26,6 +27,16 @@ pub(crate) struct StoredReplica {
     pub(crate) origin: Option<Incarnation>,
     /// The nodes that it has recently removed. They may not know that, and must not overrule it.
     pub(crate) removed: BTreeSet<u64>,
+}
+
+impl History {
+    /// Returns the history that a running replica has applied, or `None` if it is empty.
+    pub(crate) fn applied(rows: &StateSnapshot<'_>, is_sole_voter: bool) -> Result<Option<Self>, Error> {
+        if query::cluster(rows)?.is_none() {
+            return Ok(None);
+        }
+        Ok(Self::of(rows, applied_position(rows)?.index, is_sole_voter)?)
+    }
 }
 
 impl StoredReplica {

@@ -296,7 +296,7 @@ impl Start<'_> {
                     Some(witness) if is_foreign(&stored.history, &found.evidence.witnesses[witness]) => {
                         format!(
                             "{} has since been used by a restored copy of the store; if that was only a trial, use --recover-alone and \
-                         not a restore",
+                             not a restore",
                             found.names[witness]
                         )
                     }
