@@ -2,8 +2,6 @@
 //! action at one vendor.
 
 use crate::error::Error;
-use bytes::Bytes;
-use ed25519_dalek::{Signer, SigningKey};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::fs::{self, OpenOptions};
@@ -14,8 +12,9 @@ use ullage_model::cluster_time::ClusterTime;
 use ullage_model::codec;
 use ullage_model::ids::{ClusterId, Epoch, SessionId, VendorId};
 use ullage_model::limits::ACCESS_TOKEN_TTL_MS;
-use ullage_model::signature::{PublicKey, Signature};
+use ullage_model::signature::PublicKey;
 use ullage_protocol::chunk::{ACCESS_TOKEN_CONTEXT, AccessToken, AccessTokenBody, TokenAction};
+use ullage_protocol::ed25519::SigningKey;
 use ullage_transport::fsync;
 use ullage_transport::whole_file;
 
@@ -65,7 +64,7 @@ impl AccessTokenSigner {
         let bytes: [u8; 32] = bytes
             .try_into()
             .map_err(|_| Error::damaged(&path, "the access token signing key must be 32 bytes long"))?;
-        let key = SigningKey::from_bytes(&bytes);
+        let key = SigningKey::from_seed(&bytes);
         Ok(Self {
             key,
             read: Mutex::default(),
@@ -75,7 +74,7 @@ impl AccessTokenSigner {
     /// Returns the public key.
     #[must_use]
     pub fn issuer(&self) -> PublicKey {
-        PublicKey(self.key.verifying_key().to_bytes())
+        self.key.public_key()
     }
 
     /// Signs a token for `action` that is valid for [`ACCESS_TOKEN_TTL_MS`] from `to.now`.
@@ -101,7 +100,7 @@ impl AccessTokenSigner {
         AccessToken {
             body,
             issuer: self.issuer(),
-            signature: Signature(Bytes::copy_from_slice(&signature.to_bytes())),
+            signature,
         }
     }
 

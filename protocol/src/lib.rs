@@ -15,6 +15,7 @@ pub mod chunk;
 pub mod cluster_ca;
 pub mod device_faults;
 pub mod disks;
+pub mod ed25519;
 pub mod enrol;
 pub mod erasure;
 pub mod frames;

@@ -3,24 +3,12 @@
 //! whose result can be cached.
 
 use crate::chunk::{PieceReceipt, RECEIPTS_CONTEXT, ReceiptList, SignedReceipts};
-use crate::proof_document::is_signed;
+use crate::ed25519::verify_strict;
 use ullage_model::codec;
 use ullage_model::ids::{ClusterId, CopyId, Digest, SessionId, VendorId};
 use ullage_model::limits::PIECES_MAX;
 use ullage_model::signature::PublicKey;
 use ullage_model::units::frames;
-
-/// All encodings of Ed25519's points of small order, without the sign bit. A signature under such a key can be
-/// forged. Strict verification rejects them as the key and as the signature's first half, but aws-lc does not.
-const SMALL_ORDER_POINTS: [&str; 7] = [
-    "0000000000000000000000000000000000000000000000000000000000000000",
-    "0100000000000000000000000000000000000000000000000000000000000000",
-    "26e8958fc2b227b045c3f489f2ef98f0d5dfac05d3c63339b13802886d53fc05",
-    "c7176a703d4dd84fba3c0b760d10670f2a2053fa2c39ccc64ec7fd7792ac037a",
-    "ecffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff7f",
-    "edffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff7f",
-    "eeffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff7f",
-];
 
 /// The reason why a receipt is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -67,9 +55,7 @@ impl VerifiedBatch {
     /// Checks that `key` has signed the batch, and decodes it.
     pub fn verify(key: &PublicKey, signed: &SignedReceipts) -> Result<Self, ReceiptFault> {
         let message = [RECEIPTS_CONTEXT, &signed.body].concat();
-        let signature = &signed.signature.0;
-        let is_weak = has_small_order(key.0) || signature.first_chunk().copied().is_some_and(has_small_order);
-        if is_weak || !is_signed(key, &message, signature) {
+        if !verify_strict(key, &message, &signed.signature) {
             return Err(ReceiptFault::Signature);
         }
         let mut list: ReceiptList =
@@ -109,11 +95,6 @@ impl VerifiedBatch {
     }
 }
 
-fn has_small_order(mut point: [u8; 32]) -> bool {
-    point[31] &= 0x7f;
-    SMALL_ORDER_POINTS.contains(&hex::encode(point).as_str())
-}
-
 /// Checks that `pieces` cover a chunk of `plaintext_bytes`, and that there are at least `min_pieces` of them,
 /// or one per frame if the chunk has fewer frames. Returns the number of pieces.
 ///
@@ -143,10 +124,10 @@ fn check_pieces(pieces: &[PieceReceipt], plaintext_bytes: u64, min_pieces: u32) 
 
 #[cfg(test)]
 mod tests {
-    use super::{ReceiptFault, SMALL_ORDER_POINTS, SentCopy, VerifiedBatch};
+    use super::{ReceiptFault, SentCopy, VerifiedBatch};
     use crate::chunk::{PieceReceipt, RECEIPTS_CONTEXT, Receipt, ReceiptList, SignedReceipts};
+    use crate::ed25519::SigningKey;
     use bytes::Bytes;
-    use ed25519_dalek::{Signer, SigningKey, VerifyingKey};
     use ullage_model::codec;
     use ullage_model::ids::{ChunkId, ClusterId, CopyId, DeviceId, Digest, LeaseId, SessionId, VendorId};
     use ullage_model::limits::FRAME_BYTES;
@@ -163,10 +144,7 @@ mod tests {
     fn signed(key: &SigningKey, list: &ReceiptList) -> SignedReceipts {
         let body = codec::encode(list);
         let signature = key.sign(&[RECEIPTS_CONTEXT, &body].concat());
-        SignedReceipts {
-            body,
-            signature: Signature(Bytes::copy_from_slice(&signature.to_bytes())),
-        }
+        SignedReceipts { body, signature }
     }
 
     fn piece(first_frame: u32, frames: u32) -> PieceReceipt {
@@ -178,8 +156,8 @@ mod tests {
     }
 
     fn check(change: impl FnOnce(&mut ReceiptList), expected: Result<u32, ReceiptFault>) {
-        let key = SigningKey::from_bytes(&[4; 32]);
-        let public_key = PublicKey(key.verifying_key().to_bytes());
+        let key = SigningKey::from_seed(&[4; 32]);
+        let public_key = key.public_key();
         let receipt = Receipt {
             copy: COPY,
             digest: Digest([1; 32]),
@@ -279,14 +257,9 @@ mod tests {
 
     #[test]
     fn rejects_key_of_small_order() {
-        let points = SMALL_ORDER_POINTS.map(|it| <[u8; 32]>::try_from(hex::decode(it).unwrap()).unwrap());
-        assert!(
-            points
-                .iter()
-                .all(|it| VerifyingKey::from_bytes(it).unwrap().is_weak())
-        );
         // Under the identity as the key, this signature satisfies the equation for every message.
-        let [zero, identity, ..] = points;
+        let (zero, mut identity) = ([0; 32], [0; 32]);
+        identity[0] = 1;
         let signed = SignedReceipts {
             body: Bytes::new(),
             signature: Signature([identity, zero].concat().into()),

@@ -7,15 +7,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use bytes::Bytes;
-use ed25519_dalek::{Signer as _, SigningKey};
 use tokio::time::{Instant, sleep, sleep_until};
 use ullage_model::fat::rows::{Characteristics, DeviceReport, DeviceState};
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::{DeviceId, VendorId};
-use ullage_model::signature::{PublicKey, Signature};
 use ullage_protocol::agent::{CommandOutcome, Heartbeat, HeartbeatReply};
 use ullage_protocol::cluster_ca::{CaReport, REPORT_INTERVAL_MS};
+use ullage_protocol::ed25519::SigningKey;
 use ullage_protocol::enrol::{EnrolReply, EnrolRequest, JoinToken};
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::rebuild::RebuildReport;
@@ -111,12 +109,12 @@ impl Fleet {
         address: String,
         token: &JoinToken,
     ) -> anyhow::Result<(VendorId, Credentials)> {
-        let (key, tls_key) = (SigningKey::from_bytes(&rand::random()), TlsKey::generate()?);
+        let (key, tls_key) = (SigningKey::from_seed(&rand::random()), TlsKey::generate()?);
         let signature = key.sign(&EnrolRequest::signed_bytes(&token.authority, &tls_key.spki()));
         let request = EnrolRequest {
             secret: Some(token.secret),
             register: RegisterRequest {
-                public_key: PublicKey(key.verifying_key().to_bytes()),
+                public_key: key.public_key(),
                 name: format!("simulated-{number}"),
                 characteristics: Characteristics {
                     owner: format!("owner-{number}"),
@@ -128,7 +126,7 @@ impl Fleet {
                 devices: devices(),
             },
             tls_key: tls_key.spki().into(),
-            signature: Signature(Bytes::copy_from_slice(&signature.to_bytes())),
+            signature,
         };
         let ca = Fingerprint(token.authority);
         let (metad, started) = (self.client(Credentials::anonymous(ca)?), Instant::now());

@@ -276,11 +276,11 @@ fn summarize(document: &Document) -> String {
 #[cfg(test)]
 mod tests {
     use super::DeletionReceipts;
-    use ed25519_dalek::{Signer as _, SigningKey};
     use serde_json::{Value, json};
     use ullage_model::codec;
     use ullage_model::ids::{ChunkId, ClusterId, CopyId, LeaseId, VendorId};
     use ullage_protocol::agent::{DELETION_CONTEXT, DeletedCopies};
+    use ullage_protocol::ed25519::SigningKey;
 
     fn copy(counter: u32) -> CopyId {
         let lease = LeaseId(7);
@@ -292,7 +292,7 @@ mod tests {
 
     /// Vendor 3 has deleted copies 0 and 1, of which copy 1 belongs to the object.
     fn document() -> Value {
-        let key = SigningKey::from_bytes(&[7; 32]);
+        let key = SigningKey::from_seed(&[7; 32]);
         let list = DeletedCopies {
             cluster: ClusterId(1),
             vendor: VendorId(3),
@@ -303,9 +303,9 @@ mod tests {
             "ullage": "erasure receipts", "version": 1, "cluster": ClusterId(1).to_string(),
             "release": "0", "bucket": "cellar", "key": "wine", "version_id": null, "etag": "e", "bytes": 5,
             "bytes_that_stay": 0, "released": "2026-12-22T08:00:00.000Z", "state": "done", "about": "",
-            "vendors": [{ "vendor": 3, "name": "v3", "public_key": hex::encode(key.verifying_key().as_bytes()), "copies": 1, "signed": 1,
+            "vendors": [{ "vendor": 3, "name": "v3", "public_key": hex::encode(key.public_key().0), "copies": 1, "signed": 1,
                           "waiting": 0, "not_asked": 0, "asked_again": "gone" }],
-            "receipts": [{ "vendor": 3, "copies": [copy(1).to_string()], "signature": hex::encode(key.sign(&signed).to_bytes()),
+            "receipts": [{ "vendor": 3, "copies": [copy(1).to_string()], "signature": hex::encode(key.sign(&signed).0),
                            "signed": hex::encode(signed) }],
             "next": null,
         })

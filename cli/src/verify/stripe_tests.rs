@@ -3,7 +3,6 @@
 use super::layout::shard_digests;
 use super::storage::Proof;
 use anyhow::Context as _;
-use ed25519_dalek::{Signer as _, SigningKey};
 use serde_json::json;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::codec;
@@ -11,6 +10,7 @@ use ullage_model::fat::rows::StripeShape;
 use ullage_model::ids::{BlobId, ChunkId, ClusterId, CopyId, Digest, LeaseId, SessionId, VendorId};
 use ullage_model::limits::FRAME_BYTES;
 use ullage_model::units::stored_bytes;
+use ullage_protocol::ed25519::SigningKey;
 use ullage_protocol::frames::{BlobKey, frame_position};
 use ullage_protocol::proof::{ProvenCopy, STORAGE_CONTEXT, StorageList};
 use ullage_protocol::proof_document::{
@@ -86,11 +86,11 @@ fn verify(held: &[(u8, u8)], change: fn(&mut Stripe, &mut [Copy])) -> anyhow::Re
     let stripe = span.stripe.as_mut().context("a stripe")?;
     change(stripe, &mut span.copies);
     let digests = stripe.digests.clone();
-    let signer = |vendor: u8| SigningKey::from_bytes(&[vendor; 32]);
+    let signer = |vendor: u8| SigningKey::from_seed(&[vendor; 32]);
     let vendors = (1..=5).map(|vendor| Vendor {
         vendor: u64::from(vendor),
         name: format!("v{vendor}"),
-        public_key: hex::encode(signer(vendor).verifying_key().as_bytes()),
+        public_key: hex::encode(signer(vendor).public_key().0),
     });
     let page = Page {
         vendors: vendors.collect(),
@@ -123,7 +123,7 @@ fn verify(held: &[(u8, u8)], change: fn(&mut Stripe, &mut [Copy])) -> anyhow::Re
         let signed = [STORAGE_CONTEXT, &codec::encode(&list)].concat();
         receipts.push(Receipt {
             vendor: vendor.into(),
-            signature: hex::encode(signer(vendor).sign(&signed).to_bytes()),
+            signature: hex::encode(signer(vendor).sign(&signed).0),
             signed: hex::encode(signed),
         });
     }

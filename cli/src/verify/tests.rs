@@ -4,7 +4,6 @@
 use super::deletion::DeletionReceipts;
 use super::storage::Proof;
 use anyhow::Context as _;
-use ed25519_dalek::{Signer as _, SigningKey};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use ullage_model::cluster_time::WallTime;
@@ -12,6 +11,7 @@ use ullage_model::codec;
 use ullage_model::ids::{BlobId, ChunkId, ClusterId, CopyId, Digest, LeaseId, SessionId, VendorId};
 use ullage_model::limits::{FRAME_BYTES, INLINE_BYTES_MAX};
 use ullage_protocol::agent::{DELETION_CONTEXT, DeletedCopies};
+use ullage_protocol::ed25519::SigningKey;
 use ullage_protocol::frames::{BlobKey, frame_position};
 use ullage_protocol::proof::{ProvenCopy, STORAGE_CONTEXT, StorageList};
 use ullage_protocol::proof_document::{
@@ -34,7 +34,7 @@ fn plaintext() -> Vec<u8> {
 }
 
 fn signer(vendor: u64) -> SigningKey {
-    SigningKey::from_bytes(&[u8::try_from(vendor).unwrap_or_default(); 32])
+    SigningKey::from_seed(&[u8::try_from(vendor).unwrap_or_default(); 32])
 }
 
 fn copy(chunk: u32, vendor: u64) -> CopyId {
@@ -107,7 +107,7 @@ fn page() -> anyhow::Result<Page> {
     let vendor = |vendor| Vendor {
         vendor,
         name: format!("v{vendor}"),
-        public_key: hex::encode(signer(vendor).verifying_key().as_bytes()),
+        public_key: hex::encode(signer(vendor).public_key().0),
     };
     Ok(Page {
         vendors: vec![vendor(1), vendor(2)],
@@ -136,7 +136,7 @@ fn receipt(vendor: u64, change: impl FnOnce(&mut StorageList)) -> anyhow::Result
     let signed = [STORAGE_CONTEXT, &codec::encode(&list)].concat();
     Ok(Receipt {
         vendor,
-        signature: hex::encode(signer(vendor).sign(&signed).to_bytes()),
+        signature: hex::encode(signer(vendor).sign(&signed).0),
         signed: hex::encode(signed),
     })
 }
@@ -258,7 +258,7 @@ fn rejects_stale_and_foreign_receipts() -> anyhow::Result<()> {
     let signed = [b"ullage erased v1\0".as_slice(), b"x"].concat();
     let other = Receipt {
         vendor: 1,
-        signature: hex::encode(signer(1).sign(&signed).to_bytes()),
+        signature: hex::encode(signer(1).sign(&signed).0),
         signed: hex::encode(signed),
     };
     let error = verification_error(document(vec![other])?, None);
@@ -398,10 +398,10 @@ fn receipts(deleted: &[(u64, Vec<CopyId>)]) -> Value {
         let names: Vec<String> = copies.iter().map(ToString::to_string).collect();
         vendors.push(json!({
             "vendor": vendor, "name": format!("v{vendor}"), "copies": copies.len(), "signed": copies.len(), "waiting": 0,
-            "public_key": hex::encode(key.verifying_key().as_bytes()), "not_asked": 0, "asked_again": null,
+            "public_key": hex::encode(key.public_key().0), "not_asked": 0, "asked_again": null,
         }));
         receipts.push(json!({
-            "vendor": vendor, "copies": names, "signature": hex::encode(key.sign(&signed).to_bytes()),
+            "vendor": vendor, "copies": names, "signature": hex::encode(key.sign(&signed).0),
             "signed": hex::encode(signed),
         }));
     }

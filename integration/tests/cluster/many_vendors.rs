@@ -5,8 +5,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, ensure};
-use bytes::Bytes;
-use ed25519_dalek::{Signer as _, SigningKey};
 use futures::{StreamExt as _, TryStreamExt as _};
 use ullage_gateway_core::kek::Kek;
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
@@ -19,8 +17,8 @@ use ullage_model::fat::rows::{Characteristics, VendorState};
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::VendorId;
 use ullage_model::limits::SMALL_CLUSTER_VENDORS;
-use ullage_model::signature::{PublicKey, Signature};
 use ullage_protocol::agent::{Heartbeat, HeartbeatReply};
+use ullage_protocol::ed25519::SigningKey;
 use ullage_protocol::enrol::{EnrolReply, EnrolRequest, INVITE_MS_DEFAULT, InviteReply, InviteRequest};
 use ullage_protocol::legacy::heartbeat::{Heartbeat5, Heartbeat7, Heartbeat8};
 use ullage_protocol::legacy::session::RenewSessionRequest1;
@@ -91,15 +89,12 @@ async fn make_large(cluster: &mut Cluster, address: &str) -> anyhow::Result<Vec<
                 },
             )
             .await?;
-        let (key, tls_key) = (
-            SigningKey::from_bytes(&rand::random()),
-            TlsKey::generate()?.spki(),
-        );
+        let (key, tls_key) = (SigningKey::from_seed(&rand::random()), TlsKey::generate()?.spki());
         let signature = key.sign(&EnrolRequest::signed_bytes(&token.authority, &tls_key));
         let request = EnrolRequest {
             secret: Some(token.secret),
             register: RegisterRequest {
-                public_key: PublicKey(key.verifying_key().to_bytes()),
+                public_key: key.public_key(),
                 name: format!("idle-{number}"),
                 characteristics: Characteristics {
                     address: address.to_owned(),
@@ -108,7 +103,7 @@ async fn make_large(cluster: &mut Cluster, address: &str) -> anyhow::Result<Vec<
                 devices: Vec::new(),
             },
             tls_key: tls_key.into(),
-            signature: Signature(Bytes::copy_from_slice(&signature.to_bytes())),
+            signature,
         };
         anyhow::Ok(
             anonymous

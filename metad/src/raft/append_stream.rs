@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream, Stream, StreamExt};
 use http::HeaderMap;
 use http_body_util::{BodyExt, StreamBody};
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use parking_lot::{Mutex, MutexGuard};
 use prometheus::IntGauge;
 use std::pin::Pin;
@@ -194,7 +194,7 @@ impl<S> AppendResponses<S>
 where
     S: Stream<Item = Request> + Unpin,
 {
-    async fn next(&mut self) -> Option<Result<StreamAppendResult<TypeConfig>, RaftRpcError>> {
+    async fn next(&mut self) -> Option<Result<AppendResult<TypeConfig>, RaftRpcError>> {
         loop {
             let has_outstanding = {
                 let outgoing = self.outgoing.lock();
@@ -222,7 +222,8 @@ where
             let response = response.map_err(|error| unreachable(error).into());
             return Some(
                 response.and_then(|bytes| match decode::<AppendStreamResult>(&bytes) {
-                    Ok(response) => response.map_err(|error| unreachable(error).into()),
+                    Ok(Ok(result)) => Ok(result.map_err(Into::into)),
+                    Ok(Err(error)) => Err(unreachable(error).into()),
                     Err(error) => Err(unreachable(error).into()),
                 }),
             );
@@ -236,7 +237,7 @@ pub(super) async fn open<S>(
     to: u64,
     target: Target,
     input: S,
-) -> Result<BoxStream<'static, Result<StreamAppendResult<TypeConfig>, RaftRpcError>>, RaftRpcError>
+) -> Result<BoxStream<'static, Result<AppendResult<TypeConfig>, RaftRpcError>>, RaftRpcError>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {

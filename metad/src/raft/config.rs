@@ -94,7 +94,7 @@ impl GroupConfig {
         }
     }
 
-    pub(super) fn raft(&self, identity: Identity, alone: bool) -> Result<Config, Error> {
+    pub(super) fn raft(&self, identity: Identity) -> Result<Config, Error> {
         let config = Config {
             cluster_name: format!("group {} of node {:016x}", identity.group, identity.node),
             heartbeat_interval: self.heartbeat_ms,
@@ -102,9 +102,8 @@ impl GroupConfig {
             election_timeout_max: self.election_max_ms,
             max_payload_entries: ENTRIES_PER_REQUEST_MAX,
             enable_pre_vote: Some(true),
-            // A restarted leader may have lost its committed index in a power failure, so it must not resume
-            // leading without an election.
-            enable_leader_restore: Some(alone),
+            // A restarted leader would otherwise campaign without a pre-vote, and could depose its successor.
+            enable_leader_restore: Some(false),
             // A follower that returns from a snapshot of its machine has a shorter log, and cannot know it.
             // Resending the entries at once heals it before it can help to elect a leader that lacks them.
             allow_log_reversion: Some(true),

@@ -1,5 +1,5 @@
-//! Leadership transfer. A transfer cannot be undone, so the target must be a voter that is online and has
-//! caught up.
+//! Leadership transfer. A failed transfer blocks writes until the next election, so the target must be a voter that is
+//! online and has caught up.
 
 use super::core::{Core, stopped};
 use crate::error::Error;

@@ -16,7 +16,9 @@ use super::types::{
 };
 use crate::error::Error;
 use crate::store::{HighWater, LogDatabase, LogEntry};
-use futures::stream::{self, Stream};
+use bytes::Bytes;
+use futures::stream::{self, Stream, TryStreamExt};
+use openraft::EntryPayload;
 use openraft::alias::LeaderIdOf;
 use openraft::entry::RaftEntry;
 use openraft::errors::LeaderChanged;
@@ -36,6 +38,10 @@ use ullage_transport::supervisor::Supervisor;
 const RECENT_BYTES_MAX: u64 = 8 * 1024 * 1024;
 /// Maximum size of the entries that are read from disk at once.
 const READ_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// Maximum size of the commands that openraft holds in one batch to apply, and again in the batches that it reads ahead.
+const APPLY_BYTES_MAX: u64 = 16 * 1024 * 1024;
+/// The number of entries that openraft reads ahead. A single batch can be longer.
+const APPLY_PREFETCH_ENTRIES: u64 = 1024;
 
 /// The last purged entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -390,6 +396,22 @@ impl LogStore {
         Ok(found)
     }
 
+    /// Returns `entry` with its command, if `entries_stream` has omitted that. The entry is committed and not yet applied, so
+    /// Raft neither truncates nor purges it.
+    pub(super) fn load_command(&self, entry: Entry) -> io::Result<Entry> {
+        if !matches!(&entry.payload, EntryPayload::Normal(command) if command.0.is_empty()) {
+            return Ok(entry);
+        }
+        let index = entry.index();
+        let mut stored = self
+            .read(index..index + 1, usize::MAX)
+            .map_err(|error| self.fatal(error))?;
+        stored
+            .pop()
+            .filter(|stored| stored.log_id == entry.log_id)
+            .ok_or_else(|| io::Error::other(format!("log entry {index} was removed before it was applied")))
+    }
+
     /// Streams the entries of `range` in batches, checking `allowed` before and after each batch is read.
     fn stream_batches<E>(
         &self,
@@ -460,11 +482,23 @@ impl RaftLogReader<TypeConfig> for LogStore {
         }
     }
 
+    /// openraft uses this only to apply entries, and collects the whole stream in memory. A command that exceeds its share of
+    /// [`APPLY_BYTES_MAX`] is therefore left empty, and the state machine reads it with [`LogStore::load_command`].
     async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = io::Result<Entry>> + Send
     where
         RB: RangeBounds<u64> + Clone + Debug + Send,
     {
-        Box::pin(self.stream_batches(bounds(&range), |_: &Self| Ok::<(), io::Error>(())))
+        let range = bounds(&range);
+        let share = APPLY_BYTES_MAX / range.end.saturating_sub(range.start).max(APPLY_PREFETCH_ENTRIES);
+        let entries = self.stream_batches(range, |_: &Self| Ok::<(), io::Error>(()));
+        Box::pin(entries.map_ok(move |mut entry| {
+            if let EntryPayload::Normal(command) = &mut entry.payload
+                && command.0.len() as u64 > share
+            {
+                command.0 = Bytes::new();
+            }
+            entry
+        }))
     }
 
     async fn leader_bounded_stream<RB>(

@@ -282,6 +282,7 @@ impl Core {
     /// retained as learners.
     pub(super) async fn propose(&self, change: Change, reason: &str, deadline: Instant) -> Result<(), Error> {
         let before = self.membership();
+        self.wait_for_first_commit(deadline).await?;
         let proposed = self.raft.change_membership_if(change, false, [guard(&before)]);
         match tokio::time::timeout_at(deadline, proposed).await {
             Ok(Ok(_)) => {
@@ -300,6 +301,24 @@ impl Core {
                 reason: "timed out waiting for the membership change to commit".to_owned(),
             }),
         }
+    }
+
+    /// Waits until this leader has committed an entry of its own. Raft rejects membership changes until then.
+    async fn wait_for_first_commit(&self, deadline: Instant) -> Result<(), Error> {
+        while self.leads() {
+            let metrics = self.raft_metrics();
+            if metrics
+                .cluster_committed
+                .is_some_and(|entry| entry.leader_id == metrics.vote.leader_id)
+            {
+                return Ok(());
+            }
+            if Instant::now() >= deadline {
+                return Err(Error::LeaderNotReady);
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Err(self.not_leader())
     }
 
     /// Completes a change that was left in joint consensus, unless this node is already working on a change.

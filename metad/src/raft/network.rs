@@ -1,15 +1,14 @@
 //! The network layer for openraft's requests to other members. Votes and heartbeats are sent one at a time on
 //! a dedicated connection, entries are pipelined on a stream ([`super::append_stream`]), and snapshots are
 //! sent file by file ([`super::snapshot_sender`]). Every method is implemented explicitly, because some of
-//! openraft's defaults report success without doing anything. Every request has a deadline.
+//! openraft's defaults report success without doing anything. Every request has a deadline, because openraft cancels none.
 
 use super::append_stream;
 use super::link::{ConnectionKind, Link};
-use super::runtime::VOTE_TIMEOUT_FACTOR;
 use super::snapshot_sender;
 use super::types::{TypeConfig, Vote};
 use super::wire::{
-    Addressed, AppendBytes, HEARTBEAT, PRE_VOTE, PeerError, PeerResponse, TRANSFER, VOTE, encode_append,
+    self, Addressed, AppendBytes, HEARTBEAT, PRE_VOTE, PeerError, PeerResponse, TRANSFER, VOTE, encode_append,
 };
 use crate::store::{SnapshotDirectory, run_blocking};
 use futures::{Stream, StreamExt};
@@ -19,7 +18,7 @@ use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError
 use openraft::impls::BasicNode;
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use std::collections::BTreeMap;
@@ -27,6 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::RwLock;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 use ullage_model::codec::Versioned;
 use ullage_transport::client::CallError;
 
@@ -35,12 +35,27 @@ pub(super) type RaftRpcError = RPCError<TypeConfig>;
 /// How long openraft waits before it retries an unreachable member.
 const BACKOFF: Duration = Duration::from_millis(250);
 
+/// A candidate waits for a vote this many times as long as the shortest election timeout.
+///
+/// The voter syncs its vote before it responds, and each new term needs a new sync. If syncs took longer than this, every
+/// vote would arrive too late, and no leader would be elected.
+pub(super) const VOTE_TIMEOUT_FACTOR: u32 = 4;
+
 /// Creates connections to members. A single-node group has no link.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) struct Network {
     link: Option<Link>,
     /// Keyed by member. See [`Connection::check_no_vote_pending`].
     pending_votes: BTreeMap<u64, Arc<RwLock<()>>>,
+    stopped: CancellationToken,
+}
+
+/// Ends the append streams when Raft stops. openraft reads each to its end and holds the log open meanwhile, so an
+/// unresponsive follower would delay the shutdown.
+impl Drop for Network {
+    fn drop(&mut self) {
+        self.stopped.cancel();
+    }
 }
 
 /// Sends requests to one member.
@@ -52,6 +67,7 @@ pub struct Connection {
     kind: ConnectionKind,
     /// Each vote request to this member holds a read lock until it ends.
     pending_votes: Arc<RwLock<()>>,
+    stopped: CancellationToken,
 }
 
 impl Network {
@@ -59,6 +75,7 @@ impl Network {
         Self {
             link,
             pending_votes: BTreeMap::new(),
+            stopped: CancellationToken::new(),
         }
     }
 
@@ -69,6 +86,7 @@ impl Network {
             address: node.addr.clone(),
             kind,
             pending_votes: Arc::clone(self.pending_votes.entry(target).or_default()),
+            stopped: self.stopped.clone(),
         }
     }
 }
@@ -154,7 +172,7 @@ impl Connection {
         &self,
         request: AppendEntriesRequest<TypeConfig>,
         option: &RPCOption,
-    ) -> Result<StreamAppendResult<TypeConfig>, RaftRpcError> {
+    ) -> Result<AppendResult<TypeConfig>, RaftRpcError> {
         let link = self.link_to_member()?;
         let bytes = encode_append(&request).map_err(|error| NetworkError::new(&error))?;
         let started = Instant::now();
@@ -165,7 +183,7 @@ impl Connection {
         if response.is_ok() || took >= option.hard_ttl() {
             link.record_heartbeat_latency(self.target, took);
         }
-        response
+        response.map(|result: StreamAppendResult<TypeConfig>| result.map_err(Into::into))
     }
 }
 
@@ -184,20 +202,15 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RaftRpcError> {
-        self.append_one(request, &option)
-            .await
-            .map(AppendEntriesResponse::from)
+    ) -> Result<AppendResult<TypeConfig>, RaftRpcError> {
+        self.append_one(request, &option).await
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<
-        's,
-        Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RaftRpcError>>, RaftRpcError>,
-    >
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<TypeConfig>, RaftRpcError>>, RaftRpcError>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
@@ -211,13 +224,9 @@ impl RaftNetworkV2<TypeConfig> for Connection {
                         .map_err(unreachable)?;
                     append_stream::open(link, self.target, target, input).await
                 };
-                let opened = opened.await;
-                if opened.is_err() {
-                    // openraft backs off only when its request stream is polled, which never happens if
-                    // opening fails. Without this pause it would retry in a tight loop.
-                    tokio::time::sleep(BACKOFF).await;
-                }
-                opened
+                let opened = self.stopped.run_until_cancelled(opened).await;
+                let responses = opened.ok_or_else(|| unreachable("the Raft group has stopped"))??;
+                Ok(responses.take_until(self.stopped.cancelled()).boxed())
             });
         }
         let this = &*self;
@@ -237,8 +246,12 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RaftRpcError> {
         let _pending = self.pending_votes.read().await;
-        self.call(VOTE, request, option.hard_ttl() * VOTE_TIMEOUT_FACTOR)
-            .await
+        self.call(
+            VOTE,
+            wire::VoteRequest::from(request),
+            option.hard_ttl() * VOTE_TIMEOUT_FACTOR,
+        )
+        .await
     }
 
     async fn pre_vote(
@@ -247,7 +260,9 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RaftRpcError> {
         self.check_no_vote_pending()?;
-        let response: VoteResponse<TypeConfig> = self.call(PRE_VOTE, request, option.hard_ttl()).await?;
+        let response: VoteResponse<TypeConfig> = self
+            .call(PRE_VOTE, wire::VoteRequest::from(request), option.hard_ttl())
+            .await?;
         // openraft can spawn both requests at the same instant, and this one may have started first.
         self.check_no_vote_pending()?;
         Ok(response)

@@ -5,8 +5,8 @@
 use super::condition::ConditionRequest;
 use super::core::Core;
 use super::group::Group;
+use super::network::VOTE_TIMEOUT_FACTOR;
 use super::rounds::ReadIndexError;
-use super::runtime::VOTE_TIMEOUT_FACTOR;
 use super::snapshot_receiver::{self, SnapshotResponder};
 use super::types::{TypeConfig, decode, encode};
 use super::wire::{
@@ -14,15 +14,14 @@ use super::wire::{
     DIGEST_MISMATCH, DIGESTS, DigestMismatch, DigestsRequest, HEARTBEAT, IDENTIFY, IdentifyRequest, JOIN,
     JoinAnnouncement, OFFER_BYTES_MAX, PRE_VOTE, PeerError, PeerHeader, PeerInfo, PeerResponse, READ_INDEX,
     ReadIndexRequest, SNAPSHOT, SnapshotOffer, SnapshotReceiverMessage, StreamHead, TRANSFER, VOTE,
-    decode_append,
+    VoteRequest, decode_append,
 };
 use crate::error::Error;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt};
-use openraft::raft::{
-    StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
-};
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::{StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteResponse};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::io;
@@ -177,15 +176,13 @@ async fn identify_self(core: &Core, request: IdentifyRequest) -> Result<PeerInfo
     Ok(core.who().await?)
 }
 
-async fn vote(
-    core: Arc<Core>,
-    request: VoteRequest<TypeConfig>,
-) -> Result<VoteResponse<TypeConfig>, PeerError> {
+async fn vote(core: Arc<Core>, request: VoteRequest) -> Result<VoteResponse<TypeConfig>, PeerError> {
     let started = Instant::now();
     let granting = match &core.link {
         Some(link) => Some(Arc::clone(&link.granting).read_owned().await),
         None => None,
     };
+    let request = request.for_voter(core.server.borrow_watched().vote);
     let response = core.raft.vote(request).await.map_err(failed)?;
     if response.vote_granted {
         // The winner syncs once more before its first heartbeat, probably about as slowly as this node just
@@ -200,10 +197,8 @@ async fn vote(
     Ok(response)
 }
 
-async fn pre_vote(
-    core: Arc<Core>,
-    request: VoteRequest<TypeConfig>,
-) -> Result<VoteResponse<TypeConfig>, PeerError> {
+async fn pre_vote(core: Arc<Core>, request: VoteRequest) -> Result<VoteResponse<TypeConfig>, PeerError> {
+    let request = request.for_voter(core.server.borrow_watched().vote);
     core.raft.pre_vote(request).await.map_err(failed)
 }
 
@@ -213,6 +208,7 @@ async fn heartbeat(core: Arc<Core>, body: AppendBytes) -> Result<StreamAppendRes
     let response = responses.next().await;
     response
         .ok_or_else(|| failed("the Raft group has stopped"))?
+        .map(|result| result.map_err(Into::into))
         .map_err(failed)
 }
 
@@ -296,7 +292,7 @@ async fn start_append(
     let responses = core.raft.stream_append(requests);
     let responses = responses.map(move |response| {
         budget.release_oldest();
-        response.map_err(failed)
+        response.map(|result| result.map_err(Into::into)).map_err(failed)
     });
     let closed = core.appends_closed.clone();
     let responses = responses.take_until(closed.clone().cancelled_owned());

@@ -1,13 +1,8 @@
 //! Confirms that this node is still the leader before a linearizable read is served. A majority of voters
 //! must report, in response to a request that was sent after the read arrived, that they have granted no later vote.
 //!
-//! A heartbeat would prove that too, but openraft responds to one only after all earlier entries are synced. The argument
-//! for responding earlier is in docs/internals/decisions/linearizable-reads.md.
-//!
-//! openraft tracks acknowledgements itself, and reads could rely on that. However, it counts the response to
-//! an entry as a response to every later message that ends at the same entry, such as the notification that
-//! the entry is committed. A leader that was elected between those two messages would go unnoticed, and a
-//! stale value would be read.
+//! Each response belongs to one request, and waits for no sync. docs/internals/decisions/linearizable-reads.md explains why
+//! that is safe.
 
 use super::link::{ConnectionKind, Link};
 use super::rounds::ReadIndexError;

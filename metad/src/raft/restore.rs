@@ -357,6 +357,7 @@ impl Core {
         };
         let last: LogId = position.log_id;
         let voters: BTreeSet<u64> = members.keys().copied().collect();
+        let is_sole_voter = voters.len() == 1;
         let membership = Membership::new(vec![voters], members).map_err(stopped)?;
         let membership = StoredMembership::new(Some(last), membership);
         let rows = vec![
@@ -373,10 +374,14 @@ impl Core {
         let snapshot = SnapshotOf::<TypeConfig, _> { meta, snapshot };
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         installed.map_err(stopped)?;
-        match alone {
-            Some(recovered) => run_blocking(true, move || remove(&recovered)).await?,
-            None => Ok(()),
+        if let Some(recovered) = alone {
+            run_blocking(true, move || remove(&recovered)).await??;
         }
+        if is_sole_voter {
+            // Raft would first wait for the lease of the leader that `vote` names.
+            self.raft.trigger().elect(false).await.map_err(stopped)?;
+        }
+        Ok(())
     }
 
     /// Whether this node is being recovered alone and has not bootstrapped its group yet.

@@ -46,7 +46,8 @@ pub(super) struct Retention {
 ///
 /// An entry that a majority has synced can be applied here, and flushed with the state, before this node has
 /// synced it in its own log. After a power failure the log then ends before the state does, and Raft purges
-/// the log up to the applied index.
+/// the log up to the applied index. Raft would build the snapshot only after the purge, and its errors would not
+/// quarantine a damaged state.
 ///
 /// # Errors
 /// Fails if the log or the state cannot be read, or the snapshot cannot be built.

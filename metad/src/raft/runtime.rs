@@ -1,28 +1,16 @@
-//! The async runtime for openraft: tokio, with supervised tasks, a random number generator that the simulator
-//! can seed and a longer timeout for votes.
+//! The async runtime for openraft: tokio, with supervised tasks and a random number generator that the simulator
+//! can seed.
 
-use super::types::TypeConfig;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use openraft::errors::RPCError;
-use openraft::raft::VoteResponse;
 use openraft::rt::deterministic_rng::DeterministicRng;
 use openraft::{AsyncRuntime, OptionalSend};
 use openraft_rt_tokio::TokioRuntime;
 use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
-use std::any::type_name;
 use std::cell::RefCell;
 use std::time::Duration;
 use ullage_transport::supervisor::Supervisor;
-
-/// A candidate waits for a vote this many times as long as the shortest election timeout.
-///
-/// The voter syncs its vote before it responds. openraft waits for just one election timeout and then tries a
-/// new term, which needs a new sync. While syncs are slower than that, every vote would be granted and arrive
-/// too late, and no leader would be elected. Waiting longer is safe, because openraft ignores responses from
-/// earlier terms.
-pub(super) const VOTE_TIMEOUT_FACTOR: u32 = 4;
 
 tokio::task_local! {
     /// The source of seeds for a seeded task and all tasks that it spawns.
@@ -112,12 +100,7 @@ impl AsyncRuntime for Runtime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        // openraft has no setting for the timeout of a vote. `R` need not be `'static`, which rules out
-        // `TypeId`.
-        let is_vote =
-            type_name::<R>() == type_name::<Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>>>();
-        let factor = if is_vote { VOTE_TIMEOUT_FACTOR } else { 1 };
-        TokioRuntime::timeout(duration * factor, future)
+        TokioRuntime::timeout(duration, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(

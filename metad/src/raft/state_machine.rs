@@ -9,6 +9,7 @@ use super::digest::{self, Digest, DigestPoints};
 use super::group::OpenGuard;
 use super::health::Health;
 use super::hot::{HotRead, HotRows};
+use super::log_store::LogStore;
 use super::machine::Machine;
 use super::metrics::Metrics;
 use super::snapshot::{Builder, SnapshotMeta, meta_of};
@@ -60,6 +61,7 @@ pub struct StateMachine {
     digests: Arc<DigestPoints>,
     metrics: Metrics,
     health: Health,
+    log: Option<LogStore>,
     // Declared last, so that it is dropped after the state.
     guard: Option<OpenGuard>,
 }
@@ -109,6 +111,7 @@ impl StateMachine {
             digests,
             metrics,
             health: Health::default(),
+            log: None,
             guard: None,
         })
     }
@@ -116,6 +119,14 @@ impl StateMachine {
     /// Makes the state machine report corruption to `health`.
     pub(super) fn with_health(self, health: Health) -> Self {
         Self { health, ..self }
+    }
+
+    /// Makes the state machine read large commands from `log`. This is required under Raft; see [`LogStore::load_command`].
+    pub(super) fn with_log(self, log: LogStore) -> Self {
+        Self {
+            log: Some(log),
+            ..self
+        }
     }
 
     /// Converts `error` for openraft, which then stops. Corruption is recorded.
@@ -215,6 +226,7 @@ impl StateMachine {
         let (machine, digests) = (Arc::clone(&self.machine), Arc::clone(&self.digests));
         let installed = Self::new(Arc::clone(&self.states), machine, digests, self.metrics.clone())?;
         *self = Self {
+            log: self.log.take(),
             guard: self.guard.take(),
             health: self.health.clone(),
             ..installed
@@ -273,7 +285,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     {
         let mut batch = Vec::new();
         let mut bytes = 0;
-        while let Some((entry, responder)) = entries.try_next().await? {
+        while let Some((mut entry, responder)) = entries.try_next().await? {
+            if let Some(log) = &self.log {
+                entry = log.load_command(entry)?;
+            }
             if let EntryPayload::Normal(command) = &entry.payload {
                 bytes += command.0.len();
             }

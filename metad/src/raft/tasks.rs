@@ -4,8 +4,10 @@
 
 use super::core::Core;
 use super::status::Leadership;
+use super::types::TypeConfig;
 use crate::store::run_blocking;
 use openraft::async_runtime::WatchReceiver;
+use openraft::metrics::RaftServerMetrics;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -27,13 +29,14 @@ pub(super) async fn watch_leader(core: Arc<Core>, sender: watch::Sender<Leadersh
     let mut server = core.server.clone();
     let mut last_leader = None;
     loop {
+        let seen = without_contact_time(&server.borrow_and_update());
         if let Some(leads) = core.term_and_leader()
             && last_leader.replace(leads).is_some_and(|before| before != leads)
         {
             core.metrics.leader_changes.inc();
         }
         let (newest, committed) = core.memberships();
-        // openraft's timer fires 50 times a second, and only starts elections and heartbeats.
+        // openraft's heartbeat timer would wake an idle leader that has no followers.
         let is_alone = newest.nodes().count() == 1 && committed.nodes().count() == 1;
         core.raft.runtime_config().tick(!(is_alone && core.leads()));
         if let Some(link) = &core.link {
@@ -47,15 +50,23 @@ pub(super) async fn watch_leader(core: Arc<Core>, sender: watch::Sender<Leadersh
             }
             changed
         });
-        if server.changed().await.is_err() {
-            sender.send_modify(|published| {
-                published.leader = None;
-                published.leads = false;
-            });
-            return;
+        while without_contact_time(&server.borrow_and_update()) == seen {
+            if server.changed().await.is_err() {
+                sender.send_modify(|published| {
+                    published.leader = None;
+                    published.leads = false;
+                });
+                return;
+            }
         }
-        drop(server.borrow_and_update());
     }
+}
+
+/// Removes the one field that changes with every message from the leader.
+fn without_contact_time(server: &RaftServerMetrics<TypeConfig>) -> RaftServerMetrics<TypeConfig> {
+    let mut server = server.clone();
+    server.last_leader_contact = None;
+    server
 }
 
 /// Finishes interrupted membership changes while this node is the leader.

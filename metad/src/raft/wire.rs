@@ -4,6 +4,8 @@
 //! Entries are sent in their on-disk encoding. An append request is a `u32` length and a request header of
 //! that length, followed for each entry by a `u32` length and the entry's header and payload as in the log.
 //! All numbers are big-endian.
+//!
+//! Other releases read these bytes during an upgrade. `golden.rs` pins the encoding of each openraft type among them.
 
 use super::digest::Digest;
 use super::rounds::ReadIndexError;
@@ -13,7 +15,7 @@ use super::types::{
 use bytes::{BufMut, Bytes, BytesMut};
 use openraft::raft::{
     AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    TransferLeaderResponse, VoteResponse,
 };
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -119,6 +121,38 @@ pub(super) struct Addressed<T> {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct PeerResponse<T>(pub(super) T);
+
+/// A request for a vote or a pre-vote.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct VoteRequest {
+    vote: Vote,
+    last_log_id: Option<LogId>,
+    /// Whether the leader of the preceding term requested this election, so that voters need not wait for its lease.
+    is_transfer: bool,
+}
+
+impl From<openraft::raft::VoteRequest<TypeConfig>> for VoteRequest {
+    fn from(request: openraft::raft::VoteRequest<TypeConfig>) -> Self {
+        Self {
+            vote: request.vote,
+            last_log_id: request.last_log_id,
+            is_transfer: request.leadership_transfer_from.is_some(),
+        }
+    }
+}
+
+impl VoteRequest {
+    /// Converts the request for a voter whose vote is `own`. openraft needs the leader that requested a transfer, which
+    /// is inferred from the term. A wrong inference can only cost an election, because no read relies on a lease.
+    pub(super) fn for_voter(self, own: Vote) -> openraft::raft::VoteRequest<TypeConfig> {
+        let is_next_term = own.leader_id.term.checked_add(1) == Some(self.vote.leader_id.term);
+        openraft::raft::VoteRequest {
+            vote: self.vote,
+            last_log_id: self.last_log_id,
+            leadership_transfer_from: (self.is_transfer && is_next_term).then_some(own),
+        }
+    }
+}
 
 /// Why a member rejected or failed a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -259,7 +293,7 @@ pub(super) enum SnapshotReceiverMessage {
 }
 
 versioned!(
-    Addressed<VoteRequest<TypeConfig>> as "a vote request",
+    Addressed<VoteRequest> as "a vote request",
     PeerResponse<VoteResponse<TypeConfig>> as "a vote",
     Addressed<AppendBytes> as "a heartbeat",
     PeerResponse<StreamAppendResult<TypeConfig>> as "a heartbeat's answer",
@@ -360,6 +394,22 @@ mod tests {
     use openraft::EntryPayload;
     use openraft::entry::RaftEntry;
     use openraft::raft::AppendEntriesRequest;
+
+    #[test]
+    fn transfer_overrides_only_the_lease_of_the_preceding_term() {
+        for (is_transfer, term, overrides) in [(true, 3, true), (true, 4, false), (false, 3, false)] {
+            let request = super::VoteRequest {
+                vote: super::Vote::new(4, 9),
+                last_log_id: None,
+                is_transfer,
+            };
+            let own = super::Vote::new_committed(term, 7);
+            assert_eq!(
+                request.for_voter(own).leadership_transfer_from,
+                overrides.then_some(own)
+            );
+        }
+    }
 
     #[test]
     fn append_request_round_trips_and_rejects_wrong_length() {

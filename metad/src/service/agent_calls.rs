@@ -10,7 +10,6 @@
 //! rejected, because this metadata is then stale.
 
 use super::directory::directory_for;
-use super::member_calls::is_signed;
 use super::unavailable;
 use crate::leader::heartbeat_state::HeartbeatState;
 use crate::leader::leadership::Leadership;
@@ -43,6 +42,7 @@ use ullage_protocol::agent::{
     CommandOutcome, DELETION_CONTEXT, DeletedCopies, Heartbeat, HeartbeatReply, RegisterReply,
 };
 use ullage_protocol::audit::ORDERS_MAX;
+use ullage_protocol::ed25519::verify_strict;
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::repair::ShutdownApproval;
 use ullage_protocol::scrub::DAMAGED_PER_ORDER;
@@ -446,7 +446,7 @@ impl Metad {
             copies: copies.to_vec(),
         };
         let signed = [DELETION_CONTEXT, &codec::encode(&list)].concat();
-        is_signed(&row.public_key, &signed, signature)
+        verify_strict(&row.public_key, &signed, signature)
     }
 
     /// Returns the deletion orders for `copies`, skipping those that were already acknowledged. A copy whose

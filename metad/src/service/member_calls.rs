@@ -4,7 +4,6 @@
 use super::unavailable;
 use crate::error::Error;
 use crate::node::{EnrolmentIssuer, Metad};
-use ed25519_dalek::VerifyingKey;
 use std::time::Duration;
 use ullage_model::command::Command;
 use ullage_model::fat::cluster_ca::{self, CaRow};
@@ -13,8 +12,8 @@ use ullage_model::fat::rows::{MemberRow, SessionState};
 use ullage_model::limits::MOVER_INSTANCE;
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
-use ullage_model::signature::{PublicKey, Signature};
 use ullage_model::typed::command;
+use ullage_protocol::ed25519::verify_strict;
 use ullage_protocol::enrol::{EnrolReply, EnrolRequest, GatewayPort, InviteReply, InviteRequest, JoinToken};
 use ullage_protocol::members::{MembersReply, MembersRequest};
 use ullage_protocol::metad::{EmptyMessage, MetadError};
@@ -69,7 +68,7 @@ impl Metad {
             .active()
             .into_iter()
             .map(|ca| EnrolRequest::signed_bytes(&ca.0, &request.tls_key));
-        if signed.any(|signed| is_signed(&request.register.public_key, &signed, &request.signature)) {
+        if signed.any(|signed| verify_strict(&request.register.public_key, &signed, &request.signature)) {
             return Ok(());
         }
         Err(MetadError::Refused(Rejection::Invalid(
@@ -236,14 +235,4 @@ pub(super) fn enrolment_unsupported() -> MetadError {
         "this is a standalone store, whose vendors run in the same process; other vendors cannot join"
             .to_owned(),
     ))
-}
-
-pub(super) fn is_signed(key: &PublicKey, signed: &[u8], signature: &Signature) -> bool {
-    let Ok(key) = VerifyingKey::from_bytes(&key.0) else {
-        return false;
-    };
-    let Ok(signature) = ed25519_dalek::Signature::from_slice(&signature.0) else {
-        return false;
-    };
-    key.verify_strict(signed, &signature).is_ok()
 }

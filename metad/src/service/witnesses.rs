@@ -8,14 +8,12 @@
 //! [`crate::history`] decides whether a contradiction stops the store. A vendor whose stamp is outvoted gets no orders, and neither does
 //! a node's disk with any contradiction, so that they stay as the other history has left them.
 
-use super::member_calls::is_signed;
 use crate::error::Error;
 use crate::history::{Relation, Stamp};
 use crate::leader::leadership::Leadership;
 use crate::leader::witnesses::{Dispute, VendorWitness};
 use crate::node::Metad;
 use crate::raft::applied_position;
-use ed25519_dalek::{Signer as _, SigningKey};
 use std::time::Duration;
 use tokio::time::Instant;
 use ullage_model::fat::lineage;
@@ -23,8 +21,8 @@ use ullage_model::fat::query;
 use ullage_model::ids::VendorId;
 use ullage_model::namespace::grants::GrantsQuery;
 use ullage_model::query::Query;
-use ullage_model::signature::{PublicKey, Signature};
 use ullage_protocol::agent::HeartbeatReply;
+use ullage_protocol::ed25519::{SigningKey, verify_strict};
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::witness::{SignedPosition, WitnessReport};
 
@@ -166,7 +164,7 @@ impl Metad {
                 .active()
                 .into_iter()
                 .filter_map(|ca| issuing.ca.get(ca));
-            keys.extend(cas.map(|ca| SigningKey::from_bytes(ca.history_key())));
+            keys.extend(cas.map(|ca| SigningKey::from_seed(ca.history_key())));
         }
         keys.push(self.token_signer().key().clone());
         keys
@@ -191,7 +189,7 @@ impl Metad {
             }
         }
         let Some(seen) = &report.seen else { return Ok(None) };
-        let is_issuer = |key: &SigningKey| key.verifying_key().to_bytes() == seen.issuer.0;
+        let is_issuer = |key: &SigningKey| key.public_key() == seen.issuer;
         Ok(self
             .verified_relation(leadership, seen)
             .await?
@@ -213,7 +211,7 @@ impl Metad {
             return Ok(Some(relation));
         }
         let signed = SignedPosition::signed_bytes(seen.cluster, seen.founded, seen.position);
-        if !is_signed(&seen.issuer, &signed, &seen.signature) {
+        if !verify_strict(&seen.issuer, &signed, &seen.signature) {
             return Ok(None);
         }
         // A deposed leader also lacks what its successor has committed.
@@ -248,8 +246,8 @@ impl Metad {
             cluster,
             founded,
             position,
-            issuer: PublicKey(key.verifying_key().to_bytes()),
-            signature: Signature(signature.to_vec().into()),
+            issuer: key.public_key(),
+            signature,
         };
         leadership.witnesses.lock().signed = Some((Instant::now(), signed.clone()));
         Ok(Some(signed))

@@ -1,7 +1,6 @@
 //! Validates access tokens for the current time, this vendor and the calling session. Verified signatures are
 //! kept in a bounded cache.
 
-use ed25519_dalek::{Signature, VerifyingKey};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,6 +11,7 @@ use ullage_model::codec;
 use ullage_model::ids::{ClusterId, Epoch, SessionId, VendorId};
 use ullage_model::signature::PublicKey;
 use ullage_protocol::chunk::{ACCESS_TOKEN_CONTEXT, AccessToken, AccessTokenBody, ChunkRejection};
+use ullage_protocol::ed25519::verify_strict;
 
 /// The capacity of the cache of verified tokens.
 const VERIFIED_MAX: usize = 4096;
@@ -115,11 +115,10 @@ impl TokenValidator {
         {
             return Ok(body.clone());
         }
-        let key = VerifyingKey::from_bytes(&token.issuer.0)
-            .map_err(|_| reject("its issuer is not a valid public key"))?;
         let message = [ACCESS_TOKEN_CONTEXT, &token.body].concat();
-        key.verify_strict(&message, &Signature::from_bytes(&signature))
-            .map_err(|_| reject("its signature is invalid"))?;
+        if !verify_strict(&token.issuer, &message, &token.signature) {
+            return Err(reject("its signature is invalid"));
+        }
         let body: AccessTokenBody =
             codec::decode(&token.body).map_err(|error| ChunkRejection::AccessToken(error.to_string()))?;
         let mut verified = self.verified.lock();

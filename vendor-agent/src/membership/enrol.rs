@@ -13,7 +13,6 @@ use crate::network::NetworkMetad;
 use crate::storage::device::credentials::StoredCredentials;
 use crate::storage::device::data_dir::DataDir;
 use bytes::Bytes;
-use ed25519_dalek::{Signer as _, SigningKey};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,8 +21,8 @@ use ullage_model::fat::names;
 use ullage_model::fat::rows::{Characteristics, DeviceReport};
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::rejection::Rejection;
-use ullage_model::signature::{PublicKey, Signature};
 use ullage_model::text;
+use ullage_protocol::ed25519::SigningKey;
 use ullage_protocol::enrol::{EnrolReply, EnrolRequest, JoinToken};
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::routes;
@@ -377,13 +376,13 @@ impl Enroller {
         let request = EnrolRequest {
             secret,
             register: RegisterRequest {
-                public_key: PublicKey(self.key.verifying_key().to_bytes()),
+                public_key: self.key.public_key(),
                 name: self.name.clone(),
                 characteristics: self.characteristics.clone(),
                 devices,
             },
             tls_key: Bytes::from(spki),
-            signature: Signature(Bytes::copy_from_slice(&self.key.sign(&signed).to_bytes())),
+            signature: self.key.sign(&signed),
         };
         let reply: EnrolReply = metad.call(routes::ENROL, &request, ENROL_TIMEOUT).await?;
         let chain = |leaf: &Bytes, ca: &Bytes| Chain {

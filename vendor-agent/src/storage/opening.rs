@@ -17,10 +17,10 @@ use crate::storage::device::marker_copy;
 use crate::storage::device::mounts::Mounts;
 use crate::storage::devices::DeviceToStart;
 use crate::storage::local_fat::LocalFat;
-use ed25519_dalek::SigningKey;
 use std::path::Path;
 use std::sync::Arc;
 use ullage_model::ids::DeviceId;
+use ullage_protocol::ed25519::SigningKey;
 
 /// Chooses the identity for a data directory that has never been bound to a vendor id. In order of
 /// preference, that is the identity on the devices, the `known` key from an earlier startup, or a new key
@@ -50,7 +50,7 @@ pub(crate) fn choose_identity(
     // The name of a disk contains its machine and path, which may have changed.
     let name = config.disk.is_none().then_some(config.name.as_str());
     match known {
-        Some(key) if !key_copy::belongs_to_other_vendor(&key.verifying_key(), paths()) => {
+        Some(key) if !key_copy::belongs_to_other_vendor(&key.public_key(), paths()) => {
             Ok(Identity::from(key))
         }
         _ => Ok(key_copy::recover_identity(name, paths())?.unwrap_or_else(|| Identity::new(&seed()))),
@@ -93,7 +93,7 @@ pub(crate) fn open_devices(
 ) -> Result<Vec<DeviceToStart>, AgentError> {
     let markers = in_parallel(configs, |config| {
         let path = config.path.clone();
-        let vendor_key = hex_of(data_dir.key().verifying_key().as_bytes());
+        let vendor_key = hex_of(&data_dir.key().public_key().0);
         let known = data_dir.known_device(&path);
         mounts.run(&config.path, move || {
             marker_copy::read_or_restore(&path, &vendor_key, known)
@@ -217,7 +217,7 @@ pub(crate) fn marker(id: DeviceId, data_dir: &DataDir) -> DeviceMarker {
     DeviceMarker {
         format: data_dir::FORMAT,
         device: id,
-        vendor_key: hex_of(data_dir.key().verifying_key().as_bytes()),
+        vendor_key: hex_of(&data_dir.key().public_key().0),
     }
 }
 

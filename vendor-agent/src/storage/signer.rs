@@ -3,8 +3,6 @@
 
 use crate::error::DeviceError;
 use crate::metrics::Metrics;
-use bytes::Bytes;
-use ed25519_dalek::{Signer as _, SigningKey};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,6 +11,7 @@ use ullage_model::codec;
 use ullage_model::ids::{ClusterId, DeviceId, SessionId, VendorId};
 use ullage_model::signature::{PublicKey, Signature};
 use ullage_protocol::chunk::{RECEIPTS_CONTEXT, Receipt, ReceiptList, SignedReceipts};
+use ullage_protocol::ed25519::SigningKey;
 
 /// The maximum number of receipts in one signed list.
 const RECEIPTS_PER_LIST: usize = 256;
@@ -68,7 +67,7 @@ impl Signer {
     }
 
     pub(crate) fn public_key(&self) -> PublicKey {
-        PublicKey(self.key.verifying_key().to_bytes())
+        self.key.public_key()
     }
 
     /// Signs `context` followed by `body`, on the calling thread.
@@ -76,7 +75,7 @@ impl Signer {
         let mut message = Vec::with_capacity(context.len() + body.len());
         message.extend_from_slice(context);
         message.extend_from_slice(body);
-        Signature(Bytes::copy_from_slice(&self.key.sign(&message).to_bytes()))
+        self.key.sign(&message)
     }
 
     /// Sets the cluster and vendor on whose behalf receipts are signed.

@@ -197,7 +197,7 @@ async fn invalid_access_tokens_are_rejected_and_nothing_is_stored() {
             "{what}: {rejection:?}"
         );
     }
-    let unknown_key = ed25519_dalek::SigningKey::from_bytes(&[4; 32]);
+    let unknown_key = ullage_protocol::ed25519::SigningKey::from_seed(&[4; 32]);
     assert!(matches!(
         put_rejection(agent, with(sign_token(&good, &unknown_key))).await,
         ChunkRejection::AccessToken(_)

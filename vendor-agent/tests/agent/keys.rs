@@ -102,7 +102,7 @@ async fn starting_before_the_disks_are_mounted_does_not_lose_the_vendor_identity
     let mut environment = environment(Arc::clone(&metad), Arc::default());
     environment.key_seed = Box::new(|| [3; 32]);
     let agent = Agent::open(settings.clone(), environment).unwrap();
-    assert_eq!(agent.public_key().0, unknown_key.verifying_key().to_bytes());
+    assert_eq!(agent.public_key(), unknown_key.public_key());
     drop(agent);
 
     folders.iter().for_each(|folder| mount(folder));

@@ -17,6 +17,7 @@ use ullage_model::fat::rows::DeviceState;
 use ullage_model::ids::{ClusterId, CopyId, DeviceId, LeaseId, VendorId};
 use ullage_protocol::agent::{CommandOutcome, DELETION_CONTEXT, DeletedCopies};
 use ullage_protocol::chunk::{ChunkPart, ChunkRejection, HopReport};
+use ullage_protocol::ed25519::verify_strict;
 use ullage_vendor_agent::storage::device::Device;
 use ullage_vendor_agent::storage::device::memory::{Faults, MemoryDevice};
 use ullage_vendor_agent::{Agent, AgentError};
@@ -42,7 +43,7 @@ async fn deletions_are_durable_signed_idempotent_and_free_space() {
     metad.delete_and_wait(&running.agent, &copies).await;
     metad.delete_and_wait(&running.agent, &copies[..3]).await;
     let outcomes = metad.with(|state| state.outcomes.clone());
-    let key = ed25519_dalek::VerifyingKey::from_bytes(&running.agent.public_key().0).unwrap();
+    let key = running.agent.public_key();
     for outcome in outcomes {
         let CommandOutcome::Deleted { copies, signature } = outcome else {
             panic!("{outcome:?}")
@@ -52,10 +53,8 @@ async fn deletions_are_durable_signed_idempotent_and_free_space() {
             vendor: VendorId(1),
             copies,
         };
-        let signature: [u8; 64] = signature.0.as_ref().try_into().unwrap();
         let message = [DELETION_CONTEXT, &codec::encode(&list)].concat();
-        key.verify_strict(&message, &ed25519_dalek::Signature::from_bytes(&signature))
-            .unwrap();
+        assert!(verify_strict(&key, &message, &signature));
     }
     assert!(matches!(
         read(&running.agent, copies[0], 0, 1).await,

@@ -10,7 +10,6 @@ use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::{CopyId, DeviceId, LeaseId, VendorId};
 use ullage_model::limits::COPIES_PER_BATCH;
 use ullage_model::rejection::Rejection;
-use ullage_model::signature::PublicKey;
 use ullage_model::traffic::TrafficReport;
 use ullage_protocol::agent::{CommandOutcome, Heartbeat};
 use ullage_protocol::metad::MetadError;
@@ -24,7 +23,7 @@ impl Agents {
         let unregistered = std::mem::take(&mut *self.unregistered.lock());
         for (at, agent) in unregistered.into_iter().enumerate() {
             let request = RegisterRequest {
-                public_key: PublicKey(agent.key.verifying_key().to_bytes()),
+                public_key: agent.key.public_key(),
                 name: format!("vendor {at}"),
                 characteristics: Characteristics {
                     zone: format!("zone-{}", at % 2),

@@ -8,7 +8,6 @@ pub use signing::{DeletionBehaviour, ProofBehaviour};
 
 use super::random::Random;
 use bytes::{Bytes, BytesMut};
-use ed25519_dalek::{Signer, SigningKey};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
 use parking_lot::Mutex;
@@ -30,6 +29,7 @@ use ullage_protocol::chunk::{
     AccessTokenBody, ChunkHeader, ChunkPart, ChunkRejection, Hop, HopReport, PieceReceipt, RECEIPTS_CONTEXT,
     ReadRequest, Receipt, ReceiptList, SignedReceipts, TokenAction,
 };
+use ullage_protocol::ed25519::SigningKey;
 use ullage_protocol::proof::{ProveReply, ProveRequest};
 
 pub const CLUSTER: ClusterId = ClusterId(77);
@@ -118,7 +118,7 @@ pub struct Agents {
 impl Agents {
     pub fn new(vendors: usize, capacity: u64, seed: u64) -> Arc<Self> {
         let agent = |at: usize| Agent {
-            key: SigningKey::from_bytes(&[at as u8 + 1; 32]),
+            key: SigningKey::from_seed(&[at as u8 + 1; 32]),
             capacity,
             copies: BTreeMap::new(),
             closed: BTreeSet::new(),
@@ -367,7 +367,7 @@ impl Agents {
         if fault == Some(Fault::WrongDigest) {
             receipt.digest.0[0] ^= 1;
         }
-        let forger = SigningKey::from_bytes(&[99; 32]);
+        let forger = SigningKey::from_seed(&[99; 32]);
         let key = if fault == Some(Fault::WrongSignature) {
             &forger
         } else {
@@ -480,8 +480,7 @@ fn sign(key: &SigningKey, vendor: VendorId, session: SessionId, receipt: Receipt
 }
 
 fn signed(key: &SigningKey, context: &[u8], body: &[u8]) -> Signature {
-    let signature = key.sign(&[context, body].concat());
-    Signature(Bytes::copy_from_slice(&signature.to_bytes()))
+    key.sign(&[context, body].concat())
 }
 
 /// The gateway's client for the in-memory agents.

@@ -2,13 +2,13 @@
 //! injected fault.
 
 use super::{Agents, CLUSTER, signed};
-use ed25519_dalek::SigningKey;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::codec;
 use ullage_model::ids::{CopyId, Digest, VendorId};
 use ullage_model::signature::Signature;
 use ullage_protocol::agent::{DELETION_CONTEXT, DeletedCopies};
 use ullage_protocol::chunk::{AccessTokenBody, ChunkRejection};
+use ullage_protocol::ed25519::SigningKey;
 use ullage_protocol::proof::{ProveReply, ProveRequest, ProvenCopy, STORAGE_CONTEXT, StorageList};
 
 /// How a vendor handles deletion orders.
@@ -104,7 +104,7 @@ impl Agents {
                 }
             }
             let mut key = &agent.key;
-            let forger = SigningKey::from_bytes(&[99; 32]);
+            let forger = SigningKey::from_seed(&[99; 32]);
             match agent.proof_behaviour {
                 ProofBehaviour::Honest | ProofBehaviour::Replayed => {}
                 ProofBehaviour::OtherNonce => list.nonce[0] ^= 1,

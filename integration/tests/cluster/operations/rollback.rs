@@ -6,7 +6,6 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use ed25519_dalek::{Signer as _, SigningKey};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 use ullage_integration::admin_json::{Copy, Finding};
@@ -15,7 +14,7 @@ use ullage_integration::daemon::output_within;
 use ullage_integration::http1::{Body, http_status};
 use ullage_integration::retry::Fault;
 use ullage_integration::{process, settle};
-use ullage_model::signature::{PublicKey, Signature};
+use ullage_protocol::ed25519::SigningKey;
 use ullage_protocol::stamp_file;
 use ullage_protocol::witness::SignedPosition;
 
@@ -168,10 +167,10 @@ async fn position_that_no_metadata_node_has_signed_does_not_stop_the_cluster() -
         let WitnessFile { mut seen } = serde_json::from_slice(&saved)?;
         seen.position.index += 1_000_000;
         if signs {
-            let key = SigningKey::from_bytes(&[7; 32]);
+            let key = SigningKey::from_seed(&[7; 32]);
             let bytes = SignedPosition::signed_bytes(seen.cluster, seen.founded, seen.position);
-            seen.issuer = PublicKey(key.verifying_key().to_bytes());
-            seen.signature = Signature(key.sign(&bytes).to_vec().into());
+            seen.issuer = key.public_key();
+            seen.signature = key.sign(&bytes);
         }
         fs::write(path, serde_json::to_vec(&WitnessFile { seen })?)?;
         agent.restart().await?;

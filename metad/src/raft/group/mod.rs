@@ -165,7 +165,7 @@ impl Group {
         let replies = self
             .core
             .raft
-            .client_write_many(commands)
+            .client_write_many(commands, openraft::raft::WriteOption::default())
             .await
             .map_err(stopped)?;
         let replies = replies.map(|reply| match reply {

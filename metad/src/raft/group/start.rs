@@ -102,7 +102,7 @@ impl Group {
             peers,
         } = parts;
         let identity = data.identity();
-        let raft_config = Arc::new(config.raft(identity, peers.is_none())?);
+        let raft_config = Arc::new(config.raft(identity)?);
         let (log, states) = open_stores(&data, &budget, &steps).await?;
         let states = Arc::new(states);
         let open_mirrors = {
@@ -135,6 +135,7 @@ impl Group {
             metrics.clone(),
         )?
         .with_health(health.clone())
+        .with_log(log.clone())
         .with_guard(open);
         cover_purged(&mut log, &mut state_machine, &states, &metrics).await?;
         let prepared =

@@ -11,6 +11,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
+use ullage_model::store::{Column, Read};
 
 fn vote(term: u64) -> Vote {
     Vote::new(term, 1)
@@ -170,6 +171,30 @@ async fn reads_are_bounded_in_bytes_and_complete() {
         .map(|entry| entry.unwrap().log_id.index)
         .collect();
     assert_eq!(indexes, (0..24).collect::<Vec<_>>());
+}
+
+#[tokio::test]
+async fn apply_batch_omits_large_commands_and_state_machine_loads_them() {
+    let data_dir = tempfile::tempdir().unwrap();
+    let mut stores = open(data_dir.path(), &Steps::default()).unwrap();
+    let long = "y".repeat(1 << 20);
+    append(
+        &mut stores.log,
+        vec![command(0, "yes"), command(1, &long), command(2, "")],
+    )
+    .await
+    .unwrap();
+    let streamed = stores.log.entries_stream(0..3).await;
+    let batch: Vec<_> = futures::TryStreamExt::try_collect(streamed).await.unwrap();
+    assert_eq!(batch, [command(0, "yes"), command(1, ""), command(2, "")]);
+
+    let mut machine = stores.machine.with_log(stores.log);
+    super::apply(&mut machine, batch).await.unwrap();
+    let row = stores.states.current().get(Column::Live, b"y").unwrap().unwrap();
+    assert_eq!(row.len(), "yes".len() + long.len());
+    super::apply(&mut machine, vec![command(3, "")])
+        .await
+        .expect_err("the log lacks this entry");
 }
 
 #[tokio::test]

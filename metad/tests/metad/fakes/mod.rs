@@ -4,7 +4,6 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use bytes::Bytes;
-use ed25519_dalek::{Signer, SigningKey};
 use parking_lot::Mutex;
 use prometheus::Registry;
 use rand::rngs::StdRng;
@@ -37,12 +36,12 @@ use ullage_model::namespace::request::{
 use ullage_model::namespace::rows::{Metadata, WrappedKey};
 use ullage_model::query::{Query, QueryResponse};
 use ullage_model::reply::Reply;
-use ullage_model::signature::{PublicKey, Signature};
 use ullage_model::store::{Change, Column, Direction, KeyRange, Memory, Read};
 use ullage_model::units::disk_space;
 use ullage_protocol::agent::{CommandOutcome, DELETION_CONTEXT, DeletedCopies, Heartbeat, HeartbeatReply};
 use ullage_protocol::audit::AuditResponse;
 use ullage_protocol::chunk::{RECEIPTS_CONTEXT, Receipt, ReceiptList, SignedReceipts};
+use ullage_protocol::ed25519::SigningKey;
 use ullage_protocol::metad::{
     AllocateRequest, MetadError, OpenSessionRequest, ProvisionalFat, RenewSessionRequest, SubmitRequest,
 };
@@ -289,9 +288,9 @@ impl Vendor {
     pub async fn register(node: &Node, name: &str, capacity: u64) -> Arc<Self> {
         let mut seed = [0; 32];
         StdRng::seed_from_u64(name.bytes().map(u64::from).sum()).fill_bytes(&mut seed);
-        let key = SigningKey::from_bytes(&seed);
+        let key = SigningKey::from_seed(&seed);
         let request = RegisterRequest {
-            public_key: PublicKey(key.verifying_key().to_bytes()),
+            public_key: key.public_key(),
             name: name.to_owned(),
             characteristics: Characteristics::default(),
             devices: vec![device(capacity)],
@@ -323,10 +322,7 @@ impl Vendor {
             receipts: vec![receipt],
         });
         let signature = self.key.sign(&[RECEIPTS_CONTEXT, &body].concat());
-        SignedReceipts {
-            body,
-            signature: Signature(Bytes::copy_from_slice(&signature.to_bytes())),
-        }
+        SignedReceipts { body, signature }
     }
 
     /// Sends a heartbeat with all pending outcomes, but does not carry out the orders in the reply.
@@ -414,7 +410,7 @@ impl Vendor {
             copies: copies.clone(),
         };
         let signed = [DELETION_CONTEXT, &codec::encode(&list)].concat();
-        let signature = Signature(Bytes::copy_from_slice(&self.key.sign(&signed).to_bytes()));
+        let signature = self.key.sign(&signed);
         CommandOutcome::Deleted { copies, signature }
     }
 }

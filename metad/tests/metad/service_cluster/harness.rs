@@ -4,7 +4,6 @@
 use crate::fakes::{self, TIMEOUT, TestClock};
 use crate::loopback::addresses;
 use bytes::Bytes;
-use ed25519_dalek::{Signer, SigningKey};
 use prometheus::Registry;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -20,7 +19,7 @@ use ullage_model::fat::query;
 use ullage_model::fat::rows::Characteristics;
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::{SessionId, VendorId};
-use ullage_model::signature::{PublicKey, Signature};
+use ullage_protocol::ed25519::SigningKey;
 use ullage_protocol::enrol::{
     EnrolReply, EnrolRequest, InviteReply, InviteRequest, JoinReply, JoinRequest, JoinToken,
 };
@@ -401,14 +400,14 @@ impl Vendor {
     pub fn new(name: &str) -> Self {
         let seed = blake3::hash(name.as_bytes());
         Self {
-            key: SigningKey::from_bytes(seed.as_bytes()),
+            key: SigningKey::from_seed(seed.as_bytes()),
             name: name.to_owned(),
         }
     }
 
     pub fn registration(&self) -> RegisterRequest {
         RegisterRequest {
-            public_key: PublicKey(self.key.verifying_key().to_bytes()),
+            public_key: self.key.public_key(),
             name: self.name.clone(),
             characteristics: Characteristics::default(),
             devices: vec![fakes::device(1 << 30)],
@@ -420,12 +419,12 @@ impl Vendor {
         let key = TlsKey::generate().unwrap();
         let tls_key = Bytes::from(key.spki());
         let signed = EnrolRequest::signed_bytes(&certificate_authority().fingerprint().0, &tls_key);
-        let signature = Bytes::copy_from_slice(&self.key.sign(&signed).to_bytes());
+        let signature = self.key.sign(&signed);
         let request = EnrolRequest {
             secret,
             register: self.registration(),
             tls_key,
-            signature: Signature(signature),
+            signature,
         };
         (request, key)
     }

@@ -11,9 +11,10 @@ use super::data_dir::{DataDir, FORMAT, check_format};
 use super::files::{hex_of, read_json, write_json};
 use super::marker::{DEVICE_MARKER, DeviceMarker};
 use crate::error::AgentError;
-use ed25519_dalek::{SigningKey, VerifyingKey};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
+use ullage_model::signature::PublicKey;
+use ullage_protocol::ed25519::SigningKey;
 use zeroize::Zeroize as _;
 
 const KEY_COPY: &str = "ullage-vendor-key";
@@ -29,7 +30,7 @@ impl Identity {
     /// Creates the identity of a new vendor.
     #[must_use]
     pub fn new(seed: &[u8; 32]) -> Self {
-        Self::from(SigningKey::from_bytes(seed))
+        Self::from(SigningKey::from_seed(seed))
     }
 }
 
@@ -69,7 +70,7 @@ impl KeyCopy {
         Ok(Self {
             format: FORMAT,
             name: name.to_owned(),
-            key: hex_of(data_dir.key().as_bytes()),
+            key: hex_of(data_dir.key().seed()),
             credentials: data_dir.credentials()?.as_ref().map(CredentialsFile::from),
         })
     }
@@ -106,10 +107,10 @@ pub fn vendor_name_on(path: &Path) -> Option<String> {
 /// Returns whether any of `paths` holds a device of a vendor other than the one with `key`. Unreadable
 /// markers are ignored.
 pub(crate) fn belongs_to_other_vendor<'a>(
-    key: &VerifyingKey,
+    key: &PublicKey,
     mut paths: impl Iterator<Item = &'a Path>,
 ) -> bool {
-    let key = hex_of(key.as_bytes());
+    let key = hex_of(&key.0);
     paths.any(|path| {
         let marker = read_json::<DeviceMarker>(&path.join(DEVICE_MARKER));
         marker
@@ -208,7 +209,7 @@ fn read_key_copy(path: &Path, marker: &DeviceMarker) -> Result<Option<KeyCopy>, 
     };
     check_format(path, copy.format)?;
     let key = parse_key(&path.join(KEY_COPY), &copy.key)?;
-    if hex_of(key.verifying_key().as_bytes()) != marker.vendor_key {
+    if hex_of(&key.public_key().0) != marker.vendor_key {
         return Err(foreign(
             path,
             format!("its {KEY_COPY} and {DEVICE_MARKER} files belong to different vendors"),

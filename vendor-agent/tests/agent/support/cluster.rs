@@ -3,7 +3,6 @@
 
 use super::{CAPACITY, CLUSTER, FakeMetad, SESSION, read_token, write_token};
 use bytes::Bytes;
-use ed25519_dalek::{Verifier, VerifyingKey};
 use futures::{FutureExt, StreamExt};
 use http::{HeaderMap, Response, StatusCode};
 use http_body::Frame;
@@ -22,6 +21,7 @@ use ullage_model::rejection::Rejection;
 use ullage_model::signature::PublicKey;
 use ullage_protocol::agent::{Directory, Heartbeat, HeartbeatReply, RegisterReply};
 use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, Hop, HopReport, ReadRequest};
+use ullage_protocol::ed25519::verify_strict;
 use ullage_protocol::enrol::{EnrolReply, EnrolRequest, JoinToken};
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::registration::Registration;
@@ -124,11 +124,10 @@ impl ClusterRegistry {
     fn enrol(&self, request: &EnrolRequest) -> Result<EnrolReply, MetadError> {
         let key = request.register.public_key;
         let signed = EnrolRequest::signed_bytes(&self.authority.fingerprint().0, &request.tls_key);
-        let signature = ed25519_dalek::Signature::from_slice(&request.signature.0).unwrap();
-        VerifyingKey::from_bytes(&key.0)
-            .unwrap()
-            .verify(&signed, &signature)
-            .expect("the request is not signed by the vendor's key");
+        assert!(
+            verify_strict(&key, &signed, &request.signature),
+            "the request is not signed by the vendor's key"
+        );
         let is_known = self.vendors.lock().iter().any(|entry| entry.key == key);
         if !is_known {
             let mut invited = self.invited.lock();

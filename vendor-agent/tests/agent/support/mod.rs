@@ -4,7 +4,6 @@
 pub mod cluster;
 
 use bytes::Bytes;
-use ed25519_dalek::{Signer, SigningKey};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -21,7 +20,6 @@ use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::{
     ChunkId, ClusterId, ClusterIncarnation, CopyId, Digest, Epoch, LeaseId, SessionId, VendorId,
 };
-use ullage_model::signature::{PublicKey, Signature};
 use ullage_model::units;
 use ullage_protocol::agent::{CommandOutcome, Directory, Heartbeat, HeartbeatReply, RegisterReply};
 use ullage_protocol::audit::AuditOrder;
@@ -29,6 +27,7 @@ use ullage_protocol::chunk::{
     ACCESS_TOKEN_CONTEXT, AccessToken, AccessTokenBody, ChunkHeader, ChunkPart, ChunkRejection, Hop,
     HopReport, RECEIPTS_CONTEXT, ReadRequest, Receipt, ReceiptList, SignedReceipts, TokenAction,
 };
+use ullage_protocol::ed25519::{SigningKey, verify_strict};
 use ullage_protocol::rebuild::{RebuildOrder, RebuildResult, ShardReadRequest};
 use ullage_protocol::repair::{OfferReply, OfferRequest, SendOrder, SendResult};
 use ullage_protocol::vendor_backup::{BackupOrders, BackupPoll, BackupPollReply, BackupResult};
@@ -330,7 +329,7 @@ impl MetadClient for FakeMetad {
                 epoch: Epoch(state.epoch),
                 term: state.term,
                 cluster_time: ClusterTime(state.time),
-                issuers: vec![PublicKey(issuer().verifying_key().to_bytes())],
+                issuers: vec![issuer().public_key()],
                 revoked: state.revoked.clone(),
                 directory: Some(state.directory.clone())
                     .filter(|directory| directory.revision != heartbeat_directory),
@@ -546,7 +545,7 @@ pub async fn start_on(data: &Path, devices: Vec<Arc<dyn Device>>, metad: &Arc<Fa
 }
 
 pub fn issuer() -> SigningKey {
-    SigningKey::from_bytes(&[3; 32])
+    SigningKey::from_seed(&[3; 32])
 }
 
 pub fn sign_token(body: &AccessTokenBody, key: &SigningKey) -> AccessToken {
@@ -554,8 +553,8 @@ pub fn sign_token(body: &AccessTokenBody, key: &SigningKey) -> AccessToken {
     let signature = key.sign(&[ACCESS_TOKEN_CONTEXT, &encoded].concat());
     AccessToken {
         body: encoded,
-        issuer: PublicKey(key.verifying_key().to_bytes()),
-        signature: Signature(Bytes::copy_from_slice(&signature.to_bytes())),
+        issuer: key.public_key(),
+        signature,
     }
 }
 
@@ -641,13 +640,11 @@ pub fn parts(bytes: &Bytes, step: usize) -> ChunkParts {
 }
 
 pub fn check_receipts(agent: &Agent, signed: &SignedReceipts) -> ReceiptList {
-    let key = ed25519_dalek::VerifyingKey::from_bytes(&agent.public_key().0).unwrap();
-    let signature: [u8; 64] = signed.signature.0.as_ref().try_into().unwrap();
-    key.verify_strict(
-        &[RECEIPTS_CONTEXT, &signed.body].concat(),
-        &ed25519_dalek::Signature::from_bytes(&signature),
-    )
-    .expect("the receipts are not signed by the vendor");
+    let message = [RECEIPTS_CONTEXT, &signed.body].concat();
+    assert!(
+        verify_strict(&agent.public_key(), &message, &signed.signature),
+        "the receipts are not signed by the vendor"
+    );
     codec::decode(&signed.body).unwrap()
 }
 

@@ -179,26 +179,21 @@ fn same_batch(a: &SignedReceipts, b: &SignedReceipts) -> bool {
 #[cfg(test)]
 mod tests {
     use super::{ReceiptFault, VerifiedBatches};
-    use bytes::Bytes;
-    use ed25519_dalek::{Signer, SigningKey};
     use ullage_model::codec;
     use ullage_model::ids::{ClusterId, SessionId, VendorId};
-    use ullage_model::signature::{PublicKey, Signature};
     use ullage_protocol::chunk::{RECEIPTS_CONTEXT, ReceiptList, SignedReceipts};
+    use ullage_protocol::ed25519::SigningKey;
 
     fn signed(key: &SigningKey, list: &ReceiptList) -> SignedReceipts {
         let body = codec::encode(list);
         let signature = key.sign(&[RECEIPTS_CONTEXT, &body].concat());
-        SignedReceipts {
-            body,
-            signature: Signature(Bytes::copy_from_slice(&signature.to_bytes())),
-        }
+        SignedReceipts { body, signature }
     }
 
     #[test]
     fn cached_batch_does_not_validate_wrong_key_or_modified_body() {
-        let key = SigningKey::from_bytes(&[4; 32]);
-        let public_key = PublicKey(key.verifying_key().to_bytes());
+        let key = SigningKey::from_seed(&[4; 32]);
+        let public_key = key.public_key();
         let list = ReceiptList {
             cluster: ClusterId(1),
             vendor: VendorId(2),
@@ -208,7 +203,7 @@ mod tests {
         let batches = VerifiedBatches::default();
         let good = signed(&key, &list);
         assert!(batches.get(VendorId(2), &public_key, &good).is_ok());
-        let other = PublicKey(SigningKey::from_bytes(&[5; 32]).verifying_key().to_bytes());
+        let other = SigningKey::from_seed(&[5; 32]).public_key();
         assert_eq!(
             batches.get(VendorId(2), &other, &good).unwrap_err(),
             ReceiptFault::Signature

@@ -34,7 +34,7 @@ impl DataDir {
         path: &Path,
         marker: Option<&DeviceMarker>,
     ) -> Result<(DeviceId, bool), AgentError> {
-        let vendor_key = hex_of(self.key.verifying_key().as_bytes());
+        let vendor_key = hex_of(&self.key.public_key().0);
         if let Some(marker) = marker
             && marker.vendor_key == vendor_key
         {

@@ -33,7 +33,6 @@ use super::files::{create_directories, damaged, read_essential, read_json, read_
 use super::key_copy::Identity;
 use crate::error::AgentError;
 use crate::storage::device::witness_record::WitnessRecord;
-use ed25519_dalek::SigningKey;
 use identity::{AgentMarker, is_fresh};
 use lock::{Lock, take_lock};
 use serde::Serialize;
@@ -43,6 +42,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use ullage_model::ids::{CopyId, DeviceId};
+use ullage_protocol::ed25519::SigningKey;
 
 /// The format level that this build writes. Higher levels are rejected.
 pub const FORMAT: u32 = 1;
