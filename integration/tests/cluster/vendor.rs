@@ -6,17 +6,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use futures::future::try_join_all;
+use tokio::sync::watch;
 use ullage_integration::clients::skip;
 use ullage_integration::cluster::{AgentPlan, Cluster, Direction, Placement, Plan};
 use ullage_integration::content::Content;
-use ullage_integration::http1::Body;
-use ullage_integration::process::disk_bytes;
-use ullage_integration::s3::S3;
-use ullage_integration::{seed, settle};
+use ullage_integration::http1::{Body, Connection};
+use ullage_integration::s3::{Request, Response, S3};
+use ullage_integration::{metrics, seed, settle};
 
 const BUCKET: &str = "vendors";
 const MIB: u64 = 1 << 20;
-/// Large enough that the upload is still in progress when the vendor fails.
 const OBJECT_BYTES: u64 = 64 * MIB;
 /// The number of concurrent uploads.
 const UPLOADS: usize = 3;
@@ -67,12 +66,42 @@ fn other_hosts(cluster: &Cluster, vendor: usize) -> Vec<ullage_integration::clus
     all.map(|node| node.host.clone()).collect()
 }
 
-fn vendor_disk_bytes(cluster: &Cluster, vendor: usize) -> u64 {
-    cluster
-        .devices(vendor)
-        .iter()
-        .map(|device| disk_bytes(device))
-        .sum()
+/// Returns how much each vendor has received. Disk usage cannot show that, because segments are preallocated and garbage is reclaimed.
+async fn received_bytes(cluster: &Cluster) -> anyhow::Result<Vec<f64>> {
+    try_join_all(cluster.agents.iter().map(async |agent| {
+        metrics::sum(
+            &agent.daemon.metrics().await?,
+            "ullage_agent_received_bytes_total",
+            "",
+        )
+        .context("the vendor does not report its received bytes")
+    }))
+    .await
+}
+
+/// Sends the second half of the body only after the fault, so that the upload cannot finish before it.
+async fn put_across_fault(
+    s3: S3,
+    key: String,
+    content: Content,
+    mut has_failed: watch::Receiver<bool>,
+) -> anyhow::Result<()> {
+    let half = content.length / 2;
+    let mut connection = Connection::open(s3.address()).await?;
+    let head = s3.head_bytes(&Request::object("PUT", BUCKET, &key), content.length);
+    connection
+        .send(head, Body::Content(content.part(0, half)))
+        .await?;
+    has_failed.wait_for(|has_failed| *has_failed).await?;
+    connection
+        .send(
+            Vec::new(),
+            Body::Content(content.part(half, content.length - half)),
+        )
+        .await?;
+    let mut head = connection.read_head(false).await?;
+    let body = connection.read_body(&mut head).await?;
+    Response { head, body }.expect(200).map(drop)
 }
 
 async fn upload_through_failure(
@@ -81,9 +110,8 @@ async fn upload_through_failure(
     seed: u64,
     failure: Failure,
 ) -> anyhow::Result<()> {
-    let before: Vec<u64> = (0..cluster.agents.len())
-        .map(|vendor| vendor_disk_bytes(cluster, vendor))
-        .collect();
+    let before = received_bytes(cluster).await?;
+    let has_failed = watch::Sender::new(false);
     let contents: Vec<(String, Content)> = (0..UPLOADS)
         .map(|index| {
             let key = format!("{failure:?}/{index}");
@@ -94,22 +122,18 @@ async fn upload_through_failure(
         .iter()
         .cloned()
         .map(|(key, content)| {
-            let s3 = s3.clone();
-            tokio::spawn(async move { s3.put(BUCKET, &key, Body::Content(content)).await })
+            tokio::spawn(put_across_fault(s3.clone(), key, content, has_failed.subscribe()))
         })
         .collect();
     // The first vendor that has received about two chunks is in the middle of the uploads.
     let victim = settle::until(Duration::from_secs(30), async || {
-        let busy =
-            (0..before.len()).find(|vendor| vendor_disk_bytes(cluster, *vendor) > before[*vendor] + 9 * MIB);
-        busy.context("no vendor has received enough data")
+        let now = received_bytes(cluster).await?;
+        let busy = (0..before.len()).find(|vendor| now[*vendor] > before[*vendor] + (9 * MIB) as f64);
+        busy.with_context(|| format!("no vendor has received enough data: from {before:?} to {now:?}"))
     })
     .await?;
-    ensure!(
-        uploads.iter().any(|upload| !upload.is_finished()),
-        "the uploads finished before the fault was injected"
-    );
     fail(cluster, victim, failure)?;
+    has_failed.send_replace(true);
     for upload in uploads {
         tokio::time::timeout(UPLOAD_TIMEOUT, upload)
             .await
