@@ -396,7 +396,7 @@ impl LogStore {
         Ok(found)
     }
 
-    /// Returns `entry` with its command, if `entries_stream` has omitted that. The entry is committed and not yet applied, so
+    /// Returns `entry` with its command, if `entries_stream` has omitted it. The entry is committed and not yet applied, so
     /// Raft neither truncates nor purges it.
     pub(super) fn load_command(&self, entry: Entry) -> io::Result<Entry> {
         if !matches!(&entry.payload, EntryPayload::Normal(command) if command.0.is_empty()) {

@@ -206,10 +206,20 @@ async fn heartbeat(core: Arc<Core>, body: AppendBytes) -> Result<StreamAppendRes
     let request = decode_append(body.0).map_err(failed)?;
     let mut responses = Box::pin(core.raft.stream_append(stream::iter([request])));
     let response = responses.next().await;
+    // Raft must get the heartbeat first, or this node would start elections.
+    check_log_syncs(&core)?;
     response
         .ok_or_else(|| failed("the Raft group has stopped"))?
         .map(|result| result.map_err(Into::into))
         .map_err(failed)
+}
+
+/// Raft responds to a message without entries even if the disk hangs. The leader would then count this node as a working voter.
+fn check_log_syncs(core: &Core) -> Result<(), PeerError> {
+    match core.metrics.sync_watch.is_overdue() {
+        true => Err(failed("a sync of the Raft log has not finished")),
+        false => Ok(()),
+    }
 }
 
 async fn confirm(core: Arc<Core>, body: AppendBytes) -> Result<StreamAppendResult<TypeConfig>, PeerError> {
@@ -275,6 +285,7 @@ async fn start_append(
         .ok_or_else(|| failed("the append stream ended before its header"))?;
     let StreamHead(head): StreamHead = decode(&head.map_err(failed)?).map_err(failed)?;
     core.admit(&head, peer).await?;
+    check_log_syncs(&core)?;
     let budget = ProposalPermit::default();
     let request_budget = budget.clone();
     // A broken connection or an undecodable request ends the stream, and the sender opens a new one.

@@ -12,6 +12,8 @@ const SLOW: Duration = Duration::from_millis(200);
 const SERIES_MIN: u32 = 16;
 /// An idle store has no sync that could end a series.
 const SERIES_TTL: Duration = Duration::from_secs(600);
+/// A follower whose sync has run this long no longer counts as responding to the leader.
+const OVERDUE: Duration = Duration::from_secs(2);
 const STALLED: Duration = Duration::from_secs(15);
 /// A sync also waits for mirrors whose disks are spinning up, until their own timeout drops them.
 const STALLED_WITH_MIRRORS: Duration = Duration::from_secs(45);
@@ -61,6 +63,13 @@ impl SyncWatch {
             total: before.map_or(took, |series| series.total + took),
             last: Instant::now(),
         });
+    }
+
+    pub(super) fn is_overdue(&self) -> bool {
+        self.0
+            .lock()
+            .running_since
+            .is_some_and(|since| since.elapsed() >= OVERDUE)
     }
 
     pub(super) fn problem(&self) -> Option<SyncProblem> {

@@ -83,6 +83,43 @@ async fn slow_metadata_syncs_are_reported_and_delay_no_head() -> anyhow::Result<
     .await
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn follower_with_a_stalled_sync_is_not_a_spare_voter() -> anyhow::Result<()> {
+    let directories = [tempfile::tempdir()?, tempfile::tempdir()?, tempfile::tempdir()?];
+    let mut plan = plan(Vec::new(), "");
+    plan.metads = directories.len();
+    let mut cluster = Cluster::prepare(plan)?;
+    for (node, directory) in cluster.metads.iter_mut().zip(&directories) {
+        let Some(environment) = switched_fault(directory.path(), "STALL_FILE")? else {
+            skip("stalled follower", "no C compiler");
+            return Ok(());
+        };
+        node.environment = environment;
+    }
+    cluster.start_all().await?;
+    let store = Fixture::of("stalled follower", cluster).await?;
+    let expect_spare_voters = async |expected: f64| {
+        let leader = &store.cluster.metads[store.cluster.leader(0)?];
+        let spare = metric(leader, "ullage_metad_raft_spare_voters", "").await?;
+        ensure!(spare == expected, "there are {spare} spare voters");
+        Ok(())
+    };
+    settle::until(TIMEOUT, async || expect_spare_voters(1.0).await).await?;
+
+    let follower = (store.cluster.leader(0)? + 1) % directories.len();
+    let stall = directories[follower].path().join("STALL_FILE");
+    fs::write(&stall, "x")?;
+    send(&store, "PUT", "key", 200).await?;
+    settle::until(TIMEOUT, async || {
+        expect_findings(&store, "metadata_sync_stalled", 1)
+    })
+    .await?;
+    expect_spare_voters(0.0).await?;
+
+    fs::remove_file(&stall)?;
+    settle::until(TIMEOUT, async || expect_spare_voters(1.0).await).await
+}
+
 async fn send(store: &Fixture, method: &str, key: &str, status: u16) -> anyhow::Result<()> {
     let request = Request::object(method, BUCKET, key);
     store.s3.send(&request, Body::Bytes(b"")).await?.expect(status)?;
