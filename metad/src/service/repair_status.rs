@@ -91,7 +91,8 @@ impl Metad {
             let repair_time_left_ms = leadership.moves.lock().time_left_ms(&counts, now);
             let is_paused = move_controls::get(&rows)?.repair.paused;
             // A large cluster is too expensive to evaluate for each request.
-            let health = match leadership.roster().and(leadership.health.current_report(counts)) {
+            let cached = leadership.health.current_report(counts, !uncompared.is_empty());
+            let health = match leadership.roster().and(cached) {
                 Some(report) => Arc::unwrap_or_clone(report),
                 None => self.evaluate_health(leadership, &rows)?,
             };

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use ullage_model::cluster_time::{ClusterTime, MonotonicTime};
 use ullage_model::fat::offline::Offline;
 use ullage_model::fat::rows::ChunkCounts;
-use ullage_model::health::{Finding, HealthReport, Unreadable};
+use ullage_model::health::{Code, Finding, HealthReport, Unreadable};
 use ullage_model::ids::{SessionId, VendorId};
 use ullage_model::store::{Read, StoreError};
 
@@ -92,11 +92,18 @@ impl HealthState {
         *self.validity.lock() = Some((Instant::now() + ttl, counts));
     }
 
-    /// Returns the last report, unless it has expired or a count of unhealthy chunks has since left or reached zero.
-    pub(crate) fn current_report(&self, counts: ChunkCounts) -> Option<Arc<HealthReport>> {
+    /// Returns the last report, unless it has expired, a count of unhealthy chunks has since left or reached zero, or it does not
+    /// show that a returning vendor `is_comparing` its copies.
+    pub(crate) fn current_report(
+        &self,
+        counts: ChunkCounts,
+        is_comparing: bool,
+    ) -> Option<Arc<HealthReport>> {
         let (expires, evaluated) = (*self.validity.lock())?;
         let problems = |it: ChunkCounts| [it.misplaced, it.degraded, it.last, it.lost].map(|count| count > 0);
+        let is_comparison = |it: &Finding| it.is(Code::PlacementScanRunning) && it.subject.vendor().is_some();
         self.last_report()
+            .filter(|report| !is_comparing || report.findings.iter().any(is_comparison))
             .filter(|_| Instant::now() < expires && problems(evaluated) == problems(counts))
     }
 
@@ -145,12 +152,21 @@ mod tests {
     use super::{ChunkCounts, Duration, HealthReport, HealthState};
 
     #[test]
-    fn report_is_not_reused_once_expired_or_contradicted_by_chunk_counts() {
+    fn report_is_not_reused_once_expired_or_contradicted() {
         let (state, counts) = (HealthState::default(), ChunkCounts::default());
         state.publish(HealthReport::default(), counts, Duration::from_secs(1000));
-        assert!(state.current_report(ChunkCounts { full: 1, ..counts }).is_some());
-        assert!(state.current_report(ChunkCounts { last: 1, ..counts }).is_none());
+        assert!(
+            state
+                .current_report(ChunkCounts { full: 1, ..counts }, false)
+                .is_some()
+        );
+        assert!(
+            state
+                .current_report(ChunkCounts { last: 1, ..counts }, false)
+                .is_none()
+        );
+        assert!(state.current_report(counts, true).is_none());
         state.publish(HealthReport::default(), counts, Duration::ZERO);
-        assert!(state.current_report(counts).is_none());
+        assert!(state.current_report(counts, false).is_none());
     }
 }
