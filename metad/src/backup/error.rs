@@ -47,8 +47,8 @@ pub enum RestoreError {
         cause: String,
     },
     #[error(
-        "the backup mixes two histories, because the metadata was rolled back or cloned: {file} has another log entry {index} than \
-         the files before it. They cannot be merged. Move the files of the unwanted history away, or keep only the writes up to this \
+        "the backup mixes two histories, because the metadata was rolled back or cloned: {file} differs from the other files at \
+         log entry {index}. They cannot be merged. Move the files of the unwanted history away, or keep only the writes up to this \
          time: set restore_until to {}",
         format_time(*.time)
     )]

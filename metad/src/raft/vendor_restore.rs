@@ -15,6 +15,7 @@ use crate::backup::vendors::{
 };
 use crate::backup::{LOG_TARGET, RestoreError, format_time};
 use crate::error::Error;
+use crate::history::History;
 use crate::store::{Seed, States, run_blocking};
 use futures::future::{BoxFuture, join_all};
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -280,15 +281,29 @@ impl Restoring<'_> {
         let plan = catalog.plan(cluster, founded, self.until()).await?;
         let (seed, _) =
             vendor_replay::replay(&plan, self.states, "owners", &mut restore::log_progress()).await?;
-        let rules = query::trust_rules(seed.rows())?;
-        let revoked = query::vendor_rows(seed.rows())?
+        non_voting_vendors(&seed)
+    }
+
+    /// A requested time already selects one side of a fork.
+    async fn check_one_history(&self, catalog: &Catalog, candidate: &Candidate) -> Result<(), RestoreError> {
+        let Candidate {
+            cluster,
+            seed,
+            replayed,
+            ..
+        } = candidate;
+        let reached = &replayed.header;
+        let members = query::members(seed.rows())?
             .into_iter()
-            .filter(|row| row.state == VendorState::Revoked);
-        Ok(revoked
-            .map(|row| row.vendor)
-            .chain(rules.owner_assigned)
-            .chain(rules.on_probation)
-            .collect())
+            .filter(|row| row.left.is_none())
+            .count();
+        let restored = History::of(seed.rows(), reached.log_index, members <= 1)?;
+        let Some(restored) = restored.filter(|_| self.vendors.until.is_none()) else {
+            return Ok(());
+        };
+        let plan = catalog.plan(*cluster, reached.founded_ms, WallTime::MAX).await?;
+        plan.check_one_history(&restored, reached, &non_voting_vendors(seed)?)
+            .await
     }
 
     /// Whether `catalog`, which has more vendors, leads to the same state as `candidate`.
@@ -358,6 +373,9 @@ impl Restoring<'_> {
         unasked: Vec<String>,
     ) -> Result<RestoredState, Error> {
         self.check_cluster_is_lost(&candidate).await?;
+        Box::pin(self.check_one_history(catalog, &candidate))
+            .await
+            .map_err(|error| self.from.error(error.to_string()))?;
         let from = RestoreFrom {
             ca: self.choose_ca(catalog, &candidate)?,
             ..self.from.clone()
@@ -456,6 +474,19 @@ impl Restoring<'_> {
             .map_err(|reason| self.from.error(reason))?;
         Ok(ca)
     }
+}
+
+/// Returns the vendors that have no vote on which history is restored.
+fn non_voting_vendors(seed: &Seed) -> Result<Vec<VendorId>, RestoreError> {
+    let rules = query::trust_rules(seed.rows())?;
+    let revoked = query::vendor_rows(seed.rows())?
+        .into_iter()
+        .filter(|row| row.state == VendorState::Revoked);
+    Ok(revoked
+        .map(|row| row.vendor)
+        .chain(rules.owner_assigned)
+        .chain(rules.on_probation)
+        .collect())
 }
 
 impl Responses {

@@ -1,6 +1,7 @@
 //! Accidents that leave several histories of a store with `--disk` and default settings: docs/operating/metadata-rollback.md.
 
 mod cluster;
+mod forked_backup;
 mod single_server;
 
 use anyhow::{Context as _, ensure};

@@ -295,7 +295,7 @@ fn expect_restore_advice(store: &mut DiskStore, text: &str) -> anyhow::Result<()
     Ok(())
 }
 
-async fn mirror_disk(store: &DiskStore) -> anyhow::Result<usize> {
+pub(super) async fn mirror_disk(store: &DiskStore) -> anyhow::Result<usize> {
     settle::until(settle::deadline(), async || {
         let disks: Vec<Value> = store.admin(0).get("/v1/disks")?;
         disks

@@ -285,12 +285,16 @@ impl CatalogFile {
                 stored: self.key.stored_index,
             },
             file: Some(self),
-            holders: self.copies.holders.iter().map(|(vendor, _)| *vendor).collect(),
+            holders: self.holders().collect(),
         }
     }
 
     pub(crate) fn name(&self) -> BackupName {
         self.copies.name
+    }
+
+    pub(super) fn holders(&self) -> impl Iterator<Item = VendorId> {
+        self.copies.holders.iter().map(|(vendor, _)| *vendor)
     }
 
     pub(crate) fn bytes(&self) -> u64 {

@@ -6,11 +6,66 @@
 use super::VendorPlan;
 use super::catalog::CatalogFile;
 use super::log_reader::Outline;
-use crate::backup::Dated;
+use crate::backup::{Dated, Header, RestoreError};
+use crate::history::{History, Relation, Stamp};
 use std::collections::BTreeSet;
 use ullage_model::cluster_time::WallTime;
+use ullage_model::fat::lineage::HistoryPosition;
+use ullage_model::ids::VendorId;
 
 impl VendorPlan {
+    /// Fails if the log on one of the operator's own vendors ends in a different history from the `restored` one. A replay does not read
+    /// that history if it starts from a full backup beyond its end.
+    pub(crate) async fn check_one_history(
+        &self,
+        restored: &History,
+        reached: &Header,
+        non_voting: &[VendorId],
+    ) -> Result<(), RestoreError> {
+        let mut logs = self
+            .logs
+            .iter()
+            .rev()
+            .filter(|file| file.name().first_index <= reached.log_index);
+        // The replay has compared the last file.
+        let mut compared = BTreeSet::from_iter(logs.next().into_iter().flat_map(CatalogFile::holders));
+        compared.extend(non_voting);
+        let mut forks = Vec::new();
+        for file in logs {
+            if file.holders().all(|holder| compared.contains(&holder)) {
+                continue;
+            }
+            // A crash can leave a file without a whole segment, and a deposed leader's file may reach further than its successor's.
+            let ends = Outline::read(file.reader()).await.ends;
+            let comparable = ends.iter().rfind(|(end, _)| end.index <= reached.log_index);
+            let Some(((end, leadership), (last, _))) = comparable.zip(ends.last()) else {
+                continue;
+            };
+            compared.extend(file.holders());
+            let leadership = leadership
+                .as_ref()
+                .and_then(|id| u64::from_str_radix(id, 16).ok());
+            let stamp = Stamp {
+                incarnation: restored.incarnation,
+                position: leadership.map(|leadership| HistoryPosition {
+                    leadership,
+                    index: end.index,
+                }),
+            };
+            if matches!(restored.relation(&stamp), Relation::Ahead | Relation::Forked) {
+                forks.push((*last, file.name()));
+            }
+        }
+        match forks.into_iter().max_by_key(|(end, _)| end.index) {
+            None => Ok(()),
+            Some((end, name)) => Err(RestoreError::Forked {
+                file: name.to_string(),
+                index: end.index,
+                time: end.date.min(reached.time_ms),
+            }),
+        }
+    }
+
     /// Returns the last date of the first history. The newest of the files that were `read` until the two met belongs to the second, but
     /// the replay may have skipped earlier files of the second.
     pub(crate) async fn end_before_fork(&self, read: &[String]) -> Option<WallTime> {
