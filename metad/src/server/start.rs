@@ -69,10 +69,11 @@ pub(super) async fn run(
         collector,
         state,
         rejected_mirror: None,
+        is_rebuilt: false,
     };
     let deciding = async {
         let _done = done.drop_guard();
-        Box::pin(start.decide()).await
+        Ok(Box::pin(start.decide()).await? || start.is_rebuilt)
     };
     tokio::join!(serving, deciding).1
 }
@@ -111,6 +112,7 @@ struct Start<'a> {
     state: DataState,
     /// Why a loaded mirror was unusable with these disks. Loading takes long, so it is repeated only when they change.
     rejected_mirror: Option<(Vec<Witness>, String)>,
+    is_rebuilt: bool,
 }
 
 impl Start<'_> {
@@ -227,12 +229,13 @@ impl Start<'_> {
         Ok(true)
     }
 
-    /// Loads a mirror, and installs it if the verdict stands now that its log is known.
+    /// Loads a mirror, and installs it if the verdict stands now that its log is known. Returns whether the node can start with it.
     async fn rebuild(&mut self, mut found: Collected, index: usize) -> Result<bool, Error> {
         let reason = self.reason(&found);
         let disks = disks_of(&found);
         let mirrors = Arc::clone(&found.mirrors[index]);
-        let ignores_backup = found.evidence.restore == Some(Restore::Newest);
+        let identity = mirrors.identity();
+        let requests_backup = found.evidence.restore == Some(Restore::Newest);
         let overwrite = overwrites_mirror(self.collector.file);
         let objection = move |loaded: History| {
             let witness = history::refutation(&loaded, &found.evidence.witnesses);
@@ -253,13 +256,19 @@ impl Start<'_> {
                 Ok(false)
             }
             rebuilt => {
-                let history = rebuilt?;
-                if ignores_backup {
+                let stored = rebuilt?;
+                self.is_rebuilt = true;
+                // The mirror of a stopped store is stopped too, so the requested restore is still needed.
+                if requests_backup && stored.is_stopped {
+                    self.state = DataState::Intact(identity, stored);
+                    return Ok(false);
+                }
+                if requests_backup {
                     tracing::warn!(
                         "using the metadata mirror instead of the backup on the vendors, because the mirror has every acknowledged write"
                     );
                 }
-                self.collector.surroundings.replica.select(&history, true);
+                self.collector.surroundings.replica.select(&stored.history, true);
                 Ok(true)
             }
         }

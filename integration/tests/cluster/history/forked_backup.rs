@@ -35,7 +35,11 @@ async fn advised_time_restores_the_first_history() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_without_the_late_disk_keeps_the_second_history() -> anyhow::Result<()> {
     let mut fork = Fork::create().await?;
-    fork.store.disk(0, fork.late).unmount()?;
+    let flag = format!("--disk={}", fork.store.path(0, fork.late).display());
+    fork.store
+        .machine(0)
+        .arguments
+        .retain(|argument| *argument != flag);
     fork.expect_restore_of("second").await
 }
 

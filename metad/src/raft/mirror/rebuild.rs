@@ -59,7 +59,7 @@ impl FoundMirrors {
         reason: &str,
         objection: impl FnOnce(History) -> Result<Option<String>, Error>,
         pace: &mut Pace,
-    ) -> Result<History, Error> {
+    ) -> Result<StoredReplica, Error> {
         let refuse = |obstacle| Error::NoCurrentMirror {
             path: self.data.clone(),
             reason: reason.to_owned(),
@@ -110,7 +110,7 @@ impl FoundMirrors {
         views.write(replacement.path())?;
         let kept = replacement.install(identity, format, reason, &self.surroundings)?;
         tracing::info!(target: LOG_TARGET, old_files = kept.map(|path| path.display().to_string()), "rebuilt the metadata from its mirror without loss");
-        Ok(loaded.history)
+        Ok(loaded)
     }
 
     /// Loads the mirror that reaches furthest, even if it was dropped or its log is damaged.
