@@ -373,7 +373,13 @@ pub fn sole_copies(
         }
         let has_it = |row: &&CopyRow| row.vendor == vendor && chunk.row.copy_id(row) == *copy;
         let is_usable = |row: &CopyRow| row.state.is_readable() || row.state == CopyState::Offline;
-        let online = sources(&vendors, &chunk);
+        let mut online = sources(&vendors, &chunk);
+        // A repair may try a stale vendor, but a removal is permanent, and that vendor may never return.
+        online.retain(|(_, holder)| {
+            vendors
+                .get(*holder)
+                .is_some_and(|view| view.row.state == VendorState::Healthy)
+        });
         let is_other =
             |row: &CopyRow| row.vendor != vendor && online.contains(&(chunk.row.copy_id(row), row.vendor));
         let others = chunk.row.count_distinct(is_other) >= chunk.row.needed();

@@ -84,8 +84,10 @@ fn counts_chunks_whose_only_readable_copy_is_on_a_vendor() {
         sole_copies(&fixture.world.rows, fixture.vendors[at], None).unwrap()
     };
     assert_eq!(sole(&fixture, 0), (0, None));
-    fixture.set_vendor_state(1, VendorState::Dead);
-    assert_eq!(sole(&fixture, 0), (1, None));
+    for state in [VendorState::Stale, VendorState::Dead] {
+        fixture.set_vendor_state(1, state);
+        assert_eq!(sole(&fixture, 0), (1, None), "{state:?}");
+    }
     assert_eq!(
         sole(&fixture, 1),
         (0, None),

@@ -80,6 +80,23 @@ async fn remove_and_revoke_repair_immediately_and_only_force_discards_last_copy(
     store.read_all_during(Fault::VendorOutage).await
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn remove_does_not_rely_on_a_vendor_that_has_just_gone_offline() -> anyhow::Result<()> {
+    let stay_stale = "vendors.heartbeat_ms = 300\nvendors.stale_ms = 3000\nvendors.dead_ms = 300000";
+    let mut store = Fixture::start("stale_holders", plan(vec![AgentPlan::default(); 2], stay_stale)).await?;
+    store.store(1).await?;
+    store.wait_for_holders(|holders| holders.len() == 2).await?;
+    for agent in &mut store.cluster.agents {
+        agent.kill()?;
+    }
+    for name in ["vendor-1", "vendor-2"] {
+        store.wait_for_vendor(name, |row| row.state == "stale").await?;
+    }
+    store
+        .expect_rejection(&["vendor", "remove", "vendor-1"], "no other copy")
+        .await
+}
+
 /// Follows the runbook for lost data, with a vendor that never returns.
 async fn lose_last_copy(store: &mut Fixture) -> anyhow::Result<()> {
     store.run(&["class", "set", "SINGLE", "--copies", "1"]).await?;
