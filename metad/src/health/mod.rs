@@ -111,7 +111,7 @@ impl Metad {
         classes::check(&inputs, &mut findings)?;
         layout::check(&inputs, &mut findings)?;
         metadata::check(&inputs, &mut findings)?;
-        replicas::check(&inputs, &mut findings);
+        replicas::check(&inputs, &mut findings)?;
         mirror::check(&inputs, &mut findings);
         connections::check(&inputs, &mut findings);
         vendors::check(&inputs, &mut findings)?;

@@ -3,10 +3,12 @@
 use super::Inputs;
 use crate::backup::format_time;
 use crate::raft::SyncProblem;
+use ullage_model::cluster_time::WallTime;
+use ullage_model::fat::restore;
 use ullage_model::health::{Code, Finding, Subject};
-use ullage_model::store::Read;
+use ullage_model::store::{Read, StoreError};
 
-pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) {
+pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
     for condition in inputs.metad.group.conditions() {
         let address = if condition.address.is_empty() {
             "standalone"
@@ -62,14 +64,32 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
             ));
         }
         if !condition.replaced.is_empty() {
-            findings.push(Finding::new(
-                Code::MetadataNodeRebuilt,
-                Subject::MetadataNode(address.to_owned()),
-                format!("metadata node {address} has replaced an unusable replica, and keeps it in {}", condition.replaced.join(", ")),
-                "Read the cause in the file `quarantine` there, and check the disk. Delete that directory once the store is healthy.",
-            ));
+            findings.push(rebuilt_finding(address, &condition.replaced, inputs.rows)?);
         }
     }
+    Ok(())
+}
+
+fn rebuilt_finding(address: &str, kept: &[String], rows: &dyn Read) -> Result<Finding, StoreError> {
+    let mut finding = Finding::new(
+        Code::MetadataNodeRebuilt,
+        Subject::MetadataNode(address.to_owned()),
+        format!(
+            "metadata node {address} has replaced an unusable replica, and keeps it in {}",
+            kept.join(", ")
+        ),
+        "Read the cause in the file `quarantine` there, and check the disk. Delete that directory once the store is healthy.",
+    );
+    // A leftover setting may have started the restore without the operator's knowledge.
+    if let Some(restored) = restore::last(rows)?.filter(|row| !row.origin.is_recovery) {
+        finding.cause += &format!(
+            "; a backup was restored at {}, which undid any writes after {}",
+            format_time(WallTime(restored.founded)),
+            format_time(restored.origin.time)
+        );
+        finding.next_step += " Remove restore_from if it is still set.";
+    }
+    Ok(finding)
 }
 
 fn sync_finding(address: &str, problem: SyncProblem) -> Finding {

@@ -25,10 +25,8 @@ use ullage_protocol::vendor_backup::{
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often the store checks for changed devices and unsaved marks. The check itself does no I/O.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How often a vendor that stores files lists them again, and saves a mark that has advanced.
-const HOLDER_INTERVAL: Duration = Duration::from_secs(10);
-/// How often the other vendors save a mark that has advanced.
-const WITNESS_INTERVAL: Duration = Duration::from_secs(60);
+/// How often a vendor saves a mark that has advanced, and lists its files again if it has any.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 /// An idle vendor stops listing its files this long after the last change of the marks, because a listing that misses the
 /// cache wakes the disk. The leader's daily verification still finds a missing file.
 const LISTING_ENDS_AFTER: Duration = Duration::from_secs(120);
@@ -98,12 +96,7 @@ impl BackupStore {
             }
             last_marks = marks;
             let is_holder = self.file_count() > 0 || self.state.lock().unlisted_devices() > 0;
-            let is_due = last_round.elapsed()
-                >= if is_holder {
-                    HOLDER_INTERVAL
-                } else {
-                    WITNESS_INTERVAL
-                };
+            let is_due = last_round.elapsed() >= REFRESH_INTERVAL;
             if is_due {
                 last_round = Instant::now();
             }
@@ -118,7 +111,7 @@ impl BackupStore {
             self.storage
                 .devices
                 .idleness
-                .pause(POLL_INTERVAL, HOLDER_INTERVAL)
+                .pause(POLL_INTERVAL, REFRESH_INTERVAL)
                 .await;
         }
     }

@@ -197,6 +197,11 @@ async fn keeps_the_newest_mark_of_each_incarnation_without_polling() {
     metad.exchange(&running.agent).await;
     let polls = metad.with(|state| state.backup_polls);
     until("the first mark is saved", || saved() == [mark(0, 7)]).await;
+    metad.with(|state| state.backup.mark = Some(mark(0, 8)));
+    let advanced = until("the advanced mark is saved", || saved() == [mark(0, 8)]);
+    tokio::time::timeout(std::time::Duration::from_secs(45), advanced)
+        .await
+        .expect("a vendor without backup files must save its mark as soon as one with files");
     for index in [9, 8] {
         metad.with(|state| state.backup.mark = Some(mark(0, index)));
         metad.exchange(&running.agent).await;

@@ -22,6 +22,8 @@ use tokio::time::{sleep, timeout};
 const LENGTHS: &[u64] = &[100, 3000, 9000, 40_000, 530_000];
 /// Disks save their stamps within five seconds of a write. A rollback of newer writes may be undetectable.
 const STAMP_TIME: Duration = Duration::from_secs(6);
+/// A disk saves the backup's position every 10 s, after a heartbeat has brought it.
+const MARK_TIME: Duration = Duration::from_secs(15);
 /// A start waits 30 s for absent disks.
 const MISSING_TIME: Duration = Duration::from_secs(45);
 /// How long a client has been writing when the power fails.
@@ -159,6 +161,9 @@ impl Round<'_> {
         if rewinds_voter || !Expectation::new(plan, &self.mirrors, &Slots::new()).must_serve {
             sleep(STAMP_TIME).await;
             self.has_current_backup = !self.machines.wait_for_backup()?.is_subset(&plan.stale());
+            if !self.has_current_backup {
+                sleep(MARK_TIME).await;
+            }
         } else if plan.cuts_power {
             let s3 = self.machines.store.s3(0);
             timeout(LOAD_TIME, self.ledger.write_batch(&s3, None))
