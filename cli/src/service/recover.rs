@@ -81,12 +81,18 @@ pub fn accept(data: &Path, surroundings: &Surroundings, ca: Option<&ClusterCas>)
 }
 
 fn describe_loss(summary: &SurvivorSummary) -> String {
-    let stored = match summary.lost {
-        Some(0) if summary.later_disk.is_some() => "This replica is out of date.".to_owned(),
+    let is_outdated = summary.later_disk.is_some() || summary.rollback_witness.is_some();
+    let mut stored = match summary.lost {
+        Some(0) if is_outdated => "This replica is out of date.".to_owned(),
         Some(0) => "This replica's log is complete.".to_owned(),
         Some(lost) => format!("The last {lost} log entries that this replica had stored are lost."),
         None => "It is unknown whether this replica had stored more log entries.".to_owned(),
     };
+    if let Some(witness) = &summary.rollback_witness {
+        stored += &format!(
+            " It was rolled back, and lacks writes that {witness} has seen. Prefer a node without this warning, even if its log is shorter."
+        );
+    }
     match &summary.later_disk {
         Some(disk) => format!(
             "{stored} The disk {disk} has seen later writes, which a recovery loses. The backup on the vendors may have them."

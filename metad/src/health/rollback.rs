@@ -19,7 +19,7 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
     if let Some(rollback) = inputs.metad.rollback()? {
         let mut finding = rolled_back(&rollback);
         // A metadata node that has the lost writes is better than any backup. It may itself be a snapshot, only a later one.
-        let is_node = rollback.witness.starts_with("metadata node");
+        let is_node = is_witness_a_node(&rollback);
         if rollback.replaced_cluster.is_none()
             && (!is_node || inputs.leadership.witnesses.lock().newest_lost_index() > Some(rollback.index))
             && inputs.metad.issuing().is_some()
@@ -106,22 +106,33 @@ pub(super) fn hide_consequences(inputs: &Inputs<'_, impl Read>, findings: &mut V
     });
 }
 
+fn is_witness_a_node(rollback: &RollbackRow) -> bool {
+    rollback.witness.starts_with("metadata node")
+}
+
 fn rolled_back(rollback: &RollbackRow) -> Finding {
     let RollbackRow {
         witness,
         index,
         replaced_cluster,
     } = rollback;
+    let survivor = if is_witness_a_node(rollback) {
+        format!("{witness}, even if another node has a longer log")
+    } else {
+        "the last leader".to_owned()
+    };
     let (cause, next_step) = match replaced_cluster {
         None => (
             format!(
                 "the metadata was rolled back: {witness} has seen committed writes up to log index {index} that the \
                  leader does not have, so no object is served and no copy is deleted"
             ),
-            "Do not erase any metadata directory. First bring all disks and vendors online. If this advice remains, \
-             stop all metadata nodes, and add `--recover-alone` to the command of \
-             the one with the newest data, or restore a backup. A standalone store can continue without those writes \
-             after `ullage standalone --data DIR --accept-loss`. See docs/operating/metadata-rollback.md.",
+            format!(
+                "Do not erase any metadata directory. First bring all nodes and vendors online. If this advice remains, \
+                 stop all metadata nodes, and add `--recover-alone` to the command of {survivor}. You can also restore a backup. \
+                 A standalone store can continue without those writes after `ullage standalone --data DIR --accept-loss`. \
+                 See docs/operating/metadata-rollback.md."
+            ),
         ),
         Some(cluster) => (
             format!(
@@ -129,7 +140,7 @@ fn rolled_back(rollback: &RollbackRow) -> Finding {
                  so no object is served"
             ),
             "Do not empty the vendors. Stop all gateways and metadata nodes, and move the new metadata away. Then mount the \
-             original directories, or restore a backup. To start a new cluster instead, give it a new cluster secret.",
+             original directories, or restore a backup. To start a new cluster instead, give it a new cluster secret.".to_owned(),
         ),
     };
     Finding::new(Code::MetadataRolledBack, Subject::Cluster, cause, next_step)

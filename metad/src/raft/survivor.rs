@@ -46,6 +46,8 @@ pub struct SurvivorSummary {
     pub lost: Option<u64>,
     /// One of the node's disks that has seen writes which this log lacks.
     pub later_disk: Option<String>,
+    /// The node or vendor that has proved this replica to be rolled back.
+    pub rollback_witness: Option<String>,
 }
 
 impl Survivor {
@@ -84,6 +86,7 @@ impl Survivor {
             uncommitted: last_index.saturating_sub(committed.map_or(0, |committed| committed.index)),
             lost: synced.and(known_end).map(|end| end.saturating_sub(last_index)),
             later_disk: None,
+            rollback_witness: state.rollback()?.map(|row| row.witness),
         };
         Ok(Self { state, summary })
     }

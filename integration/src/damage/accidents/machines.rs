@@ -141,16 +141,17 @@ impl Machines {
 
     /// Follows "Recover from lost quorum" in docs/operating/backup.md. All machines must be stopped.
     pub(super) fn recover_alone(&mut self) -> anyhow::Result<()> {
-        let mut longest = None;
+        let mut best = None;
         for machine in self.all() {
             let output = output_within(
                 self.store.machine(machine).command()?.arg("--recover-alone"),
                 ready_deadline(),
             )?;
             let report = String::from_utf8(output.stdout)?;
-            longest = longest.max(super::advice::last_index(&report).map(|index| (index, machine)));
+            let is_current = !report.contains("It was rolled back");
+            best = best.max(super::advice::last_index(&report).map(|index| (is_current, index, machine)));
         }
-        let (_, survivor) = longest.context("no node has a log")?;
+        let (.., survivor) = best.context("no node has a log")?;
         let mut command = self.store.machine(survivor).command()?;
         let output = output_within(
             command.args(["--recover-alone", "--accept-loss"]),

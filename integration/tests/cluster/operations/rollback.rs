@@ -139,12 +139,29 @@ async fn intact_node_keeps_and_recovers_what_a_rolled_back_majority_lost() -> an
     .await?;
 
     store.cluster.metads[intact].spawn()?;
-    wait_for(&store, "metadata_rolled_back", &intact_address.to_string()).await?;
+    let stopped = wait_for(&store, "metadata_rolled_back", &intact_address.to_string()).await?;
+    let advice = format!("to the command of metadata node {intact_address}");
+    ensure!(stopped.next_step.contains(&advice), "{stopped:?}");
     let offline = wait_for(&store, "metadata_node_offline", &intact_address.to_string()).await?;
     ensure!(offline.next_step.starts_with("Keep its data"), "{offline:?}");
+    // The leader reports the evidence before it has replicated it.
+    for node in [rolled_back, lagging] {
+        wait_for_log_entry(
+            &store.cluster.metads[node],
+            &format!("metadata node {intact_address}"),
+        )
+        .await?;
+    }
     for node in [rolled_back, lagging] {
         let node = &mut store.cluster.metads[node];
         node.kill()?;
+        let report = run_recovery(node, &[])?;
+        ensure!(
+            report.contains(&format!(
+                "It was rolled back, and lacks writes that metadata node {intact_address}"
+            )),
+            "{report}"
+        );
         fs::rename(node.data(), node.directory.join("rolled-back"))?;
     }
     recover_alone(&mut store.cluster.metads[intact]).await?;
@@ -361,6 +378,18 @@ async fn wait_for(store: &Fixture, code: &str, cause: &str) -> anyhow::Result<Fi
     .await
 }
 
+async fn wait_for_log_entry(node: &Node, text: &str) -> anyhow::Result<()> {
+    settle::until(TIMEOUT, async || {
+        for file in fs::read_dir(node.data().join("raft-log"))? {
+            if String::from_utf8_lossy(&fs::read(file?.path())?).contains(text) {
+                return Ok(());
+            }
+        }
+        anyhow::bail!("no Raft log entry contains {text:?}")
+    })
+    .await
+}
+
 async fn wait_until_gone(store: &Fixture, code: &str) -> anyhow::Result<()> {
     settle::until(TIMEOUT, async || {
         ensure!(
@@ -380,11 +409,17 @@ async fn recover_alone(node: &mut Node) -> anyhow::Result<()> {
     if node.daemon.is_started() {
         node.stop().await?;
     }
+    run_recovery(node, &["--accept-loss"])?;
+    node.restart().await
+}
+
+fn run_recovery(node: &Node, flags: &[&str]) -> anyhow::Result<String> {
     let mut command = Command::new(&node.binary);
     command
-        .args(["metad", "--recover-alone", "--accept-loss", "--config"])
-        .arg(node.settings());
+        .args(["metad", "--recover-alone", "--config"])
+        .arg(node.settings())
+        .args(flags);
     let output = output_within(&mut command, TIMEOUT)?;
     ensure!(output.status.success(), "{output:?}");
-    node.restart().await
+    Ok(String::from_utf8(output.stdout)?)
 }
