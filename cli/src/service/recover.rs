@@ -31,6 +31,11 @@ pub fn run(settings: &MetadFile, surroundings: &Surroundings, accept_loss: bool)
             println!("This replica is quarantined: {reason}.");
         }
         println!("{}", describe_loss(&remains));
+        if remains.rollback_witness.is_some() {
+            println!(
+                "If a metadata node has those writes, recover from that node, even if its log is shorter."
+            );
+        }
         let members: Vec<String> = remains
             .members
             .iter()
@@ -89,9 +94,7 @@ fn describe_loss(summary: &SurvivorSummary) -> String {
         None => "It is unknown whether this replica had stored more log entries.".to_owned(),
     };
     if let Some(witness) = &summary.rollback_witness {
-        stored += &format!(
-            " It was rolled back, and lacks writes that {witness} has seen. Prefer a node without this warning, even if its log is shorter."
-        );
+        stored += &format!(" It was rolled back, and lacks writes that {witness} has seen.");
     }
     match &summary.later_disk {
         Some(disk) => format!(

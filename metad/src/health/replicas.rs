@@ -83,9 +83,9 @@ fn rebuilt_finding(address: &str, kept: &[String], rows: &dyn Read) -> Result<Fi
     // A leftover setting may have started the restore without the operator's knowledge.
     if let Some(restored) = restore::last(rows)?.filter(|row| !row.origin.is_recovery) {
         finding.cause += &format!(
-            "; a backup was restored at {}, which undid any writes after {}",
-            format_time(WallTime(restored.founded)),
-            format_time(restored.origin.time)
+            "; the store's last restore undid any writes between {} and {}",
+            format_time(restored.origin.time),
+            format_time(WallTime(restored.founded))
         );
         finding.next_step += " Remove restore_from if it is still set.";
     }

@@ -8,7 +8,7 @@ use crate::error::Error;
 use crate::history::{
     self, History, Obstacle, Relation, Report, Restore, Source, Verdict, Waited, Witness, evaluate,
 };
-use crate::raft::superseded_by;
+use crate::raft::{StoredReplica, superseded_by};
 use crate::store::{DataDirectory, Pace, RECOVERED, before_restore, quarantine, run_blocking};
 use prometheus::Registry;
 use std::sync::Arc;
@@ -69,11 +69,10 @@ pub(super) async fn run(
         collector,
         state,
         rejected_mirror: None,
-        is_rebuilt: false,
     };
     let deciding = async {
         let _done = done.drop_guard();
-        Ok(Box::pin(start.decide()).await? || start.is_rebuilt)
+        Box::pin(start.decide()).await
     };
     tokio::join!(serving, deciding).1
 }
@@ -112,7 +111,6 @@ struct Start<'a> {
     state: DataState,
     /// Why a loaded mirror was unusable with these disks. Loading takes long, so it is repeated only when they change.
     rejected_mirror: Option<(Vec<Witness>, String)>,
-    is_rebuilt: bool,
 }
 
 impl Start<'_> {
@@ -229,17 +227,22 @@ impl Start<'_> {
         Ok(true)
     }
 
-    /// Loads a mirror, and installs it if the verdict stands now that its log is known. Returns whether the node can start with it.
+    /// Loads a mirror, and installs it if the verdict stands now that its log is known.
     async fn rebuild(&mut self, mut found: Collected, index: usize) -> Result<bool, Error> {
         let reason = self.reason(&found);
         let disks = disks_of(&found);
         let mirrors = Arc::clone(&found.mirrors[index]);
-        let identity = mirrors.identity();
-        let requests_backup = found.evidence.restore == Some(Restore::Newest);
+        let ignores_backup = found.evidence.restore == Some(Restore::Newest);
         let overwrite = overwrites_mirror(self.collector.file);
-        let objection = move |loaded: History| {
-            let witness = history::refutation(&loaded, &found.evidence.witnesses);
-            found.evidence.mirrors[index].history = loaded;
+        let objection = move |loaded: &StoredReplica| {
+            // It could not serve, so it must not prevent the restore that ends the stop.
+            if loaded.is_stopped && found.evidence.restore.is_some() {
+                return Ok(Some(
+                    "the mirror is a copy of metadata that was rolled back".to_owned(),
+                ));
+            }
+            let witness = history::refutation(&loaded.history, &found.evidence.witnesses);
+            found.evidence.mirrors[index].history = loaded.history.clone();
             let name = witness.map_or("another disk", |witness| &found.names[witness]);
             match evaluate(&found.evidence) {
                 Verdict::Rebuild(chosen) if chosen == index => Ok(None),
@@ -256,19 +259,13 @@ impl Start<'_> {
                 Ok(false)
             }
             rebuilt => {
-                let stored = rebuilt?;
-                self.is_rebuilt = true;
-                // The mirror of a stopped store is stopped too, so the requested restore is still needed.
-                if requests_backup && stored.is_stopped {
-                    self.state = DataState::Intact(identity, stored);
-                    return Ok(false);
-                }
-                if requests_backup {
+                let history = rebuilt?;
+                if ignores_backup {
                     tracing::warn!(
                         "using the metadata mirror instead of the backup on the vendors, because the mirror has every acknowledged write"
                     );
                 }
-                self.collector.surroundings.replica.select(&stored.history, true);
+                self.collector.surroundings.replica.select(&history, true);
                 Ok(true)
             }
         }

@@ -141,17 +141,24 @@ impl Machines {
 
     /// Follows "Recover from lost quorum" in docs/operating/backup.md. All machines must be stopped.
     pub(super) fn recover_alone(&mut self) -> anyhow::Result<()> {
-        let mut best = None;
+        let mut longest = None;
+        let mut reports = String::new();
         for machine in self.all() {
             let output = output_within(
                 self.store.machine(machine).command()?.arg("--recover-alone"),
                 ready_deadline(),
             )?;
             let report = String::from_utf8(output.stdout)?;
-            let is_current = !report.contains("It was rolled back");
-            best = best.max(super::advice::last_index(&report).map(|index| (is_current, index, machine)));
+            longest = longest.max(super::advice::last_index(&report).map(|index| (index, machine)));
+            reports += &report;
         }
-        let (.., survivor) = best.context("no node has a log")?;
+        let peers = self.store.nodes.peers();
+        let named = peers
+            .split(',')
+            .position(|peer| reports.contains(&format!("metadata node {peer} has seen")));
+        let survivor = named
+            .or(longest.map(|(_, machine)| machine))
+            .context("no node has a log")?;
         let mut command = self.store.machine(survivor).command()?;
         let output = output_within(
             command.args(["--recover-alone", "--accept-loss"]),

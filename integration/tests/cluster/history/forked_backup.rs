@@ -104,6 +104,10 @@ impl Fork {
     async fn expect_restore_of(&mut self, history: &str) -> anyhow::Result<()> {
         self.store.start_machine(0).await?;
         check(&self.store, 0, &mut self.ledger).await?;
+        ensure!(
+            !self.store.machine(0).data.join("metad/replaced-2").exists(),
+            "each attempt keeps another replica"
+        );
         for bucket in ["first", "second"] {
             let response = self
                 .store

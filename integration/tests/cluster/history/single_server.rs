@@ -171,7 +171,7 @@ async fn mirror_that_was_rolled_back_too_is_refused_and_the_advised_restore_work
     store.set_flag(0, "--restore-from", "vendors");
     store.start().await?;
     let rebuilt = store.wait_for_finding(0, "metadata_node_rebuilt").await?;
-    ensure!(rebuilt.cause.contains("undid any writes after"), "{rebuilt:?}");
+    ensure!(rebuilt.cause.contains("undid any writes between"), "{rebuilt:?}");
     check(&store, 0, &mut ledger).await
 }
 

@@ -57,9 +57,9 @@ impl FoundMirrors {
     pub(crate) fn rebuild(
         &self,
         reason: &str,
-        objection: impl FnOnce(History) -> Result<Option<String>, Error>,
+        objection: impl FnOnce(&StoredReplica) -> Result<Option<String>, Error>,
         pace: &mut Pace,
-    ) -> Result<StoredReplica, Error> {
+    ) -> Result<History, Error> {
         let refuse = |obstacle| Error::NoCurrentMirror {
             path: self.data.clone(),
             reason: reason.to_owned(),
@@ -99,7 +99,7 @@ impl FoundMirrors {
             .ok_or_else(|| refuse(problems.join("; ")))?;
         let loaded = StoredReplica::read(replacement.path(), identity)?;
         let loaded = loaded.ok_or_else(|| refuse("the mirror lists no metadata node".to_owned()))?;
-        if let Some(obstacle) = objection(loaded.history.clone())? {
+        if let Some(obstacle) = objection(&loaded)? {
             return Err(refuse(obstacle));
         }
         let mut views = LocalViews {
@@ -110,7 +110,7 @@ impl FoundMirrors {
         views.write(replacement.path())?;
         let kept = replacement.install(identity, format, reason, &self.surroundings)?;
         tracing::info!(target: LOG_TARGET, old_files = kept.map(|path| path.display().to_string()), "rebuilt the metadata from its mirror without loss");
-        Ok(loaded)
+        Ok(loaded.history)
     }
 
     /// Loads the mirror that reaches furthest, even if it was dropped or its log is damaged.
