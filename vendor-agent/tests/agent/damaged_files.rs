@@ -2,7 +2,8 @@
 //! the next step. No intact copy is lost in either case.
 
 use crate::support::{
-    FakeMetad, RunningAgent, check_copy, config, copy, copy_tree, environment, put_ok, segments, start_with,
+    FakeMetad, RunningAgent, check_copy, config, copy, copy_tree, environment, put_ok, run, segments,
+    start_with,
 };
 use std::collections::BTreeSet;
 use std::fs;
@@ -168,7 +169,9 @@ async fn index_that_is_damaged_in_service_is_reported_and_then_rebuilt() {
     // A rebuilt index has too few tables for a compaction, which could replace the damaged one.
     vendor.remove_index();
     vendor.start().await.stop().await;
-    let running = vendor.start().await;
+    // A running agent compares its copies at once, which would cache the intact block.
+    let environment = environment(Arc::clone(&vendor.metad), Arc::default());
+    let agent = Agent::open(config(vendor.dir.path(), 1), environment).unwrap();
     let files = fs::read_dir(vendor.path("agent/index"))
         .unwrap()
         .map(|entry| entry.unwrap().path());
@@ -177,6 +180,7 @@ async fn index_that_is_damaged_in_service_is_reported_and_then_rebuilt() {
         .max_by_key(|path| path.metadata().unwrap().len())
         .unwrap();
     edit(&table, |bytes| bytes[100] ^= 1);
+    let running = run(agent, Arc::clone(&vendor.metad)).await;
     running.agent.list_copies(None, 1000).await.unwrap_err();
     vendor
         .metad

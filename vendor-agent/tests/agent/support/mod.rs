@@ -510,6 +510,10 @@ pub async fn start_with(
 ) -> RunningAgent {
     let agent = Agent::open(config, environment).unwrap();
     peers.agents.lock().insert(metad.vendor, Arc::downgrade(&agent));
+    run(agent, metad).await
+}
+
+pub async fn run(agent: Arc<Agent>, metad: Arc<FakeMetad>) -> RunningAgent {
     let (stop, stopped) = watch::channel(false);
     let task = tokio::spawn(Arc::clone(&agent).run(stopped));
     cluster::until("the agent is ready", || agent.is_ready()).await;
