@@ -168,6 +168,15 @@ pub(crate) fn is_damage_on_read(message: &str) -> bool {
     kinds.iter().any(|kind| message.starts_with(kind)) || causes.iter().any(|cause| message.contains(cause))
 }
 
+impl From<prometheus::Error> for Error {
+    fn from(error: prometheus::Error) -> Self {
+        Self::Setting {
+            key: "metrics",
+            reason: error.to_string(),
+        }
+    }
+}
+
 impl Error {
     /// Whether stored data is damaged or missing. A failed write or a shortage of resources does not count, and neither does an
     /// inconsistency of the state machine, which affects every replica alike.

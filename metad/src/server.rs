@@ -252,12 +252,7 @@ impl Node {
             let identity = Identity::Metad(data.identity().node);
             let credentials = ca.credentials(identity, wall()).map_err(secret_error)?;
             let credentials = credentials.with_wall_clock(Arc::clone(&wall));
-            expiry::register_credentials_expiry(&registry, "metad", &credentials).map_err(|error| {
-                Error::Setting {
-                    key: "metrics",
-                    reason: error.to_string(),
-                }
-            })?;
+            expiry::register_credentials_expiry(&registry, "metad", &credentials)?;
             let client = Client::new(Arc::clone(&network), credentials.clone(), ClientLimits::default());
             let parts = MetadParts {
                 data,
@@ -280,7 +275,7 @@ impl Node {
                     join_key: file.join_key_file.clone(),
                 }),
             };
-            let metrics = CallMetrics::new(&registry)?;
+            let metrics = CallMetrics::register(&registry)?;
             let metad = Metad::assemble(config, parts).await?;
             let router = http::router(&metad, metrics.clone());
             let keeper = CaKeeper {

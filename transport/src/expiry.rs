@@ -2,10 +2,9 @@
 //! `use` label.
 
 use crate::credentials::Credentials;
-use prometheus::core::{Collector, Desc};
-use prometheus::proto::MetricFamily;
-use prometheus::{IntGauge, Opts, Registry};
+use prometheus::{IntGauge, Registry};
 use std::time::UNIX_EPOCH;
+use ullage_metrics::{collect_on_scrape, metrics};
 
 /// The `use` label of the certificate that a service presents to other services of its cluster.
 pub const CLUSTER: &str = "cluster";
@@ -14,14 +13,18 @@ pub const CLUSTER: &str = "cluster";
 /// certificate.
 pub type ExpiryFn = Box<dyn Fn() -> Option<i64> + Send + Sync>;
 
-/// Reads the expiry time on each scrape, because certificates are replaced at run time.
-struct ExpiryCollector {
-    gauge: IntGauge,
-    expires_at: ExpiryFn,
+metrics! {
+    struct ExpiryMetrics {
+        /// Expiry time of the certificate in use, in seconds since the Unix epoch, by purpose.
+        ///
+        /// `use` is `s3`, `admin` or, except in a standalone store, `cluster`.
+        #[metric("ullage_<service>_certificate_expiry_timestamp_seconds", labels("use"))]
+        expires_at: IntGauge,
+    }
 }
 
-/// Registers the expiry time of the certificate for `used_for` as
-/// `ullage_<service>_certificate_expiry_timestamp_seconds`.
+/// Registers the expiry time of the certificate for `used_for`. It is read on each scrape, because certificates are
+/// replaced at run time.
 ///
 /// # Errors
 /// If it is already registered.
@@ -31,12 +34,11 @@ pub fn register_expiry(
     used_for: &str,
     expires_at: ExpiryFn,
 ) -> prometheus::Result<()> {
-    let options = Opts::new(
-        format!("ullage_{service}_certificate_expiry_timestamp_seconds"),
-        "Expiry time of the certificate in use, in seconds since the Unix epoch, by purpose.",
-    );
-    let gauge = IntGauge::with_opts(options.const_label("use", used_for))?;
-    registry.register(Box::new(ExpiryCollector { gauge, expires_at }))
+    let constants = [("service", service), ("use", used_for)];
+    collect_on_scrape(registry, &constants, move |metrics: ExpiryMetrics| {
+        metrics.expires_at.set(expires_at()?);
+        Some(metrics)
+    })
 }
 
 /// Like [`register_expiry`], for a service's cluster credentials.
@@ -51,20 +53,6 @@ pub fn register_credentials_expiry(
         i64::try_from(expires_at.as_secs()).ok()
     };
     register_expiry(registry, service, CLUSTER, Box::new(expires_at))
-}
-
-impl Collector for ExpiryCollector {
-    fn desc(&self) -> Vec<&Desc> {
-        self.gauge.desc()
-    }
-
-    fn collect(&self) -> Vec<MetricFamily> {
-        let Some(expires_at) = (self.expires_at)() else {
-            return Vec::new();
-        };
-        self.gauge.set(expires_at);
-        self.gauge.collect()
-    }
 }
 
 #[cfg(test)]

@@ -103,7 +103,7 @@ impl Agent {
         }
         let index = LocalFat::open(&data_dir.index_path(), &environment.index, config.index_memory)?;
         let fat = Arc::new(index);
-        let metrics = Arc::new(Metrics::new(&environment.registry)?);
+        let metrics = Arc::new(Metrics::register(&environment.registry)?);
         *files.index.lock() = Arc::downgrade(&fat);
         let mounts = files.mounts;
         let (configured, to_start) = match environment.devices.take() {

@@ -113,7 +113,7 @@ pub async fn show(config: Config, mut each: impl FnMut(LocalCopy)) -> Result<(),
 fn open(config: &Config) -> Result<(LocalFat, DataDir), AgentError> {
     let mut data_dir = DataDir::open_existing(&config.data)?;
     let fat = LocalFat::open(&data_dir.index_path(), &IndexBackend::OnDisk, config.index_memory)?;
-    let metrics = Metrics::new(&prometheus::Registry::new())?;
+    let metrics = Metrics::register(&prometheus::Registry::new())?;
     // Skip devices that were never used. They are empty, and a listing must not create them.
     let known = data_dir.device_paths();
     let used: Vec<_> = config

@@ -3,12 +3,11 @@
 
 use http::StatusCode;
 use prometheus::core::Collector as _;
-use prometheus::{
-    Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, Opts, Registry,
-};
+use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry};
 use std::collections::HashMap;
 use std::sync::OnceLock;
 use std::time::Duration;
+use ullage_metrics::{GaugeSeries as _, metrics};
 use ullage_s3_protocol::S3Error;
 use ullage_s3_protocol::refusal::Refusal;
 
@@ -25,30 +24,62 @@ const STATUSES: [u16; 16] = [
     200, 204, 206, 304, 400, 403, 404, 405, 409, 411, 412, 416, 500, 501, 503, 507,
 ];
 
-/// The metrics of one gateway's listeners.
-#[derive(Debug)]
-pub struct ServerMetrics {
-    requests: IntCounterVec,
-    durations: HistogramVec,
-    /// Time from receiving the headers of a GET until the last byte of the object is sent.
-    pub(crate) last_byte: Histogram,
-    operations: HashMap<&'static str, OnceLock<OperationMetrics>>,
-    unknown: OnceLock<OperationMetrics>,
-    /// Body bytes received from S3 clients, before decoding.
-    pub(crate) received: IntCounter,
-    /// Body bytes received from admin API clients.
-    pub(crate) admin_received: IntCounter,
-    /// Body bytes sent to clients.
-    pub(crate) sent: IntCounter,
-    /// S3 requests in progress.
-    pub(crate) in_flight: IntGauge,
-    /// S3 requests whose client disconnected before the response was complete.
-    pub(crate) cancelled: IntCounter,
-    refusals: IntCounterVec,
-    /// Open connections to the S3 listener.
-    pub(crate) s3_connections: IntGauge,
-    /// Open connections to the admin listener.
-    pub(crate) admin_connections: IntGauge,
+metrics! {
+    /// The metrics of one gateway's listeners.
+    #[derive(Debug)]
+    pub struct ServerMetrics {
+        /// S3 requests served, by operation and HTTP status.
+        #[metric("ullage_gateway_requests_total", labels("operation", "status"))]
+        requests: IntCounterVec,
+        /// Time from receiving the request headers to sending the response headers.
+        #[metric("ullage_gateway_request_duration_seconds", labels("operation"), buckets = SECONDS)]
+        durations: HistogramVec,
+        /// Time from receiving the headers of an object GET to sending the last byte of the response.
+        ///
+        /// It grows with slow clients.
+        #[metric("ullage_gateway_get_last_byte_seconds", buckets = [&SECONDS[..], &LONG_SECONDS].concat())]
+        pub(crate) last_byte: Histogram,
+        /// S3 requests in progress.
+        #[metric("ullage_gateway_requests_in_flight")]
+        pub(crate) in_flight: IntGauge,
+        /// S3 requests whose client disconnected before the response was complete.
+        #[metric("ullage_gateway_requests_cancelled_total")]
+        pub(crate) cancelled: IntCounter,
+        /// S3 requests rejected for reasons other than their content, such as authentication, quotas or overload, by reason.
+        ///
+        /// `reason` is `signature` (also unknown keys), `clock`, `denied`, `quota`, `rate_limit` or a [server-side
+        /// reason](../runbooks/S3SlowDown.md).
+        #[metric("ullage_gateway_refusals_total", labels("reason" = refusal_labels()))]
+        refusals: IntCounterVec,
+        /// Open connections by listener.
+        #[metric("ullage_gateway_connections", labels("listener" = ["s3", "admin"]))]
+        connections: IntGaugeVec,
+        /// Maximum number of open connections, by listener.
+        ///
+        /// It follows the limit on open files. Further connections wait.
+        #[metric("ullage_gateway_connections_max", labels("listener"))]
+        connections_max: IntGaugeVec,
+        /// Bytes of request bodies received, by listener.
+        ///
+        /// They are counted before decoding.
+        #[metric("ullage_gateway_http_received_bytes_total", labels("listener" = ["s3", "admin"]))]
+        received_by_listener: IntCounterVec,
+        /// Bytes of response bodies sent by the S3 listener.
+        #[metric("ullage_gateway_http_sent_bytes_total")]
+        pub(crate) sent: IntCounter,
+    }
+    internal {
+        operations: HashMap<&'static str, OnceLock<OperationMetrics>> = HashMap::new(),
+        unknown: OnceLock<OperationMetrics> = OnceLock::new(),
+        pub(crate) received: IntCounter = received_by_listener.with_label_values(&["s3"]),
+        pub(crate) admin_received: IntCounter = received_by_listener.with_label_values(&["admin"]),
+        pub(crate) s3_connections: IntGauge = connections.with_label_values(&["s3"]),
+        pub(crate) admin_connections: IntGauge = connections.with_label_values(&["admin"]),
+    }
+}
+
+fn refusal_labels() -> Vec<&'static str> {
+    Refusal::ALL.iter().map(|refusal| refusal.label()).collect()
 }
 
 #[derive(Debug)]
@@ -69,88 +100,11 @@ impl ServerMetrics {
         connections_max: &[(&str, usize)],
         operations: &[&'static str],
     ) -> prometheus::Result<Self> {
-        let connections = prometheus::IntGaugeVec::new(
-            Opts::new("ullage_gateway_connections", "Open connections by listener"),
-            &["listener"],
-        )?;
-        let received = IntCounterVec::new(
-            Opts::new(
-                "ullage_gateway_http_received_bytes_total",
-                "Bytes of request bodies received, by listener",
-            ),
-            &["listener"],
-        )?;
-        let metrics = Self {
-            requests: IntCounterVec::new(
-                Opts::new(
-                    "ullage_gateway_requests_total",
-                    "S3 requests served, by operation and HTTP status",
-                ),
-                &["operation", "status"],
-            )?,
-            durations: HistogramVec::new(
-                HistogramOpts::new(
-                    "ullage_gateway_request_duration_seconds",
-                    "Time from receiving the request headers to sending the response headers",
-                )
-                .buckets(SECONDS.to_vec()),
-                &["operation"],
-            )?,
-            last_byte: Histogram::with_opts(
-                HistogramOpts::new(
-                    "ullage_gateway_get_last_byte_seconds",
-                    "Time from receiving the headers of an object GET to sending the last byte of the response",
-                )
-                .buckets([&SECONDS[..], &LONG_SECONDS].concat()),
-            )?,
-            operations: operations.iter().map(|name| (*name, OnceLock::new())).collect(),
-            unknown: OnceLock::new(),
-            received: received.with_label_values(&["s3"]),
-            admin_received: received.with_label_values(&["admin"]),
-            sent: IntCounter::new(
-                "ullage_gateway_http_sent_bytes_total",
-                "Bytes of response bodies sent by the S3 listener",
-            )?,
-            in_flight: IntGauge::new("ullage_gateway_requests_in_flight", "S3 requests in progress")?,
-            cancelled: IntCounter::new(
-                "ullage_gateway_requests_cancelled_total",
-                "S3 requests whose client disconnected before the response was complete",
-            )?,
-            refusals: IntCounterVec::new(
-                Opts::new(
-                    "ullage_gateway_refusals_total",
-                    "S3 requests rejected for reasons other than their content, such as authentication, quotas or overload, by reason",
-                ),
-                &["reason"],
-            )?,
-            s3_connections: connections.with_label_values(&["s3"]),
-            admin_connections: connections.with_label_values(&["admin"]),
-        };
-        for refusal in Refusal::ALL {
-            metrics.refusals.with_label_values(&[refusal.label()]);
-        }
-        let connection_limits = prometheus::IntGaugeVec::new(
-            Opts::new(
-                "ullage_gateway_connections_max",
-                "Maximum number of open connections, by listener",
-            ),
-            &["listener"],
-        )?;
+        let mut metrics = Self::register(registry)?;
+        metrics.operations = operations.iter().map(|name| (*name, OnceLock::new())).collect();
         for &(listener, limit) in connections_max {
-            connection_limits
-                .with_label_values(&[listener])
-                .set(i64::try_from(limit).unwrap_or(i64::MAX));
+            metrics.connections_max.set(&[listener], limit as u64);
         }
-        registry.register(Box::new(connection_limits))?;
-        registry.register(Box::new(metrics.cancelled.clone()))?;
-        registry.register(Box::new(metrics.refusals.clone()))?;
-        registry.register(Box::new(connections))?;
-        registry.register(Box::new(metrics.requests.clone()))?;
-        registry.register(Box::new(metrics.durations.clone()))?;
-        registry.register(Box::new(metrics.last_byte.clone()))?;
-        registry.register(Box::new(received))?;
-        registry.register(Box::new(metrics.sent.clone()))?;
-        registry.register(Box::new(metrics.in_flight.clone()))?;
         Ok(metrics)
     }
 

@@ -18,18 +18,19 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("model", &[]),
     ("protocol", &["model"]),
     ("settings", &["model"]),
-    ("transport", &["model", "protocol"]),
+    ("metrics", &[]),
+    ("transport", &["model", "protocol", "metrics"]),
     ("admin-api", &["model", "protocol"]),
     ("s3/select", &[]),
     ("s3/policy", &["model"]),
     ("s3/protocol", &["model", "protocol", "s3/policy"]),
     ("s3/translate", &["model", "s3/policy"]),
     ("s3/client", &["protocol", "s3/protocol"]),
-    ("metad", &["model", "protocol", "settings", "transport"]),
-    ("vendor-agent", &["model", "protocol", "settings", "transport"]),
-    ("gateway/core", &["model", "protocol", "transport", "s3/policy", "s3/protocol"]),
-    ("gateway", &["model", "protocol", "settings", "transport", "admin-api", "s3/select", "s3/policy", "s3/protocol", "s3/client", "s3/translate", "gateway/core"]),
-    ("cli", &["model", "protocol", "settings", "transport", "admin-api", "s3/protocol", "s3/policy", "s3/client", "s3/translate", "metad", "vendor-agent", "gateway/core", "gateway"]),
+    ("metad", &["model", "protocol", "metrics", "settings", "transport"]),
+    ("vendor-agent", &["model", "protocol", "metrics", "settings", "transport"]),
+    ("gateway/core", &["model", "protocol", "metrics", "transport", "s3/policy", "s3/protocol"]),
+    ("gateway", &["model", "protocol", "metrics", "settings", "transport", "admin-api", "s3/select", "s3/policy", "s3/protocol", "s3/client", "s3/translate", "gateway/core"]),
+    ("cli", &["model", "protocol", "metrics", "settings", "transport", "admin-api", "s3/protocol", "s3/policy", "s3/client", "s3/translate", "metad", "vendor-agent", "gateway/core", "gateway"]),
     ("integration", &["model", "protocol", "admin-api", "s3/protocol", "s3/client"]),
     ("bench", &["model", "protocol", "transport", "admin-api", "s3/protocol", "s3/client", "gateway/core", "metad", "integration"]),
 ];
@@ -87,11 +88,12 @@ fn no_crate_has_an_import_cycle() {
 }
 
 #[test]
-fn model_and_admin_api_use_only_allowed_libraries() {
+fn model_admin_api_and_metrics_use_only_allowed_libraries() {
     for krate in workspace() {
         let allowed: &[&str] = match krate.folder.as_str() {
             "model" => &["blake3", "bytes", "postcard", "serde", "thiserror"],
             "admin-api" => &["chrono", "serde", "serde_json"],
+            "metrics" => &["prometheus"],
             _ => continue,
         };
         assert_subset(&krate.folder, &krate.external, allowed);

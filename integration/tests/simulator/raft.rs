@@ -206,7 +206,7 @@ async fn run_member(host: MemberHost) -> anyhow::Result<()> {
         data,
         budget: Budget::new(1 << 20, 1 << 20),
         machine: Arc::new(Registers),
-        metrics: Metrics::new(&Registry::new())?,
+        metrics: Metrics::register(&Registry::new())?,
         steps: Steps::default(),
         peers: Some(Peers {
             client,

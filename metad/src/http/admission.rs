@@ -173,7 +173,7 @@ mod tests {
     use ullage_model::cluster_time::MonotonicTime;
 
     fn admission() -> Admission {
-        Admission::new(CallMetrics::new(&Registry::new()).unwrap())
+        Admission::new(CallMetrics::register(&Registry::new()).unwrap())
     }
 
     #[test]

@@ -84,10 +84,7 @@ impl Metad {
         let space = Space::open(data.path(), config.free_mark_bytes, config.ballast_bytes)?;
         let space = Arc::new(space.known_full(data.is_full()));
         let token_signer = AccessTokenSigner::open(data.path(), seed)?;
-        let metrics = Metrics::new(registry).map_err(|error| Error::Setting {
-            key: "metrics",
-            reason: error.to_string(),
-        })?;
+        let metrics = Metrics::register(registry)?;
         let parts = GroupParts {
             data,
             budget,

@@ -7,6 +7,7 @@ mod first_level;
 mod lifecycle;
 mod rollback;
 mod roster;
+mod scrapes;
 pub(crate) mod scratch;
 mod take_over;
 mod task_states;

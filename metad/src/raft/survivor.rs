@@ -56,7 +56,7 @@ impl Survivor {
     pub(crate) async fn read(salvage: &Salvage, surroundings: &Surroundings) -> Result<Self, Error> {
         let states = Arc::new(salvage.best_state(RAFT_ROWS, applied_index)?);
         let state = states.current();
-        let metrics = Metrics::new(&Registry::new()).map_err(unreadable)?;
+        let metrics = Metrics::register(&Registry::new()).map_err(unreadable)?;
         let digests = Arc::new(DigestPoints::every(super::DIGEST_EVERY_ENTRIES));
         let mut machine = StateMachine::new(states, Arc::new(ModelMachine), digests, metrics)?;
         let (mut committed, _) = machine.applied_state().await.map_err(unreadable)?;

@@ -2,19 +2,15 @@
 //! backlogs require a scan of rows, so their counts are capped.
 
 use super::vendor_series::{OTHERS, VendorSeries};
-use super::{ledger_metrics, lifecycle_metrics, repair_status, reserved_space, usable_space};
-use crate::error::Error;
+use super::{repair_status, reserved_space, usable_space};
 use crate::node::Metad;
 use crate::store::Throttled;
-use parking_lot::Mutex;
-use prometheus::core::{Collector, Desc};
-use prometheus::proto::MetricFamily;
-use prometheus::{IntGauge, IntGaugeVec, Opts, Registry};
-use std::cell::Cell;
+use prometheus::{IntGauge, IntGaugeVec, Registry};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use ullage_metrics::{GaugeSeries as _, metrics, to_i64};
 use ullage_model::fat::backup_progress;
 use ullage_model::fat::query::{self, VendorWithSpace};
 use ullage_model::fat::rows::{LeaseState, SessionState, VendorRow, VendorState};
@@ -31,82 +27,194 @@ const VENDOR_STATES: [(&str, VendorState); 4] = [
     ("revoked", VendorState::Revoked),
 ];
 
-/// Reads a node's state on each scrape, without keeping the node alive.
-struct StateCollector {
-    metad: Weak<Metad>,
-    gauges: Mutex<Gauges>,
-    descriptions: Vec<Desc>,
-}
-
-struct Gauges {
-    capacity: IntGaugeVec,
-    space: IntGaugeVec,
-    retained: IntGaugeVec,
-    vendors: IntGaugeVec,
-    leases: IntGaugeVec,
-    sessions: IntGaugeVec,
-    deletion_backlog: IntGauge,
-    garbage_backlog: IntGauge,
-    inline: IntGauge,
-    buckets: IntGaugeVec,
-    accounts_near_quota: IntGauge,
-    bucket_items: IntGaugeVec,
-    object_bytes: IntGaugeVec,
-    disk_free: IntGauge,
-    disk_low: IntGauge,
-    leads: IntGauge,
-    members: IntGaugeVec,
-    chunks: IntGaugeVec,
-    oldest_under_replicated: IntGauge,
-    moves: IntGaugeVec,
-    scrubbed: IntGaugeVec,
-    audits: IntGaugeVec,
-    distrusted: IntGaugeVec,
-    task_steps: IntGaugeVec,
-    task_busy: IntGaugeVec,
-    disk_capacity: IntGauge,
-    has_leader: IntGauge,
-    spare_voters: IntGaugeVec,
-    lag: IntGaugeVec,
-    vendor_info: IntGaugeVec,
-    vendor_state: IntGaugeVec,
-    vendor_last_seen: IntGaugeVec,
-    class_free: IntGaugeVec,
-    repair_headroom: IntGauge,
-    reservations: IntGaugeVec,
-    backup: IntGaugeVec,
-    backup_lag: IntGaugeVec,
-    /// Until then the bucket gauges keep their values.
-    next_bucket_scan: Cell<Instant>,
+metrics! {
+    struct StateMetrics {
+        /// Capacity of a vendor's devices in bytes.
+        ///
+        /// It excludes `gone` devices and dead vendors' free space.
+        #[metric("ullage_metad_capacity_bytes", labels("vendor", "device_class"))]
+        capacity: IntGaugeVec,
+        /// A vendor's space in bytes, by state: free, reserved, leased, used or erasing (being deleted).
+        ///
+        /// It can exceed the capacity after a device is lost; `free` is then 0. `reserved` excludes leased space.
+        #[metric("ullage_metad_room_bytes", labels("vendor", "device_class", "state"))]
+        space: IntGaugeVec,
+        /// Deleted data that a vendor keeps during the deletion delay, in bytes. It counts as free space.
+        #[metric("ullage_metad_retained_bytes", labels("vendor", "device_class"))]
+        retained: IntGaugeVec,
+        /// Plaintext bytes that can still be stored in a storage class with all its copies or shards.
+        ///
+        /// It excludes dead and drained vendors, and surplus space that placement rules cannot use.
+        #[metric("ullage_metad_class_free_bytes", labels("class"))]
+        class_free: IntGaugeVec,
+        /// Free space in bytes after losing the fullest vendor and re-replicating its copies; negative if they would not fit.
+        ///
+        /// It ignores zones and device classes.
+        #[metric("ullage_metad_repair_room_bytes")]
+        repair_headroom: IntGauge,
+        /// Plaintext bytes of all reservations by state: used, left, or short (no vendor has space for them).
+        #[metric("ullage_metad_reservation_bytes", labels("state"))]
+        reservations: IntGaugeVec,
+        /// Bytes of objects stored inline in the FAT.
+        #[metric("ullage_metad_inline_bytes")]
+        inline: IntGauge,
+        /// Accounts that use at least 90% of their storage quota.
+        #[metric("ullage_metad_accounts_near_quota")]
+        accounts_near_quota: IntGauge,
+        /// Buckets by quota usage.
+        ///
+        /// `quota` is `none`, `below`, `near` (90 %) or `full`. With over 10,000 buckets, the bucket totals are refreshed at most
+        /// once a minute.
+        #[metric("ullage_metad_buckets", labels("quota"))]
+        buckets: IntGaugeVec,
+        /// Objects, versions, delete markers and open multipart uploads in all buckets.
+        ///
+        /// `kind` is `objects` (current), `versions` (all), `delete_markers` or `uploads`.
+        #[metric("ullage_metad_bucket_items", labels("kind"))]
+        bucket_items: IntGaugeVec,
+        /// Plaintext bytes of object versions and upload parts in all buckets.
+        ///
+        /// `of` is `versions`, or `parts` for incomplete uploads.
+        #[metric("ullage_metad_object_bytes", labels("of"))]
+        object_bytes: IntGaugeVec,
+        /// Chunks by replication health: full, misplaced, degraded (under-replicated), last (one copy left, or no spare shard),
+        /// lost.
+        ///
+        /// A chunk is `misplaced` if all copies exist, but some must move.
+        #[metric("ullage_metad_chunks", labels("copies"))]
+        chunks: IntGaugeVec,
+        /// Longest time that a chunk has been under-replicated, in seconds; 0 if none is.
+        ///
+        /// It covers the first 1000 chunks in the repair queue.
+        #[metric("ullage_metad_oldest_short_chunk_seconds")]
+        oldest_under_replicated: IntGauge,
+        /// Copies re-replicated or moved in this leader's term, by reason and state: done, failed, in_flight.
+        ///
+        /// `reason` is `repair`, `drain`, `placement`, `relief` (offload request) or `balance`. Only the leader exports it.
+        #[metric("ullage_metad_moves", labels("reason", "state"))]
+        moves: IntGaugeVec,
+        /// The longest time that a device of a vendor has stored data without a complete scrub, in seconds.
+        ///
+        /// It is absent for an empty vendor. Only the leader exports it.
+        #[metric("ullage_metad_scrub_age_seconds", labels("vendor"))]
+        scrubbed: IntGaugeVec,
+        /// Unix time in seconds of the last metadata backup; absent if there has been none.
+        ///
+        /// It is the time at which that backup started.
+        #[metric("ullage_metad_backup_timestamp_seconds")]
+        backup: IntGaugeVec,
+        /// Age of the newest state that the slowest continuous backup can restore; absent if none is monitored.
+        #[metric("ullage_metad_backup_lag_seconds")]
+        backup_lag: IntGaugeVec,
+        /// Vendors by state.
+        ///
+        /// `state` is `healthy`, `stale` (late heartbeat, so no new leases), `dead` or `revoked`.
+        #[metric("ullage_metad_vendors", labels("state" = VENDOR_STATES.map(|(label, _)| label)))]
+        vendors: IntGaugeVec,
+        /// Always 1; the labels give a vendor's location, owner and software version.
+        ///
+        /// It omits revoked vendors. `version` is empty before format level 4.
+        #[metric("ullage_metad_vendor_info", labels("vendor", "zone", "region", "owner", "version"))]
+        vendor_info: IntGaugeVec,
+        /// 1 for a vendor's current state, 0 for the other states.
+        #[metric("ullage_metad_vendor_state", labels("vendor", "state"))]
+        vendor_state: IntGaugeVec,
+        /// Unix time in seconds at which this leader last saw a vendor.
+        ///
+        /// Only the leader exports it.
+        #[metric("ullage_metad_vendor_heard_timestamp_seconds", labels("vendor"))]
+        vendor_last_seen: IntGaugeVec,
+        /// Audits of a vendor's copies since it joined, by outcome.
+        ///
+        /// `outcome` is `passed`, `wrong`, `slow`, `offline` or `cannot_tell` (inconclusive).
+        #[metric("ullage_metad_audits", labels("vendor", "outcome"))]
+        audits: IntGaugeVec,
+        /// 1 while a vendor is being drained because it failed its audits.
+        #[metric("ullage_metad_vendor_distrusted", labels("vendor"))]
+        distrusted: IntGaugeVec,
+        /// Gateway sessions by state.
+        ///
+        /// An ended session counts for an hour.
+        #[metric("ullage_metad_sessions", labels("state" = ["live", "ended"]))]
+        sessions: IntGaugeVec,
+        /// Leases (provisional FATs) by state.
+        ///
+        /// A lease is closing until its vendors have confirmed its end.
+        #[metric("ullage_metad_leases", labels("state" = ["open", "closing"]))]
+        leases: IntGaugeVec,
+        /// Deletion orders that vendors have not acknowledged, capped at 10000.
+        #[metric("ullage_metad_erase_backlog_copies")]
+        deletion_backlog: IntGauge,
+        /// Items waiting in the garbage collection queue, capped at 10000.
+        ///
+        /// The items are unreferenced blobs, manifests and uploads.
+        #[metric("ullage_metad_release_backlog_items")]
+        garbage_backlog: IntGauge,
+        /// Free bytes on the file system of the data directory.
+        #[metric("ullage_metad_disk_free_bytes")]
+        disk_free: IntGauge,
+        /// Size of the file system of the data directory in bytes.
+        #[metric("ullage_metad_disk_capacity_bytes")]
+        disk_capacity: IntGauge,
+        /// 1 while writes are rejected because the disk is nearly full.
+        #[metric("ullage_metad_disk_low")]
+        disk_low: IntGauge,
+        /// Commands proposed by a background task of the leader since this node started.
+        #[metric("ullage_metad_duty_steps", labels("duty"))]
+        task_steps: IntGaugeVec,
+        /// 1 while a background task of the leader has more work than fits in one iteration.
+        #[metric("ullage_metad_duty_busy", labels("duty"))]
+        task_busy: IntGaugeVec,
+        /// 1 while this node believes that it is the Raft leader.
+        #[metric("ullage_metad_leads")]
+        leads: IntGauge,
+        /// 1 while this node knows a Raft leader and has recently seen a quorum.
+        ///
+        /// It falls to 0 after about 6 s without a quorum.
+        #[metric("ullage_metad_raft_has_leader")]
+        has_leader: IntGauge,
+        /// Metadata nodes by role, as known to this node.
+        #[metric("ullage_metad_members", labels("role" = ["voter", "learner"]))]
+        members: IntGaugeVec,
+        /// Number of additional voters that can fail before writes stop, as seen by the leader.
+        ///
+        /// A voter counts as failed after 5 s without a response. Only the leader exports it.
+        #[metric("ullage_metad_raft_spare_voters")]
+        spare_voters: IntGaugeVec,
+        /// Log entries that a member has not stored yet, as seen by the leader.
+        ///
+        /// `member` is the member's address. Only the leader exports it.
+        #[metric("ullage_metad_raft_lag_entries", labels("member"))]
+        lag: IntGaugeVec,
+    }
 }
 
 /// Registers the state metrics of `metad`.
-pub(super) fn register(metad: &Arc<Metad>, registry: &Registry) -> Result<(), Error> {
-    let registration_error = |error: prometheus::Error| Error::Setting {
-        key: "metrics",
-        reason: error.to_string(),
+pub(super) fn register(metad: &Arc<Metad>, registry: &Registry) -> prometheus::Result<()> {
+    let mut bucket_scan = BucketScan {
+        totals: bucket::Totals::default(),
+        next: Instant::now(),
     };
-    let gauges = Gauges::new().map_err(registration_error)?;
-    let collector = StateCollector {
-        metad: Arc::downgrade(metad),
-        descriptions: gauges.descriptions(),
-        gauges: Mutex::new(gauges),
-    };
-    registry
-        .register(Box::new(collector))
-        .map_err(registration_error)?;
-    lifecycle_metrics::register(metad, registry).map_err(registration_error)?;
-    super::disk_metrics::register(metad, registry).map_err(registration_error)?;
-    super::traffic_metrics::register(metad, registry).map_err(registration_error)?;
-    ledger_metrics::register(metad, registry).map_err(registration_error)
+    let read = move |metrics: &StateMetrics, metad: &Metad| metrics.read(metad, &mut bucket_scan);
+    metad.export_on_scrape(registry, "the metadata service's state", read)
 }
 
-fn gauge_vec(name: &str, help: &str, labels: &[&str]) -> prometheus::Result<IntGaugeVec> {
-    IntGaugeVec::new(Opts::new(format!("ullage_metad_{name}"), help), labels)
+/// The result of the last scan of the buckets.
+struct BucketScan {
+    totals: bucket::Totals,
+    /// Until then, scrapes report `totals` again.
+    next: Instant,
 }
 
-fn single_gauge(name: &str, help: &str) -> prometheus::Result<IntGauge> {
-    IntGauge::new(format!("ullage_metad_{name}"), help)
+impl BucketScan {
+    fn totals(&mut self, rows: &impl Read) -> Result<bucket::Totals, StoreError> {
+        let started = Instant::now();
+        if started >= self.next {
+            self.totals = bucket::totals(rows)?;
+            self.next = started + bucket_scan_interval(&self.totals, started.elapsed());
+        }
+        Ok(self.totals)
+    }
 }
 
 /// Tenants control the number of buckets, so a long scan of them is limited to a twentieth of the time.
@@ -118,234 +226,10 @@ fn bucket_scan_interval(totals: &bucket::Totals, scan_time: Duration) -> Duratio
     (scan_time * 20).max(Duration::from_secs(60))
 }
 
-fn to_i64(value: u64) -> i64 {
-    i64::try_from(value).unwrap_or(i64::MAX)
-}
-
-fn add(gauge: &IntGauge, value: u64) {
-    gauge.set(gauge.get().saturating_add(to_i64(value)));
-}
-
-impl Gauges {
-    fn new() -> prometheus::Result<Self> {
-        Ok(Self {
-            next_bucket_scan: Cell::new(Instant::now()),
-            retained: gauge_vec(
-                "retained_bytes",
-                "Deleted data that a vendor keeps during the deletion delay, in bytes. It counts as free space.",
-                &["vendor", "device_class"],
-            )?,
-            capacity: gauge_vec(
-                "capacity_bytes",
-                "Capacity of a vendor's devices in bytes.",
-                &["vendor", "device_class"],
-            )?,
-            space: gauge_vec(
-                "room_bytes",
-                "A vendor's space in bytes, by state: free, reserved, leased, used or erasing (being deleted).",
-                &["vendor", "device_class", "state"],
-            )?,
-            vendors: gauge_vec("vendors", "Vendors by state.", &["state"])?,
-            leases: gauge_vec("leases", "Leases (provisional FATs) by state.", &["state"])?,
-            sessions: gauge_vec("sessions", "Gateway sessions by state.", &["state"])?,
-            deletion_backlog: single_gauge(
-                "erase_backlog_copies",
-                "Deletion orders that vendors have not acknowledged, capped at 10000.",
-            )?,
-            garbage_backlog: single_gauge(
-                "release_backlog_items",
-                "Items waiting in the garbage collection queue, capped at 10000.",
-            )?,
-            inline: single_gauge("inline_bytes", "Bytes of objects stored inline in the FAT.")?,
-            buckets: gauge_vec("buckets", "Buckets by quota usage.", &["quota"])?,
-            accounts_near_quota: single_gauge(
-                "accounts_near_quota",
-                "Accounts that use at least 90% of their storage quota.",
-            )?,
-            bucket_items: gauge_vec(
-                "bucket_items",
-                "Objects, versions, delete markers and open multipart uploads in all buckets.",
-                &["kind"],
-            )?,
-            object_bytes: gauge_vec(
-                "object_bytes",
-                "Plaintext bytes of object versions and upload parts in all buckets.",
-                &["of"],
-            )?,
-            disk_free: single_gauge(
-                "disk_free_bytes",
-                "Free bytes on the file system of the data directory.",
-            )?,
-            disk_low: single_gauge(
-                "disk_low",
-                "1 while writes are rejected because the disk is nearly full.",
-            )?,
-            leads: single_gauge("leads", "1 while this node believes that it is the Raft leader.")?,
-            members: gauge_vec(
-                "members",
-                "Metadata nodes by role, as known to this node.",
-                &["role"],
-            )?,
-            chunks: gauge_vec(
-                "chunks",
-                "Chunks by replication health: full, misplaced, degraded (under-replicated), last (one copy left, or no spare shard), lost.",
-                &["copies"],
-            )?,
-            oldest_under_replicated: single_gauge(
-                "oldest_short_chunk_seconds",
-                "Longest time that a chunk has been under-replicated, in seconds; 0 if none is.",
-            )?,
-            moves: gauge_vec(
-                "moves",
-                "Copies re-replicated or moved in this leader's term, by reason and state: done, failed, in_flight.",
-                &["reason", "state"],
-            )?,
-            scrubbed: gauge_vec(
-                "scrub_age_seconds",
-                "The longest time that a device of a vendor has stored data without a complete scrub, in seconds.",
-                &["vendor"],
-            )?,
-            audits: gauge_vec(
-                "audits",
-                "Audits of a vendor's copies since it joined, by outcome.",
-                &["vendor", "outcome"],
-            )?,
-            distrusted: gauge_vec(
-                "vendor_distrusted",
-                "1 while a vendor is being drained because it failed its audits.",
-                &["vendor"],
-            )?,
-            task_steps: gauge_vec(
-                "duty_steps",
-                "Commands proposed by a background task of the leader since this node started.",
-                &["duty"],
-            )?,
-            task_busy: gauge_vec(
-                "duty_busy",
-                "1 while a background task of the leader has more work than fits in one iteration.",
-                &["duty"],
-            )?,
-            disk_capacity: single_gauge(
-                "disk_capacity_bytes",
-                "Size of the file system of the data directory in bytes.",
-            )?,
-            has_leader: single_gauge(
-                "raft_has_leader",
-                "1 while this node knows a Raft leader and has recently seen a quorum.",
-            )?,
-            spare_voters: gauge_vec(
-                "raft_spare_voters",
-                "Number of additional voters that can fail before writes stop, as seen by the leader.",
-                &[],
-            )?,
-            lag: gauge_vec(
-                "raft_lag_entries",
-                "Log entries that a member has not stored yet, as seen by the leader.",
-                &["member"],
-            )?,
-            vendor_info: gauge_vec(
-                "vendor_info",
-                "Always 1; the labels give a vendor's location, owner and software version.",
-                &["vendor", "zone", "region", "owner", "version"],
-            )?,
-            vendor_state: gauge_vec(
-                "vendor_state",
-                "1 for a vendor's current state, 0 for the other states.",
-                &["vendor", "state"],
-            )?,
-            vendor_last_seen: gauge_vec(
-                "vendor_heard_timestamp_seconds",
-                "Unix time in seconds at which this leader last saw a vendor.",
-                &["vendor"],
-            )?,
-            class_free: gauge_vec(
-                "class_free_bytes",
-                "Plaintext bytes that can still be stored in a storage class with all its copies or shards.",
-                &["class"],
-            )?,
-            repair_headroom: single_gauge(
-                "repair_room_bytes",
-                "Free space in bytes after losing the fullest vendor and re-replicating its copies; negative if they would not fit.",
-            )?,
-            reservations: gauge_vec(
-                "reservation_bytes",
-                "Plaintext bytes of all reservations by state: used, left, or short (no vendor has space for them).",
-                &["state"],
-            )?,
-            backup_lag: gauge_vec(
-                "backup_lag_seconds",
-                "Age of the newest state that the slowest continuous backup can restore; absent if none is monitored.",
-                &[],
-            )?,
-            backup: gauge_vec(
-                "backup_timestamp_seconds",
-                "Unix time in seconds of the last metadata backup; absent if there has been none.",
-                &[],
-            )?,
-        })
-    }
-
-    fn all(&self) -> [&dyn Collector; 37] {
-        [
-            &self.capacity,
-            &self.space,
-            &self.retained,
-            &self.vendors,
-            &self.leases,
-            &self.sessions,
-            &self.deletion_backlog,
-            &self.garbage_backlog,
-            &self.inline,
-            &self.buckets,
-            &self.accounts_near_quota,
-            &self.bucket_items,
-            &self.object_bytes,
-            &self.disk_free,
-            &self.disk_low,
-            &self.leads,
-            &self.members,
-            &self.chunks,
-            &self.oldest_under_replicated,
-            &self.moves,
-            &self.scrubbed,
-            &self.audits,
-            &self.distrusted,
-            &self.task_steps,
-            &self.task_busy,
-            &self.disk_capacity,
-            &self.has_leader,
-            &self.spare_voters,
-            &self.lag,
-            &self.vendor_info,
-            &self.vendor_state,
-            &self.vendor_last_seen,
-            &self.class_free,
-            &self.repair_headroom,
-            &self.reservations,
-            &self.backup,
-            &self.backup_lag,
-        ]
-    }
-
-    fn descriptions(&self) -> Vec<Desc> {
-        let descriptions = |gauge: &dyn Collector| gauge.desc().into_iter().cloned().collect::<Vec<_>>();
-        self.all().into_iter().flat_map(descriptions).collect()
-    }
-
-    fn read(&self, metad: &Metad) -> Result<(), StoreError> {
+impl StateMetrics {
+    fn read(&self, metad: &Metad, bucket_scan: &mut BucketScan) -> Result<(), StoreError> {
         let state = metad.stale();
         let rows = Throttled::new(state.snapshot(), metad.scan_pause_budget());
-        for gauge in [
-            &self.capacity,
-            &self.space,
-            &self.vendor_info,
-            &self.retained,
-            &self.vendor_state,
-            &self.class_free,
-        ] {
-            gauge.reset();
-        }
-        self.zero();
         let mut vendors = query::vendors(&rows)?;
         for (vendor, spaces) in &mut vendors {
             if matches!(vendor.state, VendorState::Dead | VendorState::Revoked) {
@@ -365,8 +249,8 @@ impl Gauges {
             self.read_vendor(vendor, release, is_named && has_series);
             for (class, space) in spaces.iter().filter(|_| is_named) {
                 let (name, class) = (if has_series { &vendor.name } else { OTHERS }, class.as_str());
-                add(&self.capacity.with_label_values(&[name, class]), space.capacity);
-                add(&self.retained.with_label_values(&[name, class]), space.retained);
+                self.capacity.add(&[name, class], space.capacity);
+                self.retained.add(&[name, class], space.retained);
                 for (state, bytes) in [
                     ("free", space.free()),
                     ("reserved", space.reserved),
@@ -374,7 +258,7 @@ impl Gauges {
                     ("used", space.used),
                     ("erasing", space.deleting),
                 ] {
-                    add(&self.space.with_label_values(&[name, class, state]), bytes);
+                    self.space.add(&[name, class, state], bytes);
                 }
             }
         }
@@ -396,23 +280,18 @@ impl Gauges {
         self.deletion_backlog.set(to_i64(counts.deletion_orders));
         self.garbage_backlog.set(to_i64(counts.garbage_entries));
         self.inline.set(to_i64(query::inline(&rows)?.used_bytes));
-        self.backup_lag.reset();
         let places = backup_progress::all(&rows)?.into_iter().map(|(_, it)| it);
         if let Some(progress) = places.filter(|it| it.time.0 > 0).min_by_key(|it| it.time.0) {
             let lag_ms = progress.lag_ms(metad.clock().wall());
-            self.backup_lag
-                .with_label_values::<&str>(&[])
-                .set(to_i64(lag_ms / 1000));
+            self.backup_lag.set(&[], lag_ms / 1000);
         }
         if let Some(time) = query::backup_time(&rows)? {
-            self.backup
-                .with_label_values::<&str>(&[])
-                .set(to_i64(time.0 / 1000));
+            self.backup.set(&[], time.0 / 1000);
         }
         for (state, bytes) in reserved_space::totals(&rows)? {
-            self.reservations.with_label_values(&[state]).set(to_i64(bytes));
+            self.reservations.set(&[state], bytes);
         }
-        self.read_buckets(&rows)?;
+        self.read_buckets(&rows, bucket_scan)?;
         self.disk_free.set(to_i64(metad.space().free_bytes()));
         self.disk_low.set(i64::from(metad.space().is_low()));
         self.disk_capacity.set(to_i64(metad.space().capacity_bytes()));
@@ -422,9 +301,6 @@ impl Gauges {
     }
 
     fn read_group(&self, metad: &Metad) {
-        for gauge in [&self.spare_voters, &self.lag] {
-            gauge.reset();
-        }
         let group = &metad.group;
         let leads = group.leader_term().is_some();
         self.leads.set(i64::from(leads));
@@ -432,9 +308,7 @@ impl Gauges {
         let has_leader = group.leader().is_some() && !metad.lacks_quorum.load(Ordering::Relaxed);
         self.has_leader.set(i64::from(has_leader));
         if let Some(spare) = group.spare_voters() {
-            self.spare_voters
-                .with_label_values::<&str>(&[])
-                .set(to_i64(spare));
+            self.spare_voters.set(&[], spare);
         }
         let members = group.members().members;
         let last = members.iter().filter_map(|member| member.matched_index).max();
@@ -443,7 +317,7 @@ impl Gauges {
             self.members.with_label_values(&[role]).inc();
             if leads {
                 let lag = last.unwrap_or(0) - member.matched_index.unwrap_or(0);
-                self.lag.with_label_values(&[&member.address]).set(to_i64(lag));
+                self.lag.set(&[&member.address], lag);
             }
         }
     }
@@ -452,23 +326,22 @@ impl Gauges {
         let (name, characteristics) = (vendor.name.as_str(), &vendor.characteristics);
         for (label, state) in VENDOR_STATES {
             let is_in = vendor.state == state;
-            self.vendors.with_label_values(&[label]).add(i64::from(is_in));
+            self.vendors.add(&[label], u64::from(is_in));
             if is_named {
-                self.vendor_state
-                    .with_label_values(&[name, label])
-                    .set(i64::from(is_in));
+                self.vendor_state.set(&[name, label], u64::from(is_in));
             }
         }
         if is_named && vendor.state != VendorState::Revoked {
-            self.vendor_info
-                .with_label_values(&[
+            self.vendor_info.set(
+                &[
                     name,
                     &characteristics.zone,
                     &characteristics.region,
                     &characteristics.owner,
                     release,
-                ])
-                .set(1);
+                ],
+                1,
+            );
         }
     }
 
@@ -486,9 +359,7 @@ impl Gauges {
         let trust = query::trust_rules(rows)?;
         for class in query::classes(rows)? {
             let free = usable_space::class_free_bytes(&class, &vendors, &trust);
-            self.class_free
-                .with_label_values(&[&class.name])
-                .set(to_i64(free));
+            self.class_free.set(&[&class.name], free);
         }
         self.repair_headroom
             .set(usable_space::repair_headroom_bytes(&vendors));
@@ -510,19 +381,14 @@ impl Gauges {
             ("last", counts.last),
             ("lost", counts.lost),
         ] {
-            self.chunks.with_label_values(&[copies]).set(to_i64(chunks));
+            self.chunks.set(&[copies], chunks);
         }
         self.oldest_under_replicated.set(to_i64(
             repair_status::oldest_under_replicated_ms(rows)?.unwrap_or(0) / 1000,
         ));
         for (name, task) in metad.task_states.all() {
-            self.task_steps.with_label_values(&[name]).set(to_i64(task.steps));
-            self.task_busy
-                .with_label_values(&[name])
-                .set(i64::from(task.busy));
-        }
-        for gauge in [&self.moves, &self.scrubbed, &self.vendor_last_seen] {
-            gauge.reset();
+            self.task_steps.set(&[name], task.steps);
+            self.task_busy.set(&[name], u64::from(task.busy));
         }
         self.read_audits(rows, vendors, series)?;
         // Only the leader has the remaining values, so only the leader exports them.
@@ -535,9 +401,7 @@ impl Gauges {
                 ("failed", done.failed),
                 ("in_flight", done.in_flight),
             ] {
-                self.moves
-                    .with_label_values(&[done.reason.name(), state])
-                    .set(to_i64(copies));
+                self.moves.set(&[done.reason.name(), state], copies);
             }
         }
         let wall = metad
@@ -552,9 +416,7 @@ impl Gauges {
             let has_series = series.includes(row.vendor);
             if has_series {
                 let seen_at = wall.saturating_sub(metad.clock().now().since(seen.at));
-                self.vendor_last_seen
-                    .with_label_values(&[&row.name])
-                    .set(to_i64(seen_at.as_secs()));
+                self.vendor_last_seen.set(&[&row.name], seen_at.as_secs());
             }
             if let Some(age) = seen.scrub_ages.oldest_s().or(seen.scrub.finished_ago_s) {
                 let oldest = self
@@ -572,9 +434,6 @@ impl Gauges {
         vendors: &[VendorWithSpace],
         series: &VendorSeries,
     ) -> Result<(), StoreError> {
-        for gauge in [&self.audits, &self.distrusted] {
-            gauge.reset();
-        }
         let admitted = vendors
             .iter()
             .filter(|(row, _)| row.state != VendorState::Revoked && series.includes(row.vendor));
@@ -587,34 +446,25 @@ impl Gauges {
                 ("offline", standing.audits.offline),
                 ("cannot_tell", standing.audits.cannot_tell),
             ] {
-                self.audits
-                    .with_label_values(&[row.name.as_str(), outcome])
-                    .set(to_i64(audits));
+                self.audits.set(&[row.name.as_str(), outcome], audits);
             }
             self.distrusted
-                .with_label_values(&[&row.name])
-                .set(i64::from(standing.distrusted.is_some()));
+                .set(&[&row.name], u64::from(standing.distrusted.is_some()));
         }
         Ok(())
     }
 
-    fn read_buckets(&self, rows: &impl Read) -> Result<(), StoreError> {
+    fn read_buckets(&self, rows: &impl Read, scan: &mut BucketScan) -> Result<(), StoreError> {
         let near_quota = tenant_limits::storage::accounts_near_quota(rows)?;
         self.accounts_near_quota.set(to_i64(near_quota));
-        let started = Instant::now();
-        if started < self.next_bucket_scan.get() {
-            return Ok(());
-        }
-        let totals = bucket::totals(rows)?;
-        self.next_bucket_scan
-            .set(started + bucket_scan_interval(&totals, started.elapsed()));
+        let totals = scan.totals(rows)?;
         for (quota, buckets) in [
             ("none", totals.without_quota),
             ("below", totals.within_quota),
             ("near", totals.near_quota),
             ("full", totals.full),
         ] {
-            self.buckets.with_label_values(&[quota]).set(to_i64(buckets));
+            self.buckets.set(&[quota], buckets);
         }
         for (kind, items) in [
             ("objects", totals.usage.objects),
@@ -622,49 +472,15 @@ impl Gauges {
             ("delete_markers", totals.usage.delete_markers),
             ("uploads", totals.usage.uploads),
         ] {
-            self.bucket_items.with_label_values(&[kind]).set(to_i64(items));
+            self.bucket_items.set(&[kind], items);
         }
         for (of, bytes) in [
             ("versions", totals.usage.bytes),
             ("parts", totals.usage.part_bytes),
         ] {
-            self.object_bytes.with_label_values(&[of]).set(to_i64(bytes));
+            self.object_bytes.set(&[of], bytes);
         }
         Ok(())
-    }
-
-    /// Exports empty states as 0 instead of omitting them.
-    fn zero(&self) {
-        for (gauge, states) in [
-            (&self.vendors, &["healthy", "stale", "dead", "revoked"][..]),
-            (&self.leases, &["open", "closing"][..]),
-            (&self.sessions, &["live", "ended"][..]),
-            (&self.members, &["voter", "learner"][..]),
-        ] {
-            for state in states {
-                gauge.with_label_values(&[*state]).set(0);
-            }
-        }
-    }
-}
-
-impl Collector for StateCollector {
-    fn desc(&self) -> Vec<&Desc> {
-        self.descriptions.iter().collect()
-    }
-
-    /// Returns no metrics if the node has stopped or its state cannot be read, rather than reporting unknown
-    /// values.
-    fn collect(&self) -> Vec<MetricFamily> {
-        let Some(metad) = self.metad.upgrade() else {
-            return Vec::new();
-        };
-        let gauges = self.gauges.lock();
-        if let Err(error) = gauges.read(&metad) {
-            tracing::error!(%error, "cannot read the metadata service's state for metrics");
-            return Vec::new();
-        }
-        gauges.all().into_iter().flat_map(Collector::collect).collect()
     }
 }
 

@@ -2,39 +2,31 @@
 
 use super::vendor_series::VendorSeries;
 use crate::node::Metad;
-use parking_lot::Mutex;
-use prometheus::core::{Collector, Desc};
-use prometheus::proto::MetricFamily;
-use prometheus::{IntGaugeVec, Opts, Registry};
-use std::sync::{Arc, Weak};
+use prometheus::{IntGaugeVec, Registry};
+use std::sync::Arc;
+use ullage_metrics::{GaugeSeries as _, metrics};
 use ullage_model::store::StoreError;
 
-struct DiskCollector {
-    metad: Weak<Metad>,
-    info: IntGaugeVec,
-    errors: IntGaugeVec,
-    /// Held during a scrape, which resets the gauges.
-    scraping: Mutex<()>,
+metrics! {
+    struct DiskMetrics {
+        /// 1 for each disk or --disk path, with its vendor and its state.
+        ///
+        /// `vendor` is empty for a path without a disk. Only the leader exports it.
+        #[metric("ullage_disk_info", labels("machine", "path", "vendor", "state"))]
+        info: IntGaugeVec,
+        /// I/O errors and damaged copies of a disk since its node started.
+        ///
+        /// Only the leader exports it.
+        #[metric("ullage_disk_errors", labels("machine", "path"))]
+        errors: IntGaugeVec,
+    }
 }
 
 pub(super) fn register(metad: &Arc<Metad>, registry: &Registry) -> prometheus::Result<()> {
-    let info = Opts::new(
-        "ullage_disk_info",
-        "1 for each disk or --disk path, with its vendor and its state.",
-    );
-    let errors = Opts::new(
-        "ullage_disk_errors",
-        "I/O errors and damaged copies of a disk since its node started.",
-    );
-    registry.register(Box::new(DiskCollector {
-        metad: Arc::downgrade(metad),
-        info: IntGaugeVec::new(info, &["machine", "path", "vendor", "state"])?,
-        errors: IntGaugeVec::new(errors, &["machine", "path"])?,
-        scraping: Mutex::default(),
-    }))
+    metad.export_on_scrape(registry, "the disks", DiskMetrics::read)
 }
 
-impl DiskCollector {
+impl DiskMetrics {
     fn read(&self, metad: &Metad) -> Result<(), StoreError> {
         let Some(leadership) = metad.active_leadership() else {
             return Ok(());
@@ -55,31 +47,11 @@ impl DiskCollector {
                 continue;
             }
             let labels = [disk.machine.as_str(), &disk.path, &disk.name, disk.state.name()];
-            self.info.with_label_values(&labels).set(1);
+            self.info.set(&labels, 1);
             if let Some(errors) = disk.errors {
-                self.errors
-                    .with_label_values(&labels[..2])
-                    .set(i64::try_from(errors).unwrap_or(i64::MAX));
+                self.errors.set(&labels[..2], errors);
             }
         }
         Ok(())
-    }
-}
-
-impl Collector for DiskCollector {
-    fn desc(&self) -> Vec<&Desc> {
-        [self.info.desc(), self.errors.desc()].concat()
-    }
-
-    fn collect(&self) -> Vec<MetricFamily> {
-        let _scraping = self.scraping.lock();
-        self.info.reset();
-        self.errors.reset();
-        if let Some(metad) = self.metad.upgrade()
-            && let Err(error) = self.read(&metad)
-        {
-            tracing::error!(%error, "cannot read the disks for their metrics");
-        }
-        [self.info.collect(), self.errors.collect()].concat()
     }
 }

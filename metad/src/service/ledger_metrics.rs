@@ -3,12 +3,10 @@
 use super::vendor_series::{OTHERS, VendorSeries};
 use crate::node::Metad;
 use crate::store::Throttled;
-use parking_lot::Mutex;
-use prometheus::core::{Collector, Desc};
-use prometheus::proto::MetricFamily;
-use prometheus::{GaugeVec, Opts, Registry};
+use prometheus::{GaugeVec, Registry};
 use std::collections::BTreeSet;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
+use ullage_metrics::metrics;
 use ullage_model::fat::ledger::amount;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::ClosedPeriodRow;
@@ -16,81 +14,34 @@ use ullage_model::ids::VendorId;
 use ullage_model::store::StoreError;
 use ullage_model::units::PARTS;
 
-/// Reads a node's state on each scrape, without keeping the node alive.
-struct LedgerCollector {
-    metad: Weak<Metad>,
-    /// Reset and filled by one scrape at a time.
-    gauges: Mutex<Gauges>,
-    descriptions: Vec<Desc>,
+metrics! {
+    struct LedgerMetrics {
+        /// Byte-seconds of copies stored on a vendor in its current ledger period, which is normally today.
+        #[metric("ullage_metad_account_held_byte_seconds", labels("vendor", "device_class"))]
+        byte_seconds: GaugeVec,
+        /// Amount owed to a vendor for the current ledger period, in micro-units of the cluster's currency.
+        #[metric("ullage_metad_account_amount_micro", labels("vendor", "owner"))]
+        amount: GaugeVec,
+        /// Bytes transferred to and from a vendor in the current ledger period, by direction.
+        ///
+        /// `way` is `written` or `read` by gateways, or `moved_in` or `moved_out` between vendors.
+        #[metric("ullage_metad_account_transferred_bytes", labels("vendor", "way"))]
+        transferred: GaugeVec,
+        /// Audits of a vendor's copies in the current ledger period, by outcome.
+        #[metric("ullage_metad_account_audits", labels("vendor", "outcome"))]
+        audits: GaugeVec,
+        /// Fraction of the last seven days during which a vendor was online.
+        #[metric("ullage_metad_vendor_availability_ratio", labels("vendor"))]
+        availability: GaugeVec,
+    }
 }
 
-struct Gauges {
-    byte_seconds: GaugeVec,
-    amount: GaugeVec,
-    transferred: GaugeVec,
-    audits: GaugeVec,
-    availability: GaugeVec,
-}
-
-/// Registers the ledger metrics of `metad`.
 pub(super) fn register(metad: &Arc<Metad>, registry: &Registry) -> prometheus::Result<()> {
-    let gauges = Gauges::new()?;
-    let descriptions = gauges.all().into_iter().flat_map(Collector::desc).cloned();
-    registry.register(Box::new(LedgerCollector {
-        metad: Arc::downgrade(metad),
-        descriptions: descriptions.collect(),
-        gauges: Mutex::new(gauges),
-    }))
+    metad.export_on_scrape(registry, "the vendor ledgers", LedgerMetrics::read)
 }
 
-impl Gauges {
-    fn new() -> prometheus::Result<Self> {
-        let gauge = |name: &str, help: &str, labels| {
-            GaugeVec::new(Opts::new(format!("ullage_metad_{name}"), help), labels)
-        };
-        Ok(Self {
-            byte_seconds: gauge(
-                "account_held_byte_seconds",
-                "Byte-seconds of copies stored on a vendor in its current ledger period, which is normally today.",
-                &["vendor", "device_class"],
-            )?,
-            amount: gauge(
-                "account_amount_micro",
-                "Amount owed to a vendor for the current ledger period, in micro-units of the cluster's currency.",
-                &["vendor", "owner"],
-            )?,
-            transferred: gauge(
-                "account_transferred_bytes",
-                "Bytes transferred to and from a vendor in the current ledger period, by direction.",
-                &["vendor", "way"],
-            )?,
-            audits: gauge(
-                "account_audits",
-                "Audits of a vendor's copies in the current ledger period, by outcome.",
-                &["vendor", "outcome"],
-            )?,
-            availability: gauge(
-                "vendor_availability_ratio",
-                "Fraction of the last seven days during which a vendor was online.",
-                &["vendor"],
-            )?,
-        })
-    }
-
-    fn all(&self) -> [&GaugeVec; 5] {
-        [
-            &self.byte_seconds,
-            &self.amount,
-            &self.transferred,
-            &self.audits,
-            &self.availability,
-        ]
-    }
-
+impl LedgerMetrics {
     fn read(&self, metad: &Metad) -> Result<(), StoreError> {
-        for gauge in self.all() {
-            gauge.reset();
-        }
         let state = metad.stale();
         let rows = Throttled::new(state.snapshot(), metad.scan_pause_budget());
         // The name of a removed vendor may have been reused by another.
@@ -155,24 +106,4 @@ impl Gauges {
 #[allow(clippy::cast_precision_loss)]
 fn to_f64(value: u128) -> f64 {
     value as f64
-}
-
-impl Collector for LedgerCollector {
-    fn desc(&self) -> Vec<&Desc> {
-        self.descriptions.iter().collect()
-    }
-
-    /// Returns no metrics if the node has stopped or its state cannot be read, rather than reporting unknown
-    /// values.
-    fn collect(&self) -> Vec<MetricFamily> {
-        let Some(metad) = self.metad.upgrade() else {
-            return Vec::new();
-        };
-        let gauges = self.gauges.lock();
-        if let Err(error) = gauges.read(&metad) {
-            tracing::error!(%error, "cannot read the vendor ledgers for metrics");
-            return Vec::new();
-        }
-        gauges.all().into_iter().flat_map(Collector::collect).collect()
-    }
 }

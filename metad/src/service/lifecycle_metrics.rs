@@ -1,50 +1,37 @@
 //! Metrics on the progress of lifecycle rules, read from the state on each scrape.
 
 use crate::node::Metad;
-use prometheus::core::{Collector, Desc};
-use prometheus::proto::MetricFamily;
-use prometheus::{IntGauge, IntGaugeVec, Opts, Registry};
-use std::sync::{Arc, Weak};
-use ullage_model::namespace::lifecycle::{self, LifecycleStatus};
+use prometheus::{IntGauge, IntGaugeVec, Registry};
+use std::sync::Arc;
+use ullage_metrics::{GaugeSeries as _, metrics, to_i64};
+use ullage_model::namespace::lifecycle;
+use ullage_model::store::StoreError;
 
-/// Reads a node's state on each scrape, without keeping the node alive.
-struct LifecycleCollector {
-    metad: Weak<Metad>,
-    actions: IntGaugeVec,
-    backlog: IntGaugeVec,
-    clock_behind: IntGauge,
-}
-
-/// Registers the lifecycle metrics of `metad`.
-pub(super) fn register(metad: &Arc<Metad>, registry: &Registry) -> prometheus::Result<()> {
-    let named = |name: &str, help: &str| Opts::new(format!("ullage_metad_lifecycle_{name}"), help);
-    registry.register(Box::new(LifecycleCollector {
-        metad: Arc::downgrade(metad),
-        actions: IntGaugeVec::new(
-            named(
-                "actions",
-                "Actions performed by lifecycle rules since the store was created.",
-            ),
-            &["action"],
-        )?,
-        backlog: IntGaugeVec::new(
-            named("backlog", "Lifecycle work that is still pending, by kind."),
-            &["of"],
-        )?,
-        clock_behind: IntGauge::with_opts(named(
-            "clock_behind_seconds",
-            "Seconds by which the lifecycle clock lags the leader's clock.",
-        ))?,
-    }))
-}
-
-impl LifecycleCollector {
-    fn all(&self) -> [&dyn Collector; 3] {
-        [&self.actions, &self.backlog, &self.clock_behind]
+metrics! {
+    struct LifecycleMetrics {
+        /// Actions performed by lifecycle rules since the store was created.
+        ///
+        /// `action` is `expired`, `noncurrent_expired`, `delete_markers_removed`, `uploads_aborted` or `transitioned`.
+        #[metric("ullage_metad_lifecycle_actions", labels("action"))]
+        actions: IntGaugeVec,
+        /// Lifecycle work that is still pending, by kind.
+        ///
+        /// `of` is `due` for due tasks (up to 10,000), `walks` (bucket scans) or `transitions_pending`.
+        #[metric("ullage_metad_lifecycle_backlog", labels("of"))]
+        backlog: IntGaugeVec,
+        /// Seconds by which the lifecycle clock lags the leader's clock.
+        #[metric("ullage_metad_lifecycle_clock_behind_seconds")]
+        clock_behind: IntGauge,
     }
+}
 
-    fn set(&self, status: &LifecycleStatus) {
-        let signed = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
+pub(super) fn register(metad: &Arc<Metad>, registry: &Registry) -> prometheus::Result<()> {
+    metad.export_on_scrape(registry, "the lifecycle status", LifecycleMetrics::read)
+}
+
+impl LifecycleMetrics {
+    fn read(&self, metad: &Metad) -> Result<(), StoreError> {
+        let status = lifecycle::status(&metad.stale().snapshot())?.unwrap_or_default();
         let done = &status.done;
         for (gauge, label, value) in [
             (&self.actions, "expired", done.expired),
@@ -60,31 +47,9 @@ impl LifecycleCollector {
             (&self.backlog, "walks", status.walks),
             (&self.backlog, "transitions_pending", status.transitions_pending),
         ] {
-            gauge.with_label_values(&[label]).set(signed(value));
+            gauge.set(&[label], value);
         }
-        self.clock_behind.set(signed(status.clock_behind_ms / 1000));
-    }
-}
-
-impl Collector for LifecycleCollector {
-    fn desc(&self) -> Vec<&Desc> {
-        self.all().into_iter().flat_map(Collector::desc).collect()
-    }
-
-    /// Returns no metrics if the node has stopped or its state cannot be read, rather than reporting unknown
-    /// values.
-    fn collect(&self) -> Vec<MetricFamily> {
-        let Some(metad) = self.metad.upgrade() else {
-            return Vec::new();
-        };
-        let state = metad.stale();
-        match lifecycle::status(&state.snapshot()) {
-            Ok(status) => self.set(&status.unwrap_or_default()),
-            Err(error) => {
-                tracing::error!(%error, "cannot read the lifecycle status for metrics");
-                return Vec::new();
-            }
-        }
-        self.all().into_iter().flat_map(Collector::collect).collect()
+        self.clock_behind.set(to_i64(status.clock_behind_ms / 1000));
+        Ok(())
     }
 }

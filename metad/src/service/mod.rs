@@ -144,7 +144,11 @@ impl Metad {
             let registry = parts.registry;
             let metad = Self::open(config, parts).await?;
             collector::register(&metad, registry)?;
+            disk_metrics::register(&metad, registry)?;
+            ledger_metrics::register(&metad, registry)?;
+            lifecycle_metrics::register(&metad, registry)?;
             stalls::register(&metad, registry)?;
+            traffic_metrics::register(&metad, registry)?;
             vendor_backup_metrics::register(&metad, registry)?;
             health::register_metric(&metad, registry)?;
             let background_tasks = tasks::run(Arc::clone(&metad), metad.stop.subscribe());

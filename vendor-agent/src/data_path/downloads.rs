@@ -5,10 +5,11 @@
 //! confirmed total therefore never exceeds the sent one, even if the gateway began to count before this vendor did.
 
 use crate::error::AgentError;
+use crate::metrics::Metrics;
 use crate::storage::Storage;
 use crate::storage::device::data_dir::DataDir;
 use parking_lot::Mutex;
-use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
+use prometheus::IntCounter;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -57,30 +58,21 @@ pub(crate) struct Downloads {
 }
 
 impl Downloads {
-    pub(super) fn load(
-        data: &Path,
-        storage: Arc<Storage>,
-        wall: WallClock,
-        registry: &Registry,
-    ) -> prometheus::Result<Self> {
+    pub(super) fn load(data: &Path, storage: Arc<Storage>, wall: WallClock, metrics: &Metrics) -> Self {
         let record = DataDir::read_downloads(data).unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot read the download totals; counting from zero");
             None
         });
         let record: Record = record.unwrap_or_default();
-        let help =
-            "Stored bytes that were sent to gateways, and that gateways confirmed as received and verified.";
-        let bytes = IntCounterVec::new(Opts::new("ullage_agent_download_bytes_total", help), &["kind"])?;
-        registry.register(Box::new(bytes.clone()))?;
-        Ok(Self {
+        Self {
             storage,
             wall,
             saved: Mutex::new(record.totals),
             record: Mutex::new(record),
             changed: Notify::new(),
-            sent: bytes.with_label_values(&["sent"]),
-            confirmed: bytes.with_label_values(&["confirmed"]),
-        })
+            sent: metrics.download_bytes.with_label_values(&["sent"]),
+            confirmed: metrics.download_bytes.with_label_values(&["confirmed"]),
+        }
     }
 
     pub(super) fn count_sent(&self, session: SessionId, bytes: u64) {

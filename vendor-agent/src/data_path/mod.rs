@@ -70,11 +70,7 @@ impl DataPath {
         metrics: &Arc<Metrics>,
         report: &Arc<Notify>,
     ) -> Result<Self, AgentError> {
-        let traffic = Arc::new(Traffic::load(
-            config,
-            &storage.data_dir.lock(),
-            &environment.registry,
-        )?);
+        let traffic = Arc::new(Traffic::load(config, &storage.data_dir.lock(), metrics));
         let leases = Arc::new(Leases::new(storage.fat.closed()?));
         let in_flight = metrics.in_flight_bytes.clone();
         let intake = Arc::new(match memory.intake {
@@ -102,8 +98,8 @@ impl DataPath {
             &config.data,
             Arc::clone(storage),
             Arc::clone(&environment.wall),
-            &environment.registry,
-        )?);
+            metrics,
+        ));
         let reader = Arc::new(Reader {
             storage: Arc::clone(storage),
             membership: Arc::clone(membership),

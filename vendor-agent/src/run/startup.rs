@@ -12,6 +12,7 @@ use crate::error::AgentError;
 use crate::membership::ca_rotation::CaFollower;
 use crate::membership::enrol::{Enroller, EnrolmentResult, EnrolmentState};
 use crate::membership::extension::wait_for_restore;
+use crate::metrics::NetworkMetrics;
 use crate::network::probe::Cookies;
 use crate::network::{NetworkMetad, NetworkPeers};
 use crate::storage::device::clone_marker;
@@ -19,7 +20,7 @@ use crate::storage::device::data_dir::DataDir;
 use crate::storage::device::mounts::Mounts;
 use crate::storage::{disk_opening, opening};
 use crate::workers::Workers;
-use prometheus::{IntGauge, Registry};
+use prometheus::Registry;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 use ullage_protocol::registration::AgentInstance;
@@ -117,7 +118,7 @@ pub(super) async fn enrol_and_open(
         credentials: credentials.clone(),
         gateways: peers.gateways(),
         random: Box::new(move || random_u64(&jitter)),
-        open: gateway_connections(&registry)?,
+        open: NetworkMetrics::register(&registry)?.gateway_connections,
     };
     let parts = AgentEnvironment {
         clock: Arc::clone(&environment.clock),
@@ -175,15 +176,6 @@ fn open_data_dir(config: &Config, files: &OpenFiles, random: &Randomness) -> Res
             })
         }
     }
-}
-
-fn gateway_connections(registry: &Registry) -> prometheus::Result<IntGauge> {
-    let gauge = IntGauge::new(
-        "ullage_agent_gateway_connections",
-        "Open connections from an outbound-only agent to gateways.",
-    )?;
-    registry.register(Box::new(gauge.clone()))?;
-    Ok(gauge)
 }
 
 /// Persists the result of an enrolment. The cluster and vendor ids are bound first, so that a data directory

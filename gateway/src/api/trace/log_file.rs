@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 use ullage_admin_api::trace::RequestRecord;
 use ullage_gateway_core::error::Error;
+use ullage_metrics::metrics;
 use ullage_transport::supervisor::Supervisor;
 
 /// A record takes about 600 bytes, and at most 4 KiB.
@@ -21,6 +22,14 @@ const STANDARD_OUTPUT: &str = "-";
 const ROTATION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the health finding lasts after a record was lost.
 const PROBLEM_TTL: Duration = Duration::from_secs(600);
+
+metrics! {
+    struct LogMetrics {
+        /// Records that the request log lacks because its destination was slow or failed.
+        #[metric("ullage_gateway_request_log_dropped_total")]
+        dropped: IntCounter,
+    }
+}
 
 #[derive(Debug)]
 pub(super) struct LogFile {
@@ -55,12 +64,7 @@ impl LogFile {
         registry: &Registry,
         supervisor: &Supervisor,
     ) -> Result<Option<Self>, Error> {
-        let records = IntCounter::new(
-            "ullage_gateway_request_log_dropped_total",
-            "Records that the request log lacks because its destination was slow or failed",
-        )
-        .and_then(|counter| registry.register(Box::new(counter.clone())).map(|()| counter))
-        .map_err(|error| Error::Config(error.to_string()))?;
+        let metrics = LogMetrics::register(registry).map_err(|error| Error::Config(error.to_string()))?;
         let Some(path) = path else {
             return Ok(None);
         };
@@ -71,7 +75,7 @@ impl LogFile {
             ))
         };
         let losses = Arc::new(Losses {
-            records,
+            records: metrics.dropped,
             last: Mutex::default(),
         });
         let writer = Writer {

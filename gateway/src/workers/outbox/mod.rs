@@ -39,7 +39,7 @@ pub(crate) fn run_workers(
 ) -> prometheus::Result<BoxFuture<'static, ()>> {
     let mut queues = Queues {
         shared: Arc::clone(shared),
-        metrics: OutboxMetrics::new(registry)?,
+        metrics: OutboxMetrics::register(registry)?,
         workers: BTreeMap::new(),
     };
     Ok(Box::pin(async move {

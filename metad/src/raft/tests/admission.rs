@@ -28,7 +28,7 @@ pub(super) async fn empty_member(data_dir: &Path) -> Group {
         data,
         budget: Budget::new(8 << 20, 16 << 20),
         machine: Arc::new(Appender),
-        metrics: Metrics::new(&prometheus::Registry::new()).unwrap(),
+        metrics: Metrics::register(&prometheus::Registry::new()).unwrap(),
         steps: Steps::default(),
         peers: Some(peers),
         seed: None,

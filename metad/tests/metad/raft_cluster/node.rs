@@ -182,7 +182,7 @@ impl World {
             data,
             budget: Budget::new(8 << 20, 16 << 20).with_recent_rows(1 << 20),
             machine: Arc::new(PutMachine),
-            metrics: Metrics::new(&Registry::new())?,
+            metrics: Metrics::register(&Registry::new())?,
             steps,
             peers: Some(Peers {
                 client,

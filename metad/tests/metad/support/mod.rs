@@ -73,7 +73,7 @@ pub async fn start(data_dir: &Path, config: &GroupConfig, steps: Steps) -> Resul
         data,
         budget: Budget::new(32 << 20, 64 << 20),
         machine: Arc::new(PutMachine),
-        metrics: Metrics::new(&Registry::new())?,
+        metrics: Metrics::register(&Registry::new())?,
         steps,
         peers: None,
         seed: None,

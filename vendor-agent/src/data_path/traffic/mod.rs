@@ -19,16 +19,18 @@ pub use usage::saved_backup_traffic;
 
 use crate::config::Config;
 use crate::environment::{ChunkParts, StoredBytes};
+use crate::metrics::Metrics;
 use crate::storage::device::data_dir::DataDir;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use pacer::Pacer;
 use parking_lot::Mutex;
-use prometheus::{IntGaugeVec, Opts, Registry};
+use prometheus::IntGaugeVec;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::SystemTime;
+use ullage_metrics::GaugeSeries as _;
 use ullage_model::ids::ChunkId;
 use ullage_model::traffic::{TrafficReport, TrafficState};
 use ullage_model::units::{format_bytes, stored_bytes};
@@ -52,17 +54,11 @@ pub(crate) struct Traffic {
 
 impl Traffic {
     /// Continues with the usage that is saved in `data_dir`.
-    pub(crate) fn load(config: &Config, data_dir: &DataDir, registry: &Registry) -> prometheus::Result<Self> {
+    pub(crate) fn load(config: &Config, data_dir: &DataDir, metrics: &Metrics) -> Self {
         let usage = data_dir.traffic().unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot read this month's traffic; counting from zero");
             None
         });
-        let help = "Bytes sent and received in this calendar month (UTC), with estimated packet headers";
-        let month_bytes = IntGaugeVec::new(
-            Opts::new("ullage_agent_month_traffic_bytes", help),
-            &["direction"],
-        )?;
-        registry.register(Box::new(month_bytes.clone()))?;
         let limit = |value: u64| (value > 0).then_some(value);
         let traffic = Self {
             limits: TrafficReport {
@@ -75,10 +71,10 @@ impl Traffic {
             download: Pacer::new(config.download_rate).map(Arc::new),
             usage: Mutex::new(usage.unwrap_or_default()),
             urgent: Arc::default(),
-            month_bytes,
+            month_bytes: metrics.month_traffic_bytes.clone(),
         };
         traffic.update_metrics(&traffic.report());
-        Ok(traffic)
+        traffic
     }
 
     /// The limits and this month's usage.
@@ -112,10 +108,8 @@ impl Traffic {
     }
 
     fn update_metrics(&self, report: &TrafficReport) {
-        for (direction, bytes) in [("sent", report.sent_bytes), ("received", report.received_bytes)] {
-            let gauge = self.month_bytes.with_label_values(&[direction]);
-            gauge.set(i64::try_from(bytes).unwrap_or(i64::MAX));
-        }
+        self.month_bytes.set(&["sent"], report.sent_bytes);
+        self.month_bytes.set(&["received"], report.received_bytes);
     }
 
     /// Replaces the list of urgent chunks with that of the latest heartbeat response.

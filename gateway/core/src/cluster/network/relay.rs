@@ -17,7 +17,7 @@ use http::HeaderMap;
 use http_body::Frame;
 use http_body_util::{BodyExt as _, Full, StreamBody};
 use parking_lot::{Mutex, MutexGuard};
-use prometheus::{IntCounter, Registry};
+use prometheus::IntCounter;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
@@ -79,17 +79,12 @@ impl Drop for Slot {
 }
 
 impl Relay {
-    pub(super) fn new(agents: NetworkAgents, registry: &Registry) -> prometheus::Result<Self> {
-        let relayed_bytes = IntCounter::new(
-            "ullage_gateway_relayed_bytes_total",
-            "Bytes of chunks relayed from one vendor to another.",
-        )?;
-        registry.register(Box::new(relayed_bytes.clone()))?;
-        Ok(Self {
+    pub(super) fn new(agents: NetworkAgents, relayed_bytes: IntCounter) -> Self {
+        Self {
             agents,
             running: Mutex::default(),
             relayed_bytes,
-        })
+        }
     }
 
     fn running(&self) -> MutexGuard<'_, BTreeMap<VendorId, usize>> {

@@ -8,6 +8,7 @@
 use super::relay::Relay;
 use super::{CHANNEL_CALLS, NetworkAgents};
 use crate::error::Error;
+use crate::metrics::VendorPortMetrics;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
@@ -147,18 +148,11 @@ impl VendorPort {
             "" => listener.local_address().map_err(cannot_listen)?.to_string(),
             advertise => advertise.to_owned(),
         };
-        let bad_metric = |error: prometheus::Error| Error::Config(error.to_string());
-        let connected = IntGauge::new(
-            "ullage_gateway_vendors_connected",
-            "Outbound-only vendors that are connected to this gateway.",
-        )
-        .map_err(bad_metric)?;
-        registry
-            .register(Box::new(connected.clone()))
-            .map_err(bad_metric)?;
-        let relay = Relay::new(agents.clone(), registry).map_err(bad_metric)?;
+        let metrics =
+            VendorPortMetrics::register(registry).map_err(|error| Error::Config(error.to_string()))?;
+        let relay = Relay::new(agents.clone(), metrics.relayed_bytes);
         tracing::info!(listen, advertise, "the gateway accepts connections from vendors");
-        agents.port.open.get_or_init(|| (advertise, connected));
+        agents.port.open.get_or_init(|| (advertise, metrics.connected));
         Ok(Self {
             listener,
             agents,
