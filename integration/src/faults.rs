@@ -44,6 +44,24 @@ pub fn switched_fault(directory: &Path, variable: &str) -> anyhow::Result<Option
     }))
 }
 
+/// Builds `slow_reads.c` into `directory`, and returns the environment that loads it. Each byte in `delay_file` then adds a
+/// millisecond to the reads that miss RocksDB's cache. Returns `None` if there is no C compiler.
+///
+/// # Errors
+/// If it cannot be compiled.
+pub fn slow_reads(
+    directory: &Path,
+    delay_file: &Path,
+) -> anyhow::Result<Option<[(&'static str, PathBuf); 2]>> {
+    let library = build_library("slow_reads", directory)?;
+    Ok(library.map(|library| {
+        [
+            ("LD_PRELOAD", library),
+            ("READ_DELAY_FILE", delay_file.to_owned()),
+        ]
+    }))
+}
+
 fn build_library(name: &str, directory: &Path) -> anyhow::Result<Option<PathBuf>> {
     let Some(compiler) = ["cc", "gcc", "clang"].into_iter().find_map(find) else {
         return Ok(None);

@@ -138,3 +138,5 @@ pub const CLOCK_CORRECTION_LEVEL: u32 = 9;
 pub const LOG_OVERFLOW_LEVEL: u32 = 9;
 /// A checkout records the inline blob that it erases.
 pub const INLINE_CHECKOUT_LEVEL: u32 = 9;
+/// Gateways that support this level resend a query that its batch has left out, whatever the cluster's level.
+pub const DEFERRED_QUERIES_LEVEL: u32 = 9;

@@ -151,6 +151,9 @@ pub enum StoreError {
     /// Rows contradict each other because of corruption or a bug. The replica must stop.
     #[error("the metadata is inconsistent: {0}")]
     Inconsistent(String),
+    /// Only a view that must not wait for the disk returns this. Its reader repeats the read on another view.
+    #[error("a row is not in the cache")]
+    NotCached,
 }
 
 /// A range of keys in one column.

@@ -197,7 +197,7 @@ pub struct SubmitManyReply {
     pub leader: Option<String>,
 }
 
-/// A batch of queries from one gateway, which are all evaluated against the same state.
+/// A batch of independent queries from one gateway.
 /// [`Query::reads_many_rows`] must be false for each.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueryManyRequest {
@@ -210,7 +210,8 @@ pub struct QueryManyRequest {
 pub struct QueryManyReply {
     /// The log index at which the state was read.
     pub index: u64,
-    /// One result for each query, in request order.
+    /// One result for each query, in request order. `Overloaded` means that the query has to wait for the disk,
+    /// and must be sent alone. Only gateways that support `levels::DEFERRED_QUERIES_LEVEL` get it.
     pub responses: Vec<Result<QueryResponse, MetadError>>,
 }
 

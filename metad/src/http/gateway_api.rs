@@ -331,7 +331,7 @@ fn local_routes(api: Api<State>) -> Api<State> {
                     Err(invalid_call("too many queries in one batch"))
                 }
                 Ok(context) => {
-                    let querying = state.metad.query_many(batch);
+                    let querying = state.metad.query_many(batch, context.format_level);
                     let result = tokio::time::timeout(context.timeout, querying).await;
                     result.unwrap_or_else(|_| Err(unavailable("the queries timed out")))
                 }

@@ -32,6 +32,9 @@ use ullage_model::reply::Reply;
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// The limit on concurrent queries that read many rows.
 const LONG_QUERIES_MAX: usize = 256;
+/// The maximum number of short queries that read from the disk at once. Together with the long ones, they leave a quarter of
+/// Tokio's 512 blocking threads for the Raft log.
+const DISK_QUERIES_MAX: usize = 128;
 /// How long a shutdown waits for calls in flight.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -136,6 +139,8 @@ impl Metad {
             allocation: Mutex::default(),
             kek: Mutex::default(),
             long_queries: Arc::new(Semaphore::new(LONG_QUERIES_MAX)),
+            disk_queries: Arc::new(Semaphore::new(DISK_QUERIES_MAX)),
+            is_disk_slow: Arc::default(),
             vendor_backups,
             comparisons: Default::default(),
             scratch: parking_lot::Mutex::default(),

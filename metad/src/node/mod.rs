@@ -93,6 +93,9 @@ pub struct Metad {
     allocation: Mutex<()>,
     kek: Mutex<()>,
     long_queries: Arc<Semaphore>,
+    pub(crate) disk_queries: Arc<Semaphore>,
+    /// Whether the last short query that missed the cache took too long for a batch to wait for the next.
+    pub(crate) is_disk_slow: Arc<AtomicBool>,
     pub(crate) vendor_backups: vendor_backups::VendorBackups,
     pub(crate) comparisons: comparisons::Comparisons,
     pub(crate) scratch: parking_lot::Mutex<Option<scratch::Scratch>>,

@@ -1,15 +1,12 @@
-//! Handles the calls of gateways: sessions, commands, queries and status.
+//! Handles the calls of gateways: sessions, commands and status.
 //!
 //! A gateway opens a session after proving that it has the cluster's KEK, and renews it periodically. Most
 //! renewals only update the leader's soft state, and each returns the vendors, classes and leases that the
 //! gateway needs. A session's commands carry sequence numbers, so that each is decided at most once, and the
-//! gateway can resolve a command whose outcome is unknown. Commands need the leader, while queries are
-//! linearizable reads that any node can serve.
+//! gateway can resolve a command whose outcome is unknown. Commands need the leader.
 //!
 //! When the metadata disk is nearly full, commands that add data are rejected and the others proceed.
 
-use super::batch_cache::BatchRowCache;
-use super::witnesses::reads_objects;
 use super::{gateway_vendors, unavailable};
 use crate::access_tokens::TokenScope;
 use crate::error::Error;
@@ -29,15 +26,14 @@ use ullage_model::namespace::grants::GrantsCommand;
 use ullage_model::namespace::lifecycle::LifecycleCommand;
 use ullage_model::namespace::reports::ReportsCommand;
 use ullage_model::namespace::tenant_limits::LimitsCommand;
-use ullage_model::query::Query;
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::store::StoreError;
 use ullage_model::typed::{Request, command};
 use ullage_protocol::metad::{
-    MetadError, OpenSessionReply, OpenSessionRequest, QueryManyReply, QueryManyRequest, QueryReply,
-    RenewSessionReply, RenewSessionRequest, ReportDamagedRequest, ResolveRequest, StatusReply,
-    SubmitManyRequest, SubmitReply, SubmitRequest, SubmitResult, VendorInfo, VendorSelection,
+    MetadError, OpenSessionReply, OpenSessionRequest, RenewSessionReply, RenewSessionRequest,
+    ReportDamagedRequest, ResolveRequest, StatusReply, SubmitManyRequest, SubmitReply, SubmitRequest,
+    SubmitResult, VendorInfo, VendorSelection,
 };
 
 /// A renewal is proposed to Raft once this much of the session's TTL has passed. In between, and while the
@@ -348,71 +344,6 @@ impl Metad {
         self.execute(command::EndSession { session }).await?;
         self.wake();
         Ok(())
-    }
-
-    /// Runs a linearizable query.
-    ///
-    /// # Errors
-    /// Fails if the read cannot be confirmed or the store fails.
-    pub async fn query(self: &Arc<Self>, query: Query) -> Result<QueryReply, MetadError> {
-        if reads_objects(&query) {
-            self.check_history().await?;
-        }
-        let index = self.group.applied_index();
-        let state = self.reads.linearizable().await?;
-        if reads_objects(&query) {
-            self.reject_if_just_founded()?;
-        }
-        let long = query.reads_many_rows();
-        let result = move || ullage_model::query::evaluate(&state.snapshot(), &query).map_err(unavailable);
-        let result = if long {
-            let permit = self.long_query()?;
-            // Hold the permit until the work is done, even if the caller stops waiting.
-            let result = move || {
-                let result = result();
-                drop(permit);
-                result
-            };
-            self.run_blocking(result).await??
-        } else {
-            result()?
-        };
-        Ok(QueryReply {
-            index,
-            response: result,
-        })
-    }
-
-    /// Runs a batch of linearizable queries against the same snapshot.
-    ///
-    /// # Errors
-    /// Fails if the read cannot be confirmed.
-    pub async fn query_many(&self, request: QueryManyRequest) -> Result<QueryManyReply, MetadError> {
-        if request.queries.iter().any(reads_objects) {
-            self.wait_for_witnesses().await?;
-        }
-        let index = self.group.applied_index();
-        let state = self.reads.linearizable().await?;
-        let snapshot = state.snapshot();
-        let rows = BatchRowCache::new(&snapshot);
-        let history = self.reject_if_rolled_back();
-        let run = |query: &Query| match query.reads_many_rows() {
-            true => Err(invalid(
-                "this query reads many rows and cannot be part of a batch",
-            )),
-            false => {
-                if reads_objects(query) {
-                    history.clone()?;
-                    self.reject_if_just_founded()?;
-                }
-                ullage_model::query::evaluate(&rows, query).map_err(unavailable)
-            }
-        };
-        let results = request.queries.iter().map(run).collect();
-        Ok(QueryManyReply {
-            index,
-            responses: results,
-        })
     }
 
     /// Marks copies as damaged after a gateway failed to verify them.

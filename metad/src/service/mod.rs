@@ -28,6 +28,7 @@ mod moves;
 mod offers;
 mod owner_calls;
 mod prices;
+mod queries;
 mod reachability;
 mod recovery;
 mod repair_status;

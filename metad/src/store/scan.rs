@@ -1,10 +1,11 @@
 //! Scans a key range of the state, and measures the first long run of deleted rows in it for [`super::tombstones`].
 //!
 //! RocksDB is compiled without its counters of skipped entries, but it can stop an iterator that skips too many. The scan then
-//! continues with a second iterator on the same snapshot.
+//! continues with a second iterator on the same snapshot. A cache miss in [`ReadTier::BlockCache`] stops both iterators with the same
+//! error, `Incomplete`, which the scan returns.
 
 use bytes::Bytes;
-use rocksdb::{ColumnFamily, DBRawIterator, ErrorKind, ReadOptions, Snapshot};
+use rocksdb::{ColumnFamily, DBRawIterator, ErrorKind, ReadOptions, ReadTier, Snapshot};
 use std::ops::Bound;
 use std::time::{Duration, Instant};
 use ullage_model::store::{Direction, KeyRange, Visit};
@@ -23,6 +24,7 @@ pub(super) struct Gap {
 
 pub(super) fn scan(
     snapshot: &Snapshot<'_>,
+    tier: ReadTier,
     family: &ColumnFamily,
     range: &KeyRange,
     direction: Direction,
@@ -31,6 +33,7 @@ pub(super) fn scan(
     let seek = |range: &KeyRange, skipped_max: u64| {
         debug_assert!(!range.is_empty(), "an empty range has no bounds");
         let mut options = bounded(range, direction);
+        options.set_read_tier(tier);
         options.set_max_skippable_internal_keys(skipped_max);
         let mut rows = snapshot.raw_iterator_cf_opt(family, options);
         match direction {

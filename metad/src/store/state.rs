@@ -13,7 +13,8 @@ use crate::error::{Error, is_damage_on_read};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use rocksdb::{
-    ColumnFamily, DB, FlushOptions, Snapshot, WriteBatch, WriteOptions, checkpoint::Checkpoint, properties,
+    ColumnFamily, DB, ErrorKind, FlushOptions, ReadOptions, ReadTier, Snapshot, WriteBatch, WriteOptions,
+    checkpoint::Checkpoint, properties,
 };
 use rustix::io::Errno;
 use std::path::Path;
@@ -384,11 +385,23 @@ impl StateDatabase {
     /// exists.
     #[must_use]
     pub fn snapshot(&self) -> StateSnapshot<'_> {
+        self.snapshot_of_tier(ReadTier::All)
+    }
+
+    /// Like [`Self::snapshot`], but a read that would wait for the disk fails with [`StoreError::NotCached`]. A database that
+    /// was opened on a full disk still waits.
+    #[must_use]
+    pub fn cached_snapshot(&self) -> StateSnapshot<'_> {
+        self.snapshot_of_tier(ReadTier::BlockCache)
+    }
+
+    fn snapshot_of_tier(&self, tier: ReadTier) -> StateSnapshot<'_> {
         let uncommitted_time = self.uncommitted_time();
         let view = match &self.backend {
             Backend::Rocks(db) => View::Rocks {
                 db,
                 snapshot: db.snapshot(),
+                tier,
                 corrupt: &self.corrupt,
                 tombstones: &self.tombstones,
             },
@@ -422,6 +435,7 @@ enum View<'a> {
     Rocks {
         db: &'a DB,
         snapshot: Snapshot<'a>,
+        tier: ReadTier,
         corrupt: &'a OnceLock<String>,
         tombstones: &'a Tombstones,
     },
@@ -464,6 +478,9 @@ fn unreadable(column: Column, reason: impl ToString) -> StoreError {
 
 /// Like [`unreadable`], but also records corruption.
 fn read_error(corrupt: &OnceLock<String>, column: Column, error: &rocksdb::Error) -> StoreError {
+    if error.kind() == ErrorKind::Incomplete {
+        return StoreError::NotCached;
+    }
     if is_damage_on_read(error.as_ref()) {
         corrupt.get_or_init(|| error.to_string());
     }
@@ -500,7 +517,7 @@ impl Read for StateDatabase {
         match &self.backend {
             Backend::Rocks(db) => {
                 let family = read_family(db, column)?;
-                let scanned = scan(&db.snapshot(), family, range, direction, visit)
+                let scanned = scan(&db.snapshot(), ReadTier::All, family, range, direction, visit)
                     .map(|gap| self.tombstones.record_scan(column, gap));
                 scanned.map_err(|error| read_error(&self.corrupt, column, &error))
             }
@@ -520,10 +537,13 @@ impl Read for StateSnapshot<'_> {
             View::Rocks {
                 db,
                 snapshot,
+                tier,
                 corrupt,
                 ..
             } => {
-                let found = snapshot.get_cf(read_family(db, column)?, key);
+                let mut options = ReadOptions::default();
+                options.set_read_tier(*tier);
+                let found = snapshot.get_cf_opt(read_family(db, column)?, key, options);
                 let found = found.map_err(|error| read_error(corrupt, column, &error))?;
                 Ok(found.map(Bytes::from))
             }
@@ -546,11 +566,12 @@ impl Read for StateSnapshot<'_> {
             View::Rocks {
                 db,
                 snapshot,
+                tier,
                 corrupt,
                 tombstones,
             } => {
                 let family = read_family(db, column)?;
-                let scanned = scan(snapshot, family, range, direction, visit)
+                let scanned = scan(snapshot, *tier, family, range, direction, visit)
                     .map(|gap| tombstones.record_scan(column, gap));
                 scanned.map_err(|error| read_error(corrupt, column, &error))
             }

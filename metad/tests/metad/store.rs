@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use ullage_metad::store::{Budget, OpenState, StateWrite, States, Steps};
 use ullage_model::codec::encode;
 use ullage_model::fat::lineage::{ROLLBACK, RollbackRow};
-use ullage_model::store::{Change, Column, Direction, KeyRange, Memory, Read};
+use ullage_model::store::{Change, Column, Direction, KeyRange, Memory, Read, StoreError};
 
 const COLUMNS: [Column; 3] = [Column::Live, Column::Inline, Column::System];
 
@@ -74,6 +74,16 @@ fn scan(
     direction: Direction,
     limit: usize,
 ) -> Vec<(Bytes, Bytes)> {
+    try_scan(rows, column, range, direction, limit).unwrap()
+}
+
+fn try_scan(
+    rows: &impl Read,
+    column: Column,
+    range: &KeyRange,
+    direction: Direction,
+    limit: usize,
+) -> Result<Vec<(Bytes, Bytes)>, StoreError> {
     let mut found = Vec::new();
     let visit = &mut |key: &[u8], value: &[u8]| {
         found.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
@@ -83,8 +93,15 @@ fn scan(
             ControlFlow::Continue(())
         }
     };
-    rows.scan(column, range, direction, visit).unwrap();
-    found
+    rows.scan(column, range, direction, visit)?;
+    Ok(found)
+}
+
+/// A read from the cache may miss, but must never return anything other than `expected`.
+fn assert_missed_or_equal<T: PartialEq + std::fmt::Debug>(result: Result<T, StoreError>, expected: &T) {
+    if !matches!(result, Err(StoreError::NotCached)) {
+        assert_eq!(&result.unwrap(), expected);
+    }
 }
 
 fn write(state: &OpenState, changes: Vec<Change>) {
@@ -166,11 +183,14 @@ fn behaves_like_the_reference_store() {
                 }
                 Operation::Read(column, key) => {
                     let expected = memory.get(column, &key).unwrap();
+                    assert_missed_or_equal(state.cached_snapshot().get(column, &key), &expected);
                     assert_eq!(state.get(column, &key).unwrap(), expected);
                     assert_eq!(state.snapshot().get(column, &key).unwrap(), expected);
                 }
                 Operation::Scan(column, range, direction, limit) => {
                     let expected = scan(&memory, column, &range, direction, limit);
+                    let cached = try_scan(&state.cached_snapshot(), column, &range, direction, limit);
+                    assert_missed_or_equal(cached, &expected);
                     assert_eq!(
                         scan(&**state, column, &range, direction, limit),
                         expected,
@@ -187,6 +207,56 @@ fn behaves_like_the_reference_store() {
         Ok(())
     };
     runner.run(&vec(operation(), 1..60), check).unwrap();
+}
+
+#[test]
+fn cached_snapshot_misses_rows_until_they_are_read_from_disk() {
+    let data_dir = tempfile::tempdir().unwrap();
+    let states = States::open(
+        data_dir.path(),
+        &Budget::new(32 << 20, 64 << 20),
+        Steps::default(),
+        &[],
+    )
+    .unwrap();
+    let state = states.current();
+    // Many blocks, and a blob file for the inline payloads.
+    let value = Bytes::from(vec![7; 1000]);
+    let key = |at: u32| Bytes::copy_from_slice(&at.to_be_bytes());
+    for column in COLUMNS {
+        let row = |at| Change {
+            column,
+            key: key(at),
+            value: Some(value.clone()),
+        };
+        write(&state, (0..1000).map(row).collect());
+        state.flush().unwrap();
+        let get = |at| state.cached_snapshot().get(column, &key(at));
+        let scan_cached = |direction| {
+            try_scan(
+                &state.cached_snapshot(),
+                column,
+                &KeyRange::all(),
+                direction,
+                usize::MAX,
+            )
+        };
+        for at in [0, 500, 999] {
+            assert!(matches!(get(at), Err(StoreError::NotCached)), "{column:?} {at}");
+            state.get(column, &key(at)).unwrap();
+            assert_eq!(get(at).unwrap().as_ref(), Some(&value));
+        }
+        // Both ends are cached, so these scans miss after their first row.
+        for direction in [Direction::Forward, Direction::Backward] {
+            assert!(
+                matches!(scan_cached(direction), Err(StoreError::NotCached)),
+                "{column:?} {direction:?}"
+            );
+        }
+        let all = scan(&**state, column, &KeyRange::all(), Direction::Forward, usize::MAX);
+        assert_missed_or_equal(scan_cached(Direction::Forward), &all);
+    }
+    assert_eq!(state.corruption(), None);
 }
 
 /// After a mass deletion, listing the few remaining rows must not scan all the tombstones.

@@ -51,7 +51,7 @@ pub struct NetworkMetad {
     has_single_address: bool,
     random: Arc<dyn Randomness>,
     commands: Arc<Batches<WithRequestId<Bytes>, SubmitReply>>,
-    queries: Arc<Batches<WithRequestId<Query>, QueryReply>>,
+    queries: Arc<Batches<WithRequestId<Query>, Option<QueryReply>>>,
 }
 
 impl fmt::Debug for NetworkMetad {
@@ -207,10 +207,11 @@ async fn submit_many(
     reply.responses.into_iter().map(result).collect()
 }
 
+/// Returns `None` for a query that the node has left out, so that the batch need not wait for the disk.
 async fn query_many(
     nodes: &MetadNodes,
     calls: Vec<WithRequestId<Query>>,
-) -> Vec<Result<QueryReply, MetadError>> {
+) -> Vec<Result<Option<QueryReply>, MetadError>> {
     let (queries, ids): (Vec<_>, Vec<_>) = calls.into_iter().unzip();
     let headers = request_id_header(&ids);
     let count = queries.len();
@@ -222,11 +223,10 @@ async fn query_many(
             index,
             responses: results,
         }) => {
-            let reply = |result| {
-                Ok(QueryReply {
-                    index,
-                    response: result?,
-                })
+            let reply = |result| match result {
+                Ok(response) => Ok(Some(QueryReply { index, response })),
+                Err(MetadError::Overloaded) => Ok(None),
+                Err(error) => Err(error),
             };
             results.into_iter().map(reply).collect()
         }
@@ -319,17 +319,18 @@ impl MetadClient for NetworkMetad {
 
     fn query(&self, query: Query) -> MetadFuture<'_, QueryReply> {
         async move {
-            if query.is_sent_alone() {
-                return self.call(routes::QUERY, &query, METAD_TIMEOUT).await;
+            if !query.is_sent_alone() {
+                let nodes = Arc::clone(&self.nodes);
+                let send = move |queries| {
+                    let nodes = Arc::clone(&nodes);
+                    async move { query_many(&nodes, queries).await }
+                };
+                let call = (query.clone(), origin::request_id());
+                if let Some(reply) = self.queries.call(call, 0, METAD_TIMEOUT, send).await? {
+                    return Ok(reply);
+                }
             }
-            let nodes = Arc::clone(&self.nodes);
-            let send = move |queries| {
-                let nodes = Arc::clone(&nodes);
-                async move { query_many(&nodes, queries).await }
-            };
-            self.queries
-                .call((query, origin::request_id()), 0, METAD_TIMEOUT, send)
-                .await
+            self.call(routes::QUERY, &query, METAD_TIMEOUT).await
         }
         .boxed()
     }
