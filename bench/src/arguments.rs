@@ -100,6 +100,8 @@ pub enum Commands {
     Spinning(crate::spinning::Options),
     /// Mount one modelled spinning disk for experiments, until Ctrl-C. Needs root.
     SpinningDisk(crate::modelled_disk::server::Options),
+    /// Compare a node with six disks with a standalone store: a lone HEAD, idle CPU time and slow metadata reads.
+    Node(crate::node::Options),
     /// Measure the cost of the metadata mirror on one machine with six disks.
     Mirror {
         #[command(flatten)]

@@ -16,6 +16,7 @@ mod erasure;
 mod garage;
 mod links;
 mod modelled_disk;
+mod node;
 mod objects;
 mod peers;
 mod repair;
@@ -180,6 +181,7 @@ fn run(command: Commands) -> anyhow::Result<()> {
             Ok(())
         }
         Commands::Objects(options) => runtime(1)?.block_on(objects::run(&options)),
+        Commands::Node(options) => node::run(&options),
         Commands::Peers(options) => peers::run(&options),
         Commands::Spinning(options) => spinning::run(&options),
         Commands::SpinningDisk(options) => runtime(1)?.block_on(modelled_disk::server::run(&options)),

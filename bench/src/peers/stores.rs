@@ -174,7 +174,7 @@ impl Product {
     }
 }
 
-pub(super) fn target(s3: &S3, pids: Vec<u32>, data: &Path) -> Target {
+pub fn target(s3: &S3, pids: Vec<u32>, data: &Path) -> Target {
     Target {
         label: String::new(),
         address: s3.address(),
@@ -233,13 +233,22 @@ pub async fn standalone_with_device_in(parent: &Path) -> anyhow::Result<Store> {
 
 /// Whether the metadata is mirrored to the disks, as it is by default.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Mirror {
+pub enum Mirror {
     On,
     Off,
 }
 
-/// The disks are directories on one file system, like MinIO's drives.
 pub(super) async fn six_disks(mirror: Mirror, binary: &Path) -> anyhow::Result<Store> {
+    let mut store = start_six_disks(mirror, binary).await?;
+    let pid = store.machine(0).daemon.pid()?;
+    Ok(Store {
+        target: target(&store.s3(0), vec![pid], store.nodes.directory()),
+        _processes: Box::new(store),
+    })
+}
+
+/// The disks are directories on one file system, like MinIO's drives.
+pub async fn start_six_disks(mirror: Mirror, binary: &Path) -> anyhow::Result<DiskStore> {
     let mut store = DiskStore::plan(1, &[Medium::Directory; 6])?.context("cannot create the disks")?;
     store.set_flag(0, "--metadata-mirror", mirror == Mirror::On);
     binary.clone_into(&mut store.machine(0).binary);
@@ -254,11 +263,7 @@ pub(super) async fn six_disks(mirror: Mirror, binary: &Path) -> anyhow::Result<S
         Ok(())
     })
     .await?;
-    let pid = store.machine(0).daemon.pid()?;
-    Ok(Store {
-        target: target(&store.s3(0), vec![pid], store.nodes.directory()),
-        _processes: Box::new(store),
-    })
+    Ok(store)
 }
 
 async fn cluster(binary: &Path, setup: Setup) -> anyhow::Result<Store> {

@@ -4,7 +4,7 @@
 //! minutes but almost no CPU, so they run on their own threads beside the others. A row that fails does not stop the rest.
 
 mod churn;
-mod idle;
+pub mod idle;
 mod metadata;
 mod objects;
 mod repair;
