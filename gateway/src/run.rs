@@ -38,6 +38,7 @@ use ullage_transport::credentials::{Credentials, WallClock, keep_issued};
 use ullage_transport::expiry;
 use ullage_transport::identity::Identity;
 use ullage_transport::network::{Network, TokioNetwork, bind};
+use ullage_transport::ticks;
 
 /// Short enough that a new leader has the report before the end of its warm-up.
 const MACHINE_REPORT_INTERVAL: Duration = Duration::from_secs(1);
@@ -245,7 +246,7 @@ async fn report_machine(metad: &NetworkMetad, slot: &StoreSlot, mut reports: wat
         tokio::select! {
             biased;
             Ok(()) = reports.changed() => {}
-            () = tokio::time::sleep(MACHINE_REPORT_INTERVAL) => {}
+            () = ticks::pause(MACHINE_REPORT_INTERVAL) => {}
         }
     }
 }

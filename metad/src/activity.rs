@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
+use ullage_transport::ticks;
 
 const IDLE_AFTER: Duration = Duration::from_secs(30);
 /// The interval of all checks on an idle node.
@@ -48,7 +49,7 @@ impl Activity {
     /// Sleeps for `interval`. On an idle node, it sleeps until the next common check after that, or until the next change.
     pub(crate) async fn pause(&self, interval: Duration) {
         let resumed = self.resumed.notified();
-        let Some(since) = self.idle_since() else {
+        let Some(since) = self.idle_since().map(ticks::round_down) else {
             return sleep(interval).await;
         };
         let seconds = ((since.elapsed() + interval).as_secs() + 1).next_multiple_of(IDLE_INTERVAL.as_secs());

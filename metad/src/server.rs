@@ -37,6 +37,7 @@ use ullage_transport::join_key::JoinKey;
 use ullage_transport::network::{Listener, Network};
 use ullage_transport::server::{ServerLimits, serve};
 use ullage_transport::supervisor::Supervisor;
+use ullage_transport::ticks;
 
 /// How long a stopping node waits for another node to take over as the leader.
 const LEADERSHIP_TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -187,7 +188,7 @@ impl Node {
             if let Ok(error) = self.wrong_secret.try_recv() {
                 return error;
             }
-            tokio::time::sleep(FAILURE_POLL_INTERVAL).await;
+            ticks::pause(FAILURE_POLL_INTERVAL).await;
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, Sleep, sleep_until};
 
 static SHARED_ORIGIN: OnceLock<Instant> = OnceLock::new();
 
@@ -10,6 +10,20 @@ static SHARED_ORIGIN: OnceLock<Instant> = OnceLock::new();
 /// hosts has its own clock.
 pub fn share_origin() {
     SHARED_ORIGIN.get_or_init(Instant::now);
+}
+
+/// Moves `deadline` back to a whole second since the shared origin, if there is one.
+#[must_use]
+pub fn round_down(deadline: Instant) -> Instant {
+    SHARED_ORIGIN.get().map_or(deadline, |&origin| {
+        origin + Duration::from_secs((deadline - origin).as_secs())
+    })
+}
+
+/// Sleeps between two rounds of a periodic task: until the next multiple of `interval` since the shared origin, or for all of it if
+/// there is none.
+pub fn pause(interval: Duration) -> Sleep {
+    sleep_until(Ticks::start().next_multiple(interval))
 }
 
 /// The origin from which intervals are counted.

@@ -24,6 +24,7 @@ use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::{ClusterId, ClusterIncarnation, CopyId, Epoch, LeaseId, VendorId};
 use ullage_protocol::agent::{Heartbeat, HeartbeatReply};
 use ullage_protocol::link::{DISTANT_ALLOWANCE, LinkReport};
+use ullage_transport::ticks::Ticks;
 
 /// The response timeout on a local network.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -217,6 +218,11 @@ impl Heartbeats {
                 }
                 Err(_) => RETRY_PAUSE,
             };
+            // The idle disks of a node share one wake-up. An interval that the leader has randomised is not in whole seconds.
+            let due = match self.storage.devices.idleness.is_idle() && pause.subsec_nanos() == 0 {
+                true => Ticks::start().next_multiple(pause),
+                false => started + pause,
+            };
             let earliest = Instant::now() + HEARTBEAT_PAUSE_MIN;
             // A heartbeat can also be triggered while the service is not responding, but no faster than the
             // retries.
@@ -228,7 +234,7 @@ impl Heartbeats {
             };
             tokio::select! {
                 biased;
-                () = tokio::time::sleep_until(started + pause) => {}
+                () = tokio::time::sleep_until(due) => {}
                 () = triggered => {}
                 () = self.peers.address_needed(), if is_responding => {}
             }

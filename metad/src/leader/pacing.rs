@@ -8,7 +8,7 @@ use ullage_protocol::agent::{COMPARE_INTERVAL_MS, Heartbeat};
 const HEARTBEAT_PER_VENDOR: Duration = Duration::from_micros(800);
 /// An agent's cluster time stops 10 s after its last heartbeat.
 const HEARTBEAT_MAX: Duration = Duration::from_secs(8);
-/// Heartbeats are a third of an idle standalone store's CPU time, and its vendors cannot disappear on their own.
+/// Heartbeats are much of an idle store's CPU time. On one machine, its vendors cannot disappear on their own.
 pub(crate) const IDLE_HEARTBEAT_STRETCH: Duration = Duration::from_secs(2);
 /// How long after an election the arrival of a vendor still extends the wait for the others.
 const RECONNECT_MAX: Duration = Duration::from_secs(60);

@@ -6,9 +6,11 @@ use crate::leader::leadership::Leadership;
 use crate::leader::pacing;
 use crate::leader::roster::Roster;
 use crate::store::Throttled;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use ullage_model::fat::query;
+use ullage_model::fat::rows::VendorState;
 use ullage_model::limits::SMALL_CLUSTER_VENDORS;
 
 impl Metad {
@@ -47,11 +49,23 @@ impl Metad {
             })
     }
 
+    /// Whether the store is standalone, or has one metadata node and no vendors except the disks of one machine.
+    fn is_one_machine(&self) -> Result<bool, Error> {
+        if self.client.is_none() {
+            return Ok(true);
+        }
+        let vendors = query::vendor_rows(&**self.stale())?;
+        let admitted = vendors.iter().filter(|row| row.state != VendorState::Revoked);
+        let machines: BTreeSet<_> = admitted
+            .map(|row| row.characteristics.disk().map(|disk| disk.machine))
+            .collect();
+        Ok(self.group.is_sole_voter_and_leader() && machines.len() == 1 && !machines.contains(&None))
+    }
+
     /// Replaces the roster, unless the cluster is small, and sets the pace of heartbeats.
     pub(super) async fn refresh_roster(&self, leadership: &Arc<Leadership>) -> Result<(), Error> {
         if !self.is_large_cluster()? {
-            let is_idle_standalone = self.client.is_none() && self.activity().is_idle();
-            let stretch = if is_idle_standalone {
+            let stretch = if self.activity().is_idle() && self.is_one_machine()? {
                 pacing::IDLE_HEARTBEAT_STRETCH
             } else {
                 Duration::ZERO

@@ -23,6 +23,7 @@ use futures::future::join_all;
 use next_change::{
     AutomaticChange, MemberView, MemberViews, blocked_by_earlier_release, next_change, promotion_delay_reason,
 };
+use openraft::async_runtime::WatchReceiver as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,8 +72,16 @@ impl PromotionState {
 pub(super) async fn run(core: Arc<Core>, peer_addresses: Vec<String>) {
     let Some(link) = core.link.clone() else { return };
     let mut tracker = PromotionState::default();
+    let mut server = core.server.clone();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
+        drop(server.borrow_and_update());
+        if core.leads() && core.is_only_member() {
+            if server.changed().await.is_err() {
+                return;
+            }
+            continue;
+        }
         if !core.leads() {
             tracker = PromotionState {
                 last_quorum_check: tracker.last_quorum_check,

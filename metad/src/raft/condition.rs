@@ -111,10 +111,10 @@ pub(super) async fn run(core: Arc<Core>) {
             has_replaced = !replaced.is_empty();
             core.conditions.lock().replaced = replaced;
         }
-        let due = match core.link {
+        let due = match core.is_only_member() {
             // Fixed ticks would undo the random delay below.
-            Some(_) => Instant::now() + POLL_INTERVAL,
-            None => ticks.next_multiple(POLL_INTERVAL),
+            false => Instant::now() + POLL_INTERVAL,
+            true => ticks.next_multiple(POLL_INTERVAL),
         };
         tokio::time::sleep_until(due).await;
         if let Some(reason) = core.failed_read() {

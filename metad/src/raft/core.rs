@@ -107,6 +107,13 @@ impl Core {
         Arc::clone(&self.server.borrow_watched().membership_config)
     }
 
+    pub(super) fn is_only_member(&self) -> bool {
+        self.membership()
+            .nodes()
+            .map(|(node, _)| *node)
+            .eq([self.me.node])
+    }
+
     /// Returns the latest membership and the latest committed membership.
     pub(super) fn memberships(&self) -> (Arc<StoredMembership>, Arc<StoredMembership>) {
         let server = self.server.borrow_watched();

@@ -18,6 +18,7 @@ use futures::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
 use ullage_model::address;
+use ullage_transport::ticks;
 
 /// The probe interval while the membership has another address for this node.
 const FAST_PROBE_INTERVAL: Duration = Duration::from_millis(500);
@@ -44,7 +45,7 @@ pub(super) async fn run(core: Arc<Core>, mut peers: Vec<String>) {
         } else {
             SLOW_PROBE_INTERVAL
         };
-        tokio::time::sleep(interval).await;
+        ticks::pause(interval).await;
     }
 }
 

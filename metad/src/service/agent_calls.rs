@@ -262,8 +262,12 @@ impl Metad {
         {
             reply.interval_ms = BUSY_MS.min(reply.interval_ms);
         } else if may_wait && reply.send.is_empty() && reply.rebuild.is_empty() {
-            reply.interval_ms +=
-                pacing::heartbeat_delay_ms(leadership.soft.heartbeat_stretch(), || self.random());
+            let stretch = leadership.soft.heartbeat_stretch();
+            // The vendors of a large cluster must drift apart, whereas those of one process save CPU time by waking together.
+            reply.interval_ms += match leadership.roster() {
+                Some(_) => pacing::heartbeat_delay_ms(stretch, || self.random()),
+                None => u64::try_from(stretch.as_millis()).unwrap_or(0),
+            };
         }
         Ok(reply)
     }

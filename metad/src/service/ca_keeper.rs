@@ -25,8 +25,9 @@ use ullage_transport::ca_probe::{CaProbe, PROBE_INTERVAL};
 use ullage_transport::client::Target;
 use ullage_transport::credentials::Credentials;
 use ullage_transport::identity::{Expect, Identity, Peer};
+use ullage_transport::ticks;
 
-/// How often the row and the leader are checked for a change.
+/// How often the row is checked for a change.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// How many vendors a node without a record compares its secret with.
@@ -156,14 +157,16 @@ impl CaKeeper {
 
     /// Reports periodically, and immediately to a new leader.
     async fn report_forever(&self) -> Infallible {
+        let mut elections = self.metad.group.watch_leadership();
         loop {
-            let leader = self.metad.group.leader();
+            elections.mark_unchanged();
             if let Err(error) = self.report().await {
                 tracing::debug!(error, "cannot report this node's CAs to the leader");
             }
-            let next = Instant::now() + Duration::from_millis(REPORT_INTERVAL_MS);
-            while Instant::now() < next && self.metad.group.leader() == leader {
-                sleep(POLL_INTERVAL).await;
+            tokio::select! {
+                biased;
+                Ok(()) = elections.changed() => {}
+                () = ticks::pause(Duration::from_millis(REPORT_INTERVAL_MS)) => {}
             }
         }
     }

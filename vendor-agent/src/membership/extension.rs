@@ -14,6 +14,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 use ullage_protocol::enrol::VendorCertificates;
 use ullage_transport::credentials::{Chain, Credentials, TlsKey, WallClock};
+use ullage_transport::ticks;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// A running agent requests an extension this long before its certificate expires.
@@ -28,7 +29,7 @@ pub(crate) async fn extend_when_expiring(
 ) {
     let is_expiring = || !running.is_valid_at(wall() + MARGIN);
     loop {
-        sleep(POLL_INTERVAL).await;
+        ticks::pause(POLL_INTERVAL).await;
         if !is_expiring() {
             continue;
         }

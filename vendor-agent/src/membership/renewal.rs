@@ -6,9 +6,9 @@ use crate::storage::Storage;
 use futures::FutureExt as _;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use ullage_transport::credentials::{Credentials, RenewalResult, WallClock, keep_renewed};
+use ullage_transport::ticks;
 
 /// How often the agent checks whether the addresses of the metadata nodes have changed.
 const ADDRESS_POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -44,7 +44,7 @@ pub(crate) async fn renew_certificate_forever(
 pub(crate) async fn persist_metad_addresses(membership: Arc<Membership>) {
     let mut saved = Vec::new();
     loop {
-        sleep(ADDRESS_POLL_INTERVAL).await;
+        ticks::pause(ADDRESS_POLL_INTERVAL).await;
         let current = membership.services.metad();
         if current.is_empty() || current == saved {
             continue;

@@ -6,7 +6,8 @@
 
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout_at};
+use ullage_transport::ticks;
 
 /// How long a polling task is suspended at most.
 pub(crate) const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(30);
@@ -31,7 +32,13 @@ impl Idleness {
         if self.is_idle() {
             let mut changes = self.0.subscribe();
             // Both the timeout and a change end the wait.
-            drop(timeout(interval + extension, changes.wait_for(|is_idle| !is_idle)).await);
+            drop(
+                timeout_at(
+                    ticks::round_down(due + extension),
+                    changes.wait_for(|is_idle| !is_idle),
+                )
+                .await,
+            );
         }
         sleep_until(due).await;
     }

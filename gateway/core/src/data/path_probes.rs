@@ -51,10 +51,8 @@ pub async fn run(engine: Arc<Engine>) {
             // A standalone store has no paths, and so no probes to stagger.
             engine.keeper.next_tick(SESSION_MAINTENANCE_INTERVAL)
         } else {
-            next.clamp(
-                now + SESSION_MAINTENANCE_INTERVAL / 10,
-                now + SESSION_MAINTENANCE_INTERVAL,
-            )
+            let tick = engine.keeper.next_tick(SESSION_MAINTENANCE_INTERVAL);
+            next.max(now + SESSION_MAINTENANCE_INTERVAL / 10).min(tick)
         };
         tokio::select! {
             biased;

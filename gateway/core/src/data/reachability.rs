@@ -18,6 +18,8 @@ use ullage_model::levels::REACHABILITY_LEVEL;
 use ullage_protocol::reachability::{FailedChecks, ReachabilityReport, expects_connections};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
+/// The gateway needs no connection to a vendor in its own process, so it rarely checks one that it has reached before.
+const ROUNDS_PER_LOCAL_CHECK: u32 = 10;
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// A check that overruns its timeout by this much is ignored, because the gateway itself must have been
 /// starved of CPU.
@@ -65,12 +67,20 @@ pub(super) async fn run(engine: Arc<Engine>) {
 }
 
 async fn keep_checking(engine: &Engine, results: &Mutex<Results>) {
-    loop {
-        let next_round = Instant::now() + CHECK_INTERVAL;
-        let vendors = vendors_to_check(engine);
+    for round in (0..ROUNDS_PER_LOCAL_CHECK).cycle() {
+        let next_round = engine.keeper.next_tick(CHECK_INTERVAL);
+        let mut vendors = vendors_to_check(engine);
         results
             .lock()
             .retain(|vendor, (address, _)| vendors.get(vendor) == Some(&*address));
+        vendors.retain(|&vendor, _| {
+            let is_serving = engine.context.agents.can_serve_locally(vendor) == Some(true);
+            let was_reached = matches!(
+                results.lock().get(&vendor),
+                Some((_, Outcome::Reached { can_serve: true }))
+            );
+            round == 0 || !(is_serving && was_reached)
+        });
         futures::stream::iter(vendors)
             .for_each_concurrent(CHECKS_IN_FLIGHT, |(vendor, address)| {
                 check(engine, vendor, address)

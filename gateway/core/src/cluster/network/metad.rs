@@ -41,6 +41,7 @@ use ullage_transport::client::Client;
 use ullage_transport::cluster_cas::ClusterCas;
 use ullage_transport::credentials::{Credentials, WallClock};
 use ullage_transport::metad_nodes::MetadNodes;
+use ullage_transport::ticks;
 
 /// A call, and the ID of the S3 request that it serves.
 type WithRequestId<T> = (T, Option<u64>);
@@ -118,7 +119,7 @@ impl NetworkMetad {
             if let Err(error) = cas.update(credentials, wall()) {
                 tracing::error!(%error, "cannot reissue the gateway's certificate; retrying");
             }
-            tokio::time::sleep(Duration::from_millis(REPORT_INTERVAL_MS)).await;
+            ticks::pause(Duration::from_millis(REPORT_INTERVAL_MS)).await;
         }
     }
 
