@@ -230,6 +230,7 @@ fn run(command: Commands) -> anyhow::Result<()> {
 }
 
 /// Three vendors with one device each, and three copies of each chunk.
+/// The rounds delete their objects, which must leave the disk as they do in the store that is compared.
 fn three_vendors() -> Plan {
     let agent = AgentPlan {
         devices: 1,
@@ -243,6 +244,7 @@ fn three_vendors() -> Plan {
         copies: 3,
         ..Plan::default()
     }
+    .without_deletion_delay()
 }
 
 fn measure_table(

@@ -125,12 +125,16 @@ pub async fn measure(directory: &Path, bytes: u64, quiet: Duration) -> anyhow::R
         device_capacity: (2 * bytes).max(4 << 30),
         ..AgentPlan::default()
     };
-    let mut cluster = Cluster::start(Plan {
-        metads: 1,
-        gateways: 1,
-        agents: vec![agent; VENDORS],
-        ..Plan::default()
-    })
+    // The clients overwrite their objects, and the old data must not add to the repair.
+    let mut cluster = Cluster::start(
+        Plan {
+            metads: 1,
+            gateways: 1,
+            agents: vec![agent; VENDORS],
+            ..Plan::default()
+        }
+        .without_deletion_delay(),
+    )
     .await?;
     let (s3, admin) = (cluster.s3(0), cluster.admin(0));
     s3.create_bucket(BUCKET).await?;

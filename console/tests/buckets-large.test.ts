@@ -14,7 +14,7 @@ const IS_FULL_SIZE = process.env.ULLAGE_TEST_ALL === "1";
 const UPLOAD_MIB = Number(process.env.ULLAGE_CONSOLE_UPLOAD_MIB ?? (IS_FULL_SIZE ? 1024 : 128));
 const FOLDER_KEYS = Number(process.env.ULLAGE_CONSOLE_FOLDER_KEYS ?? (IS_FULL_SIZE ? 100_000 : 6000));
 
-const store = await startStore({ ULLAGE_DEVICE_CAPACITY: `${2048 + 2 * UPLOAD_MIB}MiB` });
+const store = await startStore();
 after(store.stop);
 
 async function timed(t: TestContext, label: string, work: () => Promise<unknown>): Promise<void> {

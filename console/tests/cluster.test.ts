@@ -10,7 +10,7 @@ import type { Locator, Page } from "playwright-core";
 import { spaceOf } from "../src/api/terms";
 import type { ErrorBody, FatChunk, FatObject, Finding, Vendor } from "../src/api-types";
 import { formatBytes } from "../src/format";
-import { admin, checkAppearance, createUser, eventually, go, s3, startStore, visit } from "./harness";
+import { admin, checkAppearance, createUser, eventually, go, s3, visit } from "./harness";
 import { Cluster, startLoad } from "./harness/cluster";
 import { COPY, TRAFFIC } from "./harness/samples";
 
@@ -366,8 +366,8 @@ test("the overview names an offline metadata node, reports a lost quorum, and dr
 
 test("a standalone store offers no invitations, and offers a forced removal only after a rejection", async (t) => {
   // The single vendor has the only copy, so its removal is rejected regardless of its state.
-  const store = await startStore({ ULLAGE_VENDORS: "1", ULLAGE_COPIES: "1" });
-  t.after(store.stop);
+  const store = await Cluster.startStandalone({ vendors: "1", copies: "1" });
+  t.after(() => store.stop());
   await s3(store, "PUT", "/cellar");
   await s3(store, "PUT", "/cellar/note", { body: "short" });
   await s3(store, "PUT", "/cellar/photo", { body: randomBytes(100_000) });

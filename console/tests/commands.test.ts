@@ -21,7 +21,7 @@ const store = await startStore();
 after(store.stop);
 
 test("the backup command creates its directory and a backup, in a non-default region", async (t) => {
-  const regional = await startStore({ ULLAGE_REGION: "eu-west-1" });
+  const regional = await startStore({ region: "eu-west-1" });
   t.after(regional.stop);
   const keys = `--access-key ${regional.accessKey} --secret-key ${regional.secretKey} --region eu-west-1`;
   const disable = `ullage admin ${keys} --endpoint ${regional.adminUrl} backup disable --yes`;

@@ -7,20 +7,14 @@ import { after, test } from "node:test";
 import { formatBytes } from "../src/format";
 import { admin, checkAppearance, eventually, go, s3, visit } from "./harness";
 import { previewAppearance } from "./harness/appearance";
-import { Cluster } from "./harness/cluster";
+import { Cluster, DISKS } from "./harness/cluster";
 import { press, see } from "./harness/steps";
 
-const DISKS = ["disk-a", "disk-b", "disk-c", "disk-d"];
-const node = await Cluster.startNode({ name: "oak", zone: "cellar" }, DISKS);
+const node = await Cluster.startNode({ name: "oak", zone: "cellar" });
 after(() => node.stop(/disk-d/));
 const pathOf = (disk: string) => join(node.folder, disk);
 
 test("disks are shown by machine and path, with the store's protection, also after one fails", async () => {
-  // The node is ready as soon as one disk is online.
-  await eventually(async () => {
-    const { protection } = await admin(node, "GET", "status");
-    assert.deepEqual([protection?.disks_online, protection?.written_as], [DISKS.length, "3+1 shards"]);
-  });
   await s3(node, "PUT", "/cellar");
   await s3(node, "PUT", "/cellar/cask", { body: Buffer.alloc(1024 * 1024) });
   await visit(node, "#/overview", async (page) => {
@@ -39,7 +33,7 @@ test("disks are shown by machine and path, with the store's protection, also aft
     renameSync(pathOf("disk-d"), pathOf("pulled"));
     await see(row("disk-d").locator(".badge"), "Missing");
     await see(card, "3 of 4 disks");
-    await see(row("disk-a"), /of \d+ MiB/);
+    await see(row("disk-a"), /of [\d.]+ [MGT]iB/);
     await checkAppearance(page, "overview-disks");
 
     await go(page, "#/vendors");

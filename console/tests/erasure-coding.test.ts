@@ -7,7 +7,7 @@ import { admin, checkAppearance, s3, startStore, visit } from "./harness";
 import { COPY } from "./harness/samples";
 import { fill, press, see, submit } from "./harness/steps";
 
-const store = await startStore({ ULLAGE_DATA_SHARDS: "2", ULLAGE_PARITY_SHARDS: "1" });
+const store = await startStore();
 after(store.stop);
 
 async function storedLayout(name: string) {
@@ -45,11 +45,11 @@ test("a class is created with shards, keeps them through an edit, and becomes re
 
 test("the map lists the shards of a chunk", async () => {
   await s3(store, "PUT", "/cellar");
-  await s3(store, "PUT", "/cellar/cask", { body: Buffer.alloc(1024 * 1024) });
+  await s3(store, "PUT", "/cellar/cask", { body: Buffer.alloc(3 * 512 * 1024) });
   await visit(store, "#/map?bucket=cellar&key=cask", async (page) => {
     await see(page, "1 complete");
     await page.getByRole("slider", { name: "Chunk" }).click();
-    const parity = page.getByRole("row", { name: "Shard 2" });
+    const parity = page.getByRole("row", { name: "Shard 3" });
     await see(parity, "Parity");
     await see(parity, "512 KiB");
     await checkAppearance(page, "map-shards");

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs other projects' S3 test suites against a standalone store: run.sh DIRECTORY BINARY [SUITE...]. The suites are downloaded
+# Runs other projects' S3 test suites against a node with four disks: run.sh DIRECTORY BINARY [SUITE...]. The suites are downloaded
 # once into DIRECTORY. Several contact public hosts by default, so everything runs in a network namespace that has only loopback.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)

@@ -1,11 +1,11 @@
-"""Runs a new standalone store with TLS and the three accounts that the suites need."""
+"""Runs a new node with four disks, TLS and the three accounts that the suites need."""
 
+import json
 import os
 import secrets
 import subprocess
 import tempfile
 import time
-import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -13,7 +13,8 @@ from pathlib import Path
 
 # The default ports are free, because the network namespace is private.
 ADDRESS = "127.0.0.1:9000"
-READY = "http://127.0.0.1:9001/health/ready"
+DISKS = 4
+LAYOUT = "3+1 shards"
 START_TIMEOUT_S = 120
 
 
@@ -70,35 +71,39 @@ def running(binary: Path, region: str, log: Path) -> Iterator[Store]:
         key, data = f"{directory}/key.pem", f"{directory}/data"
         request = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=ullage -addext subjectAltName=IP:127.0.0.1"
         subprocess.run([*request.split(), "-keyout", key, "-out", store.certificate], check=True, stderr=output)
-        flags = ["--data", data, "--region", region, "--tls-cert-file", store.certificate, "--tls-key-file", key]
-        with subprocess.Popen([binary, "standalone", *flags], env={}, stdout=output, stderr=output) as process:
+        secret_file = Path(directory, "node.secret")
+        subprocess.run([binary, "keygen", "--node", secret_file], env={}, check=True, stdout=output, stderr=output)
+        flags = ["--data", data, "--secret-file", str(secret_file), "--region", region]
+        flags += ["--tls-cert-file", store.certificate, "--tls-key-file", key]
+        flags += [f"--disk={directory}/disk-{number}" for number in range(DISKS)]
+        admin = [str(binary), "admin", "--data", data]
+        root = root_environment(secret_file)
+        with subprocess.Popen([binary, "node", *flags], env={}, stdout=output, stderr=output) as process:
             try:
-                wait_until_ready(process, log)
+                wait_for_disks(process, admin, root, log)
                 for command in [
                     ["account", "create", "owner", *store.owner.flags()],
                     ["account", "create", "other", *store.other_account.flags()],
                     ["account", "create", "third", *store.third_account.flags()],
                 ]:
-                    subprocess.run(
-                        [binary, "admin", "--data", data, "--region", region, *command],
-                        env={},
-                        check=True,
-                        stdout=output,
-                        stderr=output,
-                    )
+                    subprocess.run([*admin, *command], env=root, check=True, stdout=output, stderr=output)
                 yield store
             finally:
                 process.terminate()
 
 
-def wait_until_ready(process: subprocess.Popen[bytes], log: Path) -> None:
-    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+def root_environment(secret_file: Path) -> dict[str, str]:
+    keys = dict(line.split(" = ") for line in secret_file.read_text().splitlines() if line.startswith("root_"))
+    return {"AWS_ACCESS_KEY_ID": keys["root_access_key"], "AWS_SECRET_ACCESS_KEY": keys["root_secret_key"]}
+
+
+def wait_for_disks(process: subprocess.Popen[bytes], admin: list[str], root: dict[str, str], log: Path) -> None:
+    """Waits until the node writes to all disks. It is ready as soon as one is online."""
     deadline = time.monotonic() + START_TIMEOUT_S
     while process.poll() is None and time.monotonic() < deadline:
-        try:
-            direct.open(READY, timeout=START_TIMEOUT_S).close()
-        except OSError:
-            time.sleep(0.2)
-        else:
+        status = subprocess.run([*admin, "--json", "status"], env=root, check=False, capture_output=True)
+        protection = json.loads(status.stdout or "{}").get("protection") or {}
+        if (protection.get("disks_online"), protection.get("written_as")) == (DISKS, LAYOUT):
             return
+        time.sleep(0.2)
     raise SystemExit(f"The store did not start: see {log}")

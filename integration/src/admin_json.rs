@@ -22,7 +22,7 @@ use ullage_s3_client::signing::sha256_hex;
 use crate::credentials::Credentials;
 use crate::daemon::binary;
 use crate::http1::Body;
-use crate::s3::{Request, Response, S3};
+use crate::s3::{DEFAULT_REGION, Request, Response, S3};
 use crate::settle;
 use crate::standalone::Standalone;
 
@@ -313,6 +313,7 @@ pub struct PathRow {
 pub struct Admin {
     address: SocketAddr,
     credentials: Credentials,
+    region: String,
 }
 
 impl Admin {
@@ -323,7 +324,16 @@ impl Admin {
 
     #[must_use]
     pub fn new(address: SocketAddr, credentials: Credentials) -> Self {
-        Self { address, credentials }
+        Self::in_region(address, credentials, DEFAULT_REGION)
+    }
+
+    #[must_use]
+    pub fn in_region(address: SocketAddr, credentials: Credentials, region: &str) -> Self {
+        Self {
+            address,
+            credentials,
+            region: region.to_owned(),
+        }
     }
 
     /// Sends one request to the admin API.
@@ -340,7 +350,7 @@ impl Admin {
         let payload_hash = sha256_hex(&encoded.body);
         let mut request = Request::object(encoded.method, &encoded.path[1..], "").query(&query);
         request.payload_hash = &payload_hash;
-        let client = S3::for_admin_api(self.address, self.credentials.clone());
+        let client = S3::for_admin_api(self.address, self.credentials.clone(), &self.region);
         let response = client.send(&request, Body::Bytes(&encoded.body)).await;
         // Only the text is kept, because tests poll the admin API to find out whether a cluster has recovered.
         response.map_err(|error| anyhow!("{error:#}"))
@@ -429,6 +439,7 @@ impl Admin {
             .args(arguments);
         command.env("AWS_ACCESS_KEY_ID", &self.credentials.access_key);
         command.env("AWS_SECRET_ACCESS_KEY", &self.credentials.secret_key);
+        command.env("AWS_REGION", &self.region);
         Ok(command)
     }
 

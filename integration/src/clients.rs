@@ -125,18 +125,19 @@ impl Client {
         Some(Self::new(found, address, credentials))
     }
 
-    /// Returns a specific version of the tool (see [`find_version`]), configured for a standalone server. If
+    /// Returns a specific version of the tool (see [`find_version`]), configured for the endpoint at `address`. If
     /// it is not installed, reports the test as skipped and returns `None`.
     ///
     /// # Panics
     /// If the tool is missing and `CI=true`.
+    #[must_use]
     pub fn version(
         test: &str,
         program: &str,
         (argument, version): (&str, &str),
-        standalone: &Standalone,
-    ) -> anyhow::Result<Option<Self>> {
-        let credentials = standalone.credentials()?;
+        address: SocketAddr,
+        credentials: &Credentials,
+    ) -> Option<Self> {
         let Some(found) = find_version(program, argument, version) else {
             skip(
                 test,
@@ -144,9 +145,9 @@ impl Client {
                     "no installed {program} reports version \"{version}\" (`make test-tools` installs it)"
                 ),
             );
-            return Ok(None);
+            return None;
         };
-        Ok(Some(Self::new(found, standalone.s3_address(), &credentials)))
+        Some(Self::new(found, address, credentials))
     }
 
     fn new(program: PathBuf, address: SocketAddr, credentials: &Credentials) -> Self {

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use rustix::process::Signal;
 
 use crate::http1::{http_get, http_status};
+use crate::metrics;
 use crate::seed::number_from_env;
 
 /// How often to poll while waiting for a state.
@@ -243,6 +244,28 @@ impl Daemon {
         Ok(body)
     }
 
+    /// Checks that no S3 request to this gateway has got a retryable server error. Many clients cannot be kept from retrying.
+    pub async fn check_no_server_errors(&self) -> anyhow::Result<()> {
+        let page = self.metrics().await?;
+        let count = |status: u16| {
+            metrics::sum(
+                &page,
+                "ullage_gateway_requests_total",
+                &format!("status=\"{status}\""),
+            )
+        };
+        ensure!(count(200).is_some(), "the store has counted no requests");
+        for status in [500, 502, 503, 504] {
+            let errors = count(status).unwrap_or_default();
+            ensure!(
+                errors == 0.0,
+                "{errors} requests got status {status}:\n{}",
+                self.log_tail()
+            );
+        }
+        Ok(())
+    }
+
     /// Returns the last lines of the log.
     #[must_use]
     pub fn log_tail(&self) -> String {
@@ -297,14 +320,8 @@ impl Drop for Daemon {
     }
 }
 
-/// Sets the deletion delay of a new store. [`isolated_command`] sets it to 0.
-pub const DELETION_DELAY_VARIABLE: &str = "ULLAGE_INITIAL_DELETION_DELAY_MS";
-
-/// Returns a wrapper under which a new store gets the product's default deletion delay.
-#[must_use]
-pub fn with_default_deletion_delay() -> Vec<String> {
-    ["env", "-u", DELETION_DELAY_VARIABLE].map(str::to_owned).to_vec()
-}
+/// Makes a new store erase deleted data within seconds instead of after a day. Use it only if the erasure is under test.
+pub const NO_DELETION_DELAY: &str = "--initial-deletion-delay-ms=0";
 
 /// Returns a command that runs `program`. If `wrapper` (a program and its arguments) is not empty, the
 /// command runs `program` under it.
@@ -341,8 +358,6 @@ pub fn isolated_command(wrapper: &[String], program: &Path) -> Command {
     {
         command.env_remove(name);
     }
-    // Most tests expect deleted data to be erased within seconds. Earlier releases ignore the variable.
-    command.env(DELETION_DELAY_VARIABLE, "0");
     command
 }
 

@@ -8,6 +8,7 @@
 //! - [`standalone`] runs `ullage standalone` and [`cluster`] runs a cluster of separate processes. Both
 //!   consist of [`daemon`]s that can be started, killed and restarted.
 //! - [`nodes`] runs `ullage node`, and [`disks`] gives each node mounts that can die, hang and be replaced.
+//! - [`single_server`] runs one node with four disks and default settings, which is what clients are tested against.
 //! - [`http1`], [`credentials`] and [`s3`] are the client. It is hand-written so that a test can send
 //!   requests that no library would (half a body, a bad signature, a key named `..`) and so that the load
 //!   generator is cheap.
@@ -47,6 +48,7 @@ pub mod retry;
 pub mod s3;
 pub mod seed;
 pub mod settle;
+pub mod single_server;
 pub mod standalone;
 pub mod syscalls;
 pub mod traffic;

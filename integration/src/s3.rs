@@ -18,6 +18,9 @@ use crate::credentials::Credentials;
 use crate::http1::{Body, Connection, Head};
 use crate::retry::{self, Fault};
 
+/// The region of a store that does not configure one.
+pub const DEFAULT_REGION: &str = "us-east-1";
+
 /// Maximum number of idle connections that one client keeps.
 const MAX_IDLE_CONNECTIONS: usize = 64;
 /// Maximum number of pages in a full listing, which allows 10^7 keys.
@@ -224,7 +227,7 @@ impl S3 {
     /// Creates a client for the endpoint at `address` in region us-east-1.
     #[must_use]
     pub fn new(address: SocketAddr, credentials: Credentials) -> Self {
-        Self::in_region(address, credentials, "us-east-1")
+        Self::in_region(address, credentials, DEFAULT_REGION)
     }
 
     /// Creates a client for the endpoint at `address` in `region`.
@@ -242,9 +245,9 @@ impl S3 {
 
     /// Creates a client for the admin API at `address`, for requests that `ullage admin` does not send.
     #[must_use]
-    pub fn for_admin_api(address: SocketAddr, credentials: Credentials) -> Self {
+    pub fn for_admin_api(address: SocketAddr, credentials: Credentials, region: &str) -> Self {
         Self {
-            signer: Arc::new(credentials.signer("us-east-1", ullage_admin_api::SERVICE)),
+            signer: Arc::new(credentials.signer(region, ullage_admin_api::SERVICE)),
             ..Self::new(address, credentials)
         }
     }
@@ -253,7 +256,7 @@ impl S3 {
     #[must_use]
     pub fn for_iam(address: SocketAddr, credentials: Credentials) -> Self {
         Self {
-            signer: Arc::new(credentials.signer("us-east-1", "iam")),
+            signer: Arc::new(credentials.signer(DEFAULT_REGION, "iam")),
             ..Self::new(address, credentials)
         }
     }

@@ -10,8 +10,7 @@ use anyhow::{Context as _, ensure};
 use tempfile::TempDir;
 
 use crate::credentials::Credentials;
-use crate::daemon::{Daemon, binary, isolated_command, ready_deadline};
-use crate::metrics;
+use crate::daemon::{Daemon, NO_DELETION_DELAY, binary, isolated_command, ready_deadline};
 use crate::s3::S3;
 
 /// Maximum number of start attempts, because another process can take a free port before the server binds it.
@@ -67,6 +66,13 @@ impl Options {
             copies: 1,
             ..Self::default()
         }
+    }
+
+    /// Adds [`NO_DELETION_DELAY`].
+    #[must_use]
+    pub fn without_deletion_delay(mut self) -> Self {
+        self.arguments.push(NO_DELETION_DELAY.to_owned());
+        self
     }
 
     /// Uses this data directory, which is not deleted when the test ends.
@@ -234,26 +240,9 @@ impl Standalone {
         self.daemon.metrics().await
     }
 
-    /// Checks that no S3 request has got a retryable server error. Many clients cannot be kept from retrying.
+    /// See [`Daemon::check_no_server_errors`].
     pub async fn check_no_server_errors(&self) -> anyhow::Result<()> {
-        let page = self.metrics().await?;
-        let count = |status: u16| {
-            metrics::sum(
-                &page,
-                "ullage_gateway_requests_total",
-                &format!("status=\"{status}\""),
-            )
-        };
-        ensure!(count(200).is_some(), "the store has counted no requests");
-        for status in [500, 502, 503, 504] {
-            let errors = count(status).unwrap_or_default();
-            ensure!(
-                errors == 0.0,
-                "{errors} requests got status {status}:\n{}",
-                self.log_tail()
-            );
-        }
-        Ok(())
+        self.daemon.check_no_server_errors().await
     }
 
     /// Returns the last lines of the log.

@@ -36,13 +36,17 @@ impl<'a> Subject<'a> {
             device_capacity: (2 * stored_bytes).max(4 << 30),
             ..AgentPlan::default()
         };
-        let mut cluster = runtime.block_on(Cluster::start(Plan {
-            metads: 1,
-            gateways: 1,
-            agents: vec![agent; VENDORS],
-            copies: 3,
-            ..Plan::default()
-        }))?;
+        // Each round must find the disk as empty as the first did.
+        let mut cluster = runtime.block_on(Cluster::start(
+            Plan {
+                metads: 1,
+                gateways: 1,
+                agents: vec![agent; VENDORS],
+                copies: 3,
+                ..Plan::default()
+            }
+            .without_deletion_delay(),
+        ))?;
         let target = Target {
             label: label.to_owned(),
             // CPU time is not measured, because vendors are killed between the rounds.

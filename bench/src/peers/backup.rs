@@ -13,7 +13,7 @@ use clap::value_parser;
 use std::path::PathBuf;
 use std::time::Duration;
 use ullage_integration::admin_json::Admin;
-use ullage_integration::daemon::ready_deadline;
+use ullage_integration::daemon::{NO_DELETION_DELAY, ready_deadline};
 use ullage_integration::disks::{DiskStore, Medium};
 use ullage_integration::vendor_backup::wait_for_backup;
 
@@ -55,6 +55,8 @@ pub fn measure(options: &Options) -> anyhow::Result<Vec<Comparison>> {
 async fn start(label: &str, options: &Options) -> anyhow::Result<(DiskStore, Target)> {
     let disks = vec![Medium::Directory; options.disks.into()];
     let mut store = DiskStore::plan(1, &disks)?.context("cannot create the disks")?;
+    // The rounds delete their objects, which would otherwise stay on the disk.
+    store.machine(0).arguments.push(NO_DELETION_DELAY.to_owned());
     store.start().await?;
     store.admin(0).wait_until_healthy(ready_deadline()).await?;
     let pid = store.machine(0).daemon.pid()?;

@@ -1,5 +1,5 @@
 //! Starts the stores of a setup. The other stores keep their defaults, except that they listen only on loopback and neither check
-//! for updates nor send telemetry.
+//! for updates nor send telemetry. Ullage has no deletion delay, so that a round's objects leave the disk as they do in the others.
 
 use super::encryption::{Certificate, check_minio_files};
 use super::rows::Setup;
@@ -15,7 +15,7 @@ use std::process::Command;
 use std::time::Duration;
 use tempfile::TempDir;
 use ullage_integration::credentials::Credentials;
-use ullage_integration::daemon::{Daemon, binary, ready_deadline};
+use ullage_integration::daemon::{Daemon, NO_DELETION_DELAY, binary, ready_deadline};
 use ullage_integration::disks::{DiskStore, Medium};
 use ullage_integration::nodes::Nodes;
 use ullage_integration::process::{processor_times, visit_files};
@@ -207,7 +207,9 @@ async fn standalone(binary: &Path, parent: &Path) -> anyhow::Result<Store> {
     let directory = tempfile::tempdir_in(parent)?;
     let options = Options {
         binary: Some(binary.to_owned()),
-        ..Options::single().at(&directory.path().join("data"))
+        ..Options::single()
+            .without_deletion_delay()
+            .at(&directory.path().join("data"))
     };
     let store = Standalone::start(options).await?;
     Ok(Store {
@@ -218,7 +220,7 @@ async fn standalone(binary: &Path, parent: &Path) -> anyhow::Result<Store> {
 
 /// Starts a standalone store that keeps only its device under `parent`.
 pub async fn standalone_with_device_in(parent: &Path) -> anyhow::Result<Store> {
-    let mut store = Standalone::start(Options::single()).await?;
+    let mut store = Standalone::start(Options::single().without_deletion_delay()).await?;
     store.stop().await?;
     let device = store.data().join("vendors/v1/d1");
     ullage_integration::faults::run(Command::new("mv").arg(&device).arg(parent))?;
@@ -251,6 +253,7 @@ pub(super) async fn six_disks(mirror: Mirror, binary: &Path) -> anyhow::Result<S
 pub async fn start_six_disks(mirror: Mirror, binary: &Path) -> anyhow::Result<DiskStore> {
     let mut store = DiskStore::plan(1, &[Medium::Directory; 6])?.context("cannot create the disks")?;
     store.set_flag(0, "--metadata-mirror", mirror == Mirror::On);
+    store.machine(0).arguments.push(NO_DELETION_DELAY.to_owned());
     binary.clone_into(&mut store.machine(0).binary);
     store.start().await?;
     settle::until(ready_deadline(), async || {
@@ -269,6 +272,9 @@ pub async fn start_six_disks(mirror: Mirror, binary: &Path) -> anyhow::Result<Di
 async fn cluster(binary: &Path, setup: Setup) -> anyhow::Result<Store> {
     let count = setup.nodes().into();
     let mut nodes = Nodes::plan(count, None)?;
+    for node in &mut nodes.machines {
+        node.arguments.push(NO_DELETION_DELAY.to_owned());
+    }
     if setup == Setup::Remote {
         nodes.add_gateway()?;
     }

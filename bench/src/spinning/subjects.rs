@@ -59,6 +59,7 @@ impl Vendors {
     }
 }
 
+/// There is no deletion delay, because the measurements include the disk's work of erasing and compacting.
 pub fn plan(vendors: usize) -> Plan {
     let agent = AgentPlan {
         devices: 1,
@@ -74,6 +75,7 @@ pub fn plan(vendors: usize) -> Plan {
         copies: if vendors > 1 { 2 } else { 1 },
         ..Plan::default()
     }
+    .without_deletion_delay()
 }
 
 /// Replaces `directory` in the node's settings with one on `disk`.

@@ -16,6 +16,8 @@ export interface Keys {
 export interface Target extends Keys {
   adminUrl: string;
   s3Url: string;
+  /** The default is us-east-1. */
+  region?: string;
 }
 
 interface Content {
@@ -69,22 +71,28 @@ export async function createUser(root: Target, name: string, policy: string | ob
   await admin(root, "POST", "users", {
     body: { name, policy, access_key: accessKey, secret_key: secretKey },
   });
-  return { adminUrl: root.adminUrl, s3Url: root.s3Url, accessKey, secretKey };
+  return { adminUrl: root.adminUrl, s3Url: root.s3Url, region: root.region, accessKey, secretKey };
 }
 
-function sendSigned(keys: Keys, service: string, method: string, url: URL, { body = "", headers }: Content) {
+function sendSigned(
+  target: Target,
+  service: string,
+  method: string,
+  url: URL,
+  { body = "", headers }: Content,
+) {
   const digest = createHash("sha256").update(body).digest("hex");
   const request = aws4.sign(
     {
       service,
-      region: "us-east-1",
+      region: target.region ?? "us-east-1",
       method,
       host: url.host,
       path: url.pathname + url.search,
       body,
       headers: { "content-type": "application/octet-stream", "X-Amz-Content-Sha256": digest, ...headers },
     },
-    { accessKeyId: keys.accessKey, secretAccessKey: keys.secretKey },
+    { accessKeyId: target.accessKey, secretAccessKey: target.secretKey },
   );
   return fetch(url, {
     method,

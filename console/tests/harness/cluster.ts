@@ -1,26 +1,32 @@
-// A cluster of real processes, as in docs/examples/cluster: metadata nodes, a gateway, and vendors.
+// Runs real processes: one node with disks, a standalone store, or the separate services of docs/examples/cluster.
 
 import assert from "node:assert/strict";
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { randomBytes, randomInt } from "node:crypto";
 import { once } from "node:events";
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { ROOT } from "../../scripts/bundle";
 import { admin, s3, type Target } from "./client";
-import { BINARY, NO_DELETION_DELAY } from "./store";
 import { eventually } from "./wait";
+
+export const BINARY = resolve(process.env.ULLAGE_BIN ?? join(ROOT, "../target/release/ullage"));
 
 // Metadata nodes must know each other's ports before they start. Each cluster therefore reserves a network
 // 127.20.N.0/24 by binding the guard port in it, and uses fixed ports below the ephemeral range.
-const PORTS = { guard: 19309, service: 19310, admin: 19311, node: 19410 };
+const PORTS = { guard: 19309, service: 19310, admin: 19311, node: 19410, local: 19500 };
 const LOAD_PAUSE_MS = 250;
+/** The directories in `folder` that a node uses as disks. */
+export const DISKS = ["disk-a", "disk-b", "disk-c", "disk-d"];
 
 /** Flags of `ullage vendor-agent`, and the size of its one device. */
 export type VendorOptions = { name: string; region: string; zone: string; capacity?: string };
 
+type Flags = Record<string, string>;
+type Network = { number: number; prefix: string; guard: Server };
 type Host = { listen: string; "admin-listen": string };
 
 interface Service {
@@ -30,8 +36,9 @@ interface Service {
 }
 
 export class Cluster implements Target {
-  readonly accessKey = "root";
-  readonly secretKey = randomBytes(20).toString("hex");
+  accessKey = "root";
+  secretKey = randomBytes(20).toString("hex");
+  region?: string;
   readonly folder = mkdtempSync(join(tmpdir(), "ullage-console-cluster-"));
   adminUrl = "";
   s3Url = "";
@@ -41,48 +48,66 @@ export class Cluster implements Target {
   private hosts = 0;
 
   /** Resolves when every vendor is ready. A metadata node's service name is its address. */
-  static async start(vendors: VendorOptions[], { metadataNodes = 3 } = {}): Promise<Cluster> {
-    const cluster = new Cluster(await eventually(reserveNetwork));
-    try {
+  static start(vendors: VendorOptions[], { metadataNodes = 3 } = {}): Promise<Cluster> {
+    return Cluster.create(async (cluster) => {
       await cluster.startCore(metadataNodes);
       await Promise.all(vendors.map((vendor) => cluster.startVendor(vendor)));
       await eventually(async () => {
         const status = await admin(cluster, "GET", "status");
         assert.ok(status.healthy && status.chunks, JSON.stringify(status));
       });
-      return cluster;
-    } catch (error) {
-      await cluster.stop();
-      throw error;
-    }
+    });
   }
 
-  /** Starts one `ullage node` instead, whose disks are these directories in `folder`. */
-  static async startNode(settings: { name: string; zone: string }, disks: string[]): Promise<Cluster> {
-    const cluster = new Cluster(await eventually(reserveNetwork));
-    const { folder, network } = cluster;
-    const host = cluster.newHost();
-    cluster.s3Url = `http://${host.listen}`;
-    cluster.adminUrl = `http://${host["admin-listen"]}`;
-    // The secrets are in a directory, as in a Pod.
-    const key = () => randomBytes(32).toString("hex");
-    const secrets = {
-      cluster_secret: key(),
-      kek: key(),
-      join_key: key(),
-      root_access_key: cluster.accessKey,
-      root_secret_key: cluster.secretKey,
-    };
-    try {
+  /** Starts one `ullage node` with four disks instead. `flags` change only what the test is about. */
+  static startNode(flags: Flags = {}): Promise<Cluster> {
+    return Cluster.create(async (cluster) => {
+      const { folder, network } = cluster;
+      // The secrets are in a directory, as in a Pod.
+      const key = () => randomBytes(32).toString("hex");
+      const secrets = {
+        cluster_secret: key(),
+        kek: key(),
+        join_key: key(),
+        root_access_key: cluster.accessKey,
+        root_secret_key: cluster.secretKey,
+      };
       for (const [name, value] of Object.entries(secrets))
         writeFileSync(join(folder, name), value, { mode: 0o600 });
-      await cluster.run(settings.name, "node", {
-        ...host,
-        ...settings,
+      cluster.region = flags.region;
+      const port = PORTS.local + 2 * network.number;
+      await cluster.run("node", "node", {
+        // The browser resolves LAN_HOST to 127.0.0.1, where each network has two ports.
+        ...cluster.useGateway({ listen: `127.0.0.1:${port}`, "admin-listen": `127.0.0.1:${port + 1}` }),
         address: `${network.prefix}.1:${PORTS.node}`,
         "secret-file": folder,
-        disk: disks.map((it) => `${join(folder, it)},capacity=1GiB`).join(";"),
+        disk: DISKS.map((it) => join(folder, it)).join(";"),
+        ...flags,
       });
+      // The node is ready as soon as one disk is online.
+      await eventually(async () => {
+        const { protection } = await admin(cluster, "GET", "status");
+        assert.deepEqual([protection?.disks_online, protection?.written_as], [DISKS.length, "3+1 shards"]);
+      });
+    });
+  }
+
+  /** Starts `ullage standalone` instead, for tests of what the console does differently there. */
+  static startStandalone(flags: Flags): Promise<Cluster> {
+    return Cluster.create(async (cluster) => {
+      await cluster.run("standalone", "standalone", { ...cluster.useGateway(cluster.newHost()), ...flags });
+      const file = readFileSync(join(cluster.folder, "data-0", "credentials"), "utf8");
+      const value = (name: string) =>
+        new RegExp(`^${name} *= *(\\S+)`, "m").exec(file)?.[1] ?? assert.fail(`no ${name} in:\n${file}`);
+      cluster.accessKey = value("aws_access_key_id");
+      cluster.secretKey = value("aws_secret_access_key");
+    });
+  }
+
+  private static async create(start: (cluster: Cluster) => Promise<void>): Promise<Cluster> {
+    const cluster = new Cluster(await eventually(reserveNetwork));
+    try {
+      await start(cluster);
       return cluster;
     } catch (error) {
       await cluster.stop();
@@ -90,7 +115,7 @@ export class Cluster implements Target {
     }
   }
 
-  private constructor(private readonly network: { prefix: string; guard: Server }) {
+  private constructor(private readonly network: Network) {
     process.once("exit", () => {
       for (const { child } of this.services.values()) child.kill("SIGKILL");
     });
@@ -142,6 +167,7 @@ export class Cluster implements Target {
       peers: this.metad,
       "cluster-secret-file": "secret",
       "join-key-file": "join-key",
+      // The tests wait for the pages to show changes of the vendors, which heartbeats report.
       "vendors-heartbeat-ms": "300",
       // Long timeouts prevent elections when the machine is busy.
       "raft-heartbeat-ms": "500",
@@ -149,12 +175,16 @@ export class Cluster implements Target {
       "raft-election-max-ms": "8000",
     };
     await Promise.all(nodes.map((node) => this.run(node.listen, "metad", { ...node, ...shared })));
-    const gateway = await this.startGateway("gateway");
-    this.s3Url = `http://${gateway.listen}`;
-    this.adminUrl = `http://${gateway["admin-listen"]}`;
+    this.useGateway(await this.startGateway("gateway"));
   }
 
-  async startGateway(name: string, flags: Record<string, string> = {}): Promise<Host> {
+  private useGateway(gateway: Host): Host {
+    this.s3Url = `http://${gateway.listen}`;
+    this.adminUrl = `http://${gateway["admin-listen"]}`;
+    return gateway;
+  }
+
+  async startGateway(name: string, flags: Flags = {}): Promise<Host> {
     const gateway = this.newHost();
     await this.run(name, "gateway", {
       ...gateway,
@@ -182,10 +212,10 @@ export class Cluster implements Target {
     });
   }
 
-  private async run(name: string, command: string, settings: Host & Record<string, string>): Promise<void> {
+  private async run(name: string, command: string, settings: Host & Flags): Promise<void> {
     const data = join(this.folder, `data-${this.services.size}`);
     const flags = Object.entries({ data, ...settings }).map(([flag, value]) => `--${flag}=${value}`);
-    const child = spawn(BINARY, [command, ...flags], { cwd: this.folder, env: NO_DELETION_DELAY });
+    const child = spawn(BINARY, [command, ...flags], { cwd: this.folder, env: {} });
     await this.awaitReady(name, child, settings["admin-listen"]);
   }
 
@@ -236,9 +266,10 @@ export function startLoad(cluster: Cluster, bucket: string): () => Promise<void>
   };
 }
 
-async function reserveNetwork(): Promise<{ prefix: string; guard: Server }> {
-  const prefix = `127.20.${randomInt(256)}`;
+async function reserveNetwork(): Promise<Network> {
+  const number = randomInt(256);
+  const prefix = `127.20.${number}`;
   const guard = createServer().listen(PORTS.guard, `${prefix}.254`);
   await once(guard, "listening");
-  return { prefix, guard };
+  return { number, prefix, guard };
 }

@@ -50,6 +50,16 @@ pub struct Plan {
     pub environment: Vec<(String, String)>,
 }
 
+impl Plan {
+    /// Has the effect of [`crate::daemon::NO_DELETION_DELAY`].
+    #[must_use]
+    pub fn without_deletion_delay(mut self) -> Self {
+        self.metad_settings
+            .insert_str(0, "initial_deletion_delay_ms = 0\n");
+        self
+    }
+}
+
 impl Default for Plan {
     fn default() -> Self {
         Self {
@@ -71,7 +81,7 @@ impl Default for Plan {
 pub struct AgentPlan {
     /// Number of devices.
     pub devices: u32,
-    /// Capacity of each device, in bytes.
+    /// Capacity of each device, in bytes. All devices share one file system, so each would otherwise offer all of its free space.
     pub device_capacity: u64,
     pub device_class: String,
     pub region: String,

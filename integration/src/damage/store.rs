@@ -3,7 +3,7 @@
 use super::copies::Copies;
 use super::outcome::Violation;
 use super::plan::{Plan, Stop, Topology};
-use crate::daemon::{Daemon, ready_deadline};
+use crate::daemon::{Daemon, NO_DELETION_DELAY, ready_deadline};
 use crate::nodes::Nodes;
 use crate::seed::generator;
 use crate::standalone::read_credentials;
@@ -25,6 +25,7 @@ pub(super) struct Store {
 }
 
 impl Store {
+    /// The stores have no deletion delay, so that the damaged files include tombstones, and a wrong erasure shows within a round.
     pub(super) fn plan(plan: &Plan) -> anyhow::Result<Self> {
         let mut random = generator(plan.seed, 4);
         if plan.topology == Topology::Standalone {
@@ -32,12 +33,14 @@ impl Store {
             nodes.add(vec![
                 "standalone".to_owned(),
                 "--device-capacity=1GiB".to_owned(),
+                NO_DELETION_DELAY.to_owned(),
                 format!("--devices-per-vendor={}", random.random_range(1..=2)),
             ])?;
             return Ok(Self { nodes });
         }
         let mut nodes = Nodes::plan(3, None)?;
-        let mut arguments = vec!["--shutdown-timeout-s=0"];
+        // A round stops nodes that the cluster cannot spare, so they must not wait for its approval.
+        let mut arguments = vec!["--shutdown-timeout-s=0", NO_DELETION_DELAY];
         if random.random() {
             arguments.extend(["--raft-snapshot-after-bytes=12KiB", "--raft-keep-log-bytes=4KiB"]);
         }

@@ -1,19 +1,17 @@
 //! Two accounts with boto3: ownership, access control lists, policies and S3 Control.
 
-use ullage_integration::admin_json::Admin;
-use ullage_integration::clients::Client;
-
 use crate::{WorkDir, script, store};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_accounts_share_a_bucket() -> anyhow::Result<()> {
     let store = store().await?;
-    let Some(python) = Client::for_standalone("two_accounts_share_a_bucket", "python", &store)? else {
+    let Some(python) = store.client("two_accounts_share_a_bucket", "python") else {
         return Ok(());
     };
     let (key, secret) = ("GUESTKEY", "a secret of the guest");
     let create = ["account", "create", "guest", "--email", "guest@example.com"];
-    Admin::for_standalone(&store)?
+    store
+        .admin()
         .run(&[&create[..], &["--access-key", key, "--secret-key", secret]].concat())?;
     let python = python.with_env("GUEST_KEY", key).with_env("GUEST_SECRET", secret);
     let printed = WorkDir::new()?.run(&python, &[&script("features/accounts.py").to_string_lossy()])?;

@@ -2,31 +2,37 @@
 
 use anyhow::Context as _;
 use serde_json::{Deserializer, Value};
-use ullage_integration::clients::{Client, repository};
-use ullage_integration::standalone::Standalone;
+use ullage_integration::clients::repository;
+use ullage_integration::single_server::SingleServer;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn documented_curl_example_works_and_openapi_requires_a_signature() -> anyhow::Result<()> {
     let name = "documented_curl_example_works_and_openapi_requires_a_signature";
     // The test changes cluster-wide settings, so it cannot use the shared store.
-    let store = Standalone::start_default().await?;
-    let (Some(sh), Some(curl)) = (
-        Client::for_standalone(name, "sh", &store)?,
-        Client::for_standalone(name, "curl", &store)?,
-    ) else {
+    let store = SingleServer::start(&[]).await?;
+    let (Some(sh), Some(curl)) = (store.client(name, "sh"), store.client(name, "curl")) else {
         return Ok(());
     };
     let address = store.admin_address().to_string();
     let url = |route: &str| format!("http://{address}/v1/{route}");
-    let keys = store.credentials()?;
+    let keys = store.credentials();
     let user = format!("--user {}:{}", keys.access_key, keys.secret_key);
     let signing =
         format!("--aws-sigv4 aws:amz:us-east-1:ullage {user} -H x-amz-content-sha256:UNSIGNED-PAYLOAD");
+    // The example reads the keys from the credentials file of `make run`.
+    let work = tempfile::tempdir()?;
+    std::fs::write(
+        work.path().join("credentials"),
+        format!(
+            "aws_access_key_id = {}\naws_secret_access_key = {}\n",
+            keys.access_key, keys.secret_key
+        ),
+    )?;
     let signed = |extra: &[&str]| -> anyhow::Result<Value> {
         let mut arguments: Vec<&str> = signing.split(' ').collect();
         arguments.push("--fail");
         arguments.extend_from_slice(extra);
-        Ok(serde_json::from_str(&curl.run(store.data(), &arguments)?)?)
+        Ok(serde_json::from_str(&curl.run(work.path(), &arguments)?)?)
     };
 
     let page = std::fs::read_to_string(repository().join("docs/reference/admin-api.md"))?;
@@ -44,7 +50,7 @@ async fn documented_curl_example_works_and_openapi_requires_a_signature() -> any
     // Repair and rebalancing have the same fields, so only the pause distinguishes their states.
     let repair = signed(&["-X", "PUT", "-d", r#"{"paused": true}"#, &url("repair")])?;
     assert_eq!(repair["paused"], true);
-    let printed = sh.run(store.data(), &["-e", "-c", &script])?;
+    let printed = sh.run(work.path(), &["-e", "-c", &script])?;
     let mut responses = Deserializer::from_str(&printed).into_iter::<Value>();
     assert_eq!(responses.next().context("the example printed nothing")??, repair);
     let rebalance = signed(&[&url("rebalance")])?;
@@ -56,7 +62,7 @@ async fn documented_curl_example_works_and_openapi_requires_a_signature() -> any
         signed(&[&openapi])? == serde_json::from_str::<Value>(&document)?,
         "the served document differs from docs/openapi.json"
     );
-    let status = curl.run(store.data(), &["-o", "/dev/null", "-w", "%{http_code}", &openapi])?;
+    let status = curl.run(work.path(), &["-o", "/dev/null", "-w", "%{http_code}", &openapi])?;
     assert_eq!(status, "403");
     Ok(())
 }

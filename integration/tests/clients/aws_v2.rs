@@ -4,7 +4,7 @@
 use std::process::Stdio;
 
 use anyhow::ensure;
-use ullage_integration::clients::{Client, find};
+use ullage_integration::clients::find;
 use ullage_integration::trees::large;
 
 use crate::{WorkDir, store};
@@ -13,7 +13,7 @@ use crate::{WorkDir, store};
 async fn aws_cli_2_copies_syncs_moves_and_removes() -> anyhow::Result<()> {
     let name = "aws_cli_2_copies_syncs_moves_and_removes";
     let store = store().await?;
-    let Some(aws) = Client::version(name, "aws", ("--version", "aws-cli/2."), &store)? else {
+    let Some(aws) = store.client_version(name, "aws", ("--version", "aws-cli/2.")) else {
         return Ok(());
     };
     let work = WorkDir::new()?;
@@ -61,7 +61,8 @@ async fn aws_cli_2_copies_syncs_moves_and_removes() -> anyhow::Result<()> {
 
     let address = run(&["s3", "presign", "s3://aws-two/piped", "--expires-in", "60"])?;
     if find("curl").is_some() {
-        let curl = Client::for_standalone(name, "curl", &store)?
+        let curl = store
+            .client(name, "curl")
             .ok_or_else(|| anyhow::anyhow!("curl is no longer available"))?;
         work.run(
             &curl,

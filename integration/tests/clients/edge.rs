@@ -1,7 +1,7 @@
 //! HTTPS on the admin port, private CAs, and real reverse proxies. The scripts are in `edge/`.
 
-use ullage_integration::clients::{Client, find, skip};
-use ullage_integration::standalone::{Options, Standalone};
+use ullage_integration::clients::{find, skip};
+use ullage_integration::single_server::SingleServer;
 
 use super::script;
 
@@ -24,17 +24,11 @@ async fn admin_tls_metrics_token_and_private_cas_work() -> anyhow::Result<()> {
 /// Runs `program` against a new store. The path of each tool is in the variable `TOOL_<name>`.
 async fn run(test: &str, program: &str, tools: &[&str]) -> anyhow::Result<()> {
     let flags = [
-        "--trusted-proxies",
-        "127.0.0.0/8",
-        "--domain",
-        "example.com,s3.example.com",
+        "--trusted-proxies=127.0.0.0/8",
+        "--domain=example.com,s3.example.com",
     ];
-    let options = Options {
-        arguments: flags.map(str::to_owned).to_vec(),
-        ..Options::single()
-    };
-    let store = Standalone::start(options).await?;
-    let Some(mut python) = Client::for_standalone(test, "python", &store)? else {
+    let store = SingleServer::start(&flags).await?;
+    let Some(mut python) = store.client(test, "python") else {
         return Ok(());
     };
     for tool in tools {

@@ -2,11 +2,10 @@
 
 use crate::sdks::run_program;
 use crate::{WorkDir, script};
-use ullage_integration::admin_json::Admin;
-use ullage_integration::clients::Client;
+use anyhow::Context as _;
 use ullage_integration::daemon::ready_deadline;
-use ullage_integration::standalone::Standalone;
-use ullage_integration::{layout, settle};
+use ullage_integration::settle;
+use ullage_integration::single_server::SingleServer;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn post_forms_accept_every_field_and_condition() -> anyhow::Result<()> {
@@ -20,12 +19,11 @@ async fn post_forms_accept_every_field_and_condition() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn encrypted_objects_survive_kek_rotation() -> anyhow::Result<()> {
-    let mut store = Standalone::start_default().await?;
-    let Some(python) = Client::for_standalone("encrypted_objects_survive_kek_rotation", "python", &store)?
-    else {
+    let mut store = SingleServer::start(&[]).await?;
+    let Some(python) = store.client("encrypted_objects_survive_kek_rotation", "python") else {
         return Ok(());
     };
-    let (work, admin) = (WorkDir::new()?, Admin::for_standalone(&store)?);
+    let (work, admin) = (WorkDir::new()?, store.admin());
     let program = script("features/encryption.py").to_string_lossy().into_owned();
     settle::until(ready_deadline(), async || admin.run(&["kms", "list"])).await?;
     admin.run(&["kms", "create", "payroll"])?;
@@ -35,27 +33,32 @@ async fn encrypted_objects_survive_kek_rotation() -> anyhow::Result<()> {
     );
     admin.run(&["kms", "rotate", "payroll"])?;
 
-    let file = layout::kek(store.data());
-    let (old, new) = (std::fs::read_to_string(&file)?, "5a".repeat(32));
-    store.stop().await?;
-    std::fs::write(&file, format!("{old}{new}"))?;
+    let file = store.secret_file().to_owned();
+    let old = std::fs::read_to_string(&file)?;
+    let old_line = old
+        .lines()
+        .find(|line| line.starts_with("kek = "))
+        .context("the secret file has no KEK")?;
+    let new_line = format!("kek = {}", "5a".repeat(32));
+    store.daemon_mut().stop().await?;
+    std::fs::write(&file, format!("{old}{new_line}\n"))?;
     store.restart().await?;
     // This is rejected until the gateway has reported its new key.
     settle::until(ready_deadline(), async || admin.run(&["kek", "rotate"])).await?;
 
-    store.stop().await?;
-    std::fs::write(&file, old)?;
+    store.daemon_mut().stop().await?;
+    std::fs::write(&file, &old)?;
     store.spawn()?;
     assert!(
-        !store.wait_exit(ready_deadline()).await?.success(),
+        !store.daemon_mut().wait_exit(ready_deadline()).await?.success(),
         "the store should refuse to start with only the old key"
     );
     assert!(
-        store.log()?.contains("add that key as a line"),
+        store.daemon().log()?.contains("add that key as a line"),
         "{}",
-        store.log_tail()
+        store.daemon().log_tail()
     );
-    std::fs::write(&file, new)?;
+    std::fs::write(&file, old.replace(old_line, &new_line))?;
     store.restart().await?;
     assert_eq!(
         work.run(&python, &[&program, "read"])?.trim(),

@@ -14,12 +14,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::net::TcpListener;
 use ullage_integration::admin_json::Admin;
-use ullage_integration::clients::{self, Client};
+use ullage_integration::clients;
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::http1::Body;
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, S3};
-use ullage_integration::standalone::{Options, Standalone};
+use ullage_integration::single_server::SingleServer;
 use ullage_integration::{daemon, settle};
 
 const BUCKET: &str = "events";
@@ -103,13 +103,13 @@ async fn write(s3: &S3, sizes: impl Iterator<Item = usize>) -> anyhow::Result<()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn events_are_delivered_in_order_across_a_crash() -> anyhow::Result<()> {
-    let mut store = Standalone::start(Options::single()).await?;
-    let s3 = store.s3()?;
-    let hook = Webhook::start(&Admin::for_standalone(&store)?, &s3).await?;
+    let mut store = SingleServer::start(&[]).await?;
+    let s3 = store.s3();
+    let hook = Webhook::start(&store.admin(), &s3).await?;
     write(&s3, 1..=6).await?;
     hook.accept_up_to(3).await?;
     write(&s3, 7..=9).await?;
-    store.kill()?;
+    store.daemon_mut().kill()?;
     store.restart().await?;
     hook.accept_up_to(9).await
 }
@@ -136,8 +136,8 @@ async fn events_are_delivered_in_order_across_leader_and_gateway_failover() -> a
 
 /// Runs a Python script against its own store, with `ullage admin` configured for that store.
 async fn run(test: &str, program: &str, arguments: &[&str]) -> anyhow::Result<()> {
-    let store = Standalone::start(Options::single()).await?;
-    let Some(python) = Client::for_standalone(test, "python", &store)? else {
+    let store = SingleServer::start(&[]).await?;
+    let Some(python) = store.client(test, "python") else {
         return Ok(());
     };
     let python = python
@@ -172,10 +172,10 @@ async fn events_reach_nats_and_jetstream() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bucket_is_replicated_to_second_store() -> anyhow::Result<()> {
-    let destination = Standalone::start(Options::single()).await?;
+    let destination = SingleServer::start(&[]).await?;
     let (url, keys) = (
         format!("http://{}", destination.s3_address()),
-        destination.credentials()?,
+        destination.credentials(),
     );
     run(
         "bucket_is_replicated_to_second_store",

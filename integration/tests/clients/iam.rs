@@ -2,7 +2,6 @@
 
 use anyhow::Context as _;
 use serde_json::Value;
-use ullage_integration::admin_json::Admin;
 use ullage_integration::clients::Client;
 
 use crate::{WorkDir, script, store};
@@ -24,13 +23,10 @@ fn with_keys(client: Client, printed: &str) -> anyhow::Result<Client> {
 async fn account_manages_its_users_roles_and_sessions() -> anyhow::Result<()> {
     let test = "account_manages_its_users_roles_and_sessions";
     let store = store().await?;
-    let (Some(python), Some(aws)) = (
-        Client::for_standalone(test, "python", &store)?,
-        Client::for_standalone(test, "aws", &store)?,
-    ) else {
+    let (Some(python), Some(aws)) = (store.client(test, "python"), store.client(test, "aws")) else {
         return Ok(());
     };
-    let (admin, work) = (Admin::for_standalone(&store)?, WorkDir::new()?);
+    let (admin, work) = (store.admin(), WorkDir::new()?);
     admin.run(&["account", "create", "winery", "--email", "it@winery.example"])?;
     assert!(admin.run(&["account", "list"])?.contains("it@winery.example"));
     let python = with_keys(
@@ -54,7 +50,7 @@ async fn account_manages_its_users_roles_and_sessions() -> anyhow::Result<()> {
             .contains("InvalidClientTokenId")
     );
 
-    let log = store.log()?;
+    let log = store.daemon().log()?;
     for terms in [
         ["CreateAccessKey", "UserName=bob", "AKIA"],
         ["AssumeRole", ":user/bob", "ASIA"],

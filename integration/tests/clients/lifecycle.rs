@@ -3,10 +3,8 @@
 
 use anyhow::ensure;
 use std::collections::BTreeSet;
-use ullage_integration::admin_json::Admin;
-use ullage_integration::clients::Client;
 use ullage_integration::retry::Fault;
-use ullage_integration::standalone::{Options, Standalone};
+use ullage_integration::single_server::SingleServer;
 use ullage_integration::{metrics, settle};
 
 use crate::{WorkDir, script};
@@ -14,37 +12,28 @@ use crate::{WorkDir, script};
 #[tokio::test(flavor = "multi_thread")]
 async fn lifecycle_expiry_and_transitions_survive_crash() -> anyhow::Result<()> {
     let test = "lifecycle_expiry_and_transitions_survive_crash";
-    let options = Options {
-        vendors: 3,
-        copies: 2,
-        arguments: vec!["--lifecycle-day-ms=500ms".to_owned()],
-        ..Options::default()
-    };
-    let mut store = Standalone::start(options).await?;
-    let Some(python) = Client::for_standalone(test, "python", &store)? else {
+    let mut store = SingleServer::start(&["--lifecycle-day-ms=500ms"]).await?;
+    let Some(python) = store.client(test, "python") else {
         return Ok(());
     };
-    let (admin, work, script) = (
-        Admin::for_standalone(&store)?,
-        WorkDir::new()?,
-        script("features/lifecycle.py"),
-    );
-    admin.run(&["class", "set", "STANDARD_IA", "--copies", "3"])?;
+    let (admin, work, script) = (store.admin(), WorkDir::new()?, script("features/lifecycle.py"));
+    admin.run(&["class", "set", "STANDARD_IA", "--copies", "4"])?;
     admin.run(&["class", "set", "GLACIER", "--copies", "1"])?;
     work.run(&python, &[&script.to_string_lossy(), "prepare"])?;
-    store.kill()?;
+    store.daemon_mut().kill()?;
     store.restart().await?;
     let python = python.retrying(Fault::Kill);
 
+    // The objects are too small for three data shards, so STANDARD stores them as 2+1.
     // Each chunk must have as many copies as its class requires, and the vendors must hold them. Surplus
     // copies are deleted only when the killed gateway's session expires, which the test does not wait for.
     settle::until(settle::deadline(), async || {
         let mut expected = BTreeSet::new();
         for (key, copies) in [
-            ("more/parts", 3),
+            ("more/parts", 4),
             ("fewer/own", 1),
-            ("fewer/copy", 2),
-            ("kept", 2),
+            ("fewer/copy", 3),
+            ("kept", 3),
         ] {
             for mut chunk in admin.fat_show("aging", key)?.chunks {
                 chunk.copies.retain(|copy| copy.state == "good");
@@ -76,7 +65,7 @@ async fn lifecycle_expiry_and_transitions_survive_crash() -> anyhow::Result<()> 
     let printed = work.run(&python, &[&script.to_string_lossy(), "check"])?;
     assert_eq!(printed.lines().last(), Some("all checks passed"), "{printed}");
 
-    let (status, page) = (admin.run(&["--json", "status"])?, store.metrics().await?);
+    let (status, page) = (admin.run(&["--json", "status"])?, store.metad_metrics().await?);
     let status: serde_json::Value = serde_json::from_str(&status)?;
     assert_eq!(status["lifecycle"]["transitions_pending"], 1, "{status}");
     for (action, times) in [
@@ -93,5 +82,5 @@ async fn lifecycle_expiry_and_transitions_survive_crash() -> anyhow::Result<()> 
             Some(f64::from(times))
         );
     }
-    store.stop().await
+    store.daemon_mut().stop().await
 }

@@ -1,4 +1,4 @@
-//! Runs popular S3 clients through their everyday workflows against the real binary. Stored data is compared
+//! Runs popular S3 clients through their everyday workflows against a node with four disks. Stored data is compared
 //! byte for byte, and listings are compared by name. docs/using-s3/clients.md has the settings that are used here.
 //!
 //! Tests in one process share a store (nextest gives each its own process). Each has its own bucket. If a client is not installed,
@@ -34,17 +34,17 @@ use std::sync::{Arc, Weak};
 use tempfile::TempDir;
 use tokio::sync::Mutex;
 use ullage_integration::clients::{Client, repository};
-use ullage_integration::standalone::Standalone;
+use ullage_integration::single_server::SingleServer;
 use ullage_integration::trees;
 
 /// Returns the store that concurrent tests share. It stops when the last of them finishes.
-async fn store() -> anyhow::Result<Arc<Standalone>> {
-    static SHARED: Mutex<Weak<Standalone>> = Mutex::const_new(Weak::new());
+async fn store() -> anyhow::Result<Arc<SingleServer>> {
+    static SHARED: Mutex<Weak<SingleServer>> = Mutex::const_new(Weak::new());
     let mut shared = SHARED.lock().await;
     if let Some(running) = shared.upgrade() {
         return Ok(running);
     }
-    let started = Arc::new(Standalone::start_default().await?);
+    let started = Arc::new(SingleServer::start(&[]).await?);
     *shared = Arc::downgrade(&started);
     Ok(started)
 }

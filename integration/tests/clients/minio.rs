@@ -1,21 +1,16 @@
 //! MinIO's SDKs and its client `mc`. None of them is configured with the store's region, `eu-west-1`.
 
-use ullage_integration::clients::Client;
-use ullage_integration::standalone::{Options, Standalone};
+use ullage_integration::single_server::SingleServer;
 
 use crate::{WorkDir, script};
 
-async fn store_in_another_region() -> anyhow::Result<Standalone> {
-    Standalone::start(Options {
-        arguments: vec!["--region=eu-west-1".to_owned()],
-        ..Options::single()
-    })
-    .await
+async fn store_in_another_region() -> anyhow::Result<SingleServer> {
+    SingleServer::start(&["--region=eu-west-1"]).await
 }
 
 async fn run_sdk(test: &str, program: &str, name: &str) -> anyhow::Result<()> {
     let store = store_in_another_region().await?;
-    let Some(program) = Client::for_standalone(test, program, &store)? else {
+    let Some(program) = store.client(test, program) else {
         return Ok(());
     };
     let printed = WorkDir::new()?.run(&program, &[&script(name).to_string_lossy()])?;
@@ -40,7 +35,7 @@ async fn mc_mirrors_checks_health_and_reports_unsupported_commands() -> anyhow::
     let test = "mc_mirrors_checks_health_and_reports_unsupported_commands";
     let store = store_in_another_region().await?;
     // Midnight Commander has the same name.
-    let Some(mc) = Client::version(test, "mc", ("--version", "MinIO"), &store)? else {
+    let Some(mc) = store.client_version(test, "mc", ("--version", "MinIO")) else {
         return Ok(());
     };
     let work = WorkDir::new()?;
@@ -49,7 +44,7 @@ async fn mc_mirrors_checks_health_and_reports_unsupported_commands() -> anyhow::
         .with_env("MC_UPDATE", "off")
         .with_env("AWS_REGION", "");
     let run = |arguments: &[&str]| work.run(&mc, arguments);
-    let (endpoint, keys) = (format!("http://{}", store.s3_address()), store.credentials()?);
+    let (endpoint, keys) = (format!("http://{}", store.s3_address()), store.credentials());
     run(&[
         "alias",
         "set",

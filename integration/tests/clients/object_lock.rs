@@ -1,7 +1,5 @@
 //! Object lock as backup programs use it.
 
-use ullage_integration::clients::Client;
-
 use crate::sdks::run_program;
 use crate::{WorkDir, script, store};
 
@@ -15,10 +13,7 @@ async fn backups_are_locked_extended_and_deleted_after_retention() -> anyhow::Re
 async fn locked_restic_repository_survives_deletion_by_root() -> anyhow::Result<()> {
     let test = "locked_restic_repository_survives_deletion_by_root";
     let store = store().await?;
-    let (Some(restic), Some(python)) = (
-        Client::for_standalone(test, "restic", &store)?,
-        Client::for_standalone(test, "python", &store)?,
-    ) else {
+    let (Some(restic), Some(python)) = (store.client(test, "restic"), store.client(test, "python")) else {
         return Ok(());
     };
     let restic = restic

@@ -12,22 +12,22 @@ use object_store::{
     Attribute, Attributes, Error, GetOptions, ObjectStore as _, ObjectStoreExt as _, PutMode, PutOptions,
     PutPayload, UpdateVersion, WriteMultipart,
 };
-use ullage_integration::standalone::Standalone;
+use ullage_integration::single_server::SingleServer;
 use ullage_integration::trees::large;
 
 use crate::store;
 
 const BUCKET: &str = "object-store";
 
-fn client(store: &Standalone, copies: S3CopyIfNotExists) -> anyhow::Result<AmazonS3> {
-    let credentials = store.credentials()?;
+fn client(store: &SingleServer, copies: S3CopyIfNotExists) -> anyhow::Result<AmazonS3> {
+    let credentials = store.credentials();
     AmazonS3Builder::new()
         .with_endpoint(format!("http://{}", store.s3_address()))
         .with_allow_http(true)
         .with_region("us-east-1")
         .with_bucket_name(BUCKET)
-        .with_access_key_id(credentials.access_key)
-        .with_secret_access_key(credentials.secret_key)
+        .with_access_key_id(&credentials.access_key)
+        .with_secret_access_key(&credentials.secret_key)
         .with_checksum_algorithm(Checksum::SHA256)
         .with_copy_if_not_exists(copies)
         .build()
@@ -37,7 +37,7 @@ fn client(store: &Standalone, copies: S3CopyIfNotExists) -> anyhow::Result<Amazo
 #[tokio::test(flavor = "multi_thread")]
 async fn object_store_puts_lists_reads_and_copies() -> anyhow::Result<()> {
     let store = store().await?;
-    store.s3()?.create_bucket(BUCKET).await?;
+    store.s3().create_bucket(BUCKET).await?;
     let by_header = S3CopyIfNotExists::Header("if-none-match".into(), "*".into());
     let multipart_client = client(&store, S3CopyIfNotExists::Multipart)?;
     let client = client(&store, by_header)?;
@@ -50,7 +50,7 @@ async fn object_store_puts_lists_reads_and_copies() -> anyhow::Result<()> {
     let deleted: Vec<_> = client.delete_stream(all).try_collect().await?;
     assert!(deleted.len() > 25, "{deleted:?}");
     assert!(client.list(None).next().await.is_none());
-    store.s3()?.delete(BUCKET, "").await?;
+    store.s3().delete(BUCKET, "").await?;
     store.check_no_server_errors().await
 }
 

@@ -5,15 +5,21 @@ use anyhow::Context as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::json;
-use ullage_integration::clients::{Client, find, skip};
+use ullage_integration::clients::{find, skip};
 use ullage_integration::daemon;
-use ullage_integration::standalone::{Options, Standalone};
+use ullage_integration::single_server::SingleServer;
 
 use crate::tls::TestCa;
 use crate::{WorkDir, script};
 
-fn run(test: &str, store: &Standalone, work: &WorkDir, program: &str, argument: &str) -> anyhow::Result<()> {
-    let Some(python) = Client::for_standalone(test, "python", store)? else {
+fn run(
+    test: &str,
+    store: &SingleServer,
+    work: &WorkDir,
+    program: &str,
+    argument: &str,
+) -> anyhow::Result<()> {
+    let Some(python) = store.client(test, "python") else {
         return Ok(());
     };
     let python = python
@@ -24,20 +30,13 @@ fn run(test: &str, store: &Standalone, work: &WorkDir, program: &str, argument: 
     Ok(())
 }
 
-fn oidc_options(work: &WorkDir, issuers: &str) -> Options {
-    let path = |name: &str| work.path(name).to_string_lossy().into_owned();
-    let arguments = [
-        "--oidc-issuers",
-        issuers,
-        "--oidc-ca-file",
-        &path("root.pem"),
-        "--oidc-token-file",
-        &path("token"),
-    ];
-    Options {
-        arguments: arguments.map(str::to_owned).to_vec(),
-        ..Options::single()
-    }
+async fn start_with_issuers(work: &WorkDir, issuers: &str) -> anyhow::Result<SingleServer> {
+    SingleServer::start(&[
+        &format!("--oidc-issuers={issuers}"),
+        &format!("--oidc-ca-file={}", work.path("root.pem").display()),
+        &format!("--oidc-token-file={}", work.path("token").display()),
+    ])
+    .await
 }
 
 fn write_token(work: &WorkDir, issuer: &str) -> std::io::Result<()> {
@@ -64,7 +63,7 @@ async fn keys_are_fetched_from_an_issuer_with_a_private_ca_and_a_bearer_token() 
     ca.issue_server_certificate_for("issuer", &format!("IP:{host}"))?;
     write_token(&work, &format!("https://{host}:16443/cluster"))?;
     let issuers = format!("https://{host}:16443/cluster,https://{host}:16443/other");
-    let store = Standalone::start(oidc_options(&work, &issuers)).await?;
+    let store = start_with_issuers(&work, &issuers).await?;
     run(test, &store, &work, "features/private_issuer.py", &host)
 }
 
@@ -75,7 +74,7 @@ async fn unusable_oidc_files_are_rejected_at_start() -> anyhow::Result<()> {
         return Ok(());
     }
     let rejected = async |expected: &str| {
-        let started = Standalone::start(oidc_options(&work, "https://127.0.0.1/listed")).await;
+        let started = start_with_issuers(&work, "https://127.0.0.1/listed").await;
         let message = format!(
             "{:#}",
             started
@@ -114,11 +113,9 @@ async fn nats_server_certificate_is_verified_by_host_name() -> anyhow::Result<()
     };
     ca.issue_server_certificate_for("nats", "DNS:localhost")?;
     let roots = work.path("root.pem").to_string_lossy().into_owned();
-    let store = Standalone::start(Options {
-        environment: vec![("SSL_CERT_FILE".to_owned(), roots)],
-        ..Options::single()
-    })
-    .await?;
+    let mut store = SingleServer::plan(&[])?;
+    store.environment.push(("SSL_CERT_FILE".to_owned(), roots));
+    store.restart().await?;
     run(
         test,
         &store,

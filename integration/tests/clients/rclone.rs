@@ -1,8 +1,6 @@
 //! rclone, in a current release and in Debian 12's: sync, check, incremental changes, server-side copies,
 //! streams and deletes.
 
-use ullage_integration::clients::Client;
-
 use crate::{WorkDir, sorted_lines, store, tree_names};
 
 /// Lowers the multipart threshold, so that a file of a few MB is uploaded in parts.
@@ -30,7 +28,7 @@ async fn debian_rclone_syncs_checks_copies_and_deletes() -> anyhow::Result<()> {
 
 async fn check(test: &str, version: &str, bucket: &str) -> anyhow::Result<()> {
     let store = store().await?;
-    let Some(rclone) = Client::version(test, "rclone", ("version", version), &store)? else {
+    let Some(rclone) = store.client_version(test, "rclone", ("version", version)) else {
         return Ok(());
     };
     let work = WorkDir::new()?;

@@ -1,7 +1,6 @@
 //! Access logs and inventories, configured with boto3 and read with pyarrow.
 
-use ullage_integration::clients::Client;
-use ullage_integration::standalone::{Options, Standalone};
+use ullage_integration::single_server::SingleServer;
 
 use crate::script;
 
@@ -12,12 +11,8 @@ pub async fn run_with_settings(
     program: &str,
     arguments: &[&str],
 ) -> anyhow::Result<()> {
-    let options = Options {
-        arguments: flags.iter().copied().map(str::to_owned).collect(),
-        ..Options::single()
-    };
-    let store = Standalone::start(options).await?;
-    let Some(python) = Client::for_standalone(test, "python", &store)? else {
+    let store = SingleServer::start(flags).await?;
+    let Some(python) = store.client(test, "python") else {
         return Ok(());
     };
     let (work, program) = (tempfile::tempdir()?, script(program));
@@ -29,11 +24,5 @@ pub async fn run_with_settings(
 #[tokio::test(flavor = "multi_thread")]
 async fn boto3_sets_logs_and_inventories_and_pyarrow_reads_them() -> anyhow::Result<()> {
     let test = "boto3_sets_logs_and_inventories_and_pyarrow_reads_them";
-    run_with_settings(
-        test,
-        &["--access-log-interval-s", "1"],
-        "features/reports.py",
-        &[],
-    )
-    .await
+    run_with_settings(test, &["--access-log-interval-s=1"], "features/reports.py", &[]).await
 }

@@ -1,6 +1,5 @@
 //! restic: the whole lifecycle of a repository on the store.
 
-use ullage_integration::clients::Client;
 use ullage_integration::trees::{assert_same_trees, make_odd_tree};
 
 use crate::{WorkDir, store};
@@ -8,9 +7,7 @@ use crate::{WorkDir, store};
 #[tokio::test(flavor = "multi_thread")]
 async fn restic_backs_up_checks_restores_and_prunes() -> anyhow::Result<()> {
     let store = store().await?;
-    let Some(restic) =
-        Client::for_standalone("restic_backs_up_checks_restores_and_prunes", "restic", &store)?
-    else {
+    let Some(restic) = store.client("restic_backs_up_checks_restores_and_prunes", "restic") else {
         return Ok(());
     };
     let work = WorkDir::new()?;

@@ -1,7 +1,5 @@
 //! s3cmd: multipart uploads, sync, resuming a download and changing metadata.
 
-use ullage_integration::clients::Client;
-
 use crate::{WorkDir, sorted_lines, store, tree_names};
 
 /// Limits s3cmd's retries, because the first attempt of a request must give the result.
@@ -10,8 +8,7 @@ const NO_RETRY: &str = "--max-retries=1";
 #[tokio::test(flavor = "multi_thread")]
 async fn s3cmd_puts_syncs_continues_and_modifies() -> anyhow::Result<()> {
     let store = store().await?;
-    let Some(s3cmd) = Client::for_standalone("s3cmd_puts_syncs_continues_and_modifies", "s3cmd", &store)?
-    else {
+    let Some(s3cmd) = store.client("s3cmd_puts_syncs_continues_and_modifies", "s3cmd") else {
         return Ok(());
     };
     let work = WorkDir::new()?;
@@ -94,8 +91,8 @@ fn partial_download(length: usize) -> Vec<u8> {
     bytes
 }
 
-fn configuration(store: &ullage_integration::standalone::Standalone) -> anyhow::Result<String> {
-    let (address, credentials) = (store.s3_address(), store.credentials()?);
+fn configuration(store: &ullage_integration::single_server::SingleServer) -> anyhow::Result<String> {
+    let (address, credentials) = (store.s3_address(), store.credentials());
     Ok(format!(
         "[default]\naccess_key = {}\nsecret_key = {}\nhost_base = {address}\nhost_bucket = {address}\n\
          use_https = False\nsignature_v2 = False\nprogress_meter = False\n",

@@ -8,7 +8,7 @@ use std::process::Command;
 
 use anyhow::ensure;
 use ullage_integration::clients::{Client, find, skip};
-use ullage_integration::standalone::Standalone;
+use ullage_integration::single_server::SingleServer;
 use ullage_integration::trees::large;
 
 use crate::{WorkDir, store};
@@ -20,7 +20,7 @@ struct Mount {
 
 impl Mount {
     /// Mounts the bucket, and returns once the mount responds.
-    fn new(s3fs: &Client, work: &WorkDir, store: &Standalone) -> anyhow::Result<Self> {
+    fn new(s3fs: &Client, work: &WorkDir, store: &SingleServer) -> anyhow::Result<Self> {
         let mount_point = work.path("mount");
         fs::create_dir_all(&mount_point)?;
         let url = format!("url=http://{}", store.s3_address());
@@ -89,7 +89,7 @@ impl Drop for Mount {
 async fn s3fs_supports_ordinary_file_operations() -> anyhow::Result<()> {
     let name = "s3fs_supports_ordinary_file_operations";
     let store = store().await?;
-    let Some(s3fs) = Client::for_standalone(name, "s3fs", &store)? else {
+    let Some(s3fs) = store.client(name, "s3fs") else {
         return Ok(());
     };
     if find("fusermount").is_none()
@@ -102,9 +102,9 @@ async fn s3fs_supports_ordinary_file_operations() -> anyhow::Result<()> {
         skip(name, "the test needs fusermount and permission to open /dev/fuse");
         return Ok(());
     }
-    store.s3()?.create_bucket("s3fs").await?;
+    store.s3().create_bucket("s3fs").await?;
     let work = WorkDir::new()?;
-    let credentials = store.credentials()?;
+    let credentials = store.credentials();
     let passwd = work.path("passwd");
     fs::write(
         &passwd,
@@ -119,7 +119,7 @@ async fn s3fs_supports_ordinary_file_operations() -> anyhow::Result<()> {
     let mount = Mount::new(&s3fs, &work, &store)?;
     after_mounting_again(&mount.mount_point, &work)?;
     mount.unmount()?;
-    assert_eq!(store.s3()?.list_keys("s3fs", "").await?, Vec::<String>::new());
+    assert_eq!(store.s3().list_keys("s3fs", "").await?, Vec::<String>::new());
     store.check_no_server_errors().await
 }
 

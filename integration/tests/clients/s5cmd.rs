@@ -1,13 +1,11 @@
 //! s5cmd: many files at once, wildcards and parallel parts.
 
-use ullage_integration::clients::Client;
-
 use crate::{WorkDir, store, tree_names};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn s5cmd_copies_syncs_moves_and_removes() -> anyhow::Result<()> {
     let store = store().await?;
-    let Some(s5cmd) = Client::for_standalone("s5cmd_copies_syncs_moves_and_removes", "s5cmd", &store)? else {
+    let Some(s5cmd) = store.client("s5cmd_copies_syncs_moves_and_removes", "s5cmd") else {
         return Ok(());
     };
     let work = WorkDir::new()?;

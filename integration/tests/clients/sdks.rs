@@ -1,13 +1,11 @@
 //! SDKs, driven by programs in this directory. Each program prints `all checks passed` as its last line on success.
 
-use ullage_integration::clients::Client;
-
 use crate::{WorkDir, script, store};
 
 /// Runs an interpreter with a script from this directory, or a program that needs no script.
 pub async fn run_program(test: &str, program: &str, scripts: &[&str]) -> anyhow::Result<()> {
     let store = store().await?;
-    let Some(program) = Client::for_standalone(test, program, &store)? else {
+    let Some(program) = store.client(test, program) else {
         return Ok(());
     };
     let scripts: Vec<_> = scripts

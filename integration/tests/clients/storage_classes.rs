@@ -2,21 +2,19 @@
 
 use anyhow::ensure;
 use serde_json::Value;
-use ullage_integration::admin_json::Admin;
-use ullage_integration::clients::Client;
 use ullage_integration::settle;
-use ullage_integration::standalone::Standalone;
+use ullage_integration::single_server::SingleServer;
 
 use crate::WorkDir;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn glacier_objects_download_and_follow_standard_until_the_class_is_defined() -> anyhow::Result<()> {
     let test = "glacier_objects_download_and_follow_standard_until_the_class_is_defined";
-    let mut store = Standalone::start_default().await?;
-    let Some(aws) = Client::version(test, "aws", ("--version", "aws-cli/1."), &store)? else {
+    let mut store = SingleServer::start(&[]).await?;
+    let Some(aws) = store.client_version(test, "aws", ("--version", "aws-cli/1.")) else {
         return Ok(());
     };
-    let (admin, work) = (Admin::for_standalone(&store)?, WorkDir::new()?);
+    let (admin, work) = (store.admin(), WorkDir::new()?);
     let s3 = |command: &str| work.run(&aws, &command.split(' ').collect::<Vec<_>>());
     let has_copies = async |copies: usize| {
         settle::until(settle::deadline(), async || {
@@ -33,9 +31,10 @@ async fn glacier_objects_download_and_follow_standard_until_the_class_is_defined
         })
         .await
     };
-    store.s3()?.create_bucket("cold").await?;
+    store.s3().create_bucket("cold").await?;
     s3("s3 cp --storage-class GLACIER tree/large s3://cold/large")?;
-    has_copies(2).await?;
+    // Until the class is defined, it has the 3+1 shards of STANDARD.
+    has_copies(4).await?;
     s3("s3 cp s3://cold/large copied")?;
     work.check_matches_large("copied")?;
 
@@ -49,5 +48,5 @@ async fn glacier_objects_download_and_follow_standard_until_the_class_is_defined
 
     s3("s3 sync --force-glacier-transfer s3://cold synced")?;
     work.check_matches_large("synced/large")?;
-    store.stop().await
+    store.daemon_mut().stop().await
 }

@@ -8,9 +8,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use ullage_integration::clients::{Client, find, skip};
+use ullage_integration::clients::{find, skip};
 use ullage_integration::settle;
-use ullage_integration::standalone::{Options, Standalone};
+use ullage_integration::single_server::SingleServer;
 use ullage_transport::public_tls::{PemFiles, PublicTls};
 
 use super::{WorkDir, script};
@@ -97,24 +97,12 @@ impl<'a> TestCa<'a> {
 }
 
 /// Starts a store with TLS. Its certificate is `tls.crt` in `work`, and names the store's address.
-async fn store(work: &WorkDir, ca: &TestCa<'_>) -> anyhow::Result<Standalone> {
-    let path = |name: &str| work.path(name).to_string_lossy().into_owned();
-    let arguments = [
-        "--tls-cert-file",
-        &path("tls.crt"),
-        "--tls-key-file",
-        &path("tls.key"),
-        "--domain",
-        "s3.test",
-    ];
-    let options = Options {
-        arguments: arguments.map(str::to_owned).to_vec(),
-        ..Options::single()
-    };
-    ca.issue_server_certificate("tls")?;
-    let mut store = Standalone::start(options).await?;
-    // The store's address is known only after it has found free ports.
-    store.stop().await?;
+async fn store(work: &WorkDir, ca: &TestCa<'_>) -> anyhow::Result<SingleServer> {
+    let mut store = SingleServer::plan(&[
+        &format!("--tls-cert-file={}", work.path("tls.crt").display()),
+        &format!("--tls-key-file={}", work.path("tls.key").display()),
+        "--domain=s3.test",
+    ])?;
     ca.issue_server_certificate_for("tls", &format!("IP:{}", store.s3_address().ip()))?;
     store.restart().await?;
     Ok(store)
@@ -130,7 +118,7 @@ async fn aws_cli_works_over_tls_and_rejects_untrusted_certificate() -> anyhow::R
         return Ok(());
     };
     let store = store(&work, &ca).await?;
-    let Some(aws) = Client::for_standalone(test, "aws", &store)? else {
+    let Some(aws) = store.client(test, "aws") else {
         return Ok(());
     };
     let aws = aws.with_env("AWS_ENDPOINT_URL", &format!("https://{}", store.s3_address()));
@@ -144,7 +132,7 @@ async fn aws_cli_works_over_tls_and_rejects_untrusted_certificate() -> anyhow::R
     work.check_matches_tree("back")?;
     let error = work.run_failing(&aws, &["s3", "ls"])?;
     ensure!(error.contains("certificate verify failed"), "{error}");
-    let metrics = store.metrics().await?;
+    let metrics = store.daemon().metrics().await?;
     let expiry = "ullage_gateway_certificate_expiry_timestamp_seconds{use=\"s3\"} ";
     ensure!(metrics.contains(expiry), "{metrics}");
     Ok(())
@@ -163,7 +151,7 @@ async fn boto3_works_under_tls_while_the_certificate_is_replaced() -> anyhow::Re
     };
     let store = store(&work, &ca).await?;
     ca.issue_server_certificate("next")?;
-    let Some(python) = Client::for_standalone(test, "python", &store)? else {
+    let Some(python) = store.client(test, "python") else {
         return Ok(());
     };
     let address = store.s3_address();
@@ -177,7 +165,7 @@ async fn boto3_works_under_tls_while_the_certificate_is_replaced() -> anyhow::Re
 
     std::fs::write(work.path("tls.crt"), "no certificate\n")?;
     settle::until(RELOAD_TIMEOUT, async || {
-        let log = store.log()?;
+        let log = store.daemon().log()?;
         ensure!(log.contains("cannot be used"), "{log}");
         ensure!(
             log.contains("tls.crt: the file contains no PEM certificate"),

@@ -11,7 +11,7 @@ async fn chromium_follows_a_website_and_obeys_cors() -> anyhow::Result<()> {
         skip(test, "chromium is not installed (`make test-tools` installs it)");
         return Ok(());
     };
-    let settings = ["--website-domain", "web.test", "--domain", "s3.test"];
+    let settings = ["--website-domain=web.test", "--domain=s3.test"];
     run_with_settings(
         test,
         &settings,

@@ -23,13 +23,13 @@ const BYTES: u64 = (4 << 20) + 17;
 /// Keeps the writer from using a whole core.
 const WRITE_INTERVAL: Duration = Duration::from_millis(30);
 
-/// Starts a cluster in which scrubs are disabled and vendors are audited `per_second` times per second.
-async fn start_audited_cluster(agents: usize, per_second: u32, stale_ms: u32) -> anyhow::Result<Cluster> {
+/// Plans a cluster in which scrubs are disabled and vendors are audited `per_second` times per second.
+fn audited(agents: usize, per_second: u32, stale_ms: u32) -> Plan {
     let agent = AgentPlan {
         settings: "scrub_rate = 0\nurgent_scrub_rate = 0\n".to_owned(),
         ..AgentPlan::default()
     };
-    let cluster = Cluster::start(Plan {
+    Plan {
         metads: 1,
         gateways: 1,
         agents: vec![agent; agents],
@@ -39,8 +39,11 @@ async fn start_audited_cluster(agents: usize, per_second: u32, stale_ms: u32) ->
             per_second * 86_400
         ),
         ..Plan::default()
-    });
-    let cluster = cluster.await?;
+    }
+}
+
+async fn start(plan: Plan) -> anyhow::Result<Cluster> {
+    let cluster = Cluster::start(plan).await?;
     cluster.s3(0).create_bucket(BUCKET).await?;
     Ok(cluster)
 }
@@ -57,7 +60,7 @@ fn audit_record(admin: &Admin, name: &str) -> anyhow::Result<Value> {
 #[tokio::test(flavor = "multi_thread")]
 async fn audits_detect_unread_damage_and_drain_vendor() -> anyhow::Result<()> {
     let seed = seed::announce("audits_detect_unread_damage_and_drain_vendor");
-    let cluster = start_audited_cluster(4, 2, 9000).await?;
+    let cluster = start(audited(4, 2, 9000)).await?;
     let (s3, admin) = (cluster.s3(0), cluster.admin(0));
     let mut stored = Vec::new();
     for number in 0..10 {
@@ -115,7 +118,8 @@ async fn audits_detect_unread_damage_and_drain_vendor() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn vendor_with_intact_copies_never_fails_audit() -> anyhow::Result<()> {
     let seed = seed::announce("vendor_with_intact_copies_never_fails_audit");
-    let mut cluster = start_audited_cluster(4, 20, 1000).await?;
+    // Audits must race with erasure and compaction.
+    let mut cluster = start(audited(4, 20, 1000).without_deletion_delay()).await?;
     let (s3, admin) = (cluster.s3(0).retrying(Fault::Restart), cluster.admin(0));
     let end = Instant::now() + Duration::from_secs(seed::ci_or_all(20, 40));
     let writer = tokio::spawn(async move {
@@ -195,7 +199,7 @@ fn verify(arguments: &[&Path]) -> anyhow::Result<Result<String, String>> {
 #[tokio::test(flavor = "multi_thread")]
 async fn storage_proof_verifies_without_cluster() -> anyhow::Result<()> {
     let seed = seed::announce("storage_proof_verifies_without_cluster");
-    let cluster = start_audited_cluster(3, 1, 9000).await?;
+    let cluster = start(audited(3, 1, 9000)).await?;
     let (s3, admin) = (cluster.s3(0), cluster.admin(0));
     let directory = TempDir::new()?;
     let path_of = |name: &str| directory.path().join(name);

@@ -122,11 +122,15 @@ async fn wait_for_quarantined(cluster: &Cluster, minimum: u64) -> anyhow::Result
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_recovers_backup_and_quarantines_newer_copies() -> anyhow::Result<()> {
     let seed = seed::announce("restore_recovers_backup_and_quarantines_newer_copies");
-    let mut cluster = Cluster::start(Plan {
-        agents: vec![AgentPlan::default(); 3],
-        gateways: 1,
-        ..Plan::default()
-    })
+    // The backup must list chunks that have been erased since.
+    let mut cluster = Cluster::start(
+        Plan {
+            agents: vec![AgentPlan::default(); 3],
+            gateways: 1,
+            ..Plan::default()
+        }
+        .without_deletion_delay(),
+    )
     .await?;
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;

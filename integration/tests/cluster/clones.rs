@@ -6,7 +6,7 @@ use anyhow::{Context as _, ensure};
 use std::path::Path;
 use std::process::Command;
 use ullage_integration::content::Content;
-use ullage_integration::daemon::{Daemon, ready_deadline, ullage};
+use ullage_integration::daemon::{Daemon, NO_DELETION_DELAY, ready_deadline, ullage};
 use ullage_integration::http1::{Body, http_status};
 use ullage_integration::nodes::{NODE_PORT, Nodes};
 use ullage_integration::retry::Fault;
@@ -211,6 +211,10 @@ async fn stale_clone_and_returning_original_report_the_copies_that_they_lack() -
 #[tokio::test(flavor = "multi_thread")]
 async fn cloned_majority_is_reported_and_cannot_take_over_the_third_node() -> anyhow::Result<()> {
     let mut nodes = Nodes::plan(3, None)?;
+    // If the third node obeyed the clones, it would then erase the object that they delete.
+    for machine in &mut nodes.machines {
+        machine.arguments.push(NO_DELETION_DELAY.to_owned());
+    }
     nodes.machines[2]
         .arguments
         .push("--vendor-region=cloned".to_owned());

@@ -74,10 +74,14 @@ async fn check_disks(cluster: &Cluster, stored: u64) -> anyhow::Result<()> {
 async fn files_of_all_sizes_round_trip_across_gateways() -> anyhow::Result<()> {
     let name = "files_of_all_sizes_round_trip_across_gateways";
     let seed = seed::announce(name);
-    let cluster = Cluster::start(Plan {
-        metads: seed::ci_or_all(1, 3),
-        ..Plan::default()
-    })
+    // The disks must be empty again at the end.
+    let cluster = Cluster::start(
+        Plan {
+            metads: seed::ci_or_all(1, 3),
+            ..Plan::default()
+        }
+        .without_deletion_delay(),
+    )
     .await?;
     let (Some(one), Some(other)) = (cluster.client(name, "aws", 0), cluster.client(name, "aws", 1)) else {
         return Ok(());

@@ -136,7 +136,9 @@ async fn gateway_writes_reads_and_deletes_knowing_only_the_vendors_in_use() -> a
     let seed = seed::announce("gateway_writes_reads_and_deletes_knowing_only_the_vendors_in_use");
     // A chunk waits only 2 s for the next hop's address, so agents must request it ahead of this interval.
     let settings = "vendors.heartbeat_ms = 6000\nvendors.stale_ms = 50000\nvendors.metrics_limit = 1";
-    let mut cluster = Cluster::start(plan(vec![AgentPlan::default(); 3], settings)).await?;
+    // The deletion must reach the vendors.
+    let mut cluster =
+        Cluster::start(plan(vec![AgentPlan::default(); 3], settings).without_deletion_delay()).await?;
     make_large(&mut cluster, "").await?;
     let admin = cluster.admin(0);
     cluster.s3(0).create_bucket(BUCKET).await?;

@@ -70,7 +70,7 @@ async fn cluster_with_lagging_node_heals_truncated_log() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn damage_test_notices_erased_and_corrupt_copies() -> anyhow::Result<()> {
-    let mut store = Standalone::start(Options::single()).await?;
+    let mut store = Standalone::start(Options::single().without_deletion_delay()).await?;
     let s3 = store.s3()?;
     s3.create_bucket("copies").await?;
     let mut chunks = Vec::new();

@@ -173,7 +173,8 @@ fn plan() -> Plan {
 #[tokio::test(flavor = "multi_thread")]
 async fn reserved_space_survives_full_store_and_node_failures() -> anyhow::Result<()> {
     let seed = seed::announce("reserved_space_survives_full_store_and_node_failures");
-    let mut cluster = Cluster::start(plan()).await?;
+    // The test counts the objects that fit, so deleted data must have left before the store is filled.
+    let mut cluster = Cluster::start(plan().without_deletion_delay()).await?;
     let (root, admin) = (cluster.s3(0), cluster.admin(0));
     root.create_bucket(BUCKET).await?;
     // A move briefly holds space at two vendors. That space would be freed after the store was reported full.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use ullage_integration::cluster::Cluster;
+use ullage_integration::cluster::{self, Cluster};
 use ullage_integration::content::Content;
 use ullage_integration::history::History;
 use ullage_integration::http1::Body;
@@ -22,7 +22,8 @@ const WORKER_PAUSE: Duration = Duration::from_millis(100);
 async fn acknowledged_writes_survive_killing_all_processes() -> anyhow::Result<()> {
     let seed = seed::announce("acknowledged_writes_survive_killing_all_processes");
     let rounds = seed::number_from_env("ULLAGE_TEST_KILL_ALL_ROUNDS", seed::ci_or_all(2, 5));
-    let mut cluster = Cluster::start_default().await?;
+    // The kills must also interrupt erasures, which the vendors then have to complete.
+    let mut cluster = Cluster::start(cluster::Plan::default().without_deletion_delay()).await?;
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
     let mut plan = Plan::varied(BUCKET, seed);

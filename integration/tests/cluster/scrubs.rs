@@ -400,10 +400,14 @@ async fn scrub_finds_a_bad_sector_a_deleted_segment_and_damage_in_compacted_copi
         skip(name, "needs a C compiler");
         return Ok(());
     };
-    let mut cluster = Cluster::prepare(Plan {
-        metad_settings: "vendors.audits_per_day = 0\nvendors.heartbeat_ms = 300".to_owned(),
-        ..plan(1, FAST)
-    })?;
+    // Only erased copies cause a compaction.
+    let mut cluster = Cluster::prepare(
+        Plan {
+            metad_settings: "vendors.audits_per_day = 0\nvendors.heartbeat_ms = 300".to_owned(),
+            ..plan(1, FAST)
+        }
+        .without_deletion_delay(),
+    )?;
     cluster.agents[0].environment.extend(environment);
     cluster.start_all().await?;
     store(&cluster, seed).await?;

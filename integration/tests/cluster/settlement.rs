@@ -186,13 +186,17 @@ fn offset() -> anyhow::Result<i64> {
 
 /// Starts a cluster whose clock is just before midnight, and whose vendors have different owners and prices.
 async fn start(library: &std::path::Path, offset: i64) -> anyhow::Result<Cluster> {
-    let mut cluster = Cluster::prepare(Plan {
-        gateways: 1,
-        agents: vec![AgentPlan::default(); TERMS.len()],
-        copies: u32::try_from(COPIES)?,
-        metad_settings: FAST_FAILURE_DETECTION.to_owned(),
-        ..Plan::default()
-    })?;
+    // Vendors are also paid for retained data, which `occupied_bytes` does not see.
+    let mut cluster = Cluster::prepare(
+        Plan {
+            gateways: 1,
+            agents: vec![AgentPlan::default(); TERMS.len()],
+            copies: u32::try_from(COPIES)?,
+            metad_settings: FAST_FAILURE_DETECTION.to_owned(),
+            ..Plan::default()
+        }
+        .without_deletion_delay(),
+    )?;
     for metad in &mut cluster.metads {
         metad.environment = clock_skew_environment(library, &offset.to_string());
     }

@@ -331,7 +331,6 @@ async fn keep_free_reclaims_deleted_data_from_that_vendor_only() -> anyhow::Resu
     cluster.agents[0].arguments = disk.devices(&["device"]);
     cluster.start_all().await?;
     let (s3, admin) = (cluster.s3(0), cluster.admin(0));
-    admin.run(&["deletion-delay", "set", "24h"])?;
     s3.create_bucket(BUCKET).await?;
     s3.put(BUCKET, "key", Body::Content(Content::new(seed, "key", DELETED)))
         .await?;

@@ -104,6 +104,7 @@ async fn put_across_fault(
     Response { head, body }.expect(200).map(drop)
 }
 
+/// The cluster must have no deletion delay, because this also checks that the failure has leaked no disk space.
 async fn upload_through_failure(
     cluster: &mut Cluster,
     s3: &S3,
@@ -175,7 +176,7 @@ async fn upload_through_failure(
 #[tokio::test(flavor = "multi_thread")]
 async fn upload_survives_killed_or_paused_vendor() -> anyhow::Result<()> {
     let seed = seed::announce("upload_survives_killed_or_paused_vendor");
-    let mut cluster = Cluster::start(plan(4, Placement::Loopback)).await?;
+    let mut cluster = Cluster::start(plan(4, Placement::Loopback).without_deletion_delay()).await?;
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
     upload_through_failure(&mut cluster, &s3, seed, Failure::Killed).await?;
@@ -190,7 +191,7 @@ async fn upload_survives_unreachable_vendor() -> anyhow::Result<()> {
         skip(name, &reason);
         return Ok(());
     }
-    let mut cluster = Cluster::start(plan(4, Placement::Namespaces)).await?;
+    let mut cluster = Cluster::start(plan(4, Placement::Namespaces).without_deletion_delay()).await?;
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
     upload_through_failure(&mut cluster, &s3, seed, Failure::Unreachable).await

@@ -1,17 +1,16 @@
 //! Tests the main use case with common clients: the AWS CLI, boto3 and rclone, on this repository's own
-//! sources and on a large file.
+//! sources and on a large file. The store is a node with four disks.
 
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
-use ullage_integration::admin_json::Admin;
-use ullage_integration::clients::{Client, repository, skip};
+use ullage_integration::clients::{repository, skip};
 use ullage_integration::content::Content;
 use ullage_integration::daemon::binary;
 use ullage_integration::process::visit_files;
-use ullage_integration::seed;
-use ullage_integration::standalone::Standalone;
+use ullage_integration::single_server::SingleServer;
 use ullage_integration::trees::assert_same_trees;
+use ullage_integration::{seed, settle};
 
 /// Directories of the repository that do not contain sources.
 const EXCLUDED_DIRECTORIES: [&str; 4] = ["target", ".cargo", ".git", "ullage-data"];
@@ -49,9 +48,9 @@ fn copy_sources(to: &Path, count: usize) -> anyhow::Result<usize> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn aws_cli_round_trips_source_tree() -> anyhow::Result<()> {
-    let standalone = Standalone::start_default().await?;
+    let store = SingleServer::start(&[]).await?;
     let name = "aws_cli_round_trips_source_tree";
-    let Some(aws) = Client::for_standalone(name, "aws", &standalone)? else {
+    let Some(aws) = store.client(name, "aws") else {
         return Ok(());
     };
     let work = tempfile::tempdir()?;
@@ -130,8 +129,8 @@ async fn aws_cli_round_trips_source_tree() -> anyhow::Result<()> {
 async fn large_file_round_trips_and_fat_shows_its_placement() -> anyhow::Result<()> {
     let name = "large_file_round_trips_and_fat_shows_its_placement";
     let seed = seed::announce(name);
-    let standalone = Standalone::start_default().await?;
-    let Some(aws) = Client::for_standalone(name, "aws", &standalone)? else {
+    let store = SingleServer::start(&[]).await?;
+    let Some(aws) = store.client(name, "aws") else {
         return Ok(());
     };
     let work = tempfile::tempdir()?;
@@ -147,7 +146,9 @@ async fn large_file_round_trips_and_fat_shows_its_placement() -> anyhow::Result<
     aws.run(work.path(), &["s3", "cp", "--quiet", "s3://cellar/large", "back"])?;
     content.check_file(&work.path().join("back"))?;
 
-    let admin = Admin::for_standalone(&standalone)?;
+    let admin = store.admin();
+    admin.wait_until_converted(settle::deadline()).await?;
+    admin.wait_until_replicated(settle::deadline()).await?;
     let object = admin.fat_show("cellar", "large")?;
     assert_eq!((object.length, object.inline), (length, false));
     let mut offset = 0;
@@ -157,8 +158,8 @@ async fn large_file_round_trips_and_fat_shows_its_placement() -> anyhow::Result<
         let vendors: std::collections::BTreeSet<_> = chunk.copies.iter().map(|copy| &copy.vendor).collect();
         assert_eq!(
             (chunk.copies.len(), vendors.len()),
-            (2, 2),
-            "expected two copies on two vendors: {chunk:?}"
+            (4, 4),
+            "expected 3+1 shards on four disks: {chunk:?}"
         );
         assert!(
             chunk
@@ -178,9 +179,9 @@ async fn large_file_round_trips_and_fat_shows_its_placement() -> anyhow::Result<
 
 #[tokio::test(flavor = "multi_thread")]
 async fn boto3_basics_work_with_default_settings() -> anyhow::Result<()> {
-    let standalone = Standalone::start_default().await?;
+    let store = SingleServer::start(&[]).await?;
     let name = "boto3_basics_work_with_default_settings";
-    let Some(python) = Client::for_standalone(name, "python3", &standalone)? else {
+    let Some(python) = store.client(name, "python3") else {
         return Ok(());
     };
     let work = tempfile::tempdir()?;
@@ -192,7 +193,7 @@ async fn boto3_basics_work_with_default_settings() -> anyhow::Result<()> {
         skip(name, "boto3 is not installed (`make test-tools` installs it)");
         return Ok(());
     }
-    let (binary, admin) = (binary()?, format!("http://{}", standalone.admin_address()));
+    let (binary, admin) = (binary()?, format!("http://{}", store.admin_address()));
     let for_admin = [&*binary.to_string_lossy(), &admin];
     let scripts: [(&str, &[&str]); 5] = [
         ("boto3_basics.py", &[]),
@@ -216,9 +217,8 @@ async fn boto3_basics_work_with_default_settings() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rclone_copies_checks_and_purges() -> anyhow::Result<()> {
-    let standalone = Standalone::start_default().await?;
-    let Some(rclone) = Client::for_standalone("rclone_copies_checks_and_purges", "rclone", &standalone)?
-    else {
+    let store = SingleServer::start(&[]).await?;
+    let Some(rclone) = store.client("rclone_copies_checks_and_purges", "rclone") else {
         return Ok(());
     };
     let work = tempfile::tempdir()?;
@@ -242,5 +242,5 @@ async fn rclone_copies_checks_and_purges() -> anyhow::Result<()> {
     assert_same_trees(&sources, &work.path().join("back"))?;
     run(&["purge", "ullage:cellar/tree"])?;
     assert_eq!(run(&["lsf", "-R", "ullage:cellar"])?, "");
-    standalone.check_no_server_errors().await
+    store.check_no_server_errors().await
 }

@@ -95,7 +95,8 @@ async fn power_cut_loses_no_acknowledged_write() -> anyhow::Result<()> {
         ..Options::default()
     }
     .at(&disk.path().join("data"));
-    let mut standalone = Standalone::start(options).await?;
+    // The power cuts must also interrupt erasures and compactions.
+    let mut standalone = Standalone::start(options.without_deletion_delay()).await?;
     standalone.s3()?.create_bucket(BUCKET).await?;
     let plan = Plan::varied(BUCKET, seed);
     let mut history = History::default();

@@ -38,7 +38,12 @@ async fn delete_every_second_object(kind: FileSystem) -> anyhow::Result<()> {
     }
     let directory = tempfile::tempdir()?;
     let disk = LoopFileSystem::create(kind, directory.path(), 2 << 30)?;
-    let mut store = Standalone::start(Options::single().at(&disk.path().join("data"))).await?;
+    let mut store = Standalone::start(
+        Options::single()
+            .without_deletion_delay()
+            .at(&disk.path().join("data")),
+    )
+    .await?;
     let s3 = store.s3()?;
     s3.create_bucket(BUCKET).await?;
     let keys: Vec<String> = (0..OBJECTS).map(|number| number.to_string()).collect();

@@ -182,7 +182,7 @@ async fn disk_space_is_reclaimed_after_interrupted_uploads() -> anyhow::Result<(
 #[tokio::test(flavor = "multi_thread")]
 async fn space_is_reclaimed_after_deletes_and_overwrites() -> anyhow::Result<()> {
     let seed = seed::announce("space_is_reclaimed_after_deletes_and_overwrites");
-    let standalone = Standalone::start_default().await?;
+    let standalone = Standalone::start(Options::default().without_deletion_delay()).await?;
     let (s3, admin) = (standalone.s3()?, Admin::for_standalone(&standalone)?);
     s3.create_bucket(BUCKET).await?;
     let before = admin.status()?;

@@ -67,7 +67,8 @@ async fn deleting_object_with_many_chunks_is_fast_and_blocks_no_writes() -> anyh
     let seed = seed::announce("deleting_object_with_many_chunks_is_fast_and_blocks_no_writes");
     // Use 10,000 before a release. Fewer chunks show the same behaviour in less time.
     let chunks = seed::number_from_env("ULLAGE_TEST_CHUNKS", seed::ci_or_all(300, 1_000));
-    let standalone = Standalone::start(Options::single()).await?;
+    // The measurement includes erasing the chunks.
+    let standalone = Standalone::start(Options::single().without_deletion_delay()).await?;
     let (s3, admin) = (standalone.s3()?, Admin::for_standalone(&standalone)?);
     admin.run(&[
         "class",

@@ -8,7 +8,7 @@ use ullage_integration::content::Content;
 use ullage_integration::http1::{Body, Connection, Head};
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::seed;
-use ullage_integration::standalone::Standalone;
+use ullage_integration::standalone::{Options, Standalone};
 
 const BUCKET: &str = "slow";
 /// The slow reader's receive buffer, which limits how much the kernel accepts from the server before the test
@@ -79,7 +79,8 @@ async fn slow_get_survives_delete_and_overwrite() -> anyhow::Result<()> {
     let seed = seed::announce("slow_get_survives_delete_and_overwrite");
     // The chunks are small, so that their locations span several pages.
     let length = (seed::number_from_env("ULLAGE_TEST_LARGE_MIB", seed::ci_or_all(384, 1024)) << 20) / 4;
-    let standalone = Standalone::start_default().await?;
+    // With a delay, the chunks would survive even if reads did not protect them.
+    let standalone = Standalone::start(Options::default().without_deletion_delay()).await?;
     Admin::for_standalone(&standalone)?.run(&[
         "class",
         "set",

@@ -68,11 +68,16 @@ async fn run() -> anyhow::Result<()> {
     for node in cluster.nodes_mut() {
         node.binary.clone_from(&released);
     }
+    // The store begins without a deletion delay. This is a variable, because releases that predate the setting ignore it.
+    for node in &mut cluster.metads {
+        node.environment
+            .push(("ULLAGE_INITIAL_DELETION_DELAY_MS".to_owned(), "0".to_owned()));
+    }
     cluster.start_all().await?;
     cluster.s3(0).create_bucket(BUCKET).await?;
     // From their next start, the nodes have the default delay for new stores, which must not apply to this one.
     for node in &mut cluster.metads {
-        node.wrapper = ullage_integration::daemon::with_default_deletion_delay();
+        node.environment.clear();
     }
     let mut upgrade = Upgrade {
         cluster,

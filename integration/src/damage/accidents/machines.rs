@@ -1,7 +1,7 @@
 //! Starts and stops the machines of a round, and handles their disks. Every disk is an ext4 image, so a snapshot is a copy of its blocks.
 
 use super::plan::{ADDED_DISKS, Slot, Slots, WrongClock};
-use crate::daemon::{DELETION_DELAY_VARIABLE, Daemon, output_within, ready_deadline};
+use crate::daemon::{Daemon, output_within, ready_deadline};
 use crate::damage::plan::Stop;
 use crate::damage::store::{check_voters, stop};
 use crate::disks::{Disk, DiskStore, Medium};
@@ -78,10 +78,7 @@ impl Machines {
         for &machine in machines {
             if !self.daemon(machine).is_started() && self.store.data(machine).works() {
                 let mut command = self.store.machine(machine).command()?;
-                command
-                    .args(&self.flags)
-                    .env_remove(DELETION_DELAY_VARIABLE)
-                    .envs(environment.iter().cloned());
+                command.args(&self.flags).envs(environment.iter().cloned());
                 self.daemon(machine).spawn(command)?;
             }
         }

@@ -32,7 +32,8 @@ async fn standalone_store_is_restored_to_the_state_of_its_backup() -> anyhow::Re
     let directory = tempfile::tempdir()?;
     let data = directory.path().join("data");
     let backup = directory.path().join("backup").display().to_string();
-    let mut store = Standalone::start(Options::default().at(&data)).await?;
+    // The backup must list an object that has been erased since.
+    let mut store = Standalone::start(Options::default().at(&data).without_deletion_delay()).await?;
     let (s3, admin) = (store.s3()?, Admin::for_standalone(&store)?);
     admin.wait_until_replicated(TIMEOUT).await?;
     s3.create_bucket(BUCKET).await?;

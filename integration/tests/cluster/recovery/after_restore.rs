@@ -33,7 +33,8 @@ async fn is_never_healthy_before_the_check_and_deletes_only_what_stays_lost() ->
         copies: 1,
         ..plan(vec![AgentPlan::default()], "vendors.heartbeat_ms = 300")
     };
-    let mut store = Fixture::start("check_after_restore", plan).await?;
+    // The backup must list an object that has been erased since.
+    let mut store = Fixture::start("check_after_restore", plan.without_deletion_delay()).await?;
     store.store(3).await?;
     // The backup lists vendor-2 without copies.
     store.run(&["rebalance", "pause"]).await?;

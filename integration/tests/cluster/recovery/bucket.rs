@@ -64,12 +64,7 @@ async fn start(metads: usize, agents: usize) -> anyhow::Result<Cluster> {
         ..Plan::default()
     })
     .await?;
-    let admin = cluster.admin(0);
-    settle::until(ready_deadline(), async || {
-        admin.run(&["deletion-delay", "set", "24h"])
-    })
-    .await?;
-    wait_for_backup(&admin)?;
+    wait_for_backup(&cluster.admin(0))?;
     Ok(cluster)
 }
 

@@ -6,7 +6,6 @@ use ullage_admin_api::deletion_delay::{DeletionDelay, GetDeletionDelay};
 use ullage_integration::admin_json::Admin;
 use ullage_integration::cluster::{Cluster, Plan};
 use ullage_integration::content::Content;
-use ullage_integration::daemon::with_default_deletion_delay;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::Request;
 use ullage_integration::standalone::{Options, Standalone};
@@ -41,7 +40,6 @@ async fn new_store_retains_deleted_data_and_reclaims_it_for_writes_and_reservati
     let seed = seed::announce("new_store_retains_deleted_data_and_reclaims_it_for_writes_and_reservations");
     let store = Standalone::start(Options {
         device_capacity: Some(2 * CAPACITY),
-        wrapper: with_default_deletion_delay(),
         ..Options::single()
     })
     .await?;

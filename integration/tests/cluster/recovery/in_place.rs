@@ -7,7 +7,6 @@ use anyhow::{Context as _, ensure};
 use ullage_admin_api::deletion_delay::DeletedData;
 use ullage_integration::admin_json::Admin;
 use ullage_integration::content::Content;
-use ullage_integration::daemon::DELETION_DELAY_VARIABLE;
 use ullage_integration::disks::BUCKET;
 use ullage_integration::http1::Body;
 use ullage_integration::nodes::Nodes;
@@ -19,11 +18,6 @@ use ullage_integration::{layout, seed, settle};
 async fn three_nodes_get_deleted_objects_back_and_tolerate_erased_retained_data() -> anyhow::Result<()> {
     let seed = seed::announce("three_nodes_get_deleted_objects_back_and_tolerate_erased_retained_data");
     let mut nodes = Nodes::plan(3, None)?;
-    for machine in &mut nodes.machines {
-        let mut command = machine.command()?;
-        command.env_remove(DELETION_DELAY_VARIABLE);
-        machine.daemon.spawn(command)?;
-    }
     nodes.start(3).await?;
     let (admin, s3) = (nodes.admin(0), nodes.s3(0));
     let mut ledger = write_objects(&s3, seed).await?;

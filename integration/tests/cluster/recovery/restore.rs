@@ -207,7 +207,6 @@ async fn restores_deleted_objects_across_a_rotation_of_the_secret() -> anyhow::R
         ..plan(vec![AgentPlan::default()], TIMINGS)
     };
     let mut store = Fixture::start("restore_rotation", plan).await?;
-    store.run(&["deletion-delay", "set", "24h"]).await?;
     store.store(3).await?;
     wait_for_copies(&store, 1).await?;
     let before_deletion = UnixMs(now_ms()?).iso8601();

@@ -27,7 +27,6 @@ async fn recovery_respects_locks_quotas_lifecycle_rules_and_checkouts() -> anyho
     let seed = seed::announce("recovery_respects_locks_quotas_lifecycle_rules_and_checkouts");
     let cluster = Cluster::start(plan(vec![AgentPlan::default(); 2], "")).await?;
     let (admin, s3) = (cluster.admin(0), cluster.s3(0));
-    admin.run(&["deletion-delay", "set", "24h"])?;
     let bucket = Request::object("PUT", BUCKET, "").headers(&[("x-amz-bucket-object-lock-enabled", "true")]);
     s3.send(&bucket, Body::Empty).await?.expect(200)?;
     let content = |key: &str| Content::new(seed, key, 100_000);

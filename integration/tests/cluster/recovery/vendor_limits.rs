@@ -104,7 +104,6 @@ async fn repair_reclaims_retained_space_on_its_only_destination() -> anyhow::Res
         ..plan(vec![AgentPlan::default()], "")
     };
     let mut store = Fixture::start("repair_reclaims", plan).await?;
-    store.run(&["deletion-delay", "set", "24h"]).await?;
     store.run(&["rebalance", "pause"]).await?;
     let seed = store.seed;
     let content = |number: u64| Content::new(seed, &number.to_string(), OBJECT_BYTES);

@@ -103,8 +103,7 @@ async fn overwrites_in_a_nearly_full_store_wait_for_deleted_space() -> anyhow::R
     let seed = seed::announce("overwrites_in_a_nearly_full_store_wait_for_deleted_space");
     let store = Standalone::start(Options {
         device_capacity: Some(256 * MIB),
-        arguments: vec!["--initial-deletion-delay-ms=0".to_owned()],
-        ..Options::single()
+        ..Options::single().without_deletion_delay()
     })
     .await?;
     let space = Admin::for_standalone(&store)?.status()?.room;

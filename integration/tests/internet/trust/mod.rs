@@ -12,7 +12,7 @@ use ullage_integration::admin_json::Admin;
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
-use ullage_integration::s3::{Request, S3};
+use ullage_integration::s3::{DEFAULT_REGION, Request, S3};
 use ullage_integration::{seed, settle};
 use ullage_model::ids::VendorId;
 use ullage_model::traffic::TrafficReport;
@@ -244,6 +244,7 @@ async fn class_limits_copies_per_owner() -> anyhow::Result<()> {
     let api = S3::for_admin_api(
         store.cluster.admin_address(0),
         store.cluster.credentials().clone(),
+        DEFAULT_REGION,
     );
     let digest = hex::encode(Sha256::digest(rule));
     let request = Request {

@@ -512,8 +512,6 @@ async fn make() -> anyhow::Result<()> {
 async fn make_node() -> anyhow::Result<()> {
     let out = output_directory()?;
     let mut store = node::plan()?;
-    // This is the product's default, which the harness overrides.
-    store.set_flag(0, "--initial-deletion-delay-ms", "24h");
     store.start().await?;
     store.admin(0).wait_until_healthy(settle::deadline()).await?;
     let mut generator = DataGenerator {

@@ -1,0 +1,151 @@
+//! Runs the store that docs/getting-started/single-server.md recommends: one `ullage node` with four disks and default settings.
+//! The disks are ordinary directories, as in a trial, so it needs no privileges. Tests that break disks use [`crate::disks`].
+
+use crate::admin_json::Admin;
+use crate::clients::Client;
+use crate::credentials::Credentials;
+use crate::daemon::{Daemon, ready_deadline};
+use crate::http1::http_get;
+use crate::nodes::{ADMIN_PORT, NODE_PORT, Nodes, S3_PORT};
+use crate::s3::{DEFAULT_REGION, S3};
+use crate::settle;
+use anyhow::ensure;
+use std::net::SocketAddr;
+use std::path::Path;
+
+const DISKS: usize = 4;
+/// The layout that the store chooses for that many disks.
+const LAYOUT: &str = "3+1 shards";
+/// The metadata service's port for health and metrics.
+const METAD_ADMIN_PORT: u16 = NODE_PORT + 1;
+
+/// A running or stopped server. Dropping it kills the process and deletes its files.
+pub struct SingleServer {
+    /// Additional environment variables for the next start.
+    pub environment: Vec<(String, String)>,
+    region: String,
+    nodes: Nodes,
+}
+
+impl SingleServer {
+    /// Starts a new store. Each of `flags` has the form `--name=value`, and changes only what the test is about.
+    pub async fn start(flags: &[&str]) -> anyhow::Result<Self> {
+        let mut server = Self::plan(flags)?;
+        server.restart().await?;
+        Ok(server)
+    }
+
+    /// As [`SingleServer::start`], but does not start the process, so that a test can first use its address.
+    pub fn plan(flags: &[&str]) -> anyhow::Result<Self> {
+        let mut nodes = Nodes::plan(0, None)?;
+        let mut arguments = vec![
+            "node".to_owned(),
+            format!("--secret-file={}", nodes.secret_file.display()),
+            format!("--address={}:{NODE_PORT}", nodes.ip(1)),
+        ];
+        for number in 1..=DISKS {
+            let path = nodes.directory().join(format!("disk-{number}"));
+            arguments.push(format!("--disk={}", path.display()));
+        }
+        arguments.extend(flags.iter().copied().map(str::to_owned));
+        nodes.add(arguments)?;
+        let region = flags.iter().find_map(|flag| flag.strip_prefix("--region="));
+        Ok(Self {
+            environment: Vec::new(),
+            region: region.unwrap_or(DEFAULT_REGION).to_owned(),
+            nodes,
+        })
+    }
+
+    /// Starts the stopped process, and waits until it writes to all disks. It is ready as soon as one disk is online.
+    pub async fn restart(&mut self) -> anyhow::Result<()> {
+        self.spawn()?;
+        self.daemon_mut().wait_ready(ready_deadline()).await?;
+        settle::until(ready_deadline(), async || {
+            let protection = &self.admin().health()?["protection"];
+            ensure!(
+                protection["disks_online"] == DISKS
+                    && protection["written_as"] == LAYOUT
+                    && protection["checking"] != true,
+                "{protection}"
+            );
+            Ok(())
+        })
+        .await
+    }
+
+    /// Starts the process without waiting for it.
+    pub fn spawn(&mut self) -> anyhow::Result<()> {
+        let mut command = self.nodes.machines[0].command()?;
+        command.envs(self.environment.iter().cloned());
+        self.daemon_mut().spawn(command)
+    }
+
+    #[must_use]
+    pub fn daemon(&self) -> &Daemon {
+        &self.nodes.machines[0].daemon
+    }
+
+    pub fn daemon_mut(&mut self) -> &mut Daemon {
+        &mut self.nodes.machines[0].daemon
+    }
+
+    #[must_use]
+    pub fn secret_file(&self) -> &Path {
+        &self.nodes.secret_file
+    }
+
+    /// Returns the root credentials.
+    #[must_use]
+    pub fn credentials(&self) -> &Credentials {
+        &self.nodes.credentials
+    }
+
+    #[must_use]
+    pub fn s3_address(&self) -> SocketAddr {
+        (self.nodes.ip(1), S3_PORT).into()
+    }
+
+    #[must_use]
+    pub fn admin_address(&self) -> SocketAddr {
+        (self.nodes.ip(1), ADMIN_PORT).into()
+    }
+
+    /// Returns an S3 client with the root credentials and its own connections.
+    #[must_use]
+    pub fn s3(&self) -> S3 {
+        S3::in_region(self.s3_address(), self.credentials().clone(), &self.region)
+    }
+
+    #[must_use]
+    pub fn admin(&self) -> Admin {
+        Admin::in_region(self.admin_address(), self.credentials().clone(), &self.region)
+    }
+
+    /// Returns a third-party tool, configured for this store. See [`Client::for_address`].
+    #[must_use]
+    pub fn client(&self, test: &str, program: &str) -> Option<Client> {
+        Client::for_address(test, program, self.s3_address(), self.credentials())
+    }
+
+    /// Returns one version of a third-party tool, configured for this store. See [`Client::version`].
+    #[must_use]
+    pub fn client_version(&self, test: &str, program: &str, version: (&str, &str)) -> Option<Client> {
+        Client::version(test, program, version, self.s3_address(), self.credentials())
+    }
+
+    /// Fetches the metadata service's `/metrics` page. [`Daemon::metrics`] fetches the gateway's.
+    pub async fn metad_metrics(&self) -> anyhow::Result<String> {
+        let (status, page) = http_get((self.nodes.ip(1), METAD_ADMIN_PORT).into(), "/metrics").await?;
+        ensure!(
+            status == 200,
+            "/metrics of the metadata service returned {status}"
+        );
+        Ok(page)
+    }
+
+    /// See [`Daemon::check_no_server_errors`].
+    pub async fn check_no_server_errors(&self) -> anyhow::Result<()> {
+        self.daemon().check_no_server_errors().await
+    }
+}
