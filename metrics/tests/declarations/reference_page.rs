@@ -84,7 +84,8 @@ fn row(name: &str, declaration: &str, mut description: String) -> String {
     let mut names = Vec::new();
     for label in labels(attribute) {
         let (label, values) = label.split_once(" = ").unwrap_or((label, ""));
-        names.push(label.trim_matches('"'));
+        let label = label.trim_matches('"');
+        names.push(label);
         // Values that are computed are described in the comment instead.
         let values: Vec<String> = quoted(values).map(|value| format!("`{value}`")).collect();
         if let [others @ .., last] = &values[..] {
