@@ -29,9 +29,11 @@ async fn blocked_metadata_reads_delay_no_other_read() -> anyhow::Result<()> {
         skip("blocked metadata reads", "no C compiler");
         return Ok(());
     };
-    nodes.machines[0]
-        .arguments
-        .retain(|it| !it.starts_with("--peers="));
+    let disk = nodes.directory().join("disk");
+    std::fs::create_dir(&disk)?;
+    let arguments = &mut nodes.machines[0].arguments;
+    arguments.retain(|it| !it.starts_with("--peers="));
+    arguments.push(format!("--disk={}", disk.display()));
     let metad = format!("--metad={}:{NODE_PORT}", nodes.ip(1));
     let gateway = nodes.add_gateway()?;
     gateway.arguments.retain(|it| !it.starts_with("--metad="));
