@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use ullage_gateway_core::cluster::agent_client::AgentClient;
 use ullage_gateway_core::cluster::instance::Instance;
+use ullage_gateway_core::cluster::metad_client::MetadClient;
 use ullage_gateway_core::cluster::network::{NetworkAgents, NetworkMetad, VendorPort};
 use ullage_gateway_core::data::store::{Store, StoreParts};
 use ullage_gateway_core::environment::{Clock, Randomness, SystemClock, SystemRandomness};
@@ -30,11 +31,13 @@ use ullage_gateway_core::limits::{
 use ullage_gateway_core::metrics::Metrics;
 use ullage_model::levels::DISKS_LEVEL;
 use ullage_model::rejection::Rejection;
+use ullage_protocol::calls;
 use ullage_protocol::machine::MachineReport;
 use ullage_transport::ca_probe::{CaProbe, PROBE_INTERVAL};
 use ullage_transport::client::{Client, ClientLimits};
 use ullage_transport::cluster_cas::{ClusterCas, WrongSecret};
 use ullage_transport::credentials::{Credentials, WallClock, keep_issued};
+use ullage_transport::direct_metad::DirectMetad;
 use ullage_transport::expiry;
 use ullage_transport::identity::Identity;
 use ullage_transport::network::{Network, TokioNetwork, bind};
@@ -70,6 +73,8 @@ pub struct Environment {
     pub machine: Option<watch::Receiver<MachineReport>>,
     /// Names the metadata replica in this process, if there is one.
     pub local_replica: Option<watch::Receiver<Option<http::HeaderValue>>>,
+    /// Calls that replica without the network.
+    pub direct_metad: DirectMetad,
     /// The node's name or the host name, after which the gateway is named.
     pub machine_name: Option<String>,
     /// Used if `vendor_listen` is not set.
@@ -90,6 +95,7 @@ impl Environment {
             local_agents: None,
             machine: None,
             local_replica: None,
+            direct_metad: DirectMetad::default(),
             machine_name: None,
             default_vendor_port: None,
         }
@@ -179,7 +185,7 @@ pub fn run(
         let background = connections.run_background(served.clone());
         let reporting =
             OptionFuture::from(environment.machine.clone().map(|reports| {
-                served.run_until_cancelled(report_machine(&connections.metad, &slot, reports))
+                served.run_until_cancelled(report_machine(&*connections.metad, &slot, reports))
             }));
         let (served, store_result, (), _) = tokio::join!(serving, store_task, background, reporting);
         // All requests have finished, so the session can be closed.
@@ -232,14 +238,18 @@ async fn listen_for_vendors(
 }
 
 /// Sends the node's report to the leader after each change, and periodically. Never returns.
-async fn report_machine(metad: &NetworkMetad, slot: &StoreSlot, mut reports: watch::Receiver<MachineReport>) {
+async fn report_machine(
+    metad: &(dyn MetadClient + 'static),
+    slot: &StoreSlot,
+    mut reports: watch::Receiver<MachineReport>,
+) {
     loop {
         let report = reports.borrow_and_update().clone();
         // The level is unknown without a session, and a new store opens none until it has the reports.
         if slot
             .get()
             .is_none_or(|store| store.view().format_level >= DISKS_LEVEL)
-            && let Err(error) = metad.report_machine(report).await
+            && let Err(error) = metad.call(calls::MACHINE_REPORT, report).await
         {
             tracing::debug!(%error, "cannot report this node's disks to the metadata service; retrying");
         }
@@ -349,11 +359,10 @@ pub fn connect(
     };
     let client = Client::new(Arc::clone(&environment.network), credentials.clone(), limits);
     Ok(ClusterConnections {
-        metad: Arc::new(NetworkMetad::new(
-            client.clone(),
-            metad.to_vec(),
-            Arc::clone(&environment.random),
-        )),
+        metad: Arc::new(
+            NetworkMetad::new(client.clone(), metad.to_vec(), Arc::clone(&environment.random))
+                .prefer_direct(environment.direct_metad.clone()),
+        ),
         agents: NetworkAgents::new(
             client.for_slow_links(),
             Arc::clone(&environment.network),

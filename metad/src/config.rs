@@ -18,6 +18,7 @@ use ullage_settings::format::{
     TlsAddress, TlsAddresses, TlsListener,
 };
 use ullage_settings::settings;
+use ullage_transport::direct_metad::DirectMetad;
 use ullage_transport::metrics_token::MetricsToken;
 
 /// What a node or a standalone store keeps outside the metadata directory.
@@ -38,6 +39,8 @@ pub struct Surroundings {
     pub last_backup: LastBackup,
     pub log_overflow: LogOverflow,
     pub replica: crate::history::LocalReplica,
+    /// Lets the gateway and the vendors of a node call its replica without the network.
+    pub direct: DirectMetad,
 }
 
 /// How a replica uses the file in which its Raft log continues on a full disk.

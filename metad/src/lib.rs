@@ -4,7 +4,7 @@
 //! Only `store` uses RocksDB, and only `raft` uses openraft. All other modules propose commands ([`propose`])
 //! and read the state ([`reads`]) without depending on either. [`leader`] is the leader's in-memory state,
 //! and [`node`] owns all of these parts. On top of the node, `tasks` and `health` run in the background and
-//! [`service`] implements the calls. [`http`] serves the calls on the network, and [`server`] runs the
+//! [`service`] implements the calls. [`http`] serves the calls to other services, and [`server`] runs the
 //! process.
 
 pub mod access_tokens;
@@ -18,7 +18,6 @@ mod health;
 pub mod history;
 pub mod http;
 pub mod leader;
-mod member_routes;
 pub mod node;
 pub mod propose;
 pub mod raft;

@@ -16,14 +16,14 @@ use crate::node::{EnrolmentIssuer, FIRST_GROUP, Metad, MetadParts};
 use crate::raft::{GroupConfig, Peers};
 use crate::service::ca_keeper::CaKeeper;
 use crate::store::{Budget, DataDirectory, ca_record};
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt as _};
 use prometheus::Registry;
 use rand::RngCore;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::oneshot;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use ullage_model::fat::cluster_ca::CaRow;
 use ullage_transport::ca_probe::CaProbe;
 use ullage_transport::certificate_authority::TrustError;
@@ -171,6 +171,8 @@ pub struct Node {
     /// Stops the health endpoint, which shuts down last.
     admin: CancellationToken,
     serving: CancellationToken,
+    /// Ends the direct calls in flight when it is dropped.
+    direct_calls: DropGuard,
     ready: Arc<AtomicBool>,
     tasks: Supervisor,
     admin_task: Supervisor,
@@ -278,7 +280,17 @@ impl Node {
             };
             let metrics = CallMetrics::register(&registry)?;
             let metad = Metad::assemble(config, parts).await?;
-            let router = http::router(&metad, metrics.clone());
+            let ready = Arc::new(AtomicBool::new(false));
+            let endpoint = http::Endpoint {
+                address: file.advertised().to_owned(),
+                credentials: credentials.clone(),
+                wall: Arc::clone(&wall),
+                is_ready: Arc::clone(&ready),
+            };
+            let direct_calls = CancellationToken::new();
+            let (router, local_callers) =
+                http::servers(&metad, metrics.clone(), endpoint, direct_calls.clone());
+            metad.config().surroundings.direct.set(&local_callers);
             let keeper = CaKeeper {
                 metad: Arc::clone(&metad),
                 probe: CaProbe {
@@ -291,7 +303,6 @@ impl Node {
                 peers: file.peers.clone(),
             };
             let (serving, admin) = (CancellationToken::new(), CancellationToken::new());
-            let ready = Arc::new(AtomicBool::new(false));
             let health = health_of(&metad, &ready, registry);
             let (failed, wrong_secret) = oneshot::channel();
             let limits = ServerLimits {
@@ -303,6 +314,10 @@ impl Node {
                 "server",
                 serve(listener, credentials, router, limits, serving.clone()),
             );
+            let probing = serving
+                .clone()
+                .run_until_cancelled_owned(local_callers.probe_while_suspect());
+            tasks.spawn("direct calls", probing.map(drop));
             tasks.spawn(
                 "certificate renewal",
                 keep_certified(keeper, record, failed, serving.clone()),
@@ -328,6 +343,7 @@ impl Node {
                 metad,
                 admin,
                 serving,
+                direct_calls: direct_calls.drop_guard(),
                 ready,
                 tasks,
                 admin_task,
@@ -355,6 +371,7 @@ impl Node {
                 metad,
                 admin,
                 serving,
+                direct_calls,
                 ready,
                 tasks,
                 admin_task,
@@ -366,6 +383,7 @@ impl Node {
             metad.backup_exchange().close();
             serving.cancel();
             tasks.join().await;
+            drop(direct_calls);
             admin.cancel();
             admin_task.join().await;
             metad.shutdown().await;
@@ -375,6 +393,7 @@ impl Node {
     /// Stops the node without notifying its peers, as a crash would, except that the databases are closed.
     pub fn abandon(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
+            drop(self.direct_calls);
             self.serving.cancel();
             self.admin.cancel();
             for tasks in [&self.tasks, &self.admin_task] {

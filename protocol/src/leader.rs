@@ -13,7 +13,7 @@
 //! assumes that nothing happened.
 //!
 //! ```text
-//! let mut attempts = Attempts::new(RetryPolicy::of(path), timeout_ms);
+//! let mut attempts = Attempts::new(spec.retry, timeout_ms);
 //! let mut next = attempts.first(&addresses);
 //! loop {
 //!     match next {
@@ -32,7 +32,6 @@
 use crate::backoff::Backoff;
 use crate::members::MembersReply;
 use crate::metad::MetadError;
-use crate::routes;
 use std::time::Duration;
 use ullage_model::rejection::Rejection;
 
@@ -63,48 +62,9 @@ pub enum RetryPolicy {
 }
 
 impl RetryPolicy {
-    /// Returns the policy for the route `path` of the metadata service.
-    ///
-    /// Some routes are safe to retry for less obvious reasons. Opening a session twice ends the first one. An
-    /// allocation is decided once per sequence. A vendor registers and enrols by its key. An invitation that
-    /// was never received expires.
+    /// Returns the timeout of one attempt, after which another node is tried.
     #[must_use]
-    pub fn of(path: &str) -> Self {
-        match path {
-            routes::QUERY
-            | routes::QUERY_MANY
-            | routes::STATUS
-            | routes::EVALUATE_COPIES
-            | routes::COMPARE
-            | routes::OWN_STATUS
-            | routes::OWN_EARNINGS
-            | routes::OBSERVED_ADDRESS
-            | routes::LIST_DISKS
-            | routes::OLDER_SERVICES
-            | routes::REPAIR_STATUS => Self::ReadOnly,
-            routes::SESSION_OPEN
-            | routes::SESSION_RENEW
-            | routes::SESSION_END
-            | routes::RESOLVE
-            | routes::REPORT_DAMAGED
-            | routes::REACHABILITY
-            | routes::MACHINE_REPORT
-            | routes::INVITE
-            | routes::CA_ROTATION
-            | routes::ADDRESS_CHECKS
-            | routes::CHECK_ADDRESSES
-            | routes::DEPARTURE
-            | routes::ENROL
-            | routes::REGISTER
-            | routes::HEARTBEAT => Self::Idempotent,
-            routes::ALLOCATE | routes::ALLOCATE_RESERVED | routes::SCRUB | routes::RECOVERY_PAGE => {
-                Self::Slow
-            }
-            _ => Self::Never,
-        }
-    }
-
-    fn attempt_ms(self) -> u64 {
+    pub fn attempt_ms(self) -> u64 {
         match self {
             Self::ReadOnly | Self::Idempotent => ATTEMPT_MS,
             Self::Slow => LONG_ATTEMPT_MS,

@@ -11,6 +11,7 @@ pub mod agent;
 pub mod audit;
 pub mod backoff;
 pub mod backup;
+pub mod calls;
 pub mod chunk;
 pub mod cluster_ca;
 pub mod device_faults;

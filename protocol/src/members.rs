@@ -54,4 +54,8 @@ pub struct MembersReply {
     pub format_level: Option<u32>,
 }
 
-versioned!(MembersRequest);
+/// Whether a metadata node is part of a node with `--disk`.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct HasDisks(pub bool);
+
+versioned!(MembersRequest, HasDisks);

@@ -1,7 +1,7 @@
 //! A service's route table: each path with its allowed callers and its handler. Only routes in the table are
 //! served, and only to the callers that the table lists.
 
-use crate::identity::{Callers, Peer};
+use crate::identity::Peer;
 use crate::join_key::Binding;
 use axum::body::Body;
 use axum::routing::{MethodRouter, post};
@@ -15,15 +15,7 @@ use ullage_model::codec::{self, DecodeError, FORMAT_LEVEL, Versioned};
 use ullage_protocol::routes;
 use ullage_protocol::sequence::Sequence;
 
-/// One route: `POST <path>`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Route {
-    /// For example, `/v1/sessions/open`.
-    pub path: &'static str,
-    pub callers: Callers,
-    /// The maximum body size of a unary call, in bytes. Unused for streaming calls.
-    pub body_bytes: usize,
-}
+pub use ullage_protocol::calls::Route;
 
 pub type StreamRequest = Request<Body>;
 pub type StreamResponse = Response<Body>;
@@ -148,7 +140,7 @@ fn guarded(route: Route, handler: Arc<StreamHandler>) -> MethodRouter {
             // Only the server authenticates callers. A request without its extension is anonymous.
             let peer = request.extensions().get::<Peer>().copied();
             let peer = peer.unwrap_or(Peer::Anonymous);
-            if route.callers.admit(&peer) {
+            if peer.is_among(route.callers) {
                 return handler(peer, request).await;
             }
             let status = match peer {

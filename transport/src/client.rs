@@ -165,6 +165,10 @@ impl Client {
         self
     }
 
+    pub(crate) fn credentials(&self) -> &Credentials {
+        &self.pool.credentials
+    }
+
     /// Returns the time to add to a timeout for `target` because of the link to it. It is zero on a local
     /// network.
     #[must_use]

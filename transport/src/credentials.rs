@@ -301,6 +301,16 @@ impl Credentials {
         now >= self.renew_at() || !self.is_valid_at(now)
     }
 
+    /// Returns the identity of `peer` if a TLS handshake with it would succeed at `now`: its certificate is valid, and both sides
+    /// trust the same CA. The certificate's signature was verified when `peer` was created.
+    #[must_use]
+    pub fn authenticate(&self, peer: &Self, now: SystemTime) -> Option<Identity> {
+        let trusted = &self.current().cas;
+        let theirs = peer.current();
+        let is_trusted = theirs.cas.iter().any(|ca| trusted.contains(ca));
+        theirs.identity.filter(|_| is_trusted && peer.is_valid_at(now))
+    }
+
     pub(crate) fn current(&self) -> Arc<CredentialsSnapshot> {
         self.current.borrow().clone()
     }

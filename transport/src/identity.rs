@@ -5,6 +5,8 @@ use std::fmt;
 use std::str::FromStr;
 use ullage_model::ids::VendorId;
 
+pub use ullage_protocol::calls::Callers;
+
 /// The identity of a peer. A certificate carries it as its only subject alternative name, a URI:
 /// `ullage:metad/<16 hex digits>`, `ullage:gateway/<16 hex digits>` or `ullage:vendor/<16 hex digits>`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -35,38 +37,6 @@ pub enum Peer {
     Anonymous,
     /// Authenticated by a certificate from this cluster's CA.
     Authenticated(Identity),
-}
-
-/// The kinds of callers that a route allows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Callers(u8);
-
-impl Callers {
-    /// No callers. This applies to paths that are not in a route table.
-    pub const NONE: Self = Self(0);
-    pub const METAD: Self = Self(1);
-    pub const GATEWAY: Self = Self(2);
-    pub const VENDOR: Self = Self(4);
-    /// All callers, including those without a certificate. Only a few public routes use this.
-    pub const ANYONE: Self = Self(8);
-
-    /// Returns the union of these callers and `others`.
-    #[must_use]
-    pub const fn and(self, others: Self) -> Self {
-        Self(self.0 | others.0)
-    }
-
-    /// Whether `peer` is allowed.
-    #[must_use]
-    pub const fn admit(self, peer: &Peer) -> bool {
-        let kind = match peer {
-            Peer::Anonymous => 0,
-            Peer::Authenticated(Identity::Metad(_)) => 1,
-            Peer::Authenticated(Identity::Gateway(_)) => 2,
-            Peer::Authenticated(Identity::Vendor(_)) => 4,
-        };
-        self.0 & (kind | 8) != 0
-    }
 }
 
 impl fmt::Display for Identity {
@@ -126,6 +96,17 @@ impl fmt::Display for Expect {
 }
 
 impl Peer {
+    /// Whether a route for `callers` allows this peer.
+    #[must_use]
+    pub const fn is_among(&self, callers: Callers) -> bool {
+        callers.includes(match self {
+            Self::Anonymous => Callers::NONE,
+            Self::Authenticated(Identity::Metad(_)) => Callers::METAD,
+            Self::Authenticated(Identity::Gateway(_)) => Callers::GATEWAY,
+            Self::Authenticated(Identity::Vendor(_)) => Callers::VENDOR,
+        })
+    }
+
     /// Returns the peer's identity if it is authenticated.
     #[must_use]
     pub const fn identity(&self) -> Option<Identity> {
@@ -204,18 +185,18 @@ mod tests {
     #[test]
     fn callers_and_expect_match_only_listed_identities() {
         let peers = ALL.map(Peer::Authenticated);
-        let admitted = |callers: Callers| peers.map(|peer| callers.admit(&peer));
+        let admitted = |callers: Callers| peers.map(|peer| peer.is_among(callers));
         assert_eq!(admitted(Callers::METAD), [true, false, false]);
         assert_eq!(
             admitted(Callers::GATEWAY.and(Callers::VENDOR)),
             [false, true, true]
         );
         assert_eq!(admitted(Callers::ANYONE), [true; 3]);
-        assert!(Callers::ANYONE.admit(&Peer::Anonymous));
+        assert!(Peer::Anonymous.is_among(Callers::ANYONE));
         assert_eq!(admitted(Callers::NONE), [false; 3]);
-        assert!(!Callers::NONE.admit(&Peer::Anonymous));
+        assert!(!Peer::Anonymous.is_among(Callers::NONE));
         let services = Callers::METAD.and(Callers::GATEWAY).and(Callers::VENDOR);
-        assert!(!services.admit(&Peer::Anonymous));
+        assert!(!Peer::Anonymous.is_among(services));
         assert_eq!(
             ALL.map(|identity| Expect::AnyMetad.admits(identity)),
             [true, false, false]

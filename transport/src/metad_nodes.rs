@@ -1,18 +1,26 @@
 //! Calls to the metadata service, whose nodes may join, leave and change leadership. The node that responded
 //! last is tried first, and the call soon fails over to another node if it does not respond. The pure policy
 //! in `ullage_protocol::leader` decides which calls may be retried, and when.
+//!
+//! In a node, each call is first offered to the replica in the same process. It continues on the network only if it is certain
+//! that the replica has changed nothing.
 
 use crate::client::{CallError, Client, Target};
+use crate::direct_metad::{DirectCaller, DirectMetad};
 use crate::identity::Expect;
+use crate::metad_call::{AnyCall, AnyResult, Message, downcast, erase, leader_field};
+use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderValue};
 use parking_lot::{Mutex, MutexGuard};
+use std::fmt::Write as _;
+use std::ops::ControlFlow;
 use std::sync::OnceLock;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use ullage_model::codec::Versioned;
+use ullage_protocol::calls::{self, Call};
 use ullage_protocol::cluster_ca::{CaReply, CaReport};
-use ullage_protocol::leader::{ATTEMPT_MS, Attempts, CallFailure, MetadAddresses, NextAttempt, RetryPolicy};
+use ullage_protocol::leader::{Attempts, CallFailure, MetadAddresses, NextAttempt, RetryPolicy};
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::routes;
 
@@ -26,6 +34,7 @@ pub struct MetadNodes {
     addresses: Mutex<MetadAddresses>,
     random: Random,
     local_replica: OnceLock<watch::Receiver<Option<HeaderValue>>>,
+    direct: OnceLock<DirectMetad>,
 }
 
 impl std::fmt::Debug for MetadNodes {
@@ -46,6 +55,7 @@ impl MetadNodes {
             addresses: Mutex::new(MetadAddresses::new(addresses)),
             random,
             local_replica: OnceLock::new(),
+            direct: OnceLock::new(),
         }
     }
 
@@ -54,11 +64,9 @@ impl MetadNodes {
         self.local_replica.get_or_init(|| claim);
     }
 
-    fn with_claim(&self, mut headers: HeaderMap) -> HeaderMap {
-        if let Some(claim) = self.local_replica.get().and_then(|claim| claim.borrow().clone()) {
-            headers.insert(routes::LOCAL_REPLICA, claim);
-        }
-        headers
+    /// Offers all later calls to the replica in this process first.
+    pub fn prefer_direct(&self, direct: DirectMetad) {
+        self.direct.get_or_init(|| direct);
     }
 
     /// Returns the underlying client, for streaming calls.
@@ -99,125 +107,167 @@ impl MetadNodes {
     /// Reports this service's CAs to the node that is tried first. A failure is only logged, and does not affect which node other
     /// calls use, because reports are periodic and older releases lack the route.
     pub async fn report_cas(&self, report: &CaReport) -> Option<CaReply> {
-        let address = self.addresses().first()?.to_owned();
-        let (target, timeout) = (self.target(address), Duration::from_millis(ATTEMPT_MS));
-        let call = self
-            .client
-            .call::<_, _, MetadError>(&target, routes::CA_REPORT, report, timeout);
-        call.await
+        let result = self.call_once(None, self.channel, calls::CA_REPORT, report).await;
+        result
             .inspect_err(|error| tracing::debug!(%error, "cannot report this service's CAs"))
             .ok()
     }
 
-    /// Sends the request to one node after another, as the retry policy directs, for at most `total_timeout`.
+    /// Like [`Self::send`], with the call's types.
     ///
     /// # Errors
     /// The service's application error, or the reason why no node responded.
-    pub async fn call<Req, Resp>(
+    pub async fn call<Req: Message + Clone, Resp: Message>(
         &self,
-        path: &str,
+        call: Call<Req, Resp>,
         request: &Req,
-        total_timeout: Duration,
-    ) -> Result<Resp, MetadError>
-    where
-        Req: Versioned + Sync,
-        Resp: Versioned,
-    {
-        self.call_with(path, &HeaderMap::new(), request, total_timeout)
-            .await
+    ) -> Result<Resp, MetadError> {
+        downcast(self.send(&erase(call, request), None).await?)
     }
 
-    /// Like [`Self::call`], with additional headers.
+    /// Makes a call directly if possible, and otherwise over the network. `request_id` names the S3 request that it serves.
+    pub fn send<'a>(&'a self, call: &'a dyn AnyCall, request_id: Option<u64>) -> BoxFuture<'a, AnyResult> {
+        Box::pin(async move {
+            match self.send_direct(call, request_id, None).await {
+                ControlFlow::Break(result) => result,
+                ControlFlow::Continue(timeout) => self.send_over_network(call, &[request_id], timeout).await,
+            }
+        })
+    }
+
+    /// Calls only the node at `address`, or else the one that is tried first. A failure does not make other calls fail over.
     ///
     /// # Errors
-    /// The same as [`Self::call`].
-    pub async fn call_with<Req, Resp>(
+    /// As for [`Client::call`].
+    pub async fn call_once<Req: Message + Clone, Resp: Message>(
         &self,
-        path: &str,
-        headers: &HeaderMap,
+        address: Option<&str>,
+        channel: u8,
+        call: Call<Req, Resp>,
         request: &Req,
-        total_timeout: Duration,
-    ) -> Result<Resp, MetadError>
-    where
-        Req: Versioned + Sync,
-        Resp: Versioned,
-    {
-        let mut retries = Retries::new(self, path, total_timeout);
-        loop {
-            let (target, pause, timeout) = retries.next_attempt()?;
-            if !pause.is_zero() {
-                tokio::time::sleep(pause).await;
+    ) -> Result<Resp, CallError<MetadError>> {
+        let call = erase(call, request);
+        let result = match self.send_direct(&call, None, address).await {
+            ControlFlow::Break(result) => result,
+            ControlFlow::Continue(timeout) => {
+                let address = address
+                    .or(self.addresses().first())
+                    .unwrap_or_default()
+                    .to_owned();
+                let target = Target {
+                    channel,
+                    ..self.target(address)
+                };
+                Ok(call
+                    .send_to(&self.client, &target, HeaderMap::new(), timeout)
+                    .await?)
             }
-            match self
-                .client
-                .call_with(&target, path, self.with_claim(headers.clone()), request, timeout)
-                .await
-            {
-                Ok(response) => {
-                    self.addresses().responded(&target.address);
-                    return Ok(response);
-                }
-                Err(error) => retries.record_failure(&target.address, error)?,
-            }
-        }
-    }
-}
-
-/// The part of [`MetadNodes::call`] that does not depend on the message types, so that it is compiled once.
-struct Retries<'a> {
-    nodes: &'a MetadNodes,
-    path: &'a str,
-    began: Instant,
-    attempts: Attempts,
-    next: NextAttempt,
-}
-
-impl<'a> Retries<'a> {
-    fn new(nodes: &'a MetadNodes, path: &'a str, timeout: Duration) -> Self {
-        let attempts = Attempts::new(RetryPolicy::of(path), millis(timeout));
-        let next = attempts.first(&nodes.addresses());
-        Self {
-            nodes,
-            path,
-            began: Instant::now(),
-            attempts,
-            next,
-        }
+        };
+        result.and_then(downcast).map_err(CallError::Application)
     }
 
-    /// Returns the node to call, the pause before the call and its timeout, or the final error.
-    fn next_attempt(&self) -> Result<(Target, Duration, Duration), MetadError> {
-        match &self.next {
+    /// Offers a call to the replica in this process, if that is the node at `address` or any node will do. Returns the call's
+    /// result, or the time that is left to make it over the network.
+    pub async fn send_direct(
+        &self,
+        call: &dyn AnyCall,
+        request_id: Option<u64>,
+        address: Option<&str>,
+    ) -> ControlFlow<AnyResult, Duration> {
+        let spec = call.spec();
+        let began = Instant::now();
+        let caller = DirectCaller {
+            credentials: self.client.credentials(),
+            request_id,
+            address,
+        };
+        let Some(running) = self.direct.get().and_then(|direct| direct.start(call, caller)) else {
+            return ControlFlow::Continue(spec.timeout);
+        };
+        let result = running.await;
+        let may_repeat = match &result {
+            Err(MetadError::Unavailable(_) | MetadError::NotLeader { .. }) => true,
+            Err(MetadError::Unknown(_)) => spec.retry == RetryPolicy::ReadOnly,
+            _ => false,
+        };
+        match spec.timeout.checked_sub(began.elapsed()) {
+            Some(left) if may_repeat => ControlFlow::Continue(left),
+            _ => ControlFlow::Break(result),
+        }
+    }
+
+    /// Sends a call to one node after another, as its retry policy directs, for at most `timeout`.
+    pub fn send_over_network<'a>(
+        &'a self,
+        call: &'a dyn AnyCall,
+        request_ids: &'a [Option<u64>],
+        timeout: Duration,
+    ) -> BoxFuture<'a, AnyResult> {
+        Box::pin(async move {
+            let path = call.spec().route.path;
+            let began = Instant::now();
+            let mut attempts = Attempts::new(call.spec().retry, millis(timeout));
+            let mut next = attempts.first(&self.addresses());
+            loop {
+                let (target, timeout) = self.await_attempt(next).await?;
+                let address = target.address.as_str();
+                let error = match call
+                    .send_to(&self.client, &target, self.headers(request_ids), timeout)
+                    .await
+                {
+                    Ok(mut response) => {
+                        let mut addresses = self.addresses();
+                        addresses.responded(address);
+                        if let Some(Some(leader)) = leader_field(&mut response) {
+                            addresses.forwarded_to(leader);
+                        }
+                        return Ok(response);
+                    }
+                    Err(error) => error,
+                };
+                let failure = classify_failure(error).inspect_err(|_| self.addresses().responded(address))?;
+                let random = (self.random)();
+                tracing::debug!(path, address, ?failure, "request to a metadata node failed");
+                let elapsed = millis(began.elapsed());
+                next = attempts.failed(&mut self.addresses(), address, failure, elapsed, random);
+            }
+        })
+    }
+
+    /// Waits until `attempt` is due, and returns its node and its timeout, or the final error.
+    async fn await_attempt(&self, attempt: NextAttempt) -> Result<(Target, Duration), MetadError> {
+        match attempt {
             NextAttempt::Call {
                 address,
                 after_ms,
                 within_ms,
-            } => Ok((
-                self.nodes.target(address.clone()),
-                Duration::from_millis(*after_ms),
-                Duration::from_millis(*within_ms),
-            )),
-            NextAttempt::Fail(error) => Err(error.clone()),
+            } => {
+                if after_ms > 0 {
+                    tokio::time::sleep(Duration::from_millis(after_ms)).await;
+                }
+                Ok((self.target(address), Duration::from_millis(within_ms)))
+            }
+            NextAttempt::Fail(error) => Err(error),
         }
     }
 
-    /// Plans the next attempt. Returns the error instead if it is the service's response, which a retry would
-    /// repeat.
-    fn record_failure(&mut self, address: &str, error: CallError<MetadError>) -> Result<(), MetadError> {
-        let nodes = self.nodes;
-        let failure = classify_failure(error).inspect_err(|_| nodes.addresses().responded(address))?;
-        let random = (nodes.random)();
-        tracing::debug!(
-            path = self.path,
-            address,
-            ?failure,
-            "request to a metadata node failed"
-        );
-        let elapsed = millis(self.began.elapsed());
-        self.next = self
-            .attempts
-            .failed(&mut nodes.addresses(), address, failure, elapsed, random);
-        Ok(())
+    /// The request IDs of a full batch take 4.3 KiB, which every release accepts.
+    fn headers(&self, request_ids: &[Option<u64>]) -> HeaderMap {
+        let mut text = String::new();
+        for id in request_ids.iter().flatten() {
+            // Writing to a string cannot fail.
+            let _ = write!(text, "{id:016X},");
+        }
+        let mut headers = HeaderMap::new();
+        if let Some(Ok(mut value)) = text.strip_suffix(',').map(HeaderValue::from_str) {
+            // Keeps a value that never repeats out of the connection's header compression table.
+            value.set_sensitive(true);
+            headers.insert(routes::REQUEST_ID, value);
+        }
+        if let Some(claim) = self.local_replica.get().and_then(|claim| claim.borrow().clone()) {
+            headers.insert(routes::LOCAL_REPLICA, claim);
+        }
+        headers
     }
 }
 

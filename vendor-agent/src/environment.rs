@@ -34,11 +34,15 @@ use ullage_model::fat::query::{CopyVerdictReply, CopyVerdictRequest};
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::VendorId;
 use ullage_protocol::agent::{Heartbeat, HeartbeatReply, RegisterReply};
+use ullage_protocol::calls::{self, Call};
 use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRejection, HopReport};
 use ullage_protocol::rebuild::ShardReadRequest;
+use ullage_protocol::registration::Registration;
 use ullage_protocol::repair::{OfferReply, OfferRequest};
 use ullage_protocol::vendor_backup::{BackupPoll, BackupPollReply};
 use ullage_transport::credentials::WallClock;
+use ullage_transport::direct_metad::DirectMetad;
+use ullage_transport::metad_call::{AnyCall, AnyMessage, Message, downcast, erase};
 use ullage_transport::network::Network;
 
 /// The agent's external dependencies.
@@ -119,6 +123,8 @@ pub struct RunEnvironment {
     pub workers: Workers,
     /// Receives the device settings whenever the configuration is reloaded.
     pub new_devices: Option<mpsc::Receiver<Vec<DeviceConfig>>>,
+    /// The metadata replica in this process, if there is one.
+    pub direct_metad: DirectMetad,
 }
 
 impl RunEnvironment {
@@ -135,6 +141,7 @@ impl RunEnvironment {
             devices: None,
             workers: Workers::Threads,
             new_devices: None,
+            direct_metad: DirectMetad::default(),
         }
     }
 }
@@ -182,26 +189,39 @@ pub enum MetadError {
 
 /// The agent's interface to the metadata service.
 pub trait MetadClient: Send + Sync + 'static {
+    /// Makes any call of [`calls`].
+    fn send<'a>(&'a self, call: &'a dyn AnyCall) -> BoxFuture<'a, Result<AnyMessage, MetadError>>;
     /// Registers the agent. Idempotent for the same public key.
-    fn register(&self, request: RegisterRequest) -> BoxFuture<'_, Result<RegisterReply, MetadError>>;
+    fn register(&self, request: RegisterRequest) -> BoxFuture<'_, Result<RegisterReply, MetadError>> {
+        let instance = None;
+        send_typed(self, calls::REGISTER, Registration { request, instance })
+    }
     /// Reports the agent's state and receives the leader's orders.
-    fn heartbeat(&self, heartbeat: Heartbeat) -> BoxFuture<'_, Result<HeartbeatReply, MetadError>>;
+    fn heartbeat(&self, heartbeat: Heartbeat) -> BoxFuture<'_, Result<HeartbeatReply, MetadError>> {
+        send_typed(self, calls::HEARTBEAT, heartbeat)
+    }
     /// Queries whether to keep or delete copies under closed leases.
     fn evaluate_copies(
         &self,
         request: CopyVerdictRequest,
-    ) -> BoxFuture<'_, Result<CopyVerdictReply, MetadError>>;
+    ) -> BoxFuture<'_, Result<CopyVerdictReply, MetadError>> {
+        send_typed(self, calls::EVALUATE_COPIES, request)
+    }
     /// Queries whether the FAT lists the same copies in a range.
-    fn compare(&self, request: CompareRequest) -> BoxFuture<'_, Result<CompareReply, MetadError>>;
+    fn compare(&self, request: CompareRequest) -> BoxFuture<'_, Result<CompareReply, MetadError>> {
+        send_typed(self, calls::COMPARE, request)
+    }
     /// Offers quarantined copies of under-replicated chunks, and queries which chunks are under-replicated.
-    fn offer(&self, request: OfferRequest) -> BoxFuture<'_, Result<OfferReply, MetadError>>;
+    fn offer(&self, request: OfferRequest) -> BoxFuture<'_, Result<OfferReply, MetadError>> {
+        send_typed(self, calls::OFFER, request)
+    }
     /// Polls one of [`MetadClient::backup_nodes`] for its next order about backup files.
     fn poll_backup<'a>(
         &'a self,
         _node: &'a str,
-        _poll: BackupPoll,
+        poll: BackupPoll,
     ) -> BoxFuture<'a, Result<BackupPollReply, MetadError>> {
-        Box::pin(async { Ok(BackupPollReply::NotNeeded) })
+        send_typed(self, calls::BACKUP_POLL, poll)
     }
     /// Returns the addresses of the metadata nodes, or one placeholder for implementations that use no addresses.
     fn backup_nodes(&self) -> Vec<String> {
@@ -215,6 +235,17 @@ pub trait MetadClient: Send + Sync + 'static {
     fn set_addresses(&self, addresses: &[String]) {
         let _ = addresses;
     }
+}
+
+pub(crate) fn send_typed<Req: Message + Clone, Resp: Message>(
+    client: &(impl MetadClient + ?Sized),
+    call: Call<Req, Resp>,
+    request: Req,
+) -> BoxFuture<'_, Result<Resp, MetadError>> {
+    Box::pin(async move {
+        let response = client.send(&erase(call, &request)).await?;
+        downcast(response).map_err(|error| MetadError::Unavailable(error.to_string()))
+    })
 }
 
 /// The byte stream of one chunk.

@@ -34,7 +34,6 @@ pub use environment::{
     RunEnvironment, StoredBytes, SystemClock,
 };
 pub use error::{AgentError, DeviceError, DeviceFailure};
-pub use http::ROUTES;
 pub use keep_free::KeepFree;
 pub use maintenance::compare::ComparisonSummary;
 pub use run::{Host, Service, run};

@@ -11,13 +11,13 @@ use tokio::time::{Instant, sleep, sleep_until};
 use ullage_model::fat::rows::{Characteristics, DeviceReport, DeviceState};
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::{DeviceId, VendorId};
-use ullage_protocol::agent::{CommandOutcome, Heartbeat, HeartbeatReply};
+use ullage_protocol::agent::{CommandOutcome, Heartbeat};
+use ullage_protocol::calls;
 use ullage_protocol::cluster_ca::{CaReport, REPORT_INTERVAL_MS};
 use ullage_protocol::ed25519::SigningKey;
 use ullage_protocol::enrol::{EnrolReply, EnrolRequest, JoinToken};
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::rebuild::RebuildReport;
-use ullage_protocol::routes;
 use ullage_transport::api::Api;
 use ullage_transport::certificate_authority::Fingerprint;
 use ullage_transport::client::{Client, ClientLimits};
@@ -33,8 +33,6 @@ pub const LISTENERS: usize = 1024;
 const DEVICES: u32 = 2;
 const DEVICE_BYTES: u64 = 4 << 40;
 const ZONES: usize = 50;
-/// The timeout and the retry pause of the real agent.
-const CALL_TIMEOUT: Duration = Duration::from_secs(9);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// The real agent's interval until the leader has specified one.
 const FIRST_CA_REPORT_INTERVAL_MS: u64 = 10_000;
@@ -131,7 +129,7 @@ impl Fleet {
         let ca = Fingerprint(token.authority);
         let (metad, started) = (self.client(Credentials::anonymous(ca)?), Instant::now());
         let reply: EnrolReply = loop {
-            match metad.call(routes::ENROL, &request, CALL_TIMEOUT).await {
+            match metad.call(calls::ENROL, &request).await {
                 Err(MetadError::Overloaded | MetadError::Unavailable(_) | MetadError::Unknown(_))
                     if started.elapsed() < ENROL_TIMEOUT =>
                 {
@@ -171,7 +169,7 @@ impl Fleet {
         };
         loop {
             let started = Instant::now();
-            let call = metad.call::<_, HeartbeatReply>(routes::HEARTBEAT, &heartbeat, CALL_TIMEOUT);
+            let call = metad.call(calls::HEARTBEAT, &heartbeat);
             let Ok(reply) = call.await else {
                 self.failed_heartbeats.fetch_add(1, Relaxed);
                 sleep(RETRY_PAUSE).await;

@@ -9,10 +9,12 @@ use std::io;
 use std::path::PathBuf;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
+use ullage_transport::direct_metad::DirectMetad;
 use ullage_vendor_agent::{AgentError, Config as AgentConfig, Service};
 
 pub(super) async fn supervise(
     config: AgentConfig,
+    direct: DirectMetad,
     local: DirectAgents,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
@@ -26,7 +28,11 @@ pub(super) async fn supervise(
             continue;
         }
         let vendor = Vendor::new(&local, &stop);
-        let start = Service::start(config.clone(), vendor_agent::environment()?, vendor.shutdown());
+        let start = Service::start(
+            config.clone(),
+            vendor_agent::environment(direct.clone())?,
+            vendor.shutdown(),
+        );
         match vendor.run(start, Box::pin(until_lost(&config, &vendor))).await {
             Ok(()) => {}
             Err(reason @ AgentError::Removed { .. }) => {

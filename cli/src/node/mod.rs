@@ -41,6 +41,7 @@ use ullage_metad::config::{LastBackup, Surroundings};
 use ullage_settings::Flags;
 use ullage_transport::certificate_authority::TrustError;
 use ullage_transport::cluster_cas::ClusterCas;
+use ullage_transport::direct_metad::DirectMetad;
 use ullage_transport::secret_file;
 use ullage_vendor_agent::{AgentError, Config as AgentConfig, Host, Service};
 use vendor::{Vendor, wrong_join_key};
@@ -200,10 +201,11 @@ async fn serve(
     let [mut gateways, mut backups, mut vendors, mut metads] = <[ServiceGroup; 4]>::default();
     let former = layout::standalone_vendors(&config)?;
     let local = DirectAgents::sharing_at_most(config.gateway.upload_memory / 4);
+    let direct = surroundings.direct.clone();
     let mut host = None;
     if let Some(roster) = roster.map(Arc::new) {
         signals::log_hangups("the list of disks changes only with a restart")?;
-        let bound = Host::bind(config.agent.clone(), vendor_agent::environment()?).await;
+        let bound = Host::bind(config.agent.clone(), vendor_agent::environment(direct.clone())?).await;
         let host = host.insert(bound.map_err(vendor_agent::explain)?);
         for disk in &config.disks {
             let supervisor = Supervisor {
@@ -231,6 +233,7 @@ async fn serve(
             .metad
             .as_ref()
             .map(|settings| ullage_metad::server::gateway_claim(settings, &surroundings)),
+        direct_metad: direct.clone(),
         machine_name: Some(config.agent.name.clone()),
         default_vendor_port: config.default_vendor_port,
         ..ullage_gateway::Environment::real()
@@ -254,13 +257,14 @@ async fn serve(
             config.agent,
             Arc::new(options),
             host,
+            direct.clone(),
             local.clone(),
             vendors.stop.clone(),
         );
         vendors.tasks.spawn(stop_node_on_failure(service, stop.clone()));
     }
     for agent in former {
-        let service = former_vendors::supervise(agent, local.clone(), vendors.stop.clone());
+        let service = former_vendors::supervise(agent, direct.clone(), local.clone(), vendors.stop.clone());
         vendors.tasks.spawn(stop_node_on_failure(service, stop.clone()));
     }
     let key_files = RootKeyFiles::new(Some(&config.secret_file), Some(&config.secret_file));
@@ -306,6 +310,7 @@ async fn serve_vendor(
     config: AgentConfig,
     options: Arc<Options>,
     host: Option<Host>,
+    direct: DirectMetad,
     local: DirectAgents,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
@@ -318,7 +323,7 @@ async fn serve_vendor(
         let start = match &host {
             Some(host) => host.start(config.clone(), new_devices, vendor.shutdown()),
             None => {
-                let mut environment = vendor_agent::environment()?;
+                let mut environment = vendor_agent::environment(direct.clone())?;
                 environment.new_devices = new_devices;
                 Service::start(config.clone(), environment, vendor.shutdown())
             }

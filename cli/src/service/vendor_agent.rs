@@ -10,6 +10,7 @@ use std::sync::Arc;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use ullage_settings::Flags;
+use ullage_transport::direct_metad::DirectMetad;
 use ullage_transport::network::TokioNetwork;
 use ullage_vendor_agent::{AgentError, Config, DeviceConfig, Randomness, RunEnvironment};
 
@@ -49,7 +50,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         return super::show::show(config);
     }
     signals::serve(|stop| async move {
-        let mut environment = environment()?;
+        let mut environment = environment(DirectMetad::default())?;
         environment.new_devices = Some(reload_devices_on_sighup(move || Ok(options.settings()?.device))?);
         ullage_vendor_agent::run(config, environment, stop)
             .await
@@ -57,10 +58,13 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     })
 }
 
-pub fn environment() -> anyhow::Result<RunEnvironment> {
+pub fn environment(direct_metad: DirectMetad) -> anyhow::Result<RunEnvironment> {
     let random: Randomness = Arc::new(random_bytes);
     let registry = process_metrics::registry("agent")?;
-    Ok(RunEnvironment::real(Arc::new(TokioNetwork), random, registry))
+    Ok(RunEnvironment {
+        direct_metad,
+        ..RunEnvironment::real(Arc::new(TokioNetwork), random, registry)
+    })
 }
 
 /// Separates invalid settings from other failures, because their exit codes differ.

@@ -1,6 +1,6 @@
 //! The services of a standalone store. They start in dependency order and stop in reverse order.
 
-use super::in_process::{DirectMetad, VendorLink};
+use super::in_process::{InProcessMetad, VendorLink};
 use super::layout::Layout;
 use super::settings::Settings;
 use super::vendor_metrics::VendorMetrics;
@@ -33,6 +33,7 @@ use ullage_gateway_core::kek::Kek;
 use ullage_gateway_core::limits::READ_MEMORY;
 use ullage_gateway_core::metrics::Metrics;
 use ullage_metad::config::{MetadConfig, Surroundings};
+use ullage_metad::http::StandaloneCalls;
 use ullage_metad::node::{DEFAULT_CLASS, Metad};
 use ullage_metad::store::Budget;
 use ullage_model::admin::AdminCommand;
@@ -324,9 +325,10 @@ fn open_agents(
     memory: &IndexMemory,
     registry: &Registry,
 ) -> anyhow::Result<Vec<(Arc<Agent>, Arc<VendorLink>)>> {
+    let calls = StandaloneCalls::new(metad)?;
     let link = |number| {
         Arc::new(VendorLink {
-            metad: Arc::clone(metad),
+            calls: calls.clone(),
             directory: layout.vendor(number),
             removed: OnceLock::new(),
         })
@@ -375,11 +377,11 @@ async fn run_agent(
         Err(error) if error.is_storage_failure() && !matches!(error, AgentError::Foreign { .. }) => {
             agents.remove(&agent);
             let running = agents.all();
-            if !vendors::has_member(&link.metad, &running)? {
+            if !vendors::has_member(link.calls.metad(), &running)? {
                 return Err(error).context(failure);
             }
             tracing::error!(%error, "{failure}. The store continues without it until the next start");
-            vendors::mark_others_offline(&link.metad, &running).await?;
+            vendors::mark_others_offline(link.calls.metad(), &running).await?;
         }
         ended => return ended.context(failure),
     }
@@ -458,7 +460,7 @@ async fn start_store(
 ) -> anyhow::Result<Arc<Store>> {
     let parts = StoreParts {
         name: "standalone".to_owned(),
-        metad: Arc::new(DirectMetad(Arc::clone(metad))),
+        metad: Arc::new(InProcessMetad(StandaloneCalls::new(metad)?)),
         agents: Arc::new(agents.clone()),
         clock: Arc::new(SystemClock::default()),
         random: Arc::new(SystemRandomness),

@@ -82,13 +82,8 @@ pub const PARTS_CHANGED_RETRIES: u32 = 4;
 pub const SUBMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the gateway tries to resolve the unknown outcome of a command.
 pub const RESOLVE_TIMEOUT: Duration = Duration::from_secs(20);
-/// The timeout of one network call to the metadata service, across all the nodes that are tried.
-/// [`SUBMIT_TIMEOUT`] and [`RESOLVE_TIMEOUT`] cover the retries of such calls.
-pub const METAD_TIMEOUT: Duration = Duration::from_secs(6);
-/// Replaces [`METAD_TIMEOUT`] for provisional FATs, because leases may have to be recalled first.
-pub const METAD_ALLOCATE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Replaces [`METAD_TIMEOUT`] for membership changes, because a new member must catch up.
-pub const METAD_MEMBERS_TIMEOUT: Duration = Duration::from_secs(300);
+/// The timeout of a request for a provisional FAT, across all the nodes that are tried.
+pub const METAD_ALLOCATE_TIMEOUT: Duration = ullage_protocol::calls::ALLOCATE.spec.timeout;
 /// The maximum size of a hop's report: the receipts of one fsync group, each with up to 16 pieces.
 pub const REPORT_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The maximum size of a vendor's error response.

@@ -514,7 +514,10 @@ async fn every_route_rejects_unauthorized_callers(
     cluster: &Cluster,
     ca: &CertificateAuthority,
 ) -> anyhow::Result<()> {
-    let (metad, agent) = (ullage_metad::http::routes_served(), ullage_vendor_agent::ROUTES);
+    let (metad, agent) = (
+        ullage_metad::http::routes_served(),
+        ullage_protocol::calls::AGENT_ROUTES,
+    );
     covered(&metad, METAD_RULES)?;
     covered(agent, AGENT_RULES)?;
     let all = all_callers(ca)?;

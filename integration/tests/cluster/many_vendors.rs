@@ -12,12 +12,12 @@ use ullage_integration::content::Content;
 use ullage_integration::http1::{Body, http_status};
 use ullage_integration::retry::Fault;
 use ullage_integration::{metrics, seed, settle};
-use ullage_model::codec::Versioned;
 use ullage_model::fat::rows::{Characteristics, VendorState};
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::VendorId;
 use ullage_model::limits::SMALL_CLUSTER_VENDORS;
 use ullage_protocol::agent::{Heartbeat, HeartbeatReply};
+use ullage_protocol::calls::{Call, METAD_CALLS};
 use ullage_protocol::ed25519::SigningKey;
 use ullage_protocol::enrol::{EnrolReply, EnrolRequest, INVITE_MS_DEFAULT, InviteReply, InviteRequest};
 use ullage_protocol::legacy::heartbeat::{Heartbeat5, Heartbeat7, Heartbeat8};
@@ -34,6 +34,7 @@ use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecre
 use ullage_transport::client::{CallError, Client, ClientLimits, Target};
 use ullage_transport::credentials::{Credentials, TlsKey};
 use ullage_transport::identity::{Expect, Identity};
+use ullage_transport::metad_call::Message;
 use ullage_transport::metad_nodes::MetadNodes;
 use ullage_transport::network::TokioNetwork;
 
@@ -59,8 +60,11 @@ impl Caller {
         )))
     }
 
-    async fn call<R: Versioned>(&self, path: &str, request: &(impl Versioned + Sync)) -> anyhow::Result<R> {
-        Ok(self.0.call(path, request, settle::deadline()).await?)
+    /// The request may have an older layout than the call table names.
+    async fn call<R: Message>(&self, path: &str, request: &(impl Message + Clone)) -> anyhow::Result<R> {
+        let spec = METAD_CALLS.iter().find(|spec| spec.route.path == path);
+        let call = Call::new(*spec.context("unknown path")?).with_timeout(settle::deadline());
+        Ok(self.0.call(call, request).await?)
     }
 }
 

@@ -10,21 +10,20 @@
 
 use super::metadata::Nodes;
 use crate::leader::leadership::Leadership;
-use crate::member_routes::{DISK, FORWARD_CHANNEL};
-use crate::node::Metad;
+use crate::node::{FORWARD_CHANNEL, Metad};
 use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
+use ullage_protocol::calls;
 use ullage_protocol::members::{Member, MembersReply};
 use ullage_protocol::metad::{EmptyMessage, MetadError};
 use ullage_transport::client::{CallError, Target};
 use ullage_transport::identity::{Expect, Identity};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
 const HAND_OVER_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Without an applied entry for this long, a node with a full disk takes part in elections again.
@@ -134,7 +133,7 @@ async fn is_disk_full(metad: &Metad, member: &Member) -> Option<bool> {
     };
     match metad
         .client()?
-        .call::<_, EmptyMessage, MetadError>(&target, DISK, &EmptyMessage, POLL_TIMEOUT)
+        .call_metad(&target, calls::MEMBER_DISK, &EmptyMessage)
         .await
     {
         Ok(EmptyMessage) => Some(false),

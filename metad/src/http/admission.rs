@@ -52,7 +52,7 @@ pub(super) struct Admission {
 }
 
 /// The permits that a call holds while it is in flight.
-struct AdmissionPermit {
+pub(super) struct AdmissionPermit {
     anonymous: bool,
     _call: OwnedSemaphorePermit,
     bytes: OwnedSemaphorePermit,
@@ -71,6 +71,15 @@ impl Admission {
             joins: Mutex::new(RateLimiter::full(ENROLMENTS_PER_SECOND, burst)),
             metrics,
         }
+    }
+
+    /// Returns the permit for a call of `bytes`, or counts the call as not admitted.
+    pub(super) fn admit(&self, peer: Peer, bytes: usize) -> Option<AdmissionPermit> {
+        let permit = self.try_admit(peer, bytes);
+        if permit.is_none() {
+            self.metrics.not_admitted.inc();
+        }
+        permit
     }
 
     fn try_admit(&self, peer: Peer, bytes: usize) -> Option<AdmissionPermit> {
@@ -136,8 +145,7 @@ pub(super) async fn admit(
     let length = request.headers().get(CONTENT_LENGTH);
     let length = length.and_then(|length| length.to_str().ok()?.parse().ok());
     let bytes = length.unwrap_or(UNKNOWN_LENGTH_BYTES);
-    let Some(permit) = admission.try_admit(peer.unwrap_or(Peer::Anonymous), bytes) else {
-        admission.metrics.not_admitted.inc();
+    let Some(permit) = admission.admit(peer.unwrap_or(Peer::Anonymous), bytes) else {
         return error_response(&MetadError::Overloaded, level_of(request.headers()));
     };
     let (started, path) = (Instant::now(), request.uri().path().to_owned());

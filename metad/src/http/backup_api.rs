@@ -1,18 +1,17 @@
 //! Streams metadata backups and log segments to a gateway. Any node can serve them from its own state.
 
-use super::{State, route_of};
+use super::State;
+use super::handlers::without_redirect;
 use futures::future::FutureExt;
 use futures::stream::{self, StreamExt as _};
 use std::sync::Arc;
 use ullage_protocol::backup::BackupLogRequest;
+use ullage_protocol::calls;
 use ullage_protocol::metad::EmptyMessage;
-use ullage_protocol::routes;
 use ullage_transport::api::{Api, error_response, level_of, read_message, streaming_response};
 
-use super::gateway_api::without_redirect;
-
 pub(super) fn add(api: Api<State>) -> Api<State> {
-    let route = route_of(routes::BACKUP);
+    let route = calls::BACKUP.spec.route;
     add_log(api).stream(route, move |state: State, _peer, request| {
         async move {
             let level = level_of(request.headers());
@@ -32,7 +31,7 @@ pub(super) fn add(api: Api<State>) -> Api<State> {
 }
 
 fn add_log(api: Api<State>) -> Api<State> {
-    let route = route_of(routes::BACKUP_LOG);
+    let route = calls::BACKUP_LOG.spec.route;
     api.stream(route, move |state: State, _peer, request| {
         async move {
             let level = level_of(request.headers());

@@ -2,6 +2,8 @@
 
 use http::HeaderMap;
 use std::time::Duration;
+use ullage_model::codec::FORMAT_LEVEL;
+use ullage_model::ids::VendorId;
 use ullage_model::rejection::Rejection;
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::routes::{DEADLINE_MS, FORWARDED_FOR, FORWARDED_LEVEL};
@@ -42,7 +44,7 @@ impl CallContext {
             Peer::Authenticated(Identity::Metad(_)) => (forwarded_for(&caller.headers)?, true),
             direct => (direct, false),
         };
-        if !callers.admit(&principal) || matches!(principal, Peer::Authenticated(Identity::Metad(_))) {
+        if !principal.is_among(callers) || matches!(principal, Peer::Authenticated(Identity::Metad(_))) {
             return Err(invalid_call(format!(
                 "{principal} is not allowed to call this route"
             )));
@@ -60,6 +62,17 @@ impl CallContext {
             timeout,
             has_explicit_timeout: requested.is_some(),
         })
+    }
+
+    /// Returns the context of a call from this process, which therefore has this release's format level.
+    pub(super) fn direct(caller: Identity, timeout: Duration) -> Self {
+        Self {
+            principal: Peer::Authenticated(caller),
+            forwarded: false,
+            format_level: Some(FORMAT_LEVEL),
+            timeout,
+            has_explicit_timeout: true,
+        }
     }
 
     /// Uses the maximum timeout unless the caller specified one, for calls that can take long. A caller that
@@ -80,6 +93,17 @@ impl CallContext {
     pub(super) fn gateway(&self) -> Result<u64, MetadError> {
         match self.principal {
             Peer::Authenticated(Identity::Gateway(instance)) => Ok(instance),
+            other => Err(invalid_call(format!("{other} is not allowed to call this route"))),
+        }
+    }
+
+    /// Returns the calling vendor.
+    ///
+    /// # Errors
+    /// Fails if the caller is not a vendor.
+    pub(super) fn vendor(&self) -> Result<VendorId, MetadError> {
+        match self.principal {
+            Peer::Authenticated(Identity::Vendor(vendor)) => Ok(vendor),
             other => Err(invalid_call(format!("{other} is not allowed to call this route"))),
         }
     }

@@ -2,28 +2,23 @@
 //! yet. The old certificate is the credential, and the new one is useless without its private key. The restored FAT still
 //! rejects a revoked vendor.
 
-use super::{State, route_of};
-use futures::future::FutureExt;
+use super::State;
 use std::time::Duration;
 use ullage_model::rejection::Rejection;
 use ullage_protocol::cluster_ca::CAS_MAX;
 use ullage_protocol::enrol::VendorCertificates;
 use ullage_protocol::metad::MetadError;
-use ullage_protocol::routes;
-use ullage_transport::api::Api;
+use ullage_transport::api::Caller;
 use ullage_transport::credentials::Chain;
 
 /// A vendor requests another extension if the restore takes longer.
 const EXTENSION: Duration = Duration::from_secs(3600);
 
-pub(super) fn add(api: Api<State>) -> Api<State> {
-    api.call(
-        route_of(routes::EXTEND_CERTIFICATE),
-        |state: State, _peer, request: VendorCertificates| async move { extend(&state, request) }.boxed(),
-    )
-}
-
-fn extend(state: &State, request: VendorCertificates) -> Result<VendorCertificates, MetadError> {
+pub(super) async fn serve(
+    state: State,
+    _: Caller,
+    request: VendorCertificates,
+) -> Result<VendorCertificates, MetadError> {
     let rejected = |reason: &str| MetadError::Refused(Rejection::Invalid(reason.to_owned()));
     let issuing = state
         .metad

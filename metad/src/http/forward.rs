@@ -4,120 +4,50 @@
 
 use super::State;
 use super::caller::CallContext;
-use crate::member_routes::FORWARD_CHANNEL;
-use crate::node::Metad;
+use super::handlers::Handler;
+use crate::node::FORWARD_CHANNEL;
 use crate::raft::Leadership;
 use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
-use ullage_model::codec::Versioned;
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::routes::{DEADLINE_MS, FORWARDED_FOR, FORWARDED_LEVEL, HEARTBEAT};
-use ullage_transport::client::{CallError, Client, Target};
+use ullage_transport::client::{CallError, Target};
 use ullage_transport::identity::{Expect, Identity};
+use ullage_transport::metad_call::{AnyCall, AnyResult, leader_field};
 
 /// How long a replaced leader has to respond to a call that was forwarded to it earlier.
 const REPLACED_LEADER_GRACE: Duration = Duration::from_millis(500);
 /// How long a heartbeat waits for an election. After 3 s, the agent would try another node.
 const ELECTION_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// The future that a handler returns.
-pub(super) type HandlerFuture<Resp> = BoxFuture<'static, Result<Resp, MetadError>>;
-
-/// A call without its message types, so that the logic around it is compiled once instead of once per route.
-/// Both methods store the response in the call when they succeed.
-trait LeaderCall: Send {
-    fn run_here(&mut self, metad: Arc<Metad>, context: CallContext) -> BoxFuture<'_, Result<(), MetadError>>;
-
-    fn send_to<'a>(
-        &'a mut self,
-        client: &'a Client,
-        target: &'a Target,
-        path: &'static str,
-        headers: HeaderMap,
-        timeout: Duration,
-    ) -> BoxFuture<'a, Result<(), CallError<MetadError>>>;
-}
-
-struct TypedCall<Req, Resp> {
-    request: Req,
-    handler: fn(Arc<Metad>, CallContext, Req) -> HandlerFuture<Resp>,
-    response: Option<Resp>,
-}
-
-impl<Req, Resp> LeaderCall for TypedCall<Req, Resp>
-where
-    Req: Versioned + Clone + Send + Sync + 'static,
-    Resp: Versioned + Send + 'static,
-{
-    fn run_here(&mut self, metad: Arc<Metad>, context: CallContext) -> BoxFuture<'_, Result<(), MetadError>> {
-        let running = (self.handler)(metad, context, self.request.clone());
-        Box::pin(async move {
-            let response = running.await;
-            response.map(|response| self.response = Some(response))
-        })
-    }
-
-    fn send_to<'a>(
-        &'a mut self,
-        client: &'a Client,
-        target: &'a Target,
-        path: &'static str,
-        headers: HeaderMap,
-        timeout: Duration,
-    ) -> BoxFuture<'a, Result<(), CallError<MetadError>>> {
-        Box::pin(async move {
-            let sent =
-                client.call_with::<Req, Resp, MetadError>(target, path, headers, &self.request, timeout);
-            let response = sent.await;
-            response.map(|response| self.response = Some(response))
-        })
-    }
-}
-
 impl State {
     /// Runs a call on the leader: with `handler` if this node is the leader, and otherwise by forwarding it.
     /// Counts the result in the metrics.
-    pub(super) async fn call_leader<Req, Resp>(
-        self,
-        path: &'static str,
-        context: Result<CallContext, MetadError>,
-        request: Req,
-        handler: fn(Arc<Metad>, CallContext, Req) -> HandlerFuture<Resp>,
-    ) -> Result<Resp, MetadError>
-    where
-        Req: Versioned + Clone + Send + Sync + 'static,
-        Resp: Versioned + Send + 'static,
-    {
-        let mut call = TypedCall {
-            request,
-            handler,
-            response: None,
-        };
-        self.dispatch(path, context, &mut call).await?;
-        let missing = || MetadError::Unknown("the leader returned no response".to_owned());
-        call.response.ok_or_else(missing)
-    }
-
-    fn dispatch<'a>(
+    pub(super) fn call_leader<'a>(
         &'a self,
-        path: &'static str,
+        call: &'a dyn AnyCall,
         context: Result<CallContext, MetadError>,
-        call: &'a mut dyn LeaderCall,
-    ) -> BoxFuture<'a, Result<(), MetadError>> {
+        handler: &'a Handler,
+    ) -> BoxFuture<'a, AnyResult> {
         Box::pin(async move {
-            let result = match context {
+            let mut result = match context {
                 Ok(context) => {
-                    let finished =
-                        tokio::time::timeout(context.timeout, self.run_across_election(path, context, call))
-                            .await;
+                    let finished = tokio::time::timeout(
+                        context.timeout,
+                        self.run_across_election(call, context, handler),
+                    )
+                    .await;
                     finished.unwrap_or_else(|_| Err(MetadError::Unknown("the request timed out".to_owned())))
                 }
                 Err(refused) => Err(refused),
             };
-            self.metrics.record_result(path, &result);
+            self.metrics.record_result(call.spec().route.path, &result);
+            if let Some(leader) = result.as_mut().ok().and_then(leader_field) {
+                *leader = self.metad.remote_leader().map(|(_, address)| address);
+            }
             result
         })
     }
@@ -126,17 +56,17 @@ impl State {
     /// of vendors would connect to every node and keep retrying, which delays the election.
     async fn run_across_election(
         &self,
-        path: &'static str,
+        call: &dyn AnyCall,
         context: CallContext,
-        call: &mut dyn LeaderCall,
-    ) -> Result<(), MetadError> {
-        if path != HEARTBEAT || context.forwarded {
-            return self.run_or_forward(path, context, call).await;
+        handler: &Handler,
+    ) -> AnyResult {
+        if call.spec().route.path != HEARTBEAT || context.forwarded {
+            return self.run_or_forward(call, context, handler).await;
         }
         let leader_term = |known: &Leadership| known.leader.as_ref().map(|_| known.term);
         let mut elections = self.metad.group.watch_leadership();
         let (before, started) = (leader_term(&elections.borrow()), Instant::now());
-        let result = self.run_or_forward(path, context, call).await;
+        let result = self.run_or_forward(call, context, handler).await;
         let needs_leader = match result {
             Err(MetadError::NotLeader { .. }) => true,
             Err(MetadError::Unavailable(_)) => before.is_none() || leader_term(&elections.borrow()) != before,
@@ -153,20 +83,15 @@ impl State {
         }
         let mut retry = context;
         retry.timeout = context.timeout.saturating_sub(started.elapsed());
-        self.run_or_forward(path, retry, call).await
+        self.run_or_forward(call, retry, handler).await
     }
 
-    async fn run_or_forward(
-        &self,
-        path: &'static str,
-        context: CallContext,
-        call: &mut dyn LeaderCall,
-    ) -> Result<(), MetadError> {
+    async fn run_or_forward(&self, call: &dyn AnyCall, context: CallContext, handler: &Handler) -> AnyResult {
         let deadline = Instant::now() + context.timeout;
         if self.metad.group.leader_term().is_some() {
-            let result = call.run_here(Arc::clone(&self.metad), context).await;
+            let result = (handler.run)(Arc::clone(&self.metad), context, call.request()).await;
             if result.is_ok() {
-                super::upgrade_api::record_level(&self.metad, path, context);
+                super::upgrade_api::record_level(&self.metad, call.spec().route.path, context);
             }
             // `NotLeader` means that the leadership was lost before the call ran, so it is safe to forward.
             if !matches!(result, Err(MetadError::NotLeader { .. })) {
@@ -185,7 +110,7 @@ impl State {
                     expect: Expect::Exactly(Identity::Metad(node)),
                     channel: FORWARD_CHANNEL,
                 };
-                let forward = self.forward(&target, path, context, call, deadline);
+                let forward = self.forward(&target, context, call, deadline);
                 self.unless_replaced(node, forward).await
             }
         }
@@ -193,11 +118,7 @@ impl State {
 
     /// Awaits `forward`. If a node other than `leader` becomes the leader in the meantime, waits only for a
     /// short grace period, so that the caller does not wait for a node that may be dead.
-    async fn unless_replaced(
-        &self,
-        leader: u64,
-        forward: impl Future<Output = Result<(), MetadError>>,
-    ) -> Result<(), MetadError> {
+    async fn unless_replaced(&self, leader: u64, forward: impl Future<Output = AnyResult>) -> AnyResult {
         let mut forward = std::pin::pin!(forward);
         let mut elections = self.metad.group.watch_leadership();
         let replaced = elections.wait_for(|now| now.leader.as_ref().is_some_and(|(node, _)| *node != leader));
@@ -216,11 +137,10 @@ impl State {
     async fn forward(
         &self,
         target: &Target,
-        path: &'static str,
         context: CallContext,
-        call: &mut dyn LeaderCall,
+        call: &dyn AnyCall,
         deadline: Instant,
-    ) -> Result<(), MetadError> {
+    ) -> AnyResult {
         let Some(client) = self.metad.client() else {
             return Err(MetadError::Unavailable(
                 "this node cannot forward requests to other metadata nodes".to_owned(),
@@ -229,7 +149,7 @@ impl State {
         let left = deadline.saturating_duration_since(Instant::now());
         let headers = headers(context, left.as_millis());
         self.metrics.forwarded.inc();
-        let result = call.send_to(client, target, path, headers, left).await;
+        let result = call.send_to(client, target, headers, left).await;
         result.map_err(|error| match error {
             CallError::Application(error) => error,
             // The caller may still be able to reach the leader directly.

@@ -3,39 +3,39 @@
 
 use super::State;
 use super::caller::CallContext;
-use super::route_of;
-use futures::future::FutureExt;
+use super::handlers::Handler;
 use ullage_model::codec;
 use ullage_model::rejection::Rejection;
-use ullage_protocol::enrol::JoinRequest;
+use ullage_protocol::calls::JOIN;
+use ullage_protocol::enrol::{JoinReply, JoinRequest};
 use ullage_protocol::metad::MetadError;
-use ullage_protocol::routes;
-use ullage_transport::api::{Api, Caller};
+use ullage_transport::api::Caller;
 use ullage_transport::join_key::{Binding, JoinKey};
+use ullage_transport::metad_call::{downcast, erase};
 
-pub(super) fn add(api: Api<State>) -> Api<State> {
-    let route = route_of(routes::JOIN);
-    api.call_with(route, move |state: State, caller, request: JoinRequest| {
-        async move {
-            let (context, verified) = match CallContext::of(&caller, route.callers) {
-                Ok(context) if !context.forwarded => match verify_join_key(&state, &caller, &request).await {
-                    Ok(verified) => (Ok(context), Some(verified)),
-                    Err(refused) => (Err(refused), None),
-                },
-                // The forwarding node has verified the vendor's proof, and adds its own.
-                context => (context, None),
-            };
-            let invited = state.call_leader(route.path, context, request, |metad, _context, _request| {
-                async move { metad.invite_by_key().await }.boxed()
-            });
-            let mut reply = invited.await?;
-            if let Some((key, binding)) = verified {
-                reply.proof = key.metad_proof(&binding, &codec::encode(&reply.token));
-            }
-            Ok::<_, MetadError>(reply)
-        }
-        .boxed()
-    })
+pub(super) async fn serve(
+    state: State,
+    caller: Caller,
+    request: JoinRequest,
+) -> Result<JoinReply, MetadError> {
+    let (context, verified) = match CallContext::of(&caller, JOIN.spec.route.callers) {
+        Ok(context) if !context.forwarded => match verify_join_key(&state, &caller, &request).await {
+            Ok(verified) => (Ok(context), Some(verified)),
+            Err(refused) => (Err(refused), None),
+        },
+        // The forwarding node has verified the vendor's proof, and adds its own.
+        context => (context, None),
+    };
+    let handler = Handler::new(|metad, _, _: JoinRequest| async move { metad.invite_by_key().await });
+    let mut reply: JoinReply = downcast(
+        state
+            .call_leader(&erase(JOIN, &request), context, &handler)
+            .await?,
+    )?;
+    if let Some((key, binding)) = verified {
+        reply.proof = key.metad_proof(&binding, &codec::encode(&reply.token));
+    }
+    Ok(reply)
 }
 
 /// Verifies that the caller has the join key. Returns the key and the TLS channel binding.

@@ -1,11 +1,11 @@
 //! Metrics for incoming calls.
 
-use super::ROUTES;
 use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use ullage_metrics::metrics;
+use ullage_protocol::calls::METAD_CALLS;
 use ullage_protocol::metad::MetadError;
 
 /// The upper bounds of the call duration buckets, in seconds.
@@ -50,9 +50,9 @@ metrics! {
 }
 
 fn by_route(durations: &HistogramVec) -> BTreeMap<&'static str, Histogram> {
-    ROUTES
+    METAD_CALLS
         .iter()
-        .map(|route| (route.path, durations.with_label_values(&[route.path])))
+        .map(|call| (call.route.path, durations.with_label_values(&[call.route.path])))
         .collect()
 }
 

@@ -1,6 +1,6 @@
 //! Logs which S3 requests a call serves. Gateways batch their calls, so the header can have many IDs.
 
-use http::{HeaderMap, HeaderValue};
+use http::{HeaderMap, HeaderValue, StatusCode};
 use std::time::Duration;
 use tokio::time::Instant;
 use ullage_protocol::routes::REQUEST_ID;
@@ -19,14 +19,9 @@ pub(super) async fn logged<B>(
     route: &str,
     call: impl Future<Output = http::Response<B>>,
 ) -> http::Response<B> {
-    let mut line = LogLine {
-        ids: ids.clone(),
-        route,
-        started: Instant::now(),
-        status: None,
-    };
+    let line = LogLine::new(RequestIds::Header(ids.clone()), route);
     let response = REQUEST_IDS.scope(ids, call).await;
-    line.set_status(response.status().as_u16());
+    line.finish(response.status());
     response
 }
 
@@ -37,23 +32,45 @@ pub(super) fn forward(headers: &mut HeaderMap) {
     }
 }
 
-struct LogLine<'a> {
-    ids: HeaderValue,
+enum RequestIds {
+    Header(HeaderValue),
+    One(u64),
+}
+
+/// Logs a call when it is dropped.
+pub(super) struct LogLine<'a> {
+    ids: RequestIds,
     route: &'a str,
     started: Instant,
     status: Option<u16>,
 }
 
-impl LogLine<'_> {
-    fn set_status(&mut self, status: u16) {
-        self.status = Some(status);
+impl<'a> LogLine<'a> {
+    pub(super) fn of_request(id: u64, route: &'a str) -> Self {
+        Self::new(RequestIds::One(id), route)
+    }
+
+    fn new(ids: RequestIds, route: &'a str) -> Self {
+        Self {
+            ids,
+            route,
+            started: Instant::now(),
+            status: None,
+        }
+    }
+
+    pub(super) fn finish(mut self, status: StatusCode) {
+        self.status = Some(status.as_u16());
     }
 }
 
 impl Drop for LogLine<'_> {
     fn drop(&mut self) {
         let Self { route, status, .. } = *self;
-        let ids = || self.ids.to_str().unwrap_or_default();
+        let ids = || match &self.ids {
+            RequestIds::Header(ids) => ids.to_str().unwrap_or_default().to_owned(),
+            RequestIds::One(id) => format!("{id:016X}"),
+        };
         let elapsed = self.started.elapsed();
         if status == Some(200) && elapsed < SLOW_CALL {
             tracing::debug!(target: REQUESTS, request_id = ids(), route, ?elapsed, "metadata call served");

@@ -1,14 +1,10 @@
 //! Tracks which format levels the callers support, for the check before an upgrade is finalized.
 
-use super::State;
 use super::caller::{CallContext, invalid_call};
-use super::gateway_api::leader_route;
 use crate::node::Metad;
-use futures::future::FutureExt;
 use ullage_model::command::Command;
-use ullage_protocol::metad::{EmptyMessage, MetadError};
+use ullage_protocol::metad::MetadError;
 use ullage_protocol::routes;
-use ullage_transport::api::Api;
 
 /// The calls that services make when they start, and then periodically.
 const RECORDED_ROUTES: [&str; 5] = [
@@ -18,14 +14,6 @@ const RECORDED_ROUTES: [&str; 5] = [
     routes::REGISTER,
     routes::HEARTBEAT,
 ];
-
-pub(super) fn add(api: Api<State>) -> Api<State> {
-    leader_route(
-        api,
-        routes::OLDER_SERVICES,
-        |metad, _context, _request: EmptyMessage| async move { metad.older_services().await }.boxed(),
-    )
-}
 
 /// Records the caller's level after a call that this node has accepted as the leader.
 pub(super) fn record_level(metad: &Metad, path: &str, context: CallContext) {

@@ -49,6 +49,8 @@ use ullage_transport::supervisor::Supervisor;
 
 /// The first Raft group. It holds the FAT, and the whole namespace as long as that is not split.
 pub(crate) const FIRST_GROUP: u64 = 0;
+/// The channel whose connections carry the calls between metadata nodes. The other channels carry Raft's traffic.
+pub(crate) const FORWARD_CHANNEL: u8 = 16;
 /// How long a caller waits for the lock to allocate space or to open a session.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 /// The class of objects that do not specify one.

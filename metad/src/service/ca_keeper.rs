@@ -5,8 +5,7 @@
 //! are no vendors that a wrong secret could lock out.
 
 use crate::error::Error;
-use crate::member_routes::{FORWARD_CHANNEL, MEMBER_CAS};
-use crate::node::Metad;
+use crate::node::{FORWARD_CHANNEL, Metad};
 use crate::store::ca_record;
 use std::convert::Infallible;
 use std::path::PathBuf;
@@ -19,8 +18,8 @@ use ullage_model::fat::cluster_ca::{self, CaChange, CaRow, Fingerprint};
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{OUTBOUND_ONLY_ADDRESS, VendorState};
 use ullage_model::levels::CA_LEVEL;
+use ullage_protocol::calls;
 use ullage_protocol::cluster_ca::{CaReply, REPORT_INTERVAL_MS};
-use ullage_protocol::metad::MetadError;
 use ullage_transport::ca_probe::{CaProbe, PROBE_INTERVAL};
 use ullage_transport::client::Target;
 use ullage_transport::credentials::Credentials;
@@ -186,7 +185,7 @@ impl CaKeeper {
             expect: Expect::Exactly(Identity::Metad(leader)),
             channel: FORWARD_CHANNEL,
         };
-        let call = client.call::<_, _, MetadError>(&target, MEMBER_CAS, &report, CALL_TIMEOUT);
+        let call = client.call_metad(&target, calls::MEMBER_CAS, &report);
         call.await.map_err(|error| error.to_string())
     }
 }

@@ -6,20 +6,19 @@
 
 use super::unavailable;
 use crate::leader::leadership::Leadership;
-use crate::member_routes::{FORWARD_CHANNEL, HAS_DISKS};
-use crate::node::{DEFAULT_CLASS, Metad};
+use crate::node::{DEFAULT_CLASS, FORWARD_CHANNEL, Metad};
 use futures::future::join_all;
-use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
-use ullage_model::codec::versioned;
 use ullage_model::command::Command;
 use ullage_model::fat::layout::{self, Disk, Layout};
 use ullage_model::fat::rows::VendorRow;
 use ullage_model::fat::{placement, query};
 use ullage_model::levels::DISKS_LEVEL;
 use ullage_model::reply::Reply;
+use ullage_protocol::calls;
 use ullage_protocol::machine::{MachineReport, PathReport, PathState};
+use ullage_protocol::members::HasDisks;
 use ullage_protocol::metad::{EmptyMessage, MetadError};
 use ullage_transport::client::Target;
 use ullage_transport::identity::{Expect, Identity};
@@ -29,13 +28,6 @@ const DISKS_TIMEOUT: Duration = Duration::from_secs(30);
 /// How much longer it waits for the metadata mirrors. The operator needs a gateway to see why one is missing.
 const MIRRORS_TIMEOUT: Duration = Duration::from_secs(10);
 const MIRRORS_POLL_INTERVAL: Duration = Duration::from_millis(20);
-const PEER_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Whether a metadata node is part of a node with `--disk`.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct HasDisks(bool);
-
-versioned!(HasDisks);
 
 impl Metad {
     pub(crate) fn has_disks(&self) -> HasDisks {
@@ -150,9 +142,9 @@ impl Metad {
             expect: Expect::Exactly(Identity::Metad(node)),
             channel: FORWARD_CHANNEL,
         };
-        let call =
-            self.client()?
-                .call::<_, HasDisks, MetadError>(&target, HAS_DISKS, &EmptyMessage, PEER_TIMEOUT);
+        let call = self
+            .client()?
+            .call_metad(&target, calls::MEMBER_HAS_DISKS, &EmptyMessage);
         match call.await {
             Ok(HasDisks(has_disks)) => Some(has_disks),
             Err(error) => {

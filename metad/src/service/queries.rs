@@ -36,6 +36,8 @@ impl Metad {
         let index = self.group.applied_index();
         let state = self.reads.linearizable().await?;
         if reads_objects(&query) {
+            // A follower may have learned of a rollback only while it caught up.
+            self.reject_if_rolled_back()?;
             self.reject_if_just_founded()?;
         }
         let response = if query.reads_many_rows() {

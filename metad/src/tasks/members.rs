@@ -2,20 +2,16 @@
 
 use super::{Task, TaskAction, TaskContext};
 use crate::error::Error;
-use crate::member_routes::{FORWARD_CHANNEL, PUBLISH};
-use crate::node::{FirstLevel, Metad};
-use std::time::Duration;
+use crate::node::{FORWARD_CHANNEL, FirstLevel, Metad};
 use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::Command;
 use ullage_model::fat::query;
 use ullage_model::fat::retained::RetainedCommand;
 use ullage_model::fat::vendor_backup::VendorBackupChange;
-use ullage_protocol::metad::{EmptyMessage, MetadError};
+use ullage_protocol::calls;
+use ullage_protocol::metad::MetadError;
 use ullage_transport::client::{CallError, Target};
 use ullage_transport::identity::{Expect, Identity};
-
-/// How long a node waits for the leader to commit its member row.
-const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Keeps the member rows in sync with the Raft membership, and raises the format level when it is due.
 #[derive(Debug, Default)]
@@ -97,8 +93,7 @@ impl Metad {
             expect: Expect::Exactly(Identity::Metad(leader)),
             channel: FORWARD_CHANNEL,
         };
-        let response =
-            client.call::<_, EmptyMessage, MetadError>(&target, PUBLISH, &command, PUBLISH_TIMEOUT);
+        let response = client.call_metad(&target, calls::MEMBER_PUBLISH, &command);
         response.await.map(drop).map_err(|error| match error {
             CallError::Application(MetadError::Refused(rejection)) => Error::Members {
                 reason: format!("the leader rejected this node's member record: {rejection}"),

@@ -2,9 +2,9 @@ use super::{
     ADDRESSES_MAX, ATTEMPT_MS, Attempts, CallFailure, LONG_ATTEMPT_MS, MetadAddresses, NextAttempt,
     RetryPolicy,
 };
+use crate::calls;
 use crate::members::{Member, MembersReply};
 use crate::metad::MetadError;
-use crate::routes;
 use ullage_model::rejection::Rejection;
 
 fn three() -> MetadAddresses {
@@ -118,16 +118,16 @@ fn follows_leader_hint_immediately_but_not_in_a_loop() {
 #[test]
 fn retries_unknown_outcome_only_for_idempotent_routes() {
     let lost = || CallFailure::Unknown("the connection broke".to_owned());
-    for path in [routes::SUBMIT, routes::OPERATE, routes::MEMBERS, "/v2/unheard-of"] {
+    for spec in [calls::SUBMIT.spec, calls::OPERATE.spec, calls::MEMBERS.spec] {
         for failure in [lost(), CallFailure::Status(500, String::new())] {
-            let mut attempts = Attempts::new(RetryPolicy::of(path), 1000);
+            let mut attempts = Attempts::new(spec.retry, 1000);
             let next = attempts.failed(&mut three(), "a", failure, 0, 0);
             assert!(
                 matches!(next, NextAttempt::Fail(MetadError::Unknown(_))),
-                "{path}: {next:?}"
+                "{spec:?}: {next:?}"
             );
         }
-        let mut attempts = Attempts::new(RetryPolicy::of(path), 1000);
+        let mut attempts = Attempts::new(spec.retry, 1000);
         for failure in [
             not_sent(),
             CallFailure::Unavailable(String::new()),
@@ -136,15 +136,15 @@ fn retries_unknown_outcome_only_for_idempotent_routes() {
             expect_call(attempts.failed(&mut three(), "a", failure, 0, 0));
         }
     }
-    for path in [
-        routes::QUERY,
-        routes::SESSION_RENEW,
-        routes::RESOLVE,
-        routes::HEARTBEAT,
+    for spec in [
+        calls::QUERY.spec,
+        calls::SESSION_RENEW.spec,
+        calls::RESOLVE.spec,
+        calls::HEARTBEAT.spec,
     ] {
-        let mut attempts = Attempts::new(RetryPolicy::of(path), 1000);
+        let mut attempts = Attempts::new(spec.retry, 1000);
         let next = attempts.failed(&mut three(), "a", lost(), 0, 0);
-        assert_eq!(expect_call(next).0, "b", "{path}");
+        assert_eq!(expect_call(next).0, "b", "{spec:?}");
     }
 }
 

@@ -55,7 +55,7 @@ const RESET_STREAMS: usize = 1024;
 /// A client's connections.
 pub(super) struct Pool {
     network: Arc<dyn Network>,
-    credentials: Credentials,
+    pub(super) credentials: Credentials,
     pub(super) limits: ClientLimits,
     targets: Mutex<HashMap<Target, TargetConnections>>,
     pub(super) links: Links,

@@ -9,45 +9,15 @@ use crate::network::probe::Cookies;
 use futures::FutureExt as _;
 use std::sync::Arc;
 use ullage_model::limits::COPIES_PER_BATCH;
+use ullage_protocol::calls;
 use ullage_protocol::chunk::{
     ChunkRejection, DownloadConfirmation, ListCopiesReply, ListCopiesRequest, LocalFatCopy,
 };
 use ullage_protocol::metad::EmptyMessage;
 use ullage_protocol::probe::ProbeCookie;
 use ullage_protocol::proof::ProveRequest;
-use ullage_protocol::routes;
-use ullage_transport::api::{Api, Route};
-use ullage_transport::identity::{Callers, Peer};
-
-/// The maximum size of a chunk header, in bytes: enough for the longest route, with headroom.
-const HEADER_BYTES_MAX: usize = 64 * 1024;
-/// The maximum size of a request message, in bytes.
-const REQUEST_BYTES_MAX: usize = 64 * 1024;
-
-/// All of the agent's routes.
-pub const ROUTES: &[Route] = &[
-    route(routes::CHUNK_PUT, Callers::GATEWAY.and(Callers::VENDOR)),
-    route(routes::CHUNK_READ, Callers::GATEWAY),
-    route(routes::SHARD_READ, Callers::GATEWAY.and(Callers::VENDOR)),
-    route(routes::CHUNK_PROVE, Callers::GATEWAY),
-    route(routes::CONFIRM_DOWNLOADS, Callers::GATEWAY),
-    route(routes::COPIES, Callers::GATEWAY),
-    route(routes::PROBE_COOKIE, Callers::GATEWAY),
-];
-
-const fn route(path: &'static str, callers: Callers) -> Route {
-    Route {
-        path,
-        callers,
-        body_bytes: REQUEST_BYTES_MAX,
-    }
-}
-
-fn route_of(path: &'static str) -> Route {
-    let found = ROUTES.iter().find(|route| route.path == path).copied();
-    // A path that is not in the table allows no callers.
-    found.unwrap_or(route(path, Callers::NONE))
-}
+use ullage_transport::api::Api;
+use ullage_transport::identity::Peer;
 
 /// The state that the handlers share.
 #[derive(Clone)]
@@ -59,33 +29,33 @@ pub(crate) struct Service {
 /// Builds the routes of `agent`.
 pub(crate) fn api(agent: Arc<Agent>, cookies: Arc<Cookies>) -> Api<Service> {
     Api::new(Service { agent, cookies })
-        .stream(route_of(routes::CHUNK_PUT), |service: Service, peer, request| {
+        .stream(calls::CHUNK_PUT, |service: Service, peer, request| {
             put::put(service.agent, peer, request).boxed()
         })
-        .stream(route_of(routes::CHUNK_READ), |service: Service, _, request| {
+        .stream(calls::CHUNK_READ, |service: Service, _, request| {
             read::read(service.agent, request).boxed()
         })
-        .stream(route_of(routes::SHARD_READ), |service: Service, peer, request| {
+        .stream(calls::SHARD_READ, |service: Service, peer, request| {
             read::read_shard(service.agent, peer, request).boxed()
         })
         .call(
-            route_of(routes::CHUNK_PROVE),
+            calls::CHUNK_PROVE,
             |service: Service, _: Peer, request: ProveRequest| {
                 async move { service.agent.prove(request).await }.boxed()
             },
         )
         .call(
-            route_of(routes::CONFIRM_DOWNLOADS),
+            calls::CONFIRM_DOWNLOADS,
             |service: Service, _: Peer, confirmation: DownloadConfirmation| {
                 service.agent.confirm_downloads(confirmation);
                 async { Ok::<_, ChunkRejection>(EmptyMessage) }.boxed()
             },
         )
-        .call(route_of(routes::COPIES), |service: Service, _, request| {
+        .call(calls::COPIES, |service: Service, _, request| {
             copies(service.agent, request).boxed()
         })
         .call(
-            route_of(routes::PROBE_COOKIE),
+            calls::PROBE_COOKIE,
             |service: Service, _: Peer, _: EmptyMessage| {
                 // Gateways also use this route to check whether the vendor can serve them.
                 let cookie: Option<ProbeCookie> = service.agent.can_serve().then(|| service.cookies.cookie());

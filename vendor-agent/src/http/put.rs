@@ -1,7 +1,6 @@
 //! Receives a chunk over HTTP. Its header is checked and its memory is reserved before its bytes are read,
 //! and reports are streamed back while they arrive.
 
-use super::HEADER_BYTES_MAX;
 use crate::agent::Agent;
 use crate::environment::ChunkParts;
 use axum::body::Body;
@@ -13,6 +12,7 @@ use ullage_model::codec;
 use ullage_model::ids::Digest;
 use ullage_model::levels::PROGRESS_LEVEL;
 use ullage_model::units;
+use ullage_protocol::calls;
 use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRejection};
 use ullage_transport::api::{
     StreamRequest, StreamResponse, error_response, level_of, sequence_of, streaming_response, text_response,
@@ -38,7 +38,7 @@ pub(super) async fn put(agent: Arc<Agent>, peer: Peer, request: StreamRequest) -
     }
     let sequence = sequence_of(request.headers());
     let mut reader = FrameReader::new(request.into_body());
-    let header: ChunkHeader = match reader.message(HEADER_BYTES_MAX).await {
+    let header: ChunkHeader = match reader.message(calls::CHUNK_PUT.body_bytes).await {
         Ok(Some(message)) => match codec::decode(&message) {
             Ok(header) => ChunkHeader { sequence, ..header },
             Err(error) => return text_response(StatusCode::BAD_REQUEST, &error.to_string()),

@@ -1,12 +1,12 @@
 //! Serves a read over HTTP, streaming the stored bytes as they are verified. An error before the first byte
 //! is returned in the response; a later error resets the stream.
 
-use super::REQUEST_BYTES_MAX;
 use crate::agent::Agent;
 use crate::environment::StoredBytes;
 use futures::StreamExt as _;
 use std::io;
 use std::sync::Arc;
+use ullage_protocol::calls;
 use ullage_protocol::chunk::{ChunkRejection, ReadRequest};
 use ullage_protocol::rebuild::ShardReadRequest;
 use ullage_transport::api::{
@@ -16,7 +16,7 @@ use ullage_transport::identity::{Identity, Peer};
 
 pub(super) async fn read(agent: Arc<Agent>, request: StreamRequest) -> StreamResponse {
     let level = level_of(request.headers());
-    let request: ReadRequest = match read_message(request.into_body(), REQUEST_BYTES_MAX).await {
+    let request: ReadRequest = match read_message(request.into_body(), calls::CHUNK_READ.body_bytes).await {
         Ok(request) => request,
         Err(rejection) => return *rejection,
     };
@@ -26,10 +26,11 @@ pub(super) async fn read(agent: Arc<Agent>, request: StreamRequest) -> StreamRes
 /// Serves a rebuilder, or a gateway that relays for one and has checked its identity.
 pub(super) async fn read_shard(agent: Arc<Agent>, peer: Peer, request: StreamRequest) -> StreamResponse {
     let level = level_of(request.headers());
-    let request: ShardReadRequest = match read_message(request.into_body(), REQUEST_BYTES_MAX).await {
-        Ok(request) => request,
-        Err(rejection) => return *rejection,
-    };
+    let request: ShardReadRequest =
+        match read_message(request.into_body(), calls::SHARD_READ.body_bytes).await {
+            Ok(request) => request,
+            Err(rejection) => return *rejection,
+        };
     if let Peer::Authenticated(Identity::Vendor(caller)) = peer
         && caller != request.reader
     {

@@ -22,10 +22,10 @@ use ullage_model::fat::rows::{Characteristics, DeviceReport};
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::rejection::Rejection;
 use ullage_model::text;
+use ullage_protocol::calls;
 use ullage_protocol::ed25519::SigningKey;
 use ullage_protocol::enrol::{EnrolReply, EnrolRequest, JoinToken};
 use ullage_protocol::metad::MetadError;
-use ullage_protocol::routes;
 use ullage_transport::certificate_authority::Fingerprint;
 use ullage_transport::client::{Client, ClientLimits};
 use ullage_transport::credentials::{Chain, Credentials, TlsKey, WallClock};
@@ -33,8 +33,6 @@ use ullage_transport::network::Network;
 use ullage_transport::whole_file;
 use zeroize::Zeroizing;
 
-/// The timeout for one enrolment, including retries.
-const ENROL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The delay between enrolment attempts.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -384,7 +382,7 @@ impl Enroller {
             tls_key: Bytes::from(spki),
             signature: self.key.sign(&signed),
         };
-        let reply: EnrolReply = metad.call(routes::ENROL, &request, ENROL_TIMEOUT).await?;
+        let reply = metad.nodes().call(calls::ENROL, &request).await?;
         let chain = |leaf: &Bytes, ca: &Bytes| Chain {
             leaf: leaf.to_vec(),
             ca: ca.to_vec(),

@@ -10,17 +10,15 @@ use std::time::Duration;
 use tokio::time::sleep;
 use ullage_model::codec;
 use ullage_model::rejection::Rejection;
+use ullage_protocol::calls::JOIN;
 use ullage_protocol::enrol::{JoinReply, JoinRequest, JoinToken};
 use ullage_protocol::metad::MetadError;
-use ullage_protocol::routes;
 use ullage_transport::client::{CallError, Client, ClientLimits, Target};
 use ullage_transport::credentials::{Credentials, WallClock};
 use ullage_transport::identity::Expect;
 use ullage_transport::join_key::JoinKey;
 use ullage_transport::network::Network;
 
-/// The timeout for a request to one metadata node.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The delay after a round in which no metadata node issued a token.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The disks of a new node start before its first election, so their first rounds are expected to fail.
@@ -126,7 +124,7 @@ impl JoinKeyClient {
         };
         let call = self
             .client
-            .call_bound(&target, routes::JOIN, request, JOIN_TIMEOUT);
+            .call_bound(&target, JOIN.spec.route.path, request, JOIN.spec.timeout);
         let (reply, binding): (JoinReply, _) = match call.await {
             Ok(response) => response,
             Err(CallError::Application(MetadError::Refused(Rejection::NotInvited))) => {

@@ -1,38 +1,29 @@
-//! The network client for the metadata service. It uses any node that responds.
+//! The client for the metadata service of a cluster. It uses the replica in this process, or any node that responds.
 
-use crate::environment::{MetadClient, MetadError};
-use futures::FutureExt as _;
+use crate::environment::{MetadClient, MetadError, send_typed};
 use futures::future::BoxFuture;
+use futures::{FutureExt as _, TryFutureExt as _};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
-use ullage_model::codec::Versioned;
-use ullage_model::fat::query::{CompareReply, CompareRequest};
-use ullage_model::fat::query::{CopyVerdictReply, CopyVerdictRequest};
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::rejection::Rejection;
 use ullage_protocol::agent::{Heartbeat, HeartbeatReply, RegisterReply};
 use ullage_protocol::enrol::VendorCertificates;
 use ullage_protocol::members::{Member, MembersReply};
 use ullage_protocol::registration::{AgentInstance, Registration};
-use ullage_protocol::repair::{OfferReply, OfferRequest};
 use ullage_protocol::vendor_backup::{BackupPoll, BackupPollReply};
-use ullage_protocol::{metad, routes};
-use ullage_transport::client::{Client, Target};
-use ullage_transport::identity::Expect;
+use ullage_protocol::{calls, metad};
+use ullage_transport::client::Client;
+use ullage_transport::metad_call::{AnyCall, AnyMessage};
 use ullage_transport::metad_nodes::MetadNodes;
 
-/// The timeout for a call on a local network, including retries. It is slightly shorter than the agent's own
-/// timeout.
-const CALL_TIMEOUT: Duration = Duration::from_secs(9);
 /// The size of a heartbeat that carries an audit response and a batch of deleted copies.
 const HEARTBEAT_BYTES: usize = 32 * 1024;
 /// These calls do not share their connections with other traffic.
 const METAD_CHANNEL: u8 = 1;
 /// Keeps the transfers of backups from delaying heartbeats.
 const BACKUP_CHANNEL: u8 = 2;
-/// It allows for a large order on a slow link. Pings detect a dead connection much sooner.
-const BACKUP_POLL_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub struct NetworkMetad {
     nodes: MetadNodes,
@@ -85,36 +76,14 @@ impl NetworkMetad {
         certificates: &'a VendorCertificates,
     ) -> BoxFuture<'a, Result<VendorCertificates, String>> {
         Box::pin(async move {
-            let target = Target {
-                address,
-                expect: Expect::AnyMetad,
-                channel: METAD_CHANNEL,
-            };
-            let call = self.nodes.client().call::<_, _, metad::MetadError>(
-                &target,
-                routes::EXTEND_CERTIFICATE,
+            let call = self.nodes.call_once(
+                Some(&address),
+                METAD_CHANNEL,
+                calls::EXTEND_CERTIFICATE,
                 certificates,
-                CALL_TIMEOUT,
             );
             call.await.map_err(|error| error.to_string())
         })
-    }
-
-    /// Calls the route `path`.
-    ///
-    /// # Errors
-    /// Returns the service's error, or the reason why there was no response.
-    pub(crate) async fn call<Req, Resp>(
-        &self,
-        path: &str,
-        request: &Req,
-        timeout: Duration,
-    ) -> Result<Resp, metad::MetadError>
-    where
-        Req: Versioned + Sync,
-        Resp: Versioned,
-    {
-        self.nodes.call(path, request, timeout).await
     }
 }
 
@@ -141,53 +110,23 @@ fn to_agent_error(error: metad::MetadError) -> MetadError {
 }
 
 impl MetadClient for NetworkMetad {
+    fn send<'a>(&'a self, call: &'a dyn AnyCall) -> BoxFuture<'a, Result<AnyMessage, MetadError>> {
+        self.nodes.send(call, None).map_err(to_agent_error).boxed()
+    }
+
     fn register(&self, request: RegisterRequest) -> BoxFuture<'_, Result<RegisterReply, MetadError>> {
-        async move {
-            let instance = self.instance.clone();
-            let request = Registration { request, instance };
-            let result = self.call(routes::REGISTER, &request, CALL_TIMEOUT).await;
-            result.map_err(to_agent_error)
-        }
-        .boxed()
+        let instance = self.instance.clone();
+        send_typed(self, calls::REGISTER, Registration { request, instance })
     }
 
     fn heartbeat(&self, mut heartbeat: Heartbeat) -> BoxFuture<'_, Result<HeartbeatReply, MetadError>> {
         async move {
             heartbeat.instance.clone_from(&self.instance);
-            let result: Result<HeartbeatReply, _> =
-                self.call(routes::HEARTBEAT, &heartbeat, CALL_TIMEOUT).await;
-            if let Ok(HeartbeatReply { backup, .. }) = &result {
-                self.stores_backups.store(backup.should_poll, Ordering::Relaxed);
-                *self.last_allowance.lock() = self.nodes.allowance(HEARTBEAT_BYTES);
-            }
-            result.map_err(to_agent_error)
-        }
-        .boxed()
-    }
-
-    fn evaluate_copies(
-        &self,
-        request: CopyVerdictRequest,
-    ) -> BoxFuture<'_, Result<CopyVerdictReply, MetadError>> {
-        async move {
-            let result = self.call(routes::EVALUATE_COPIES, &request, CALL_TIMEOUT).await;
-            result.map_err(to_agent_error)
-        }
-        .boxed()
-    }
-
-    fn compare(&self, request: CompareRequest) -> BoxFuture<'_, Result<CompareReply, MetadError>> {
-        async move {
-            let result = self.call(routes::COMPARE, &request, CALL_TIMEOUT).await;
-            result.map_err(to_agent_error)
-        }
-        .boxed()
-    }
-
-    fn offer(&self, request: OfferRequest) -> BoxFuture<'_, Result<OfferReply, MetadError>> {
-        async move {
-            let result = self.call(routes::OFFER, &request, CALL_TIMEOUT).await;
-            result.map_err(to_agent_error)
+            let reply = send_typed(self, calls::HEARTBEAT, heartbeat).await?;
+            self.stores_backups
+                .store(reply.backup.should_poll, Ordering::Relaxed);
+            *self.last_allowance.lock() = self.nodes.allowance(HEARTBEAT_BYTES);
+            Ok(reply)
         }
         .boxed()
     }
@@ -197,22 +136,15 @@ impl MetadClient for NetworkMetad {
         node: &'a str,
         poll: BackupPoll,
     ) -> BoxFuture<'a, Result<BackupPollReply, MetadError>> {
-        let target = Target {
-            address: node.to_owned(),
-            expect: Expect::AnyMetad,
-            channel: if self.stores_backups.load(Ordering::Relaxed) {
-                BACKUP_CHANNEL
-            } else {
-                METAD_CHANNEL
-            },
+        let channel = if self.stores_backups.load(Ordering::Relaxed) {
+            BACKUP_CHANNEL
+        } else {
+            METAD_CHANNEL
         };
         Box::pin(async move {
-            let call = self.nodes.client().call::<_, _, metad::MetadError>(
-                &target,
-                routes::BACKUP_POLL,
-                &poll,
-                BACKUP_POLL_TIMEOUT,
-            );
+            let call = self
+                .nodes
+                .call_once(Some(node), channel, calls::BACKUP_POLL, &poll);
             call.await
                 .map_err(|error| MetadError::Unavailable(error.to_string()))
         })

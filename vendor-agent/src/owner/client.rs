@@ -12,16 +12,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use ullage_model::cluster_time::WallTime;
-use ullage_model::codec::Versioned;
-use ullage_model::fat::ledger::EarningsPage;
+use ullage_protocol::calls::{self, Call};
 use ullage_protocol::metad::{EmptyMessage, MetadError};
 use ullage_protocol::owner::{DepartureRequest, EarningsRequest, OwnStatus};
-use ullage_protocol::routes;
 use ullage_transport::client::{Client, ClientLimits};
 use ullage_transport::credentials::Credentials;
+use ullage_transport::metad_call::Message;
 
-/// The timeout for one request, including retries.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 const RATE_LIMIT_PAUSE: Duration = Duration::from_millis(500);
 
 /// A metadata service client that authenticates as one vendor.
@@ -48,14 +45,14 @@ impl OwnerClient {
         })
     }
 
-    pub(super) async fn call<Req, Resp>(&self, path: &str, request: &Req) -> Result<Resp, MetadError>
-    where
-        Req: Versioned + Sync,
-        Resp: Versioned,
-    {
-        let deadline = Instant::now() + REQUEST_TIMEOUT;
+    pub(super) async fn call<Req: Message + Clone, Resp: Message>(
+        &self,
+        call: Call<Req, Resp>,
+        request: &Req,
+    ) -> Result<Resp, MetadError> {
+        let deadline = Instant::now() + call.spec.timeout;
         loop {
-            match self.metad.call(path, request, REQUEST_TIMEOUT).await {
+            match self.metad.nodes().call(call, request).await {
                 Err(MetadError::Overloaded) if Instant::now() < deadline => sleep(RATE_LIMIT_PAUSE).await,
                 response => return response,
             }
@@ -64,12 +61,12 @@ impl OwnerClient {
 
     /// Returns the vendor's status.
     pub fn status(&self) -> BoxFuture<'_, Result<OwnStatus, MetadError>> {
-        Box::pin(self.call(routes::OWN_STATUS, &EmptyMessage))
+        Box::pin(self.call(calls::OWN_STATUS, &EmptyMessage))
     }
 
     /// Starts or cancels the vendor's departure, and returns its new status.
     pub fn set_leaving(&self, leave: bool) -> BoxFuture<'_, Result<OwnStatus, MetadError>> {
-        Box::pin(async move { self.call(routes::DEPARTURE, &DepartureRequest { leave }).await })
+        Box::pin(async move { self.call(calls::DEPARTURE, &DepartureRequest { leave }).await })
     }
 
     /// Returns the opening time of each of the vendor's ledger periods, with the amount earned in millionths
@@ -78,7 +75,7 @@ impl OwnerClient {
         Box::pin(async move {
             let (mut periods, mut next) = (Vec::new(), Some(WallTime(0)));
             while let Some(from) = next {
-                let page: EarningsPage = self.call(routes::OWN_EARNINGS, &EarningsRequest { from }).await?;
+                let page = self.call(calls::OWN_EARNINGS, &EarningsRequest { from }).await?;
                 periods.extend(page.accounts);
                 next = page.next;
             }

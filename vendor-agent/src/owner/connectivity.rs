@@ -8,7 +8,6 @@
 use super::OwnerClient;
 use crate::environment::{RunEnvironment, random_u64};
 use crate::error::AgentError;
-use crate::http::ROUTES;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::StatusCode;
@@ -17,8 +16,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use ullage_protocol::address_check::{AddressCheck, AddressCheckResult, ObservedAddress, ReachedBy};
+use ullage_protocol::calls;
 use ullage_protocol::metad::{EmptyMessage, MetadError};
-use ullage_protocol::routes;
 use ullage_transport::api::{Api, text_response};
 use ullage_transport::network::Listener;
 use ullage_transport::server::{ServerLimits, serve};
@@ -86,11 +85,11 @@ impl AddressProbe {
                 Some(advertise) => vec![advertise],
                 None => {
                     let observed: ObservedAddress =
-                        client.call(routes::OBSERVED_ADDRESS, &EmptyMessage).await?;
+                        client.call(calls::OBSERVED_ADDRESS, &EmptyMessage).await?;
                     candidates(address, observed.ip.parse().ok())
                 }
             };
-            let api = ROUTES.iter().fold(Api::new(()), |api, route| {
+            let api = calls::AGENT_ROUTES.iter().fold(Api::new(()), |api, route| {
                 api.stream(*route, |(), _, _| {
                     std::future::ready(text_response(
                         StatusCode::SERVICE_UNAVAILABLE,
@@ -133,7 +132,7 @@ fn candidates(bound: SocketAddr, observed: Option<IpAddr>) -> Vec<String> {
 async fn poll(client: &OwnerClient, check: AddressCheck) -> Result<ProbeResult, MetadError> {
     let deadline = Instant::now() + RESULT_TIMEOUT;
     while Instant::now() < deadline {
-        let result: AddressCheckResult = client.call(routes::CHECK_ADDRESSES, &check).await?;
+        let result: AddressCheckResult = client.call(calls::CHECK_ADDRESSES, &check).await?;
         if let Some(reached) = result.reached {
             return Ok(Some(check.addresses.into_iter().zip(reached).collect()));
         }

@@ -110,6 +110,7 @@ pub(super) async fn enrol_and_open(
     // Inode numbers would make a simulation irreproducible.
     let instance = (workers == Workers::Threads).then_some(instance);
     let metad = Arc::new(NetworkMetad::new(client.clone(), addresses, random).with_instance(instance));
+    metad.nodes().prefer_direct(environment.direct_metad.clone());
     let enroller = enroller.with_certificate(Arc::clone(&metad));
     let peers = NetworkPeers::new(client);
     let jitter = Arc::clone(&environment.random);

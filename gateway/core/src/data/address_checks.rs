@@ -9,6 +9,7 @@ use tokio::time::sleep_until;
 use ullage_model::ids::VendorId;
 use ullage_model::levels::REACHABILITY_LEVEL;
 use ullage_protocol::address_check::{AddressCheck, AddressCheckReport};
+use ullage_protocol::calls;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -25,7 +26,7 @@ pub async fn run(engine: Arc<Engine>) {
         }
         // If the report is lost, the leader orders the same checks again.
         let previous = std::mem::take(&mut report);
-        match engine.context.metad.exchange_address_checks(previous).await {
+        match engine.context.metad.call(calls::ADDRESS_CHECKS, previous).await {
             Ok(orders) => {
                 let checks = orders.checks.into_iter();
                 report.results = join_all(checks.map(|(vendor, order)| check(&engine, vendor, order))).await;

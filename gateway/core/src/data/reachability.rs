@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep_until};
 use ullage_model::fat::rows::VendorRow;
 use ullage_model::ids::VendorId;
 use ullage_model::levels::REACHABILITY_LEVEL;
+use ullage_protocol::calls;
 use ullage_protocol::reachability::{FailedChecks, ReachabilityReport, expects_connections};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
@@ -139,7 +140,7 @@ async fn keep_reporting(engine: &Engine, results: &Mutex<Results>) {
         // Even an empty report is sent, because it shows that this gateway has no vendor port.
         let level = engine.keeper.session().view().format_level;
         if level >= REACHABILITY_LEVEL
-            && let Err(error) = engine.context.metad.report_reachability(report).await
+            && let Err(error) = engine.context.metad.call(calls::REACHABILITY, report).await
         {
             tracing::debug!(%error, "cannot report vendor reachability to the metadata service");
         }

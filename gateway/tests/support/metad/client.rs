@@ -19,17 +19,23 @@ use ullage_model::namespace::rows::Quota;
 use ullage_model::query::Query;
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
+use ullage_protocol::address_check::AddressCheckOrders;
 use ullage_protocol::chunk::AccessTokenBody;
 use ullage_protocol::enrol::{InviteReply, InviteRequest};
+use ullage_protocol::machine::DiskList;
 use ullage_protocol::members::{Member, MembersReply, MembersRequest};
 use ullage_protocol::metad::{
-    AllocateRequest, AllocateReservedRequest, MetadError, OpenSessionReply, OpenSessionRequest,
+    AllocateRequest, AllocateReservedRequest, EmptyMessage, MetadError, OpenSessionReply, OpenSessionRequest,
     ProvisionalFat, QueryReply, RenewSessionReply, RenewSessionRequest, ReportDamagedRequest, ReserveRequest,
     ResolveRequest, StatusReply, SubmitReply, SubmitRequest,
 };
 use ullage_protocol::recovery::{RecoveryRequest, RecoveryResponse};
 use ullage_protocol::repair::RepairStatusReply;
+use ullage_protocol::routes;
 use ullage_protocol::scrub::{ScrubRequest, ScrubResponse};
+use ullage_protocol::trace::OpenTraces;
+use ullage_protocol::upgrade::OlderServices;
+use ullage_transport::metad_call::{AnyCall, AnyMessage, AnyResult};
 
 #[derive(Clone, Debug, Default)]
 pub struct MetadFaults {
@@ -76,6 +82,22 @@ pub enum Loss {
 }
 
 impl MetadClient for Metad {
+    /// Responds like a store without a network, disks or traces.
+    fn send<'a>(&'a self, call: &'a dyn AnyCall) -> MetadFuture<'a, AnyMessage> {
+        let rejected = |reason: &str| Err(MetadError::Refused(Rejection::Invalid(reason.to_owned())));
+        let result: AnyResult = match call.spec().route.path {
+            routes::OLDER_SERVICES => Ok(Box::new(OlderServices::default())),
+            routes::LIST_DISKS => Ok(Box::new(DiskList::default())),
+            routes::REACHABILITY => Ok(Box::new(EmptyMessage)),
+            routes::ADDRESS_CHECKS => Ok(Box::new(AddressCheckOrders::default())),
+            routes::TRACE_REPORT => Ok(Box::new(OpenTraces::default())),
+            routes::TRACE_READ => rejected("this metadata client cannot relay traces"),
+            routes::CA_ROTATION => rejected("a standalone store has no cluster secret"),
+            path => panic!("the tests' metadata client does not implement {path}"),
+        };
+        std::future::ready(result).boxed()
+    }
+
     fn open_session(&self, request: OpenSessionRequest) -> MetadFuture<'_, OpenSessionReply> {
         self.delayed(self.service.open_session(request).boxed())
     }

@@ -5,7 +5,7 @@ mod auto_promotion;
 mod changes;
 mod formation;
 mod identity;
-mod network;
+pub mod network;
 mod node;
 mod quarantine;
 mod replication;

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 use tempfile::TempDir;
-use ullage_metad::config::{MetadFile, RaftSection, VendorsSection};
+use ullage_metad::config::{MetadFile, RaftSection, Surroundings, VendorsSection};
 use ullage_metad::server::{Environment, Node};
 use ullage_model::codec::{FORMAT_LEVEL, Versioned};
 use ullage_model::fat::query;
@@ -28,6 +28,7 @@ use ullage_protocol::routes;
 use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret, Fingerprint};
 use ullage_transport::client::{CallError, Client, ClientLimits, Target};
 use ullage_transport::credentials::{Chain, Credentials, TlsKey};
+use ullage_transport::direct_metad::DirectMetad;
 use ullage_transport::identity::{Expect, Identity};
 use ullage_transport::join_key::{Binding, Proof};
 use ullage_transport::network::{Network, TokioNetwork};
@@ -46,6 +47,8 @@ pub struct Cluster {
     pub nodes: Vec<Option<Node>>,
     /// The join key file for nodes that are started from now on. See [`Cluster::set_join_key`].
     pub join_key: Option<PathBuf>,
+    /// The handle of each node's process, which outlives its replicas.
+    pub direct: Vec<DirectMetad>,
     registries: Vec<Registry>,
 }
 
@@ -68,6 +71,7 @@ impl Cluster {
             addresses: addresses(count),
             nodes: (0..count).map(|_| None).collect(),
             join_key: None,
+            direct: (0..count).map(|_| DirectMetad::default()).collect(),
             registries: (0..count).map(|_| Registry::new()).collect(),
         };
         cluster.set_join_key(&"01".repeat(32));
@@ -134,7 +138,10 @@ impl Cluster {
             random: Box::new(StdRng::from_os_rng()),
             backup: None,
             raft_seed: None,
-            surroundings: Default::default(),
+            surroundings: Surroundings {
+                direct: self.direct[at].clone(),
+                ..Surroundings::default()
+            },
             budget: None,
             data: None,
             registry: self.registries[at].clone(),

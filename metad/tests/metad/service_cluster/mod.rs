@@ -1,6 +1,7 @@
 //! Tests the service over the network, with sockets and certificates: which callers may use which routes,
 //! which node responds, and what survives a leader change.
 
+mod direct;
 mod first_level;
 mod harness;
 mod join_key;
@@ -12,7 +13,7 @@ use crate::fakes;
 use harness::{Caller, Cluster, Gateway};
 use http::HeaderMap;
 use std::collections::BTreeSet;
-use ullage_metad::http::{ROUTES, routes_served};
+use ullage_metad::http::routes_served;
 use ullage_model::codec::{self, FORMAT_LEVEL};
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::query::DeletionPermit;
@@ -387,14 +388,14 @@ async fn every_route_rejects_callers_that_it_does_not_list() {
         for route in routes_served() {
             // Raft's streaming routes respond before they read the request.
             let streams = route.body_bytes == 0;
-            if streams && route.callers.admit(&peer) {
+            if streams && peer.is_among(route.callers) {
                 continue;
             }
             let status = match caller.call_malformed(address, route.path, HeaderMap::new()).await {
                 CallError::Status { status, .. } => status,
                 other => panic!("{} by {peer}: {other:?}", route.path),
             };
-            let expected = match (route.callers.admit(&peer), peer) {
+            let expected = match (peer.is_among(route.callers), peer) {
                 (true, _) => 400,
                 (false, Peer::Anonymous) => 401,
                 (false, Peer::Authenticated(_)) => 403,
@@ -431,10 +432,6 @@ async fn metadata_node_cannot_use_a_session_itself_or_publish_a_false_member_row
                 .await,
         );
     }
-    assert_eq!(
-        ROUTES.len() + ullage_metad::raft::PEER_ROUTES.len(),
-        routes_served().len()
-    );
     cluster.stop().await;
 }
 

@@ -32,6 +32,7 @@ use ullage_protocol::rebuild::{RebuildOrder, RebuildResult, ShardReadRequest};
 use ullage_protocol::repair::{OfferReply, OfferRequest, SendOrder, SendResult};
 use ullage_protocol::vendor_backup::{BackupOrders, BackupPoll, BackupPollReply, BackupResult};
 use ullage_protocol::witness::WitnessOrders;
+use ullage_transport::metad_call::{AnyCall, AnyMessage};
 use ullage_vendor_agent::StoredBytes;
 use ullage_vendor_agent::storage::device::Device;
 use ullage_vendor_agent::storage::local_fat::IndexBackend;
@@ -206,6 +207,13 @@ impl FakeMetad {
 }
 
 impl MetadClient for FakeMetad {
+    fn send<'a>(&'a self, call: &'a dyn AnyCall) -> BoxFuture<'a, Result<AnyMessage, MetadError>> {
+        panic!(
+            "the fake metadata service does not implement {}",
+            call.spec().route.path
+        )
+    }
+
     fn register(&self, _: RegisterRequest) -> BoxFuture<'_, Result<RegisterReply, MetadError>> {
         let (cluster, epoch) = self.with(|state| (state.cluster, Epoch(state.epoch)));
         Box::pin(async move {

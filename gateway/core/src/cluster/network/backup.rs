@@ -2,7 +2,7 @@
 
 use super::CHANNEL_READS;
 use crate::cluster::metad_client::BackupBytes;
-use crate::limits::{METAD_TIMEOUT, REFUSAL_BYTES_MAX};
+use crate::limits::REFUSAL_BYTES_MAX;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use http::{HeaderMap, StatusCode};
@@ -11,8 +11,8 @@ use std::convert::Infallible;
 use std::io;
 use ullage_model::codec::{self, Versioned};
 use ullage_protocol::backup::{BackupLogRequest, SEGMENT_BYTES_MAX};
+use ullage_protocol::calls::{self, ByteStream, Call};
 use ullage_protocol::metad::{EmptyMessage, MetadError};
-use ullage_protocol::routes;
 use ullage_transport::client::{Client, IncomingBody, Target};
 use ullage_transport::identity::Expect;
 
@@ -20,7 +20,7 @@ use ullage_transport::identity::Expect;
 pub(super) async fn backup(client: &Client, addresses: Vec<String>) -> Result<BackupBytes, MetadError> {
     let mut last_error = no_address();
     for address in addresses {
-        match open(client, address, routes::BACKUP, &EmptyMessage).await {
+        match open(client, address, calls::BACKUP, &EmptyMessage).await {
             Ok(bytes) => return Ok(bytes),
             Err(error) => last_error = error,
         }
@@ -53,7 +53,7 @@ async fn read_segment(client: &Client, address: String, after: Option<u64>) -> R
     let mut body = open(
         client,
         address.clone(),
-        routes::BACKUP_LOG,
+        calls::BACKUP_LOG,
         &BackupLogRequest { after },
     )
     .await?;
@@ -61,7 +61,7 @@ async fn read_segment(client: &Client, address: String, after: Option<u64>) -> R
         |reason: &str| MetadError::Unavailable(format!("cannot read the log of {address}: {reason}"));
     let mut segment = Vec::new();
     while segment.len() <= SEGMENT_BYTES_MAX {
-        match tokio::time::timeout(METAD_TIMEOUT, body.next()).await {
+        match tokio::time::timeout(calls::BACKUP_LOG.spec.timeout, body.next()).await {
             Ok(Some(Ok(bytes))) => segment.extend_from_slice(&bytes),
             Ok(Some(Err(error))) => return Err(failed(&error.to_string())),
             Ok(None) => return Ok(segment.into()),
@@ -71,11 +71,11 @@ async fn read_segment(client: &Client, address: String, after: Option<u64>) -> R
     Err(failed("the segment exceeds the size limit"))
 }
 
-async fn open(
+async fn open<Req: Versioned>(
     client: &Client,
     address: String,
-    route: &'static str,
-    message: &impl Versioned,
+    call: Call<Req, ByteStream>,
+    message: &Req,
 ) -> Result<BackupBytes, MetadError> {
     let target = Target {
         address,
@@ -83,7 +83,11 @@ async fn open(
         channel: CHANNEL_READS,
     };
     let body = codec::encode_at(message, client.level(&target));
-    let result = tokio::time::timeout(METAD_TIMEOUT, request(client, &target, route, body)).await;
+    let result = tokio::time::timeout(
+        call.spec.timeout,
+        request(client, &target, call.spec.route.path, body),
+    )
+    .await;
     result.map_err(|_| {
         MetadError::Unavailable(format!(
             "backup request to metadata node {} timed out",

@@ -1,4 +1,4 @@
-//! The wire format of a chunk write (`ullage_protocol::routes::CHUNK_PUT`). The request contains the header
+//! The wire format of a chunk write (`ullage_protocol::calls::CHUNK_PUT`). The request contains the header
 //! as a framed message, the stored bytes, and their digest. The response streams framed reports as the hops
 //! produce them.
 

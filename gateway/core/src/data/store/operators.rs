@@ -27,11 +27,12 @@ use ullage_model::namespace::rows::{BucketRow, Quota, UserPolicy, UserRow, Versi
 use ullage_model::rejection::{Rejection, check_level};
 use ullage_model::reply::Reply;
 use ullage_model::typed::{query, session_command, trust_query};
+use ullage_protocol::calls;
 use ullage_protocol::cluster_ca::{RotationRequest, RotationStatus};
 use ullage_protocol::enrol::{InviteReply, InviteRequest};
 use ullage_protocol::machine::DiskStatus;
 use ullage_protocol::members::{MembersReply, MembersRequest};
-use ullage_protocol::metad::StatusReply;
+use ullage_protocol::metad::{EmptyMessage, StatusReply};
 use ullage_protocol::repair::RepairStatusReply;
 use ullage_protocol::scrub::{ScrubRequest, ScrubResponse};
 use ullage_protocol::upgrade::OlderServices;
@@ -269,7 +270,12 @@ impl Store {
     /// # Errors
     /// Fails if the step would lock out a service.
     pub async fn rotate_secret(&self, request: RotationRequest) -> Result<RotationStatus, Error> {
-        Ok(self.engine.context.metad.rotate_secret(request).await?)
+        Ok(self
+            .engine
+            .context
+            .metad
+            .call(calls::CA_ROTATION, request)
+            .await?)
     }
 
     /// Starts a scrub of all devices of `vendor`.
@@ -388,7 +394,13 @@ impl Store {
         if !self.has_level(DISKS_LEVEL).await? {
             return Ok(Vec::new());
         }
-        Ok(self.engine.context.metad.list_disks().await?.disks)
+        Ok(self
+            .engine
+            .context
+            .metad
+            .call(calls::LIST_DISKS, EmptyMessage)
+            .await?
+            .disks)
     }
 
     /// Puts a vendor into maintenance for `duration_ms`. A duration of 0 ends the maintenance.
@@ -430,7 +442,12 @@ impl Store {
 
     /// Lists the gateways and vendors that may run an older release than the leader.
     pub async fn older_services(&self) -> Result<OlderServices, Error> {
-        Ok(self.engine.context.metad.older_services().await?)
+        Ok(self
+            .engine
+            .context
+            .metad
+            .call(calls::OLDER_SERVICES, EmptyMessage)
+            .await?)
     }
 
     /// Raises the cluster's format level.

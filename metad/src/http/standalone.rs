@@ -1,0 +1,98 @@
+//! The calls of a standalone store, which are all direct. Its gateway and its vendors are configured at startup and have no
+//! certificates, so there are no identities to compare. No call has a timeout, because no other node could take it over.
+
+use super::caller::{CallContext, invalid_call};
+use super::direct::{DirectCall, DirectCalls};
+use super::handlers::Handlers;
+use super::{CallMetrics, State};
+use crate::error::Error;
+use crate::node::Metad;
+use futures::future::BoxFuture;
+use prometheus::Registry;
+use std::future::ready;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+use ullage_protocol::address_check::AddressCheckOrders;
+use ullage_protocol::calls;
+use ullage_protocol::machine::DiskList;
+use ullage_protocol::members::MembersRequest;
+use ullage_protocol::metad::EmptyMessage;
+use ullage_protocol::upgrade::OlderServices;
+use ullage_transport::identity::Identity;
+use ullage_transport::metad_call::{AnyCall, AnyResult};
+
+const NEEDS_CLUSTER: &str = "not supported by a standalone store: it has a single metadata node, and its vendors are configured at startup. \
+    To add other machines, stop it, run `ullage keygen --node FILE --from-standalone DIR`, and start `ullage node` with an \
+    `--address` that they can reach; see docs/getting-started/cluster.md";
+
+/// Calls the metadata service of a standalone store. The service's databases stay open until all clones are dropped.
+#[derive(Clone)]
+pub struct StandaloneCalls(Arc<DirectCalls>);
+
+impl StandaloneCalls {
+    /// Must be called within the runtime of `metad`.
+    ///
+    /// # Errors
+    /// Fails if the metrics cannot be created.
+    pub fn new(metad: &Arc<Metad>) -> Result<Self, Error> {
+        // A standalone store exports no call metrics.
+        let state = State::new(metad, CallMetrics::register(&Registry::new())?);
+        Ok(Self(Arc::new(DirectCalls {
+            handlers: without_cluster(super::all_handlers(&state)).direct,
+            state,
+            runtime: Handle::current(),
+            closed: CancellationToken::new(),
+        })))
+    }
+
+    #[must_use]
+    pub fn metad(&self) -> &Arc<Metad> {
+        &self.0.state.metad
+    }
+
+    /// Starts `call`. Dropping the future cancels it.
+    pub fn start(&self, call: &dyn AnyCall) -> BoxFuture<'static, AnyResult> {
+        let call = DirectCall {
+            spec: *call.spec(),
+            context: CallContext::direct(Identity::Gateway(0), Duration::MAX),
+            request: call.request(),
+            request_id: None,
+        };
+        let calls = Arc::clone(&self.0);
+        self.0.start(async move { calls.run(call).await })
+    }
+}
+
+impl std::fmt::Debug for StandaloneCalls {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("StandaloneCalls").finish_non_exhaustive()
+    }
+}
+
+/// Replaces the handlers that depend on a network, on certificates or on `--disk`.
+fn without_cluster(handlers: Handlers) -> Handlers {
+    handlers
+        .add_direct_only(calls::REGISTER, |metad, _, registration| async move {
+            metad.register(registration.request).await
+        })
+        .add_direct_only(calls::MEMBERS, |metad, _, request| async move {
+            match request {
+                MembersRequest::List => metad.members(request).await,
+                _ => Err(invalid_call(NEEDS_CLUSTER)),
+            }
+        })
+        .add_direct_only(calls::INVITE, |_, _, _| ready(Err(invalid_call(NEEDS_CLUSTER))))
+        .add_direct_only(calls::CA_ROTATION, |_, _, _| {
+            ready(Err(invalid_call("a standalone store has no cluster secret")))
+        })
+        .add_direct_only(calls::OLDER_SERVICES, |_, _, _| {
+            ready(Ok(OlderServices::default()))
+        })
+        .add_direct_only(calls::LIST_DISKS, |_, _, _| ready(Ok(DiskList::default())))
+        .add_direct_only(calls::REACHABILITY, |_, _, _| ready(Ok(EmptyMessage)))
+        .add_direct_only(calls::ADDRESS_CHECKS, |_, _, _| {
+            ready(Ok(AddressCheckOrders::default()))
+        })
+}
