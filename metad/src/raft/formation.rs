@@ -26,6 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use ullage_model::address;
+use ullage_transport::ticks;
 
 /// How often a node that is not yet a member polls its peers.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -33,6 +34,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(2);
 /// How often the reason for waiting is logged as a warning.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
+/// The poll interval of a leader without other members, which has no leader to lose.
+const ALONE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the leader may take to record a node's address.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -49,10 +52,15 @@ pub(super) async fn run(core: Arc<Core>, first: Vec<String>) {
     let mut warned = Instant::now();
     let mut has_reported_loss = false;
     let mut leader_seen = Instant::now();
+    let mut is_settled = false;
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
-        let settled = core.leader().is_some() && !has_moved(&core);
-        if settled {
+        if is_settled && core.is_only_member() {
+            ticks::pause(ALONE_POLL_INTERVAL).await;
+        } else {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        is_settled = core.leader().is_some() && !has_moved(&core);
+        if is_settled {
             // A leader may have adopted this node just as its own restore finished.
             core.restored().take();
             leader_seen = Instant::now();
