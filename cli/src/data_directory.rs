@@ -2,13 +2,14 @@
 
 use crate::BadConfiguration;
 use crate::admin::ENDPOINT_FILE;
-use crate::keygen::write_private;
 use anyhow::Context as _;
 use std::fs::{self, File, TryLockError};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use ullage_transport::file_system::is_system_entry;
-use ullage_transport::{fsync, whole_file};
+use ullage_files::atomic::AtomicFile;
+use ullage_files::file_system::is_system_entry;
+use ullage_files::vfs::{Backend as _, Os};
+use ullage_files::{fsync, whole_file};
 
 /// The copy of the Raft log's high-water mark that is kept outside `metad/`.
 pub const HIGH_WATER_FILE: &str = "metad-high-water";
@@ -87,7 +88,8 @@ pub fn is_vendor_present(directory: PathBuf) -> bool {
 
 /// Like [`has_files`], but a file system that hangs counts as a file too.
 pub fn may_have_files(path: PathBuf) -> bool {
-    !crate::detached::run_all(vec![path], |path| has_files(&path)).is_ok_and(|found| found == [Some(false)])
+    !ullage_files::detached::run_all(vec![path], |path| has_files(&path))
+        .is_ok_and(|found| found == [Some(false)])
 }
 
 /// Makes a key that the store created private again after Kubernetes' `fsGroup` has changed its mode to 660. A missing file or any
@@ -133,21 +135,16 @@ pub fn replace(path: &Path, text: &str) -> anyhow::Result<()> {
     if whole_file::read(path, whole_file::SMALL).is_ok_and(|stored| stored == text.as_bytes()) {
         return sync_parent(path);
     }
-    let temporary = path.with_extension("new");
-    remove(&temporary)?;
-    write_private(&temporary, text.as_bytes())?;
-    fs::rename(&temporary, path).with_context(|| format!("cannot replace {}", path.display()))?;
-    sync_parent(path)
+    let file = AtomicFile::new(path, path.with_extension("new")).private();
+    file.stage(&mut |output| output.write_all(text.as_bytes()))
+        .and_then(|()| fsync::parent_of(path))
+        .and_then(|()| file.commit())
+        .with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// Durably creates a directory and its missing parents.
 pub fn create_directories(path: &Path) -> anyhow::Result<()> {
-    if path.as_os_str().is_empty() || path.is_dir() {
-        return Ok(());
-    }
-    create_directories(path.parent().unwrap_or(Path::new("")))?;
-    fs::create_dir(path).with_context(|| format!("cannot create {}", path.display()))?;
-    sync_parent(path)
+    fsync::create_directories(path).with_context(|| format!("cannot create {}", path.display()))
 }
 
 pub fn sync_parent(path: &Path) -> anyhow::Result<()> {
@@ -156,10 +153,6 @@ pub fn sync_parent(path: &Path) -> anyhow::Result<()> {
 
 /// Removes a temporary file that an interrupted start may have left behind.
 pub fn remove(path: &Path) -> anyhow::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(error).with_context(|| format!("cannot remove {}", path.display()))
-        }
-        _ => Ok(()),
-    }
+    Os.remove_if_present(path)
+        .with_context(|| format!("cannot remove {}", path.display()))
 }

@@ -13,7 +13,7 @@ use std::fs::OpenOptions;
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use ullage_transport::fsync;
+use ullage_files::fsync;
 
 /// Options of `ullage keygen`.
 #[derive(Debug, clap::Args)]

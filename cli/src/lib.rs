@@ -9,7 +9,6 @@ mod admin;
 mod backups;
 mod completion;
 mod data_directory;
-mod detached;
 mod direct_agents;
 mod disk;
 mod environment;

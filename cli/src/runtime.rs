@@ -6,8 +6,6 @@ use tokio::runtime::{Builder, Runtime};
 
 /// Without optimisation, polling a request's nested futures overflows the default stack of 2 MiB.
 const UNOPTIMISED_STACK_BYTES: usize = 32 << 20;
-/// How long an unused blocking thread is kept. It exceeds the intervals of the periodic checks, so an idle node starts no threads.
-const THREAD_KEEP_ALIVE: Duration = Duration::from_secs(90);
 /// How long an exiting process waits for blocking calls. One on a hung disk never returns.
 pub const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -15,7 +13,7 @@ pub fn start() -> anyhow::Result<Runtime> {
     raise_file_limit();
     ullage_transport::ticks::share_origin();
     let mut builder = Builder::new_multi_thread();
-    builder.thread_keep_alive(THREAD_KEEP_ALIVE);
+    builder.thread_keep_alive(ullage_files::limits::BLOCKING_THREAD_TTL);
     if cfg!(debug_assertions) {
         builder.thread_stack_size(UNOPTIMISED_STACK_BYTES);
     }

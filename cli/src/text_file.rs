@@ -2,7 +2,7 @@
 
 use std::io::Result;
 use std::path::Path;
-use ullage_transport::whole_file;
+use ullage_files::whole_file;
 
 /// Reads `path` as text, in any supported encoding.
 ///

@@ -4,8 +4,8 @@
 
 use serde::Deserialize;
 use std::path::{Path, PathBuf};
+use ullage_files::whole_file;
 use ullage_transport::trusted_cas::TrustedCas;
-use ullage_transport::whole_file;
 use zeroize::Zeroizing;
 
 /// The settings `oidc_ca_file` and `oidc_token_file`.

@@ -8,7 +8,7 @@ root=$(mktemp -d)
 trap 'rm -rf "$root"' EXIT
 read -ra command < <(grep -o 'cargo install [^`]*' docs/getting-started/install.md)
 options=(--root "$root" --target-dir "$PWD/target" --rev "$(git rev-parse HEAD)")
-for crate in ullage ullage-{model,protocol,transport,metad,gateway,gateway-core,vendor-agent,s3-{protocol,policy,select,client}}; do
+for crate in ullage ullage-{model,protocol,files,transport,metad,gateway,gateway-core,vendor-agent,s3-{protocol,policy,select,client}}; do
     options+=(--config "profile.release.package.$crate.opt-level=0")
 done
 if [ -e .cargo/config.toml ]; then

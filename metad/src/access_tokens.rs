@@ -4,10 +4,9 @@
 use crate::error::Error;
 use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::fs::{self, OpenOptions};
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
+use ullage_files::atomic::AtomicFile;
+use ullage_files::whole_file;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::codec;
 use ullage_model::ids::{ClusterId, Epoch, SessionId, VendorId};
@@ -15,8 +14,6 @@ use ullage_model::limits::ACCESS_TOKEN_TTL_MS;
 use ullage_model::signature::PublicKey;
 use ullage_protocol::chunk::{ACCESS_TOKEN_CONTEXT, AccessToken, AccessTokenBody, TokenAction};
 use ullage_protocol::ed25519::SigningKey;
-use ullage_transport::fsync;
-use ullage_transport::whole_file;
 
 /// A cached read token is replaced after this time, which is half of its lifetime.
 const READ_TOKEN_REUSE_MS: u64 = ACCESS_TOKEN_TTL_MS / 2;
@@ -130,18 +127,6 @@ impl AccessTokenSigner {
 }
 
 fn write_key(path: &Path, seed: &[u8; 32]) -> Result<(), Error> {
-    let temporary = path.with_extension("new");
-    let write = || {
-        let mut file = OpenOptions::new()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&temporary)?;
-        file.write_all(seed)?;
-        file.sync_all()?;
-        fs::rename(&temporary, path)?;
-        fsync::parent_of(path)
-    };
-    write().map_err(Error::io("write", path))
+    let file = AtomicFile::new(path, path.with_extension("new")).private();
+    file.write(seed).map_err(Error::io("write", path))
 }

@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::watch;
+use ullage_files::vfs::Vfs;
 use ullage_model::fat::lost_after::Timeouts;
 use ullage_model::fat::retained::{DELAY_MS_DEFAULT, DELAY_MS_MAX};
 use ullage_model::limits::{INLINE_BYTES_DEFAULT, LOST_AFTER_MS_DEFAULT};
@@ -30,6 +31,8 @@ pub struct Surroundings {
     pub cluster_data: Option<PathBuf>,
     /// The node's `--disk` paths, which hold the metadata mirror. Every value lists all of them.
     pub disks: Option<watch::Receiver<MachineReport>>,
+    /// The file system of the mirrors, and of their records in the metadata directory.
+    pub mirror_vfs: Vfs,
     /// The keys of the KEKs, newest first. They protect a standalone store's backups, which a node can therefore restore.
     pub kek_keys: Vec<WrappingKey>,
     /// The keys of the cluster secrets, which encrypt the metadata mirror.

@@ -12,10 +12,9 @@ use crate::config::Surroundings;
 use crate::error::Error;
 use crate::history::{History, Report, Source, Witness};
 use crate::raft::{DiskSurvey, Survivor, SurvivorSummary, applied_position, is_recoverable};
-use crate::store::{RECOVERED, Replacement, Salvage, ca_record, quarantine, sync_directory};
-use std::fs::{self, File};
-use std::io::Write as _;
+use crate::store::{RECOVERED, Replacement, Salvage, ca_record, quarantine};
 use std::path::Path;
+use ullage_files::atomic::AtomicFile;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::query;
 use ullage_transport::cluster_cas::ClusterCas;
@@ -163,17 +162,15 @@ fn save(state: &crate::store::StateSnapshot<'_>, path: &Path, ca: Option<&Cluste
         ca.map(|ca| ca.fingerprint().0),
         wall_time(),
     );
-    let temporary = path.with_extension("new");
-    let write = || -> Result<(), backup::BackupError> {
-        let mut file = File::create(&temporary)?;
-        backup::write(&header, state, &mut |block| file.write_all(&block))?;
-        file.sync_all()?;
-        fs::rename(&temporary, path)?;
-        Ok(())
-    };
-    write().map_err(|error| Error::Backup {
-        path: path.to_path_buf(),
-        reason: error.to_string(),
-    })?;
-    path.parent().map_or(Ok(()), sync_directory)
+    let file = AtomicFile::new(path, path.with_extension("new"));
+    let staged = file.stage(&mut |output| {
+        let written = backup::write(&header, state, &mut |block| output.write_all(&block));
+        written.map_err(std::io::Error::other)
+    });
+    staged
+        .and_then(|()| file.commit())
+        .map_err(|error| Error::Backup {
+            path: path.to_path_buf(),
+            reason: error.to_string(),
+        })
 }

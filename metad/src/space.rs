@@ -3,7 +3,6 @@
 
 use crate::activity::Activity;
 use crate::error::Error;
-use rustix::fs::statvfs;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
@@ -12,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
-use ullage_transport::file_system::{self, Preallocation};
+use ullage_files::file_system::{self, Preallocation};
 
 /// How often the file system's free space is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -193,9 +192,6 @@ impl Space {
 
 /// Returns the capacity of the file system of `directory` and the space available to this process, in bytes.
 pub(crate) fn query_file_system(directory: &Path) -> Result<(u64, u64), Error> {
-    let found = statvfs(directory).map_err(|error| Error::io("inspect", directory)(error.into()))?;
-    Ok((
-        found.f_blocks.saturating_mul(found.f_frsize),
-        found.f_bavail.saturating_mul(found.f_frsize),
-    ))
+    let found = file_system::space(directory).map_err(Error::io("inspect", directory))?;
+    Ok((found.capacity_bytes, found.free_bytes))
 }

@@ -2,8 +2,8 @@
 //! reloaded when they change. TLS between services is in [`crate::credentials`].
 
 use crate::network::BoxStream;
+use crate::secret_file;
 use crate::tls::provider_with_ciphers_of;
-use crate::{secret_file, whole_file};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use rustls::ServerConfig;
@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tokio_rustls::TlsAcceptor;
+use ullage_files::whole_file;
 use ullage_protocol::aes_gcm::Library;
 use zeroize::Zeroizing;
 

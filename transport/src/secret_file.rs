@@ -7,11 +7,11 @@
 //! A root key may contain `#` and spaces. A line in which a comment cannot be told from the key is rejected, because a
 //! wrong guess would silently change the key.
 
-use crate::whole_file;
 use std::fmt::Display;
 use std::fs::File;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use ullage_files::whole_file;
 use ullage_model::{parse_error, text};
 use zeroize::Zeroizing;
 

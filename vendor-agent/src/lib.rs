@@ -39,7 +39,6 @@ pub use maintenance::compare::ComparisonSummary;
 pub use run::{Host, Service, run};
 pub use show::show;
 pub use storage::device::data_dir::DataDir;
-pub use storage::device::files::hex_of;
 pub use storage::device::key_copy::{Identity, vendor_name_on};
 pub use storage::device::lock::check_device_unused;
 pub use storage::device::marker::DeviceMarker;

@@ -58,7 +58,7 @@ impl NewFile {
             self.file.sync_all().await?;
             fs::rename(&self.temp_path, &self.path).await?;
             let path = self.path.clone();
-            tokio::task::spawn_blocking(move || ullage_transport::fsync::parent_of(&path)).await?
+            tokio::task::spawn_blocking(move || ullage_files::fsync::parent_of(&path)).await?
         };
         complete
             .await

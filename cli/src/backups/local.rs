@@ -2,10 +2,10 @@
 //! belongs to a standalone store, and has to rebuild its index first if it has lost its data directory.
 
 use crate::BadConfiguration;
-use crate::detached::{self, unless_hung};
 use futures::future::BoxFuture;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
+use ullage_files::detached::{self, unless_hung};
 use ullage_metad::backup::vendors::{LocalVendor, WrappingKey};
 use ullage_protocol::vendor_backup::{BackupOrder, BackupOutcome, BackupRejection, BackupResult};
 use ullage_vendor_agent::backup::read_device;
@@ -77,15 +77,15 @@ impl LocalVendor for LocalDevice {
     fn call(&self, order: BackupOrder) -> BoxFuture<'_, BackupResult> {
         let path = self.path.clone();
         let needs_name = self.vendor_name.get().is_none();
-        let read = move || {
+        let read = move |path: &Path| {
             Ok((
-                read_device(&path, &order),
-                needs_name.then(|| vendor_name_on(&path)),
+                read_device(path, &order),
+                needs_name.then(|| vendor_name_on(path)),
             ))
         };
         let failed = move |cause: String| BackupRejection::Device(format!("{self}: {cause}"));
         Box::pin(async move {
-            match unless_hung(detached::run(read)).await {
+            match unless_hung(detached::run(path, read)).await {
                 Some(Ok((result, name))) => {
                     if let Some(name) = name.flatten() {
                         self.vendor_name.get_or_init(|| name);

@@ -203,7 +203,7 @@ impl Destination {
 /// Never creates `place` itself, which may be missing because its disk is not mounted.
 async fn create_log_directory(place: &Path) -> io::Result<()> {
     match fs::create_dir(place.join(LOG_DIRECTORY)).await {
-        Ok(()) => ullage_transport::fsync::directory(place),
+        Ok(()) => ullage_files::fsync::directory(place),
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
         Err(error) => Err(error),
     }

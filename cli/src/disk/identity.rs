@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::io::{self, ErrorKind, Write as _};
 use std::path::Path;
-use ullage_transport::{fsync, whole_file};
+use ullage_files::{fsync, whole_file};
 
 const FORMAT: u32 = 1;
 pub(super) const FILES: [&str; 2] = ["identity", "identity-copy"];

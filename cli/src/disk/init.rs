@@ -2,7 +2,6 @@
 //! next poll, so the command needs a running store and credentials only to erase a disk.
 
 use super::identity::{Identity, Owner};
-use super::mounts::{Kind, Location};
 use super::{Contents, DEVICE, METADATA, create, directory, inspect};
 use crate::{BadConfiguration, text_file};
 use anyhow::{Context as _, bail, ensure};
@@ -11,6 +10,7 @@ use std::io::ErrorKind;
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use ullage_files::mounts::{Kind, Location};
 
 /// The user that the packages create for the node.
 const SERVICE_USER: &str = "ullage";

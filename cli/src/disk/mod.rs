@@ -7,10 +7,8 @@
 //! PATH/ullage-disk/metadata/      the metadata mirror
 //! ```
 
-mod drive;
 pub mod identity;
 pub mod init;
-pub mod mounts;
 
 use identity::Identity;
 use std::io::{self, ErrorKind};
@@ -132,10 +130,6 @@ fn has_entries(directory: &Path) -> io::Result<bool> {
 
 /// Durably creates the directory `path` and its parents, unless it exists.
 pub fn create(path: &Path) -> io::Result<Inode> {
-    let missing: Vec<&Path> = path.ancestors().take_while(|it| !it.exists()).collect();
-    std::fs::create_dir_all(path)?;
-    missing
-        .into_iter()
-        .try_for_each(ullage_transport::fsync::parent_of)?;
+    ullage_files::fsync::create_directories(path)?;
     Ok(Inode::of(&path.metadata()?))
 }

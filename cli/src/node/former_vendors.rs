@@ -2,7 +2,6 @@
 
 use super::vendor::{Vendor, wrong_join_key};
 use crate::data_directory::is_vendor_present;
-use crate::detached::{self, TICK, unless_hung};
 use crate::direct_agents::DirectAgents;
 use crate::service::vendor_agent;
 use std::io;
@@ -10,6 +9,7 @@ use std::path::PathBuf;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use ullage_transport::direct_metad::DirectMetad;
+use ullage_files::detached::{self, TICK, unless_hung};
 use ullage_vendor_agent::{AgentError, Config as AgentConfig, Service};
 
 pub(super) async fn supervise(
@@ -71,5 +71,5 @@ async fn until_lost(config: &AgentConfig, vendor: &Vendor) {
 }
 
 async fn is_present(directory: PathBuf) -> io::Result<bool> {
-    detached::run(move || Ok(is_vendor_present(directory))).await
+    detached::run(directory, |directory| Ok(is_vendor_present(directory.to_owned()))).await
 }

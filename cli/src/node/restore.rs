@@ -4,8 +4,8 @@ use super::disks::Survey;
 use super::layout;
 use super::settings::NodeConfig;
 use crate::backups::local;
-use crate::detached;
 use std::path::PathBuf;
+use ullage_files::detached;
 use ullage_metad::store::{DataDirectory, NO_CLUSTER};
 use ullage_vendor_agent::{DataDir, vendor_name_on};
 

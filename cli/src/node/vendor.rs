@@ -1,13 +1,13 @@
 //! Runs one vendor of a node for as long as its disk is present. The gateway calls the vendor directly during that time.
 
 use crate::BadConfiguration;
-use crate::detached::{TICK, unless_hung};
 use crate::direct_agents::DirectAgents;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
+use ullage_files::detached::{TICK, unless_hung};
 use ullage_protocol::backoff::Backoff;
 use ullage_vendor_agent::{Agent, AgentError, Service};
 

@@ -237,9 +237,9 @@ fn initial_topology(root: &Path, settings: &StoreSettings) -> anyhow::Result<Sto
     let devices_per_vendor = settings.devices_per_vendor.unwrap_or(DEVICES_PER_VENDOR);
     let devices = u64::from(vendors) * u64::from(devices_per_vendor);
     let share = || -> anyhow::Result<u64> {
-        let space = rustix::fs::statvfs(root)
+        let space = ullage_files::file_system::space(root)
             .with_context(|| format!("cannot determine the free space of {}", root.display()))?;
-        let free = space.f_bavail.saturating_mul(space.f_frsize);
+        let free = space.free_bytes;
         let share = free / 100 * (100 - KEEP_FREE_PERCENT) / devices;
         if share < DEVICE_BYTES_MIN {
             anyhow::bail!(BadConfiguration(format!(

@@ -2,10 +2,10 @@
 
 use super::settings::{DEVICES_MAX, VENDORS_MAX};
 use crate::data_directory::replace;
-use crate::detached;
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
+use ullage_files::detached;
 
 /// The contents of `store.toml`, which the first start records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,13 +7,14 @@
 
 use super::layout::Layout;
 use crate::data_directory::{has_files, is_vendor_present};
-use crate::{detached, escape};
+use crate::escape;
 use anyhow::{Context as _, bail, ensure};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::Arc;
+use ullage_files::detached;
 use ullage_metad::node::Metad;
 use ullage_model::command::Command;
 use ullage_model::fat::query;

@@ -16,7 +16,7 @@ use deletion::DeletionReceipts;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use storage::Proof;
-use ullage_transport::whole_file;
+use ullage_files::whole_file;
 
 /// Options of `ullage verify`.
 #[derive(Debug, Args)]

@@ -252,7 +252,7 @@ pub struct HedgeLimits {
 /// the time that those need.
 pub const READ_STARVATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a block is retried while its vendors are online but time out, as they do while their disks spin up.
-pub const READ_SPIN_UP_TIMEOUT: Duration = Duration::from_secs(30);
+pub const READ_SPIN_UP_TIMEOUT: Duration = ullage_files::limits::SPIN_UP_TIMEOUT;
 /// How many times the locations of one block are looked up again.
 pub const RELOCATIONS: u32 = 2;
 /// A read older than this registers again, before the metadata service stops waiting for it.

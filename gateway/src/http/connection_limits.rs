@@ -4,7 +4,7 @@
 //! Each connection needs a file descriptor. Clients must not be able to use them all, because the gateway needs
 //! some to reach vendors, and in a node it shares them with the devices and the metadata.
 
-use ullage_transport::whole_file;
+use ullage_files::whole_file;
 
 const CONNECTIONS_MIN: usize = 16;
 const CONNECTIONS_MAX: usize = 8192;

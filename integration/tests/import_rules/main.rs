@@ -18,19 +18,21 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("model", &[]),
     ("protocol", &["model"]),
     ("settings", &["model"]),
+    ("files", &["model"]),
+    ("files/test-utils", &["files"]),
     ("metrics", &[]),
-    ("transport", &["model", "protocol", "metrics"]),
+    ("transport", &["model", "protocol", "files", "metrics"]),
     ("admin-api", &["model", "protocol"]),
     ("s3/select", &[]),
     ("s3/policy", &["model"]),
     ("s3/protocol", &["model", "protocol", "s3/policy"]),
     ("s3/translate", &["model", "s3/policy"]),
     ("s3/client", &["protocol", "s3/protocol"]),
-    ("metad", &["model", "protocol", "metrics", "settings", "transport"]),
-    ("vendor-agent", &["model", "protocol", "metrics", "settings", "transport"]),
-    ("gateway/core", &["model", "protocol", "metrics", "transport", "s3/policy", "s3/protocol"]),
-    ("gateway", &["model", "protocol", "metrics", "settings", "transport", "admin-api", "s3/select", "s3/policy", "s3/protocol", "s3/client", "s3/translate", "gateway/core"]),
-    ("cli", &["model", "protocol", "metrics", "settings", "transport", "admin-api", "s3/protocol", "s3/policy", "s3/client", "s3/translate", "metad", "vendor-agent", "gateway/core", "gateway"]),
+    ("metad", &["model", "protocol", "files", "metrics", "settings", "transport"]),
+    ("vendor-agent", &["model", "protocol", "files", "metrics", "settings", "transport"]),
+    ("gateway/core", &["model", "protocol", "files", "metrics", "transport", "s3/policy", "s3/protocol"]),
+    ("gateway", &["model", "protocol", "files", "metrics", "settings", "transport", "admin-api", "s3/select", "s3/policy", "s3/protocol", "s3/client", "s3/translate", "gateway/core"]),
+    ("cli", &["model", "protocol", "files", "metrics", "settings", "transport", "admin-api", "s3/protocol", "s3/policy", "s3/client", "s3/translate", "metad", "vendor-agent", "gateway/core", "gateway"]),
     ("integration", &["model", "protocol", "admin-api", "s3/protocol", "s3/client"]),
     ("bench", &["model", "protocol", "transport", "admin-api", "s3/protocol", "s3/client", "gateway/core", "metad", "integration"]),
 ];
@@ -168,6 +170,27 @@ fn transport_and_agent_can_be_simulated() {
     );
 }
 
+/// The in-memory file system replaces the mirrors' disks.
+#[test]
+fn mirrors_access_files_only_through_the_vfs() {
+    let mut sources = Source::read_crate("metad");
+    sources.retain(|source| source.is_in(&["raft::mirror"]));
+    let direct = [
+        "std::fs",
+        "rustix",
+        "std::thread",
+        "std::time::Instant",
+        "ullage_files::fsync",
+    ];
+    let found = uses_of(&sources, &direct);
+    assert!(found.is_empty(), "{found:#?}");
+    assert_only_in(
+        "files/test-utils",
+        &[],
+        &["std::fs", "std::thread", "Instant", "HashMap", "HashSet"],
+    );
+}
+
 #[test]
 fn metad_confines_raft_store_and_http_libraries_to_their_modules() {
     assert_only_in("metad", &["raft"], &["openraft"]);
@@ -259,7 +282,10 @@ fn only_devices_and_local_fat_access_disks() {
             "std::os::unix::fs",
             "rustix::fs",
             "tokio::fs",
-            "ullage_transport::whole_file",
+            "ullage_files::atomic",
+            "ullage_files::fsync",
+            "ullage_files::vfs",
+            "ullage_files::whole_file",
         ],
     );
     assert_only_in("vendor-agent", &["storage::local_fat"], &["rocksdb"]);

@@ -24,7 +24,8 @@ impl Metad {
         }
         let committed = query::committed_time(&**self.stale())?;
         let data = self.data().to_owned();
-        let write = self.run_blocking(move || SavedTime { committed, reached }.write(&data));
+        let vfs = self.config().surroundings.mirror_vfs.clone();
+        let write = self.run_blocking(move || SavedTime { committed, reached }.write(&vfs, &data));
         let timed_out = |_| Error::io("write to", self.data())(std::io::ErrorKind::TimedOut.into());
         timeout(WRITE_TIMEOUT, write).await.map_err(timed_out)??
     }
@@ -43,7 +44,8 @@ impl Metad {
     /// Continues from the time in the file, unless a tick has been committed since it was written.
     pub(super) async fn load_saved_time(&self) -> Result<(), Error> {
         let data = self.data().to_owned();
-        let saved = self.run_blocking(move || SavedTime::read(&data)).await?;
+        let vfs = self.config().surroundings.mirror_vfs.clone();
+        let saved = self.run_blocking(move || SavedTime::read(&vfs, &data)).await?;
         let state = self.stale();
         if let Some(saved) = saved
             && saved.committed == query::committed_time(&**state)?

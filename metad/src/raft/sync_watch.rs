@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tokio::time::Instant;
+use ullage_files::limits::SPIN_UP_TIMEOUT;
 
 const SLOW: Duration = Duration::from_millis(200);
 const SERIES_MIN: u32 = 16;
@@ -16,7 +17,7 @@ const SERIES_TTL: Duration = Duration::from_secs(600);
 const OVERDUE: Duration = Duration::from_secs(2);
 const STALLED: Duration = Duration::from_secs(15);
 /// A sync also waits for mirrors whose disks are spinning up, until their own timeout drops them.
-const STALLED_WITH_MIRRORS: Duration = Duration::from_secs(45);
+const STALLED_WITH_MIRRORS: Duration = STALLED.saturating_add(SPIN_UP_TIMEOUT);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum SyncProblem {

@@ -14,7 +14,7 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
-use ullage_transport::file_system::write_incompressible;
+use ullage_files::file_system::write_incompressible;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_secs(30);

@@ -1,14 +1,14 @@
 //! The file `cluster-ca`: the newest [`CaRow`] that this node has seen. The node needs it before its databases are open, to refuse
 //! a wrong secret and to never trust a retired one, even while it replays an older part of the log.
 
-use super::files::{read_text, sync_directory, write_temporary};
+use super::files::{read_text, replace, sync_directory};
 use crate::error::Error;
 use std::fs;
 use std::path::Path;
+use ullage_files::whole_file;
 use ullage_model::codec;
 use ullage_model::fat::cluster_ca::CaRow;
 use ullage_transport::cluster_cas::{ClusterCas, WrongSecret};
-use ullage_transport::whole_file;
 
 const FILE: &str = "cluster-ca";
 /// The BLAKE3 of [`FILE`]. It is a separate file, because earlier releases reject trailing bytes.
@@ -48,9 +48,7 @@ pub(crate) fn write(data: &Path, row: &CaRow) -> Result<(), Error> {
         (data.join(FILE), &record[..]),
         (checksum_file, checksum.as_bytes()),
     ] {
-        let temporary = write_temporary(&path, content)?;
-        fs::rename(&temporary, &path).map_err(Error::io("rename", &temporary))?;
-        sync_directory(data)?;
+        replace(&path, content)?;
     }
     Ok(())
 }

@@ -36,6 +36,7 @@ use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::watch;
+use ullage_files::vfs::Vfs;
 use ullage_model::levels::LOG_OVERFLOW_LEVEL;
 use ullage_protocol::machine::MachineReport;
 
@@ -55,6 +56,7 @@ pub struct DataDirectory {
     high_water: Arc<HighWater>,
     cluster_data: Option<PathBuf>,
     disks: Option<watch::Receiver<MachineReport>>,
+    mirror_vfs: Vfs,
     log_overflow: LogOverflow,
     _lock: Lock,
 }
@@ -151,6 +153,7 @@ impl DataDirectory {
             )?),
             cluster_data: quarantine::kept(path).pop(),
             disks: None,
+            mirror_vfs: Vfs::default(),
             log_overflow: LogOverflow::Unused,
             _lock: lock,
         })
@@ -173,6 +176,7 @@ impl DataDirectory {
             requested => requested,
         };
         self.disks.clone_from(&surroundings.disks);
+        self.mirror_vfs.clone_from(&surroundings.mirror_vfs);
         self.cluster_data = surroundings.cluster_data.clone().or(self.cluster_data);
         Ok(self)
     }
@@ -190,6 +194,10 @@ impl DataDirectory {
 
     pub(crate) fn disks(&self) -> Option<&watch::Receiver<MachineReport>> {
         self.disks.as_ref()
+    }
+
+    pub(crate) fn mirror_vfs(&self) -> &Vfs {
+        &self.mirror_vfs
     }
 
     /// Returns a directory which proves that this machine has been part of a cluster, even if this replica is empty.

@@ -4,13 +4,13 @@
 use crate::error::Error;
 use rustix::io::Errno;
 use std::fs::{self, File};
-use std::io::Write;
 use std::path::{Path, PathBuf};
-use ullage_transport::fsync;
-use ullage_transport::whole_file;
+use ullage_files::atomic::AtomicFile;
+use ullage_files::fsync;
+use ullage_files::whole_file;
 
 /// Syncs a directory, which makes its entries durable.
-pub(crate) fn sync_directory(path: &Path) -> Result<(), Error> {
+pub(super) fn sync_directory(path: &Path) -> Result<(), Error> {
     fsync::directory(path).map_err(Error::io("sync", path))
 }
 
@@ -31,16 +31,10 @@ pub(crate) fn make_directory(path: &Path) -> Result<(), Error> {
     path.parent().map_or(Ok(()), sync_directory)
 }
 
-/// Writes `content` to a temporary file next to `path` and syncs it. Returns the temporary file's path.
-pub(super) fn write_temporary(path: &Path, content: &[u8]) -> Result<PathBuf, Error> {
-    let temporary = path.with_extension("new");
-    let write = || {
-        let mut file = File::create(&temporary)?;
-        file.write_all(content)?;
-        file.sync_all()
-    };
-    write().map_err(Error::io("write", &temporary))?;
-    Ok(temporary)
+/// Atomically and durably replaces a file.
+pub(super) fn replace(path: &Path, content: &[u8]) -> Result<(), Error> {
+    let file = AtomicFile::new(path, path.with_extension("new"));
+    file.write(content).map_err(Error::io("write", path))
 }
 
 /// Reads a text file, if it exists. Invalid UTF-8 is replaced, so that the caller's parser reports it as damage.

@@ -18,7 +18,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Notify;
-use ullage_transport::fsync;
+use ullage_files::fsync;
 
 pub(super) const FILE: &str = "high-water";
 const LAYOUT: u8 = 1;

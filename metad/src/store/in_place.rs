@@ -5,11 +5,10 @@
 //! replica at its first restart.
 
 use super::directory::lock;
-use super::files::{make_directory, read_text, sync_directory, write_temporary};
+use super::files::{make_directory, read_text, replace};
 use super::marker::check_format;
 use super::quarantine::{entries, move_replica};
 use crate::error::Error;
-use std::fs;
 use std::path::{Path, PathBuf};
 use ullage_model::cluster_time::WallTime;
 
@@ -55,7 +54,5 @@ pub fn prepare_restore_in_place(data: &Path, until: WallTime, has_leader: bool) 
         })?;
         tracing::warn!(directory = %kept.display(), "moved the current metadata aside; keep it until the restore has succeeded");
     }
-    let temporary = write_temporary(&file, format!("{applied}{until}\n").as_bytes())?;
-    fs::rename(&temporary, &file).map_err(Error::io("rename", &temporary))?;
-    sync_directory(data)
+    replace(&file, format!("{applied}{until}\n").as_bytes())
 }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use ullage_files::vfs::{Backend as _, Os};
 
 /// The complete and partial files of an incoming snapshot. The caller must have checked that names from the
 /// network are plain file names.
@@ -59,12 +60,7 @@ impl IncomingSnapshot {
     /// Removes a file. A missing file is not an error.
     pub fn remove(&self, name: &str) -> Result<(), Error> {
         let path = self.path.join(name);
-        match fs::remove_file(&path) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                Err(Error::io("remove", &path)(error))
-            }
-            _ => Ok(()),
-        }
+        Os.remove_if_present(&path).map_err(Error::io("remove", &path))
     }
 
     /// Syncs all files and renames the directory to `to`.

@@ -5,11 +5,10 @@
 //! Checks are rare, because a leader needs one only to start replicating or to compare replicas.
 
 use super::directory::DataDirectory;
-use super::files::{read_text, sync_directory, write_temporary};
+use super::files::{read_text, replace};
 use crate::error::Error;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::Path;
 
 const FILE: &str = "known-clones";
@@ -51,9 +50,7 @@ impl KnownClones {
         unsaved.extend(followers.iter().chain([leader]).map(line));
         if !unsaved.is_subset(&saved) {
             let text = encode(saved.union(&unsaved));
-            let temporary = write_temporary(&path, text.as_bytes())?;
-            fs::rename(&temporary, &path).map_err(Error::io("rename", &temporary))?;
-            sync_directory(data.path())?;
+            replace(&path, text.as_bytes())?;
         }
         unsaved.clear();
         Ok(true)
@@ -81,7 +78,8 @@ fn load(path: &Path) -> Result<BTreeSet<String>, Error> {
 
 #[cfg(test)]
 mod tests {
-    use super::{DataDirectory, FILE, KnownClones, fs};
+    use super::{DataDirectory, FILE, KnownClones};
+    use std::fs;
 
     #[test]
     fn remembers_clones_despite_a_failed_write_or_damage_until_the_file_is_deleted() {

@@ -21,7 +21,7 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
-use ullage_transport::whole_file;
+use ullage_files::whole_file;
 
 const FILE: &str = "overflow";
 /// The entries are also kept in memory, and a disk without free inodes would let the file grow without end.

@@ -1,8 +1,7 @@
 //! The marker file, which records the identity and the format level of a data directory.
 
-use super::files::{read_text, sync_directory, write_temporary};
+use super::files::{read_text, replace};
 use crate::error::Error;
-use std::fs;
 use std::path::Path;
 use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::levels::FIRST_FORMAT_LEVEL;
@@ -87,9 +86,7 @@ pub(super) fn create_marker(
 
 pub(super) fn write_marker(path: &Path, content: Marker) -> Result<(), Error> {
     let marker = path.join(MARKER);
-    let temporary = write_temporary(&marker, content.to_text().as_bytes())?;
-    fs::rename(&temporary, &marker).map_err(Error::io("rename", &temporary))?;
-    sync_directory(path)
+    replace(&marker, content.to_text().as_bytes())
 }
 
 pub(super) fn check_identity(

@@ -42,7 +42,6 @@ pub use bulk_load::BulkLoad;
 pub use checksums::Checksums;
 pub use directory::DataDirectory;
 pub(crate) use directory::RECOVERED;
-pub(crate) use files::sync_directory;
 pub use high_water::{HighWater, LogMark, Mark};
 pub(crate) use in_place::before_restore;
 pub use in_place::prepare_restore_in_place;

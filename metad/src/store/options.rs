@@ -6,8 +6,8 @@ use rocksdb::{
 };
 use rustix::process::{Resource, getrlimit};
 use std::path::Path;
+use ullage_files::file_system::{self, BTRFS};
 use ullage_model::store::Column;
-use ullage_transport::file_system::{self, BTRFS};
 
 /// The log's memtable is switched and flushed to an SST file at this size.
 const LOG_WRITE_BUFFER_BYTES: usize = 16 * 1024 * 1024;

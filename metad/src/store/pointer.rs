@@ -1,10 +1,11 @@
 //! The pointer file, which names the current state database and snapshot; see [`super::states`].
 
-use super::files::{list, read_text, remove_tree, sync_directory, write_temporary};
+use super::files::{list, read_text, remove_tree, sync_directory};
 use super::steps::{Step, Steps};
 use crate::error::Error;
 use std::fs;
 use std::path::{Path, PathBuf};
+use ullage_files::atomic::AtomicFile;
 
 /// The content of the pointer file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,9 +61,11 @@ pub(super) fn write_pointer(root: &Path, pointer: Pointer, steps: &Steps) -> Res
         .snapshot
         .map_or_else(|| "none".to_owned(), |number| number.to_string());
     let text = format!("state {}\nsnapshot {snapshot}\n", pointer.state);
-    let temporary = write_temporary(&path, text.as_bytes())?;
+    let file = AtomicFile::new(&path, path.with_extension("new"));
+    file.stage(&mut |output| output.write_all(text.as_bytes()))
+        .map_err(Error::io("write", &path))?;
     step(Step::PointerWritten)?;
-    fs::rename(&temporary, &path).map_err(Error::io("rename", &temporary))?;
+    file.rename().map_err(Error::io("replace", &path))?;
     step(Step::PointerRenamed)?;
     sync_directory(root)?;
     step(Step::PointerSynced)

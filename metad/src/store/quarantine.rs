@@ -2,7 +2,7 @@
 //! directory itself cannot be renamed, because it is often a mount point.
 
 use super::directory::{RECOVERED, lock};
-use super::files::{make_directory, sync_directory, write_temporary};
+use super::files::{make_directory, replace, sync_directory};
 use super::high_water;
 use super::marker::MARKER;
 use crate::error::Error;
@@ -30,9 +30,7 @@ pub fn begin(data: &Path, reason: &str) -> Result<(), Error> {
     if file.exists() {
         return Ok(());
     }
-    let temporary = write_temporary(&file, reason.as_bytes())?;
-    fs::rename(&temporary, &file).map_err(Error::io("rename", &temporary))?;
-    sync_directory(data)
+    replace(&file, reason.as_bytes())
 }
 
 /// Returns why `data` is quarantined, if it is.

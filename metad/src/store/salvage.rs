@@ -15,7 +15,7 @@ use crate::config::Surroundings;
 use crate::error::Error;
 use bytes::Bytes;
 use std::path::{Path, PathBuf};
-use ullage_transport::rocksdb_records;
+use ullage_files::rocksdb_records;
 
 const MEMORY_BYTES: usize = 64 << 20;
 

@@ -32,7 +32,7 @@ use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use ullage_transport::whole_file;
+use ullage_files::whole_file;
 
 /// [`States::recent_bytes`] on a simulated disk. It is small, so that simulations exercise eviction too.
 const RECENT_BYTES_IN_MEMORY: usize = 64 * 1024;

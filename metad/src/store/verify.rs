@@ -9,8 +9,8 @@ use rustix::fs::{Mode, OFlags};
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
+use ullage_files::rocksdb_records;
 use ullage_model::store::Column;
-use ullage_transport::rocksdb_records;
 
 const MEMORY_BYTES: usize = 4 * 1024 * 1024;
 const READAHEAD_BYTES: usize = 256 * 1024;

@@ -21,8 +21,8 @@ use ullage_protocol::vendor_backup::{
     BackupResult, FILES_MAX, TRANSFER_BYTES_MAX,
 };
 
-/// A device's watchdog does not notice a stuck sync of a backup file. A disk may need 20 s to spin up.
-const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// A device's watchdog does not notice a stuck sync of a backup file.
+const CALL_TIMEOUT: Duration = ullage_files::limits::SPIN_UP_TIMEOUT;
 /// How often the store checks for changed devices and unsaved marks. The check itself does no I/O.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a vendor saves a mark that has advanced, and lists its files again if it has any.

@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
+use ullage_files::whole_file;
 use ullage_model::fat::names;
 use ullage_model::fat::rows::{Characteristics, DeviceReport};
 use ullage_model::fat::vendor::RegisterRequest;
@@ -30,7 +31,6 @@ use ullage_transport::certificate_authority::Fingerprint;
 use ullage_transport::client::{Client, ClientLimits};
 use ullage_transport::credentials::{Chain, Credentials, TlsKey, WallClock};
 use ullage_transport::network::Network;
-use ullage_transport::whole_file;
 use zeroize::Zeroizing;
 
 /// The delay between enrolment attempts.

@@ -8,7 +8,6 @@ use crate::storage::device::Device;
 use crate::storage::device::data_dir;
 use crate::storage::device::data_dir::DataDir;
 use crate::storage::device::directory::{DirectoryDevice, DirectoryOptions};
-use crate::storage::device::files::hex_of;
 use crate::storage::device::key_copy;
 use crate::storage::device::key_copy::{Identity, KeyCopy};
 use crate::storage::device::lock::check_device_unused;
@@ -93,7 +92,7 @@ pub(crate) fn open_devices(
 ) -> Result<Vec<DeviceToStart>, AgentError> {
     let markers = in_parallel(configs, |config| {
         let path = config.path.clone();
-        let vendor_key = hex_of(&data_dir.key().public_key().0);
+        let vendor_key = hex::encode(data_dir.key().public_key().0);
         let known = data_dir.known_device(&path);
         mounts.run(&config.path, move || {
             marker_copy::read_or_restore(&path, &vendor_key, known)
@@ -217,7 +216,7 @@ pub(crate) fn marker(id: DeviceId, data_dir: &DataDir) -> DeviceMarker {
     DeviceMarker {
         format: data_dir::FORMAT,
         device: id,
-        vendor_key: hex_of(&data_dir.key().public_key().0),
+        vendor_key: hex::encode(data_dir.key().public_key().0),
     }
 }
 

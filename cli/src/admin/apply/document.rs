@@ -12,9 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use ullage_admin_api::iam::NO_BOUNDARY;
 use ullage_admin_api::redundancy::Redundancy;
+use ullage_files::whole_file;
 use ullage_gateway::config::Secret;
 use ullage_model::units;
-use ullage_transport::whole_file;
 
 /// The file name that means standard input.
 const STANDARD_INPUT: &str = "-";

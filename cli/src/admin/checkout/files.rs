@@ -13,9 +13,11 @@ use anyhow::{Context as _, bail};
 use serde::{Deserialize, Serialize};
 use std::ffi::OsString;
 use std::fs::{File, OpenOptions, TryLockError};
-use std::io::{ErrorKind, Write as _};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use ullage_transport::whole_file;
+use ullage_files::atomic::AtomicFile;
+use ullage_files::vfs::{Backend as _, Os};
+use ullage_files::{fsync, whole_file};
 
 /// Identifies the object that is being downloaded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -208,42 +210,29 @@ impl CheckoutFiles {
     /// Deletes the checkpoint and the partial file, so that the next run starts over.
     pub(super) fn discard_progress(&self) -> anyhow::Result<()> {
         for path in [&self.checkpoint, &self.part] {
-            match std::fs::remove_file(path) {
-                Err(error) if error.kind() != ErrorKind::NotFound => {
-                    return Err(error).with_context(|| format!("cannot delete {}", path.display()));
-                }
-                _ => {}
-            }
+            Os.remove_if_present(path)
+                .with_context(|| format!("cannot delete {}", path.display()))?;
         }
         self.sync_directory()
     }
 
     fn sync_directory(&self) -> anyhow::Result<()> {
-        sync_directory_of(&self.file)
+        fsync::parent_of(&self.file)
+            .with_context(|| format!("cannot sync the directory of {}", self.file.display()))
     }
-}
-
-fn sync_directory_of(path: &Path) -> anyhow::Result<()> {
-    ullage_transport::fsync::parent_of(path)
-        .with_context(|| format!("cannot sync the directory of {}", path.display()))
 }
 
 /// Writes a file atomically.
 pub(super) fn save(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
-    let new = with_suffix(path, ".new");
-    let write = || {
-        let mut file = File::create(&new)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        std::fs::rename(&new, path)
-    };
-    write().with_context(|| format!("cannot write {}", path.display()))?;
-    sync_directory_of(path)
+    let file = AtomicFile::new(path, with_suffix(path, ".new"));
+    file.write(bytes)
+        .with_context(|| format!("cannot write {}", path.display()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io::Write as _;
 
     fn checkpoint() -> DownloadCheckpoint {
         DownloadCheckpoint {

@@ -13,7 +13,7 @@ use clap::Subcommand;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use ullage_transport::whole_file;
+use ullage_files::whole_file;
 
 /// How long to wait for receipts without `--wait`. Reads in progress delay a deletion by several seconds.
 const RECEIPT_TIMEOUT: Duration = Duration::from_secs(30);

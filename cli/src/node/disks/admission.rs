@@ -4,11 +4,11 @@
 //! retire the real disk. A blank path is therefore used only if something shows that it is meant as it is.
 
 use crate::disk::identity::Identity;
-use crate::disk::mounts::{Kind, Location};
 use crate::disk::{self, Contents, Disk};
 use crate::escape;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use ullage_files::mounts::{Kind, Location};
 use ullage_protocol::machine::PathState;
 use ullage_vendor_agent::check_device_unused;
 

@@ -2,7 +2,7 @@
 //!
 //! Before the services start, [`Survey`] reads all paths once, and decides whether this is a new store. After that, each path has a
 //! [`supervisor`] task, which polls it and starts and stops its vendor. The tasks share the [`Roster`], which keeps two paths from
-//! using one disk, and publishes the machine's report. Every access to a path runs on a [detached](crate::detached) thread.
+//! using one disk, and publishes the machine's report. Every access to a path runs on a [detached](ullage_files::detached) thread.
 
 mod admission;
 mod roster;

@@ -7,10 +7,8 @@
 
 use super::admission::{Observation, Unusable};
 use super::roster::{Conflict, Roster};
-use crate::detached::{self, HUNG_TICKS, TICK, unless_hung};
 use crate::direct_agents::DirectAgents;
 use crate::disk::identity::{DiskId, Identity};
-use crate::disk::mounts::Mount;
 use crate::disk::{self, Contents, Disk};
 use crate::node::vendor::{Vendor, wrong_join_key};
 use std::path::{Path, PathBuf};
@@ -18,6 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
+use ullage_files::detached::{self, HUNG_TICKS, TICK, unless_hung};
+use ullage_files::mounts::Mount;
 use ullage_metad::history::{DiskHistory, LocalReplica};
 use ullage_model::levels::DISKS_LEVEL;
 use ullage_model::limits::NAME_BYTES_MAX;
@@ -108,7 +108,7 @@ impl Supervisor {
         };
         let history = loop {
             let path = self.path().to_owned();
-            match detached::run(move || Ok(DiskHistory::read(&path))).await {
+            match detached::run(path, |path| Ok(DiskHistory::read(path))).await {
                 Ok(history) => break history,
                 Err(error) => self.report(&Unusable::io("read", self.path(), &error)),
             }
@@ -152,8 +152,8 @@ impl Supervisor {
         let path = self.path().to_owned();
         let is_device = self.is_device;
         let mount = Mount::containing(&path);
-        let mut poll = Box::pin(detached::run(move || {
-            Ok(Observation::read(path, is_device).and_then(Observation::initialize))
+        let mut poll = Box::pin(detached::run(path, move |path| {
+            Ok(Observation::read(path.to_owned(), is_device).and_then(Observation::initialize))
         }));
         for tick in 1.. {
             if let Ok(found) = timeout(TICK, &mut poll).await {
@@ -172,7 +172,7 @@ impl Supervisor {
 
     async fn reject_duplicate(&self, disk: &Disk, other: PathBuf) -> Unusable {
         let shown = other.display().to_string();
-        match unless_hung(inspect(other, disk::inspect)).await {
+        match unless_hung(detached::run(other, disk::inspect)).await {
             Some(Ok(Contents::Disk(original))) if original.inode == disk.inode => Unusable::failed(format!(
                 "it is the same directory as {shown}. Remove one of the two from --disk"
             )),
@@ -211,7 +211,7 @@ impl Supervisor {
                 Some(_) => disk::inspect_uncached,
                 None => disk::inspect,
             };
-            let mut poll = Box::pin(inspect(self.path().to_owned(), read));
+            let mut poll = Box::pin(detached::run(self.path().to_owned(), read));
             let mut ticks = 0;
             let found = loop {
                 match timeout(TICK, &mut poll).await {
@@ -290,7 +290,7 @@ impl Supervisor {
     async fn update_identity(&self, disk: &Disk, edit: Box<dyn FnOnce(&mut Identity) + Send>) {
         let path = self.path().to_owned();
         let id = disk.identity.id;
-        let update = detached::run(move || match disk::inspect(&path)? {
+        let update = detached::run(path, move |path| match disk::inspect(path)? {
             Contents::Disk(now) if now.identity.id == id => {
                 let mut identity = now.identity.clone();
                 edit(&mut identity);
@@ -299,7 +299,7 @@ impl Supervisor {
                 } else if identity == now.identity {
                     return Ok(());
                 }
-                identity.write(&path, now.inode, None)
+                identity.write(path, now.inode, None)
             }
             _ => Err(std::io::Error::other("the path no longer holds the disk")),
         });
@@ -356,10 +356,6 @@ impl Supervisor {
     fn path(&self) -> &Path {
         &self.settings.path
     }
-}
-
-async fn inspect(path: PathBuf, read: fn(&Path) -> std::io::Result<Contents>) -> std::io::Result<Contents> {
-    detached::run(move || read(&path)).await
 }
 
 fn vendor_name(machine: &str, path: &str, id: DiskId) -> String {

@@ -7,7 +7,6 @@ use super::admission::{Observation, Unusable, admit_directories};
 use super::roster::{INDEXES, Record};
 use crate::BadConfiguration;
 use crate::data_directory::has_files;
-use crate::detached::{self, TICK};
 use crate::disk::identity::StoreRecord;
 use crate::disk::{self, Contents};
 use crate::keygen::node::is_created_by_node;
@@ -17,6 +16,7 @@ use crate::node::settings::NodeConfig;
 use crate::service::signals;
 use anyhow::bail;
 use std::path::PathBuf;
+use ullage_files::detached::{self, TICK};
 use ullage_transport::cluster_cas::ClusterCas;
 
 pub(in crate::node) struct Survey {

@@ -12,7 +12,7 @@ use crate::error::Error;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read as _, Write as _};
 use std::path::Path;
-use ullage_transport::lock_id;
+use ullage_files::lock_id;
 
 const FILE: &str = "instance";
 /// At most this many bytes of the file are read.
@@ -100,7 +100,7 @@ fn persist(data: &Path, file: &mut File, number: u64) -> io::Result<()> {
     // A single write, so that a crash leaves the file either empty or complete.
     file.write_all(format!("{number:016x}\n").as_bytes())?;
     file.sync_all()?;
-    ullage_transport::fsync::directory(data)
+    ullage_files::fsync::directory(data)
 }
 
 fn parse_id(text: &str) -> Option<u64> {

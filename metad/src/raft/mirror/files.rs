@@ -4,17 +4,13 @@
 //! reserve shrinks as the files grow, so that chunks cannot take the space for the log and for the next full backup. No parent
 //! directory is ever created, so nothing is written to a bare mount point.
 
-use super::disk::open_private;
 use super::format::{self, Extent, FULL, LOG, MARK, STAMP_OFFSET, encode_record};
 use crate::history::Stamp;
-use crate::space::query_file_system;
-use rustix::fs::{FallocateFlags, fallocate};
-use std::fs::{self, DirBuilder, File};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
-use ullage_transport::fsync;
+use std::time::Duration;
+use tokio::time::Instant;
+use ullage_files::vfs::{File, Open, Vfs};
 
 const RESERVE: &str = "reserve";
 const ZEROS_BYTES: usize = 128 * 1024;
@@ -24,10 +20,11 @@ const FULL_SYNC_BYTES: u64 = 8 * 1024 * 1024;
 const MARK_SYNC_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Files {
+    vfs: Vfs,
     directory: PathBuf,
-    full: File,
-    log: File,
-    mark: File,
+    full: Box<dyn File>,
+    log: Box<dyn File>,
+    mark: Box<dyn File>,
     extent: Extent,
     /// The length of the log file, including the zeros.
     zeroed_bytes: u64,
@@ -37,14 +34,15 @@ pub(super) struct Files {
 
 impl Files {
     /// Opens the mirror in `directory` and discards what follows `extent`. Creates it if `extent` is empty.
-    pub(super) fn open(directory: PathBuf, extent: Extent) -> io::Result<Self> {
+    pub(super) fn open(vfs: &Vfs, directory: PathBuf, extent: Extent) -> io::Result<Self> {
         if extent.log_bytes == 0 {
-            create_directory(&directory)?;
+            create_directory(vfs, &directory)?;
         }
         let files = Self {
-            full: open_private(&directory.join(FULL))?,
-            log: open_private(&directory.join(LOG))?,
-            mark: open_private(&directory.join(MARK))?,
+            full: vfs.open(&directory.join(FULL), Open::UpdatePrivate)?,
+            log: vfs.open(&directory.join(LOG), Open::UpdatePrivate)?,
+            mark: vfs.open(&directory.join(MARK), Open::UpdatePrivate)?,
+            vfs: vfs.clone(),
             directory,
             extent,
             zeroed_bytes: extent.log_bytes,
@@ -97,7 +95,7 @@ impl Files {
         self.full.sync_data()?;
         self.sync_log()?;
         self.mark.sync_data()?;
-        fsync::directory(&self.directory)
+        self.vfs.sync_directory(&self.directory)
     }
 
     pub(super) fn sync_mark_if_due(&mut self) -> io::Result<()> {
@@ -111,12 +109,12 @@ impl Files {
 
     /// Writes to an open file still succeed after it was deleted or lazily unmounted.
     pub(super) fn check_presence(&self) -> io::Result<()> {
-        let log = fs::metadata(self.directory.join(LOG))?;
+        let log = self.vfs.metadata(&self.directory.join(LOG))?;
         let open = self.log.metadata()?;
-        let is_present = (log.dev(), log.ino()) == (open.dev(), open.ino())
-            && log.len() >= self.zeroed_bytes
-            && self.mark.metadata()?.nlink() > 0
-            && fs::metadata(self.directory.join(FULL))?.len() == self.extent.full_bytes;
+        let is_present = (log.device, log.inode) == (open.device, open.inode)
+            && log.bytes >= self.zeroed_bytes
+            && self.mark.metadata()?.links > 0
+            && self.vfs.metadata(&self.directory.join(FULL))?.bytes == self.extent.full_bytes;
         match is_present {
             true => Ok(()),
             false => Err(io::Error::other(
@@ -126,38 +124,39 @@ impl Files {
     }
 
     fn release(&self, bytes: u64) -> io::Result<()> {
-        let reserve = open_private(&self.directory.with_file_name(RESERVE))?;
-        reserve.set_len(reserve.metadata()?.len().saturating_sub(bytes))
+        let reserve = self
+            .vfs
+            .open(&self.directory.with_file_name(RESERVE), Open::UpdatePrivate)?;
+        reserve.set_len(reserve.metadata()?.bytes.saturating_sub(bytes))
     }
 }
 
-pub(super) fn create_directory(path: &Path) -> io::Result<()> {
-    DirBuilder::new().mode(0o700).create(path)?;
-    fsync::parent_of(path)
+pub(super) fn create_directory(vfs: &Vfs, path: &Path) -> io::Result<()> {
+    vfs.create_directory(path)?;
+    vfs.sync_parent(path)
 }
 
 /// Returns the size that a log in `directory` may reach even if its full backup is smaller.
-pub(super) fn log_allowance(directory: &Path) -> io::Result<u64> {
-    let (size, _) = query_file_system(directory).map_err(io::Error::other)?;
-    Ok((size / 512).clamp(256 * 1024, 64 * 1024 * 1024))
+pub(super) fn log_allowance(vfs: &Vfs, directory: &Path) -> io::Result<u64> {
+    Ok((vfs.space(directory)?.capacity_bytes / 512).clamp(256 * 1024, 64 * 1024 * 1024))
 }
 
 /// Deletes the mirrors in a disk's `directory` except `keep`, and resizes the reserve.
-pub(super) fn tidy(directory: &Path, keep: Option<u64>, reserve_bytes: u64) -> io::Result<()> {
-    for number in format::list(directory)? {
+pub(super) fn tidy(vfs: &Vfs, directory: &Path, keep: Option<u64>, reserve_bytes: u64) -> io::Result<()> {
+    for number in format::list(vfs, directory)? {
         if Some(number) != keep {
-            fs::remove_dir_all(directory.join(format::directory_name(number)))?;
-            fsync::directory(directory)?;
+            vfs.remove_tree(&directory.join(format::directory_name(number)))?;
+            vfs.sync_directory(directory)?;
         }
     }
-    let reserve = open_private(&directory.join(RESERVE))?;
-    let held = reserve.metadata()?.len();
-    let (_, free) = query_file_system(directory).map_err(io::Error::other)?;
+    let reserve = vfs.open(&directory.join(RESERVE), Open::UpdatePrivate)?;
+    let held = reserve.metadata()?.bytes;
+    let free = vfs.space(directory)?.free_bytes;
     let bytes = reserve_bytes.min((held + free).saturating_sub(ZEROS_BYTES as u64));
     if bytes <= held {
         return reserve.set_len(bytes);
     }
-    if let Err(error) = fallocate(&reserve, FallocateFlags::empty(), 0, bytes) {
+    if let Err(error) = reserve.allocate(bytes) {
         tracing::info!(%error, directory = %directory.display(), "cannot reserve space for the metadata mirror; it relies on keep_free");
     }
     Ok(())

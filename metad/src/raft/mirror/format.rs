@@ -14,9 +14,10 @@ use crate::store::Pace;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use std::fs;
+use std::ffi::OsString;
 use std::io::{self, Cursor, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
+use ullage_files::vfs::{Open, Vfs};
 
 pub(super) const FULL: &str = "full.ullage-backup";
 pub(super) const LOG: &str = "log";
@@ -71,7 +72,7 @@ pub(super) fn frame(cipher: Option<&Cipher>, offset: u64, body: &[u8]) -> io::Re
 }
 
 /// Reads the only record of an unencrypted file.
-pub(super) fn read_record<T: DeserializeOwned>(input: &mut dyn Read) -> io::Result<T> {
+fn read_record<T: DeserializeOwned>(input: &mut dyn Read) -> io::Result<T> {
     let body = Records {
         input,
         cipher: None,
@@ -79,6 +80,11 @@ pub(super) fn read_record<T: DeserializeOwned>(input: &mut dyn Read) -> io::Resu
     }
     .next_body()?;
     decode(&body.ok_or_else(|| io::Error::other("a record does not match its checksum"))?)
+}
+
+/// Like [`read_record`], for the file at `path`.
+pub(super) fn read_file<T: DeserializeOwned>(vfs: &Vfs, path: &Path) -> io::Result<T> {
+    read_record(&mut vfs.open(path, Open::Read)?)
 }
 
 pub(super) struct Records<R = Box<dyn Read + Send>> {
@@ -136,21 +142,14 @@ impl Read for Decrypted {
 }
 
 /// Returns the numbers of the mirrors in a disk's `directory`.
-pub(super) fn list(directory: &Path) -> io::Result<Vec<u64>> {
-    let mut numbers = Vec::new();
-    for entry in fs::read_dir(directory)? {
-        let name = entry?.file_name();
-        numbers.extend(
-            name.to_str()
-                .and_then(|name| name.strip_prefix(PREFIX)?.parse::<u64>().ok()),
-        );
-    }
-    Ok(numbers)
+pub(super) fn list(vfs: &Vfs, directory: &Path) -> io::Result<Vec<u64>> {
+    let number = |name: OsString| name.to_str()?.strip_prefix(PREFIX)?.parse().ok();
+    Ok(vfs.list(directory)?.into_iter().filter_map(number).collect())
 }
 
 /// Returns the last position that a mirror in a disk's `directory` records as committed, unless that record is missing or torn.
-pub(super) fn read_stamp(directory: &Path, number: u64) -> io::Result<Option<Stamp>> {
-    let mut input = fs::File::open(directory.join(directory_name(number)).join(MARK))?;
+pub(super) fn read_stamp(vfs: &Vfs, directory: &Path, number: u64) -> io::Result<Option<Stamp>> {
+    let mut input = vfs.open(&directory.join(directory_name(number)).join(MARK), Open::Read)?;
     input.seek(SeekFrom::Start(STAMP_OFFSET))?;
     let mut records = Records {
         input,

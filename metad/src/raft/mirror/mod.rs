@@ -19,6 +19,8 @@ mod saved_time;
 mod state;
 mod survey;
 pub(super) mod tasks;
+#[cfg(test)]
+mod tests;
 mod view;
 mod writer;
 
@@ -91,7 +93,8 @@ impl Mirrors {
         metrics: Metrics,
         health: Health,
     ) -> Result<Option<Arc<Self>>, Error> {
-        let stored = LocalViews::read(data.path(), data.identity());
+        let vfs = data.mirror_vfs();
+        let stored = LocalViews::read(vfs, data.path(), data.identity());
         let has_views = stored.is_some();
         let report = match data.disks() {
             Some(report) => report.clone(),
@@ -99,11 +102,12 @@ impl Mirrors {
             None => return Ok(None),
         };
         let machine = report.borrow().clone();
-        let (own, foreign): (Vec<_>, _) = view::scan(&machine)
+        let (own, foreign): (Vec<_>, _) = view::scan(vfs, &machine)
             .into_iter()
             .partition(|(_, found)| found.view.origin.identity() == data.identity());
         let views = stored.unwrap_or_default();
         let mut state = State {
+            vfs: vfs.clone(),
             data: data.path().to_owned(),
             metrics,
             origin: views.current.origin.clone(),

@@ -21,12 +21,9 @@ impl State {
             .filter(|path| path.state == PathState::Running)
         {
             if let Some(vendor) = path.vendor {
-                self.disks
-                    .entry(vendor)
-                    .or_default()
-                    .disk
-                    .path
-                    .clone_from(&path.path);
+                let disk = &mut self.disks.entry(vendor).or_default().disk;
+                disk.path.clone_from(&path.path);
+                disk.vfs.clone_from(&self.vfs);
             }
         }
         let mut gone = Vec::new();

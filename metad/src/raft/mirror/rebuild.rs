@@ -1,6 +1,6 @@
 //! Rebuilds a data directory from a mirror, and decides whether a mirror is provably current. Nothing here writes to the disks.
 
-use super::disk::Disk;
+use super::disk::{BACKGROUND_TIMEOUT, Disk};
 use super::format::{self, Extent, Mirror};
 use super::replay::replay;
 use super::view::{DiskView, LocalViews, View};
@@ -14,6 +14,7 @@ use crate::store::{Identity, Pace, Replacement};
 use std::cmp::Reverse;
 use std::io;
 use std::path::PathBuf;
+use ullage_files::vfs::Vfs;
 
 /// The lost replica may have sent further views to the disks that are absent. A rebuilt one skips their generations.
 const GENERATION_GAP: u64 = 1_000_000;
@@ -107,7 +108,7 @@ impl FoundMirrors {
             unrevoked: Vec::new(),
         };
         views.current.generation += GENERATION_GAP;
-        views.write(replacement.path())?;
+        views.write(&Vfs::default(), replacement.path())?;
         let kept = replacement.install(identity, format, reason, &self.surroundings)?;
         tracing::info!(target: LOG_TARGET, old_files = kept.map(|path| path.display().to_string()), "rebuilt the metadata from its mirror without loss");
         Ok(loaded.history)
@@ -118,10 +119,13 @@ impl FoundMirrors {
         let mut problems = Vec::new();
         let mut candidates = Vec::new();
         for (disk, _) in &self.disks {
-            let numbers = disk.call(format::list).wait().unwrap_or_else(|error| {
-                problems.push(format!("{}: {error}", disk.path));
-                Vec::new()
-            });
+            let numbers = disk
+                .call(format::list)
+                .wait(BACKGROUND_TIMEOUT)
+                .unwrap_or_else(|error| {
+                    problems.push(format!("{}: {error}", disk.path));
+                    Vec::new()
+                });
             for number in numbers {
                 let mirror = Mirror {
                     disk: disk.clone(),

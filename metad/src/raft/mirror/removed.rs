@@ -1,5 +1,6 @@
 //! Deletes the mirrors on a disk that was removed from the store. Such a disk gets no more views, and is reported as draining until then.
 
+use super::disk::BACKGROUND_TIMEOUT;
 use super::view::DiskView;
 use super::{Mirrors, files};
 use std::io::{self, ErrorKind};
@@ -20,16 +21,16 @@ impl Mirrors {
             return;
         };
         drop(state);
-        let call = disk.call(move |directory| {
-            let found = DiskView::read(directory)?;
+        let call = disk.call(move |vfs, directory| {
+            let found = DiskView::read(vfs, directory)?;
             let is_own = found.vendor == vendor && found.view.origin.identity() == view.origin.identity();
             match is_own && found.view.generation <= view.generation {
-                true => files::tidy(directory, None, 0),
+                true => files::tidy(vfs, directory, None, 0),
                 false => Err(io::Error::other("it belongs to another disk or replica")),
             }
         });
         // A disk that has failed or was already pulled must not stay in the store for this.
-        if let Err(error) = call.wait()
+        if let Err(error) = call.wait(BACKGROUND_TIMEOUT)
             && error.kind() != ErrorKind::NotFound
         {
             tracing::warn!(%error, directory = %disk.directory().display(), "cannot delete the metadata mirror on a removed disk; erase the disk before you dispose of it");

@@ -1,12 +1,12 @@
 //! The file in which a node with mirrors saves the cluster time while its log is idle.
 
-use super::format::{encode_record, read_record};
+use super::format::{encode_record, read_file};
 use super::view::overwrite;
 use crate::error::Error;
 use serde::{Deserialize, Serialize};
-use std::fs::File;
 use std::io;
 use std::path::Path;
+use ullage_files::vfs::Vfs;
 use ullage_model::cluster_time::ClusterTime;
 
 const FILE: &str = "cluster-time";
@@ -20,9 +20,9 @@ pub(crate) struct SavedTime {
 
 impl SavedTime {
     /// Returns `None` if the file is missing or damaged. Durations then end later, never earlier.
-    pub(crate) fn read(data: &Path) -> Option<Self> {
+    pub(crate) fn read(vfs: &Vfs, data: &Path) -> Option<Self> {
         let path = data.join(FILE);
-        match File::open(&path).and_then(|mut file| read_record(&mut file)) {
+        match read_file(vfs, &path) {
             Ok(saved) => Some(saved),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => {
@@ -32,10 +32,10 @@ impl SavedTime {
         }
     }
 
-    pub(crate) fn write(self, data: &Path) -> Result<(), Error> {
+    pub(crate) fn write(self, vfs: &Vfs, data: &Path) -> Result<(), Error> {
         let path = data.join(FILE);
         encode_record(&self)
-            .and_then(|record| overwrite(&path, &record))
+            .and_then(|record| overwrite(vfs, &path, &record))
             .map_err(Error::io("write", &path))
     }
 }

@@ -1,6 +1,6 @@
 //! The open mirrors and the known disks, and the only way to change which mirrors are current: [`State::publish`].
 
-use super::disk::{COMMIT_TIMEOUT, Disk, is_solid_state};
+use super::disk::{COMMIT_TIMEOUT, Disk};
 use super::files::log_allowance;
 use super::view::{DiskView, LocalViews, Origin, View};
 use super::writer::Writer;
@@ -12,7 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
+use ullage_files::vfs::Vfs;
 use ullage_model::ids::VendorId;
 use ullage_protocol::backoff::Backoff;
 
@@ -76,6 +78,7 @@ pub(super) struct KnownDisk {
 }
 
 pub(super) struct State {
+    pub(super) vfs: Vfs,
     pub(super) data: PathBuf,
     pub(super) metrics: Metrics,
     pub(super) origin: Origin,
@@ -109,10 +112,10 @@ impl State {
             self.drop_mirror(vendor, &error);
         }
         for known in self.disks.values() {
-            *known.disk.synced.lock() = None;
+            known.disk.calls.set_written_at(None);
         }
         for writer in self.writers.values() {
-            *writer.mirror.disk.synced.lock() = Some(Instant::now());
+            writer.mirror.disk.calls.set_written_at(Some(Instant::now()));
         }
         if self.mirrors() != self.views.current.mirrors {
             self.publish()?;
@@ -171,7 +174,7 @@ impl State {
     pub(super) fn view(&self) -> View {
         let reachable = self.disks.iter().filter(|(vendor, known)| {
             self.writers.contains_key(vendor)
-                || (known.is_present && known.view_retry.is_due() && !known.disk.is_hung())
+                || (known.is_present && known.view_retry.is_due() && !known.disk.calls.is_hung())
         });
         View {
             origin: self.origin.clone(),
@@ -190,10 +193,10 @@ impl State {
             view.generation += u64::from(!view.disks.is_empty());
             let mut views = self.views.clone();
             views.advance(view);
-            views.write(&self.data)?;
+            views.write(&self.vfs, &self.data)?;
             let reached = match self.send(&views.current) {
                 Ok(reached) => reached,
-                Err(outdated) => return self.views.write(&self.data).and(Err(outdated)),
+                Err(outdated) => return self.views.write(&self.vfs, &self.data).and(Err(outdated)),
             };
             views.revoke(&reached, self.paths);
             if !self.is_needed {
@@ -201,7 +204,7 @@ impl State {
             }
             self.views = views;
             if self.mirrors() == self.views.current.mirrors {
-                return self.views.write(&self.data);
+                return self.views.write(&self.vfs, &self.data);
             }
         }
     }
@@ -222,7 +225,12 @@ impl State {
                 is_running: known.is_running,
                 keeps_newer: self.is_needed,
             };
-            calls.push((vendor, known.disk.call(move |directory| update.apply(directory))));
+            calls.push((
+                vendor,
+                known
+                    .disk
+                    .call(move |vfs, directory| update.apply(vfs, directory)),
+            ));
         }
         let since = Instant::now();
         let mut reached = BTreeSet::new();
@@ -249,9 +257,9 @@ struct Update {
 
 impl Update {
     /// Returns `None` if the disk has a newer view, which it keeps.
-    fn apply(&self, directory: &Path) -> io::Result<Option<Medium>> {
+    fn apply(&self, vfs: &Vfs, directory: &Path) -> io::Result<Option<Medium>> {
         let new = &self.new.view;
-        match DiskView::read(directory) {
+        match DiskView::read(vfs, directory) {
             Ok(DiskView { vendor, view: old }) => {
                 let is_same_replica = old.origin.identity() == new.origin.identity();
                 let is_newer = is_same_replica && old.generation >= new.generation;
@@ -271,10 +279,10 @@ impl Update {
             Err(error) if !self.is_running => return Err(error),
             Err(error) => tracing::debug!(%error, "replacing a missing or damaged list of metadata mirrors"),
         }
-        self.new.write(directory)?;
+        self.new.write(vfs, directory)?;
         Ok(Some(Medium {
-            is_solid_state: is_solid_state(directory)?,
-            log_allowance: log_allowance(directory)?,
+            is_solid_state: vfs.is_solid_state(directory)?,
+            log_allowance: log_allowance(vfs, directory)?,
         }))
     }
 }

@@ -12,10 +12,11 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
-use std::time::Instant;
+use tokio::time::Instant;
+use ullage_files::vfs::{Open, Vfs};
+use ullage_files::whole_file;
 use ullage_protocol::machine::{MachineReport, PathReport, PathState};
 use ullage_protocol::stamp_file::{self, Slot};
-use ullage_transport::whole_file;
 
 #[derive(Debug, Default)]
 pub(crate) struct DiskSurvey {
@@ -41,8 +42,8 @@ impl DiskHistory {
     /// Reads the disk at a `--disk` path. Blocks.
     #[must_use]
     pub fn read(path: &Path) -> Self {
-        let disk = Disk::new(&path.to_string_lossy());
-        let records = Records::read(&disk.directory());
+        let disk = Disk::new(&Vfs::default(), &path.to_string_lossy());
+        let records = Records::read(&disk.vfs, &disk.directory());
         Self {
             path: disk.path,
             vendor: records.view.as_ref().map(|found| found.vendor),
@@ -59,10 +60,11 @@ impl DiskSurvey {
         let Some(report) = surroundings.disks.as_ref().map(|report| report.borrow().clone()) else {
             return Self::default();
         };
+        let vfs = &surroundings.mirror_vfs;
         let identity = DataDirectory::identity_of(data).filter(|identity| identity.cluster != NO_CLUSTER);
-        let local = identity.and_then(|identity| LocalViews::read(data, identity));
+        let local = identity.and_then(|identity| LocalViews::read(vfs, data, identity));
         let own = replica.or(local.as_ref().map(|local| local.current.origin.incarnation()));
-        let found = read_all(&report);
+        let found = read_all(vfs, &report);
         // The node reports another store's disks as failed.
         let accepted = found.iter().filter(|(path, _)| path.state != PathState::Failed);
         let mut stores: Vec<_> = accepted
@@ -91,7 +93,7 @@ impl DiskSurvey {
                 },
             };
             survey.witnesses.push((path.path.clone(), witness));
-            views.extend(records.and_then(|records| Some((Disk::new(&path.path), records.view?))));
+            views.extend(records.and_then(|records| Some((Disk::new(vfs, &path.path), records.view?))));
         }
         let is_unlisted = |(disk, _): &&(Disk, DiskView)| {
             report
@@ -201,10 +203,10 @@ fn newest_views(
 }
 
 /// Returns `None` for a path without a disk that responds.
-fn read_all(report: &MachineReport) -> Vec<(&PathReport, Option<Records>)> {
+fn read_all<'a>(vfs: &Vfs, report: &'a MachineReport) -> Vec<(&'a PathReport, Option<Records>)> {
     let start = |path: &PathReport| match path.state {
         PathState::Missing | PathState::Empty | PathState::Hung => None,
-        _ => Some(Disk::new(&path.path).call(|directory| Ok(Records::read(directory)))),
+        _ => Some(Disk::new(vfs, &path.path).call(|vfs, directory| Ok(Records::read(vfs, directory)))),
     };
     let calls: Vec<_> = report.disks.iter().map(start).collect();
     let deadline = Instant::now() + SCAN_TIMEOUT;
@@ -215,11 +217,13 @@ fn read_all(report: &MachineReport) -> Vec<(&PathReport, Option<Records>)> {
 
 impl Records {
     /// `directory` is that of the mirrors.
-    fn read(directory: &Path) -> Self {
-        let view = readable(DiskView::read(directory), directory);
+    fn read(vfs: &Vfs, directory: &Path) -> Self {
+        let view = readable(DiskView::read(vfs, directory), directory);
         let file = directory.with_file_name("device").join(stamp_file::FILE);
-        let slot =
-            readable(whole_file::read(&file, whole_file::SMALL), &file).and_then(|file| Slot::newest(&file));
+        let slots = vfs
+            .open(&file, Open::Read)
+            .and_then(|mut it| whole_file::read_from(&mut it, whole_file::SMALL));
+        let slot = readable(slots, &file).and_then(|slots| Slot::newest(&slots));
         // A view shows a restore before the vendor has a new stamp. Earlier releases wrote only views.
         let from_view = view.as_ref().map(|found| Stamp {
             incarnation: found.view.origin.incarnation(),
@@ -231,10 +235,10 @@ impl Records {
                 stamp.position.map(|position| position.index),
             )
         };
-        let mirrors = readable(format::list(directory), directory).unwrap_or_default();
+        let mirrors = readable(format::list(vfs, directory), directory).unwrap_or_default();
         let mirror_stamp = mirrors
             .into_iter()
-            .filter_map(|number| readable(format::read_stamp(directory, number), directory)?)
+            .filter_map(|number| readable(format::read_stamp(vfs, directory, number), directory)?)
             .max_by_key(order);
         let stamps = [from_view, mirror_stamp, slot.map(|slot| Stamp::from(&slot.seen))];
         Self {

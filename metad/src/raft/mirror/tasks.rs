@@ -2,6 +2,7 @@
 
 use super::Mirrors;
 use super::cipher::wanted_keys;
+use super::disk::BACKGROUND_TIMEOUT;
 use super::files;
 use super::format::Mirror;
 use super::state::State;
@@ -18,7 +19,8 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 use ullage_model::fat::rows::ClassRow;
 use ullage_model::fat::{lineage, query};
 use ullage_model::ids::VendorId;
@@ -64,7 +66,7 @@ impl Tasks {
         while self.core.is_running() && self.core.health.reason().is_none() {
             let tasks = self.clone();
             let delay = pace()
-                .run(true, move |pace| round(&tasks, pace))
+                .run(self.core.states.blocks(), move |pace| round(&tasks, pace))
                 .await
                 .unwrap_or_else(|error| {
                     tracing::warn!(%error, "cannot maintain the metadata mirrors; retrying");
@@ -202,14 +204,15 @@ impl Tasks {
         let reserve_bytes =
             full_bytes.map_or(0, |full| log_space + 2 * full + 3 * known.medium.log_allowance);
         known.is_tidy = true;
-        let call = known.disk.call(
-            move |directory| match DiskView::read(directory)?.vendor == vendor {
-                true => files::tidy(directory, keep, reserve_bytes),
-                false => Err(io::Error::other("another disk is mounted at this path")),
-            },
-        );
+        let call =
+            known.disk.call(
+                move |vfs, directory| match DiskView::read(vfs, directory)?.vendor == vendor {
+                    true => files::tidy(vfs, directory, keep, reserve_bytes),
+                    false => Err(io::Error::other("another disk is mounted at this path")),
+                },
+            );
         drop(state);
-        call.wait()
+        call.wait(BACKGROUND_TIMEOUT)
     }
 
     fn create(
@@ -268,7 +271,7 @@ impl Tasks {
                 .get(&vendor)
                 .map(|writer| (writer.mirror.clone(), writer.extent));
             drop(state);
-            let view = disk.call(DiskView::read).wait();
+            let view = disk.call(DiskView::read).wait(BACKGROUND_TIMEOUT);
             let damage =
                 mirror.and_then(|(mirror, extent)| Some((mirror.number, mirror.verify(extent, pace).err()?)));
             pace.step()?;
@@ -280,7 +283,7 @@ impl Tasks {
                     state.drop_mirror(vendor, &error);
                 }
                 match view {
-                    Err(error) if state.views.current.generation == generation && !disk.is_hung() => {
+                    Err(error) if state.views.current.generation == generation && !disk.calls.is_hung() => {
                         tracing::warn!(disk = disk.path, %error, "rewriting a disk's unreadable list of metadata mirrors");
                         state.publish()
                     }

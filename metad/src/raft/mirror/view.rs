@@ -5,20 +5,20 @@
 //! without one of a view's mirrors until more than T of its disks hold a newer view. The two sets overlap, so a rebuild sees the newer
 //! one. Views are overwritten in place, which works on a full disk. A torn one counts as absent.
 
-use super::disk::{Disk, open_private};
-use super::format::{encode_record, read_record};
+use super::disk::Disk;
+use super::format::{encode_record, read_file};
 use crate::error::Error;
 use crate::history::{History, Incarnation, Relation, Stamp};
 use crate::store::Identity;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
+use ullage_files::vfs::{Open, Vfs};
 use ullage_model::ids::{ClusterId, VendorId};
 use ullage_protocol::machine::{MachineReport, PathState};
-use ullage_transport::fsync;
 
 const DISK_FILE: &str = "view";
 const LOCAL_FILE: &str = "mirror-view";
@@ -111,9 +111,9 @@ pub(super) struct LocalViews {
 
 impl LocalViews {
     /// Returns `None` if the file is missing or damaged, or was left by another replica than `identity`.
-    pub(super) fn read(data: &Path, identity: Identity) -> Option<Self> {
+    pub(super) fn read(vfs: &Vfs, data: &Path, identity: Identity) -> Option<Self> {
         let path = data.join(LOCAL_FILE);
-        match File::open(&path).and_then(|mut file| read_record::<Self>(&mut file)) {
+        match read_file::<Self>(vfs, &path) {
             Ok(found) => Some(found).filter(|found| found.current.origin.identity() == identity),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => {
@@ -123,10 +123,10 @@ impl LocalViews {
         }
     }
 
-    pub(super) fn write(&self, data: &Path) -> Result<(), Error> {
+    pub(super) fn write(&self, vfs: &Vfs, data: &Path) -> Result<(), Error> {
         let path = data.join(LOCAL_FILE);
         encode_record(self)
-            .and_then(|record| overwrite(&path, &record))
+            .and_then(|record| overwrite(vfs, &path, &record))
             .map_err(Error::io("write", &path))
     }
 
@@ -165,25 +165,25 @@ pub(super) struct DiskView {
 }
 
 impl DiskView {
-    pub(super) fn read(directory: &Path) -> io::Result<Self> {
-        read_record(&mut File::open(directory.join(DISK_FILE))?)
+    pub(super) fn read(vfs: &Vfs, directory: &Path) -> io::Result<Self> {
+        read_file(vfs, &directory.join(DISK_FILE))
     }
 
-    pub(super) fn write(&self, directory: &Path) -> io::Result<()> {
-        if !directory.exists() {
-            super::files::create_directory(directory)?;
+    pub(super) fn write(&self, vfs: &Vfs, directory: &Path) -> io::Result<()> {
+        if vfs.metadata(directory).is_err() {
+            super::files::create_directory(vfs, directory)?;
         }
-        overwrite(&directory.join(DISK_FILE), &encode_record(self)?)
+        overwrite(vfs, &directory.join(DISK_FILE), &encode_record(self)?)
     }
 }
 
 /// Returns the disks that hold a readable view.
-pub(super) fn scan(report: &MachineReport) -> Vec<(Disk, DiskView)> {
+pub(super) fn scan(vfs: &Vfs, report: &MachineReport) -> Vec<(Disk, DiskView)> {
     let disks = report
         .disks
         .iter()
         .filter(|path| path.state != PathState::Hung)
-        .map(|path| Disk::new(&path.path));
+        .map(|path| Disk::new(vfs, &path.path));
     let calls: Vec<_> = disks.map(|disk| (disk.call(DiskView::read), disk)).collect();
     let deadline = Instant::now() + SCAN_TIMEOUT;
     let mut found = Vec::new();
@@ -199,12 +199,12 @@ pub(super) fn scan(report: &MachineReport) -> Vec<(Disk, DiskView)> {
     found
 }
 
-pub(super) fn overwrite(path: &Path, record: &[u8]) -> io::Result<()> {
-    let mut file = open_private(path)?;
-    let is_new = file.metadata()?.len() == 0;
+pub(super) fn overwrite(vfs: &Vfs, path: &Path, record: &[u8]) -> io::Result<()> {
+    let mut file = vfs.open(path, Open::UpdatePrivate)?;
+    let is_new = file.metadata()?.bytes == 0;
     file.write_all(record)?;
     file.sync_data()?;
-    if is_new { fsync::parent_of(path) } else { Ok(()) }
+    if is_new { vfs.sync_parent(path) } else { Ok(()) }
 }
 
 #[cfg(test)]

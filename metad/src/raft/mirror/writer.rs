@@ -1,7 +1,7 @@
 //! Feeds one mirror from the local log. Requests are queued for the disk's thread, so that all disks work at the same time.
 
 use super::cipher::{MirrorKey, wanted_keys};
-use super::disk::{BACKGROUND_TIMEOUT, COMMIT_TIMEOUT, Call};
+use super::disk::{BACKGROUND_TIMEOUT, COMMIT_TIMEOUT};
 use super::files::Files;
 use super::format::{BATCH_BYTES, Base, Batch, ENCRYPTED, Extent, FULL, LOG, Mirror, encode_record, frame};
 use crate::backup::{self, Header};
@@ -16,8 +16,9 @@ use crate::store::{LogDatabase, LogEntry, Pace, StateSnapshot};
 use bytes::Bytes;
 use prometheus::IntCounter;
 use std::io;
-use std::sync::mpsc::{Sender, channel};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
+use ullage_files::detached::Worker;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::{cluster_ca, query};
 
@@ -39,32 +40,34 @@ pub(super) struct Writer {
     /// Includes the requests that are pending.
     pub(super) extent: Extent,
     stamp: Option<Stamp>,
-    requests: Sender<Request>,
-    responses: Call<()>,
+    worker: Worker<Request, ()>,
     pending: usize,
     written_bytes: IntCounter,
 }
 
 impl Writer {
     fn open(mirror: Mirror, key: MirrorKey, extent: Extent, written_bytes: IntCounter) -> Self {
-        let (requests, queue) = channel::<Request>();
+        let vfs = mirror.disk.vfs.clone();
         let directory = mirror.directory();
-        let responses = mirror.disk.stream(move |respond| {
-            let mut files = Files::open(directory, extent)?;
-            for request in queue {
-                request(&mut files)?;
+        let mut opened = None;
+        let worker = mirror
+            .disk
+            .calls
+            .start(&mirror.disk.vfs, move |request: Request, respond| {
+                let files = match &mut opened {
+                    Some(files) => files,
+                    None => opened.insert(Files::open(&vfs, directory.clone(), extent)?),
+                };
+                request(files)?;
                 respond(())?;
-                files.sync_mark_if_due()?;
-            }
-            Ok(())
-        });
+                files.sync_mark_if_due()
+            });
         Self {
             mirror,
             key,
             extent,
             stamp: None,
-            requests,
-            responses,
+            worker,
             pending: 0,
             written_bytes,
         }
@@ -182,7 +185,7 @@ impl Writer {
     /// Waits for all queued requests. The first `timeout` counts from `since`, and each response starts another.
     pub(super) fn wait(&mut self, mut since: Instant, timeout: Duration) -> io::Result<()> {
         while self.pending > 0 {
-            self.responses.wait_until(since + timeout)?;
+            self.worker.wait_until(since + timeout)?;
             self.pending -= 1;
             since = Instant::now();
         }
@@ -209,8 +212,7 @@ impl Writer {
 
     fn send(&mut self, request: Request) {
         self.pending += 1;
-        // If the thread has stopped, `wait` returns its error.
-        drop(self.requests.send(request));
+        self.worker.send(request);
     }
 }
 

@@ -5,7 +5,7 @@
 //! every record, and overwrite what is torn or damaged.
 
 use super::files::replace;
-use super::{Wait, file_system, uncached};
+use super::{Wait, uncached};
 use crate::error::DeviceError;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -13,8 +13,8 @@ use std::fs::File;
 use std::io::{self, IoSliceMut};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
+use ullage_files::{file_system, fsync, whole_file};
 use ullage_protocol::vendor_backup::{BackupName, BackupRejection};
-use ullage_transport::{fsync, whole_file};
 
 const DIRECTORY: &str = "backup";
 const MARKS: &str = "marks";

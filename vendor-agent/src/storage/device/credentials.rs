@@ -1,7 +1,6 @@
 //! The credentials with which a vendor authenticates to other services, and their file format.
 
 use super::data_dir::DataDir;
-use super::files::hex_of;
 use crate::error::AgentError;
 use hex::FromHex as _;
 use serde::{Deserialize, Serialize};
@@ -75,7 +74,7 @@ impl DataDir {
         match self.save_credentials(&newer) {
             // The next start can renew the certificate again, but must not forget a change of the trusted CAs.
             Err(AgentError::File { source, path, .. })
-                if is_only_renewed && super::file_system::is_out_of_space(&source) =>
+                if is_only_renewed && ullage_files::file_system::is_out_of_space(&source) =>
             {
                 tracing::warn!(error = %source, path = %path.display(), "cannot save the renewed certificate; keeping it in memory");
             }
@@ -110,14 +109,14 @@ impl From<&StoredCredentials> for CredentialsFile {
     fn from(stored: &StoredCredentials) -> Self {
         Self {
             authority: stored.chain.fingerprint().to_string(),
-            authority_certificate: hex_of(&stored.chain.ca),
-            certificate: hex_of(&stored.chain.leaf),
-            tls_key: hex_of(&stored.tls_key),
+            authority_certificate: hex::encode(&stored.chain.ca),
+            certificate: hex::encode(&stored.chain.leaf),
+            tls_key: hex::encode(&stored.tls_key),
             metad: stored.metad.clone(),
             next: stored
                 .next
                 .as_ref()
-                .map(|next| (hex_of(&next.leaf), hex_of(&next.ca))),
+                .map(|next| (hex::encode(&next.leaf), hex::encode(&next.ca))),
             retired: stored.retired.iter().map(ToString::to_string).collect(),
         }
     }

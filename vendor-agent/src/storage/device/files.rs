@@ -1,26 +1,11 @@
-//! Small files that are replaced atomically and durably: write a temporary file, sync it, rename it, and sync
-//! the directory.
+//! The agent's small files, which only its user can read and which are replaced atomically and durably.
 
 use crate::error::AgentError;
 use serde::{Serialize, de::DeserializeOwned};
-use std::fs::File;
-use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::io;
 use std::path::Path;
-use ullage_transport::whole_file;
-
-/// Encodes `bytes` as lower-case hex.
-#[must_use]
-pub fn hex_of(bytes: &[u8]) -> String {
-    bytes
-        .iter()
-        .fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
-            use std::fmt::Write as _;
-            // Writing to a String cannot fail.
-            let _ = write!(text, "{byte:02x}");
-            text
-        })
-}
+use ullage_files::atomic::AtomicFile;
+use ullage_files::{fsync, whole_file};
 
 /// Reads a JSON document. Returns `None` if the file does not exist.
 pub(super) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, AgentError> {
@@ -91,34 +76,16 @@ pub(super) fn write_json<T: Serialize>(path: &Path, value: &T) -> Result<(), Age
 
 /// Durably replaces a file. After a crash it has either the old or the new content.
 pub(super) fn replace(path: &Path, bytes: &[u8]) -> Result<(), AgentError> {
-    let temporary = path.with_extension("tmp");
-    let write = || -> io::Result<()> {
-        let mut file = File::options()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&temporary)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        std::fs::rename(&temporary, path)
-    };
-    write().map_err(AgentError::file("write", path))?;
-    path.parent().map_or(Ok(()), sync_directory)
+    let file = AtomicFile::new(path, path.with_extension("tmp")).private();
+    file.write(bytes).map_err(AgentError::file("write", path))
 }
 
 /// Creates a directory and any missing parents, and makes their directory entries durable.
 pub(super) fn create_directories(path: &Path) -> Result<(), AgentError> {
-    let missing = path
-        .ancestors()
-        .take_while(|ancestor| !ancestor.as_os_str().is_empty() && !ancestor.exists());
-    let missing: Vec<&Path> = missing.collect();
-    std::fs::create_dir_all(path).map_err(AgentError::file("create", path))?;
-    let mut ancestor = missing.iter().rev().filter_map(|created| created.parent());
-    ancestor.try_for_each(sync_directory)
+    fsync::create_directories(path).map_err(AgentError::file("create", path))
 }
 
 /// Makes the entries of a directory durable.
 pub(crate) fn sync_directory(path: &Path) -> Result<(), AgentError> {
-    ullage_transport::fsync::directory(path).map_err(AgentError::file("sync", path))
+    fsync::directory(path).map_err(AgentError::file("sync", path))
 }

@@ -8,7 +8,7 @@
 use super::credentials::{CredentialsFile, StoredCredentials};
 use super::data_dir::identity::parse_key;
 use super::data_dir::{DataDir, FORMAT, check_format};
-use super::files::{hex_of, read_json, write_json};
+use super::files::{read_json, write_json};
 use super::marker::{DEVICE_MARKER, DeviceMarker};
 use crate::error::AgentError;
 use serde::{Deserialize, Serialize};
@@ -70,7 +70,7 @@ impl KeyCopy {
         Ok(Self {
             format: FORMAT,
             name: name.to_owned(),
-            key: hex_of(data_dir.key().seed()),
+            key: hex::encode(data_dir.key().seed()),
             credentials: data_dir.credentials()?.as_ref().map(CredentialsFile::from),
         })
     }
@@ -110,7 +110,7 @@ pub(crate) fn belongs_to_other_vendor<'a>(
     key: &PublicKey,
     mut paths: impl Iterator<Item = &'a Path>,
 ) -> bool {
-    let key = hex_of(&key.0);
+    let key = hex::encode(key.0);
     paths.any(|path| {
         let marker = read_json::<DeviceMarker>(&path.join(DEVICE_MARKER));
         marker
@@ -209,7 +209,7 @@ fn read_key_copy(path: &Path, marker: &DeviceMarker) -> Result<Option<KeyCopy>, 
     };
     check_format(path, copy.format)?;
     let key = parse_key(&path.join(KEY_COPY), &copy.key)?;
-    if hex_of(&key.public_key().0) != marker.vendor_key {
+    if hex::encode(key.public_key().0) != marker.vendor_key {
         return Err(foreign(
             path,
             format!("its {KEY_COPY} and {DEVICE_MARKER} files belong to different vendors"),

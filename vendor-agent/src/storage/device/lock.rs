@@ -6,7 +6,6 @@
 //!
 //! Within a process the lock is shared, because a device is reopened while slow downloads still refer to its previous instance.
 
-use super::file_system::{NFS_AND_SMB, is_disconnected, is_shortage};
 use crate::error::AgentError;
 use parking_lot::Mutex;
 use rustix::fs::{Mode, OFlags};
@@ -17,7 +16,7 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use ullage_transport::file_system;
+use ullage_files::file_system::{self, NFS_AND_SMB, is_disconnected, is_shortage};
 
 const FILE: &str = "ullage-lock";
 /// Locking is retried, because [`check_device_unused`] and a device that is being closed hold the lock briefly.

@@ -5,8 +5,8 @@ use super::files::{create_directories, read_essential, read_json, sync_directory
 use crate::error::AgentError;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
+use ullage_files::file_system::is_system_entry;
 use ullage_model::ids::DeviceId;
-use ullage_transport::file_system::is_system_entry;
 
 /// The name of the marker file in a device's directory.
 pub const DEVICE_MARKER: &str = "ullage-device";

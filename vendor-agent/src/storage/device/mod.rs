@@ -15,7 +15,6 @@ pub(crate) mod credentials;
 pub(crate) mod data_dir;
 mod direct;
 pub mod directory;
-mod file_system;
 pub(crate) mod files;
 pub(crate) mod key_copy;
 pub(crate) mod lock;

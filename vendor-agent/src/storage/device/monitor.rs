@@ -32,18 +32,12 @@ use tokio::runtime::Runtime;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
+use ullage_files::detached::{HUNG_TICKS, TICK};
+use ullage_files::limits::{BLOCKING_THREAD_TTL, SLEEPS_AFTER, SPIN_UP_TIMEOUT};
 use ullage_model::ids::DeviceId;
 use ullage_protocol::disks::FileSystemId;
 use ullage_transport::supervisor::Supervisor;
 
-/// The interval of the watchdog.
-pub(crate) const TICK: Duration = Duration::from_secs(1);
-/// A file system that completes nothing for this many ticks is hung.
-pub(crate) const HUNG_TICKS: u32 = 12;
-/// The same for a disk that may be asleep, and need up to 20 s to spin up.
-const SPIN_UP_TICKS: u32 = 30;
-/// A disk may be asleep this long after its last write.
-const SLEEPS_AFTER: Duration = Duration::from_secs(60);
 /// A device is idle after this many ticks without activity.
 const IDLE_TICKS: u32 = 10;
 /// The minimum time between two space queries of an idle device.
@@ -131,7 +125,12 @@ impl State {
             .query
             .zip(self.written_at)
             .is_some_and(|(query, write)| query >= write + SLEEPS_AFTER);
-        self.ticks_without_progress >= if may_be_asleep { SPIN_UP_TICKS } else { HUNG_TICKS }
+        let timeout = if may_be_asleep {
+            SPIN_UP_TIMEOUT
+        } else {
+            TICK * HUNG_TICKS
+        };
+        TICK * self.ticks_without_progress >= timeout
             || read_ticks >= IO_TICKS
             || self.write_ticks >= Some(IO_TICKS)
             || self.join_ticks >= Some(JOIN_TICKS)
@@ -161,6 +160,7 @@ impl Monitor {
             tokio::runtime::Builder::new_current_thread()
                 // One more for the space query, which must never wait for a thread.
                 .max_blocking_threads(CALLS_MAX + 1)
+                .thread_keep_alive(BLOCKING_THREAD_TTL)
                 .thread_name(&name)
                 .build()
         });
@@ -479,7 +479,10 @@ mod tests {
             query: Some(Instant::now() + SLEEPS_AFTER),
             ..State::default()
         };
-        assert_eq!(ticks_until_hung(&mut waking), Some(SPIN_UP_TICKS));
+        assert_eq!(
+            ticks_until_hung(&mut waking).map(|ticks| TICK * ticks),
+            Some(SPIN_UP_TIMEOUT)
+        );
         assert!(!waking.is_idle());
         let mut writing = State {
             write_ticks: Some(0),

@@ -1,20 +1,16 @@
 //! Runs work on a device's directory before the device is open, when it has no
 //! [`crate::storage::device::monitor::Monitor`] yet.
 //!
-//! The work runs on a dedicated thread and may take arbitrarily long, as a replay can, provided that the file
-//! system keeps responding to `statvfs`. Otherwise the thread is abandoned, and no other work starts on that
-//! path until it has finished. A local file system responds even while its disk is stuck, so once the agent is
-//! stopping, responses no longer extend the wait.
+//! The work may take arbitrarily long, as a replay can, provided that the file system keeps responding. Otherwise it is abandoned, and
+//! no other work starts on that path until it has finished.
 
 use crate::error::AgentError;
-use crate::storage::device::monitor::{HUNG_TICKS, TICK};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::mpsc::{RecvTimeoutError, channel};
-use std::thread::JoinHandle;
 use tokio_util::sync::CancellationToken;
+use ullage_files::detached;
 
 /// The paths on which work is running. Clones share the set.
 #[derive(Clone, Default)]
@@ -60,47 +56,12 @@ impl Mounts {
             return Err(unresponsive());
         }
         let busy = BusyGuard(self.clone(), path.to_owned());
-        let (sender, result) = channel();
-        spawn(move || {
-            // Probe first, because the work alone could succeed from the kernel's caches while the mount
-            // hangs.
-            probe(&busy.1);
-            let outcome = work();
-            drop(busy);
-            // The caller has stopped waiting if the mount hung.
-            let _ = sender.send(outcome);
-        })?;
-        let mut probing: Option<JoinHandle<()>> = None;
-        let mut ticks_without_progress = 0;
-        while ticks_without_progress < HUNG_TICKS {
-            match result.recv_timeout(TICK) {
-                Ok(outcome) => return outcome,
-                Err(RecvTimeoutError::Disconnected) => {
-                    let panicked = std::io::Error::other("the thread panicked");
-                    return Err(AgentError::file("open", path)(panicked));
-                }
-                Err(RecvTimeoutError::Timeout) => ticks_without_progress += 1,
-            }
-            if !self.is_stopping() && probing.as_ref().is_none_or(JoinHandle::is_finished) {
-                ticks_without_progress = 1;
-                let path = path.to_owned();
-                probing = Some(spawn(move || probe(&path))?);
-            }
-        }
-        Err(unresponsive())
+        let work = move || {
+            let _busy = busy;
+            work()
+        };
+        detached::run_while_responsive(path, &|| self.is_stopping(), work)
+            .map_err(AgentError::file("open", path))?
+            .ok_or_else(unresponsive)?
     }
-}
-
-fn probe(path: &Path) {
-    // An error also shows that the file system responds.
-    let _ = rustix::fs::statvfs(path);
-}
-
-fn spawn(work: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, AgentError> {
-    let name = "open-device".to_owned();
-    let span = tracing::Span::current();
-    let thread = std::thread::Builder::new()
-        .name(name.clone())
-        .spawn(move || span.in_scope(work));
-    thread.map_err(|source| AgentError::Thread { name, source })
 }

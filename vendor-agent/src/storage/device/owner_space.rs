@@ -9,9 +9,9 @@ use crate::keep_free::KeepFree;
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
+use ullage_files::{file_system, whole_file};
 use ullage_model::units::format_bytes;
 use ullage_protocol::disks::FileSystemId;
-use ullage_transport::whole_file;
 
 /// Offloading continues until the free space exceeds `keep_free` by `keep_free` divided by this.
 const HYSTERESIS_SHARE: u64 = 4;
@@ -71,9 +71,9 @@ impl OwnerGuard {
 
     /// Returns whether `bytes` can be allocated in `directory` now without using the owner's space.
     pub(super) fn allows(&self, directory: &Path, bytes: u64) -> io::Result<bool> {
-        let found = rustix::fs::statvfs(directory)?;
-        let keep_free = self.setting.bytes_of(found.f_blocks * found.f_frsize);
-        Ok(keep_free == 0 || found.f_bavail * found.f_frsize >= keep_free.saturating_add(bytes))
+        let found = file_system::space(directory)?;
+        let keep_free = self.setting.bytes_of(found.capacity_bytes);
+        Ok(keep_free == 0 || found.free_bytes >= keep_free.saturating_add(bytes))
     }
 }
 

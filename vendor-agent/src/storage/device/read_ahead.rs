@@ -13,9 +13,8 @@ use std::fs::File;
 use std::io::{self, IoSliceMut};
 use std::num::NonZeroU64;
 use std::ops::Range;
-use std::path::Path;
+use ullage_files::drive::BlockDevice;
 use ullage_model::limits::BLOCK_BYTES;
-use ullage_transport::whole_file;
 
 pub(super) struct ReadAhead {
     /// The size of the disk's largest request, at which the kernel truncates advice. `None` unless the disk spins.
@@ -24,11 +23,10 @@ pub(super) struct ReadAhead {
 }
 
 impl ReadAhead {
-    /// `device` is the `st_dev` of the file system.
-    pub(super) fn of(device: u64) -> Self {
-        let number = format!("{}:{}", rustix::fs::major(device), rustix::fs::minor(device));
+    pub(super) fn of(device: Option<&BlockDevice>) -> Self {
+        let request_bytes = device.and_then(BlockDevice::spinning_request_bytes);
         Self {
-            request_bytes: spinning_request_bytes(&Path::new("/sys/dev/block").join(number)),
+            request_bytes: request_bytes.and_then(|bytes| NonZeroU64::new(bytes / BLOCK_BYTES * BLOCK_BYTES)),
             queueing: Mutex::default(),
         }
     }
@@ -69,26 +67,4 @@ impl ReadAhead {
         }
         Ok(true)
     }
-}
-
-/// `entry` is the directory in sysfs of a disk, a partition or a volume.
-fn spinning_request_bytes(entry: &Path) -> Option<NonZeroU64> {
-    let number = |name: &str| -> Option<u64> {
-        let read =
-            |queue: &&str| whole_file::read_text(&entry.join(queue).join(name), whole_file::SMALL).ok();
-        ["queue", "../queue"].iter().find_map(read)?.trim().parse().ok()
-    };
-    if number("rotational")? == 0 || is_virtio(entry) {
-        return None;
-    }
-    NonZeroU64::new(number("max_sectors_kb")? * 1024 / BLOCK_BYTES * BLOCK_BYTES)
-}
-
-/// Virtio disks claim to be rotational whatever stores them.
-fn is_virtio(entry: &Path) -> bool {
-    let members = std::fs::read_dir(entry.join("slaves"));
-    entry
-        .canonicalize()
-        .is_ok_and(|path| path.to_string_lossy().contains("/virtio"))
-        || members.is_ok_and(|members| members.flatten().any(|member| is_virtio(&member.path())))
 }

@@ -7,11 +7,11 @@
 //! system that cannot punch holes, and to ZFS, whose blocks are larger than many records and whose `st_blocks`
 //! lags behind writes.
 
-use super::file_system::FileSystem;
 use rustix::fs::FallocateFlags;
 use std::fs::{File, Metadata};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
+use ullage_files::file_system::FileSystem;
 use ullage_model::limits::BLOCK_BYTES;
 
 /// The size of the extents that are preallocated on Btrfs. Truncating a segment frees only whole extents, so

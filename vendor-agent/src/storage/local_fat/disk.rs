@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
-use ullage_transport::rocksdb_records;
+use ullage_files::{file_system, rocksdb_records};
 
 /// Rows by key; `None` deletes a row.
 pub(super) type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
@@ -224,9 +224,9 @@ impl Disk {
     /// Leaves the degraded state if the database can be written again.
     pub(super) fn recover(&self) -> Result<(), AgentError> {
         let parent = self.path.parent().unwrap_or(&self.path);
-        let found = rustix::fs::statvfs(parent)
-            .map_err(|error| AgentError::file("query the free space of", parent)(error.into()))?;
-        let is_full = found.f_blocks > 0 && found.f_bavail * found.f_frsize < REOPEN_BYTES;
+        let found =
+            file_system::space(parent).map_err(AgentError::file("query the free space of", parent))?;
+        let is_full = found.capacity_bytes > 0 && found.free_bytes < REOPEN_BYTES;
         let failed_at = self.shared().failed_at;
         if is_full || failed_at.is_some_and(|at| at.elapsed() < RETRY_PAUSE) {
             return Ok(());

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
-use ullage_transport::file_system;
+use ullage_files::file_system;
 
 /// The write buffer of each index with [`IndexBackend::SharedCache`].
 const SMALL_WRITE_BUFFER_BYTES: usize = 2 * 1024 * 1024;

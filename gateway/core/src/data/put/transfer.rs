@@ -14,7 +14,7 @@ use crate::cluster::flow::{Load, Permit, RATE_MIN};
 use crate::cluster::paths::Direction;
 use crate::cluster::session::GatewayContext;
 use crate::data::put::chain::is_near;
-use crate::limits::{FRAMES_PER_MESSAGE, WRITE_PING_INTERVAL};
+use crate::limits::{CHUNK_RESTARTS, FRAMES_PER_MESSAGE, TRANSFER_STALL_TIMEOUT, WRITE_PING_INTERVAL};
 use crate::memory::Budget;
 use bytes::Bytes;
 use futures::stream::{self, AbortHandle, BoxStream};
@@ -23,6 +23,7 @@ use prometheus::IntGauge;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+use ullage_files::limits::{SLEEPS_AFTER, SPIN_UP_TIMEOUT};
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::ids::{Digest, VendorId};
 use ullage_model::limits::CHUNK_BYTES_DEFAULT;
@@ -47,10 +48,11 @@ const DISTANT_ALLOWANCE: Duration = Duration::from_millis(500);
 /// A link of a chain is slow if its receiver lags behind its sender by this long, and by as long as the
 /// sender took.
 const LAG_MIN: Duration = Duration::from_secs(2);
-/// The disks of a vendor that has been unused for this long may be asleep.
-const MAY_SLEEP_AFTER: Duration = Duration::from_secs(30);
-/// Together with the timeouts of a chunk's attempts, this gives a disk 30 s to spin up.
-const SPIN_UP_ALLOWANCE: Duration = Duration::from_secs(15);
+/// The disks of a vendor that this gateway has not used for this long may be asleep. Guessing too early costs only a longer timeout.
+const MAY_SLEEP_AFTER: Duration = Duration::from_secs(SLEEPS_AFTER.as_secs() / 2);
+/// Together with the timeouts of a chunk's attempts, this makes up [`SPIN_UP_TIMEOUT`].
+const SPIN_UP_ALLOWANCE: Duration =
+    SPIN_UP_TIMEOUT.saturating_sub(TRANSFER_STALL_TIMEOUT.min.saturating_mul(CHUNK_RESTARTS + 1));
 /// A hop that is still receiving reports its progress well within this time.
 const PROGRESS_EXPECTED_WITHIN: Duration = Duration::from_secs(2);
 

@@ -2,7 +2,7 @@
 
 use super::{DEVICES, DataDir};
 use crate::error::AgentError;
-use crate::storage::device::files::{damaged, hex_of, read_json, write_json};
+use crate::storage::device::files::{damaged, read_json, write_json};
 use crate::storage::device::marker::{DEVICE_MARKER, DeviceMarker};
 use std::path::{Path, PathBuf};
 use ullage_model::ids::DeviceId;
@@ -34,7 +34,7 @@ impl DataDir {
         path: &Path,
         marker: Option<&DeviceMarker>,
     ) -> Result<(DeviceId, bool), AgentError> {
-        let vendor_key = hex_of(&self.key.public_key().0);
+        let vendor_key = hex::encode(self.key.public_key().0);
         if let Some(marker) = marker
             && marker.vendor_key == vendor_key
         {

@@ -15,7 +15,7 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
-use ullage_transport::whole_file;
+use ullage_files::whole_file;
 
 const ON_DEVICE: &str = "ullage-generation";
 const IN_DATA_DIR: &str = "generation";

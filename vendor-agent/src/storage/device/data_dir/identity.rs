@@ -5,17 +5,17 @@ use super::{
 };
 use crate::error::AgentError;
 use crate::storage::device::credentials::CredentialsFile;
-use crate::storage::device::files::{damaged, hex_of, read_json, replace, write_json};
+use crate::storage::device::files::{damaged, read_json, replace, write_json};
 use crate::storage::device::key_copy::Identity;
 use crate::storage::device::marker::DEVICE_MARKER;
 use crate::storage::device::record::crc32c;
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::Path;
+use ullage_files::file_system::is_system_entry;
+use ullage_files::whole_file;
 use ullage_model::ids::{ClusterId, ClusterIncarnation, Epoch, VendorId};
 use ullage_protocol::ed25519::SigningKey;
-use ullage_transport::file_system::is_system_entry;
-use ullage_transport::whole_file;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct AgentMarker {
@@ -36,7 +36,7 @@ pub(super) struct AgentMarker {
 impl AgentMarker {
     /// Returns a checksum of the identity, in which a flipped bit would otherwise yield another valid value.
     fn checksum_with(&self, key: &SigningKey) -> Option<u32> {
-        let public_key = hex_of(&key.public_key().0);
+        let public_key = hex::encode(key.public_key().0);
         let text = format!(
             "{} {} {} {} {public_key}",
             self.cluster.as_ref()?,
@@ -200,7 +200,7 @@ fn initialize_identity(path: &Path, vendor: &Identity) -> Result<(), AgentError>
     if let Some(credentials) = &vendor.credentials {
         write_json(&path.join(CREDENTIALS), &CredentialsFile::from(credentials))?;
     }
-    replace(&path.join(KEY), hex_of(vendor.key.seed()).as_bytes())
+    replace(&path.join(KEY), hex::encode(vendor.key.seed()).as_bytes())
 }
 
 /// Treats deleting a missing file as success.

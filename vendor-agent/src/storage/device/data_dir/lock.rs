@@ -8,7 +8,7 @@ use std::path::Path;
 impl DataDir {
     /// Returns a value that distinguishes this directory from its copies.
     pub(crate) fn lock_id(&self) -> Result<u64, AgentError> {
-        ullage_transport::lock_id::of(&self.lock.0).map_err(AgentError::file("read", self.path.join("lock")))
+        ullage_files::lock_id::of(&self.lock.0).map_err(AgentError::file("read", self.path.join("lock")))
     }
 }
 

@@ -41,6 +41,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
+use ullage_files::vfs::{Backend as _, Os};
 use ullage_model::ids::{CopyId, DeviceId};
 use ullage_protocol::ed25519::SigningKey;
 
@@ -232,10 +233,7 @@ impl DataDir {
 pub(crate) fn private_socket(path: &Path) -> io::Result<UnixListener> {
     // Bind under a temporary name, and rename the socket only after its permissions are restricted.
     let temporary = path.with_extension("tmp");
-    match std::fs::remove_file(&temporary) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
+    Os.remove_if_present(&temporary)?;
     let listener = UnixListener::bind(&temporary)?;
     std::fs::set_permissions(&temporary, std::fs::Permissions::from_mode(0o600))?;
     std::fs::rename(&temporary, path)?;

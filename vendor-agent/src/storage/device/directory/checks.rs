@@ -2,14 +2,15 @@
 //! when a full one accepts data again.
 
 use super::DirectoryDevice;
-use crate::storage::device::file_system::{is_out_of_space, is_shortage};
-use crate::storage::device::probe::{self, BlockDevice};
+use crate::storage::device::probe;
 use crate::storage::device::{Fault, lock, marker, marker_copy, segment};
 use parking_lot::Mutex;
 use std::io;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 use std::time::{Duration, Instant};
+use ullage_files::drive::BlockDevice;
+use ullage_files::file_system::{is_out_of_space, is_shortage};
 
 /// The minimum time between two reads of the marker, and between two trial writes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);

@@ -6,10 +6,10 @@
 use super::DirectoryDevice;
 use super::roll::ActiveSegment;
 use crate::error::DeviceError;
-use crate::storage::device::file_system::{is_disconnected, is_out_of_space, is_shortage};
 use crate::storage::device::{Fault, WritePurpose, probe, segment};
 use std::io;
 use std::time::{Duration, Instant};
+use ullage_files::file_system::{is_disconnected, is_out_of_space, is_shortage};
 
 /// How long a shortage is reported after it last occurred.
 pub(super) const SHORTAGE_TTL: Duration = Duration::from_secs(60);

@@ -35,9 +35,7 @@ mod wipe;
 
 use super::backup_files::{BackupDirectory, BackupFiles};
 use super::direct::StagingBuffer;
-use super::file_system::{FileSystem, is_out_of_space};
 use super::owner_space::{OwnerGuard, OwnerSpace};
-use super::probe::BlockDevice;
 use super::read_ahead::ReadAhead;
 use super::reclaim::Reclaim;
 use super::record::{HEADER_BYTES, Record, RecordBody, is_aligned, record_span};
@@ -67,10 +65,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 use table::{SegmentSize, SegmentTable};
+use ullage_files::detached;
+use ullage_files::drive::BlockDevice;
+use ullage_files::file_system::{FileSystem, is_out_of_space};
+use ullage_files::fsync;
 use ullage_model::ids::{CopyId, DeviceId};
 use ullage_model::limits::{BLOCK_BYTES, SEGMENT_BYTES};
 use ullage_protocol::witness::SignedPosition;
-use ullage_transport::fsync;
 
 /// The maximum number of files kept open for reading, per device.
 const OPEN_FILES_MAX: u64 = 512;
@@ -216,8 +217,8 @@ impl DirectoryDevice {
             fault: Mutex::default(),
             shortage: Mutex::default(),
             is_solid_state: block_device.as_ref().is_some_and(BlockDevice::is_solid_state),
+            read_ahead: ReadAhead::of(block_device.as_ref()),
             block_device,
-            read_ahead: ReadAhead::of(metadata.dev()),
             last_marker_read: LastCheck::default(),
             last_trial_write: LastCheck::default(),
             backups: Mutex::new(BackupDirectory::of(path)),
@@ -728,8 +729,7 @@ impl Drop for DirectoryDevice {
             std::mem::take(&mut *self.files.lock()),
             self.lock.take(),
         );
-        let closing = std::thread::Builder::new().name("close-device".to_owned());
-        if let Err(error) = closing.spawn(move || drop(files)) {
+        if let Err(error) = detached::spawn(Box::new(move || drop(files))) {
             tracing::warn!(device = %self.id, %error, "cannot close the segment files in the background");
         }
     }

@@ -18,7 +18,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
-use ullage_transport::{file_system, fsync};
+use ullage_files::{file_system, fsync};
 
 /// The name of the reserve file in the device's directory.
 const RESERVE: &str = "ullage-reserve";

@@ -12,7 +12,7 @@ use rustix::io::Errno;
 use std::fs::File;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
-use ullage_transport::fsync;
+use ullage_files::fsync;
 
 /// A segment that is preallocated but still has its temporary name.
 pub(super) struct PreparedSegment {

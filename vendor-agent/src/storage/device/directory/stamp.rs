@@ -7,9 +7,9 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
+use ullage_files::{fsync, whole_file};
 use ullage_protocol::stamp_file::{self, SLOT_BYTES, Slot};
 use ullage_protocol::witness::SignedPosition;
-use ullage_transport::{fsync, whole_file};
 
 pub(super) fn read(device: &Path) -> Option<Slot> {
     let path = device.join(stamp_file::FILE);

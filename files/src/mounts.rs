@@ -3,14 +3,28 @@
 //! Comparing a directory's device with its parent's is not enough. In a container, a bind mount of an unmounted host directory is a
 //! mount point too. The table distinguishes the two, because it names the directory of the file system that is mounted.
 
-use super::drive;
+use crate::{drive, whole_file};
+use parking_lot::Mutex;
+use std::fs::File;
+use std::io;
+use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
-use ullage_transport::whole_file;
 
 /// The directories that exist to hold mount points.
 const MOUNT_PARENTS: [&str; 4] = ["/mnt", "/media", "/run/media", "/var/mnt"];
 /// Parts of the directory names that Kubernetes and its provisioners create for volumes.
 const VOLUME_NAMES: [&str; 3] = ["pvc-", "kubernetes.io~", "provisioner"];
+
+/// The table is read for each query, because the kernel announces only some changes. It is parsed only when it has changed.
+static TABLE: Mutex<Table> = Mutex::new(Table {
+    text: String::new(),
+    mounts: Vec::new(),
+});
+
+struct Table {
+    text: String,
+    mounts: Vec<Mount>,
+}
 
 /// How a path is mounted, and on which drive.
 #[derive(Clone, Debug)]
@@ -63,9 +77,7 @@ impl Location {
         let entry = drive::find(&mount.number, &mount.source);
         let drive = match entry.as_deref().and_then(Path::file_name) {
             Some(name) => name.display().to_string(),
-            None if mount.file_system == "zfs" => {
-                format!("zfs {}", mount.source.split('/').next().unwrap_or_default())
-            }
+            None if let Some(pool) = mount.zfs_pool() => format!("zfs {pool}"),
             None => format!("{} {}", mount.file_system, mount.number),
         };
         Self {
@@ -78,16 +90,13 @@ impl Location {
 impl Mount {
     /// Returns the mount that contains `path`. This does not access the path, so it cannot hang.
     pub fn containing(path: &Path) -> Option<Self> {
-        Self::find(&read(Path::new("/proc/self/mountinfo")), path)
+        with_table(|mounts| Self::find(mounts, path))
     }
 
     /// Of several mounts at one directory, the last is on top.
-    fn find(table: &str, path: &Path) -> Option<Self> {
-        let above = table
-            .lines()
-            .filter_map(Self::parse)
-            .filter(|it| path.starts_with(&it.point));
-        above.max_by_key(|it| it.point.as_os_str().len())
+    fn find(mounts: &[Self], path: &Path) -> Option<Self> {
+        let above = mounts.iter().filter(|it| path.starts_with(&it.point));
+        above.max_by_key(|it| it.point.as_os_str().len()).cloned()
     }
 
     fn parse(line: &str) -> Option<Self> {
@@ -105,6 +114,24 @@ impl Mount {
             file_system: file_system.to_owned(),
             source: source.to_owned(),
         })
+    }
+
+    fn zfs_pool(&self) -> Option<&str> {
+        self.source
+            .split('/')
+            .next()
+            .filter(|_| self.file_system == "zfs")
+    }
+
+    /// Returns the device number of the file system, or a hash of its ZFS pool's name.
+    fn share(&self) -> Option<u64> {
+        if let Some(pool) = self.zfs_pool() {
+            return Some(u64::from_le_bytes(
+                *blake3::hash(pool.as_bytes()).as_bytes().first_chunk()?,
+            ));
+        }
+        let (major, minor) = self.number.split_once(':')?;
+        Some(rustix::fs::makedev(major.parse().ok()?, minor.parse().ok()?))
     }
 
     /// `planned` has the configured mount points at and above `path`.
@@ -138,6 +165,32 @@ impl Mount {
             None => Kind::Within(self.point.clone()),
         }
     }
+}
+
+/// Returns a number that is equal for the subvolumes of a Btrfs file system, and for the datasets of a ZFS pool.
+pub(crate) fn share(path: &Path) -> io::Result<u64> {
+    let file = File::open(path)?;
+    let details = read(Path::new(&format!("/proc/self/fdinfo/{}", file.as_raw_fd())));
+    let id = details
+        .lines()
+        .find_map(|line| line.strip_prefix("mnt_id:"))
+        .map(str::trim);
+    with_table(|mounts| mounts.iter().find(|it| Some(it.id.as_str()) == id)?.share())
+        .ok_or_else(|| io::ErrorKind::NotFound.into())
+}
+
+fn with_table<T>(query: impl FnOnce(&[Mount]) -> T) -> T {
+    let text = read(Path::new("/proc/self/mountinfo"));
+    let mut table = TABLE.lock();
+    if table.text != text {
+        table.mounts = parse_table(&text);
+        table.text = text;
+    }
+    query(&table.mounts)
+}
+
+fn parse_table(text: &str) -> Vec<Mount> {
+    text.lines().filter_map(Mount::parse).collect()
 }
 
 /// Resolves the symbolic links in the part of `path` that exists.
@@ -187,8 +240,21 @@ fn read(file: &Path) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Mount, is_in_fstab};
+    use super::{Mount, is_in_fstab, parse_table};
     use std::path::{Path, PathBuf};
+
+    #[test]
+    fn datasets_of_one_zfs_pool_share_their_free_space() {
+        let table = "10 1 0:40 / /tank rw shared:5 - zfs tank rw,xattr,noacl\n\
+            11 10 0:41 / /srv/a rw - zfs tank/ullage/a rw,xattr,noacl\n\
+            12 10 0:42 / /tank/b rw - zfs tank2/ullage/a rw,xattr,noacl\n\
+            1 0 0:30 /@ / rw - btrfs /dev/sdc rw,subvol=/@\n";
+        let mounts = parse_table(table);
+        let share = |id: &str| mounts.iter().find(|it| it.id == id).unwrap().share().unwrap();
+        assert_eq!(share("10"), share("11"));
+        assert_ne!(share("11"), share("12"));
+        assert_eq!(share("1"), rustix::fs::makedev(0, 30));
+    }
 
     #[test]
     fn distinguishes_disks_from_mount_points_without_a_disk() {
@@ -218,7 +284,7 @@ mod tests {
                     .filter(|it| is_in_fstab(fstab, it))
                     .map(Path::to_owned)
                     .collect();
-                let kind = Mount::find(table, path)
+                let kind = Mount::find(&parse_table(table), path)
                     .expect("a mount")
                     .classify(path, &planned);
                 assert!(format!("{kind:?}").starts_with(expected), "{path:?}: {kind:?}");

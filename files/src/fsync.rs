@@ -39,6 +39,17 @@ pub fn parent_of(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), directory)
 }
 
+/// Creates a directory and its missing parents, and makes their entries durable.
+///
+/// # Errors
+/// If a directory cannot be created or synced.
+pub fn create_directories(path: &Path) -> io::Result<()> {
+    let is_missing = |ancestor: &&Path| !ancestor.as_os_str().is_empty() && !ancestor.exists();
+    let missing: Vec<&Path> = path.ancestors().take_while(is_missing).collect();
+    std::fs::create_dir_all(path)?;
+    missing.into_iter().rev().try_for_each(parent_of)
+}
+
 #[cfg(test)]
 mod tests {
     use super::{directory, parent_of};

@@ -1,0 +1,13 @@
+//! What the services assume about the timing of disks. Timeouts that depend on these facts are derived from them.
+
+use std::time::Duration;
+
+/// A disk may have spun down this long after its last write.
+pub const SLEEPS_AFTER: Duration = Duration::from_secs(60);
+/// How long a sleeping disk may need to spin up.
+pub const SPIN_UP: Duration = Duration::from_secs(20);
+/// How long an operation waits for a disk that may be asleep: the spin-up, and a margin for the operation itself.
+pub const SPIN_UP_TIMEOUT: Duration = SPIN_UP.saturating_add(Duration::from_secs(10));
+/// How long an unused thread of a Tokio blocking pool is kept. It exceeds the intervals of an idle node's checks, which would
+/// otherwise start a thread each time.
+pub const BLOCKING_THREAD_TTL: Duration = Duration::from_secs(30);
