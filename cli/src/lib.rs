@@ -1,39 +1,32 @@
-//! The `ullage` command line, and the code that assembles the services. The services' logic is in their own
-//! crates.
+//! The `ullage` command line. It parses flags and settings, and prints results. `ullage_node` assembles the services.
 
 // Declared first, because the other modules use its macros.
 #[macro_use]
 mod output;
 
 mod admin;
-mod backups;
 mod completion;
-mod data_directory;
-mod direct_agents;
-mod disk;
-mod environment;
+#[cfg(test)]
+mod encodings;
 mod escape;
 mod help;
-mod host_name;
-mod http;
 mod keygen;
 mod logging;
 mod mistakes;
 mod node;
-mod process_metrics;
 mod progress;
-mod runtime;
 mod service;
 #[cfg(test)]
 mod settings_tests;
 mod standalone;
-mod text_file;
-mod toml_file;
 mod vendor;
 mod verify;
 
 use clap::{FromArgMatches as _, Parser, Subcommand};
 use std::process::ExitCode;
+use ullage_node::{
+    BadConfiguration, format_error_chain, http, process_metrics, program_name, text_file, toml_file,
+};
 
 /// An S3-compatible object store built from the unused disk space of many servers.
 #[derive(Debug, Parser)]
@@ -83,11 +76,6 @@ enum Command {
     Completion(completion::Options),
 }
 
-/// An invalid flag, setting or file. The process exits with status 2.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-struct BadConfiguration(String);
-
 /// Runs the command given on the command line, and returns its exit code.
 pub fn run() -> ExitCode {
     let matches = help::command().try_get_matches();
@@ -125,25 +113,6 @@ pub fn run() -> ExitCode {
             ExitCode::from(if error.is::<BadConfiguration>() { 2 } else { 1 })
         }
     }
-}
-
-/// Returns the shell-escaped name by which this program was invoked, for suggested commands that users can
-/// paste.
-fn program_name() -> String {
-    let argv0 = std::env::args_os().next().unwrap_or_else(|| "ullage".into());
-    escape::for_shell(&argv0.to_string_lossy())
-}
-
-/// Formats an error with its causes, skipping any cause that the message already ends with.
-fn format_error_chain(error: &anyhow::Error) -> String {
-    let mut message = String::new();
-    for cause in error.chain().map(ToString::to_string) {
-        if !message.ends_with(&cause) {
-            let separator = if message.is_empty() { "" } else { ": " };
-            message = format!("{message}{separator}{cause}");
-        }
-    }
-    message
 }
 
 #[cfg(test)]

@@ -4,11 +4,8 @@
 //! so that text from a vendor or a tenant can neither forge a line nor control the terminal.
 
 use crate::escape;
-use prometheus::IntCounter;
-use prometheus::core::Collector as _;
 use serde_json::{Map, Value};
 use std::io::{self, IsTerminal, Write};
-use std::sync::OnceLock;
 use tracing::{Level, Metadata};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
@@ -21,21 +18,6 @@ const DEFAULT_FILTER: &str =
 
 /// The colours and styles that the subscriber uses on a terminal, each after an escape character.
 const STYLES: [&str; 9] = ["[0m", "[1m", "[2m", "[3m", "[31m", "[32m", "[33m", "[34m", "[35m"];
-
-/// Counts logged errors. It is unset until the metrics registry exists.
-static ERRORS: OnceLock<IntCounter> = OnceLock::new();
-
-/// Counts every ERROR line in `errors` from now on, and returns the counter to export. Only the first counter of a process is used,
-/// because a node's services share one log. A service that restarts within the process gets that counter back.
-pub fn count_errors(errors: IntCounter) -> IntCounter {
-    let first = ERRORS.get_or_init(|| errors.clone());
-    let id = |counter: &IntCounter| counter.desc().first().map(|description| description.id);
-    if id(first) == id(&errors) {
-        first.clone()
-    } else {
-        errors
-    }
-}
 
 /// A writer for standard error that counts ERROR lines. The subscriber requests one writer per line.
 #[derive(Clone, Copy)]
@@ -98,10 +80,8 @@ impl MakeWriter<'_> for LogWriter {
     }
 
     fn make_writer_for(&self, line: &Metadata<'_>) -> Self {
-        if *line.level() == Level::ERROR
-            && let Some(errors) = ERRORS.get()
-        {
-            errors.inc();
+        if *line.level() == Level::ERROR {
+            ullage_node::process_metrics::count_logged_error();
         }
         self.make_writer()
     }

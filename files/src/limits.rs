@@ -10,4 +10,4 @@ pub const SPIN_UP: Duration = Duration::from_secs(20);
 pub const SPIN_UP_TIMEOUT: Duration = SPIN_UP.saturating_add(Duration::from_secs(10));
 /// How long an unused thread of a Tokio blocking pool is kept. It exceeds the intervals of an idle node's checks, which would
 /// otherwise start a thread each time.
-pub const BLOCKING_THREAD_TTL: Duration = Duration::from_secs(30);
+pub const BLOCKING_THREAD_TTL: Duration = Duration::from_secs(90);

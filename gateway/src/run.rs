@@ -190,20 +190,25 @@ pub fn run(
         let (served, store_result, (), _) = tokio::join!(serving, store_task, background, reporting);
         // All requests have finished, so the session can be closed.
         if let Some(store) = slot.get() {
-            match tokio::time::timeout(END_SESSION_TIMEOUT, store.shutdown()).await {
-                Ok(Ok(())) => {}
-                Ok(Err(error)) => {
-                    tracing::warn!(%error, "cannot close the gateway's session; it will expire automatically")
-                }
-                Err(_) => {
-                    tracing::warn!(
-                        "timed out closing the gateway's session with the metadata service; it will expire automatically"
-                    )
-                }
-            }
+            close_session(store).await;
         }
         served.and(store_result)
     })
+}
+
+/// Returns the leased space of a gateway whose requests have all finished.
+pub async fn close_session(store: &Store) {
+    match tokio::time::timeout(END_SESSION_TIMEOUT, store.shutdown()).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => {
+            tracing::warn!(%error, "cannot close the gateway's session; it will expire automatically")
+        }
+        Err(_) => {
+            tracing::warn!(
+                "timed out closing the gateway's session with the metadata service; it will expire automatically"
+            )
+        }
+    }
 }
 
 /// Returns the name under which operators see this gateway. The port and the ID distinguish the gateways of one machine. Sessions

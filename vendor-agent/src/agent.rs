@@ -30,6 +30,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
 use ullage_model::ids::{ClusterId, CopyId, DeviceId, VendorId};
 use ullage_model::signature::PublicKey;
 use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, DownloadConfirmation, ReadRequest};
@@ -242,6 +243,22 @@ impl Agent {
         })
     }
 
+    /// Waits for `stop`.
+    ///
+    /// # Errors
+    /// [`AgentError::Removed`] as soon as the metadata service reports that the vendor was removed.
+    pub fn watch_removal(
+        self: Arc<Self>,
+        stop: CancellationToken,
+    ) -> BoxFuture<'static, Result<(), AgentError>> {
+        Box::pin(async move {
+            self.membership
+                .removal
+                .watch(self.config.directories(), stop)
+                .await
+        })
+    }
+
     /// Stores a chunk. The first hop of the header's route is this vendor; the chunk is forwarded to the
     /// remaining hops while it is still arriving. The returned stream yields one report per hop as it becomes
     /// available, and the work continues if the caller drops it. The caller is in this process, so it gets no
@@ -432,13 +449,6 @@ impl Agent {
         while self.in_flight_bytes() > 0 && Instant::now() < until {
             sleep(POLL_INTERVAL).await;
         }
-    }
-
-    /// Stops the workers once the queued writes are done, and flushes the index. Blocks. Later chunks are
-    /// rejected.
-    pub fn close(&self) {
-        self.stop_accepting();
-        self.storage.close();
     }
 
     /// Drops this reference to a stopped agent, and waits until all other references and all of its tasks are

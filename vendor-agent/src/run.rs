@@ -210,7 +210,7 @@ impl Service {
             };
             running.spawn(
                 "removal watch",
-                watch_removal(Arc::clone(&agent), stop.clone()).map(report.clone()),
+                Arc::clone(&agent).watch_removal(stop.clone()).map(report.clone()),
             );
             let (stop_agent, ending) = watch::channel(false);
             running.spawn(
@@ -288,14 +288,6 @@ fn server_limits() -> ServerLimits {
         drain: DRAIN_TIMEOUT,
         ..ServerLimits::default()
     }
-}
-
-async fn watch_removal(agent: Arc<Agent>, stop: CancellationToken) -> Result<(), AgentError> {
-    agent
-        .membership
-        .removal
-        .watch(agent.config.directories(), stop)
-        .await
 }
 
 /// Applies the device settings whenever the configuration is reloaded.

@@ -1,6 +1,5 @@
 //! The HTTP client for the admin API. Requests are signed with SigV4 for the service `ullage`.
 
-use super::credentials::Credentials;
 use super::doctor::fault::causes;
 use super::http;
 use crate::escape;
@@ -14,6 +13,7 @@ use std::path::Path;
 use std::time::Duration;
 use ullage_admin_api::status::{GetStatus, Status};
 use ullage_admin_api::{EncodedRequest, ErrorBody, JsonRequest, PagedRequest, SERVICE};
+use ullage_node::credentials::Credentials;
 use ullage_s3_client::ServiceError;
 use ullage_s3_client::signing::{self, Signer};
 use ullage_transport::trusted_cas::TrustedCas;

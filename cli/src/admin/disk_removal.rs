@@ -1,14 +1,14 @@
 //! Queries the store before `ullage admin disk init` erases a disk. The disk's own record of its removal is no proof: a restore undoes
 //! later removals, and a store that has lost its metadata may need the backups on the disk.
 
-use super::{Credentials, Options, endpoint};
-use crate::backups::local;
-use crate::disk::{self, identity::Identity};
+use super::{Options, endpoint};
 use crate::{BadConfiguration, format_error_chain};
 use anyhow::bail;
 use std::path::Path;
 use ullage_admin_api::status::{GetStatus, Status};
 use ullage_admin_api::vendors::{ListVendors, Vendor};
+use ullage_node::backups::local;
+use ullage_node::disk::{self, identity::Identity};
 
 /// Fails unless the disk's store confirms that it no longer needs anything on the disk at `path`.
 pub(super) fn confirm(options: &Options, path: &Path, identity: &Identity) -> anyhow::Result<()> {
@@ -30,7 +30,7 @@ pub(super) fn confirm(options: &Options, path: &Path, identity: &Identity) -> an
 
 fn query(options: &Options) -> anyhow::Result<(Status, Vec<Vendor>)> {
     let given = options.access_key.clone().zip(options.secret_key.clone());
-    let credentials = Credentials::find(given, options.data.as_deref(), false)?;
+    let credentials = super::credentials::find(given, options.data.as_deref(), false)?;
     let client = endpoint::find(options, false).client(credentials)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -21,7 +21,7 @@ pub(super) enum DiskCommand {
     /// List the disks of all machines with their state, space, errors and last scrub.
     List,
     /// Allow the node on this machine to use an empty --disk path. It needs no restart.
-    Init(crate::disk::init::Options),
+    Init(super::disk_init::Options),
     /// Move all data off a disk and remove it from the store. Ctrl+C stops waiting, but the drain continues.
     Drain {
         /// MACHINE:PATH, or PATH if only one machine has it.

@@ -3,49 +3,34 @@
 
 use super::Options;
 use super::client::Client;
-use super::credentials::{CREDENTIALS_FILE, Credentials};
-use crate::environment::variable;
 use crate::http::read_cas;
 use crate::{BadConfiguration, escape, text_file, toml_file};
-use serde::{Deserialize, Serialize};
 use std::cell::LazyCell;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use ullage_node::credentials::{CREDENTIALS_FILE, Credentials};
+use ullage_node::endpoint::{ENDPOINT_FILE, SavedEndpoint};
+use ullage_node::environment::variable;
 
-/// The name of the file that contains a [`StandaloneEndpoint`] in a standalone store's data directory.
-pub const ENDPOINT_FILE: &str = "endpoint.toml";
 /// The gateway's default region.
 const DEFAULT_REGION: &str = "us-east-1";
 /// The gateway's default admin port.
 const DEFAULT_PORT: &str = "9001";
 
-/// The address and region with which a standalone store or a node was last started.
-#[derive(Debug, Deserialize, Serialize)]
-pub struct StandaloneEndpoint {
-    /// The address that the admin listener was bound to.
-    pub admin_listen: String,
-    pub admin_tls_cert_file: Option<PathBuf>,
-    pub region: String,
-    /// The file with the root keys of a node, which keeps no copy of them.
-    pub secret_file: Option<PathBuf>,
-}
-
-impl StandaloneEndpoint {
-    /// Returns `None` if the file is invalid or missing. Stores from earlier releases do not write it.
-    pub(super) fn read(data: &Path) -> Option<Self> {
-        let file = data.join(ENDPOINT_FILE);
-        let cause = match text_file::read(&file).map(|text| toml::from_str::<Self>(&text)) {
-            Ok(Ok(saved)) => return Some(saved),
-            Ok(Err(error)) => toml_file::cause(&error),
-            Err(error) if error.kind() == ErrorKind::NotFound => return None,
-            Err(error) => error.to_string(),
-        };
-        eprintln!(
-            "Note: cannot read the store's address and region from {}: {cause}",
-            file.display()
-        );
-        None
-    }
+/// Returns `None` if the file is invalid or missing. Stores from earlier releases do not write it.
+pub(super) fn read_saved(data: &Path) -> Option<SavedEndpoint> {
+    let file = data.join(ENDPOINT_FILE);
+    let cause = match text_file::read(&file).map(|text| toml::from_str::<SavedEndpoint>(&text)) {
+        Ok(Ok(saved)) => return Some(saved),
+        Ok(Err(error)) => toml_file::cause(&error),
+        Err(error) if error.kind() == ErrorKind::NotFound => return None,
+        Err(error) => error.to_string(),
+    };
+    eprintln!(
+        "Note: cannot read the store's address and region from {}: {cause}",
+        file.display()
+    );
+    None
 }
 
 /// Fails if `data` is not the directory of a standalone store. Otherwise a typo would send the command to whichever
@@ -98,7 +83,7 @@ impl Endpoint {
 
 /// Returns the endpoint and the region. Skips the AWS variables if `aws_env_is_other_store` is set.
 pub(super) fn find(options: &Options, aws_env_is_other_store: bool) -> Endpoint {
-    let saved = LazyCell::new(|| options.data.as_deref().and_then(StandaloneEndpoint::read));
+    let saved = LazyCell::new(|| options.data.as_deref().and_then(read_saved));
     let local_certificate = match options.endpoint {
         Some(_) => None,
         None => variable("ULLAGE_ADMIN_TLS_CERT_FILE")

@@ -13,6 +13,7 @@ mod client;
 pub(crate) mod credentials;
 mod csv;
 mod deletion_delay;
+mod disk_init;
 mod disk_removal;
 mod disks;
 mod doctor;
@@ -58,9 +59,8 @@ use buckets::BucketCommand;
 use checkout::{Checkout, ReleaseCommand};
 use clap::{Args, Subcommand};
 use client::{AdminApiError, Client};
-pub use credentials::{CREDENTIALS_FILE, Credentials};
 use doctor::Doctor;
-pub use endpoint::{ENDPOINT_FILE, StandaloneEndpoint, local_gateway_url};
+pub use endpoint::local_gateway_url;
 use fat::FatCommand;
 use members::{InviteCommand, MetadCommand};
 use print::Printer;
@@ -68,6 +68,7 @@ use reqwest::StatusCode;
 use reserve::ReserveCommand;
 use settlement::Settlement;
 use std::path::PathBuf;
+use ullage_node::credentials::Credentials;
 use upgrade::UpgradeCommand;
 use users::{KeyCommand, UserCommand};
 use vendors::VendorCommand;
@@ -262,14 +263,14 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     }
     if let Some(Command::Disk(disks::DiskCommand::Init(init))) = &options.command {
         // It needs a store and credentials only to erase a disk.
-        return crate::disk::init::run(init, &|path, disk| disk_removal::confirm(&options, path, disk));
+        return disk_init::run(init, &|path, disk| disk_removal::confirm(&options, path, disk));
     }
     if let (Some(data), None) = (&options.data, &options.endpoint) {
         endpoint::check_data_directory(data)?;
     }
     let aws_env_is_other_store = options.targets_other_store();
     let given = options.access_key.clone().zip(options.secret_key.clone());
-    let credentials = Credentials::find(given, options.data.as_deref(), aws_env_is_other_store);
+    let credentials = credentials::find(given, options.data.as_deref(), aws_env_is_other_store);
     let endpoint = endpoint::find(&options, aws_env_is_other_store);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("cannot start the async runtime")?;
@@ -299,7 +300,7 @@ fn explain_credential_source(error: anyhow::Error, options: &Options) -> anyhow:
     let env_overrides_data = options.data.is_some()
         && options.access_key.is_none()
         && !options.targets_other_store()
-        && Credentials::from_aws_env().is_some();
+        && credentials::from_aws_env().is_some();
     let is_forbidden = error
         .downcast_ref::<AdminApiError>()
         .is_some_and(|api_error| api_error.status == StatusCode::FORBIDDEN);

@@ -2,12 +2,13 @@
 //! see it, and suggests commands to run next.
 
 use super::client::{AdminApiError, Client, GatewayUnreachable, Raw};
-use super::{CREDENTIALS_FILE, Options, advice, explain_credential_source, print};
+use super::{Options, advice, explain_credential_source, print};
 use crate::{escape, progress};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::path::Path;
 use ullage_admin_api::status::{GetStatus, Status};
+use ullage_node::credentials::CREDENTIALS_FILE;
 
 /// The data directory that `make run` uses.
 const DEFAULT_DATA_DIR: &str = "./ullage-data";

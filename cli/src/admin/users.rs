@@ -208,7 +208,7 @@ fn load_policy(policy: &str) -> anyhow::Result<Box<RawValue>> {
 #[cfg(test)]
 mod tests {
     use super::load_policy;
-    use crate::text_file::testing::encodings;
+    use crate::encodings::encodings;
 
     #[test]
     fn reads_policy_file_in_any_supported_encoding() -> anyhow::Result<()> {

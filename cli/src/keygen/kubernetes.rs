@@ -7,9 +7,7 @@
 //! creating an empty marker Secret.
 
 use super::api_server::{ApiServer, SecretCreation};
-use super::generate_secret;
 use crate::BadConfiguration;
-use crate::admin::credentials::Credentials;
 use anyhow::Context as _;
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -17,6 +15,8 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 use ullage_model::units::parse_seconds;
+use ullage_node::credentials::Credentials;
+use ullage_node::secrets::generate_secret;
 
 /// The keys in the root user's Secret. The names match those in the Helm charts of other stores.
 const ROOT_KEYS: [&str; 2] = ["rootUser", "rootPassword"];

@@ -1,19 +1,18 @@
 //! `ullage gateway`.
 
-use super::layers::{invalid_settings, load, missing_setting, overrides_from, secret};
-use super::root_keys::RootKeyFiles;
-use super::{Common, addresses, signals};
-use crate::host_name::host_name;
-use crate::{BadConfiguration, process_metrics};
-use anyhow::Context as _;
+use super::Common;
+use super::layers::{invalid_settings, load, overrides_from};
 use std::path::PathBuf;
-use tokio_util::sync::CancellationToken;
 use toml::Value;
 use ullage_gateway::Environment;
 use ullage_gateway::config::GatewayConfig;
-use ullage_gateway_core::error::Error;
+use ullage_node::host_name::host_name;
+use ullage_node::secrets::secret;
+use ullage_node::services::gateway::serve;
+use ullage_node::services::root_keys::RootKeyFiles;
+use ullage_node::services::{addresses, signals};
+use ullage_node::{BadConfiguration, missing_setting, process_metrics};
 use ullage_settings::Flags;
-use ullage_transport::supervisor::Supervisor;
 
 /// Options of `ullage gateway`.
 #[derive(Debug, clap::Args)]
@@ -88,33 +87,6 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     })
 }
 
-/// Runs a gateway until `stop` is cancelled or a background task panics.
-pub async fn serve(
-    config: GatewayConfig,
-    key_files: RootKeyFiles,
-    mut environment: Environment,
-    stop: CancellationToken,
-) -> anyhow::Result<()> {
-    let root_keys = ullage_gateway::root_keys(&config)?;
-    let supervisor = Supervisor::default();
-    key_files
-        .watch(&supervisor, root_keys.clone())
-        .context("cannot start the thread that reloads the root keys")?;
-    environment.root_keys = Some(root_keys);
-    let mut running = std::pin::pin!(ullage_gateway::run(config, environment, stop.clone()));
-    let result = tokio::select! {
-        result = &mut running => result,
-        failure = supervisor.failed() => {
-            stop.cancel();
-            running.await.and(Err(Error::Task(failure)))
-        }
-    };
-    result.map_err(|error| match error {
-        Error::Config(_) | Error::Kek(_) => BadConfiguration(error.to_string()).into(),
-        other => anyhow::Error::from(other).context("the gateway failed"),
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::Options;
@@ -172,7 +144,7 @@ mod tests {
             .settings()
             .expect_err("plain HTTP on a non-loopback address must be rejected");
         assert!(refused.to_string().contains("admin_listen"), "{refused}");
-        assert!(crate::service::check_address("metad", "a:1;b:1").is_err());
+        assert!(super::addresses::check_address("metad", "a:1;b:1").is_err());
         for (flag, value, expected) in [
             ("--metad", "http://a:1", "TLS"),
             ("--listen", "https://127.0.0.1:9000", "plain HTTP"),

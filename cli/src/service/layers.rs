@@ -1,13 +1,11 @@
 //! Layered settings: values from the environment and flags override those in a TOML file. clap has already
 //! given flags precedence over the environment.
 
-use crate::{BadConfiguration, text_file, toml_file};
 use serde::de::DeserializeOwned;
 use std::path::Path;
 use toml::{Table, Value};
-use ullage_model::text;
+use ullage_node::{BadConfiguration, missing_setting, text_file, toml_file};
 use ullage_settings::{Declared, Flags, resolve_aliases};
-use ullage_transport::secret_file;
 
 /// Returns the settings that were set by flags and environment variables.
 ///
@@ -95,69 +93,12 @@ fn explain(file: Option<&Path>, error: &toml::de::Error) -> BadConfiguration {
     }
 }
 
-/// Returns the error for a missing setting, with instructions for supplying it.
-pub fn missing_setting(file: Option<&Path>, name: &str) -> BadConfiguration {
-    let flag = name.replace('_', "-");
-    BadConfiguration(match file {
-        Some(file) => format!(
-            "the setting `{name}` is required: specify --{flag}, or set it in {}",
-            file.display()
-        ),
-        None => {
-            format!("the setting `{name}` is required: specify --{flag}, or a settings file with --config")
-        }
-    })
-}
-
 /// Wraps a service's validation error, and names the file that the settings may have come from.
 pub fn invalid_settings(file: Option<&Path>, reason: &dyn std::fmt::Display) -> BadConfiguration {
     BadConfiguration(match file {
         Some(file) => format!("{reason} (settings were also read from {})", file.display()),
         None => reason.to_string(),
     })
-}
-
-/// Checks that `address` is HOST:PORT.
-///
-/// # Errors
-/// `BadConfiguration`, naming the setting.
-pub fn check_address(name: &str, address: &str) -> Result<(), BadConfiguration> {
-    let parts = address.rsplit_once(':');
-    match parts.map(|(host, port)| {
-        (
-            host.is_empty() || host.contains([' ', ',', ';', '/']),
-            port.parse::<u16>(),
-        )
-    }) {
-        Some((false, Ok(_))) => Ok(()),
-        _ => Err(BadConfiguration(format!("{name} = {address:?} is not HOST:PORT"))),
-    }
-}
-
-/// Returns a secret that is given either directly or in a file.
-///
-/// # Errors
-/// `BadConfiguration` if both are given, if the file is unreadable or readable by other users, or if the
-/// secret is empty.
-pub fn secret(name: &str, direct: Option<&str>, file: Option<&Path>) -> anyhow::Result<Option<String>> {
-    let secret = match (direct, file) {
-        (None, None) => return Ok(None),
-        (Some(_), Some(file)) => anyhow::bail!(BadConfiguration(format!(
-            "{name} is set both directly and by the file {}; use only one",
-            file.display()
-        ))),
-        (Some(text), None) => text.to_owned(),
-        (None, Some(file)) => {
-            let text = secret_file::read_named(file, &name.trim_start_matches("ULLAGE_").to_lowercase());
-            let text = text.map_err(|error| BadConfiguration(format!("{name}_file: {error}")))?;
-            text.to_string()
-        }
-    };
-    let secret = text::trimmed(&secret).to_owned();
-    if secret.is_empty() {
-        anyhow::bail!(BadConfiguration(format!("{name} is empty")));
-    }
-    Ok(Some(secret))
 }
 
 #[cfg(test)]
@@ -211,12 +152,13 @@ pub mod testing {
 
 #[cfg(test)]
 mod tests {
-    use super::{load, secret};
-    use crate::text_file::testing::encodings;
+    use super::load;
+    use crate::encodings::encodings;
     use std::fs::Permissions;
     use std::os::unix::fs::PermissionsExt as _;
     use std::path::PathBuf;
     use toml::Table;
+    use ullage_node::secrets::secret;
     use ullage_settings::format::{Directory, List, Milliseconds, Number, Section};
     use ullage_settings::settings;
 

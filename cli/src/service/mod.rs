@@ -2,17 +2,12 @@
 //! environment and flags, and then runs the service until a signal stops it. The services themselves are in
 //! their own crates.
 
-pub mod addresses;
 pub mod gateway;
 pub mod layers;
 pub mod metad;
 pub mod recover;
-pub mod root_keys;
 mod show;
-pub mod signals;
 pub mod vendor_agent;
-
-pub use layers::{check_address, secret};
 
 use std::path::PathBuf;
 

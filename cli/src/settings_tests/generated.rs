@@ -2,14 +2,14 @@
 //! a file is stale, and rewrite it if `ULLAGE_WRITE_GOLDEN` is set.
 
 use crate::Arguments;
-use crate::node::settings as node;
-use crate::standalone::settings::{Settings, StoreSettings};
 use anyhow::{Context as _, ensure};
 use clap::CommandFactory as _;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use ullage_gateway::config::GatewayConfig;
 use ullage_metad::config::MetadFile;
+use ullage_node::server::settings as node;
+use ullage_node::standalone::settings::{Settings, StoreSettings};
 use ullage_settings::{Declared as _, Setting};
 use ullage_vendor_agent::Config as AgentConfig;
 

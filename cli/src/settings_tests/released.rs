@@ -2,13 +2,13 @@
 //! operators' files and units, so nothing may be removed from these samples.
 
 use crate::Arguments;
-use crate::node::settings::Settings as NodeSettings;
-use crate::standalone::settings::Settings;
 use clap::{CommandFactory as _, Parser as _};
 use serde::de::DeserializeOwned;
 use toml::{Table, Value};
 use ullage_gateway::config::GatewayConfig;
 use ullage_metad::config::MetadFile;
+use ullage_node::server::settings::Settings as NodeSettings;
+use ullage_node::standalone::settings::Settings;
 use ullage_vendor_agent::Config as AgentConfig;
 
 const METAD: &str = r#"

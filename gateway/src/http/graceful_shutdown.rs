@@ -18,14 +18,6 @@ pub struct ShutdownTiming {
     pub grace: Duration,
 }
 
-impl ShutdownTiming {
-    /// Returns the maximum duration of the whole shutdown.
-    #[must_use]
-    pub fn total(&self) -> Duration {
-        self.delay.saturating_add(self.grace)
-    }
-}
-
 /// The signals for the shutdown phases, in the order in which they fire.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ShutdownSignals {

@@ -32,7 +32,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("vendor-agent", &["model", "protocol", "files", "metrics", "settings", "transport"]),
     ("gateway/core", &["model", "protocol", "files", "metrics", "transport", "s3/policy", "s3/protocol"]),
     ("gateway", &["model", "protocol", "files", "metrics", "settings", "transport", "admin-api", "s3/select", "s3/policy", "s3/protocol", "s3/client", "s3/translate", "gateway/core"]),
-    ("cli", &["model", "protocol", "files", "metrics", "settings", "transport", "admin-api", "s3/protocol", "s3/policy", "s3/client", "s3/translate", "metad", "vendor-agent", "gateway/core", "gateway"]),
+    ("node", &["model", "protocol", "files", "metrics", "settings", "transport", "admin-api", "s3/protocol", "s3/client", "metad", "vendor-agent", "gateway/core", "gateway"]),
+    ("cli", &["model", "protocol", "files", "settings", "transport", "admin-api", "s3/protocol", "s3/policy", "s3/client", "s3/translate", "metad", "vendor-agent", "gateway", "node"]),
     ("integration", &["model", "protocol", "admin-api", "s3/protocol", "s3/client"]),
     ("bench", &["model", "protocol", "transport", "admin-api", "s3/protocol", "s3/client", "gateway/core", "metad", "integration"]),
 ];

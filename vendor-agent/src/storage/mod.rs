@@ -227,7 +227,7 @@ impl Storage {
     }
 
     /// Stops the workers after they have written all queued records, and flushes the index. Blocks.
-    pub(crate) fn close(&self) {
+    fn close(&self) {
         self.devices.stop().into_iter().for_each(Worker::join);
         self.fat.flush();
     }

@@ -342,7 +342,7 @@ impl User {
     /// is unreadable or is readable by other users.
     pub(super) fn secret_key(&self) -> anyhow::Result<Option<String>> {
         let file = self.secret_key_file.as_deref();
-        crate::service::secret("secret_key", self.secret_key.as_deref(), file)
+        ullage_node::secrets::secret("secret_key", self.secret_key.as_deref(), file)
             .map_err(|error| BadConfiguration(format!("user {:?}: {error}", self.name())).into())
     }
 }

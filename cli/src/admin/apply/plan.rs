@@ -5,7 +5,6 @@ use super::document::{Bucket, Class, Document, User};
 use super::iam;
 use crate::BadConfiguration;
 use crate::admin::client::{AdminApiError, Client};
-use crate::admin::credentials::Credentials;
 use anyhow::{Context, bail, ensure};
 use reqwest::StatusCode;
 use serde::Serialize;
@@ -23,6 +22,7 @@ use ullage_admin_api::users::{
 use ullage_admin_api::{EncodedRequest, Request as _};
 use ullage_model::limits::CHUNK_BYTES_DEFAULT;
 use ullage_model::units;
+use ullage_node::credentials::Credentials;
 
 /// A change to one resource, with the requests that apply it.
 pub(super) struct Change {

@@ -15,10 +15,6 @@ use super::download::Download;
 use super::full::IncomingBackup;
 use crate::admin::client::Client;
 use crate::admin::interrupt::Interrupts;
-use crate::backups::catalog::{ChainFile, Timeline};
-use crate::backups::encryption::{BackupKey, Encryptor, is_missing_key};
-use crate::backups::place::{IDLE_TIMEOUT, Place};
-use crate::backups::source::Files;
 use crate::{BadConfiguration, format_error_chain};
 use anyhow::{Context as _, anyhow, bail, ensure};
 use std::cell::{Cell, RefCell};
@@ -33,6 +29,10 @@ use ullage_admin_api::backups::{
 };
 use ullage_metad::backup::{BackupError, HistoryMark, LOG_TARGET, LogSegment};
 use ullage_model::cluster_time::WallTime;
+use ullage_node::backups::catalog::{ChainFile, Timeline};
+use ullage_node::backups::encryption::{BackupKey, Encryptor, is_missing_key};
+use ullage_node::backups::place::{IDLE_TIMEOUT, Place};
+use ullage_node::backups::source::Files;
 use ullage_protocol::backoff::Backoff;
 use ullage_protocol::backup::SEGMENT_BYTES_MAX;
 

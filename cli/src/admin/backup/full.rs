@@ -2,14 +2,14 @@
 
 use super::download::Download;
 use crate::admin::client::Client;
-use crate::backups::encryption::{BackupKey, Encryptor};
-use crate::backups::place::Destination;
 use crate::progress::{Measure, Progress};
 use anyhow::Context as _;
 use bytes::Bytes;
 use ullage_admin_api::Request as _;
 use ullage_admin_api::backups::GetBackup;
 use ullage_metad::backup::{BackupError, Header, Reader, StreamVerifier};
+use ullage_node::backups::encryption::{BackupKey, Encryptor};
+use ullage_node::backups::place::Destination;
 
 const HEADER_BYTES_MAX: usize = 64 * 1024;
 

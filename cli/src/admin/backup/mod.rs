@@ -10,11 +10,6 @@ use super::client::Client;
 use super::interrupt::Interrupts;
 use super::print::{Printer, Table};
 use crate::BadConfiguration;
-use crate::backups::encryption::BackupKey;
-use crate::backups::file::NewFile;
-use crate::backups::name::{BackupName, KeepNewest};
-use crate::backups::place::{Destination, IDLE_TIMEOUT, Place};
-use crate::backups::upload::parse_part_size;
 use anyhow::{Context, anyhow, bail};
 use clap::{Args, Subcommand};
 use full::IncomingBackup;
@@ -27,6 +22,11 @@ use ullage_admin_api::backups::{
 };
 use ullage_metad::backup::Header;
 use ullage_model::units::parse_duration;
+use ullage_node::backups::encryption::BackupKey;
+use ullage_node::backups::file::NewFile;
+use ullage_node::backups::name::{BackupName, KeepNewest};
+use ullage_node::backups::place::{Destination, IDLE_TIMEOUT, Place};
+use ullage_node::backups::upload::parse_part_size;
 
 /// Printed below the description of a new backup.
 const KEK_REMINDER: &str = "\nAlso back up the key-encryption key (KEK), and store it separately from this backup: no object can \

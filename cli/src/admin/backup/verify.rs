@@ -3,7 +3,6 @@
 use super::describe;
 use crate::admin::interrupt::Interrupts;
 use crate::admin::print::{Printer, Table};
-use crate::backups::source::{Source, parse_time};
 use crate::progress::{Measure, Progress};
 use anyhow::{Context as _, anyhow};
 use serde_json::{Value, json};
@@ -11,6 +10,7 @@ use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 use ullage_metad::backup::{Chain, RestoreError};
 use ullage_metad::raft::{Replayed, verify_chain};
+use ullage_node::backups::source::{Source, parse_time};
 use ullage_s3_protocol::time::UnixMs;
 
 #[derive(Debug, clap::Args)]
@@ -37,7 +37,7 @@ pub(super) fn run(options: &Options, out: Printer) -> anyhow::Result<()> {
     };
     let scratch = (!source.is_file()).then(|| create_scratch(options)).transpose()?;
     let scratch_path = scratch.as_ref().map(|directory| directory.path().to_owned());
-    let runtime = crate::runtime::start()?;
+    let runtime = ullage_node::runtime::start()?;
     let facts = runtime.block_on(async {
         let mut interrupts = Interrupts::listen()?;
         tokio::select! {

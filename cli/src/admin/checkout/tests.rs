@@ -2,7 +2,6 @@
 
 use super::files::{CheckoutFiles, CheckoutStage, DownloadCheckpoint};
 use super::{Checkout, CheckoutOutcome, Client, S3Options, check_out, receipts};
-use crate::admin::credentials::Credentials;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::path::Path;
@@ -10,6 +9,7 @@ use std::sync::Arc;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
+use ullage_node::credentials::Credentials;
 
 /// A mock server that passes each request line to a closure, and responds with the status and body that it
 /// returns.

@@ -412,6 +412,38 @@ async fn hung_disk_blocks_neither_the_start_nor_the_exit() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn device_vendor_beside_disks_starts_once_its_files_are_repaired() -> anyhow::Result<()> {
+    let mut store = directories(2)?;
+    let device = store.nodes.directory().join("extra-device");
+    std::fs::create_dir(&device)?;
+    store.set_flag(0, "--device", device.display());
+    store.start().await?;
+    store.nodes.start_until_joined(3).await?;
+    store.stop(0).await?;
+
+    let key = store.machine(0).data.join("vendor/key");
+    let intact = std::fs::read(&key)?;
+    std::fs::write(&key, "damaged")?;
+    store.start().await?;
+    store.wait_for_log(0, "continuing without the vendor in").await?;
+    store.wait_for_finding(0, "vendor_offline").await?;
+
+    std::fs::write(&key, intact)?;
+    let admin = store.admin(0);
+    settle::until(settle::deadline(), async || {
+        let status = admin.status()?;
+        ensure!(
+            status.finding("vendor_offline").is_none(),
+            "{:?}",
+            status.findings
+        );
+        Ok(())
+    })
+    .await?;
+    store.stop(0).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn node_moves_from_devices_to_disks_on_the_same_paths() -> anyhow::Result<()> {
     let mut store = directories(2)?;
     let paths = [0, 1].map(|disk| store.path(0, disk));

@@ -1,0 +1,129 @@
+//! A pair of access keys, and the files that store one.
+
+use crate::{BadConfiguration, text_file};
+use anyhow::Context as _;
+use rand::TryRngCore;
+use rand::rngs::OsRng;
+use std::path::Path;
+
+/// Name of the credentials file in a standalone store's data directory.
+pub const CREDENTIALS_FILE: &str = "credentials";
+/// The profile to use if none is specified.
+pub const DEFAULT_PROFILE: &str = "default";
+
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Credentials {
+    pub access_key: String,
+    pub secret_key: String,
+}
+
+impl std::fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Credentials")
+            .field("access_key", &self.access_key)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Credentials {
+    /// Generates a random key pair. Fails if the system's random number generator does.
+    pub fn generate() -> anyhow::Result<Self> {
+        let (mut access_key, mut secret_key) = ([0; 10], [0; 20]);
+        for bytes in [&mut access_key[..], &mut secret_key[..]] {
+            OsRng
+                .try_fill_bytes(bytes)
+                .context("cannot get random bytes from the system")?;
+        }
+        Ok(Self {
+            access_key: hex::encode_upper(access_key),
+            secret_key: hex::encode(secret_key),
+        })
+    }
+
+    /// Reads the root keys from the secret file of a node.
+    pub fn from_secret_file(file: &Path) -> anyhow::Result<Self> {
+        let key = |name| {
+            let value = ullage_transport::secret_file::read_named(file, name);
+            let value =
+                value.map_err(|error| BadConfiguration(format!("cannot read the root keys: {error}")))?;
+            anyhow::Ok(value.trim().to_owned())
+        };
+        Ok(Self {
+            access_key: key("root_access_key")?,
+            secret_key: key("root_secret_key")?,
+        })
+    }
+
+    /// Reads the profile `default` of a file in the AWS credentials format.
+    pub fn read(path: &Path) -> anyhow::Result<Self> {
+        Self::read_profile(path, DEFAULT_PROFILE)
+    }
+
+    pub fn read_profile(path: &Path, profile: &str) -> anyhow::Result<Self> {
+        let text = text_file::read(path)
+            .map_err(|error| BadConfiguration(format!("cannot read {}: {error}", path.display())))?;
+        Self::parse(&text, profile).map_err(|missing| {
+            BadConfiguration(format!(
+                "{}: {missing} is missing in profile [{profile}]",
+                path.display()
+            ))
+            .into()
+        })
+    }
+
+    /// Formats the keys as an AWS credentials file.
+    pub fn to_text(&self) -> String {
+        let Self {
+            access_key,
+            secret_key,
+        } = self;
+        format!("[default]\naws_access_key_id = {access_key}\naws_secret_access_key = {secret_key}\n")
+    }
+
+    fn parse(text: &str, wanted_profile: &str) -> Result<Self, &'static str> {
+        let mut profile = "";
+        let (mut access_key, mut secret_key) = (None, None);
+        for line in text.lines().map(str::trim) {
+            if let Some((name, _comment)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+                profile = name.trim();
+            } else if let Some((name, value)) = line.split_once('=').filter(|_| profile == wanted_profile) {
+                // Key names are case-insensitive, as in AWS's own tools.
+                match name.trim().to_ascii_lowercase().as_str() {
+                    "aws_access_key_id" => access_key = Some(value.trim().to_owned()),
+                    "aws_secret_access_key" => secret_key = Some(value.trim().to_owned()),
+                    _ => {}
+                }
+            }
+        }
+        Ok(Self {
+            access_key: access_key
+                .filter(|key| !key.is_empty())
+                .ok_or("aws_access_key_id")?,
+            secret_key: secret_key
+                .filter(|key| !key.is_empty())
+                .ok_or("aws_secret_access_key")?,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Credentials, DEFAULT_PROFILE};
+
+    #[test]
+    fn profile_header_may_have_a_comment() {
+        let text = "[default] # mine\naws_access_key_id = a\naws_secret_access_key = b\n[other] ; theirs\naws_access_key_id = c\n";
+        assert_eq!(Credentials::parse(text, "default").unwrap().access_key, "a");
+    }
+
+    #[test]
+    fn credentials_round_trip_and_other_profiles_are_ignored() {
+        let keys = Credentials {
+            access_key: "AK".to_owned(),
+            secret_key: "s=k/+".to_owned(),
+        };
+        let text = format!("[other]\naws_access_key_id = no\n{}", keys.to_text());
+        assert_eq!(Credentials::parse(&text, DEFAULT_PROFILE), Ok(keys));
+        assert_eq!(Credentials::parse(&text, "other"), Err("aws_secret_access_key"));
+    }
+}

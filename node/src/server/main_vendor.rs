@@ -1,0 +1,65 @@
+//! The vendor with the node's `--device` paths. SIGHUP reloads its devices.
+//!
+//! A vendor that was removed, is a clone or cannot enrol must not cost the cluster a metadata node. For example, a replaced machine
+//! cannot enrol until the operator has removed the old vendor with its name.
+
+use super::LoadDevices;
+use crate::services::vendor_agent;
+use crate::supervisor::{FailureLog, Running, Slot, Starting};
+use std::sync::Arc;
+use tokio_util::sync::CancellationToken;
+use ullage_transport::direct_metad::DirectMetad;
+use ullage_vendor_agent::{AgentError, Config as AgentConfig, Host, Service};
+
+pub(super) struct MainSlot {
+    pub(super) config: AgentConfig,
+    pub(super) load_devices: LoadDevices,
+    /// The host of the node's disks, if it has any.
+    pub(super) host: Option<Host>,
+    pub(super) direct: DirectMetad,
+    pub(super) log: FailureLog,
+}
+
+impl Slot for MainSlot {
+    type Contents = ();
+
+    async fn until_ready(&mut self, _retries: u32) {}
+
+    fn start(&mut self, (): &(), shutdown: CancellationToken) -> anyhow::Result<Starting> {
+        let load = Arc::clone(&self.load_devices);
+        let new_devices = Some(vendor_agent::reload_devices_on_sighup(move || load())?);
+        Ok(Running::service(match &self.host {
+            Some(host) => host.start(self.config.clone(), new_devices, shutdown),
+            None => {
+                let mut environment = vendor_agent::environment(self.direct.clone())?;
+                environment.new_devices = new_devices;
+                Service::start(self.config.clone(), environment, shutdown)
+            }
+        }))
+    }
+
+    async fn report(&mut self, (): &(), error: AgentError, retries: u32) -> anyhow::Result<()> {
+        let has_disks = self.host.is_some();
+        let stops_node = match error {
+            // The error suggests emptying the devices, whose paths may now be disks too.
+            AgentError::Removed { .. } if has_disks => {
+                tracing::warn!(
+                    "the vendor {} was removed, so --device can be dropped; the node continues with its disks",
+                    self.config.name
+                );
+                return Ok(());
+            }
+            AgentError::Removed { .. } | AgentError::Cloned { .. } | AgentError::Enrol(_) => false,
+            // The previous attempt may still be closing its files.
+            AgentError::Locked(_) => retries == 0,
+            // An invalid setting shows in the first attempt.
+            _ if has_disks => retries == 0 && !error.is_storage_failure(),
+            _ => true,
+        };
+        if stops_node {
+            return Err(vendor_agent::explain(error));
+        }
+        self.log.write(&self.config.data, &error);
+        Ok(())
+    }
+}

@@ -1,0 +1,211 @@
+//! `ullage node`: a gateway, vendor agents and, optionally, a metadata node in one process.
+//!
+//! The services keep their own ports, certificates and metrics, so the rest of a cluster cannot distinguish them from separate
+//! processes. Only calls within the process bypass the network.
+//!
+//! A start has three steps. [`Checked::new`] compares the settings with the secret file, the data directory and the disks.
+//! [`Checked::open`] locks and prepares the data directory. [`Node::run`] starts all services at once, because each waits for the others
+//! anyway. A damaged metadata replica does not stop the node: it is rebuilt while the other services keep running.
+
+mod address;
+mod cluster_ca;
+mod disk_setting;
+mod disks;
+mod former_vendors;
+mod layout;
+mod main_vendor;
+mod protection;
+mod restore;
+pub mod settings;
+mod start;
+mod vendor_port;
+
+use crate::BadConfiguration;
+use crate::credentials::Credentials;
+use crate::secrets::{create_for_node, read_keks};
+use crate::services::signals;
+use anyhow::bail;
+use disks::{Roster, Survey};
+use settings::NodeConfig;
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use ullage_metad::config::{MetadFile, Surroundings};
+use ullage_protocol::protection::ProtectionReport;
+use ullage_transport::certificate_authority::TrustError;
+use ullage_transport::cluster_cas::ClusterCas;
+use ullage_transport::secret_file;
+use ullage_vendor_agent::{Config as AgentConfig, DeviceConfig};
+
+/// What the operator should see during a start.
+pub enum Notice<'a> {
+    /// This is reported at once, because the file remains even if the start fails later.
+    SecretCreated(&'a Path),
+    Starting {
+        config: &'a NodeConfig,
+        /// The vendors of a former standalone store.
+        former: &'a [AgentConfig],
+    },
+    /// The layout of a node with disks is known.
+    Protection(ProtectionReport),
+}
+
+pub type Notify = fn(Notice<'_>);
+/// Reads the `--device` settings again.
+pub type LoadDevices = Arc<dyn Fn() -> anyhow::Result<Vec<DeviceConfig>> + Send + Sync>;
+
+/// What the operator wants instead of a normal start. Neither initialises a disk or waits for one.
+#[derive(Clone, Copy, Debug)]
+pub struct Intent {
+    pub checks_only: bool,
+    pub recovers: bool,
+}
+
+/// Settings that agree with what is on the machine.
+pub struct Checked {
+    config: NodeConfig,
+    /// `None` if the secret file has to be created.
+    cas: Option<ClusterCas>,
+    survey: Option<Survey>,
+    /// A disk with data of an existing store.
+    disk_data: Option<PathBuf>,
+}
+
+impl Checked {
+    /// Returns `None` if a signal ends the wait for the first disk.
+    pub fn new(mut config: NodeConfig, intent: Intent) -> anyhow::Result<Option<Self>> {
+        if config.secret_file.starts_with(&config.data) && !intent.checks_only {
+            crate::data_directory::revoke_group_access(&config.secret_file)?;
+        }
+        let cas = match layout::needs_new_secret(&config)? && !intent.recovers {
+            true => None,
+            false => Some(load_secrets(&mut config)?),
+        };
+        config
+            .gateway
+            .check_files()
+            .map_err(|error| BadConfiguration(error.to_string()))?;
+        layout::check(&config)?;
+        let survey = if config.disks.is_empty() {
+            None
+        } else if intent.checks_only || intent.recovers {
+            Some(Survey::read(&config, cas.as_ref())?)
+        } else {
+            let Some(survey) = Survey::prepare(&config, cas.as_ref())? else {
+                return Ok(None);
+            };
+            Some(survey)
+        };
+        if let Some(name) = survey.as_ref().and_then(|it| it.previous_name(&config)) {
+            config.set_default_name(name);
+        }
+        if config.restores {
+            restore::recover_vendor(&mut config)?;
+        }
+        let disk_data = survey.as_ref().and_then(|it| it.evidence(&config));
+        if let Some(cas) = &cas {
+            cluster_ca::configure_vendor(&mut config, cas)?;
+        }
+        layout::prevent_second_cluster(&mut config, disk_data.is_some())?;
+        Ok(Some(Self {
+            config,
+            cas,
+            survey,
+            disk_data,
+        }))
+    }
+
+    pub fn open(self, notify: Notify) -> anyhow::Result<Node> {
+        let Self {
+            mut config,
+            cas,
+            survey,
+            disk_data,
+        } = self;
+        let lock = layout::open(&config)?;
+        let cas = match cas {
+            Some(cas) => cas,
+            None => {
+                create_for_node(&config.secret_file)?;
+                notify(Notice::SecretCreated(&config.secret_file));
+                load_secrets(&mut config)?
+            }
+        };
+        let devices = restore::devices(&config, survey.as_ref())?;
+        restore::report_backups(&config, &devices);
+        let roster = survey
+            .map(|survey| Roster::open(&config, &cas, &survey))
+            .transpose()?;
+        let surroundings = layout::surroundings(&config, &cas, disk_data, roster.as_ref(), devices)?;
+        Ok(Node {
+            config,
+            surroundings,
+            roster,
+            lock,
+        })
+    }
+}
+
+/// A node whose data directory is locked and ready.
+pub struct Node {
+    config: NodeConfig,
+    surroundings: Surroundings,
+    roster: Option<Roster>,
+    lock: File,
+}
+
+impl Node {
+    /// Describes the node's metadata replica, if it is one of the peers.
+    pub fn replica(&self) -> Option<(&MetadFile, &Surroundings)> {
+        Some((self.config.metad.as_ref()?, &self.surroundings))
+    }
+
+    /// Serves until a signal arrives or a service fails.
+    pub fn run(self, load_devices: LoadDevices, notify: Notify) -> anyhow::Result<()> {
+        let Self {
+            config,
+            surroundings,
+            roster,
+            lock: _lock,
+        } = self;
+        // Raft has its own threads, so that its heartbeats do not queue behind encryption and hashing.
+        let metad_runtime = crate::runtime::start()?;
+        let parts = start::Parts {
+            config,
+            surroundings,
+            roster,
+            load_devices,
+            notify,
+            metad_runtime: metad_runtime.handle().clone(),
+        };
+        let result = signals::serve(|stop| async { start::start(parts, stop).await?.run().await });
+        metad_runtime.shutdown_timeout(crate::runtime::EXIT_TIMEOUT);
+        result
+    }
+}
+
+fn load_secrets(config: &mut NodeConfig) -> anyhow::Result<ClusterCas> {
+    let cas = check_secrets(&config.secret_file)?;
+    let root = Credentials::from_secret_file(&config.secret_file)?;
+    config.gateway.root_access_key = Some(root.access_key);
+    config.gateway.root_secret_key = Some(root.secret_key.into());
+    Ok(cas)
+}
+
+/// Validates the keys before the data directory is changed.
+fn check_secrets(file: &Path) -> anyhow::Result<ClusterCas> {
+    let invalid = |reason: String| BadConfiguration(format!("--secret-file {reason}"));
+    if !file.is_dir() && !secret_file::is_combined(&secret_file::read(file).map_err(invalid)?) {
+        bail!(invalid(format!(
+            "{}: this is not the secret file of a node; create one with `ullage keygen --node FILE`",
+            file.display()
+        )));
+    }
+    let cas = ClusterCas::read(file).map_err(|TrustError::Unusable { reason, .. }| {
+        invalid(format!("{reason} (while reading cluster_secret)"))
+    })?;
+    secret_file::read_key(file, "join_key")
+        .map_err(|reason| invalid(format!("{reason} (while reading join_key)")))?;
+    read_keks(file)?;
+    Ok(cas)
+}

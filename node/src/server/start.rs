@@ -1,0 +1,129 @@
+//! Starts the services of a node.
+
+use super::disks::{DiskSlot, Roster};
+use super::former_vendors::FormerSlot;
+use super::main_vendor::MainSlot;
+use super::settings::NodeConfig;
+use super::{LoadDevices, Notice, Notify, layout, protection};
+use crate::direct_agents::DirectAgents;
+use crate::lifecycle::{Services, Stage};
+use crate::process_metrics;
+use crate::services::root_keys::RootKeyFiles;
+use crate::services::{gateway, metad, signals, vendor_agent};
+use crate::supervisor::{FailureLog, supervise};
+use std::sync::Arc;
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+use ullage_metad::config::Surroundings;
+use ullage_vendor_agent::Host;
+
+pub(super) struct Parts {
+    pub(super) config: NodeConfig,
+    pub(super) surroundings: Surroundings,
+    pub(super) roster: Option<Roster>,
+    pub(super) load_devices: LoadDevices,
+    pub(super) notify: Notify,
+    pub(super) metad_runtime: Handle,
+}
+
+pub(super) async fn start(parts: Parts, stop: CancellationToken) -> anyhow::Result<Services> {
+    let Parts {
+        config,
+        surroundings,
+        roster,
+        load_devices,
+        notify,
+        metad_runtime,
+    } = parts;
+    // The first registry counts the errors that the process logs.
+    let registry = process_metrics::registry("gateway")?;
+    let mut services = Services::new(stop);
+    let former = layout::standalone_vendors(&config)?;
+    let local = DirectAgents::sharing_at_most(config.gateway.upload_memory / 4);
+    let direct = surroundings.direct.clone();
+    let mut host = None;
+    if let Some(roster) = roster.map(Arc::new) {
+        signals::log_hangups("the list of disks changes only with a restart")?;
+        let bound = Host::bind(config.agent.clone(), vendor_agent::environment(direct.clone())?).await;
+        let host = host.insert(bound.map_err(vendor_agent::explain)?);
+        for disk in &config.disks {
+            services.start(Stage::Vendors, |stop| {
+                let slot = DiskSlot {
+                    settings: disk.clone(),
+                    is_device: config.is_device(&disk.path),
+                    agent: config.agent.clone(),
+                    host: Host::clone(host),
+                    roster: Arc::clone(&roster),
+                    replica: config.metad.as_ref().map(|_| surroundings.replica.clone()),
+                    stop: stop.clone(),
+                    previous: None,
+                };
+                supervise(slot, local.clone(), stop)
+            });
+        }
+    }
+    notify(Notice::Starting {
+        config: &config,
+        former: &former,
+    });
+
+    let environment = ullage_gateway::Environment {
+        registry,
+        local_agents: Some(Arc::new(local.clone())),
+        machine: surroundings.disks.clone(),
+        local_replica: config
+            .metad
+            .as_ref()
+            .map(|settings| ullage_metad::server::gateway_claim(settings, &surroundings)),
+        direct_metad: direct.clone(),
+        machine_name: Some(config.agent.name.clone()),
+        default_vendor_port: config.default_vendor_port,
+        ..ullage_gateway::Environment::real()
+    };
+    if let Some(machine) = surroundings.disks.clone() {
+        let peers = config.gateway.metad.clone();
+        let report = protection::report_when_known(config.secret_file.clone(), peers, machine, notify);
+        services.start(Stage::Gateway, |stop| async move {
+            if let Some(Err(error)) = stop.run_until_cancelled(report).await {
+                tracing::warn!(
+                    "cannot complete the banner; `ullage admin status` shows the layout: {error:#}"
+                );
+            }
+            Ok(())
+        });
+    }
+    if let Some(settings) = config.metad {
+        let backup = surroundings.last_backup.clone();
+        services.start(Stage::LastBackup, |stop| async move {
+            stop.cancelled().await;
+            backup.request().await;
+            Ok(())
+        });
+        services.start_on(&metad_runtime, Stage::Metadata, |stop| {
+            metad::serve(settings, surroundings, stop)
+        });
+    }
+    if !config.agent.device.is_empty() {
+        let slot = MainSlot {
+            config: config.agent,
+            load_devices,
+            host,
+            direct: direct.clone(),
+            log: FailureLog::default(),
+        };
+        services.start(Stage::Vendors, |stop| supervise(slot, local.clone(), stop));
+    }
+    for config in former {
+        let slot = FormerSlot {
+            config,
+            direct: direct.clone(),
+            log: FailureLog::default(),
+        };
+        services.start(Stage::Vendors, |stop| supervise(slot, local.clone(), stop));
+    }
+    let key_files = RootKeyFiles::new(Some(&config.secret_file), Some(&config.secret_file));
+    services.start(Stage::Gateway, |stop| {
+        gateway::serve(config.gateway, key_files, environment, stop)
+    });
+    Ok(services)
+}

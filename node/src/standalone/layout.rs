@@ -1,0 +1,269 @@
+//! The data directory of a standalone store: its layout, its lock, and its initialization on the first start.
+//!
+//! ```text
+//! DIR/lock            held while a process serves the store
+//! DIR/store.toml      vendors, devices and capacity, recorded by the first start
+//! DIR/credentials     root keys (AWS credentials-file format, profile default), mode 0600
+//! DIR/endpoint.toml   admin address and region of the last start, for `ullage admin --data`
+//! DIR/kek             key-encryption key, 64 hexadecimal digits, mode 0600
+//! DIR/metad/          the metadata service
+//! DIR/metad-high-water  how far its log was synced, which reveals an older copy of DIR/metad
+//! DIR/vendors/vN/     vendor N: its agent's data, and its devices in dM/
+//! ```
+
+use super::settings::{DEVICE_BYTES_MIN, DEVICES_PER_VENDOR, Settings, StoreSettings, VENDORS};
+use super::topology::StoreTopology;
+use crate::credentials::{CREDENTIALS_FILE, Credentials};
+use crate::data_directory::{
+    create_directories, lock, reject_foreign_files, remove, replace, revoke_group_access,
+};
+use crate::secrets::write_secret;
+use crate::{BadConfiguration, text_file, toml_file};
+use anyhow::Context;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use ullage_model::{parse_error, text};
+
+/// The percentage of the file system's free space that a store created without `--device-capacity` leaves for
+/// other uses, including the metadata service.
+const KEEP_FREE_PERCENT: u64 = 10;
+
+/// An open data directory. It stays locked until this is dropped.
+#[derive(Debug)]
+pub struct Layout {
+    pub root: PathBuf,
+    /// Whether this start created the store.
+    pub is_new: bool,
+    /// Whether this start continues from existing metadata, instead of creating, restoring or recovering it.
+    pub resumes_metadata: bool,
+    pub topology: StoreTopology,
+    pub credentials: Credentials,
+    _lock: File,
+}
+
+impl Layout {
+    /// Checks the root keys and the directory, without writing anything.
+    ///
+    /// # Errors
+    /// The root key variables are invalid, or the directory is in use or contains unrelated files.
+    pub fn check(settings: &Settings) -> anyhow::Result<()> {
+        let source = crate::backups::source::from_settings(&settings.metad)?;
+        let settings = &settings.store;
+        root_keys()?;
+        // A store that is already running also holds its ports, but the directory is the cause to report.
+        if settings.data.join("lock").exists() {
+            lock(&settings.data)?;
+        }
+        if settings.data.join("gateway").is_dir() && !settings.data.join("store.toml").exists() {
+            anyhow::bail!(BadConfiguration(format!(
+                "--data {}: the directory belongs to a node of a cluster; start it with `ullage node`",
+                settings.data.display()
+            )));
+        }
+        let root = &settings.data;
+        if root.join("store.toml").exists() {
+            return Ok(());
+        }
+        match source {
+            Some(_) if StoreTopology::discover(root).is_some() => {
+                anyhow::ensure!(
+                    root.join("kek").exists(),
+                    BadConfiguration(format!(
+                        "{}/kek is missing, and a new key cannot decrypt the data\nWhat to do: put your copy of the file there, with mode 600",
+                        root.display()
+                    ))
+                );
+                return Ok(());
+            }
+            Some(source) if source.vendors().is_some() => anyhow::bail!(BadConfiguration(format!(
+                "--restore-from vendors: {}/vendors contains no vendor\nWhat to do: mount or move the store's directories v1, v2 and so on there",
+                root.display()
+            ))),
+            _ => super::damage::reject_lost_store(root)?,
+        }
+        reject_foreign_files(root, &[])
+    }
+
+    /// Opens the directory, creating it if necessary. Call [`Self::check`] first.
+    ///
+    /// # Errors
+    /// The directory is in use or damaged, or the store has more vendors or devices than the settings
+    /// specify.
+    pub fn open(settings: &StoreSettings, restores: bool) -> anyhow::Result<Self> {
+        let root = settings.data.clone();
+        let keys = root_keys()?;
+        create_directories(&root)?;
+        let lock = lock(&root)?;
+        let file = root.join("store.toml");
+        let (is_new, topology) = match text_file::read(&file) {
+            Ok(text) => (false, grow(&parse(&file, &text)?, settings)?),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+                match restores.then(|| StoreTopology::discover(&root)).flatten() {
+                    Some(found) => (false, grow(&found, settings)?),
+                    None => (true, initial_topology(&root, settings)?),
+                }
+            }
+            Err(error) => return Err(error).with_context(|| format!("cannot read {}", file.display())),
+        };
+        let kek = root.join("kek");
+        if is_new && !kek.exists() {
+            let temporary = kek.with_extension("new");
+            remove(&temporary)?;
+            write_secret(&temporary)?;
+            fs::rename(&temporary, &kek).with_context(|| format!("cannot create {}", kek.display()))?;
+        }
+        revoke_group_access(&kek)?;
+        revoke_group_access(&root.join(CREDENTIALS_FILE))?;
+        let credentials = credentials(&root, keys)?;
+        topology.write(&file)?;
+        Ok(Self {
+            resumes_metadata: ullage_metad::recover::has_replica(&root.join("metad")),
+            root,
+            is_new,
+            topology,
+            credentials,
+            _lock: lock,
+        })
+    }
+
+    /// Returns the metadata service's directory.
+    pub fn metad(&self) -> PathBuf {
+        self.root.join("metad")
+    }
+
+    /// Returns the path of the key-encryption key.
+    pub fn kek(&self) -> PathBuf {
+        self.root.join("kek")
+    }
+
+    /// Returns a vendor's directory. Vendors are numbered from 1.
+    pub fn vendor(&self, number: u32) -> PathBuf {
+        self.root.join("vendors").join(format!("v{number}"))
+    }
+
+    /// Returns a device's directory. Vendors and devices are numbered from 1.
+    pub fn device(&self, number: u32, device: u32) -> PathBuf {
+        self.vendor(number).join(format!("d{device}"))
+    }
+}
+
+fn root_keys() -> anyhow::Result<Option<Credentials>> {
+    let access_key = secret("ULLAGE_ROOT_ACCESS_KEY")?;
+    let secret_key = secret("ULLAGE_ROOT_SECRET_KEY")?;
+    match (access_key, secret_key) {
+        (None, None) => Ok(None),
+        (Some(access_key), Some(secret_key)) => Ok(Some(Credentials {
+            access_key,
+            secret_key,
+        })),
+        (Some(_), None) => anyhow::bail!(BadConfiguration(
+            "ULLAGE_ROOT_ACCESS_KEY is set, but ULLAGE_ROOT_SECRET_KEY is not: set both or neither"
+                .to_owned()
+        )),
+        (None, Some(_)) => anyhow::bail!(BadConfiguration(
+            "ULLAGE_ROOT_SECRET_KEY is set, but ULLAGE_ROOT_ACCESS_KEY is not: set both or neither"
+                .to_owned()
+        )),
+    }
+}
+
+/// Returns the value of the environment variable `name`, or the contents of the file that its `_FILE` variant
+/// points to.
+fn secret(name: &str) -> anyhow::Result<Option<String>> {
+    let secret = match (std::env::var(name), std::env::var(format!("{name}_FILE"))) {
+        (Ok(text), Err(_)) => text,
+        (Err(_), Ok(path)) => text_file::read(Path::new(&path)).map_err(|error| {
+            let path = parse_error::secret_path(Path::new(&path));
+            BadConfiguration(format!("{name}_FILE: cannot read {path}: {error}"))
+        })?,
+        (Err(_), Err(_)) => return Ok(None),
+        (Ok(_), Ok(_)) => {
+            anyhow::bail!(BadConfiguration(format!(
+                "{name} and {name}_FILE are both set: use only one"
+            )))
+        }
+    };
+    let secret = text::trimmed(&secret).to_owned();
+    if secret.is_empty() {
+        anyhow::bail!(BadConfiguration(format!("{name} is empty")));
+    }
+    Ok(Some(secret))
+}
+
+fn parse(file: &Path, text: &str) -> Result<StoreTopology, BadConfiguration> {
+    toml::from_str(text).map_err(|error| {
+        BadConfiguration(format!(
+            "{}: {}",
+            file.display(),
+            toml_file::describe(&error, text)
+        ))
+    })
+}
+
+fn grow(topology: &StoreTopology, settings: &StoreSettings) -> anyhow::Result<StoreTopology> {
+    let vendors = settings.vendors.unwrap_or(topology.vendors);
+    let devices_per_vendor = settings.devices_per_vendor.unwrap_or(topology.devices_per_vendor);
+    let counts = [
+        ("--vendors", vendors, topology.vendors),
+        (
+            "--devices-per-vendor",
+            devices_per_vendor,
+            topology.devices_per_vendor,
+        ),
+    ];
+    for (flag, requested, existing) in counts {
+        if requested < existing {
+            anyhow::bail!(BadConfiguration(format!(
+                "{flag} {requested}: the store in {} already has {existing}, and the number cannot be reduced because each may contain data",
+                settings.data.display()
+            )));
+        }
+    }
+    Ok(StoreTopology {
+        vendors,
+        devices_per_vendor,
+        device_capacity: settings.device_capacity.unwrap_or(topology.device_capacity),
+    })
+}
+
+fn initial_topology(root: &Path, settings: &StoreSettings) -> anyhow::Result<StoreTopology> {
+    let vendors = settings.vendors.unwrap_or(VENDORS);
+    let devices_per_vendor = settings.devices_per_vendor.unwrap_or(DEVICES_PER_VENDOR);
+    let devices = u64::from(vendors) * u64::from(devices_per_vendor);
+    let share = || -> anyhow::Result<u64> {
+        let space = ullage_files::file_system::space(root)
+            .with_context(|| format!("cannot determine the free space of {}", root.display()))?;
+        let free = space.free_bytes;
+        let share = free / 100 * (100 - KEEP_FREE_PERCENT) / devices;
+        if share < DEVICE_BYTES_MIN {
+            anyhow::bail!(BadConfiguration(format!(
+                "--data {}: only {free} bytes are free, which is not enough for {devices} devices of at \
+                 least {} bytes; use another directory, or reduce --vendors or --devices-per-vendor",
+                root.display(),
+                DEVICE_BYTES_MIN
+            )));
+        }
+        Ok(share)
+    };
+    Ok(StoreTopology {
+        vendors,
+        devices_per_vendor,
+        device_capacity: settings.device_capacity.map_or_else(share, Ok)?,
+    })
+}
+
+fn credentials(root: &Path, given: Option<Credentials>) -> anyhow::Result<Credentials> {
+    let file = root.join(CREDENTIALS_FILE);
+    if let Some(given) = given {
+        if !file.exists() || Credentials::read(&file)? != given {
+            replace(&file, &given.to_text())?;
+        }
+        return Ok(given);
+    }
+    if file.exists() {
+        return Credentials::read(&file);
+    }
+    let generated = Credentials::generate()?;
+    replace(&file, &generated.to_text())?;
+    Ok(generated)
+}
