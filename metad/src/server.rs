@@ -15,7 +15,7 @@ use crate::http::{self, CallMetrics};
 use crate::node::{EnrolmentIssuer, FIRST_GROUP, Metad, MetadParts};
 use crate::raft::{GroupConfig, Peers};
 use crate::service::ca_keeper::CaKeeper;
-use crate::store::{Budget, DataDirectory, ca_record};
+use crate::store::{Budget, DataDirectory, Databases, ca_record};
 use futures::future::{BoxFuture, FutureExt as _};
 use prometheus::Registry;
 use rand::RngCore;
@@ -60,6 +60,7 @@ pub struct Environment {
     pub budget: Option<Budget>,
     /// Overrides the data directory in the settings.
     pub data: Option<DataDirectory>,
+    pub databases: Databases,
     pub surroundings: Surroundings,
     /// Reads the backup that the `restore_` settings describe.
     pub backup: Option<Arc<dyn BackupSource>>,
@@ -221,6 +222,7 @@ impl Node {
                 raft_seed,
                 budget,
                 data,
+                databases,
                 surroundings,
                 backup,
                 registry,
@@ -242,7 +244,8 @@ impl Node {
                 Some(data) => data,
                 None => DataDirectory::open_member(&config.data, FIRST_GROUP, &mut |bytes| {
                     random.fill_bytes(bytes)
-                })?,
+                })?
+                .with_databases(&databases),
             };
             let data = data.within(&surroundings)?;
             config.surroundings = surroundings;

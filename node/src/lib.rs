@@ -7,7 +7,7 @@
 pub mod backups;
 pub mod credentials;
 mod data_directory;
-mod direct_agents;
+pub mod direct_agents;
 pub mod disk;
 pub mod endpoint;
 pub mod environment;
@@ -21,7 +21,7 @@ pub mod secrets;
 pub mod server;
 pub mod services;
 pub mod standalone;
-mod supervisor;
+pub mod supervisor;
 pub mod text_file;
 pub mod toml_file;
 

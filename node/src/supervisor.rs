@@ -25,10 +25,10 @@ const START_BACKOFF: Backoff = Backoff {
 /// Each registration makes a vendor count as online. One that keeps failing must eventually stay offline for long enough to be repaired.
 const RESTART_DELAY_MAX: Duration = Duration::from_secs(24 * 3600);
 
-pub(crate) type Starting = BoxFuture<'static, Result<Running, AgentError>>;
+pub type Starting = BoxFuture<'static, Result<Running, AgentError>>;
 
 /// A place in which a vendor runs.
-pub(crate) trait Slot: Send + Sync {
+pub trait Slot: Send + Sync {
     /// What the slot holds when a vendor can start in it.
     type Contents: Send + Sync;
 
@@ -57,7 +57,7 @@ pub(crate) trait Slot: Send + Sync {
 }
 
 /// Runs the vendors of `slot`, one after the other, until `stop` is cancelled.
-pub(crate) async fn supervise(
+pub async fn supervise(
     mut slot: impl Slot,
     local: DirectAgents,
     stop: CancellationToken,
@@ -97,7 +97,7 @@ pub(crate) async fn supervise(
 }
 
 /// A vendor that has started.
-pub(crate) struct Running {
+pub struct Running {
     pub(crate) agent: Arc<Agent>,
     /// Runs the vendor until it has stopped.
     pub(crate) until_stopped: BoxFuture<'static, Result<(), AgentError>>,
@@ -105,7 +105,7 @@ pub(crate) struct Running {
 
 impl Running {
     /// Adapts a vendor that is a network service.
-    pub(crate) fn service(start: BoxFuture<'static, Result<Service, AgentError>>) -> Starting {
+    pub fn service(start: BoxFuture<'static, Result<Service, AgentError>>) -> Starting {
         Box::pin(async move {
             let service = start.await?;
             Ok(Self {
@@ -135,7 +135,7 @@ impl FailureLog {
 
 /// One attempt to run a vendor.
 #[derive(Clone)]
-pub(crate) struct Vendor {
+pub struct Vendor {
     local: DirectAgents,
     shutdown: CancellationToken,
     state: Arc<Mutex<State>>,
@@ -149,7 +149,7 @@ struct State {
 
 impl Vendor {
     /// Returns the agent while it is open. Its files stay open for as long as the caller keeps it.
-    pub(crate) fn agent(&self) -> Option<Arc<Agent>> {
+    pub fn agent(&self) -> Option<Arc<Agent>> {
         self.state.lock().agent.clone()
     }
 

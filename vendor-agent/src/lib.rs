@@ -36,7 +36,7 @@ pub use environment::{
 pub use error::{AgentError, DeviceError, DeviceFailure};
 pub use keep_free::KeepFree;
 pub use maintenance::compare::ComparisonSummary;
-pub use run::{Host, Service, run};
+pub use run::{Host, Media, Service, run};
 pub use show::show;
 pub use storage::device::data_dir::DataDir;
 pub use storage::device::key_copy::{Identity, vendor_name_on};

@@ -6,7 +6,7 @@ mod local_peers;
 mod roster;
 mod startup;
 
-pub use host::Host;
+pub use host::{Host, Media};
 
 use crate::agent::Agent;
 use crate::config::{Config, DeviceConfig};
@@ -90,7 +90,8 @@ impl Service {
             let new_devices = environment.new_devices.take();
             let (host, inbound) =
                 HostState::bind(&config, environment, SharedMemory::default(), Agent::is_ready).await?;
-            let mut service = Self::start_on(host, config, new_devices, shutdown).await?;
+            let media = Media::of(&host.environment);
+            let mut service = Self::start_on(host, media, config, new_devices, shutdown).await?;
             service.host.accept(inbound);
             // The host stops with its only agent.
             service.stop = service.host.stop.clone();
@@ -100,6 +101,7 @@ impl Service {
 
     fn start_on(
         host: Arc<HostState>,
+        media: Media,
         mut config: Config,
         new_devices: Option<mpsc::Receiver<Vec<DeviceConfig>>>,
         shutdown: CancellationToken,
@@ -111,7 +113,7 @@ impl Service {
             let stop = host.stop.child_token();
             let registry = Registry::new();
             let listed = host.roster.add(config.disk.clone(), registry.clone());
-            let mut opening = startup::enrol_and_open(&host, config, registry, &stop).boxed();
+            let mut opening = startup::enrol_and_open(&host, media, config, registry, &stop).boxed();
             let Some(enrolled) = shutdown.run_until_cancelled(&mut opening).await else {
                 stop.cancel();
                 // Only a disk is started again in this process. For other agents, a hung file system would delay the exit.

@@ -126,6 +126,7 @@ async fn run_replica(host: &MetadHost, file: &MetadFile, cas: ClusterCas) -> Res
         random: Box::new(random),
         budget: Some(Budget::new(1 << 20, 1 << 20)),
         data: Some(data),
+        databases: Default::default(),
         registry: Registry::new(),
     };
     let node = Node::start_with_ca(file, cas, environment).await?;

@@ -91,7 +91,7 @@ impl Flusher {
         let shared = Arc::new(Shared::default());
         let worker_shared = Arc::clone(&shared);
         if log.sync_delay().is_some() {
-            let run = flush_simulated(worker_shared, log, high_water, metrics);
+            let run = flush_simulated(worker_shared, log, high_water, mirrors, metrics);
             supervisor.spawn_detached(NAME, Box::pin(run));
             return Ok(Self { shared, thread: None });
         }
@@ -147,14 +147,16 @@ async fn flush_simulated(
     shared: Arc<Shared>,
     log: Arc<LogDatabase>,
     high_water: Arc<HighWater>,
+    mirrors: Option<Arc<Mirrors>>,
     metrics: Metrics,
 ) {
     while let Some(waiting) = shared.take_async().await {
         let (written, delay) = (log.written(), log.sync_delay().unwrap_or_default());
         let appended = high_water.appended();
         tokio::time::sleep(delay).await;
-        let synced = log
-            .sync_written(written)
+        let synced = mirrors
+            .as_ref()
+            .map_or_else(|| log.sync_written(written), |mirrors| mirrors.sync(&log))
             .and_then(|()| high_water.record_sync(appended));
         complete(&metrics, delay, &synced, waiting);
     }

@@ -209,7 +209,7 @@ pub(super) async fn prepare(
         None => Vec::new(),
     };
     let (path, states, budget) = (from.path(), Arc::clone(states), budget.clone());
-    let restored = run_blocking(true, move || {
+    let restored = run_blocking(states.blocks(), move || {
         load_backup(&from, recovery_file, &marks, &states, &budget)
     })
     .await??;

@@ -6,7 +6,7 @@ use super::state_machine::{APPLIED_ROW, MEMBERSHIP_ROW, Position};
 use super::types::{StoredMembership, decode, decode_entry};
 use crate::error::Error;
 use crate::history::{History, Incarnation};
-use crate::store::{self, Identity, StateSnapshot};
+use crate::store::{Databases, Identity, StateSnapshot};
 use openraft::EntryPayload;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -41,8 +41,12 @@ impl History {
 
 impl StoredReplica {
     /// Returns `None` if the replica has no members yet. Blocks.
-    pub(crate) fn read(data: &Path, identity: Identity) -> Result<Option<Self>, Error> {
-        let Some((state, log)) = store::inspect(data)? else {
+    pub(crate) fn read(
+        databases: &Databases,
+        data: &Path,
+        identity: Identity,
+    ) -> Result<Option<Self>, Error> {
+        let Some((state, log)) = databases.inspect(data)? else {
             return Ok(None);
         };
         let applied = state.raft_row(APPLIED_ROW)?.map(|row| decode::<Position>(&row));

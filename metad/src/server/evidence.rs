@@ -7,7 +7,7 @@ use crate::history::{
     Evidence, History, Incarnation, Mirror, Replica, Report, Restore, Source, Waited, Witness, refutation,
 };
 use crate::raft::{DiskSurvey, FoundMirrors, PeerProbe, StoredReplica};
-use crate::store::{DataDirectory, Identity, NO_CLUSTER, ca_record, quarantine, run_blocking};
+use crate::store::{DataDirectory, Databases, Identity, NO_CLUSTER, ca_record, quarantine, run_blocking};
 use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ pub(super) enum DataState {
 
 impl DataState {
     /// Returns `None` for a replica that cannot be read. Opening it finds and reports the cause.
-    pub(super) async fn read(file: &MetadFile) -> Result<Option<Self>, Error> {
+    pub(super) async fn read(file: &MetadFile, databases: &Databases) -> Result<Option<Self>, Error> {
         let Some(identity) =
             DataDirectory::identity_of(&file.data).filter(|identity| identity.cluster != NO_CLUSTER)
         else {
@@ -35,7 +35,9 @@ impl DataState {
             return Ok(None);
         }
         let data = file.data.clone();
-        let stored = run_blocking(true, move || StoredReplica::read(&data, identity)).await?;
+        let source = databases.clone();
+        let read = move || StoredReplica::read(&source, &data, identity);
+        let stored = run_blocking(databases.blocks(), read).await?;
         let stored = stored.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot read the history of the metadata before opening it");
             None
@@ -83,6 +85,7 @@ pub(super) struct Collected {
 pub(super) struct Collector<'a> {
     pub(super) file: &'a MetadFile,
     pub(super) surroundings: Surroundings,
+    pub(super) databases: Databases,
     network: Arc<dyn Network>,
     wall: WallClock,
     /// The node ID for calls to the peers.
@@ -96,6 +99,7 @@ impl<'a> Collector<'a> {
         Self {
             file,
             surroundings: environment.surroundings.clone(),
+            databases: environment.databases.clone(),
             network: Arc::clone(&environment.network),
             wall: Arc::clone(&environment.wall),
             caller: environment.random.next_u64(),
@@ -206,7 +210,10 @@ impl<'a> Collector<'a> {
     pub(super) async fn survey(&self, replica: Option<Incarnation>) -> Result<DiskSurvey, Error> {
         let data = self.file.data.clone();
         let surroundings = self.surroundings.clone();
-        run_blocking(true, move || DiskSurvey::read(&data, &surroundings, replica)).await
+        run_blocking(self.databases.blocks(), move || {
+            DiskSurvey::read(&data, &surroundings, replica)
+        })
+        .await
     }
 
     pub(super) async fn peers(

@@ -41,7 +41,7 @@ impl FullDisk {
     ) -> Result<(), Error> {
         let data = file.data.as_path();
         // A simulated disk does not fill up.
-        let is_real = environment.data.is_none();
+        let is_real = environment.data.is_none() && environment.databases.blocks();
         let is_full = self.failed_with.is_some() || (is_real && data.exists() && !has_space(data, 0)?);
         environment.surroundings.log_overflow = if is_full {
             LogOverflow::InUse

@@ -58,6 +58,7 @@ pub(super) async fn run(
         wall,
         mut random,
         registry,
+        databases,
         ..
     } = environment;
     let cas = ClusterCas::read(&file.cluster_secret_file).map_err(secret_error)?;
@@ -74,7 +75,7 @@ pub(super) async fn run(
         loop {
             // The wait may outlast a certificate.
             let client = client(&cas, node, &network, &wall)?;
-            let Err(obstacle) = try_replace(file, &client, node, &reason).await else {
+            let Err(obstacle) = try_replace(file, &client, node, &reason, databases.blocks()).await else {
                 return Ok(());
             };
             if Instant::now() >= next_log {
@@ -98,7 +99,13 @@ pub(super) async fn run(
 }
 
 /// Returns the obstacle if the replica has to stay for now.
-async fn try_replace(file: &MetadFile, client: &Client, node: u64, reason: &str) -> Result<(), String> {
+async fn try_replace(
+    file: &MetadFile,
+    client: &Client,
+    node: u64,
+    reason: &str,
+    blocks: bool,
+) -> Result<(), String> {
     if !has_leader(file, client, node).await {
         return Err("the other metadata nodes have no leader. Start them. If no majority of them is intact, use --recover-alone or \
                     restore a backup, and then move this node's metadata directory away"
@@ -106,7 +113,7 @@ async fn try_replace(file: &MetadFile, client: &Client, node: u64, reason: &str)
     }
     let data = file.data.clone();
     let recorded = reason.to_owned();
-    let moved = run_blocking(true, move || quarantine::move_aside(&data, &recorded)).await;
+    let moved = run_blocking(blocks, move || quarantine::move_aside(&data, &recorded)).await;
     let kept = moved.flatten().map_err(|error| error.to_string())?;
     tracing::warn!(reason, kept = %kept.display(), "rebuilding this metadata replica from the other nodes");
     Ok(())

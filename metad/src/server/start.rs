@@ -31,7 +31,7 @@ pub(super) async fn run(
     let state = match damage {
         _ if file.data.join(RECOVERED).exists() => None,
         Some(damage) => Some(DataState::Damaged(damage)),
-        None => DataState::read(file).await?,
+        None => DataState::read(file, &environment.databases).await?,
     };
     let replica = &environment.surroundings.replica;
     replica.clear_if_withdrawn();
@@ -80,7 +80,7 @@ pub(super) async fn run(
 /// Rejects a restore in place of a replica from before the last restore. Its settings have returned with it from a snapshot, or were never
 /// removed, and would undo all writes since.
 pub(super) async fn check_rewind(file: &MetadFile, environment: &mut Environment) -> Result<(), Error> {
-    let Some(DataState::Intact(_, stored)) = DataState::read(file).await? else {
+    let Some(DataState::Intact(_, stored)) = DataState::read(file, &environment.databases).await? else {
         return Ok(());
     };
     let incarnation = stored.history.incarnation;
@@ -213,7 +213,8 @@ impl Start<'_> {
         let data = self.collector.file.data.clone();
         let reason = self.reason(found);
         let recorded = reason.clone();
-        let kept = run_blocking(true, move || quarantine::move_aside(&data, &recorded)).await??;
+        let blocks = self.collector.databases.blocks();
+        let kept = run_blocking(blocks, move || quarantine::move_aside(&data, &recorded)).await??;
         let source = if verdict == Verdict::Join {
             "the other nodes"
         } else {
@@ -250,8 +251,11 @@ impl Start<'_> {
                 _ => Ok(Some(format!("the mirror lacks writes that {name} has seen"))),
             }
         };
+        let databases = self.collector.databases.clone();
         match Pace::default()
-            .run(true, move |pace| mirrors.rebuild(&reason, objection, pace))
+            .run(databases.blocks(), move |pace| {
+                mirrors.rebuild(&databases, &reason, objection, pace)
+            })
             .await
         {
             Err(Error::NoCurrentMirror { obstacle, .. }) => {

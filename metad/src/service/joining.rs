@@ -4,7 +4,6 @@
 use super::member_calls::enrolment_unsupported;
 use super::unavailable;
 use crate::node::Metad;
-use crate::store::run_blocking;
 use std::sync::Arc;
 use ullage_model::command::Command;
 use ullage_model::fat::query;
@@ -28,7 +27,7 @@ impl Metad {
             return Err(MetadError::Refused(Rejection::NotInvited));
         };
         let ca = Arc::clone(&issuing.ca);
-        let reading = run_blocking(true, move || JoinKey::read_for(&path, &ca));
+        let reading = self.run_blocking(move || JoinKey::read_for(&path, &ca));
         reading.await.map_err(unavailable)?.map_err(|error| {
             tracing::warn!(%error, "cannot read the join key; vendors cannot join with it");
             MetadError::Unavailable(

@@ -15,6 +15,7 @@
 //! DATA/state/           state database and its snapshots (see `states`)
 //! ```
 
+use super::databases::Databases;
 use super::files::make_directory;
 use super::high_water::{self, HighWater};
 use super::log::LogDatabase;
@@ -157,6 +158,12 @@ impl DataDirectory {
             log_overflow: LogOverflow::Unused,
             _lock: lock,
         })
+    }
+
+    /// Uses the simulated disk of `databases`, if there is one. Call it before the log is opened.
+    pub(crate) fn with_databases(mut self, databases: &Databases) -> Self {
+        self.memory = databases.memory_disk(&self.path);
+        self
     }
 
     /// Adds what is stored outside the directory. Call it before the log is opened.

@@ -10,6 +10,7 @@ use ullage_metad::Error;
 use ullage_metad::clock::SystemClock;
 use ullage_metad::config::{MetadFile, Surroundings};
 use ullage_metad::server::{self, Environment};
+use ullage_metad::store::Databases;
 use ullage_transport::network::TokioNetwork;
 
 /// Runs a metadata node until `stop` is cancelled.
@@ -28,6 +29,7 @@ pub async fn serve(
             raft_seed: None,
             budget: None,
             data: None,
+            databases: Databases::default(),
             surroundings: surroundings.clone(),
             backup: backup.clone(),
             registry: process_metrics::registry("metad").map_err(|error| Error::Setting {

@@ -11,7 +11,7 @@ mod reading;
 mod store;
 
 pub use crate::data_path::traffic::saved_backup_traffic;
-pub use reading::{read_device, stored_bytes};
+pub use reading::{read, read_device, stored_bytes};
 
 use crate::data_path::traffic::Traffic;
 use crate::environment::{AgentEnvironment, MetadClient};

@@ -27,7 +27,8 @@ pub fn stored_bytes(device: &Path) -> Result<u64, BackupRejection> {
     Ok(BackupDirectory::of(device).list()?.values().sum())
 }
 
-pub(super) fn read(files: &dyn BackupFiles, order: &BackupOrder) -> BackupResult {
+/// Like [`read_device`], for any store of backup files.
+pub fn read(files: &dyn BackupFiles, order: &BackupOrder) -> BackupResult {
     match *order {
         BackupOrder::List { after } => Ok(BackupOutcome::Listed(page(
             &files.list()?,

@@ -13,6 +13,8 @@ use crate::data_path::traffic::Meter;
 use crate::environment::RunEnvironment;
 use crate::error::AgentError;
 use crate::network::probe::respond_forever;
+use crate::storage::device::Device;
+use crate::storage::local_fat::IndexBackend;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -29,7 +31,26 @@ use ullage_transport::supervisor::Supervisor;
 
 /// Runs any number of agents behind one port. The ports stay bound until all clones and all their services are dropped.
 #[derive(Clone)]
-pub struct Host(Arc<HostState>);
+pub struct Host {
+    state: Arc<HostState>,
+    media: Media,
+}
+
+/// Where an agent stores its index and its copies, as in [`RunEnvironment`].
+#[derive(Clone)]
+pub struct Media {
+    pub index: IndexBackend,
+    pub devices: Option<Vec<(String, Arc<dyn Device>)>>,
+}
+
+impl Media {
+    pub(super) fn of(environment: &RunEnvironment) -> Self {
+        Self {
+            index: environment.index.clone(),
+            devices: environment.devices.clone(),
+        }
+    }
+}
 
 impl Host {
     /// Binds the ports. Only the addresses, the metrics token and the memory budgets of `config` are used.
@@ -45,8 +66,17 @@ impl Host {
             let memory = SharedMemory::new(config.intake_memory);
             let (host, inbound) = HostState::bind(&config, environment, memory, Agent::can_serve).await?;
             host.accept(inbound);
-            Ok(Self(host))
+            Ok(Self {
+                media: Media::of(&host.environment),
+                state: host,
+            })
         })
+    }
+
+    /// Returns the same host, but its agents use `media`. A simulation needs separate ones for each disk.
+    #[must_use]
+    pub fn with_media(self, media: Media) -> Self {
+        Self { media, ..self }
     }
 
     /// Starts an agent. At most one at a time may lack [`Config::disk`]; it serves the clients that name no vendor.
@@ -64,7 +94,16 @@ impl Host {
             .disk
             .as_ref()
             .map_or_else(Span::none, |disk| tracing::error_span!("disk", disk = disk.path));
-        Box::pin(Service::start_on(Arc::clone(&self.0), config, new_devices, shutdown).instrument(span))
+        Box::pin(
+            Service::start_on(
+                Arc::clone(&self.state),
+                self.media.clone(),
+                config,
+                new_devices,
+                shutdown,
+            )
+            .instrument(span),
+        )
     }
 }
 

@@ -3,7 +3,7 @@
 //! A stop cancels the steps that wait for the network, but a disk waits for those that access files. If its start fails or is
 //! stopped, it has therefore released its lock and its files when it returns, except for those that a hung call holds.
 
-use super::host::HostState;
+use super::host::{HostState, Media};
 use super::local_peers::LocalPeers;
 use crate::agent::{Agent, OpenFiles};
 use crate::config::Config;
@@ -42,6 +42,7 @@ pub(super) struct EnrolledAgent {
 
 pub(super) async fn enrol_and_open(
     host: &HostState,
+    media: Media,
     config: Config,
     registry: Registry,
     stop: &CancellationToken,
@@ -130,9 +131,9 @@ pub(super) async fn enrol_and_open(
             credentials: credentials.clone(),
             network: peers,
         }),
-        index: environment.index.clone(),
+        index: media.index,
         registry,
-        devices: environment.devices.clone(),
+        devices: media.devices,
         certified_vendor: match credentials.identity() {
             Some(Identity::Vendor(vendor)) => Some(vendor),
             _ => None,

@@ -10,7 +10,7 @@ use crate::config::Surroundings;
 use crate::error::Error;
 use crate::history::{History, Incarnation};
 use crate::raft::StoredReplica;
-use crate::store::{Identity, Pace, Replacement};
+use crate::store::{Databases, Identity, Pace, Replacement};
 use std::cmp::Reverse;
 use std::io;
 use std::path::PathBuf;
@@ -57,6 +57,7 @@ impl FoundMirrors {
     /// [`Error::NoCurrentMirror`] if acknowledged writes might be lost. The replica is unchanged then.
     pub(crate) fn rebuild(
         &self,
+        databases: &Databases,
         reason: &str,
         objection: impl FnOnce(&StoredReplica) -> Result<Option<String>, Error>,
         pace: &mut Pace,
@@ -96,9 +97,9 @@ impl FoundMirrors {
             }
         }
         tracing::warn!(reason, "rebuilding the metadata from its mirror");
-        let format = load_longest(candidates, &replacement, &mut problems, pace)?
+        let format = load_longest(candidates, databases, &replacement, &mut problems, pace)?
             .ok_or_else(|| refuse(problems.join("; ")))?;
-        let loaded = StoredReplica::read(replacement.path(), identity)?;
+        let loaded = StoredReplica::read(databases, replacement.path(), identity)?;
         let loaded = loaded.ok_or_else(|| refuse("the mirror lists no metadata node".to_owned()))?;
         if let Some(obstacle) = objection(&loaded)? {
             return Err(refuse(obstacle));
@@ -140,7 +141,13 @@ impl FoundMirrors {
             }
         }
         let replacement = Replacement::begin(&self.data)?;
-        let loaded = load_longest(candidates, &replacement, &mut problems, &mut Pace::default())?;
+        let loaded = load_longest(
+            candidates,
+            &Databases::default(),
+            &replacement,
+            &mut problems,
+            &mut Pace::default(),
+        )?;
         Ok(loaded.map(|_| replacement))
     }
 }
@@ -159,6 +166,7 @@ fn measure(mirror: &Mirror, extent: &mut Extent) -> io::Result<()> {
 /// Returns the format level, or `None` if no candidate is intact.
 fn load_longest(
     mut candidates: Vec<(Mirror, Extent)>,
+    databases: &Databases,
     replacement: &Replacement,
     problems: &mut Vec<String>,
     pace: &mut Pace,
@@ -167,7 +175,7 @@ fn load_longest(
     let mut loaded = None;
     for (mirror, extent) in candidates {
         replacement.clear()?;
-        match replay(&mirror, extent, replacement.path(), pace) {
+        match replay(&mirror, extent, databases, replacement.path(), pace) {
             Ok(format) => {
                 loaded = Some(format);
                 break;

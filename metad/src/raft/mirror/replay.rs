@@ -8,22 +8,25 @@ use crate::raft::hot::HotRows;
 use crate::raft::log_store::PurgeMark;
 use crate::raft::state_machine::{APPLIED_ROW, MEMBERSHIP_ROW, RAFT_ROWS};
 use crate::raft::types::{StoredMembership, decode_entry, decode_header, encode};
-use crate::store::{Budget, LogDatabase, Pace, StateWrite, States, Steps, ca_record};
+use crate::store::{Databases, Pace, StateWrite, ca_record};
 use bytes::Bytes;
 use openraft::EntryPayload;
 use std::io;
 use std::path::Path;
 use ullage_model::fat::{cluster_ca, query};
 
-const MEMORY_BYTES: usize = 64 << 20;
 /// The number of entries that are applied together.
 const APPLY_ENTRIES: usize = 64;
 
 /// Writes the log and the state up to `extent` into the empty directory `target`, and returns their format level.
-pub(super) fn replay(mirror: &Mirror, extent: Extent, target: &Path, pace: &mut Pace) -> Result<u32, Fault> {
-    let budget = Budget::new(MEMORY_BYTES, MEMORY_BYTES);
-    let log = LogDatabase::open(&target.join("raft-log"), &budget, Steps::default())?;
-    let states = States::open(&target.join("state"), &budget, Steps::default(), RAFT_ROWS)?;
+pub(super) fn replay(
+    mirror: &Mirror,
+    extent: Extent,
+    databases: &Databases,
+    target: &Path,
+    pace: &mut Pace,
+) -> Result<u32, Fault> {
+    let (log, states) = databases.create(target, RAFT_ROWS)?;
     let rows = states.current();
     let (
         Base {

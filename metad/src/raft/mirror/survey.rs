@@ -41,8 +41,8 @@ struct Records {
 impl DiskHistory {
     /// Reads the disk at a `--disk` path. Blocks.
     #[must_use]
-    pub fn read(path: &Path) -> Self {
-        let disk = Disk::new(&Vfs::default(), &path.to_string_lossy());
+    pub fn read(vfs: &Vfs, path: &Path) -> Self {
+        let disk = Disk::new(vfs, &path.to_string_lossy());
         let records = Records::read(&disk.vfs, &disk.directory());
         Self {
             path: disk.path,

@@ -143,6 +143,7 @@ impl Cluster {
                 ..Surroundings::default()
             },
             budget: None,
+            databases: Default::default(),
             data: None,
             registry: self.registries[at].clone(),
         };

@@ -18,6 +18,7 @@ use tokio::time::{sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use ullage_files::detached::{self, HUNG_TICKS, TICK, unless_hung};
 use ullage_files::mounts::Mount;
+use ullage_files::vfs::Vfs;
 use ullage_metad::history::{DiskHistory, LocalReplica};
 use ullage_model::levels::DISKS_LEVEL;
 use ullage_model::limits::NAME_BYTES_MAX;
@@ -100,7 +101,7 @@ impl DiskSlot {
         };
         let history = loop {
             let path = self.path().to_owned();
-            match detached::run(path, |path| Ok(DiskHistory::read(path))).await {
+            match detached::run(path, |path| Ok(DiskHistory::read(&Vfs::default(), path))).await {
                 Ok(history) => break history,
                 Err(error) => self.publish(&Unusable::io("read", self.path(), &error)),
             }

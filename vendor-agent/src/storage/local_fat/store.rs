@@ -60,6 +60,14 @@ impl MemoryIndex {
         let mut rows = self.0.lock();
         rows.live = rows.flushed.clone();
     }
+
+    /// Returns an independent index with the flushed rows, like a snapshot of the disk.
+    #[must_use]
+    pub fn snapshot(&self) -> Self {
+        let flushed = self.0.lock().flushed.clone();
+        let live = flushed.clone();
+        Self(Arc::new(Mutex::new(MemoryRows { live, flushed })))
+    }
 }
 
 /// Changes that are applied atomically. `None` deletes a row.
