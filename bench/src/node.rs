@@ -52,7 +52,7 @@ pub struct Options {
 pub fn run(options: &Options) -> anyhow::Result<()> {
     crate::peers::use_directory(&options.directory)?;
     let runtime = crate::runtime(1)?;
-    let mut disks = runtime.block_on(start_six_disks(Mirror::On, &binary()?))?;
+    let mut disks = runtime.block_on(start_six_disks(Mirror::On, &binary()?, &[]))?;
     let nodes = &mut disks.nodes;
     let mut standalone = runtime.block_on(Standalone::start(standalone::Options::single()))?;
     let pids = [nodes.machines[0].daemon.pid()?, standalone.pid()?];

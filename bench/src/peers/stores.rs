@@ -241,7 +241,7 @@ pub enum Mirror {
 }
 
 pub(super) async fn six_disks(mirror: Mirror, binary: &Path) -> anyhow::Result<Store> {
-    let mut store = start_six_disks(mirror, binary).await?;
+    let mut store = start_six_disks(mirror, binary, &[NO_DELETION_DELAY]).await?;
     let pid = store.machine(0).daemon.pid()?;
     Ok(Store {
         target: target(&store.s3(0), vec![pid], store.nodes.directory()),
@@ -250,10 +250,13 @@ pub(super) async fn six_disks(mirror: Mirror, binary: &Path) -> anyhow::Result<S
 }
 
 /// The disks are directories on one file system, like MinIO's drives.
-pub async fn start_six_disks(mirror: Mirror, binary: &Path) -> anyhow::Result<DiskStore> {
+pub async fn start_six_disks(mirror: Mirror, binary: &Path, flags: &[&str]) -> anyhow::Result<DiskStore> {
     let mut store = DiskStore::plan(1, &[Medium::Directory; 6])?.context("cannot create the disks")?;
     store.set_flag(0, "--metadata-mirror", mirror == Mirror::On);
-    store.machine(0).arguments.push(NO_DELETION_DELAY.to_owned());
+    store
+        .machine(0)
+        .arguments
+        .extend(flags.iter().copied().map(str::to_owned));
     binary.clone_into(&mut store.machine(0).binary);
     store.start().await?;
     settle::until(ready_deadline(), async || {
