@@ -14,7 +14,7 @@ use futures::future::OptionFuture;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{sleep, sleep_until, timeout};
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use ullage_files::detached::{self, HUNG_TICKS, TICK, unless_hung};
 use ullage_files::mounts::Mount;
@@ -23,7 +23,7 @@ use ullage_metad::history::{DiskHistory, LocalReplica};
 use ullage_model::levels::DISKS_LEVEL;
 use ullage_model::limits::NAME_BYTES_MAX;
 use ullage_protocol::machine::PathState;
-use ullage_transport::ticks::Ticks;
+use ullage_transport::ticks;
 use ullage_vendor_agent::{AgentError, Config as AgentConfig, DeviceConfig, DeviceFailure, Host};
 
 /// How often the agent's state is read. This needs no I/O.
@@ -189,13 +189,12 @@ impl DiskSlot {
     /// Returns when the path no longer holds `disk` in working order.
     async fn until_gone(&self, disk: &Disk, vendor: Option<&Vendor>) {
         let can_serve = || vendor.is_some_and(Vendor::can_serve);
-        let ticks = Ticks::start();
         let mut was_read_only = disk.is_read_only;
         loop {
             sleep(TICK).await;
             // The agent checks its disk too, and stops being idle if it finds a fault.
             while vendor.is_some_and(Vendor::is_idle) {
-                sleep_until(ticks.next_multiple(IDLE_POLL_INTERVAL)).await;
+                ticks::pause(IDLE_POLL_INTERVAL).await;
             }
             // A working disk is not read, so that it can spin down.
             let read = match vendor
@@ -240,7 +239,6 @@ impl DiskSlot {
 
     /// Publishes the agent's state until the future is dropped.
     async fn follow_agent(&self, disk: &Disk, vendor: &Vendor) {
-        let ticks = Ticks::start();
         let mut recorded = None;
         let mut counted = 0;
         loop {
@@ -249,7 +247,7 @@ impl DiskSlot {
             } else {
                 AGENT_POLL_INTERVAL
             };
-            sleep_until(ticks.next_multiple(interval)).await;
+            ticks::pause(interval).await;
             let Some(agent) = vendor.agent().filter(|_| !self.stop.is_cancelled()) else {
                 continue;
             };
