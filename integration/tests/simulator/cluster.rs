@@ -5,7 +5,7 @@ mod storage_checks;
 
 pub use storage_checks::ListedCopy;
 
-use crate::driver::Scenario;
+use crate::driver::{Hosts, Scenario};
 use crate::gateway::{self, GatewayHost};
 use crate::history::History;
 use crate::metad::{self, MetadHost};
@@ -90,7 +90,7 @@ fn check_copies(rows: &impl Read) -> anyhow::Result<()> {
     Ok(())
 }
 
-impl Scenario for ClusterScenario {
+impl Hosts for ClusterScenario {
     fn start(&mut self, sim: &mut Sim<'_>) {
         for host in &self.metads {
             let host = host.clone();
@@ -121,6 +121,7 @@ impl Scenario for ClusterScenario {
             Host::Vendor(number) => self.vendors[number].crash(),
             // A gateway has no persistent state.
             Host::Gateway(_) => {}
+            Host::Machine(_) => unreachable!("a cluster of separate services has no machines"),
         }
     }
 
@@ -130,10 +131,6 @@ impl Scenario for ClusterScenario {
 
     fn on_death(&mut self, vendor: usize) {
         self.dead.push(vendor);
-    }
-
-    fn leader(&self) -> Option<Host> {
-        self.leading_metad().map(|(number, _)| Host::Metad(number))
     }
 
     fn check_safety(&self) -> anyhow::Result<()> {
@@ -149,6 +146,21 @@ impl Scenario for ClusterScenario {
             Some((plan, (_, metad))) => stripes::check_safety(&metad.rows().snapshot(), plan.liar),
             None => Ok(()),
         }
+    }
+
+    fn describe(&self) -> String {
+        let mut text = String::new();
+        for host in &self.metads {
+            let metad = host.metad().map(|metad| (metad.is_ready(), metad.status()));
+            text.push_str(&format!("metad-{}: {metad:?}\n", host.number));
+        }
+        text
+    }
+}
+
+impl Scenario for ClusterScenario {
+    fn leader(&self) -> Option<Host> {
+        self.leading_metad().map(|(number, _)| Host::Metad(number))
     }
 
     fn has_queued_job(&self) -> bool {
@@ -215,14 +227,5 @@ impl Scenario for ClusterScenario {
             );
         }
         Ok(())
-    }
-
-    fn describe(&self) -> String {
-        let mut text = String::new();
-        for host in &self.metads {
-            let metad = host.metad().map(|metad| (metad.is_ready(), metad.status()));
-            text.push_str(&format!("metad-{}: {metad:?}\n", host.number));
-        }
-        text
     }
 }

@@ -1,11 +1,13 @@
 //! Drives a run: advances simulated time, injects and clears faults on schedule, and enforces a timeout on
-//! each phase. Only [`incidents`] and [`disasters`] depend on the services.
+//! each phase. Only [`incidents`], [`disasters`] and [`accidents`] depend on the services.
 
+mod accidents;
 mod disasters;
 mod incidents;
 mod interruptions;
 
 use crate::history::History;
+use crate::plan::machines::DiskFault;
 use crate::plan::{Event, FAULTS_MS, Fault, Host, Plan};
 use crate::progress::{Phase, Progress};
 use crate::{expected, monitor, system_clock};
@@ -23,14 +25,31 @@ const QUIET_MS: u64 = 3_000;
 /// The interval between calls of [`Scenario::check_safety`], in ms.
 const SAFETY_INTERVAL_MS: u64 = 250;
 
-/// The hosts that a run simulates, and the effect of a crash on them.
-pub trait Scenario {
+/// The hosts that a run simulates, and the effect of faults on them. A scenario ignores the faults that its plans never have.
+pub trait Hosts {
     /// Registers the hosts.
     fn start(&mut self, sim: &mut Sim<'_>);
     /// Called after a host has crashed, to discard the data that it had not made durable.
     fn on_crash(&mut self, host: Host);
+    /// Describes the state of the hosts, for debugging a run that is stuck.
+    fn describe(&self) -> String;
+    /// Checks what must hold at every moment of a run.
+    fn check_safety(&self) -> anyhow::Result<()> {
+        Ok(())
+    }
     /// Removes a device from a vendor that has crashed.
-    fn on_device_loss(&mut self, vendor: usize);
+    fn on_device_loss(&mut self, _vendor: usize) {}
+    /// Called when a vendor has failed permanently.
+    fn on_death(&mut self, _vendor: usize) {}
+    /// See [`Fault::FailingPower`].
+    fn on_failing_power(&mut self, _host: Host) {}
+    /// Called after [`Self::on_crash`], or for a machine that was already down.
+    fn on_power_cut(&mut self, _host: Host) {}
+    fn set_disk_fault(&mut self, _machine: usize, _disk: usize, _fault: DiskFault, _is_active: bool) {}
+}
+
+/// Hosts whose clients follow the [`Phase`]s on their own.
+pub trait Scenario: Hosts {
     /// Returns whether the cluster has become operational, before any fault is injected.
     fn is_ready(&self) -> bool;
     /// Returns whether the cluster works again for every client.
@@ -39,12 +58,6 @@ pub trait Scenario {
     /// Checks the replicas and vendors once the cluster is idle. Called while the simulated clock is in
     /// effect.
     fn verify(&mut self) -> anyhow::Result<()>;
-    /// Describes the state of the hosts, for debugging a run that is stuck.
-    fn describe(&self) -> String;
-    /// Checks what must hold at every moment of a run.
-    fn check_safety(&self) -> anyhow::Result<()> {
-        Ok(())
-    }
     /// Checks that no rebuild or conversion is pending.
     fn check_idle(&self) -> anyhow::Result<()> {
         Ok(())
@@ -53,8 +66,6 @@ pub trait Scenario {
     fn has_queued_job(&self) -> bool {
         false
     }
-    /// Called when a vendor has failed permanently.
-    fn on_death(&mut self, _vendor: usize) {}
     /// Returns the metadata leader, if the scenario has interruptions and there is a leader.
     fn leader(&self) -> Option<Host> {
         None
@@ -76,48 +87,10 @@ pub struct Driver<'a, S> {
 }
 
 impl<S: Scenario> Driver<'_, S> {
-    pub fn new(plan: Plan, progress: Progress, history: History, mut scenario: S, verbose: bool) -> Self {
-        let mut sim = turmoil::Builder::new()
-            .rng_seed(plan.seed)
-            .epoch(SystemTime::UNIX_EPOCH + system_clock::EPOCH)
-            .simulation_duration(Duration::from_secs(24 * 3600))
-            .tick_duration(TICK)
-            .min_message_latency(Duration::ZERO)
-            .max_message_latency(Duration::from_millis(plan.latency_ms))
-            .tcp_capacity(4096)
-            .udp_capacity(64)
-            .enable_random_order()
-            .build();
-        scenario.start(&mut sim);
-        delay_slow_vendors(&sim, &plan);
-        Self {
-            sim,
-            plan,
-            progress,
-            history,
-            scenario,
-            down: BTreeMap::new(),
-            active_faults: Vec::new(),
-            verbose,
-        }
-    }
-
     /// Runs the simulation to completion. An error states what failed and at which simulated time.
     pub fn run(&mut self) -> anyhow::Result<()> {
         let result = self.run_phases();
         self.with_state(result)
-    }
-
-    fn with_state(&self, result: anyhow::Result<()>) -> anyhow::Result<()> {
-        result.with_context(|| {
-            format!(
-                "at {:.3} s, {:?}\n{}recent failures:\n  {}",
-                self.sim.elapsed().as_secs_f64(),
-                self.progress.phase(),
-                self.scenario.describe(),
-                self.progress.recent_failures().join("\n  ")
-            )
-        })
     }
 
     fn run_phases(&mut self) -> anyhow::Result<()> {
@@ -144,6 +117,46 @@ impl<S: Scenario> Driver<'_, S> {
         self.run_for(QUIET_MS)?;
         // Replicas may still be catching up.
         self.retry(S::verify)
+    }
+}
+
+impl<S: Hosts> Driver<'_, S> {
+    pub fn new(plan: Plan, progress: Progress, history: History, mut scenario: S, verbose: bool) -> Self {
+        let mut sim = turmoil::Builder::new()
+            .rng_seed(plan.seed)
+            .epoch(SystemTime::UNIX_EPOCH + system_clock::EPOCH)
+            .simulation_duration(Duration::from_secs(24 * 3600))
+            .tick_duration(TICK)
+            .min_message_latency(Duration::ZERO)
+            .max_message_latency(Duration::from_millis(plan.latency_ms))
+            .tcp_capacity(4096)
+            .udp_capacity(64)
+            .enable_random_order()
+            .build();
+        scenario.start(&mut sim);
+        delay_slow_vendors(&sim, &plan);
+        Self {
+            sim,
+            plan,
+            progress,
+            history,
+            scenario,
+            down: BTreeMap::new(),
+            active_faults: Vec::new(),
+            verbose,
+        }
+    }
+
+    fn with_state(&self, result: anyhow::Result<()>) -> anyhow::Result<()> {
+        result.with_context(|| {
+            format!(
+                "at {:.3} s, {:?}\n{}recent failures:\n  {}",
+                self.sim.elapsed().as_secs_f64(),
+                self.progress.phase(),
+                self.scenario.describe(),
+                self.progress.recent_failures().join("\n  ")
+            )
+        })
     }
 
     fn check_history(&self) -> anyhow::Result<()> {
@@ -205,8 +218,12 @@ impl<S: Scenario> Driver<'_, S> {
     }
 
     fn run_faults(&mut self) -> anyhow::Result<()> {
+        self.run_events(self.plan.events.clone(), FAULTS_MS)
+    }
+
+    /// `events` must be sorted by their start, which counts from now.
+    fn run_events(&mut self, mut events: Vec<Event>, duration_ms: u64) -> anyhow::Result<()> {
         let begin = self.now();
-        let mut events: Vec<Event> = self.plan.events.clone();
         events.reverse();
         loop {
             let now = self.now() - begin;
@@ -229,7 +246,7 @@ impl<S: Scenario> Driver<'_, S> {
             for fault in due {
                 self.clear(&fault);
             }
-            if now >= FAULTS_MS {
+            if now >= duration_ms {
                 return Ok(());
             }
             self.step()?;
@@ -248,6 +265,16 @@ impl<S: Scenario> Driver<'_, S> {
         self.log(&format!("{fault:?}"));
         match fault {
             Fault::Crash(hosts) => self.crash(hosts),
+            Fault::FailingPower(hosts) => hosts
+                .iter()
+                .for_each(|host| self.scenario.on_failing_power(*host)),
+            Fault::PowerCut(hosts) => {
+                self.stop(hosts, true);
+                hosts.iter().for_each(|host| self.scenario.on_power_cut(*host));
+            }
+            Fault::Disk { machine, disk, fault } => {
+                self.scenario.set_disk_fault(*machine, *disk, *fault, true)
+            }
             Fault::Partition(one, other) => {
                 for_each_pair(one, other, |one, other| self.sim.partition(one, other))
             }
@@ -272,9 +299,12 @@ impl<S: Scenario> Driver<'_, S> {
     fn clear(&mut self, fault: &Fault) {
         self.log(&format!("cleared: {fault:?}"));
         match fault {
-            Fault::Crash(hosts) => self.restart(hosts),
+            Fault::Crash(hosts) | Fault::PowerCut(hosts) => self.restart(hosts),
+            Fault::Disk { machine, disk, fault } => {
+                self.scenario.set_disk_fault(*machine, *disk, *fault, false)
+            }
             Fault::DeviceLoss(vendor) => self.restart(&[Host::Vendor(*vendor)]),
-            Fault::Death(_) | Fault::ClassChange(_) => {}
+            Fault::Death(_) | Fault::ClassChange(_) | Fault::FailingPower(_) => {}
             Fault::Partition(..) | Fault::OneWay(..) | Fault::Hold(..) => {
                 self.reapply_link_faults();
             }
@@ -297,10 +327,13 @@ impl<S: Scenario> Driver<'_, S> {
         }
     }
 
+    fn crash(&mut self, hosts: &[Host]) {
+        self.stop(hosts, self.plan.silent_crashes);
+    }
+
     /// When a process is killed, the kernel still closes its connections. When a machine loses power (a
     /// silent crash), its peers get no notification.
-    fn crash(&mut self, hosts: &[Host]) {
-        let silent = self.plan.silent_crashes;
+    fn stop(&mut self, hosts: &[Host], silent: bool) {
         for &host in hosts {
             let fault_count = self.down.entry(host).or_default();
             *fault_count += 1;
@@ -357,7 +390,7 @@ fn delay_slow_vendors(sim: &Sim<'_>, plan: &Plan) {
         Host::Vendor(number) => plan.connectivity[number]
             .slow
             .map_or(0, |link| link.round_trip_ms / 2),
-        Host::Metad(_) | Host::Gateway(_) => 0,
+        Host::Metad(_) | Host::Gateway(_) | Host::Machine(_) => 0,
     };
     let hosts = plan.shape.hosts();
     for (at, &one) in hosts.iter().enumerate() {

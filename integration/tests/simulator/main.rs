@@ -5,6 +5,7 @@
 //! - [`plan`] decides which faults occur, [`driver`] injects them, and [`progress`] tracks the state of the
 //!   run.
 //! - [`raft`], with [`register`], simulates a Raft group without the other services.
+//! - [`machines`] simulates the recommended layouts, in which each [`machine`] runs all services.
 //! - [`network`], [`slow_link`], [`time`], [`system_clock`] and [`entropy`] replace the machine's network,
 //!   clocks and randomness.
 //! - [`history`] records what the clients observed, and [`linearizability`] checks it.
@@ -28,6 +29,8 @@ mod entropy;
 mod expected;
 mod gateway;
 mod history;
+mod machine;
+mod machines;
 mod metad;
 mod monitor;
 mod network;
@@ -47,6 +50,7 @@ mod watched_device;
 use cluster::ClusterScenario;
 use driver::Driver;
 use history::History;
+use machines::MachinesScenario;
 use plan::recovery::DISASTERS;
 use plan::storage::{INCIDENTS, Incident, ReplicaDamage};
 use plan::{Defect, Plan, Shape};
@@ -87,7 +91,9 @@ fn one_seed() {
     let seed = process::number(process::SEED).expect("ULLAGE_SIM_SEED must be set");
     let shape = std::env::var(process::SHAPE).ok();
     let shape = shape.as_deref().map_or(Some(Shape::Cluster), Shape::from_name);
-    let shape = shape.expect("ULLAGE_SIM_SHAPE must be cluster, erasure, storage, recovery or raft");
+    let shape = shape.expect(
+        "ULLAGE_SIM_SHAPE must be cluster, erasure, storage, recovery, one-machine, three-machines or raft",
+    );
     let defect = std::env::var(process::DEFECT).ok();
     let defect =
         defect.map(|name| Defect::from_name(&name).expect("ULLAGE_SIM_DEFECT must name a known defect"));
@@ -163,6 +169,10 @@ fn run(plan: &Plan, scratch: &Path, verbose: bool) -> anyhow::Result<String> {
         Shape::Raft => {
             let scenario = RaftScenario::new(plan, &progress, &history, scratch);
             Driver::new(plan.clone(), progress, history.clone(), scenario, verbose).run()?;
+        }
+        Shape::OneMachine | Shape::ThreeMachines => {
+            let scenario = MachinesScenario::new(plan, &progress, &history, scratch);
+            Driver::new(plan.clone(), progress, history.clone(), scenario, verbose).run_accidents()?;
         }
         Shape::Cluster | Shape::Erasure | Shape::Storage | Shape::Recovery => {
             let scenario = ClusterScenario::new(plan, &progress, &history, scratch);

@@ -1,10 +1,12 @@
 //! The plan of a run: which faults occur and when. Everything is derived from the seed.
 
 pub mod erasure;
+pub mod machines;
 pub mod recovery;
 pub mod storage;
 
 use erasure::{ErasurePlan, Layout};
+use machines::{DiskFault, MachinesPlan, SPARE};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
@@ -23,6 +25,8 @@ pub enum Host {
     Vendor(usize),
     /// A gateway and its clients.
     Gateway(usize),
+    /// A node with all services, and its clients.
+    Machine(usize),
 }
 
 impl fmt::Display for Host {
@@ -31,6 +35,7 @@ impl fmt::Display for Host {
             Self::Metad(number) => write!(f, "metad-{number}"),
             Self::Vendor(number) => write!(f, "vendor-{number}"),
             Self::Gateway(number) => write!(f, "gateway-{number}"),
+            Self::Machine(number) => write!(f, "machine-{number}"),
         }
     }
 }
@@ -48,12 +53,16 @@ pub enum Shape {
     Storage,
     /// All services, with a disaster that the backup on vendors must undo.
     Recovery,
+    /// One node with disks, which may grow to three.
+    OneMachine,
+    /// Three nodes with disks.
+    ThreeMachines,
 }
 
 impl Shape {
     pub fn vendors(self) -> usize {
         match self {
-            Self::Raft => 0,
+            Self::Raft | Self::OneMachine | Self::ThreeMachines => 0,
             Self::Cluster | Self::Storage | Self::Recovery => 4,
             Self::Erasure => 7,
         }
@@ -65,6 +74,7 @@ impl Shape {
         let gateways = (0..GATEWAYS).map(Host::Gateway);
         match self {
             Self::Raft => metads.collect(),
+            Self::OneMachine | Self::ThreeMachines => (0..=SPARE).map(Host::Machine).collect(),
             Self::Cluster | Self::Erasure | Self::Storage | Self::Recovery => {
                 metads.chain(vendors).chain(gateways).collect()
             }
@@ -79,6 +89,8 @@ impl Shape {
             Self::Erasure => "erasure",
             Self::Storage => "storage",
             Self::Recovery => "recovery",
+            Self::OneMachine => "one-machine",
+            Self::ThreeMachines => "three-machines",
         }
     }
 
@@ -90,6 +102,8 @@ impl Shape {
             "erasure" => Some(Self::Erasure),
             "storage" => Some(Self::Storage),
             "recovery" => Some(Self::Recovery),
+            "one-machine" => Some(Self::OneMachine),
+            "three-machines" => Some(Self::ThreeMachines),
             _ => None,
         }
     }
@@ -116,6 +130,16 @@ pub enum Fault {
     DeviceLoss(usize),
     /// The operator changes the class, so that all chunks must be converted.
     ClassChange(Layout),
+    /// The data disks of these machines lose power after a few more calls. A power cut must follow.
+    FailingPower(Vec<Host>),
+    /// These machines stop without closing their connections, and lose what they have not synced.
+    PowerCut(Vec<Host>),
+    /// A data disk of a machine is unusable.
+    Disk {
+        machine: usize,
+        disk: usize,
+        fault: DiskFault,
+    },
 }
 
 /// A scheduled fault.
@@ -144,6 +168,14 @@ pub enum Defect {
     ErasesUnlistedCopies,
     /// A restore from vendors omits writes that the backup has confirmed.
     RestoresOlderState,
+    /// A node considers only the disk of the most recently founded incarnation.
+    TrialDiskWins,
+    /// A start does not wait for absent disks, and only a mirror can reveal a rollback.
+    IgnoresLateDisks,
+    /// Only the system disks record how far the metadata has come.
+    NoDeviceStamps,
+    /// A rolled-back node that was once a single server consults neither its disks' stamps nor its peers.
+    IgnoresPeers,
 }
 
 impl Defect {
@@ -157,6 +189,10 @@ impl Defect {
             "forgets-witness" => Some(Self::ForgetsWitness),
             "erases-unlisted-copies" => Some(Self::ErasesUnlistedCopies),
             "restores-older-state" => Some(Self::RestoresOlderState),
+            "trial-disk-wins" => Some(Self::TrialDiskWins),
+            "ignores-late-disks" => Some(Self::IgnoresLateDisks),
+            "no-device-stamps" => Some(Self::NoDeviceStamps),
+            "ignores-peers" => Some(Self::IgnoresPeers),
             _ => None,
         }
     }
@@ -211,6 +247,7 @@ pub struct Plan {
     pub connectivity: Vec<Connectivity>,
     pub erasure: Option<ErasurePlan>,
     pub storage: Option<StoragePlan>,
+    pub machines: Option<MachinesPlan>,
     pub defect: Option<Defect>,
 }
 
@@ -247,6 +284,7 @@ impl Plan {
             connectivity: connectivity(shape, &mut sub_generator(seed, 2)),
             erasure: None,
             storage: None,
+            machines: None,
             defect,
         };
         if shape == Shape::Cluster {
@@ -264,6 +302,11 @@ impl Plan {
         }
         if shape == Shape::Storage {
             plan.add_incident();
+        }
+        match shape {
+            Shape::OneMachine => plan.add_machines(1),
+            Shape::ThreeMachines => plan.add_machines(3),
+            _ => {}
         }
         plan.adapt_to_disaster();
         plan.events.sort_by_key(|event| event.at_ms);

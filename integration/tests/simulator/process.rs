@@ -19,7 +19,7 @@ pub const REPLAYED: &str = "ULLAGE_SIM_REPLAYED";
 /// The environment variable that injects a defect into the simulated cluster. See [`super::plan::Defect`].
 pub const DEFECT: &str = "ULLAGE_SIM_DEFECT";
 
-/// The environment variable that selects what is simulated: `cluster`, `erasure`, `storage`, `recovery` or `raft`.
+/// The environment variable that selects what is simulated. See [`Shape::from_name`].
 pub const SHAPE: &str = "ULLAGE_SIM_SHAPE";
 /// The environment variable that makes a run print events of the given log level and above.
 pub const PRINT: &str = "ULLAGE_SIM_PRINT";

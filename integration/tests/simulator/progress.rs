@@ -6,7 +6,7 @@ use crate::plan::erasure::{Layout, Step};
 use crate::traffic::operator::OperatorState;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 /// The phases of a run, in order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,6 +44,13 @@ pub enum Milestone {
     ReadAllKeys(usize),
 }
 
+/// The requests that clients may send.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Requests {
+    Reads,
+    All,
+}
+
 /// The shared progress of a run. Clones refer to the same data.
 #[derive(Clone, Debug, Default)]
 pub struct Progress(Arc<Mutex<Inner>>);
@@ -59,6 +66,7 @@ struct Inner {
     steps: BTreeMap<Step, usize>,
     operator: OperatorState,
     full_vendors: Vec<usize>,
+    requests: Option<Arc<Requests>>,
 }
 
 impl Progress {
@@ -124,6 +132,17 @@ impl Progress {
 
     pub fn is_full(&self, vendor: usize) -> bool {
         self.inner().full_vendors.contains(&vendor)
+    }
+
+    /// Sets what the clients of machines may send from now on. The result is dangling once their earlier requests have ended.
+    pub fn allow_requests(&self, requests: Option<Requests>) -> Weak<Requests> {
+        let earlier = std::mem::replace(&mut self.inner().requests, requests.map(Arc::new));
+        earlier.as_ref().map(Arc::downgrade).unwrap_or_default()
+    }
+
+    /// A client keeps the result until its request has ended.
+    pub fn allowed_requests(&self) -> Option<Arc<Requests>> {
+        self.inner().requests.clone()
     }
 
     /// Returns a new, unique client number.

@@ -1,7 +1,7 @@
 //! The Raft-only scenario: a group of three members over the real transport. Each member has clients that
 //! propose and read locally.
 
-use crate::driver::Scenario;
+use crate::driver::{Hosts, Scenario};
 use crate::history::History;
 use crate::linearizability::{Action, Condition};
 use crate::network::SimulatedNetwork;
@@ -111,7 +111,7 @@ impl RaftScenario {
     }
 }
 
-impl Scenario for RaftScenario {
+impl Hosts for RaftScenario {
     fn start(&mut self, sim: &mut Sim<'_>) {
         for host in &self.hosts {
             let host = host.clone();
@@ -133,10 +133,17 @@ impl Scenario for RaftScenario {
         }
     }
 
-    fn on_device_loss(&mut self, _: usize) {
-        // There are no vendors.
+    fn describe(&self) -> String {
+        let mut text = String::new();
+        for (number, group) in self.groups().into_iter().enumerate() {
+            let status = group.map(|group| group.status());
+            text.push_str(&format!("metad-{number}: {status:?}\n"));
+        }
+        text
     }
+}
 
+impl Scenario for RaftScenario {
     fn is_ready(&self) -> bool {
         self.all_reached(Milestone::Ready)
     }
@@ -163,15 +170,6 @@ impl Scenario for RaftScenario {
             "replicas differ: {states:?}"
         );
         Ok(())
-    }
-
-    fn describe(&self) -> String {
-        let mut text = String::new();
-        for (number, group) in self.groups().into_iter().enumerate() {
-            let status = group.map(|group| group.status());
-            text.push_str(&format!("metad-{number}: {status:?}\n"));
-        }
-        text
     }
 }
 

@@ -9,6 +9,7 @@ mod versions;
 
 use crate::history::{History, PendingOperation};
 use crate::linearizability::{Action, Condition, Value};
+use crate::progress::Requests;
 use bytes::Bytes;
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -36,6 +37,8 @@ pub const BUCKET: &str = "bucket";
 pub const CLASS: &str = "STANDARD";
 /// The number of keys that the clients use.
 const KEYS: u64 = 8;
+/// The share of the requests that change something.
+const WRITE_PERCENT: i32 = 62;
 /// A chunk must be larger than this to be split into shards.
 const STRIPE_BYTES_MIN: u64 = 128 << 10;
 /// The length of a canary. No other body has it, so it identifies the canaries' chunks in the FAT.
@@ -189,17 +192,23 @@ impl Client {
         while !stop.load(Ordering::Relaxed) {
             let pause = self.random.random_range(1..250);
             tokio::time::sleep(Duration::from_millis(pause)).await;
-            self.step().await;
+            self.step(Requests::All).await;
         }
     }
 
-    async fn step(&mut self) {
+    /// Sends one random request.
+    pub async fn step(&mut self, requests: Requests) {
         let key = format!("key-{}", self.random.random_range(0..KEYS));
         let Ok(Ok(bucket)) = tokio::time::timeout(TIMEOUT, self.store.settings_cache().bucket(BUCKET)).await
         else {
             return;
         };
-        match self.random.random_range(0..100) {
+        let first = if requests == Requests::Reads {
+            WRITE_PERCENT
+        } else {
+            0
+        };
+        match self.random.random_range(first..100) {
             0..24 => self.put(&bucket, &key, Condition::Always).await,
             24..32 => {
                 let other = format!("key-{}", self.random.random_range(0..KEYS));
@@ -211,8 +220,8 @@ impl Client {
                 Some(value) => self.put(&bucket, &key, Condition::IfValue(value)).await,
                 None => self.put(&bucket, &key, Condition::IfAbsent).await,
             },
-            50..62 => self.delete(&bucket, &key).await,
-            62..94 => drop(self.get(&bucket, &key, None).await),
+            50..WRITE_PERCENT => self.delete(&bucket, &key).await,
+            WRITE_PERCENT..94 => drop(self.get(&bucket, &key, None).await),
             _ => self.list(&bucket).await,
         }
     }
@@ -312,6 +321,20 @@ impl Client {
             }
             Err(_) => false,
         }
+    }
+
+    /// Returns the value of a key without reading its chunks, and records nothing.
+    pub async fn head(&self, bucket: &BucketRow, key: &str) -> Result<Option<Value>, Error> {
+        let request = ListRequest {
+            bucket: bucket.bucket,
+            prefix: key.to_owned(),
+            delimiter: String::new(),
+            after: None,
+            limit: 1,
+        };
+        let objects = self.store.list(bucket, request).await?.objects;
+        let found = objects.iter().find(|(name, _)| name == key);
+        Ok(found.map(|(_, row)| expect_value(key, &row.etag)))
     }
 
     async fn try_get(

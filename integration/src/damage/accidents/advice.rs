@@ -2,7 +2,7 @@
 
 /// Returns the first flags in backticks, as `--name` or `--name=value`. A bare `--data` or `--disk` only refers to a path.
 /// A restore that cannot reach the last write names the setting `restore_until` instead.
-pub(super) fn flags(message: &str) -> Vec<String> {
+pub fn flags(message: &str) -> Vec<String> {
     if let Some((_, rest)) = message.split_once("set restore_until to ") {
         let time = rest.split_once(". ").map_or(rest, |it| it.0);
         return vec![

@@ -4,18 +4,18 @@ use super::plan::{Growth, Leftover, Plan, Slot, Slots};
 use crate::damage::plan::Stop;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Expectation {
+pub struct Expectation {
     /// The metadata is intact, so the store must serve without an operator.
-    pub(super) must_serve: bool,
+    pub must_serve: bool,
     /// The disks that a start waits for may all be stale, so the store may serve the snapshot until a current one reports.
-    pub(super) may_detect_late: bool,
+    pub may_detect_late: bool,
     /// More data disks are stale or absent than the layout tolerates. Reads may fail if the store reports that.
-    pub(super) may_lack_chunks: bool,
+    pub may_lack_chunks: bool,
 }
 
 impl Expectation {
     /// `mirrors` are the disks with a current mirror before the accidents. `absent` are those that are still missing.
-    pub(super) fn new(plan: &Plan, mirrors: &Slots, absent: &Slots) -> Self {
+    pub fn new(plan: &Plan, mirrors: &Slots, absent: &Slots) -> Self {
         let (systems, disks): (Slots, Slots) = plan.slots().into_iter().partition(|it| it.is_system());
         let stale = plan.stale();
         let current = |slots: &Slots, absent: &Slots| {

@@ -4,12 +4,13 @@
 //! rearranges their disks and flags, and reads from the moment that they start again. An intact store must serve every
 //! acknowledged write. Any other store may stop instead, but must name flags that bring it back with everything that was
 //! backed up. `expectation.rs` derives which case applies from the accidents, without using the product's own rule.
+//! The simulator uses the same plans and expectations.
 
-mod advice;
-mod expectation;
+pub mod advice;
+pub mod expectation;
 mod machines;
 mod observe;
-mod plan;
+pub mod plan;
 mod round;
 
 pub use machines::unavailable;

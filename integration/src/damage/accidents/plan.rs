@@ -9,68 +9,68 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 /// The number of data disks in each machine that growth adds.
-pub(super) const ADDED_DISKS: usize = 1;
+pub const ADDED_DISKS: usize = 1;
 
 /// A disk, by its machine and number. A single server's data disks are numbered with those that hold a mirror first, so that a
 /// seed affects the same roles in every run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Slot {
+pub enum Slot {
     /// The disk of `--data`. Its machine is down while it is absent.
     System(usize),
     Data(usize, usize),
 }
 
-pub(super) type Slots = BTreeSet<Slot>;
+pub type Slots = BTreeSet<Slot>;
 
 impl Slot {
-    pub(super) fn machine(self) -> usize {
+    pub fn machine(self) -> usize {
         let (Self::System(machine) | Self::Data(machine, _)) = self;
         machine
     }
 
-    pub(super) fn is_system(self) -> bool {
+    pub fn is_system(self) -> bool {
         matches!(self, Self::System(_))
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Growth {
+pub enum Growth {
     BeforeSnapshot,
     AfterSnapshot,
 }
 
 /// The origin of a disk that is added without being erased. Both kinds have the store's secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stray {
+pub enum Stray {
     TrialRestore,
     OtherStore,
 }
 
 /// A copy of a data disk, at an additional path of the same machine.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ClonedDisk {
-    pub(super) original: Slot,
-    pub(super) from_snapshot: bool,
+pub struct ClonedDisk {
+    pub original: Slot,
+    pub from_snapshot: bool,
 }
 
 /// One short boot with a wrong clock.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct WrongClock {
-    pub(super) days: i64,
+pub struct WrongClock {
+    pub days: i64,
     /// `None` means all machines.
-    pub(super) machine: Option<usize>,
-    pub(super) boot: Boot,
+    pub machine: Option<usize>,
+    pub boot: Boot,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Boot {
+pub enum Boot {
     First,
     AfterSnapshot,
     AfterAccidents,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Leftover {
+pub enum Leftover {
     RestoreFromVendors,
     RestoreWithoutPeers,
     RestoreFromOldBackup,
@@ -95,39 +95,44 @@ enum Kind {
 
 #[derive(Clone, Debug)]
 pub struct Plan {
-    pub(super) seed: u64,
+    pub seed: u64,
     /// The number of machines before any growth, and of data disks in each.
-    pub(super) shape: (usize, usize),
+    pub shape: (usize, usize),
     /// The number of data disks that the default layout for this shape can lose.
-    pub(super) parity: usize,
+    pub parity: usize,
     pub(super) stop: Stop,
     /// The store restarts after the snapshot, so that the later writes belong to a leadership that the snapshot lacks.
-    pub(super) changes_leadership: bool,
+    pub changes_leadership: bool,
     /// Machines without an accident restart too.
     restarts_all: bool,
-    pub(super) growth: Option<Growth>,
-    pub(super) rolled_back: Slots,
+    pub growth: Option<Growth>,
+    pub rolled_back: Slots,
     /// A system disk that is replaced with an empty one.
-    pub(super) emptied: Option<Slot>,
-    pub(super) late: Slots,
-    pub(super) late_seconds: u64,
+    pub emptied: Option<Slot>,
+    pub late: Slots,
+    pub late_seconds: u64,
     /// These disks return only after the store has had to continue without them.
-    pub(super) missing: Slots,
+    pub missing: Slots,
     /// The disk's origin, and the machine that gets it.
-    pub(super) stray: Option<(Stray, usize)>,
-    pub(super) cloned: Option<ClonedDisk>,
-    pub(super) wrong_clock: Option<WrongClock>,
-    pub(super) leftover: Option<Leftover>,
-    pub(super) cuts_power: bool,
+    pub stray: Option<(Stray, usize)>,
+    pub cloned: Option<ClonedDisk>,
+    pub wrong_clock: Option<WrongClock>,
+    pub leftover: Option<Leftover>,
+    pub cuts_power: bool,
 }
 
 impl Plan {
     #[must_use]
     pub fn from_seed(seed: u64) -> Self {
+        Self::matching(seed, |_| true)
+    }
+
+    /// Draws plans from `seed` until one `is_wanted`.
+    pub fn matching(seed: u64, is_wanted: impl Fn(&Self) -> bool) -> Self {
         let random = &mut generator(seed, 6);
         loop {
             let plan = Self::draw(seed, random);
-            if plan.is_detectable() && plan.is_accident() {
+            if plan.is_detectable() && plan.is_accident() && is_wanted(&plan) {
                 return plan;
             }
         }
@@ -292,8 +297,13 @@ impl Plan {
         self.late.is_disjoint(&self.missing) && self.emptied.is_none_or(is_valid)
     }
 
+    #[must_use]
+    pub fn stops_cleanly(&self) -> bool {
+        self.stop == Stop::Clean
+    }
+
     /// Whether an empty node has the flags that restore an older state.
-    pub(super) fn requests_rewind(&self) -> bool {
+    pub fn requests_rewind(&self) -> bool {
         self.emptied.is_some()
             && matches!(
                 self.leftover,
@@ -307,7 +317,7 @@ impl Plan {
         if self.growth.is_some() { 3 } else { self.shape.0 }
     }
 
-    pub(super) fn slots(&self) -> Slots {
+    pub fn slots(&self) -> Slots {
         let of_machine = |machine| {
             let disks = if machine < self.shape.0 {
                 self.shape.1
@@ -323,7 +333,7 @@ impl Plan {
 
     /// Returns the disks that lack the writes since the snapshot. An old clone takes its original's place if that is absent, or if
     /// the node no longer knows its path.
-    pub(super) fn stale(&self) -> Slots {
+    pub fn stale(&self) -> Slots {
         let cloned = self.cloned.filter(|it| it.from_snapshot).map(|it| it.original);
         let displaced = cloned.filter(|it| {
             self.late.contains(it)
@@ -339,7 +349,7 @@ impl Plan {
     }
 
     /// Returns the machines that are stopped for the accidents. A trial restore must not reach a running original.
-    pub(super) fn restarting(&self) -> Vec<usize> {
+    pub fn restarting(&self) -> Vec<usize> {
         let mut slots = &(&self.stale() | &self.late) | &self.missing;
         slots.extend(self.cloned.map(|it| it.original));
         let all = self.restarts_all || slots.is_empty() || self.stray.is_some() || self.wrong_clock.is_some();

@@ -1,0 +1,208 @@
+//! Polls a store after its accidents until it serves or has stopped. The history records the responses, and is checked at the end.
+
+use super::Round;
+use super::operator::{LAST_BATCH_KEY, RETRY_DELAY_MS, Status};
+use crate::driver::PHASE_TIMEOUT_MS;
+use crate::plan::Host;
+use crate::traffic::{BUCKET, fresh_large_value};
+use anyhow::{Context, anyhow, ensure};
+use ullage_integration::damage::accidents::expectation::Expectation;
+use ullage_integration::damage::accidents::plan::Slots;
+use ullage_metad::backup::Reader;
+use ullage_model::health::{Code, Finding, Subject};
+use ullage_model::invariants;
+use ullage_model::store::Memory;
+
+/// The findings that count as a stop, and how many ms each must last. A node can heal a rollback, and a start waits 30 s for its peers.
+const STOPS: [(Code, u64); 3] = [
+    (Code::MetadataRolledBack, 10_000),
+    (Code::RestoreMissedBackup, 10_000),
+    (Code::MetadataNoQuorum, 100_000),
+];
+/// These findings show that the store could not survive the loss of further disks yet.
+const UNPROTECTED: [Code; 7] = [
+    Code::DataLost,
+    Code::DataUnreadable,
+    Code::DataOnLastCopy,
+    Code::DataUnderReplicated,
+    Code::RestoreChecking,
+    Code::MetadataMirrorDegraded,
+    Code::MetadataMirrorUnreachable,
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Serving,
+    /// More disks were affected than the layout tolerates, and the store reports missing copies.
+    LacksChunks,
+}
+
+pub(super) enum State {
+    Running(Outcome),
+    /// Has the message with which a node has exited, or the text of the finding.
+    Stopped(String),
+}
+
+impl Round<'_, '_> {
+    /// Waits for a lasting state. Without `absent` disks, a serving store must also regain its redundancy.
+    pub(super) fn observe(&mut self, absent: &Slots, expected: Expectation) -> anyhow::Result<State> {
+        let deadline = self.driver.now() + PHASE_TIMEOUT_MS;
+        let mut stopped_since: Option<(Code, u64)> = None;
+        loop {
+            let mut machines = self.driver.scenario.machines.iter();
+            if let Some(message) = machines.find_map(|it| it.state().exit.clone()) {
+                ensure!(!expected.must_serve, "an intact store has stopped: {message}");
+                return Ok(State::Stopped(message));
+            }
+            let statuses: Vec<_> = self
+                .running()
+                .into_iter()
+                .map(|machine| self.status(machine))
+                .collect();
+            let stop = stop_finding(&statuses);
+            stopped_since.take_if(|(before, _)| stop.as_ref().is_none_or(|(code, ..)| code != before));
+            let error = match stop {
+                Some((code, duration_ms, message)) => {
+                    let (_, since) = *stopped_since.get_or_insert((code, self.driver.now()));
+                    if self.driver.now() - since > duration_ms && !expected.must_serve {
+                        return Ok(State::Stopped(message));
+                    }
+                    anyhow!("the store has stopped: {message}")
+                }
+                None => match self.check_serving(statuses, absent, expected) {
+                    Ok(outcome) => return Ok(State::Running(outcome)),
+                    Err(error) => error,
+                },
+            };
+            if self.driver.now() >= deadline {
+                return Err(error.context("timed out waiting until the store serves"));
+            }
+            self.driver.run_for(RETRY_DELAY_MS)?;
+        }
+    }
+
+    fn running(&self) -> Vec<usize> {
+        let mut machines = self.all();
+        machines.retain(|it| {
+            self.driver
+                .down
+                .get(&Host::Machine(*it))
+                .is_none_or(|faults| *faults == 0)
+        });
+        machines
+    }
+
+    fn check_serving(
+        &mut self,
+        statuses: Vec<anyhow::Result<Status>>,
+        absent: &Slots,
+        expected: Expectation,
+    ) -> anyhow::Result<Outcome> {
+        let mut outcome = Outcome::Serving;
+        let mut reports_unreadable = true;
+        for status in statuses {
+            let status = status?;
+            let find = |codes: &[Code]| {
+                status
+                    .findings
+                    .iter()
+                    .find(|it| codes.iter().any(|code| it.is(*code)))
+            };
+            reports_unreadable &= find(&[Code::DataLost, Code::DataUnreadable]).is_some();
+            if absent.is_empty() {
+                self.check_complete(&status)?;
+                let unprotected = find(&UNPROTECTED);
+                ensure!(
+                    unprotected.is_none() || expected.may_lack_chunks,
+                    "{unprotected:?}"
+                );
+                outcome = unprotected.map_or(outcome, |_| Outcome::LacksChunks);
+            }
+        }
+        for machine in self.running() {
+            if expected.may_detect_late {
+                self.check_last_batch(machine)?;
+            }
+        }
+        self.stop_clients()?;
+        // Every gateway reads, so that an unavailable one cannot hide a wrong one.
+        for machine in self.running() {
+            let unreadable = self.read_all(machine)?;
+            let is_excused = expected.may_lack_chunks && reports_unreadable;
+            ensure!(
+                unreadable.is_empty() || is_excused,
+                "{unreadable:?} cannot be read"
+            );
+            if absent.is_empty() || !expected.may_lack_chunks {
+                self.write(
+                    machine,
+                    format!("works-{machine}"),
+                    fresh_large_value(&self.driver.history),
+                )?;
+            }
+        }
+        let backup = self.take_backup(self.running()[0])?;
+        check_invariants(&backup).expect("the metadata satisfies the model's invariants");
+        self.driver.log("the store serves");
+        Ok(outcome)
+    }
+
+    /// Fails while the store still serves the snapshot, which the history must not record.
+    fn check_last_batch(&mut self, machine: usize) -> anyhow::Result<()> {
+        let expected = self.driver.history.last_value(LAST_BATCH_KEY);
+        self.call(machine, move |client| async move {
+            let bucket = client.store.settings_cache().bucket(BUCKET).await?;
+            let found = client.head(&bucket, LAST_BATCH_KEY).await?;
+            ensure!(found == expected, "the store serves the snapshot");
+            Ok(())
+        })
+    }
+
+    /// Reads every key, and returns those whose chunks are unreadable. Their metadata is recorded anyway.
+    fn read_all(&mut self, machine: usize) -> anyhow::Result<Vec<String>> {
+        self.call(machine, |client| async move {
+            let bucket = client.store.settings_cache().bucket(BUCKET).await?;
+            let mut unreadable = Vec::new();
+            for key in client.history.keys() {
+                if !client.get(&bucket, &key, None).await {
+                    let invoked = client.history.instant();
+                    let found = client.head(&bucket, &key).await?;
+                    client.history.read(client.number, &key, invoked, found);
+                    unreadable.push(key);
+                }
+            }
+            Ok(unreadable)
+        })
+    }
+}
+
+/// Like the admin API, this reports a missing quorum if a gateway gets no response.
+fn stop_finding(statuses: &[anyhow::Result<Status>]) -> Option<(Code, u64, String)> {
+    let findings = statuses.iter().flat_map(|status| match status {
+        Ok(status) => status.findings.clone(),
+        Err(_) => vec![Finding::new(
+            Code::MetadataNoQuorum,
+            Subject::Cluster,
+            "no leader responds",
+            "Add `--recover-alone` to the command of one node.",
+        )],
+    });
+    let findings: Vec<_> = findings.collect();
+    STOPS.into_iter().find_map(|(code, duration_ms)| {
+        let finding = findings.iter().find(|it| it.is(code))?;
+        Some((
+            code,
+            duration_ms,
+            format!("{}. {}", finding.cause, finding.next_step),
+        ))
+    })
+}
+
+fn check_invariants(backup: &[u8]) -> anyhow::Result<()> {
+    let mut reader = Reader::open(backup)?;
+    let mut rows = Memory::default();
+    while let Some(changes) = reader.rows()? {
+        rows.apply(changes);
+    }
+    invariants::check(&rows).context("in a backup of the metadata")
+}
