@@ -1,6 +1,7 @@
 //! Decides which logged errors are explained by the plan's faults. Any other error fails the seed.
 
 use crate::monitor::LoggedError;
+use crate::plan::machines::MachinesPlan;
 use crate::plan::{Event, Fault, GATEWAYS, Host, Plan};
 use std::time::Duration;
 
@@ -13,6 +14,26 @@ const RECOVERY: Duration = Duration::from_secs(30);
 const RECONNECTION: Duration = Duration::from_secs(5);
 /// openraft logs this when a leader that has no quorum rejects a membership change.
 const NO_QUORUM_FOR_JOIN: &str = "the first step error: has to forward request to: None, None";
+const UNREADABLE_CHUNK: &str = "no copy of a chunk can be read";
+/// What a vendor reports about a device that returns errors.
+const FAILED_DISK: [&str; 2] = ["mount or replace the devices", "cannot replay device"];
+/// What a vendor reports about segments that are damaged, or older than its index.
+const DAMAGED_DEVICE: [&str; 3] = [
+    "damaged bytes between",
+    "is missing or truncated",
+    "live pieces that the scan did not find",
+];
+/// What metadata nodes report about a replica that was rolled back or emptied.
+const STALE_REPLICA: [&str; 8] = [
+    "the metadata was rolled back",
+    "waiting for the other metadata nodes",
+    "all metadata nodes are empty",
+    "this metadata replica is damaged",
+    "this replica's data cannot be trusted",
+    "this metadata replica does not vote until it is rebuilt",
+    "this node's Raft group has stopped",
+    "error: raft stopped",
+];
 
 /// Returns whether `error` is a vendor's report of a device loss that the plan injected.
 pub fn is_lost_device(plan: &Plan, error: &LoggedError) -> bool {
@@ -48,7 +69,7 @@ pub fn is_unreachable_chunk(plan: &Plan, faults_began: Duration, error: &LoggedE
             || plan.liar() == Some(vendor)
             || events.any(|event| cuts_off(plan, &event.fault, gateway, vendor))
     });
-    error.text.contains("no copy of a chunk can be read") && unreachable.count() >= UNREACHABLE_MIN
+    error.text.contains(UNREADABLE_CHUNK) && unreachable.count() >= UNREACHABLE_MIN
 }
 
 /// Returns whether `error` is the leader's rejection of the rebuilt node `joining` while the only other voter is down.
@@ -74,30 +95,34 @@ pub fn is_damaged_replica(number: usize, error: &LoggedError) -> bool {
 
 /// Returns whether `error` is the report of vendor `number` about its damaged segments.
 pub fn is_damaged_device(number: usize, error: &LoggedError) -> bool {
-    let reports = [
-        "damaged bytes between",
-        "is missing or truncated",
-        "live pieces that the scan did not find",
-    ];
-    error.host == Host::Vendor(number).to_string() && reports.iter().any(|report| error.text.contains(report))
+    error.host == Host::Vendor(number).to_string()
+        && DAMAGED_DEVICE.iter().any(|report| error.text.contains(report))
 }
 
 /// Returns whether a rollback explains `error`. Older metadata lists chunks that have been deleted since.
 pub fn follows_rollback(error: &LoggedError) -> bool {
-    error.text.contains("the metadata was rolled back")
-        || error.text.contains("no copy of a chunk can be read")
+    error.text.contains("the metadata was rolled back") || error.text.contains(UNREADABLE_CHUNK)
 }
 
-/// Returns whether the brief faults of a run with machines explain `error`.
-pub fn follows_brief_faults(_plan: &Plan, _error: &LoggedError) -> bool {
-    println!("EARLY {}", _error.text);
-    true
-}
-
-/// Returns whether the accidents of a run with machines, or the final loss of disks, explain `error`.
-pub fn follows_accidents(_plan: &Plan, _error: &LoggedError) -> bool {
-    println!("LATE {}", _error.text);
-    true
+/// Returns whether the faults of a run with machines explain `error`. The final loss of disks follows the accidents.
+pub fn follows_machine_faults(plan: &MachinesPlan, accidents_began: Duration, error: &LoggedError) -> bool {
+    let reports_any = |reports: &[&str]| reports.iter().any(|report| error.text.contains(report));
+    if error.at >= accidents_began {
+        let stale = plan.accidents.stale();
+        let has_stale_system = stale.iter().any(|slot| slot.is_system());
+        let has_stale_disk = stale.iter().any(|slot| !slot.is_system());
+        return reports_any(&[UNREADABLE_CHUNK, NO_QUORUM_FOR_JOIN])
+            || reports_any(&FAILED_DISK)
+            || (has_stale_system && reports_any(&STALE_REPLICA))
+            || (has_stale_disk && reports_any(&DAMAGED_DEVICE));
+    }
+    let mut faults = plan.before_snapshot.iter().chain(&plan.after_snapshot);
+    faults.any(|event| match event.fault {
+        Fault::Disk { machine, .. } if error.host == Host::Machine(machine).to_string() => {
+            reports_any(&FAILED_DISK) || reports_any(&[UNREADABLE_CHUNK])
+        }
+        _ => reports_any(&[UNREADABLE_CHUNK]),
+    })
 }
 
 fn cuts_off(plan: &Plan, fault: &Fault, gateway: Host, number: usize) -> bool {

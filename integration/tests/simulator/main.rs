@@ -61,6 +61,7 @@ use std::path::Path;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 use tracing::Level;
+use ullage_integration::damage::accidents::plan::{self as accidents, Growth, Slot, Slots};
 use ullage_integration::linearizability;
 use ullage_integration::seed::ci_or_all;
 
@@ -70,6 +71,8 @@ const RAFT_SEEDS: u64 = 20;
 const CLUSTER_SEEDS: u64 = 20;
 /// The number of seeds that cover every interruption of erasure coding. CI runs a third of them.
 const ERASURE_SEEDS: u64 = 9;
+/// The number of seeds for each of the shapes with whole machines in CI.
+const MACHINE_SEEDS: u64 = 8;
 /// The default number of seeds of each shape that run twice, to check that they are deterministic. The
 /// environment can override it.
 const REPLAYED_SEEDS: u64 = 6;
@@ -79,6 +82,8 @@ const REPLAYED_ERASURE_SEEDS: u64 = 2;
 const REPLAYED_STORAGE_SEEDS: u64 = 1;
 /// One restore, and one recovery of a bucket.
 const REPLAYED_RECOVERY_SEEDS: u64 = 2;
+/// The same for each of the shapes with whole machines.
+const REPLAYED_MACHINE_SEEDS: u64 = 2;
 /// The limit on the real time that one seed takes. Most need a few seconds, but CI runs them at the lowest
 /// priority.
 const SEED_TIME_LIMIT: Duration = Duration::from_secs(900);
@@ -247,6 +252,28 @@ fn recovery_seeds() {
     );
 }
 
+/// After combined accidents, a single server serves every acknowledged write, or stops and names a way back.
+#[test]
+#[ignore = "the shape is unfinished"]
+fn one_machine_seeds() {
+    assert_seeds_pass(
+        Shape::OneMachine,
+        ci_or_all(MACHINE_SEEDS, 100),
+        REPLAYED_MACHINE_SEEDS,
+    );
+}
+
+/// The same for three machines.
+#[test]
+#[ignore = "the shape is unfinished"]
+fn three_machines_seeds() {
+    assert_seeds_pass(
+        Shape::ThreeMachines,
+        ci_or_all(MACHINE_SEEDS, 100),
+        REPLAYED_MACHINE_SEEDS,
+    );
+}
+
 #[test]
 fn detects_a_restore_that_loses_confirmed_writes() {
     let result = process::run(Shape::Recovery, 1, Some("restores-older-state"), false);
@@ -356,4 +383,71 @@ fn detects_the_erasure_of_unlisted_copies() {
         Incident::UnwitnessedRollback,
         "a committed copy is erased",
     );
+}
+
+/// Checks that the first seed with these accidents, and without other faults, passes only without `defect`.
+fn assert_rewind_is_detected(shape: Shape, defect: &str, has_accidents: impl Fn(&accidents::Plan) -> bool) {
+    let is_wanted = |seed: &u64| {
+        let plan = Plan::generate(shape, *seed, None);
+        let plan = plan.machines();
+        let accidents = &plan.accidents;
+        has_accidents(accidents)
+            && accidents.missing.is_empty()
+            && accidents.emptied.is_none()
+            && accidents.leftover.is_none()
+            && !accidents.changes_leadership
+            && plan.after_snapshot.is_empty()
+            && plan.during_recovery.is_empty()
+    };
+    let seed = (1..100_000).find(is_wanted).expect("a seed has these accidents");
+    let result = process::run(shape, seed, Some(defect), false);
+    assert!(
+        !result.passed && result.output.contains("is not linearizable"),
+        "seed {seed} did not detect {defect}:\n{}",
+        result.output
+    );
+    let control = process::run(shape, seed, None, false);
+    assert!(control.passed, "{}", control.report(shape));
+}
+
+#[test]
+#[ignore = "the shape is unfinished"]
+fn detects_a_trial_disk_that_takes_over_the_store() {
+    assert_rewind_is_detected(Shape::OneMachine, "trial-disk-wins", |plan| {
+        plan.stray.is_some() && plan.rolled_back.is_empty() && plan.late.is_empty() && plan.growth.is_none()
+    });
+}
+
+#[test]
+#[ignore = "the shape is unfinished"]
+fn detects_a_rolled_back_server_that_ignores_its_late_mirror() {
+    assert_rewind_is_detected(Shape::OneMachine, "ignores-late-disks", |plan| {
+        plan.rolled_back == Slots::from([Slot::System(0)])
+            && plan.late == Slots::from([Slot::Data(0, 0)])
+            && plan.shape == (1, 4)
+            && plan.late_seconds > 2
+            && plan.growth.is_none()
+            && plan.stray.is_none()
+    });
+}
+
+#[test]
+#[ignore = "the shape is unfinished"]
+fn detects_three_rolled_back_system_disks_that_keep_serving() {
+    assert_rewind_is_detected(Shape::ThreeMachines, "no-device-stamps", |plan| {
+        plan.rolled_back == Slots::from([0, 1, 2].map(Slot::System))
+            && plan.late.is_empty()
+            && plan.stray.is_none()
+    });
+}
+
+#[test]
+#[ignore = "the shape is unfinished"]
+fn detects_a_first_server_that_returns_to_a_snapshot_and_runs_alone() {
+    assert_rewind_is_detected(Shape::OneMachine, "ignores-peers", |plan| {
+        plan.growth == Some(Growth::AfterSnapshot)
+            && plan.rolled_back == Slots::from([Slot::System(0)])
+            && plan.late.is_empty()
+            && plan.stray.is_none()
+    });
 }

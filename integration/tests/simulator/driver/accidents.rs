@@ -85,13 +85,8 @@ impl Round<'_, '_> {
         self.fill().context("before the snapshot")?;
         let leftover_flags = self.leftover_flags();
         self.advance().context("after the snapshot")?;
-        monitor::discard_errors(|error| expected::follows_brief_faults(&self.driver.plan, error));
-        ensure!(
-            !monitor::has_error(|_| true),
-            "no fault explains {:#?}",
-            monitor::take_captured().errors
-        );
 
+        let accidents_began = self.driver.sim.elapsed();
         self.stop().context("before the accidents")?;
         let stray = self.attach_stray().context("during the trial restore")?;
         self.roll_back()?;
@@ -116,7 +111,9 @@ impl Round<'_, '_> {
                 .matches(&image)?;
             ensure!(is_untouched, "the stray disk has changed");
         }
-        monitor::discard_errors(|error| expected::follows_accidents(&self.driver.plan, error));
+        monitor::discard_errors(|error| {
+            expected::follows_machine_faults(self.driver.plan.machines(), accidents_began, error)
+        });
         Ok(())
     }
 
