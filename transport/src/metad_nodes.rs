@@ -2,8 +2,8 @@
 //! last is tried first, and the call soon fails over to another node if it does not respond. The pure policy
 //! in `ullage_protocol::leader` decides which calls may be retried, and when.
 //!
-//! In a node, each call is first offered to the replica in the same process. It continues on the network only if it is certain
-//! that the replica has changed nothing.
+//! In a node, each call is first offered to the replica in the same process. It continues on the network only if the replica has
+//! changed nothing, or if repeating the call is harmless.
 
 use crate::client::{CallError, Client, Target};
 use crate::direct_metad::{DirectCaller, DirectMetad};
@@ -128,7 +128,20 @@ impl MetadNodes {
     /// Makes a call directly if possible, and otherwise over the network. `request_id` names the S3 request that it serves.
     pub fn send<'a>(&'a self, call: &'a dyn AnyCall, request_id: Option<u64>) -> BoxFuture<'a, AnyResult> {
         Box::pin(async move {
+            let began = Instant::now();
             match self.send_direct(call, request_id, None).await {
+                // Repeating the call is harmless, but no later attempt can show that the first had no effect.
+                ControlFlow::Break(Err(unknown @ MetadError::Unknown(_)))
+                    if call.spec().retry != RetryPolicy::Never =>
+                {
+                    let Some(left) = call.spec().timeout.checked_sub(began.elapsed()) else {
+                        return Err(unknown);
+                    };
+                    match self.send_over_network(call, &[request_id], left).await {
+                        Err(MetadError::Unavailable(_) | MetadError::Overloaded) => Err(unknown),
+                        result => result,
+                    }
+                }
                 ControlFlow::Break(result) => result,
                 ControlFlow::Continue(timeout) => self.send_over_network(call, &[request_id], timeout).await,
             }

@@ -22,6 +22,8 @@ use ullage_transport::rate_limiter::RateLimiter;
 
 /// The limit on concurrent calls from gateways and from nodes that forward calls.
 const GATEWAY_CALLS: usize = 4096;
+/// The limit on concurrent direct queries and commands. Each serves one S3 request, so they must not use up the permits of session renewals.
+const DIRECT_REQUESTS: usize = 16 * 1024;
 /// The limit on concurrent calls from vendors.
 const VENDOR_CALLS: usize = 1024;
 /// The limit on concurrent enrolments.
@@ -42,6 +44,7 @@ const ENROLMENT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Tracks and limits the calls in flight.
 pub(super) struct Admission {
     gateways: Arc<Semaphore>,
+    direct_requests: Arc<Semaphore>,
     vendors: Arc<Semaphore>,
     anonymous: Arc<Semaphore>,
     bytes: Arc<Semaphore>,
@@ -64,6 +67,7 @@ impl Admission {
         let burst = ENROLMENT_INTERVAL * ENROLMENT_BURST;
         Self {
             gateways: Arc::new(Semaphore::new(GATEWAY_CALLS)),
+            direct_requests: Arc::new(Semaphore::new(DIRECT_REQUESTS)),
             vendors: Arc::new(Semaphore::new(VENDOR_CALLS)),
             anonymous: Arc::new(Semaphore::new(ENROLMENTS)),
             bytes: Arc::new(Semaphore::new(BYTES)),
@@ -75,19 +79,28 @@ impl Admission {
 
     /// Returns the permit for a call of `bytes`, or counts the call as not admitted.
     pub(super) fn admit(&self, peer: Peer, bytes: usize) -> Option<AdmissionPermit> {
-        let permit = self.try_admit(peer, bytes);
+        let calls = match peer {
+            Peer::Authenticated(Identity::Vendor(_)) => &self.vendors,
+            Peer::Authenticated(Identity::Gateway(_) | Identity::Metad(_)) => &self.gateways,
+            Peer::Anonymous => &self.anonymous,
+        };
+        self.admit_among(calls, peer, bytes)
+    }
+
+    /// Like [`Self::admit`], for a direct query or command.
+    pub(super) fn admit_direct_request(&self, peer: Peer) -> Option<AdmissionPermit> {
+        self.admit_among(&self.direct_requests, peer, 0)
+    }
+
+    fn admit_among(&self, calls: &Arc<Semaphore>, peer: Peer, bytes: usize) -> Option<AdmissionPermit> {
+        let permit = self.try_admit(calls, peer, bytes);
         if permit.is_none() {
             self.metrics.not_admitted.inc();
         }
         permit
     }
 
-    fn try_admit(&self, peer: Peer, bytes: usize) -> Option<AdmissionPermit> {
-        let calls = match peer {
-            Peer::Authenticated(Identity::Vendor(_)) => &self.vendors,
-            Peer::Authenticated(Identity::Gateway(_) | Identity::Metad(_)) => &self.gateways,
-            Peer::Anonymous => &self.anonymous,
-        };
+    fn try_admit(&self, calls: &Arc<Semaphore>, peer: Peer, bytes: usize) -> Option<AdmissionPermit> {
         let call = Arc::clone(calls).try_acquire_owned().ok()?;
         let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
         let bytes = Arc::clone(&self.bytes).try_acquire_many_owned(permits).ok()?;

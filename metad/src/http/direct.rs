@@ -1,9 +1,9 @@
 //! Runs a call from the same process without a connection or an encoding. It uses the same handlers, admission control, metrics and
 //! request log as a call on the network. A request has no size here; the proposer limits the size of commands.
 //!
-//! A call starts on the caller's thread, because most queries finish without waiting, and waking another thread would cost more than
-//! the query. A call that has to wait moves to a task on the replica's runtime. Its progress then does not depend on the caller, whose
-//! future holds no reference to the replica and cannot keep its databases open.
+//! A query starts on the caller's thread, because most finish from the cache, and waking another thread would cost more than the query.
+//! If it has to wait, it moves to a task on the replica's runtime. All other calls start there, because they may block on the disk. Their
+//! progress does not depend on the caller, whose future holds no reference to the replica and cannot keep its databases open.
 
 use super::caller::CallContext;
 use super::handlers::{Handler, without_redirect};
@@ -17,7 +17,7 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
-use ullage_protocol::calls::{CallSpec, ServedBy};
+use ullage_protocol::calls::{self, CallSpec, ServedBy};
 use ullage_protocol::leader::RetryPolicy;
 use ullage_protocol::metad::MetadError;
 use ullage_transport::metad_call::{AnyMessage, AnyResult};
@@ -39,15 +39,18 @@ pub(super) struct DirectCall {
 }
 
 impl DirectCalls {
-    /// Runs `work` here until it has to wait, and from then on in a task. Dropping the future cancels it.
+    /// Starts `work`, which serves the call `spec`. Dropping the future cancels it.
     pub(super) fn start(
         &self,
+        spec: &CallSpec,
         work: impl Future<Output = AnyResult> + Send + 'static,
     ) -> BoxFuture<'static, AnyResult> {
         let mut work = work.boxed();
         // The timers and tasks that the call creates must belong to the replica's runtime, so that Raft never waits for a gateway's.
         let _runtime = self.runtime.enter();
-        if let Some(result) = work.as_mut().now_or_never() {
+        if spec.route == calls::QUERY.spec.route
+            && let Some(result) = work.as_mut().now_or_never()
+        {
             return std::future::ready(result).boxed();
         }
         let task = AbortOnDropHandle::new(tokio::spawn(self.closed.clone().run_until_cancelled_owned(work)));
@@ -77,9 +80,11 @@ impl DirectCalls {
                 "{path} is served only on the network"
             )));
         };
-        let _permit = admission
-            .admit(context.principal, 0)
-            .ok_or(MetadError::Overloaded)?;
+        let permit = match [calls::QUERY.spec.route, calls::SUBMIT.spec.route].contains(&spec.route) {
+            true => admission.admit_direct_request(context.principal),
+            false => admission.admit(context.principal, 0),
+        };
+        let _permit = permit.ok_or(MetadError::Overloaded)?;
         let started = Instant::now();
         let line = request_id.map(|id| LogLine::of_request(id, path));
         let running = timeout(

@@ -25,6 +25,8 @@ use ullage_transport::metad_call::{AnyCall, AnyResult};
 
 /// If a read takes longer, another node may serve it sooner.
 const SLOW_READ: Duration = Duration::from_millis(500);
+/// How long a suspect replica declines calls at least. Its own read needs no disk, so it cannot show that the disk has recovered.
+const HOLD_DOWN: Duration = Duration::from_secs(10);
 /// How often a suspect replica tests its reads.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -57,6 +59,7 @@ impl LocalCallers {
         let mut is_suspect = self.is_suspect.subscribe();
         let reads = &self.calls.state.metad.reads;
         while is_suspect.wait_for(|is_suspect| *is_suspect).await.is_ok() {
+            sleep(HOLD_DOWN).await;
             while !matches!(timeout(SLOW_READ, reads.linearizable()).await, Ok(Ok(_))) {
                 sleep(PROBE_INTERVAL).await;
             }
@@ -72,6 +75,7 @@ impl LocalCallers {
             && listed.is_some_and(|listed| self.has_address(&listed))
             && !*self.is_suspect.borrow()
             && !metad.lacks_quorum.load(Ordering::Relaxed)
+            && !metad.group.is_sync_stalled()
             && match spec.served_by {
                 ServedBy::Leader => metad.group.leads(),
                 ServedBy::Receiver => metad.group.leader().is_some(),
@@ -126,6 +130,6 @@ impl DirectService for LocalCallers {
             request,
             request_id: caller.request_id,
         };
-        is_allowed.then(|| self.calls.start(Arc::clone(&self).run(call)))
+        is_allowed.then(|| self.calls.start(&spec, Arc::clone(&self).run(call)))
     }
 }

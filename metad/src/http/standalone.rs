@@ -60,8 +60,8 @@ impl StandaloneCalls {
             request: call.request(),
             request_id: None,
         };
-        let calls = Arc::clone(&self.0);
-        self.0.start(async move { calls.run(call).await })
+        let (spec, calls) = (call.spec, Arc::clone(&self.0));
+        self.0.start(&spec, async move { calls.run(call).await })
     }
 }
 

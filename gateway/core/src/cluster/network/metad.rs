@@ -249,6 +249,7 @@ impl MetadClient for NetworkMetad {
                 ControlFlow::Break(result) => return downcast(result?),
                 ControlFlow::Continue(timeout) => timeout,
             };
+            let began = tokio::time::Instant::now();
             if !query.is_sent_alone() {
                 let nodes = Arc::clone(&self.nodes);
                 let send = move |queries| {
@@ -260,7 +261,8 @@ impl MetadClient for NetworkMetad {
                     return Ok(reply);
                 }
             }
-            call_over_network(&self.nodes, calls::QUERY.with_timeout(timeout), &query, &[id]).await
+            let left = timeout.saturating_sub(began.elapsed());
+            call_over_network(&self.nodes, calls::QUERY.with_timeout(left), &query, &[id]).await
         }
         .boxed()
     }
