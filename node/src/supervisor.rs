@@ -84,6 +84,8 @@ pub async fn supervise(
         let delay = match &error {
             AgentError::WrongJoinKey(reason) => return Err(wrong_join_key(reason)),
             AgentError::Removed { .. } => Duration::MAX,
+            // Only the marker keeps a clone from registering while the original is offline. It is missing if the disk was full.
+            AgentError::Cloned { marker, .. } if !marker.exists() => Duration::MAX,
             _ => vendor.retry_delay(retries),
         };
         slot.report(&contents, error, retries).await?;

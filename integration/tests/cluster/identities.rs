@@ -1124,7 +1124,7 @@ async fn s3_api_rejects_unsigned_requests(cluster: &Cluster) -> anyhow::Result<(
 fn routes_are_registered_only_through_route_tables() -> anyhow::Result<()> {
     let allowed = [("transport/src/api.rs", 1), ("transport/src/health.rs", 3)];
     let mut found: BTreeMap<String, usize> = BTreeMap::new();
-    for krate in ["transport", "metad", "vendor-agent", "gateway", "cli"] {
+    for krate in ["transport", "metad", "vendor-agent", "gateway", "node", "cli"] {
         visit_files(&repository().join(krate).join("src"), &mut |path| {
             // The struct update syntax `..route(…)` does not register a route.
             let text = std::fs::read_to_string(path)

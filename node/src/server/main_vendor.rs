@@ -6,14 +6,16 @@
 use super::LoadDevices;
 use crate::services::vendor_agent;
 use crate::supervisor::{FailureLog, Running, Slot, Starting};
+use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 use ullage_transport::direct_metad::DirectMetad;
-use ullage_vendor_agent::{AgentError, Config as AgentConfig, Host, Service};
+use ullage_vendor_agent::{AgentError, Config as AgentConfig, DeviceConfig, Host, Service};
 
 pub(super) struct MainSlot {
     pub(super) config: AgentConfig,
     pub(super) load_devices: LoadDevices,
+    pub(super) reloaded: Arc<Mutex<Option<Vec<DeviceConfig>>>>,
     /// The host of the node's disks, if it has any.
     pub(super) host: Option<Host>,
     pub(super) direct: DirectMetad,
@@ -23,11 +25,18 @@ pub(super) struct MainSlot {
 impl Slot for MainSlot {
     type Contents = ();
 
-    async fn until_ready(&mut self, _retries: u32) {}
+    /// The previous attempt may have got other devices from a SIGHUP.
+    async fn until_ready(&mut self, _retries: u32) {
+        if let Some(devices) = self.reloaded.lock().take() {
+            self.config.device = devices;
+        }
+    }
 
     fn start(&mut self, (): &(), shutdown: CancellationToken) -> anyhow::Result<Starting> {
         let load = Arc::clone(&self.load_devices);
-        let new_devices = Some(vendor_agent::reload_devices_on_sighup(move || load())?);
+        let reloaded = Arc::clone(&self.reloaded);
+        let reload = move || Ok(reloaded.lock().insert(load()?).clone());
+        let new_devices = Some(vendor_agent::reload_devices_on_sighup(reload)?);
         Ok(Running::service(match &self.host {
             Some(host) => host.start(self.config.clone(), new_devices, shutdown),
             None => {
@@ -51,10 +60,8 @@ impl Slot for MainSlot {
             }
             AgentError::Removed { .. } | AgentError::Cloned { .. } | AgentError::Enrol(_) => false,
             // The previous attempt may still be closing its files.
-            AgentError::Locked(_) => retries == 0,
-            // An invalid setting shows in the first attempt.
-            _ if has_disks => retries == 0 && !error.is_storage_failure(),
-            _ => true,
+            AgentError::Locked(_) | AgentError::DeviceInUse(_) => retries == 0,
+            _ => !(has_disks && error.is_storage_failure()),
         };
         if stops_node {
             return Err(vendor_agent::explain(error));

@@ -107,6 +107,7 @@ pub(super) async fn start(parts: Parts, stop: CancellationToken) -> anyhow::Resu
         let slot = MainSlot {
             config: config.agent,
             load_devices,
+            reloaded: Arc::default(),
             host,
             direct: direct.clone(),
             log: FailureLog::default(),

@@ -3,6 +3,7 @@
 
 use anyhow::Context;
 use std::future::Future;
+use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
@@ -14,7 +15,17 @@ pub fn serve<F>(service: impl FnOnce(CancellationToken) -> F) -> anyhow::Result<
 where
     F: Future<Output = anyhow::Result<()>>,
 {
-    let runtime = crate::runtime::start()?;
+    serve_on(crate::runtime::start()?, service)
+}
+
+/// Like [`serve`], on a runtime that exists already.
+pub(crate) fn serve_on<F>(
+    runtime: Runtime,
+    service: impl FnOnce(CancellationToken) -> F,
+) -> anyhow::Result<()>
+where
+    F: Future<Output = anyhow::Result<()>>,
+{
     let result = runtime.block_on(async {
         let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
         let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;

@@ -45,19 +45,19 @@ pub fn run(settings: &Settings, notify: &dyn Fn(Notice<'_>)) -> anyhow::Result<(
         .check_files()
         .map_err(|error| BadConfiguration(error.to_string()))?;
     let restores = settings.metad.restore_from.is_some();
-    // It holds the directory's lock until the runtime has ended.
-    let mut opened = None;
-    let layout = &mut opened;
-    let served = signals::serve(|stop| async move {
+    let runtime = crate::runtime::start()?;
+    // The ports are bound first, so that a port that is in use leaves no new store behind.
+    let listeners = runtime.block_on(async { start::bind_listeners(settings) })?;
+    let (s3, admin) = (listeners.s3.local_addr()?, listeners.admin.local_addr()?);
+    let mut layout = Layout::open(&settings.store, restores)?;
+    if layout.is_new {
+        notify(Notice::Created);
+    }
+    crate::endpoint::save(&layout.root, &settings.gateway, admin, None)?;
+    // The directory stays locked until the runtime has ended.
+    let layout = &mut layout;
+    let served = signals::serve_on(runtime, |stop| async move {
         signals::log_hangups("a standalone store reads its settings only when it starts")?;
-        // The ports are bound first, so that a port that is in use leaves no new store behind.
-        let listeners = start::bind_listeners(settings)?;
-        let (s3, admin) = (listeners.s3.local_addr()?, listeners.admin.local_addr()?);
-        let layout = layout.insert(Layout::open(&settings.store, restores)?);
-        if layout.is_new {
-            notify(Notice::Created);
-        }
-        crate::endpoint::save(&layout.root, &settings.gateway, admin, None)?;
         // A failure cancels only the child, so it is not mistaken for a signal.
         let services = tokio::select! {
             // A restore can take long, and starts again after an interruption.
@@ -68,8 +68,5 @@ pub fn run(settings: &Settings, notify: &dyn Fn(Notice<'_>)) -> anyhow::Result<(
         notify(Notice::Serving { root_keys, s3, admin });
         services.run().await
     });
-    served.map_err(|error| match opened {
-        Some(_) => damage::explain(&settings.store.data, error),
-        None => error,
-    })
+    served.map_err(|error| damage::explain(&settings.store.data, error))
 }
