@@ -105,6 +105,7 @@ pub async fn run(host: GatewayHost) -> anyhow::Result<()> {
         local_agents: None,
         machine: None,
         local_replica: None,
+        direct_metad: Default::default(),
         machine_name: None,
         default_vendor_port: None,
     };
