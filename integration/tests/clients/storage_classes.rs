@@ -38,6 +38,8 @@ async fn glacier_objects_download_and_follow_standard_until_the_class_is_defined
     s3("s3 cp s3://cold/large copied")?;
     work.check_matches_large("copied")?;
 
+    admin.run(&["class", "set", "STANDARD", "--copies", "2"])?;
+    has_copies(2).await?;
     admin.run(&["fat", "what-if", "--class", "GLACIER"])?;
     let forecast: Value = serde_json::from_str(&admin.run(&["--json", "fat", "what-if", "--copies", "3"])?)?;
     assert!(forecast["moves"]["copies"].as_u64() > Some(0), "{forecast}");
