@@ -202,32 +202,36 @@ mod tests {
         let admission = admission();
         let gateway = Peer::Authenticated(Identity::Gateway(1));
         let permits: Vec<_> = (0..GATEWAY_CALLS)
-            .map(|_| admission.try_admit(gateway, 1).unwrap())
+            .map(|_| admission.admit(gateway, 1).unwrap())
             .collect();
-        assert!(admission.try_admit(gateway, 1).is_none());
+        assert!(admission.admit(gateway, 1).is_none());
         assert!(
             admission
-                .try_admit(Peer::Authenticated(Identity::Metad(1)), 1)
+                .admit(Peer::Authenticated(Identity::Metad(1)), 1)
                 .is_none(),
             "forwarded calls share the gateways' limit"
         );
         let vendor = Peer::Authenticated(Identity::Vendor(ullage_model::ids::VendorId(1)));
         assert!(
-            admission.try_admit(vendor, 1).is_some(),
+            admission.admit(vendor, 1).is_some(),
             "vendors have their own limit"
         );
+        assert!(
+            admission.admit_direct_request(gateway).is_some(),
+            "direct queries and commands have their own limit"
+        );
         drop(permits);
-        let largest = admission.try_admit(gateway, BYTES).unwrap();
-        assert!(admission.try_admit(gateway, 1).is_none());
+        let largest = admission.admit(gateway, BYTES).unwrap();
+        assert!(admission.admit(gateway, 1).is_none());
         drop(largest);
-        assert!(admission.try_admit(gateway, BYTES + 1).is_none());
+        assert!(admission.admit(gateway, BYTES + 1).is_none());
         assert_eq!(admission.metrics.in_flight.get(), 0);
         assert_eq!(admission.metrics.in_flight_bytes.get(), 0);
         let anonymous: Vec<_> = (0..ENROLMENTS)
-            .map(|_| admission.try_admit(Peer::Anonymous, 1))
+            .map(|_| admission.admit(Peer::Anonymous, 1))
             .collect();
         assert!(anonymous.iter().all(Option::is_some));
-        assert!(admission.try_admit(Peer::Anonymous, 1).is_none());
+        assert!(admission.admit(Peer::Anonymous, 1).is_none());
     }
 
     #[test]
