@@ -11,7 +11,7 @@ use ullage_integration::settle;
 const DISKS: usize = 6;
 /// The services slow their checks down after this long without a change, so that unused threads could expire.
 const IDLE_AFTER: Duration = Duration::from_secs(30);
-/// It exceeds the intervals of those checks, and the time after which an unused thread exits.
+/// It exceeds the intervals of those checks, and the 10 s after which Tokio ends an unused thread by default.
 const QUIET: Duration = Duration::from_secs(35);
 
 #[tokio::test(flavor = "multi_thread")]
