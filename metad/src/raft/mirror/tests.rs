@@ -101,7 +101,7 @@ impl Machine {
             changes: vec![Change {
                 column: Column::System,
                 key: Bytes::from_static(keys::CLUSTER),
-                value: Some(codec::encode(&cluster).into()),
+                value: Some(codec::encode(&cluster)),
             }],
             raft: vec![
                 (APPLIED_ROW, encode(&position).unwrap()),
