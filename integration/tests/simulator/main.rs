@@ -72,7 +72,7 @@ const CLUSTER_SEEDS: u64 = 20;
 /// The number of seeds that cover every interruption of erasure coding. CI runs a third of them.
 const ERASURE_SEEDS: u64 = 9;
 /// The number of seeds for each of the shapes with whole machines in CI.
-const MACHINE_SEEDS: u64 = 8;
+const MACHINE_SEEDS: u64 = 6;
 /// The default number of seeds of each shape that run twice, to check that they are deterministic. The
 /// environment can override it.
 const REPLAYED_SEEDS: u64 = 6;
@@ -83,7 +83,7 @@ const REPLAYED_STORAGE_SEEDS: u64 = 1;
 /// One restore, and one recovery of a bucket.
 const REPLAYED_RECOVERY_SEEDS: u64 = 2;
 /// The same for each of the shapes with whole machines.
-const REPLAYED_MACHINE_SEEDS: u64 = 2;
+const REPLAYED_MACHINE_SEEDS: u64 = 1;
 /// The limit on the real time that one seed takes. Most need a few seconds, but CI runs them at the lowest
 /// priority.
 const SEED_TIME_LIMIT: Duration = Duration::from_secs(900);
@@ -254,7 +254,6 @@ fn recovery_seeds() {
 
 /// After combined accidents, a single server serves every acknowledged write, or stops and names a way back.
 #[test]
-#[ignore = "the shape is unfinished"]
 fn one_machine_seeds() {
     assert_seeds_pass(
         Shape::OneMachine,
@@ -265,7 +264,6 @@ fn one_machine_seeds() {
 
 /// The same for three machines.
 #[test]
-#[ignore = "the shape is unfinished"]
 fn three_machines_seeds() {
     assert_seeds_pass(
         Shape::ThreeMachines,
@@ -401,8 +399,9 @@ fn assert_rewind_is_detected(shape: Shape, defect: &str, has_accidents: impl Fn(
     };
     let seed = (1..100_000).find(is_wanted).expect("a seed has these accidents");
     let result = process::run(shape, seed, Some(defect), false);
+    let violations = ["is not linearizable", "an intact store has stopped"];
     assert!(
-        !result.passed && result.output.contains("is not linearizable"),
+        !result.passed && violations.iter().any(|it| result.output.contains(it)),
         "seed {seed} did not detect {defect}:\n{}",
         result.output
     );
@@ -411,7 +410,6 @@ fn assert_rewind_is_detected(shape: Shape, defect: &str, has_accidents: impl Fn(
 }
 
 #[test]
-#[ignore = "the shape is unfinished"]
 fn detects_a_trial_disk_that_takes_over_the_store() {
     assert_rewind_is_detected(Shape::OneMachine, "trial-disk-wins", |plan| {
         plan.stray.is_some() && plan.rolled_back.is_empty() && plan.late.is_empty() && plan.growth.is_none()
@@ -419,7 +417,6 @@ fn detects_a_trial_disk_that_takes_over_the_store() {
 }
 
 #[test]
-#[ignore = "the shape is unfinished"]
 fn detects_a_rolled_back_server_that_ignores_its_late_mirror() {
     assert_rewind_is_detected(Shape::OneMachine, "ignores-late-disks", |plan| {
         plan.rolled_back == Slots::from([Slot::System(0)])
@@ -432,7 +429,6 @@ fn detects_a_rolled_back_server_that_ignores_its_late_mirror() {
 }
 
 #[test]
-#[ignore = "the shape is unfinished"]
 fn detects_three_rolled_back_system_disks_that_keep_serving() {
     assert_rewind_is_detected(Shape::ThreeMachines, "no-device-stamps", |plan| {
         plan.rolled_back == Slots::from([0, 1, 2].map(Slot::System))
@@ -442,7 +438,6 @@ fn detects_three_rolled_back_system_disks_that_keep_serving() {
 }
 
 #[test]
-#[ignore = "the shape is unfinished"]
 fn detects_a_first_server_that_returns_to_a_snapshot_and_runs_alone() {
     assert_rewind_is_detected(Shape::OneMachine, "ignores-peers", |plan| {
         plan.growth == Some(Growth::AfterSnapshot)

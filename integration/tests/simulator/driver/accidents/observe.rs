@@ -67,7 +67,10 @@ impl Round<'_, '_> {
                     if self.driver.now() - since > duration_ms && !expected.must_serve {
                         return Ok(State::Stopped(message));
                     }
-                    anyhow!("the store has stopped: {message}")
+                    match expected.must_serve {
+                        true => anyhow!("an intact store has stopped: {message}"),
+                        false => anyhow!("the store has stopped: {message}"),
+                    }
                 }
                 None => match self.check_serving(statuses, absent, expected) {
                     Ok(outcome) => return Ok(State::Running(outcome)),
