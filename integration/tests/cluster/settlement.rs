@@ -446,6 +446,9 @@ async fn check_rates(admin: &Admin) -> anyhow::Result<()> {
 
 /// Checks that every metadata node's metrics match the open ledger entries.
 async fn check_metrics(cluster: &Cluster, admin: &Admin) -> anyhow::Result<()> {
+    // While the log is idle, each node advances the cluster time in its own memory, so the nodes differ by up to about two seconds.
+    const CLOCK_DIFFERENCE_MS: u64 = 2_500;
+    let occupied = occupied_bytes(admin)?;
     for metad in &cluster.metads {
         // A follower may lag briefly.
         settle::until(TIMEOUT, async || {
@@ -461,8 +464,10 @@ async fn check_metrics(cluster: &Cluster, admin: &Admin) -> anyhow::Result<()> {
                 };
                 let held = figure("ullage_metad_account_held_byte_seconds", "").unwrap_or(0.0) * 1000.0;
                 let (lower, upper): (f64, f64) = (then.byte_ms.parse()?, now.byte_ms.parse()?);
+                #[allow(clippy::cast_precision_loss, reason = "a few MiB")]
+                let difference = (occupied[&now.name] * CLOCK_DIFFERENCE_MS) as f64;
                 ensure!(
-                    lower * 0.999_999 <= held && held <= upper * 1.000_001,
+                    lower * 0.999_999 - difference <= held && held <= upper * 1.000_001 + difference,
                     "{}: the metric is {held}, the ledger has {lower} to {upper}",
                     now.name
                 );
