@@ -2,7 +2,6 @@
 //! rules are due.
 
 use anyhow::ensure;
-use std::collections::BTreeSet;
 use ullage_integration::retry::Fault;
 use ullage_integration::single_server::SingleServer;
 use ullage_integration::{metrics, settle};
@@ -28,7 +27,6 @@ async fn lifecycle_expiry_and_transitions_survive_crash() -> anyhow::Result<()> 
     // Each chunk must have as many copies as its class requires, and the vendors must hold them. Surplus
     // copies are deleted only when the killed gateway's session expires, which the test does not wait for.
     settle::until(settle::deadline(), async || {
-        let mut expected = BTreeSet::new();
         for (key, copies) in [
             ("more/parts", 4),
             ("fewer/own", 1),
@@ -38,27 +36,19 @@ async fn lifecycle_expiry_and_transitions_survive_crash() -> anyhow::Result<()> 
             for mut chunk in admin.fat_show("aging", key)?.chunks {
                 chunk.copies.retain(|copy| copy.state == "good");
                 ensure!(chunk.copies.len() == copies, "{key}: {chunk:?}");
-                expected.extend(
-                    chunk
-                        .copies
-                        .into_iter()
-                        .map(|copy| (copy.vendor, chunk.chunk.clone())),
-                );
             }
         }
-        let mut stored = BTreeSet::new();
         for vendor in admin.vendors()? {
-            stored.extend(
-                admin
-                    .local_fat(&vendor.vendor)?
-                    .into_iter()
-                    .map(|copy| (vendor.vendor.clone(), copy.chunk)),
+            let (listed, stored) = (
+                admin.fat_copies(&vendor.vendor)?,
+                admin.local_fat(&vendor.vendor)?,
+            );
+            ensure!(
+                !listed.is_empty() && listed.iter().all(|copy| stored.contains(copy)),
+                "{} holds {stored:?}, expected at least {listed:?}",
+                vendor.name
             );
         }
-        ensure!(
-            !expected.is_empty() && stored.is_superset(&expected),
-            "the vendors hold {stored:?}, expected at least {expected:?}"
-        );
         Ok(())
     })
     .await?;
