@@ -41,8 +41,14 @@ async fn glacier_objects_download_and_follow_standard_until_the_class_is_defined
     admin.run(&["class", "set", "STANDARD", "--copies", "2"])?;
     has_copies(2).await?;
     admin.run(&["fat", "what-if", "--class", "GLACIER"])?;
-    let forecast: Value = serde_json::from_str(&admin.run(&["--json", "fat", "what-if", "--copies", "3"])?)?;
-    assert!(forecast["moves"]["copies"].as_u64() > Some(0), "{forecast}");
+    // The forecast includes the old shards until the conversion has erased them.
+    settle::until(settle::deadline(), async || {
+        let forecast = admin.run(&["--json", "fat", "what-if", "--copies", "3"])?;
+        let forecast: Value = serde_json::from_str(&forecast)?;
+        ensure!(forecast["moves"]["copies"].as_u64() > Some(0), "{forecast}");
+        Ok(())
+    })
+    .await?;
     admin.run(&["class", "set", "STANDARD", "--copies", "3"])?;
     has_copies(3).await?;
     admin.run(&["class", "set", "GLACIER", "--copies", "1"])?;
