@@ -44,8 +44,8 @@ pub struct Options {
     /// How long the CPU time of the idle stores is measured, in seconds.
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..))]
     idle_seconds: u32,
-    /// The number of objects that each gateway reads with slow metadata reads.
-    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(100..))]
+    /// The number of objects that each gateway reads with slow metadata reads. Too few stay in the cache.
+    #[arg(long, default_value_t = 50_000, value_parser = clap::value_parser!(u64).range(100..))]
     objects: u64,
 }
 
