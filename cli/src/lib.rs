@@ -24,9 +24,7 @@ mod verify;
 
 use clap::{FromArgMatches as _, Parser, Subcommand};
 use std::process::ExitCode;
-use ullage_node::{
-    BadConfiguration, format_error_chain, http, process_metrics, program_name, text_file, toml_file,
-};
+use ullage_node::{BadConfiguration, format_error_chain, http, program_name, text_file, toml_file};
 
 /// An S3-compatible object store built from the unused disk space of many servers.
 #[derive(Debug, Parser)]
@@ -107,7 +105,7 @@ pub fn run() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("ullage: {}", format_error_chain(&error));
-            if vendor::is_removal(&error) {
+            if ullage_node::vendor::removal::is_cause_of(&error) {
                 return ExitCode::from(vendor::REMOVED_EXIT_STATUS);
             }
             ExitCode::from(if error.is::<BadConfiguration>() { 2 } else { 1 })

@@ -1,8 +1,9 @@
 //! Assembles the three services into a process.
 //!
-//! `lifecycle` stops the services in one order, and `supervisor` runs every vendor under one rule. Two presets use them: [`server`] is
-//! `ullage node`, and [`standalone`] is a store without cluster ports. The other modules manage what such a process keeps on its machine:
-//! the data directory, secrets, disks and backups. Nothing here parses flags or prints; that is the job of the command line.
+//! `services` opens each service, `lifecycle` stops them in one order, and `supervisor` runs their vendors under one rule. Two presets use
+//! them: [`server`] is `ullage node`, and [`standalone`] is a store without cluster ports. [`vendor`] runs the single vendor of
+//! `ullage vendor run`. The other modules manage what such a process keeps on its machine: the data directory, secrets, disks and backups.
+//! Settings are declared here, but the command line parses them and does all the printing.
 
 pub mod backups;
 pub mod credentials;
@@ -24,5 +25,6 @@ pub mod standalone;
 pub mod supervisor;
 pub mod text_file;
 pub mod toml_file;
+pub mod vendor;
 
 pub use error::{BadConfiguration, format_error_chain, missing_setting, program_name};

@@ -4,14 +4,11 @@ use super::Common;
 use super::layers::{invalid_settings, load, overrides_from};
 use std::path::PathBuf;
 use toml::Value;
-use ullage_gateway::Environment;
 use ullage_gateway::config::GatewayConfig;
-use ullage_node::host_name::host_name;
 use ullage_node::secrets::secret;
-use ullage_node::services::gateway::serve;
 use ullage_node::services::root_keys::RootKeyFiles;
-use ullage_node::services::{addresses, signals};
-use ullage_node::{BadConfiguration, missing_setting, process_metrics};
+use ullage_node::services::{addresses, gateway};
+use ullage_node::{BadConfiguration, missing_setting};
 use ullage_settings::Flags;
 
 /// Options of `ullage gateway`.
@@ -76,15 +73,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     if options.common.handle_check_config() {
         return Ok(());
     }
-    let registry = process_metrics::registry("gateway")?;
-    signals::serve(|stop| async move {
-        let environment = Environment {
-            registry,
-            machine_name: host_name(),
-            ..Environment::real()
-        };
-        serve(config, key_files, environment, stop).await
-    })
+    gateway::run(config, key_files)
 }
 
 #[cfg(test)]

@@ -4,8 +4,7 @@ use super::layers::{invalid_settings, load, overrides_from};
 use super::{Common, recover};
 use ullage_metad::config::{MetadFile, Surroundings};
 use ullage_node::backups;
-use ullage_node::services::metad::serve;
-use ullage_node::services::{addresses, signals};
+use ullage_node::services::{addresses, metad};
 use ullage_settings::Flags;
 
 /// Options of `ullage metad`.
@@ -43,7 +42,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     if options.recovery.recover_alone {
         return recover::run(&settings, &Surroundings::default(), options.recovery.accept_loss);
     }
-    signals::serve(|stop| serve(settings, Surroundings::default(), stop))
+    metad::run(settings)
 }
 
 #[cfg(test)]

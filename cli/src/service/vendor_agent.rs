@@ -2,10 +2,8 @@
 
 use super::Common;
 use super::layers::{invalid_settings, load, overrides_from};
-use ullage_node::services::vendor_agent::{environment, explain, reload_devices_on_sighup};
-use ullage_node::services::{addresses, signals};
+use ullage_node::services::{addresses, vendor_agent};
 use ullage_settings::Flags;
-use ullage_transport::direct_metad::DirectMetad;
 use ullage_vendor_agent::Config;
 
 /// Options of `ullage vendor-agent`.
@@ -43,13 +41,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     if options.show {
         return super::show::show(config);
     }
-    signals::serve(|stop| async move {
-        let mut environment = environment(DirectMetad::default())?;
-        environment.new_devices = Some(reload_devices_on_sighup(move || Ok(options.settings()?.device))?);
-        ullage_vendor_agent::run(config, environment, stop)
-            .await
-            .map_err(explain)
-    })
+    vendor_agent::run(config, move || Ok(options.settings()?.device))
 }
 
 #[cfg(test)]

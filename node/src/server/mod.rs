@@ -27,6 +27,7 @@ use crate::services::signals;
 use anyhow::bail;
 use disks::{Roster, Survey};
 use settings::NodeConfig;
+use start::{Parts, start};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -137,48 +138,35 @@ impl Checked {
             .map(|survey| Roster::open(&config, &cas, &survey))
             .transpose()?;
         let surroundings = layout::surroundings(&config, &cas, disk_data, roster.as_ref(), devices)?;
-        Ok(Node {
+        let parts = Parts {
             config,
             surroundings,
             roster,
-            lock,
-        })
+        };
+        Ok(Node { parts, _lock: lock })
     }
 }
 
 /// A node whose data directory is locked and ready.
 pub struct Node {
-    config: NodeConfig,
-    surroundings: Surroundings,
-    roster: Option<Roster>,
-    lock: File,
+    parts: Parts,
+    _lock: File,
 }
 
 impl Node {
     /// Describes the node's metadata replica, if it is one of the peers.
     pub fn replica(&self) -> Option<(&MetadFile, &Surroundings)> {
-        Some((self.config.metad.as_ref()?, &self.surroundings))
+        Some((self.parts.config.metad.as_ref()?, &self.parts.surroundings))
     }
 
     /// Serves until a signal arrives or a service fails.
     pub fn run(self, load_devices: LoadDevices, notify: Notify) -> anyhow::Result<()> {
-        let Self {
-            config,
-            surroundings,
-            roster,
-            lock: _lock,
-        } = self;
         // Raft has its own threads, so that its heartbeats do not queue behind encryption and hashing.
         let metad_runtime = crate::runtime::start()?;
-        let parts = start::Parts {
-            config,
-            surroundings,
-            roster,
-            load_devices,
-            notify,
-            metad_runtime: metad_runtime.handle().clone(),
-        };
-        let result = signals::serve(|stop| async { start::start(parts, stop).await?.run().await });
+        let result = signals::serve(|stop| async {
+            let services = start(self.parts, load_devices, notify, metad_runtime.handle(), stop).await?;
+            services.run().await
+        });
         metad_runtime.shutdown_timeout(crate::runtime::EXIT_TIMEOUT);
         result
     }

@@ -21,19 +21,19 @@ pub(super) struct Parts {
     pub(super) config: NodeConfig,
     pub(super) surroundings: Surroundings,
     pub(super) roster: Option<Roster>,
-    pub(super) load_devices: LoadDevices,
-    pub(super) notify: Notify,
-    pub(super) metad_runtime: Handle,
 }
 
-pub(super) async fn start(parts: Parts, stop: CancellationToken) -> anyhow::Result<Services> {
+pub(super) async fn start(
+    parts: Parts,
+    load_devices: LoadDevices,
+    notify: Notify,
+    metad_runtime: &Handle,
+    stop: CancellationToken,
+) -> anyhow::Result<Services> {
     let Parts {
         config,
         surroundings,
         roster,
-        load_devices,
-        notify,
-        metad_runtime,
     } = parts;
     // The first registry counts the errors that the process logs.
     let registry = process_metrics::registry("gateway")?;
@@ -93,15 +93,7 @@ pub(super) async fn start(parts: Parts, stop: CancellationToken) -> anyhow::Resu
         });
     }
     if let Some(settings) = config.metad {
-        let backup = surroundings.last_backup.clone();
-        services.start(Stage::LastBackup, |stop| async move {
-            stop.cancelled().await;
-            backup.request().await;
-            Ok(())
-        });
-        services.start_on(&metad_runtime, Stage::Metadata, |stop| {
-            metad::serve(settings, surroundings, stop)
-        });
+        metad::start(&mut services, metad_runtime, settings, surroundings);
     }
     if !config.agent.device.is_empty() {
         let slot = MainSlot {

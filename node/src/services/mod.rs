@@ -4,5 +4,5 @@ pub mod addresses;
 pub mod gateway;
 pub mod metad;
 pub mod root_keys;
-pub mod signals;
+pub(crate) mod signals;
 pub mod vendor_agent;

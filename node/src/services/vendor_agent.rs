@@ -1,5 +1,6 @@
 //! What every vendor agent needs from its process: the network, randomness, metrics and reloaded settings.
 
+use super::signals;
 use crate::{BadConfiguration, process_metrics};
 use anyhow::Context;
 use rand::TryRngCore;
@@ -9,19 +10,31 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use ullage_transport::direct_metad::DirectMetad;
 use ullage_transport::network::TokioNetwork;
-use ullage_vendor_agent::{AgentError, DeviceConfig, Randomness, RunEnvironment};
+use ullage_vendor_agent::{AgentError, Config, DeviceConfig, RunEnvironment};
 
-pub fn environment(direct_metad: DirectMetad) -> anyhow::Result<RunEnvironment> {
-    let random: Randomness = Arc::new(random_bytes);
+/// Runs `ullage vendor-agent`. SIGHUP replaces its devices with those that `load_devices` returns.
+pub fn run(
+    config: Config,
+    load_devices: impl Fn() -> anyhow::Result<Vec<DeviceConfig>> + Send + 'static,
+) -> anyhow::Result<()> {
+    signals::serve(|stop| async move {
+        let mut environment = environment(DirectMetad::default())?;
+        environment.new_devices = Some(reload_devices_on_sighup(load_devices)?);
+        let ended = ullage_vendor_agent::run(config, environment, stop).await;
+        ended.map_err(explain)
+    })
+}
+
+pub(crate) fn environment(direct_metad: DirectMetad) -> Result<RunEnvironment, AgentError> {
     let registry = process_metrics::registry("agent")?;
     Ok(RunEnvironment {
         direct_metad,
-        ..RunEnvironment::real(Arc::new(TokioNetwork), random, registry)
+        ..RunEnvironment::real(Arc::new(TokioNetwork), Arc::new(random_bytes), registry)
     })
 }
 
 /// Separates invalid settings from other failures, because their exit codes differ.
-pub fn explain(error: AgentError) -> anyhow::Error {
+pub(crate) fn explain(error: AgentError) -> anyhow::Error {
     match error {
         AgentError::Config { .. }
         | AgentError::Trust(_)
@@ -32,14 +45,14 @@ pub fn explain(error: AgentError) -> anyhow::Error {
 }
 
 /// Returns random bytes from the operating system.
-pub fn random_bytes() -> [u8; 32] {
+pub(crate) fn random_bytes() -> [u8; 32] {
     let mut bytes = [0; 32];
     rand::RngCore::fill_bytes(&mut OsRng.unwrap_err(), &mut bytes);
     bytes
 }
 
 /// Reloads the settings on each SIGHUP, and sends the new device list to the returned channel.
-pub fn reload_devices_on_sighup(
+pub(crate) fn reload_devices_on_sighup(
     load: impl Fn() -> anyhow::Result<Vec<DeviceConfig>> + Send + 'static,
 ) -> anyhow::Result<mpsc::Receiver<Vec<DeviceConfig>>> {
     let mut sighup = signal(SignalKind::hangup()).context("cannot listen for SIGHUP")?;

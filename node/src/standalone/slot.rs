@@ -1,5 +1,6 @@
-//! A vendor of a standalone store. Only the store's start can decide whether a directory is safe to use (see [`super::vendors`]), so each
-//! slot holds one attempt.
+//! A vendor of a standalone store. Each slot holds one attempt, because only the store's start can decide whether a directory is safe to use
+//! (see [`super::vendors`]). Opening an empty mount point would create a new vendor there, which needs no enrolment.
+//! A running agent outlives the failure of a device or of its index, so those need no second attempt.
 
 use super::vendors;
 use crate::direct_agents::DirectAgents;

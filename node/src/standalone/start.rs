@@ -10,13 +10,13 @@ use crate::backups::local;
 use crate::direct_agents::DirectAgents;
 use crate::lifecycle::{Services, Stage};
 use crate::secrets::read_keks;
+use crate::services::gateway::DirectGateway;
+use crate::services::metad::{open_direct, start_direct};
 use crate::services::vendor_agent::random_bytes;
 use crate::supervisor::supervise;
 use crate::{BadConfiguration, process_metrics};
 use anyhow::{Context, bail};
 use prometheus::Registry;
-use rand::TryRngCore;
-use rand::rngs::OsRng;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -26,17 +26,13 @@ use tokio::net::TcpListener;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use ullage_admin_api::redundancy::Redundancy;
-use ullage_gateway::api::context::{Readiness, RootKeys};
-use ullage_gateway::http::{Listeners, ServerParts, ServerSettings};
-use ullage_gateway_core::data::store::{Store, StoreParts};
-use ullage_gateway_core::environment::{SystemClock, SystemRandomness};
+use ullage_gateway::api::context::RootKeys;
+use ullage_gateway::http::{Listeners, ServerSettings};
+use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::kek::Kek;
-use ullage_gateway_core::limits::READ_MEMORY;
-use ullage_gateway_core::metrics::Metrics;
 use ullage_metad::config::{MetadConfig, Surroundings};
 use ullage_metad::http::StandaloneCalls;
 use ullage_metad::node::{DEFAULT_CLASS, Metad};
-use ullage_metad::store::Budget;
 use ullage_model::admin::AdminCommand;
 use ullage_model::admin::class_update::ClassChange;
 use ullage_model::ids::ClusterId;
@@ -50,8 +46,6 @@ const DATABASE_MEMORY: usize = 64 * 1024 * 1024;
 const AGENTS_READY_TIMEOUT: Duration = Duration::from_secs(600);
 /// How often the agents' readiness is polled during startup.
 const AGENTS_POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// How often the metadata service's health is polled after startup.
-const METAD_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Starts all services. The S3 endpoint accepts requests when this returns.
 ///
@@ -73,7 +67,13 @@ pub(super) async fn start(
     let registry = process_metrics::registry("standalone")?;
     let memory = IndexMemory::new(DATABASE_MEMORY);
     let started = ullage_s3_client::signing::system_time();
-    let metad = start_metad(settings, layout, &memory, &registry).await?;
+    let metad = open_direct(
+        &settings.metad,
+        metad_config(settings, layout)?,
+        &memory,
+        &registry,
+    )
+    .await?;
     let explain = |error| super::damage::blame_metadata(&metad, error);
     if settings.metad.restore_from.is_some() {
         vendors::follow_restore(layout, &metad, started.0).map_err(explain)?;
@@ -81,36 +81,22 @@ pub(super) async fn start(
 
     let mut services = Services::new(stop);
     let agents = DirectAgents::default();
-    let opened = open_agents(settings, layout, &metad, &agents, &memory, &registry).map_err(explain)?;
+    let calls = StandaloneCalls::new(&metad).map_err(|error| explain(error.into()))?;
+    let opened = open_agents(settings, layout, &calls, &agents, &memory, &registry).map_err(explain)?;
     start_vendors(opened, layout, &metad, &agents, &mut services)
         .await
         .map_err(explain)?;
-    let store = start_store(settings, kek, &metad, &agents, &registry)
+    let client = Arc::new(InProcessMetad(calls));
+    let kek_file = settings.store.data.join("kek");
+    let gateway = DirectGateway::open(&settings.gateway, kek, client, agents, registry)
         .await
+        .with_context(|| format!("cannot start the gateway with the key in {}", kek_file.display()))
         .map_err(explain)?;
     if metad.bootstrapped_cluster() {
-        set_first_shards(settings, &store).await?;
+        set_first_shards(settings, &gateway.store).await?;
     }
-    let parts = ServerParts {
-        store: Arc::clone(&store).into(),
-        local_fats: Arc::new(agents),
-        registry,
-        ready: Readiness::default(),
-        clock: Arc::new(SystemClock::default()),
-        random: Arc::new(SystemRandomness),
-    };
-    parts.ready.set(true);
-    services.start(Stage::Gateway, |stop| async move {
-        let served = ullage_gateway::http::run(listeners, server_settings, parts, stop).await;
-        ullage_gateway::close_session(&store).await;
-        served.context("the gateway failed")
-    });
-    services.start(Stage::LastBackup, |stop| watch_metad(Arc::clone(&metad), stop));
-    services.start(Stage::Metadata, |stop| async move {
-        stop.cancelled().await;
-        metad.shutdown().await;
-        Ok(())
-    });
+    gateway.start(&mut services, listeners, server_settings);
+    start_direct(&mut services, metad);
     Ok(services)
 }
 
@@ -153,22 +139,6 @@ async fn start_vendors(
     vendors::mark_others_offline(metad, &agents.all()).await
 }
 
-/// Fails if the metadata service stops permanently, after which only a restart helps. Otherwise it finishes the backup at `stop`.
-async fn watch_metad(metad: Arc<Metad>, stop: CancellationToken) -> anyhow::Result<()> {
-    while stop
-        .run_until_cancelled(metad.pause(METAD_POLL_INTERVAL))
-        .await
-        .is_some()
-    {
-        anyhow::ensure!(
-            metad.is_ready(),
-            "the metadata service has stopped; find the cause in the log above, fix it, and restart the store"
-        );
-    }
-    metad.finish_vendor_backup().await;
-    Ok(())
-}
-
 /// Binds the S3 port and the admin port. Must be called within the runtime.
 pub(super) fn bind_listeners(settings: &Settings) -> anyhow::Result<Listeners> {
     Ok(Listeners {
@@ -204,51 +174,31 @@ async fn set_first_shards(settings: &Settings, store: &Store) -> anyhow::Result<
     updated.with_context(|| format!("cannot set {data}+{parity} shards for the class {DEFAULT_CLASS}"))
 }
 
-async fn start_metad(
-    settings: &Settings,
-    layout: &Layout,
-    memory: &IndexMemory,
-    registry: &Registry,
-) -> anyhow::Result<Arc<Metad>> {
+fn metad_config(settings: &Settings, layout: &Layout) -> anyhow::Result<MetadConfig> {
     // An earlier attempt may have recreated `store.toml` before all vendors were mounted.
     let restore = settings.metad.restore_from.as_ref();
     let found = restore.and_then(|_| super::StoreTopology::discover(&layout.root));
-    let config = MetadConfig {
+    Ok(MetadConfig {
         // If the first start is interrupted before the shards are set, these copies survive as many losses.
         first_copies: settings.store.redundancy()?.losses_survived() + 1,
-        restore_from: crate::backups::source::from_settings(&settings.metad)?,
         surroundings: Surroundings {
             kek_keys: local::keys(&read_keks(&layout.kek())?),
             local_vendors: local::readers(found.map(|it| it.devices(&layout.root)).unwrap_or_default()),
             ..super::damage::surroundings(&layout.root)
         },
         ..settings.metad.apply_to(MetadConfig::new(layout.metad()))
-    };
-    let until = config.restore_from.as_ref().and_then(|source| source.until());
-    if let Some(until) = until.filter(|_| settings.metad.restore_in_place) {
-        ullage_metad::store::prepare_restore_in_place(&config.data, until, false)?;
-    }
-    let budget = match settings.metad.metadata_memory {
-        Some(_) => Budget::new(config.cache_bytes, config.write_buffer_bytes),
-        None => Budget::shared(memory.cache.clone(), memory.write_buffers.clone()),
-    };
-    let budget = budget.with_recent_rows(config.recent_bytes);
-    let clock = Arc::new(ullage_metad::clock::SystemClock::default());
-    let mut random = OsRng.unwrap_err();
-    Metad::start(config, budget, registry, clock, &mut random)
-        .await
-        .context("cannot start the metadata service")
+    })
 }
 
 fn open_agents(
     settings: &Settings,
     layout: &Layout,
-    metad: &Arc<Metad>,
+    calls: &StandaloneCalls,
     peers: &DirectAgents,
     memory: &IndexMemory,
     registry: &Registry,
 ) -> anyhow::Result<BTreeMap<u32, Arc<Agent>>> {
-    let calls = StandaloneCalls::new(metad)?;
+    let metad = calls.metad();
     let open = |number: u32| {
         let config = agent_config(settings, layout, metad.cluster(), number);
         let environment = Environment {
@@ -312,32 +262,4 @@ async fn wait_until(
         tokio::time::sleep(AGENTS_POLL_INTERVAL).await;
     }
     Ok(())
-}
-
-async fn start_store(
-    settings: &Settings,
-    kek: Kek,
-    metad: &Arc<Metad>,
-    agents: &DirectAgents,
-    registry: &Registry,
-) -> anyhow::Result<Arc<Store>> {
-    let parts = StoreParts {
-        name: "standalone".to_owned(),
-        metad: Arc::new(InProcessMetad(StandaloneCalls::new(metad)?)),
-        agents: Arc::new(agents.clone()),
-        clock: Arc::new(SystemClock::default()),
-        random: Arc::new(SystemRandomness),
-        kek,
-        metrics: Metrics::register(registry).context("cannot set up the gateway's metrics")?,
-        upload_memory: settings.gateway.upload_memory,
-        read_memory: ullage_transport::resources::buffer_bytes(READ_MEMORY),
-        inline_bytes: settings.gateway.inline_bytes,
-    };
-    let failed = || {
-        format!(
-            "cannot start the gateway with the key in {}",
-            settings.store.data.join("kek").display()
-        )
-    };
-    Ok(Arc::new(Store::start(parts).await.with_context(failed)?))
 }
