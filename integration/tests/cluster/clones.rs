@@ -3,6 +3,7 @@
 use super::node_faults::set_flag;
 use super::nodes::{BUCKET, ensure_rejected, wait_for_log};
 use anyhow::{Context as _, ensure};
+use rustix::process::Signal;
 use std::path::Path;
 use std::process::Command;
 use ullage_integration::content::Content;
@@ -14,6 +15,8 @@ use ullage_integration::s3::S3;
 use ullage_integration::{metrics, settle};
 
 const REJECTED: &str = "another agent with the same key is registered";
+/// A vendor that is started again logs this when it finds its marker.
+const REJECTED_EARLIER: &str = "this agent was rejected earlier";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn original_keeps_serving_beside_cloned_nodes() -> anyhow::Result<()> {
@@ -54,6 +57,64 @@ async fn original_keeps_serving_beside_cloned_nodes() -> anyhow::Result<()> {
     }
     ensure_first_session(&nodes.machines[3].daemon).await?;
     writer.check(&nodes.s3(0)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_does_not_restart_a_cloned_vendor_without_its_marker() -> anyhow::Result<()> {
+    const NOT_RECORDED: &str = "cannot record that this agent was rejected as a clone";
+    let mut nodes = Nodes::plan(4, None)?;
+    nodes.start(4).await?;
+    let unmarked = clone_machine(&mut nodes, 3)?;
+    let marked = clone_machine(&mut nodes, 3)?;
+    // The marker is written through this temporary file.
+    std::fs::create_dir(nodes.machines[unmarked].data.join("vendor/cloned.tmp"))?;
+    nodes.machines[unmarked].spawn()?;
+    wait_for_log(&nodes.machines[unmarked].daemon, NOT_RECORDED).await?;
+
+    // This clone is restarted and rejected a second time. That takes twice as long as another rejection of the first would.
+    nodes.machines[marked].spawn()?;
+    wait_for_log(&nodes.machines[marked].daemon, REJECTED_EARLIER).await?;
+    let marker = nodes.machines[marked].data.join("vendor/cloned");
+    std::fs::remove_file(&marker)?;
+    settle::until(ready_deadline(), async || {
+        ensure!(marker.exists(), "the clone has not been rejected again");
+        Ok(())
+    })
+    .await?;
+    let unmarked = &mut nodes.machines[unmarked].daemon;
+    let log = unmarked.log()?;
+    ensure!(log.matches(NOT_RECORDED).count() == 1, "{log}");
+    unmarked.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restarted_vendor_beside_a_disk_keeps_the_device_from_a_sighup() -> anyhow::Result<()> {
+    let mut nodes = Nodes::plan(4, None)?;
+    nodes.start(4).await?;
+    // A clone is a way to make a running vendor fail. It is copied before the disk is added, which only one node can open.
+    let clone = clone_machine(&mut nodes, 3)?;
+    let [disk, device, settings] = ["disk", "added-device", "node.toml"].map(|it| nodes.directory().join(it));
+    std::fs::write(&settings, "")?;
+    let original = &mut nodes.machines[3];
+    original.daemon.stop().await?;
+    set_flag(original, "--disk", disk.display());
+    set_flag(original, "--config", settings.display());
+    original.spawn()?;
+    nodes.wait_until_serving([3]).await?;
+    std::fs::write(&settings, format!("[[device]]\npath = {device:?}\n"))?;
+    nodes.machines[3].daemon.signal(Signal::HUP)?;
+    wait_for_ready_devices(&nodes, 2).await?;
+
+    nodes.machines[3].daemon.pause()?;
+    nodes.machines[clone].spawn()?;
+    wait_for_ready_devices(&nodes, 1).await?;
+    nodes.wait_until_serving([clone]).await?;
+    nodes.machines[3].daemon.resume()?;
+    wait_for_log(&nodes.machines[3].daemon, REJECTED_EARLIER).await?;
+
+    nodes.machines[clone].daemon.kill()?;
+    std::fs::remove_file(nodes.machines[3].data.join("vendor/cloned"))?;
+    wait_for_ready_devices(&nodes, 2).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -403,6 +464,18 @@ fn ensure_finding(nodes: &Nodes, code: &str, text: &str) -> anyhow::Result<()> {
         .with_context(|| format!("no {code}: {status:?}"))?;
     ensure!(found.cause.contains(text), "{found:?}");
     Ok(())
+}
+
+/// Waits until the main vendor of the fourth node reports `count` devices that are ready.
+async fn wait_for_ready_devices(nodes: &Nodes, count: usize) -> anyhow::Result<()> {
+    settle::until(ready_deadline(), async || {
+        let vendors = nodes.admin(0).vendors()?;
+        let vendor = vendors.iter().find(|it| it.name == "node-4").context("node-4")?;
+        let ready = vendor.devices.iter().filter(|it| it.state == "ready");
+        ensure!(ready.count() == count, "{vendor:?}");
+        Ok(())
+    })
+    .await
 }
 
 async fn ensure_first_session(gateway: &Daemon) -> anyhow::Result<()> {
