@@ -93,9 +93,9 @@ impl Metad {
         if let Some(other) = query::keks(&**state).map_err(unavailable)?.first() {
             return Err(MetadError::Refused(Rejection::Invalid(format!(
                 "this cluster's data is sealed under KEK {other}, not under {kek}: add that key as a \
-                 line to the gateway's kek_file (DIR/kek for a standalone store). An old key must stay \
-                 in the file until `ullage admin kek rotate` has finished, and is needed again after a restore \
-                 to a time before that rotation"
+                 line to the gateway's kek_file (DIR/kek for a standalone store), or as a line `kek = KEY` to \
+                 the node's --secret-file. An old key must stay in the file until `ullage admin kek rotate` has \
+                 finished, and is needed again after a restore to a time before that rotation"
             ))));
         }
         drop(state);
