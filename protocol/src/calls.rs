@@ -1,5 +1,6 @@
 //! The table of the calls between services, apart from Raft's. Clients and servers take each call's types, limits and policies from
-//! its row, so a new call of the metadata service needs only a row and a handler.
+//! its row, so a new call of the metadata service needs only a row and a handler. Raft's routes are declared in the same way as an
+//! agent's, but in `metad/src/raft/wire.rs`, because their messages contain openraft's types and this crate must not depend on openraft.
 //!
 //! On the network, a call is a `POST` request over HTTP/2 with mutual TLS. A unary call has `codec` bytes in both bodies, and a
 //! service's error is returned with status 409.
@@ -84,16 +85,16 @@ macro_rules! calls {
                 served_by: ServedBy::$served_by,
             });
         )*
-        $(
-            $(#[$agent_doc])*
-            pub const $agent_name: Route =
-                Route { path: $agent_path, callers: Callers::NONE$(.and($agent_caller))+, body_bytes: $agent_bytes };
-        )*
+        $crate::route_table! {
+            /// All routes of a vendor agent.
+            AGENT_ROUTES = pub rows { $(
+                $(#[$agent_doc])*
+                $agent_name $agent_path: $($agent_caller)|+, $agent_bytes;
+            )* }
+        }
 
         /// All calls of the metadata service.
         pub const METAD_CALLS: &[CallSpec] = &[$($name.spec),*];
-        /// All routes of a vendor agent.
-        pub const AGENT_ROUTES: &[Route] = &[$($agent_name),*];
 
         pub(crate) mod paths {
             $(pub const $name: &str = $path;)*

@@ -254,7 +254,7 @@ where
         idle: link.idle,
         ended: false,
     };
-    let opened = link.client.open(&target, APPEND, HeaderMap::new(), body);
+    let opened = link.client.open(&target, APPEND.path, HeaderMap::new(), body);
     let response = match tokio::time::timeout(link.idle, opened).await {
         Ok(Ok(response)) => response,
         Ok(Err(error)) => return Err(to_rpc_error(widened(error))),

@@ -16,6 +16,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 use std::{fmt, sync::Arc};
 use ullage_model::codec::Versioned;
+use ullage_transport::api::Route;
 use ullage_transport::client::{CallError, Client, Target};
 use ullage_transport::identity::{self, Expect};
 
@@ -222,7 +223,7 @@ impl Link {
         &self,
         to: u64,
         target: &Target,
-        path: &'static str,
+        route: Route,
         body: Req,
         timeout: Duration,
     ) -> Result<Resp, CallError<PeerError>>
@@ -236,7 +237,7 @@ impl Link {
                 reason: "it has another history than this node".to_owned(),
             });
         }
-        self.send(self.head(to), target, path, body, timeout).await
+        self.send(self.head(to), target, route, body, timeout).await
     }
 
     /// Like [`Link::call`], but the caller supplies the header.
@@ -244,7 +245,7 @@ impl Link {
         &self,
         head: PeerHeader,
         target: &Target,
-        path: &'static str,
+        route: Route,
         body: Req,
         timeout: Duration,
     ) -> Result<Resp, CallError<PeerError>>
@@ -253,7 +254,7 @@ impl Link {
         PeerResponse<Resp>: Versioned,
     {
         let request = Addressed { head, body };
-        let PeerResponse(response) = self.client.call(target, path, &request, timeout).await?;
+        let PeerResponse(response) = self.client.call(target, route.path, &request, timeout).await?;
         Ok(response)
     }
 
@@ -291,7 +292,7 @@ pub(super) async fn confirmed_leader(
         },
     };
     client
-        .call::<_, PeerResponse<u64>, PeerError>(&target, READ_INDEX, &request, IDENTIFY_TIMEOUT)
+        .call::<_, PeerResponse<u64>, PeerError>(&target, READ_INDEX.path, &request, IDENTIFY_TIMEOUT)
         .await
         .ok()?;
     identify(client, group, address)
@@ -312,7 +313,7 @@ pub(super) async fn identify(client: &Client, group: u64, address: &str) -> Resu
         channel: ConnectionKind::Other as u8,
     };
     let request = IdentifyRequest { group };
-    let response = client.call::<_, PeerInfo, PeerError>(&target, IDENTIFY, &request, IDENTIFY_TIMEOUT);
+    let response = client.call::<_, PeerInfo, PeerError>(&target, IDENTIFY.path, &request, IDENTIFY_TIMEOUT);
     let response = response.await;
     // Drop the connection, so that the next request reaches whichever node the name resolves to by then.
     client.forget(&target);

@@ -28,6 +28,7 @@ use tokio::sync::RwLock;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use ullage_model::codec::Versioned;
+use ullage_transport::api::Route;
 use ullage_transport::client::CallError;
 
 pub(super) type RaftRpcError = RPCError<TypeConfig>;
@@ -152,19 +153,14 @@ impl Connection {
     }
 
     /// Sends a single request on the urgent connection, separately from entries.
-    async fn call<Req, Resp>(
-        &self,
-        path: &'static str,
-        body: Req,
-        timeout: Duration,
-    ) -> Result<Resp, RaftRpcError>
+    async fn call<Req, Resp>(&self, route: Route, body: Req, timeout: Duration) -> Result<Resp, RaftRpcError>
     where
         Addressed<Req>: Versioned,
         PeerResponse<Resp>: Versioned,
     {
         let link = self.link()?;
         let target = link.target(self.target, &self.address, ConnectionKind::Urgent);
-        let called = link.call(self.target, &target, path, body, timeout);
+        let called = link.call(self.target, &target, route, body, timeout);
         called.await.map_err(to_rpc_error)
     }
 

@@ -30,7 +30,7 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Instant;
 use ullage_model::codec::Versioned;
-use ullage_transport::api::{Api, StreamRequest, StreamResponse};
+use ullage_transport::api::{Api, Route, StreamRequest, StreamResponse};
 use ullage_transport::frame::{framed, messages};
 use ullage_transport::identity::Peer;
 
@@ -54,7 +54,7 @@ where
 {
     let group_for_identify = group.clone();
     let api = api.call(
-        wire::route_of(IDENTIFY),
+        IDENTIFY,
         move |state, _peer, request: IdentifyRequest| -> BoxFuture<'static, Result<PeerInfo, PeerError>> {
             let core = group_for_identify(&state).core();
             Box::pin(async move { identify_self(&core, request).await })
@@ -111,11 +111,11 @@ where
         |core, _from, _body: ConditionRequest| Box::pin(async move { Ok(core.condition()) }),
     );
     let group_for_append = group.clone();
-    let api = api.stream(wire::route_of(APPEND), move |state, peer, request| {
+    let api = api.stream(APPEND, move |state, peer, request| {
         let core = group_for_append(&state).core();
         Box::pin(async move { append(core, peer, request) })
     });
-    api.stream(wire::route_of(SNAPSHOT), move |state, peer, request| {
+    api.stream(SNAPSHOT, move |state, peer, request| {
         let core = group(&state).core();
         Box::pin(async move { snapshot(core, peer, request) })
     })
@@ -126,7 +126,7 @@ type HandlerFuture<Resp> = BoxFuture<'static, Result<Resp, PeerError>>;
 /// Adds a route whose messages have a header that names the sender and the recipient.
 fn addressed<S, Req, Resp>(
     api: Api<S>,
-    path: &'static str,
+    route: Route,
     group: impl Fn(&S) -> Arc<Group> + Clone + Send + Sync + 'static,
     handler: fn(Arc<Core>, u64, Req) -> HandlerFuture<Resp>,
 ) -> Api<S>
@@ -138,7 +138,7 @@ where
     Resp: Send + 'static,
 {
     api.call(
-        wire::route_of(path),
+        route,
         move |state,
               peer,
               request: Addressed<Req>|

@@ -60,7 +60,7 @@ impl PeerProbe<'_> {
         };
         let call = self.client.call::<_, PeerResponse<Committed>, PeerError>(
             &target,
-            COMMITTED,
+            COMMITTED.path,
             &request,
             IDENTIFY_TIMEOUT,
         );

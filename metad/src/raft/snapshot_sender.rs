@@ -95,7 +95,9 @@ pub(super) async fn send(
     body.try_send(Ok(framed(&head))).map_err(unreachable)?;
     let outgoing = futures::stream::poll_fn(move |context| outgoing.poll_recv(context));
     let outgoing = StreamBody::new(outgoing.map(|bytes| bytes.map(http_body::Frame::data))).boxed_unsync();
-    let opened = link.client.open(target, SNAPSHOT, HeaderMap::new(), outgoing);
+    let opened = link
+        .client
+        .open(target, SNAPSHOT.path, HeaderMap::new(), outgoing);
     let response = match tokio::time::timeout(link.idle, opened).await {
         Ok(Ok(response)) => response,
         Ok(Err(error)) => return Err(to_rpc_error(widened(error)).into()),

@@ -1,5 +1,6 @@
 //! The messages that members of a group exchange, and their routes. Every message names the cluster, group,
-//! sender and recipient, and is rejected unless all four match.
+//! sender and recipient, and is rejected unless all four match. The routes are not in [`ullage_protocol::calls`], because
+//! their messages contain openraft's types, and that crate must not depend on openraft.
 //!
 //! Entries are sent in their on-disk encoding. An append request is a `u32` length and a request header of
 //! that length, followed for each entry by a `u32` length and the entry's header and payload as in the log.
@@ -22,40 +23,7 @@ use std::io;
 use ullage_model::codec::versioned;
 use ullage_model::fat::lineage::HistoryPosition;
 use ullage_model::limits::COMMAND_BYTES_MAX;
-use ullage_transport::api::Route;
-use ullage_transport::identity::Callers;
-
-/// `Addressed<VoteRequest>` → `PeerResponse<VoteResponse>`.
-pub(super) const VOTE: &str = "/v1/raft/vote";
-/// Like [`VOTE`], but only checks whether the vote would be granted.
-pub(super) const PRE_VOTE: &str = "/v1/raft/pre-vote";
-/// `Addressed<AppendBytes>` → `PeerResponse<StreamAppendResult>`: heartbeats, one at a time.
-pub(super) const HEARTBEAT: &str = "/v1/raft/heartbeat";
-/// Like [`HEARTBEAT`], but confirms the leadership for a read without waiting for a sync; see [`super::quorum`].
-pub(super) const CONFIRM: &str = "/v1/raft/confirm";
-/// A stream of append requests; see [`StreamHead`] and [`AppendStreamResult`].
-pub(super) const APPEND: &str = "/v1/raft/append";
-/// A snapshot transfer; see [`SnapshotOffer`] and [`SnapshotReceiverMessage`].
-pub(super) const SNAPSHOT: &str = "/v1/raft/snapshot";
-/// `Addressed<TransferLeaderRequest>` → `PeerResponse<TransferLeaderResponse>`.
-pub(super) const TRANSFER: &str = "/v1/raft/transfer";
-/// `IdentifyRequest` → `PeerInfo`: the only request that does not name its recipient.
-pub(super) const IDENTIFY: &str = "/v1/raft/who";
-/// `Addressed<JoinAnnouncement>` → `PeerResponse<()>`: a node announces its address, and the leader adds it
-/// as a learner or updates the address.
-pub(super) const JOIN: &str = "/v1/raft/join";
-/// `Addressed<ReadIndexRequest>` → `PeerResponse<u64>`: the index that must be applied before a read that
-/// starts now is served.
-pub(super) const READ_INDEX: &str = "/v1/raft/read-index";
-/// `Addressed<DigestsRequest>` → `PeerResponse<Vec<(u64, Digest)>>`.
-pub(super) const DIGESTS: &str = "/v1/raft/digests";
-/// `Addressed<DigestMismatch>` → `PeerResponse<()>`: the leader notifies a replica that its digest differs
-/// from the majority's.
-pub(super) const DIGEST_MISMATCH: &str = "/v1/raft/odd";
-/// `Addressed<CommittedRequest>` → `PeerResponse<Committed>`; see [`super::divergence`].
-pub(super) const COMMITTED: &str = "/v1/raft/committed";
-/// `Addressed<ConditionRequest>` → `PeerResponse<Condition>`, from format level 8.
-pub(super) const CONDITION: &str = "/v1/raft/condition";
+use ullage_protocol::route_table;
 
 /// Maximum size of a message without entries.
 const SMALL_BYTES_MAX: usize = 64 * 1024;
@@ -66,41 +34,43 @@ pub(super) const OFFER_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Maximum size of a response within a stream.
 pub(super) const RESPONSE_BYTES_MAX: usize = OFFER_BYTES_MAX;
 
-/// The routes between members.
-pub const ROUTES: &[Route] = &[
-    route(VOTE, SMALL_BYTES_MAX),
-    route(PRE_VOTE, SMALL_BYTES_MAX),
-    route(HEARTBEAT, APPEND_BYTES_MAX),
-    route(CONFIRM, SMALL_BYTES_MAX),
-    route(APPEND, 0),
-    route(SNAPSHOT, 0),
-    route(TRANSFER, SMALL_BYTES_MAX),
-    route(IDENTIFY, SMALL_BYTES_MAX),
-    route(JOIN, SMALL_BYTES_MAX),
-    route(READ_INDEX, SMALL_BYTES_MAX),
-    route(COMMITTED, SMALL_BYTES_MAX),
-    route(CONDITION, SMALL_BYTES_MAX),
-    route(DIGESTS, SMALL_BYTES_MAX),
-    route(DIGEST_MISMATCH, SMALL_BYTES_MAX),
-];
+route_table! {
+    /// The routes between members.
+    ROUTES = pub(super) rows {
+        // NAME path: callers, size limit;
 
-const fn route(path: &'static str, body_bytes: usize) -> Route {
-    Route {
-        path,
-        callers: Callers::METAD,
-        body_bytes,
+        /// `Addressed<VoteRequest>` → `PeerResponse<VoteResponse>`.
+        VOTE "/v1/raft/vote": METAD, SMALL_BYTES_MAX;
+        /// Like [`VOTE`], but only checks whether the vote would be granted.
+        PRE_VOTE "/v1/raft/pre-vote": METAD, SMALL_BYTES_MAX;
+        /// `Addressed<AppendBytes>` → `PeerResponse<StreamAppendResult>`: heartbeats, one at a time.
+        HEARTBEAT "/v1/raft/heartbeat": METAD, APPEND_BYTES_MAX;
+        /// Like [`HEARTBEAT`], but confirms the leadership for a read without waiting for a sync; see [`super::quorum`].
+        CONFIRM "/v1/raft/confirm": METAD, SMALL_BYTES_MAX;
+        /// A stream of append requests; see [`StreamHead`] and [`AppendStreamResult`].
+        APPEND "/v1/raft/append": METAD, 0;
+        /// A snapshot transfer; see [`SnapshotOffer`] and [`SnapshotReceiverMessage`].
+        SNAPSHOT "/v1/raft/snapshot": METAD, 0;
+        /// `Addressed<TransferLeaderRequest>` → `PeerResponse<TransferLeaderResponse>`.
+        TRANSFER "/v1/raft/transfer": METAD, SMALL_BYTES_MAX;
+        /// `IdentifyRequest` → `PeerInfo`: the only request that does not name its recipient.
+        IDENTIFY "/v1/raft/who": METAD, SMALL_BYTES_MAX;
+        /// `Addressed<JoinAnnouncement>` → `PeerResponse<()>`: a node announces its address, and the leader adds it
+        /// as a learner or updates the address.
+        JOIN "/v1/raft/join": METAD, SMALL_BYTES_MAX;
+        /// `Addressed<ReadIndexRequest>` → `PeerResponse<u64>`: the index that must be applied before a read that
+        /// starts now is served.
+        READ_INDEX "/v1/raft/read-index": METAD, SMALL_BYTES_MAX;
+        /// `Addressed<DigestsRequest>` → `PeerResponse<Vec<(u64, Digest)>>`.
+        DIGESTS "/v1/raft/digests": METAD, SMALL_BYTES_MAX;
+        /// `Addressed<DigestMismatch>` → `PeerResponse<()>`: the leader notifies a replica that its digest differs
+        /// from the majority's.
+        DIGEST_MISMATCH "/v1/raft/odd": METAD, SMALL_BYTES_MAX;
+        /// `Addressed<CommittedRequest>` → `PeerResponse<Committed>`; see [`super::divergence`].
+        COMMITTED "/v1/raft/committed": METAD, SMALL_BYTES_MAX;
+        /// `Addressed<ConditionRequest>` → `PeerResponse<Condition>`, from format level 8.
+        CONDITION "/v1/raft/condition": METAD, SMALL_BYTES_MAX;
     }
-}
-
-/// Returns the route for one of the paths above.
-pub(super) fn route_of(path: &'static str) -> Route {
-    let found = ROUTES.iter().find(|route| route.path == path);
-    // A path that is not in the table accepts no callers.
-    let callers = Callers::NONE;
-    found.copied().unwrap_or(Route {
-        callers,
-        ..route(path, 0)
-    })
 }
 
 /// Identifies a message's sender and recipient.

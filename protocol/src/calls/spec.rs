@@ -67,6 +67,29 @@ pub struct Route {
     pub body_bytes: usize,
 }
 
+/// Declares a [`Route`] constant for each row, and the list of all of them. A row is `NAME path: callers, size limit;`.
+#[macro_export]
+macro_rules! route_table {
+    (
+        $(#[$table_doc:meta])*
+        $table:ident = $visibility:vis rows { $(
+            $(#[$doc:meta])*
+            $name:ident $path:literal: $($caller:ident)|+, $bytes:expr;
+        )* }
+    ) => {
+        $(
+            $(#[$doc])*
+            $visibility const $name: $crate::calls::Route = $crate::calls::Route {
+                path: $path,
+                callers: $crate::calls::Callers::NONE$(.and($crate::calls::Callers::$caller))+,
+                body_bytes: $bytes,
+            };
+        )*
+        $(#[$table_doc])*
+        pub const $table: &[$crate::calls::Route] = &[$($name),*];
+    };
+}
+
 /// The kinds of callers that a route allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Callers(u8);
