@@ -130,11 +130,14 @@ impl FileSystem {
 /// The size of a file system, and how much of it this process may still use.
 #[derive(Clone, Copy, Debug)]
 pub struct Space {
+    /// It is 0 on ramfs and some FUSE file systems, which report no size.
     pub capacity_bytes: u64,
     pub free_bytes: u64,
+    pub is_read_only: bool,
 }
 
-/// Returns the space of the file system that contains `path`.
+/// Returns the space of the file system that contains `path`. The call is never served from a cache, so it reaches the server of a
+/// network file system.
 ///
 /// # Errors
 /// If the file system cannot be queried.
@@ -143,6 +146,7 @@ pub fn space(path: &Path) -> io::Result<Space> {
     Ok(Space {
         capacity_bytes: found.f_blocks.saturating_mul(found.f_frsize),
         free_bytes: found.f_bavail.saturating_mul(found.f_frsize),
+        is_read_only: found.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY),
     })
 }
 

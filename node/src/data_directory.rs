@@ -7,7 +7,7 @@ use std::fs::{self, File, TryLockError};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use ullage_files::atomic::AtomicFile;
-use ullage_files::file_system::is_system_entry;
+use ullage_files::file_system::{self, is_system_entry};
 use ullage_files::vfs::{Backend as _, Os};
 use ullage_files::{fsync, whole_file};
 
@@ -82,7 +82,7 @@ pub fn has_files(path: &Path) -> bool {
 /// Whether the directory of a standalone store's vendor has files. This hangs if its file system does, but not if only a device does.
 pub fn is_vendor_present(directory: PathBuf) -> bool {
     // Unlike the calls below, this one is never served from a cache. An error is a response too.
-    let _ = rustix::fs::statvfs(&directory);
+    let _ = file_system::space(&directory);
     directory.join("key").exists() || has_files(&directory)
 }
 

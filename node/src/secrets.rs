@@ -5,11 +5,10 @@ use crate::credentials::{CREDENTIALS_FILE, Credentials};
 use anyhow::Context as _;
 use rand::TryRngCore;
 use rand::rngs::OsRng;
-use std::fs::OpenOptions;
 use std::io::{ErrorKind, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use ullage_files::fsync;
+use ullage_files::vfs::{Backend as _, Open, Os};
 use ullage_gateway_core::kek::Kek;
 use ullage_model::text;
 use ullage_transport::secret_file;
@@ -121,12 +120,7 @@ pub fn generate_secret() -> anyhow::Result<String> {
 
 /// Durably writes a new file that only its owner can read. Fails if the file already exists.
 pub fn write_private(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
-    let file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path);
-    let mut file = match file {
+    let mut file = match Os.open(path, Open::CreatePrivate) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {
             let text = format!("{} already exists; it was not changed", path.display());
             return Err(BadConfiguration(text).into());

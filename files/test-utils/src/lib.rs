@@ -235,6 +235,7 @@ impl Backend for MemoryVfs {
         Ok(Space {
             capacity_bytes: CAPACITY_BYTES,
             free_bytes: if step.is_full() { 0 } else { CAPACITY_BYTES / 2 },
+            is_read_only: false,
         })
     }
 

@@ -4,6 +4,7 @@ use anyhow::Context;
 use std::path::PathBuf;
 use tokio::fs::{self, File, OpenOptions};
 use tokio::io::AsyncWriteExt as _;
+use ullage_files::atomic::AtomicFile;
 
 /// A long file is synced in steps. One large sync could hold up the log segments on the same disk.
 const SYNC_BYTES: usize = 64 * 1024 * 1024;
@@ -56,9 +57,9 @@ impl NewFile {
     pub async fn complete(&mut self) -> anyhow::Result<String> {
         let complete = async {
             self.file.sync_all().await?;
-            fs::rename(&self.temp_path, &self.path).await?;
             let path = self.path.clone();
-            tokio::task::spawn_blocking(move || ullage_files::fsync::parent_of(&path)).await?
+            let temp_path = self.temp_path.clone();
+            tokio::task::spawn_blocking(move || AtomicFile::new(&path, temp_path).commit()).await?
         };
         complete
             .await

@@ -91,7 +91,7 @@ pub fn inspect(path: &Path) -> io::Result<Contents> {
         Err(error) => return Err(error),
     };
     // Unlike the reads below, this call reaches the server of a network file system.
-    let flags = rustix::fs::statvfs(path)?.f_flag;
+    let is_read_only = ullage_files::file_system::space(path)?.is_read_only;
     let has_device = has_entries(&device_directory(path))?;
     // A damaged mirror must not cost the disk its vendor.
     let has_metadata = has_entries(&metadata_directory(path)).unwrap_or(true);
@@ -101,7 +101,7 @@ pub fn inspect(path: &Path) -> io::Result<Contents> {
             is_intact,
             has_device,
             has_metadata,
-            is_read_only: flags.contains(rustix::fs::StatVfsMountFlags::RDONLY),
+            is_read_only,
             inode,
         }),
         None if has_device || has_metadata => Contents::Unidentified,

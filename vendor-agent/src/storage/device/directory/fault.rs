@@ -9,7 +9,7 @@ use crate::error::DeviceError;
 use crate::storage::device::{Fault, WritePurpose, probe, segment};
 use std::io;
 use std::time::{Duration, Instant};
-use ullage_files::file_system::{is_disconnected, is_out_of_space, is_shortage};
+use ullage_files::file_system::{self, is_disconnected, is_out_of_space, is_shortage};
 
 /// How long a shortage is reported after it last occurred.
 pub(super) const SHORTAGE_TTL: Duration = Duration::from_secs(60);
@@ -103,7 +103,7 @@ impl DirectoryDevice {
     /// failed as a whole.
     fn is_unreachable(&self, error: &io::Error) -> bool {
         let has_lost_server = self.file_system.is_remote()
-            && (is_disconnected(error) || rustix::fs::statvfs(&self.segments_path).is_err());
+            && (is_disconnected(error) || file_system::space(&self.segments_path).is_err());
         has_lost_server || self.offline_reason(probe::read_medium).is_some()
     }
 

@@ -52,7 +52,6 @@ use bytes::Bytes;
 use checks::LastCheck;
 use parking_lot::Mutex;
 use roll::ActiveSegment;
-use rustix::fs::StatVfsMountFlags;
 use rustix::io::{Errno, ReadWriteFlags};
 use rustix::process::{Resource, getrlimit};
 use std::collections::{BTreeSet, HashMap};
@@ -67,7 +66,7 @@ use std::time::Instant;
 use table::{SegmentSize, SegmentTable};
 use ullage_files::detached;
 use ullage_files::drive::BlockDevice;
-use ullage_files::file_system::{FileSystem, is_out_of_space};
+use ullage_files::file_system::{self, FileSystem, is_out_of_space};
 use ullage_files::fsync;
 use ullage_model::ids::{CopyId, DeviceId};
 use ullage_model::limits::{BLOCK_BYTES, SEGMENT_BYTES};
@@ -170,9 +169,10 @@ impl DirectoryDevice {
             Err(error) => return Err(AgentError::file("create", &segments_path)(error)),
         }
         let id = options.marker.device;
-        let size = rustix::fs::statvfs(&segments_path)
-            .map_err(|error| AgentError::file("query the file system of", &segments_path)(error.into()))?;
-        if size.f_blocks == 0 && options.capacity == 0 {
+        let file_system_bytes = file_system::space(&segments_path)
+            .map_err(AgentError::file("query the file system of", &segments_path))?
+            .capacity_bytes;
+        if file_system_bytes == 0 && options.capacity == 0 {
             return Err(DeviceError::Unusable {
                 path: path.display().to_string(),
                 reason: "its file system reports no size; set `capacity` for this device".to_owned(),
@@ -180,7 +180,7 @@ impl DirectoryDevice {
             .into());
         }
         // If the file system reports no size, its free space is unknown too.
-        let keep_free = if size.f_blocks == 0 {
+        let keep_free = if file_system_bytes == 0 {
             KeepFree::Bytes(0)
         } else {
             options.keep_free
@@ -202,7 +202,7 @@ impl DirectoryDevice {
             id,
             file_system,
             reclaim: Reclaim::of(file_system),
-            file_system_bytes: AtomicU64::new(size.f_blocks * size.f_frsize),
+            file_system_bytes: AtomicU64::new(file_system_bytes),
             share,
             owner: OwnerGuard::new(keep_free, share),
             marker_inode: (metadata.dev(), metadata.ino()),
@@ -669,20 +669,17 @@ impl Device for DirectoryDevice {
 
     fn space(&self) -> Space {
         let allocated = self.table.lock().allocated();
-        let found = rustix::fs::statvfs(&self.segments_path);
-        if found
-            .as_ref()
-            .is_ok_and(|found| found.f_flag.contains(StatVfsMountFlags::RDONLY))
-        {
+        let found = file_system::space(&self.segments_path);
+        if found.as_ref().is_ok_and(|found| found.is_read_only) {
             self.set_poisoned("its file system was remounted read-only".to_owned());
         }
         let free = match found {
             // ramfs and some FUSE file systems report no size: only `capacity` limits the device.
-            Ok(found) if found.f_blocks == 0 => self.capacity().saturating_sub(allocated),
+            Ok(found) if found.capacity_bytes == 0 => self.capacity().saturating_sub(allocated),
             Ok(found) => {
-                let size = found.f_blocks * found.f_frsize;
-                self.file_system_bytes.store(size, Ordering::Relaxed);
-                found.f_bavail * found.f_frsize
+                self.file_system_bytes
+                    .store(found.capacity_bytes, Ordering::Relaxed);
+                found.free_bytes
             }
             Err(error) if self.file_system.is_remote() => {
                 self.set_offline(format!("cannot query its file system: {error}"));

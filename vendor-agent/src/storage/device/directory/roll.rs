@@ -12,7 +12,7 @@ use rustix::io::Errno;
 use std::fs::File;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
-use ullage_files::fsync;
+use ullage_files::{file_system, fsync};
 
 /// A segment that is preallocated but still has its temporary name.
 pub(super) struct PreparedSegment {
@@ -115,8 +115,7 @@ impl DirectoryDevice {
     /// Returns whether holes make up more than an eighth of the free space.
     fn is_fragmented(&self) -> bool {
         let holes = self.table.lock().holes();
-        holes > 0
-            && rustix::fs::statvfs(&self.segments_path).is_ok_and(|it| holes > it.f_bavail * it.f_frsize / 8)
+        holes > 0 && file_system::space(&self.segments_path).is_ok_and(|space| holes > space.free_bytes / 8)
     }
 
     /// Opens the directory of the segments, in order to sync it after a change.

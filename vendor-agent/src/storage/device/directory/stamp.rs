@@ -3,10 +3,9 @@
 use super::DirectoryDevice;
 use crate::error::AgentError;
 use crate::storage::device::WritePurpose;
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
+use ullage_files::vfs::{Backend as _, Open, Os};
 use ullage_files::{fsync, whole_file};
 use ullage_protocol::stamp_file::{self, SLOT_BYTES, Slot};
 use ullage_protocol::witness::SignedPosition;
@@ -35,12 +34,7 @@ pub(super) fn write(device: &DirectoryDevice, seen: &SignedPosition) -> Result<(
 }
 
 fn overwrite(path: &Path, slot: &Slot) -> io::Result<()> {
-    let file = File::options()
-        .write(true)
-        .create(true)
-        .truncate(false)
-        .mode(0o600)
-        .open(path)?;
+    let file = Os.open(path, Open::UpdatePrivate)?;
     let bytes = slot.encode()?;
     if slot.sequence > 0 {
         file.write_all_at(&bytes, slot.offset())?;
