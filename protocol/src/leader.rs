@@ -213,7 +213,7 @@ impl MetadAddresses {
     }
 
     /// Records that `address` failed, so that another address is called first from now on.
-    fn failed(&mut self, address: &str) {
+    pub fn failed(&mut self, address: &str) {
         add(&mut self.failing, [address.to_owned()]);
         if self.first() == Some(address) {
             self.first = (self.first + 1) % self.known.len();

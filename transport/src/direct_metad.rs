@@ -22,6 +22,9 @@ pub struct DirectCaller<'a> {
 
 /// A replica that accepts direct calls.
 pub trait DirectService: Send + Sync {
+    /// Returns the address at which the same replica serves the network.
+    fn address(&self) -> &str;
+
     /// Starts `call`, or returns `None` if the caller must use the network. Dropping the future cancels the call.
     fn start(
         self: Arc<Self>,
@@ -40,14 +43,8 @@ impl DirectMetad {
         *self.0.write() = Some(Arc::downgrade(service) as Weak<dyn DirectService>);
     }
 
-    /// See [`DirectService::start`].
-    #[must_use]
-    pub fn start(
-        &self,
-        call: &dyn AnyCall,
-        caller: DirectCaller<'_>,
-    ) -> Option<BoxFuture<'static, AnyResult>> {
-        let service = self.0.read().as_ref()?.upgrade()?;
-        service.start(call, caller)
+    /// Returns the current replica. Holding the result across an `await` would keep the replica open.
+    pub(crate) fn service(&self) -> Option<Arc<dyn DirectService>> {
+        self.0.read().as_ref()?.upgrade()
     }
 }

@@ -6,7 +6,7 @@
 //! changed nothing, or if repeating the call is harmless.
 
 use crate::client::{CallError, Client, Target};
-use crate::direct_metad::{DirectCaller, DirectMetad};
+use crate::direct_metad::{DirectCaller, DirectMetad, DirectService};
 use crate::identity::Expect;
 use crate::metad_call::{AnyCall, AnyResult, Message, downcast, erase, leader_field};
 use futures::future::BoxFuture;
@@ -14,7 +14,7 @@ use http::{HeaderMap, HeaderValue};
 use parking_lot::{Mutex, MutexGuard};
 use std::fmt::Write as _;
 use std::ops::ControlFlow;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -104,8 +104,8 @@ impl MetadNodes {
         }
     }
 
-    /// Reports this service's CAs to the node that is tried first. A failure is only logged, and does not affect which node other
-    /// calls use, because reports are periodic and older releases lack the route.
+    /// Reports this service's CAs to the node that is tried first. A failure is only logged, and one on the network does not affect
+    /// which node other calls use, because reports are periodic and older releases lack the route.
     pub async fn report_cas(&self, report: &CaReport) -> Option<CaReply> {
         let result = self.call_once(None, self.channel, calls::CA_REPORT, report).await;
         result
@@ -148,7 +148,7 @@ impl MetadNodes {
         })
     }
 
-    /// Calls only the node at `address`, or else the one that is tried first. A failure does not make other calls fail over.
+    /// Calls only the node at `address`, or else the one that is tried first. A failure on the network does not make other calls fail over.
     ///
     /// # Errors
     /// As for [`Client::call`].
@@ -194,19 +194,30 @@ impl MetadNodes {
             request_id,
             address,
         };
-        let Some(running) = self.direct.get().and_then(|direct| direct.start(call, caller)) else {
+        let Some(running) = self
+            .direct_service()
+            .and_then(|service| service.start(call, caller))
+        else {
             return ControlFlow::Continue(spec.timeout);
         };
         let result = running.await;
         let may_repeat = match &result {
             Err(MetadError::Unavailable(_) | MetadError::NotLeader { .. }) => true,
             Err(MetadError::Unknown(_)) => spec.retry == RetryPolicy::ReadOnly,
-            _ => false,
+            _ => return ControlFlow::Break(result),
         };
+        // A leader that is cut off is still the first address, where a second attempt would use up the rest of the timeout.
+        if let Some(service) = self.direct_service() {
+            self.addresses().failed(service.address());
+        }
         match spec.timeout.checked_sub(began.elapsed()) {
             Some(left) if may_repeat => ControlFlow::Continue(left),
             _ => ControlFlow::Break(result),
         }
+    }
+
+    fn direct_service(&self) -> Option<Arc<dyn DirectService>> {
+        self.direct.get()?.service()
     }
 
     /// Sends a call to one node after another, as its retry policy directs, for at most `timeout`.

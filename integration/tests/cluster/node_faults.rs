@@ -1,4 +1,4 @@
-//! `ullage node` with a stalled disk, wrong settings, and lost metadata.
+//! `ullage node` with a stalled disk, wrong settings, a removed replica, and lost metadata.
 
 use super::nodes::{BUCKET, agent_metric, ensure_rejected, read, write};
 use anyhow::ensure;
@@ -109,6 +109,28 @@ async fn only_copy_is_readable_as_soon_as_its_node_returns_at_another_address() 
     })
     .await?;
     read(&s3, "moved").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_serves_current_objects_after_its_replica_is_removed() -> anyhow::Result<()> {
+    let mut nodes = Nodes::plan(3, None)?;
+    nodes.start(3).await?;
+    nodes.s3(0).create_bucket(BUCKET).await?;
+    write(&nodes.s3(0), "before").await?;
+    read(&nodes.s3(2), "before").await?;
+
+    let address = format!("{}:{NODE_PORT}", nodes.machines[2].ip);
+    nodes.admin(0).run(&["metad", "remove", &address])?;
+    // The replica may have been the leader. A stale read would return 404, which is not retried.
+    let member = nodes.s3(0).retrying(Fault::Restart);
+    let removed = nodes.s3(2).retrying(Fault::Restart);
+    write(&member, "member").await?;
+    read(&removed, "member").await?;
+    write(&removed, "removed").await?;
+    read(&member, "removed").await?;
+    read(&removed, "removed").await?;
+    ensure!(nodes.admin(0).members()?.members.len() == 2);
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -44,7 +44,7 @@ impl CallContext {
             Peer::Authenticated(Identity::Metad(_)) => (forwarded_for(&caller.headers)?, true),
             direct => (direct, false),
         };
-        if !principal.is_among(callers) || matches!(principal, Peer::Authenticated(Identity::Metad(_))) {
+        if !may_originate(principal, callers) {
             return Err(invalid_call(format!(
                 "{principal} is not allowed to call this route"
             )));
@@ -115,6 +115,11 @@ impl CallContext {
             Peer::Authenticated(identity) => identity.to_string(),
         }
     }
+}
+
+/// Whether `principal` may make a call on its own behalf. Metadata nodes are among the `callers` only in order to forward it.
+pub(super) fn may_originate(principal: Peer, callers: Callers) -> bool {
+    principal.is_among(callers) && !matches!(principal, Peer::Authenticated(Identity::Metad(_)))
 }
 
 fn requested_timeout(headers: &HeaderMap) -> Option<Duration> {

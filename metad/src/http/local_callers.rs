@@ -7,7 +7,7 @@
 //! A replica that is cut off, removed or lagging may not know it yet. After one call has failed or one query was slow, it therefore
 //! declines all calls until a read of its own is fast again. No client's request has to wait in order to find that out.
 
-use super::caller::CallContext;
+use super::caller::{CallContext, may_originate};
 use super::direct::{DirectCall, DirectCalls};
 use futures::future::BoxFuture;
 use std::sync::Arc;
@@ -16,11 +16,10 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use ullage_model::address;
-use ullage_protocol::calls::{self, CallSpec, ServedBy};
+use ullage_protocol::calls::{self, CallSpec, Route, ServedBy};
 use ullage_protocol::metad::MetadError;
 use ullage_transport::credentials::{Credentials, WallClock};
 use ullage_transport::direct_metad::{DirectCaller, DirectService};
-use ullage_transport::identity::Peer;
 use ullage_transport::metad_call::{AnyCall, AnyResult};
 
 /// If a read takes longer, another node may serve it sooner.
@@ -56,15 +55,9 @@ impl LocalCallers {
 
     /// Resumes direct calls whenever a suspect replica has recovered. Never returns.
     pub(crate) async fn probe_while_suspect(self: Arc<Self>) {
-        let mut is_suspect = self.is_suspect.subscribe();
         let reads = &self.calls.state.metad.reads;
-        while is_suspect.wait_for(|is_suspect| *is_suspect).await.is_ok() {
-            sleep(HOLD_DOWN).await;
-            while !matches!(timeout(SLOW_READ, reads.linearizable()).await, Ok(Ok(_))) {
-                sleep(PROBE_INTERVAL).await;
-            }
-            self.is_suspect.send_replace(false);
-        }
+        let can_read = || async move { reads.linearizable().await.is_ok() };
+        clear_after_recovery(&self.is_suspect, can_read).await;
     }
 
     fn can_serve(&self, spec: &CallSpec) -> bool {
@@ -93,11 +86,10 @@ impl LocalCallers {
         }
         let attempt = Duration::from_millis(call.spec.retry.attempt_ms());
         call.context.timeout = call.context.timeout.min(attempt);
-        let is_query = call.spec.route == calls::QUERY.spec.route;
+        let route = call.spec.route;
         let started = Instant::now();
         let result = self.calls.run(call).await;
-        let has_failed = matches!(result, Err(MetadError::Unknown(_) | MetadError::Unavailable(_)));
-        if has_failed || (is_query && started.elapsed() > SLOW_READ) {
+        if raises_suspicion(route, result.as_ref().err(), started.elapsed()) {
             self.is_suspect.send_replace(true);
         }
         result
@@ -105,6 +97,10 @@ impl LocalCallers {
 }
 
 impl DirectService for LocalCallers {
+    fn address(&self) -> &str {
+        &self.endpoint.address
+    }
+
     fn start(
         self: Arc<Self>,
         call: &dyn AnyCall,
@@ -122,7 +118,7 @@ impl DirectService for LocalCallers {
             .authenticate(caller.credentials, (self.endpoint.wall)())?;
         let context = CallContext::direct(identity, spec.timeout);
         let request = call.request();
-        let is_allowed = Peer::Authenticated(identity).is_among(spec.route.callers)
+        let is_allowed = may_originate(context.principal, spec.route.callers)
             && (handler.check)(&self.calls.state, context, &*request).is_ok();
         let call = DirectCall {
             spec,
@@ -131,5 +127,112 @@ impl DirectService for LocalCallers {
             request_id: caller.request_id,
         };
         is_allowed.then(|| self.calls.start(&spec, Arc::clone(&self).run(call)))
+    }
+}
+
+/// Only a query's duration counts, because other calls may wait for vendors or for a sync on any node.
+fn raises_suspicion(route: Route, error: Option<&MetadError>, duration: Duration) -> bool {
+    matches!(error, Some(MetadError::Unknown(_) | MetadError::Unavailable(_)))
+        || (route == calls::QUERY.spec.route && duration > SLOW_READ)
+}
+
+/// Each time `is_suspect` is set, clears it after the hold-down, once `can_read` succeeds quickly. Never returns.
+async fn clear_after_recovery<F: Future<Output = bool>>(
+    is_suspect: &watch::Sender<bool>,
+    can_read: impl Fn() -> F,
+) {
+    let mut changes = is_suspect.subscribe();
+    while changes.wait_for(|is_suspect| *is_suspect).await.is_ok() {
+        sleep(HOLD_DOWN).await;
+        while timeout(SLOW_READ, can_read()).await != Ok(true) {
+            sleep(PROBE_INTERVAL).await;
+        }
+        is_suspect.send_replace(false);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{HOLD_DOWN, PROBE_INTERVAL, SLOW_READ, clear_after_recovery, raises_suspicion};
+    use parking_lot::Mutex;
+    use std::collections::VecDeque;
+    use std::time::Duration;
+    use tokio::sync::watch;
+    use tokio::time::{Instant, sleep};
+    use ullage_model::rejection::Rejection;
+    use ullage_protocol::calls;
+    use ullage_protocol::metad::MetadError;
+
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    /// Raises `count` suspicions, an hour apart, and returns how long each lasts. `reads` has the duration and the result of every probe.
+    async fn suspicion_durations(count: usize, reads: &[(Duration, bool)]) -> Vec<Duration> {
+        let is_suspect = watch::Sender::new(false);
+        let reads = Mutex::new(VecDeque::from(reads.to_vec()));
+        let can_read = || {
+            let (duration, succeeds) = reads.lock().pop_front().expect("an unexpected probe");
+            async move {
+                sleep(duration).await;
+                succeeds
+            }
+        };
+        let measure = async {
+            let mut durations = Vec::new();
+            let mut changes = is_suspect.subscribe();
+            for _ in 0..count {
+                sleep(HOUR).await;
+                let raised = Instant::now();
+                is_suspect.send_replace(true);
+                changes.wait_for(|is_suspect| !*is_suspect).await.unwrap();
+                durations.push(raised.elapsed());
+            }
+            durations
+        };
+        tokio::select! {
+            () = clear_after_recovery(&is_suspect, can_read) => panic!("the probing has ended"),
+            durations = measure => durations,
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn every_suspicion_lasts_for_the_hold_down_even_if_reads_are_fast() {
+        let durations = suspicion_durations(2, &[(Duration::ZERO, true); 2]).await;
+        assert_eq!(durations, [Duration::from_secs(10); 2]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn suspicion_lasts_until_a_read_succeeds_quickly() {
+        let reads = [
+            (Duration::ZERO, false),
+            (SLOW_READ * 2, true),
+            (HOUR, true),
+            (SLOW_READ / 2, true),
+        ];
+        let expected = HOLD_DOWN + PROBE_INTERVAL * 3 + SLOW_READ * 2 + SLOW_READ / 2;
+        assert_eq!(suspicion_durations(1, &reads).await, [expected]);
+    }
+
+    #[test]
+    fn failures_and_slow_queries_raise_suspicion_but_rejections_and_slow_commands_do_not() {
+        let query = calls::QUERY.spec.route;
+        let command = calls::SUBMIT.spec.route;
+        for route in [query, command] {
+            for (error, expected) in [
+                (MetadError::Unknown(String::new()), true),
+                (MetadError::Unavailable(String::new()), true),
+                (MetadError::Refused(Rejection::SessionGone), false),
+                (MetadError::NotLeader { leader: None }, false),
+                (MetadError::Overloaded, false),
+            ] {
+                assert_eq!(
+                    raises_suspicion(route, Some(&error), Duration::ZERO),
+                    expected,
+                    "{error:?}"
+                );
+            }
+        }
+        assert!(!raises_suspicion(query, None, SLOW_READ));
+        assert!(raises_suspicion(query, None, SLOW_READ * 2));
+        assert!(!raises_suspicion(command, None, SLOW_READ * 2));
     }
 }

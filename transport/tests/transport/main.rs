@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod calls;
+mod direct_calls;
 mod failures;
 mod public_tls;
 mod reversed;

@@ -1,4 +1,4 @@
-//! Direct calls from the process of a replica: which ones it serves, and what happens when it stops or is cut off.
+//! Direct calls from the process of a replica: which ones it serves, and what happens when it stops, lags, is cut off, removed or rebuilt.
 
 use super::harness::{Cluster, Gateway, Vendor, certificate_authority};
 use super::{bucket, renewal};
@@ -12,6 +12,7 @@ use ullage_model::query::{Query, QueryResponse};
 use ullage_model::reply::Reply;
 use ullage_protocol::agent::Heartbeat;
 use ullage_protocol::calls;
+use ullage_protocol::members::MembersRequest;
 use ullage_protocol::metad::MetadError;
 use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret};
 use ullage_transport::client::{Client, ClientLimits};
@@ -65,8 +66,17 @@ async fn create_bucket(gateway: &MetadNodes, session: SessionId, sequence: u64, 
     .await;
 }
 
-/// Starts three nodes, opens a session, and cuts the leader off from the other two.
-async fn start_and_cut_off_leader() -> (Cluster, usize, SessionId) {
+/// Whether the replica leaves a query to the network without delaying it.
+fn declines_queries(gateway: &MetadNodes) -> bool {
+    let query = Query::Bucket("any".to_owned());
+    let offered = gateway
+        .send_direct(&erase(calls::QUERY, &query), None, None)
+        .now_or_never();
+    offered.is_some_and(|offered| offered.is_continue())
+}
+
+/// Starts three nodes on a network that can fail, and opens a session.
+async fn start_with_faults() -> (Cluster, NetworkFaults, SessionId) {
     let mut cluster = Cluster::plan(3);
     let faults = NetworkFaults::default();
     for node in 0..3 {
@@ -82,6 +92,13 @@ async fn start_and_cut_off_leader() -> (Cluster, usize, SessionId) {
     cluster.wait_for_newest_level().await;
     let leader = cluster.leader().await;
     let session = Gateway::new(1).open(&cluster.addresses[leader]).await;
+    (cluster, faults, session)
+}
+
+/// Starts three nodes, opens a session, and cuts the leader off from the other two.
+async fn start_and_cut_off_leader() -> (Cluster, usize, SessionId) {
+    let (cluster, faults, session) = start_with_faults().await;
+    let leader = cluster.leader().await;
     let direct = gateway(&cluster, leader, &[]);
     create_bucket(&direct, session, 0, "before").await;
     expect_bucket(&direct, "before").await;
@@ -150,15 +167,90 @@ async fn leader_that_is_cut_off_serves_no_stale_read() {
 
     let with_network = gateway(&cluster, leader, &others(&cluster, leader));
     create_bucket(&with_network, session, 1, "after").await;
-    let query = Query::Bucket("after".to_owned());
-    let offered = direct
-        .send_direct(&erase(calls::QUERY, &query), None, None)
-        .now_or_never();
-    assert!(
-        offered.is_some_and(|offered| offered.is_continue()),
-        "the replica must decline without a delay"
-    );
+    assert!(declines_queries(&direct));
     expect_bucket(&with_network, "after").await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lagging_follower_serves_no_stale_read_and_resumes_once_it_has_caught_up() {
+    let (cluster, faults, session) = start_with_faults().await;
+    let follower = cluster.follower().await;
+    let direct = gateway(&cluster, follower, &[]);
+    let with_network = gateway(&cluster, follower, &others(&cluster, follower));
+    create_bucket(&with_network, session, 0, "before").await;
+    expect_bucket(&direct, "before").await;
+
+    // The follower still gets read indexes from the leader, but no entries.
+    for other in 1..3 {
+        faults.drop_requests(follower, (follower + other) % 3);
+    }
+    create_bucket(&with_network, session, 1, "after").await;
+    let lagging = has_bucket(&direct, "after").await;
+    assert!(lagging.is_err(), "{lagging:?}");
+    assert!(declines_queries(&direct));
+    expect_bucket(&with_network, "after").await;
+
+    faults.heal();
+    expect_bucket(&direct, "after").await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn removed_replica_serves_no_stale_read() {
+    let cluster = Cluster::start(3).await;
+    let removed = cluster.follower().await;
+    let direct = gateway(&cluster, removed, &[]);
+    let with_network = gateway(&cluster, removed, &others(&cluster, removed));
+    let session = Gateway::new(1).open(&cluster.addresses[removed]).await;
+    create_bucket(&with_network, session, 0, "before").await;
+    expect_bucket(&direct, "before").await;
+
+    let node = cluster.nodes[removed].as_ref().unwrap().metad().node();
+    let removal = MembersRequest::Remove { node };
+    with_network.call(calls::MEMBERS, &removal).await.unwrap();
+    // The leader may replicate a few more entries before it closes the stream.
+    let mut sequence = 0;
+    eventually("the removed replica fails a query", async || {
+        sequence += 1;
+        let name = format!("after-{sequence}");
+        create_bucket(&with_network, session, sequence, &name).await;
+        let found = has_bucket(&direct, &name).await;
+        assert_ne!(found, Ok(false), "a stale read lacks the bucket {name}");
+        found.is_err()
+    })
+    .await;
+    assert!(declines_queries(&direct));
+    expect_bucket(&with_network, "after-1").await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replica_declines_calls_while_it_is_rebuilt() {
+    let (mut cluster, faults, session) = start_with_faults().await;
+    let rebuilt = cluster.follower().await;
+    let direct = gateway(&cluster, rebuilt, &[]);
+    let with_network = gateway(&cluster, rebuilt, &others(&cluster, rebuilt));
+    create_bucket(&with_network, session, 0, "before").await;
+    expect_bucket(&direct, "before").await;
+
+    cluster.kill_node(rebuilt).await;
+    std::fs::remove_dir_all(cluster.path(rebuilt)).unwrap();
+    for other in 1..3 {
+        faults.drop_requests(rebuilt, (rebuilt + other) % 3);
+    }
+    let network = FaultyNetwork {
+        node: rebuilt,
+        faults: faults.clone(),
+    };
+    cluster.start_node_on(rebuilt, Arc::new(network)).await;
+    assert!(declines_queries(&direct));
+    create_bucket(&with_network, session, 1, "during").await;
+    expect_bucket(&with_network, "during").await;
+    assert!(declines_queries(&direct));
+
+    faults.heal();
+    expect_bucket(&direct, "during").await;
     cluster.stop().await;
 }
 
@@ -212,6 +304,15 @@ async fn direct_calls_check_the_callers_identity_and_are_counted() {
     assert!(
         has_bucket(&own, "owned").await.is_err(),
         "only gateways may query"
+    );
+
+    let forwarder = client(&cluster, 0, credentials(Identity::Metad(1)), &[]);
+    let offered = forwarder
+        .send_direct(&erase(calls::MEMBERS, &MembersRequest::List), None, None)
+        .await;
+    assert!(
+        offered.is_continue(),
+        "a metadata node may only forward this call"
     );
 
     let now = SystemTime::now();
