@@ -3,12 +3,18 @@
 use crate::driver::Hosts;
 use crate::history::History;
 use crate::machine::Machine;
+use crate::monitor;
 use crate::plan::machines::{DiskFault, SPARE};
 use crate::plan::{Host, Plan};
 use crate::progress::Progress;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use turmoil::Sim;
+
+/// Describes a machine that has found, as the leader, that the metadata was rolled back.
+pub const STOPPED_AS_LEADER: &str = "has stopped the store as its leader";
+/// What such a leader logs.
+const ROLLBACK_REPORT: &str = "the metadata was rolled back: it lacks a committed log entry";
 
 pub struct MachinesScenario {
     pub machines: Vec<Machine>,
@@ -59,13 +65,13 @@ impl Hosts for MachinesScenario {
 
     fn describe(&self) -> String {
         let describe = |machine: &Machine| {
+            let name = machine.name();
             let state = machine.state();
-            format!(
-                "{}: flags {:?}, exit {:?}\n",
-                machine.name(),
-                state.flags,
-                state.exit
-            )
+            let mut text = format!("{name}: flags {:?}, exit {:?}\n", state.flags, state.exit);
+            if monitor::has_error(|error| error.host == name && error.text.contains(ROLLBACK_REPORT)) {
+                text.push_str(&format!("{name}: {STOPPED_AS_LEADER}\n"));
+            }
+            text
         };
         self.machines.iter().map(describe).collect()
     }

@@ -50,14 +50,14 @@ mod watched_device;
 use cluster::ClusterScenario;
 use driver::Driver;
 use history::History;
-use machines::MachinesScenario;
+use machines::{MachinesScenario, STOPPED_AS_LEADER};
 use plan::recovery::DISASTERS;
 use plan::storage::{INCIDENTS, Incident, ReplicaDamage};
-use plan::{Defect, Plan, Shape};
+use plan::{Defect, Host, Plan, Shape};
 use progress::Progress;
 use raft::RaftScenario;
 use std::collections::{BTreeSet, HashSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 use tracing::Level;
@@ -87,6 +87,10 @@ const REPLAYED_MACHINE_SEEDS: u64 = 1;
 /// The limit on the real time that one seed takes. Most need a few seconds, but CI runs them at the lowest
 /// priority.
 const SEED_TIME_LIMIT: Duration = Duration::from_secs(900);
+/// A file system in memory, for the few real files of a run.
+const SHARED_MEMORY: &str = "/dev/shm";
+/// With less free space, as in a container, the services could report that their disk is almost full.
+const SHARED_MEMORY_FREE_BYTES_MIN: u64 = 4 << 30;
 
 /// Runs the single seed that the environment specifies. The other tests start this test in child processes,
 /// and it is also used to replay a failed seed.
@@ -110,7 +114,7 @@ fn one_seed() {
     // The directory's name is random, so it is created outside the seeded thread.
     let scratch = tempfile::Builder::new()
         .prefix("ullage-sim-")
-        .tempdir()
+        .tempdir_in(scratch_parent())
         .expect("create a temporary directory");
     let directory = scratch.path().to_owned();
     // Simulated time can wait for the tests that run in real time. The thread below inherits this priority.
@@ -130,6 +134,14 @@ fn one_seed() {
     );
     if let Err(panic) = simulated.join() {
         std::panic::resume_unwind(panic);
+    }
+}
+
+/// The services sync their real files hundreds of times in a run, which takes seconds on a disk and has no effect on the simulation.
+fn scratch_parent() -> PathBuf {
+    match rustix::fs::statvfs(SHARED_MEMORY) {
+        Ok(space) if space.f_bavail * space.f_frsize >= SHARED_MEMORY_FREE_BYTES_MIN => SHARED_MEMORY.into(),
+        _ => std::env::temp_dir(),
     }
 }
 
@@ -383,8 +395,15 @@ fn detects_the_erasure_of_unlisted_copies() {
     );
 }
 
-/// Checks that the first seed with these accidents, and without other faults, passes only without `defect`.
+/// Checks that `defect` makes the store lose writes or serve old data.
 fn assert_rewind_is_detected(shape: Shape, defect: &str, has_accidents: impl Fn(&accidents::Plan) -> bool) {
+    let output = fail_with_defect(shape, defect, has_accidents);
+    assert!(output.contains("is not linearizable"), "{output}");
+}
+
+/// Checks that the first seed with these accidents, and without other faults, passes only without `defect`. Returns the output of the
+/// failed run.
+fn fail_with_defect(shape: Shape, defect: &str, has_accidents: impl Fn(&accidents::Plan) -> bool) -> String {
     let is_wanted = |seed: &u64| {
         let plan = Plan::generate(shape, *seed, None);
         let plan = plan.machines();
@@ -399,14 +418,14 @@ fn assert_rewind_is_detected(shape: Shape, defect: &str, has_accidents: impl Fn(
     };
     let seed = (1..100_000).find(is_wanted).expect("a seed has these accidents");
     let result = process::run(shape, seed, Some(defect), false);
-    let violations = ["is not linearizable", "an intact store has stopped"];
     assert!(
-        !result.passed && violations.iter().any(|it| result.output.contains(it)),
+        !result.passed,
         "seed {seed} did not detect {defect}:\n{}",
         result.output
     );
     let control = process::run(shape, seed, None, false);
     assert!(control.passed, "{}", control.report(shape));
+    result.output
 }
 
 #[test]
@@ -437,12 +456,21 @@ fn detects_three_rolled_back_system_disks_that_keep_serving() {
     });
 }
 
+/// The stale server elects itself, and its four disks then outvote the two of the intact majority, whose leader stops too.
 #[test]
-fn detects_a_first_server_that_returns_to_a_snapshot_and_runs_alone() {
-    assert_rewind_is_detected(Shape::OneMachine, "ignores-peers", |plan| {
+fn detects_a_rolled_back_first_server_that_stops_the_intact_majority() {
+    let output = fail_with_defect(Shape::OneMachine, "ignores-peers", |plan| {
         plan.growth == Some(Growth::AfterSnapshot)
+            && plan.shape == (1, 4)
             && plan.rolled_back == Slots::from([Slot::System(0)])
             && plan.late.is_empty()
             && plan.stray.is_none()
     });
+    let has_stopped = |machine| output.contains(&format!("{}: {STOPPED_AS_LEADER}", Host::Machine(machine)));
+    assert!(
+        output.contains("an intact store has stopped")
+            && has_stopped(0)
+            && (has_stopped(1) || has_stopped(2)),
+        "{output}"
+    );
 }

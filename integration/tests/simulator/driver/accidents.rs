@@ -345,6 +345,10 @@ impl Round<'_, '_> {
             );
             self.restart_all();
             if !self.has_current_backup {
+                // The allowance below also discards reads, but only a restore may lose writes. Leftover flags can have started one.
+                if messages.len() == 1 && self.plan.leftover.is_none() {
+                    self.driver.check_history().context("before the first restore")?;
+                }
                 let history = &self.driver.history;
                 history.allow_loss(self.confirmed_at_snapshot, history.instant());
             }
