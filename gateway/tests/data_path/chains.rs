@@ -166,6 +166,7 @@ async fn probes_are_staggered_and_stop_for_revoked_vendors() {
     let harness = Harness::new(Setup::default()).await;
     tokio::time::sleep(20 * PROBE_INTERVAL).await;
     let mut starts = Vec::new();
+    let mut earlier_schedules: Vec<Vec<Instant>> = Vec::new();
     for vendor in harness.agents.vendors() {
         let probes = harness.agents.probes(vendor);
         assert!(
@@ -180,7 +181,15 @@ async fn probes_are_staggered_and_stop_for_revoked_vendors() {
                 "{interval:?}"
             );
         }
+        for other in &earlier_schedules {
+            let shared = probes.iter().filter(|at| other.contains(at)).count();
+            assert!(
+                3 * shared < probes.len(),
+                "{vendor}: {shared} probes coincide with those of another vendor"
+            );
+        }
         starts.push(probes[0]);
+        earlier_schedules.push(probes);
     }
     starts.dedup();
     // Probes that are due within the same tenth of a second share a wake-up.

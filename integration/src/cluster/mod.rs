@@ -336,8 +336,8 @@ impl Cluster {
         Ok(!matches!(magic_number, 0x9123_683e | 0x2fc1_2fc1))
     }
 
-    /// Waits until all unreferenced space has been freed: no deletion or garbage collection is pending, and
-    /// every local FAT lists the same copies as the FAT.
+    /// Waits until no deletion or garbage collection is pending, and every local FAT lists the same copies as the FAT.
+    /// Deleted objects keep their copies unless the cluster is planned [without a delay](Plan::without_deletion_delay).
     ///
     /// # Errors
     /// On timeout. The error describes the condition that was still not met.

@@ -449,35 +449,52 @@ async fn check_metrics(cluster: &Cluster, admin: &Admin) -> anyhow::Result<()> {
     // While the log is idle, each node advances the cluster time in its own memory, so the nodes differ by up to about two seconds.
     const CLOCK_DIFFERENCE_MS: u64 = 2_500;
     let occupied = occupied_bytes(admin)?;
-    for metad in &cluster.metads {
-        // A follower may lag briefly.
-        settle::until(TIMEOUT, async || {
-            let before = ledger_entries(admin)?;
-            let page = metad.daemon.metrics().await?;
-            let after = ledger_entries(admin)?;
-            for (then, now) in before.iter().zip(&after).filter(|(_, now)| !now.settled) {
-                let vendor_label = format!("vendor=\"{}\"", now.name);
-                let figure = |name: &str, more: &str| {
-                    let labels = format!("{vendor_label}{more}");
-                    metrics::sum(&page, name, &labels)
-                        .with_context(|| format!("metric {name} with {labels} is missing"))
+    // A follower may lag briefly.
+    settle::until(TIMEOUT, async || {
+        let before = ledger_entries(admin)?;
+        let mut pages = Vec::new();
+        for metad in &cluster.metads {
+            pages.push(metad.daemon.metrics().await?);
+        }
+        let after = ledger_entries(admin)?;
+        let open: Vec<_> = before
+            .iter()
+            .zip(&after)
+            .filter(|(_, now)| !now.settled)
+            .collect();
+        ensure!(!open.is_empty(), "no ledger entry is open");
+        let check = |page: &str, difference_ms: u64| -> anyhow::Result<()> {
+            for (then, now) in &open {
+                let label = format!("vendor=\"{}\"", now.name);
+                let figure = |name: &str| {
+                    metrics::sum(page, name, &label)
+                        .with_context(|| format!("metric {name} with {label} is missing"))
                 };
-                let held = figure("ullage_metad_account_held_byte_seconds", "").unwrap_or(0.0) * 1000.0;
+                let held = figure("ullage_metad_account_held_byte_seconds").unwrap_or(0.0) * 1000.0;
                 let (lower, upper): (f64, f64) = (then.byte_ms.parse()?, now.byte_ms.parse()?);
                 #[allow(clippy::cast_precision_loss, reason = "a few MiB")]
-                let difference = (occupied[&now.name] * CLOCK_DIFFERENCE_MS) as f64;
+                let difference = (occupied[&now.name] * difference_ms) as f64;
                 ensure!(
                     lower * 0.999_999 - difference <= held && held <= upper * 1.000_001 + difference,
                     "{}: the metric is {held}, the ledger has {lower} to {upper}",
                     now.name
                 );
-                figure("ullage_metad_vendor_availability_ratio", "")?;
+                figure("ullage_metad_vendor_availability_ratio")?;
             }
             Ok(())
-        })
-        .await?;
-    }
-    Ok(())
+        };
+        for page in &pages {
+            check(page, CLOCK_DIFFERENCE_MS)?;
+        }
+        // The node that has served the ledger uses the same clock for its metrics.
+        let exact: Vec<_> = pages.iter().map(|page| check(page, 0)).collect();
+        ensure!(
+            exact.iter().any(Result::is_ok),
+            "no node's metrics match the ledger exactly: {exact:?}"
+        );
+        Ok(())
+    })
+    .await
 }
 
 /// Checks that the sums, the CSV output and the table agree for a closed day.
