@@ -89,7 +89,7 @@ const REPLAYED_MACHINE_SEEDS: u64 = 1;
 const SEED_TIME_LIMIT: Duration = Duration::from_secs(900);
 /// A file system in memory, for the few real files of a run.
 const SHARED_MEMORY: &str = "/dev/shm";
-/// With less free space, as in a container, the services could report that their disk is almost full.
+/// In a container, it is often small and needed by other programs.
 const SHARED_MEMORY_FREE_BYTES_MIN: u64 = 4 << 30;
 
 /// Runs the single seed that the environment specifies. The other tests start this test in child processes,
