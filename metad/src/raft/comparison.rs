@@ -17,6 +17,7 @@ use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use ullage_transport::ticks;
 
 /// How long a member may take to respond.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -27,7 +28,7 @@ type Points = Vec<(u64, Digest)>;
 /// Compares the replicas periodically while this node is the leader.
 pub(super) async fn run(core: Arc<Core>) {
     loop {
-        tokio::time::sleep(Duration::from_millis(core.config.compare_every_ms)).await;
+        ticks::pause(Duration::from_millis(core.config.compare_every_ms)).await;
         if core.leads() {
             compare(&core).await;
         }

@@ -33,10 +33,11 @@ pub(super) async fn run(core: Arc<Core>, mut peers: Vec<String>) {
     let mut applied = core.raft_metrics().last_applied;
     loop {
         let before = std::mem::replace(&mut applied, core.raft_metrics().last_applied);
+        let has_quorum = applied != before || (core.is_only_member() && core.leads());
         // A probe opens a new connection to every peer. With a quorum, members that move report to the leader instead.
         if has_moved(&core)
             || link.book.has_redirects()
-            || (applied == before && core.rounds.confirm(QUORUM_TIMEOUT).await.is_err())
+            || (!has_quorum && core.rounds.confirm(QUORUM_TIMEOUT).await.is_err())
         {
             probe(&core, &link, &peers).await;
         }

@@ -19,6 +19,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use ullage_model::address;
 use ullage_model::fat::restore;
+use ullage_transport::ticks;
 
 /// The probe interval shortly after startup, and while no leader is known.
 const FAST_PROBE_INTERVAL: Duration = Duration::from_millis(500);
@@ -39,7 +40,7 @@ pub(super) async fn run(core: Arc<Core>, first: Vec<String>) {
             return;
         }
         let is_stable = core.leader().is_some() && started.elapsed() > STARTUP_PERIOD;
-        tokio::time::sleep(if is_stable {
+        ticks::pause(if is_stable {
             SLOW_PROBE_INTERVAL
         } else {
             FAST_PROBE_INTERVAL

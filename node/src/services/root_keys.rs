@@ -12,7 +12,9 @@ use std::time::Duration;
 use ullage_gateway::api::context::{CurrentRootKeys, RootKeys};
 use ullage_transport::supervisor::Supervisor;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The interval after a poll that has found a change.
+const CONFIRMATION_DELAY: Duration = Duration::from_millis(500);
 
 /// The files that the root keys were read from. A key that was given directly has no file, and never changes.
 #[derive(Clone, Debug)]
@@ -47,8 +49,9 @@ impl RootKeyFiles {
 
     fn poll(&self, current: &CurrentRootKeys) {
         let mut previous = Ok(current.get().clone());
+        let mut pause = POLL_INTERVAL;
         loop {
-            std::thread::sleep(POLL_INTERVAL);
+            std::thread::sleep(pause);
             let in_use = current.get();
             let read = self.read(in_use).map_err(|error| error.to_string());
             match &read {
@@ -61,6 +64,11 @@ impl RootKeyFiles {
                 }
                 _ => {}
             }
+            pause = if read == previous {
+                POLL_INTERVAL
+            } else {
+                CONFIRMATION_DELAY
+            };
             previous = read;
         }
     }

@@ -17,6 +17,7 @@ use ullage_model::fat::cluster_ca::{CaRow, Fingerprint};
 use ullage_protocol::cluster_ca::{CaReport, REPORT_INTERVAL_MS};
 use ullage_transport::credentials::Credentials;
 use ullage_transport::server::RECONNECT_DELAY;
+use ullage_transport::ticks;
 
 /// The report interval until the leader has specified one.
 const FIRST_INTERVAL_MS: u64 = 10_000;
@@ -77,7 +78,12 @@ impl CaFollower {
                 }
             }
             if must_retry || self.credentials.cas() == reported {
-                sleep(self.metad.nodes().with_jitter(Duration::from_millis(interval_ms))).await;
+                // The vendors of a node share a wake-up. Only a large cluster has a longer interval, and needs to spread the reports.
+                let interval = Duration::from_millis(interval_ms);
+                match interval_ms <= FIRST_INTERVAL_MS {
+                    true => ticks::pause(interval).await,
+                    false => sleep(self.metad.nodes().with_jitter(interval)).await,
+                }
             }
         }
     }

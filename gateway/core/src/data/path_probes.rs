@@ -33,7 +33,12 @@ pub async fn run(engine: Arc<Engine>) {
             .take(PROBES_IN_FLIGHT.saturating_sub(probes.len()))
             .collect();
         for vendor in ready {
-            due.insert(vendor, now + jittered(&engine, PROBE_INTERVAL));
+            // Probes within this process load no network, so they share a wake-up.
+            let next = match engine.context.agents.can_serve_locally(vendor) {
+                Some(_) => engine.keeper.next_tick(PROBE_INTERVAL),
+                None => now + jittered(&engine, PROBE_INTERVAL),
+            };
+            due.insert(vendor, next);
             has_tried = true;
             if let Some(probe) = engine.context.agents.probe(vendor) {
                 has_probed = true;

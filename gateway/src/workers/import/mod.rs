@@ -46,6 +46,7 @@ use ullage_model::ids::ImportId;
 use ullage_model::levels::IMPORT_LEVEL;
 use ullage_model::namespace::import::{Import, ImportCommand, JobRow, PassKind, Run};
 use ullage_model::rejection::{ImportProblem, Rejection};
+use ullage_transport::ticks;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval while the store has no import. The gateway that starts one is notified at once.
@@ -74,7 +75,7 @@ pub(crate) async fn run_workers(shared: Arc<WorkerContext>) {
         tokio::select! {
             biased;
             () = store.import_changed() => {}
-            () = sleep(interval) => {}
+            () = ticks::pause(interval) => {}
         }
         interval = poll(&shared, store, &mut workers).await.unwrap_or_else(|error| {
             // The session keeper already logs an unavailable metadata service.

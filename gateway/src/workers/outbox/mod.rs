@@ -24,6 +24,7 @@ use ullage_gateway_core::error::Error;
 use ullage_model::ids::TargetId;
 use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::outbox::{OutboxCommand, Target};
+use ullage_transport::ticks;
 
 /// How often the queues are polled, which is the longest that a new entry goes unnoticed.
 const QUEUE_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -50,7 +51,7 @@ pub(crate) fn run_workers(
             };
             // Debug level is enough, because the session keeper already logs an unavailable metadata service.
             let pause = pause.inspect_err(|error| debug!(%error, "cannot poll the outbox queues"));
-            tokio::time::sleep(pause.unwrap_or(QUEUE_POLL_INTERVAL)).await;
+            ticks::pause(pause.unwrap_or(QUEUE_POLL_INTERVAL)).await;
         }
     }))
 }
