@@ -14,6 +14,7 @@ pub mod direct_metad;
 mod drain_rate;
 pub mod expiry;
 mod flow_control;
+mod forward;
 pub mod frame;
 mod handshakes;
 pub mod health;
