@@ -26,7 +26,7 @@ const ROOT_KEYS: [&str; 2] = ["rootUser", "rootPassword"];
 pub(super) struct Options {
     /// Create Kubernetes Secrets. Run this in a Pod whose service account may create them. Existing Secrets
     /// are left unchanged.
-    #[arg(long, conflicts_with = "file", required_unless_present = "file")]
+    #[arg(long, conflicts_with = "file", required_unless_present_any = ["file", "node"])]
     pub(super) kubernetes: bool,
     /// Namespace of the Secrets [default: the Pod's].
     #[arg(

@@ -156,6 +156,18 @@ fn keygen_creates_owner_only_secret_and_never_overwrites() -> anyhow::Result<()>
     Ok(())
 }
 
+#[test]
+fn keygen_for_a_node_requests_only_the_missing_file() -> anyhow::Result<()> {
+    let output = run(&["keygen", "--node"])?;
+    let error = String::from_utf8(output.stderr)?;
+    assert!(!output.status.success());
+    assert!(
+        error.contains("<FILE>") && !error.contains("--kubernetes"),
+        "{error}"
+    );
+    Ok(())
+}
+
 /// Returns the length and the non-zero blocks of each file. Reading the holes of a segment would take seconds.
 fn contents(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut files = BTreeMap::new();
