@@ -9,6 +9,7 @@ mod worker;
 pub use pool::spawn;
 pub use worker::{DiskCalls, Worker};
 
+use crate::limits::SPIN_UP_TIMEOUT;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
@@ -55,7 +56,8 @@ pub async fn unless_hung<T>(operation: impl Future<Output = T>) -> Option<T> {
     None
 }
 
-/// Applies `work` to all inputs in parallel, and blocks until each has finished or hangs (`None`).
+/// Applies `work` to all inputs in parallel, and blocks until each has finished or hangs (`None`). A start decides from the results
+/// which disks it has, so a sleeping disk gets the time to spin up.
 pub fn run_all<I: Send + 'static, T: Send + 'static>(
     inputs: Vec<I>,
     work: fn(I) -> T,
@@ -68,7 +70,7 @@ pub fn run_all<I: Send + 'static, T: Send + 'static>(
     }
     drop(sender);
     // Once all calls have finished, the remaining ticks take no time.
-    for _ in 0..HUNG_TICKS {
+    for _ in 0..SPIN_UP_TIMEOUT.as_secs() / TICK.as_secs() {
         while let Ok((index, result)) = finished.recv_timeout(TICK) {
             results[index] = Some(result);
         }

@@ -5,7 +5,7 @@ use crate::BadConfiguration;
 use futures::future::BoxFuture;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
-use ullage_files::detached::{self, unless_hung};
+use ullage_files::detached;
 use ullage_metad::backup::vendors::{LocalVendor, WrappingKey};
 use ullage_protocol::vendor_backup::{BackupOrder, BackupOutcome, BackupRejection, BackupResult};
 use ullage_vendor_agent::backup::read_device;
@@ -83,18 +83,15 @@ impl LocalVendor for LocalDevice {
                 needs_name.then(|| vendor_name_on(path)),
             ))
         };
-        let failed = move |cause: String| BackupRejection::Device(format!("{self}: {cause}"));
+        // The caller limits the wait.
         Box::pin(async move {
-            match unless_hung(detached::run(path, read)).await {
-                Some(Ok((result, name))) => {
-                    if let Some(name) = name.flatten() {
-                        self.vendor_name.get_or_init(|| name);
-                    }
-                    result
-                }
-                Some(Err(error)) => Err(failed(error.to_string())),
-                None => Err(failed("its file system does not respond".to_owned())),
+            let (result, name) = detached::run(path, read)
+                .await
+                .map_err(|error| BackupRejection::Device(format!("{self}: {error}")))?;
+            if let Some(name) = name.flatten() {
+                self.vendor_name.get_or_init(|| name);
             }
+            result
         })
     }
 }

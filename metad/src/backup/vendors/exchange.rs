@@ -14,14 +14,15 @@ use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
+use ullage_files::limits::SPIN_UP_TIMEOUT;
 use ullage_model::ids::VendorId;
 use ullage_protocol::vendor_backup::{
     BackupLeader, BackupListing, BackupName, BackupOrder, BackupOutcome, BackupPoll, BackupPollReply,
     BackupRejection, BackupResult, FILES_MAX, FILES_PER_PAGE, MARKS_MAX, POLL_HOLD,
 };
 
-/// How long a vendor has to fetch an order and to report its outcome.
-const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a vendor has to fetch an order and to report its outcome. Its disk may be asleep.
+const CALL_TIMEOUT: Duration = SPIN_UP_TIMEOUT;
 /// A transfer gets more time at this rate, which is half of the lowest limit that an owner can set.
 const BYTES_PER_SECOND_MIN: u64 = 16_000;
 /// How long a vendor keeps polling after its last order.
