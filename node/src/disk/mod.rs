@@ -39,6 +39,8 @@ pub struct Disk {
     /// Whether a vendor has written to the disk.
     pub has_device: bool,
     pub has_metadata: bool,
+    /// Whether the disk shows that a store exists. A device alone does not, because a vendor creates it before it enrols.
+    pub has_data: bool,
     pub is_read_only: bool,
     pub inode: Inode,
 }
@@ -97,6 +99,9 @@ pub fn inspect(path: &Path) -> io::Result<Contents> {
     let has_metadata = has_entries(&metadata_directory(path)).unwrap_or(true);
     Ok(match identity::read(&directory(path))? {
         Some((identity, is_intact)) => Contents::Disk(Disk {
+            has_data: identity.store.is_some()
+                || has_metadata
+                || (has_device && has_stored_files(&device_directory(path)).unwrap_or(true)),
             identity,
             is_intact,
             has_device,
@@ -118,6 +123,17 @@ pub fn inspect_uncached(path: &Path) -> io::Result<Contents> {
         }
     }
     inspect(path)
+}
+
+/// A device keeps its chunks and backups in subdirectories.
+fn has_stored_files(device: &Path) -> io::Result<bool> {
+    for entry in std::fs::read_dir(device)? {
+        let path = entry?.path();
+        if path.metadata()?.is_dir() && has_entries(&path)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn has_entries(directory: &Path) -> io::Result<bool> {

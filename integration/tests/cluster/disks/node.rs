@@ -366,6 +366,53 @@ async fn disk_that_becomes_read_only_is_reported_read_and_drained() -> anyhow::R
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn creates_the_store_after_an_interrupted_first_start() -> anyhow::Result<()> {
+    let mut store = DiskStore::plan(3, &[Medium::Directory])?.context("directories need no privileges")?;
+    // Without the third peer, these two cannot create the store.
+    for machine in 0..2 {
+        store.machine(machine).spawn()?;
+        let key = store
+            .path(machine, 0)
+            .join("ullage-disk/device/ullage-vendor-key");
+        settle::until(ready_deadline(), async || {
+            ensure!(key.exists(), "the vendor has not written {key:?}");
+            Ok(())
+        })
+        .await?;
+    }
+    store.kill(0)?;
+    store.lose_data(1)?;
+
+    store.start().await?;
+    let mut ledger = Ledger::create(&store.s3(0), 1).await?;
+    ledger.put(&store.s3(0), OBJECT_BYTES).await?;
+    ledger.check(&store.s3(1)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_waits_for_a_disk_that_spins_up() -> anyhow::Result<()> {
+    let Some(mut store) = DiskStore::plan_in_memory(1, &[Medium::Fuse])? else {
+        return Ok(());
+    };
+    store.set_flag(0, "--metadata-mirror", false);
+    store.start().await?;
+    let mut ledger = Ledger::create(&store.s3(0), 1).await?;
+    ledger.put(&store.s3(0), OBJECT_BYTES).await?;
+    store.stop(0).await?;
+    store.lose_data(0)?;
+    store.set_flag(0, "--restore-from", "vendors");
+
+    store.disk(0, 0).hang().await?;
+    store.machine(0).spawn()?;
+    tokio::time::sleep(std::time::Duration::from_secs(18)).await;
+    store.disk(0, 0).resume()?;
+    store.start().await?;
+    let log = store.log(0)?;
+    ensure!(!log.contains("does not respond"), "{log}");
+    ledger.check(&store.s3(0)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn hung_disk_blocks_neither_the_start_nor_the_exit() -> anyhow::Result<()> {
     let Some(mut store) = DiskStore::plan(1, &[Medium::Fuse; 3])? else {
         return Ok(());

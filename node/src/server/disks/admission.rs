@@ -117,7 +117,7 @@ impl Observation {
 
     pub(super) fn has_data(&self) -> bool {
         match &self.contents {
-            Contents::Disk(disk) => disk.has_joined() || disk.has_metadata,
+            Contents::Disk(disk) => disk.has_data,
             other => *other == Contents::Unidentified,
         }
     }
