@@ -50,7 +50,7 @@ impl Metad {
     }
 
     /// Whether the store is standalone, or has one metadata node and no vendors except the disks of one machine.
-    fn is_one_machine(&self) -> Result<bool, Error> {
+    pub(crate) fn is_one_machine(&self) -> Result<bool, Error> {
         if self.client.is_none() {
             return Ok(true);
         }

@@ -102,9 +102,9 @@ impl Metad {
                 && wait_until(self, &leadership, State::is_replicated).await
         };
         // An idle holder learns of new segments with its next heartbeat.
-        let limit = match self.client() {
-            Some(_) => SHUTDOWN_TIMEOUT,
-            None => SHUTDOWN_TIMEOUT + crate::leader::pacing::IDLE_HEARTBEAT_STRETCH,
+        let limit = match self.is_one_machine() {
+            Ok(false) => SHUTDOWN_TIMEOUT,
+            _ => SHUTDOWN_TIMEOUT + crate::leader::pacing::IDLE_HEARTBEAT_STRETCH,
         };
         if !timeout(limit, finish).await.unwrap_or(false) {
             tracing::info!(

@@ -16,6 +16,7 @@ use ullage_integration::http1::Body;
 use ullage_integration::nodes::{NODE_PORT, Nodes};
 use ullage_integration::retry::Fault;
 use ullage_integration::standalone::{Options, Standalone};
+use ullage_integration::vendor_backup::wait_for_backup;
 use ullage_integration::{clients, layout, settle};
 
 const OBJECT_BYTES: u64 = 300_000;
@@ -390,6 +391,25 @@ async fn creates_the_store_after_an_interrupted_first_start() -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn shutdown_backs_up_the_only_write_after_an_idle_minute() -> anyhow::Result<()> {
+    let mut store = directories(1)?;
+    store.set_flag(0, "--metadata-mirror", false);
+    store.start().await?;
+    let mut ledger = Ledger::create(&store.s3(0), 1).await?;
+    wait_for_backup(&store.admin(0))?;
+    // By then the vendor has stopped polling for backup orders, and its heartbeats have slowed down.
+    tokio::time::sleep(std::time::Duration::from_secs(70)).await;
+    // An inline object does not wake the vendor.
+    ledger.put(&store.s3(0), 100).await?;
+    store.stop(0).await?;
+
+    store.lose_data(0)?;
+    store.set_flag(0, "--restore-from", "vendors");
+    store.start().await?;
+    ledger.check(&store.s3(0)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn restore_waits_for_a_disk_that_spins_up() -> anyhow::Result<()> {
     let Some(mut store) = DiskStore::plan_in_memory(1, &[Medium::Fuse])? else {
         return Ok(());
@@ -398,6 +418,7 @@ async fn restore_waits_for_a_disk_that_spins_up() -> anyhow::Result<()> {
     store.start().await?;
     let mut ledger = Ledger::create(&store.s3(0), 1).await?;
     ledger.put(&store.s3(0), OBJECT_BYTES).await?;
+    wait_for_backup(&store.admin(0))?;
     store.stop(0).await?;
     store.lose_data(0)?;
     store.set_flag(0, "--restore-from", "vendors");
