@@ -31,6 +31,8 @@ const HEAD_ROUNDS: u32 = 5;
 const SETTLE_TIME: Duration = Duration::from_secs(60);
 /// strace slows a process down, so threads are counted after the CPU time has been measured.
 const THREAD_COUNT_SECONDS: u32 = 20;
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const IDLE_CHECKS_MAX: u32 = 60;
 const READ_DELAY_MS: u32 = 5;
 const CONNECTIONS: usize = 64;
 /// The exit status of `timeout` if the command ran until the end.
@@ -145,6 +147,7 @@ fn measure_slow_reads(
     let mut workloads = [load(nodes.s3(0))?, load(nodes.s3(1))?, load(standalone.s3()?)?];
 
     runtime.block_on(restart(nodes, standalone, &environment))?;
+    wait_until_idle([nodes.machines[0].daemon.pid()?, standalone.pid()?])?;
     delay.set_len(READ_DELAY_MS.into())?;
     let [own, separate, standalone] = workloads.each_mut().map(uncached_gets_per_second);
     let standalone = standalone?;
@@ -157,6 +160,18 @@ fn measure_slow_reads(
         format,
     );
     Ok(())
+}
+
+/// A store that has just started verifies its mirrors and backups, which would compete with the GETs for the processor.
+fn wait_until_idle(pids: [u32; 2]) -> anyhow::Result<()> {
+    for _ in 0..IDLE_CHECKS_MAX {
+        let [node, standalone] = [CpuTime::now(pids[0])?, CpuTime::now(pids[1])?];
+        std::thread::sleep(IDLE_CHECK_INTERVAL);
+        if node.elapsed()? + standalone.elapsed()? < IDLE_CHECK_INTERVAL / 20 {
+            return Ok(());
+        }
+    }
+    anyhow::bail!("the restarted stores do not become idle")
 }
 
 /// Empties the memtables and the block caches.
