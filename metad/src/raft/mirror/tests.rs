@@ -11,6 +11,7 @@ use crate::backup::vendors::WrappingKey;
 use crate::config::Surroundings;
 use crate::error::Error;
 use crate::raft::health::Health;
+use crate::raft::log_store::PurgeMark;
 use crate::raft::metrics::Metrics;
 use crate::raft::state_machine::{APPLIED_ROW, MEMBERSHIP_ROW, Position, RAFT_ROWS};
 use crate::raft::types::{CommandBytes, Entry, StoredMembership, encode, encode_entry, log_id};
@@ -318,6 +319,30 @@ fn mirror_that_was_rolled_back_is_dropped_before_the_next_acknowledgement() {
     assert_eq!(mirrors.status().current, [VendorId(1)]);
     machine.memory.power_cycle(Loss::All);
     assert_eq!(machine.recoverable(), Some(7));
+    machine.check_with_each_disk_absent("after a rollback");
+}
+
+#[test]
+fn mirror_that_was_rolled_back_beyond_the_log_does_not_prevent_a_start() {
+    let data = tempfile::tempdir().unwrap();
+    let mut machine = Machine::new(data.path());
+    machine.run().unwrap();
+    let mirrors = machine.start().unwrap();
+    let snapshot = machine.memory.snapshot(DISKS[0]).unwrap();
+    machine.commit(&mirrors).unwrap();
+    let purged = PurgeMark {
+        log_id: log_id(1, 1, machine.acknowledged),
+        length: 0,
+    };
+    machine.commit(&mirrors).unwrap();
+    drop(mirrors);
+    machine.log.purge(&encode(&purged).unwrap()).unwrap();
+    machine.log.reclaim(purged.log_id.index).unwrap();
+    machine.memory.roll_back(DISKS[0], &snapshot).unwrap();
+
+    let mirrors = machine.start().unwrap();
+    assert_eq!(mirrors.status().current, [VendorId(1)]);
+    machine.commit(&mirrors).unwrap();
     machine.check_with_each_disk_absent("after a rollback");
 }
 

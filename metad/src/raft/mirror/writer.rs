@@ -122,7 +122,8 @@ impl Writer {
         log: &LogDatabase,
         written_bytes: IntCounter,
     ) -> Result<Self, Fault> {
-        let local = StoredEnds::read(log)?.last.map_or(0, |last| last.index);
+        let ends = StoredEnds::read(log)?;
+        let local = ends.last.map_or(0, |last| last.index);
         let synced = mirror.mark()?;
         let (key, ..) = mirror.open_log()?;
         let mut reader = match synced.last_index > local {
@@ -135,6 +136,9 @@ impl Writer {
         while let Some(mut batch) = reader.next_batch()? {
             batch.entries.retain(|(index, _)| *index > local);
             store(&batch, log)?;
+        }
+        if ends.purged.map(|mark| mark.log_id.index) > Some(reader.extent.last_index) {
+            return Err(io::Error::other("it was rolled back to before the start of the log").into());
         }
         let mut writer = Self::open(mirror, key, reader.extent, written_bytes);
         writer.send(Box::new(Files::sync_log));
