@@ -161,21 +161,23 @@ impl Round<'_, '_> {
         })
     }
 
-    /// Reads every key, and returns those whose chunks are unreadable. Their metadata is recorded anyway.
+    /// Reads every key, and returns those whose chunks are unreadable. Their metadata is recorded anyway. Each key has its own timeout,
+    /// because every read of an offline machine's chunk takes seconds.
     fn read_all(&mut self, machine: usize) -> anyhow::Result<Vec<String>> {
-        self.call(machine, |client| async move {
-            let bucket = client.store.settings_cache().bucket(BUCKET).await?;
-            let mut unreadable = Vec::new();
-            for key in client.history.keys() {
-                if !client.get(&bucket, &key, None).await {
-                    let invoked = client.history.instant();
-                    let found = client.head(&bucket, &key).await?;
-                    client.history.read(client.number, &key, invoked, found);
-                    unreadable.push(key);
+        let mut unreadable = Vec::new();
+        for key in self.driver.history.keys() {
+            unreadable.extend(self.call(machine, |client| async move {
+                let bucket = client.store.settings_cache().bucket(BUCKET).await?;
+                if client.get(&bucket, &key, None).await {
+                    return Ok(None);
                 }
-            }
-            Ok(unreadable)
-        })
+                let invoked = client.history.instant();
+                let found = client.head(&bucket, &key).await?;
+                client.history.read(client.number, &key, invoked, found);
+                Ok(Some(key))
+            })?);
+        }
+        Ok(unreadable)
     }
 }
 
