@@ -12,9 +12,7 @@ use std::time::Duration;
 use ullage_gateway::api::context::{CurrentRootKeys, RootKeys};
 use ullage_transport::supervisor::Supervisor;
 
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// The interval after a poll that has found a change.
-const CONFIRMATION_DELAY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The files that the root keys were read from. A key that was given directly has no file, and never changes.
 #[derive(Clone, Debug)]
@@ -49,9 +47,8 @@ impl RootKeyFiles {
 
     fn poll(&self, current: &CurrentRootKeys) {
         let mut previous = Ok(current.get().clone());
-        let mut pause = POLL_INTERVAL;
         loop {
-            std::thread::sleep(pause);
+            std::thread::sleep(POLL_INTERVAL);
             let in_use = current.get();
             let read = self.read(in_use).map_err(|error| error.to_string());
             match &read {
@@ -64,11 +61,6 @@ impl RootKeyFiles {
                 }
                 _ => {}
             }
-            pause = if read == previous {
-                POLL_INTERVAL
-            } else {
-                CONFIRMATION_DELAY
-            };
             previous = read;
         }
     }
