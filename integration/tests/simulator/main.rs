@@ -139,8 +139,8 @@ fn one_seed() {
 
 /// The services sync their real files hundreds of times in a run, which takes seconds on a disk and has no effect on the simulation.
 fn scratch_parent() -> PathBuf {
-    match rustix::fs::statvfs(SHARED_MEMORY) {
-        Ok(space) if space.f_bavail * space.f_frsize >= SHARED_MEMORY_FREE_BYTES_MIN => SHARED_MEMORY.into(),
+    match ullage_files::file_system::space(Path::new(SHARED_MEMORY)) {
+        Ok(space) if space.free_bytes >= SHARED_MEMORY_FREE_BYTES_MIN => SHARED_MEMORY.into(),
         _ => std::env::temp_dir(),
     }
 }
