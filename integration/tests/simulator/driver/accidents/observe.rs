@@ -161,12 +161,14 @@ impl Round<'_, '_> {
         })
     }
 
-    /// Reads every key, and returns those whose chunks are unreadable. Their metadata is recorded anyway. Each key has its own timeout,
-    /// because every read of an offline machine's chunk takes seconds.
+    /// Reads every key, and returns those whose chunks are unreadable. Their metadata is recorded anyway. The readable keys share one
+    /// timeout. The others do not count towards it, because every read of an offline machine's chunk takes seconds.
     fn read_all(&mut self, machine: usize) -> anyhow::Result<Vec<String>> {
         let mut unreadable = Vec::new();
+        let mut readable_ms = 0;
         for key in self.driver.history.keys() {
-            unreadable.extend(self.call(machine, |client| async move {
+            let started = self.driver.now();
+            let failed = self.call(machine, |client| async move {
                 let bucket = client.store.settings_cache().bucket(BUCKET).await?;
                 if client.get(&bucket, &key, None).await {
                     return Ok(None);
@@ -175,8 +177,16 @@ impl Round<'_, '_> {
                 let found = client.head(&bucket, &key).await?;
                 client.history.read(client.number, &key, invoked, found);
                 Ok(Some(key))
-            })?);
+            })?;
+            match failed {
+                Some(key) => unreadable.push(key),
+                None => readable_ms += self.driver.now() - started,
+            }
         }
+        ensure!(
+            readable_ms < super::operator::CALL_TIMEOUT_MS,
+            "the reads took {readable_ms} ms"
+        );
         Ok(unreadable)
     }
 }

@@ -25,7 +25,7 @@ use ullage_protocol::members::MembersRequest;
 pub(super) const LAST_BATCH_KEY: &str = "last-batch";
 /// The objects of one batch. Every second one is large enough to be erasure-coded.
 const LASTING_OBJECTS: usize = 4;
-const CALL_TIMEOUT_MS: u64 = 60_000;
+pub(super) const CALL_TIMEOUT_MS: u64 = 60_000;
 pub(super) const RETRY_DELAY_MS: u64 = 500;
 
 /// What `ullage admin` shows.
