@@ -3,6 +3,7 @@
 
 pub mod atomic;
 pub mod detached;
+pub mod directory_lock;
 pub mod drive;
 pub mod file_system;
 pub mod fsync;

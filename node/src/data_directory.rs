@@ -3,10 +3,11 @@
 use crate::BadConfiguration;
 use crate::endpoint::ENDPOINT_FILE;
 use anyhow::Context as _;
-use std::fs::{self, File, TryLockError};
+use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use ullage_files::atomic::AtomicFile;
+use ullage_files::directory_lock::{DirectoryLock, LOCK_FILE};
 use ullage_files::file_system::{self, is_system_entry};
 use ullage_files::vfs::{Backend as _, Os};
 use ullage_files::{fsync, whole_file};
@@ -107,27 +108,16 @@ pub fn revoke_group_access(key: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Locks the directory until the returned file is dropped.
-pub fn lock(root: &Path) -> anyhow::Result<File> {
-    let path = root.join("lock");
-    let file = File::options()
-        .create(true)
-        .write(true)
-        .truncate(false)
-        .open(&path);
-    let file = file.with_context(|| format!("cannot open {}", path.display()))?;
-    match file.try_lock() {
-        Ok(()) => Ok(file),
-        Err(TryLockError::WouldBlock) => {
-            anyhow::bail!(BadConfiguration(format!(
-                "--data {}: the directory is in use by another process",
-                root.display()
-            )))
-        }
-        Err(TryLockError::Error(error)) => {
-            Err(error).with_context(|| format!("cannot lock {}", path.display()))
-        }
-    }
+pub fn lock(root: &Path) -> anyhow::Result<DirectoryLock> {
+    let lock = DirectoryLock::try_acquire(root)
+        .with_context(|| format!("cannot lock {}", root.join(LOCK_FILE).display()))?;
+    let root = root.display();
+    lock.ok_or_else(|| {
+        BadConfiguration(format!(
+            "--data {root}: the directory is in use by another process"
+        ))
+        .into()
+    })
 }
 
 /// Atomically and durably replaces a file that only its owner can read. An unchanged one is kept, so that a start needs no space.

@@ -33,10 +33,10 @@ use super::steps::Steps;
 use crate::config::{LogOverflow, Surroundings};
 use crate::error::Error;
 use parking_lot::{Mutex, MutexGuard};
-use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::watch;
+use ullage_files::directory_lock::{DirectoryLock, LOCK_FILE};
 use ullage_files::vfs::Vfs;
 use ullage_model::levels::LOG_OVERFLOW_LEVEL;
 use ullage_protocol::machine::MachineReport;
@@ -59,7 +59,7 @@ pub struct DataDirectory {
     disks: Option<watch::Receiver<MachineReport>>,
     mirror_vfs: Vfs,
     log_overflow: LogOverflow,
-    _lock: Lock,
+    _lock: DirectoryLock,
 }
 
 impl DataDirectory {
@@ -339,34 +339,12 @@ impl DataDirectory {
     }
 }
 
-/// A locked file. It is unlocked explicitly, because closing is not enough: a child process that any thread
-/// is spawning shares the lock until it calls exec.
-#[derive(Debug)]
-pub(super) struct Lock(File);
-
-impl Drop for Lock {
-    fn drop(&mut self) {
-        if let Err(error) = self.0.unlock() {
-            tracing::debug!(%error, "the data directory stays locked until its lock file is closed");
-        }
-    }
-}
-
-pub(super) fn lock(path: &Path) -> Result<Lock, Error> {
-    let name = path.join("lock");
-    let file = File::options()
-        .create(true)
-        .write(true)
-        .truncate(false)
-        .open(&name);
-    let file = file.map_err(Error::io("open", &name))?;
-    match file.try_lock() {
-        Ok(()) => Ok(Lock(file)),
-        Err(TryLockError::WouldBlock) => Err(Error::InUse {
+pub(super) fn lock(path: &Path) -> Result<DirectoryLock, Error> {
+    DirectoryLock::try_acquire(path)
+        .map_err(Error::io("lock", &path.join(LOCK_FILE)))?
+        .ok_or_else(|| Error::InUse {
             path: path.to_path_buf(),
-        }),
-        Err(TryLockError::Error(source)) => Err(Error::io("lock", &name)(source)),
-    }
+        })
 }
 
 fn fresh_cluster(random: &mut dyn FnMut(&mut [u8])) -> u128 {
@@ -406,15 +384,6 @@ mod tests {
             .collect();
         files.sort();
         files
-    }
-
-    #[test]
-    fn unlocks_even_if_child_process_inherited_the_file() {
-        let data_dir = tempfile::tempdir().unwrap();
-        let guard = lock(data_dir.path()).unwrap();
-        let _inherited = guard.0.try_clone().unwrap();
-        drop(guard);
-        lock(data_dir.path()).unwrap();
     }
 
     #[test]

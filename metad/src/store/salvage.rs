@@ -1,7 +1,7 @@
 //! Opens what is readable in a data directory that may be damaged. Every database is opened as a hard-linked copy in a scratch
 //! subdirectory, so that the original stays as it was found.
 
-use super::directory::{Lock, lock};
+use super::directory::lock;
 use super::files::{link_database, list, make_directory, remove_tree};
 use super::log::{LogDatabase, log_error};
 use super::marker::{MARKER, check_format};
@@ -15,6 +15,7 @@ use crate::config::Surroundings;
 use crate::error::Error;
 use bytes::Bytes;
 use std::path::{Path, PathBuf};
+use ullage_files::directory_lock::DirectoryLock;
 use ullage_files::rocksdb_records;
 
 const MEMORY_BYTES: usize = 64 << 20;
@@ -25,7 +26,7 @@ pub(crate) struct Salvage {
     data: PathBuf,
     scratch: PathBuf,
     budget: Budget,
-    _lock: Lock,
+    _lock: DirectoryLock,
 }
 
 impl Salvage {

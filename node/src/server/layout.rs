@@ -31,8 +31,8 @@ use crate::secrets::read_keks;
 use crate::standalone::{StoreTopology, reject_lost_store};
 use crate::{BadConfiguration, text_file};
 use anyhow::{Context as _, bail};
-use std::fs::File;
 use std::path::{Path, PathBuf};
+use ullage_files::directory_lock::DirectoryLock;
 use ullage_metad::backup::vendors::secret_keys;
 use ullage_metad::config::Surroundings;
 use ullage_model::limits::FORMER_STANDALONE_RACK;
@@ -190,7 +190,7 @@ fn vendor_data(config: &NodeConfig) -> Option<PathBuf> {
 }
 
 /// Creates or converts the directory, and returns its lock. Call [`check`] first.
-pub(super) fn open(config: &NodeConfig) -> anyhow::Result<File> {
+pub(super) fn open(config: &NodeConfig) -> anyhow::Result<DirectoryLock> {
     let root = &config.data;
     create_directories(root)?;
     let lock = lock(root)?;

@@ -28,9 +28,9 @@ use anyhow::bail;
 use disks::{Roster, Survey};
 use settings::NodeConfig;
 use start::{Parts, start};
-use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use ullage_files::directory_lock::DirectoryLock;
 use ullage_metad::config::{MetadFile, Surroundings};
 use ullage_protocol::protection::ProtectionReport;
 use ullage_transport::certificate_authority::TrustError;
@@ -150,7 +150,7 @@ impl Checked {
 /// A node whose data directory is locked and ready.
 pub struct Node {
     parts: Parts,
-    _lock: File,
+    _lock: DirectoryLock,
 }
 
 impl Node {

@@ -20,8 +20,9 @@ use crate::data_directory::{
 use crate::secrets::write_secret;
 use crate::{BadConfiguration, text_file, toml_file};
 use anyhow::Context;
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
+use ullage_files::directory_lock::DirectoryLock;
 use ullage_model::{parse_error, text};
 
 /// The percentage of the file system's free space that a store created without `--device-capacity` leaves for
@@ -38,7 +39,7 @@ pub struct Layout {
     pub resumes_metadata: bool,
     pub topology: StoreTopology,
     pub credentials: Credentials,
-    _lock: File,
+    _lock: DirectoryLock,
 }
 
 impl Layout {

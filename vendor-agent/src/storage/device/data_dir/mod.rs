@@ -34,13 +34,14 @@ use super::key_copy::Identity;
 use crate::error::AgentError;
 use crate::storage::device::witness_record::WitnessRecord;
 use identity::{AgentMarker, is_fresh};
-use lock::{Lock, take_lock};
+use lock::take_lock;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
+use ullage_files::directory_lock::DirectoryLock;
 use ullage_files::vfs::{Backend as _, Os};
 use ullage_model::ids::{CopyId, DeviceId};
 use ullage_protocol::ed25519::SigningKey;
@@ -71,7 +72,7 @@ pub struct DataDir {
     first_unused_id: usize,
     lost: BTreeSet<DeviceId>,
     verified: BTreeMap<DeviceId, CopyId>,
-    lock: Lock,
+    lock: DirectoryLock,
 }
 
 impl DataDir {
