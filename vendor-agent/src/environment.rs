@@ -27,7 +27,7 @@ use futures::stream::BoxStream;
 use prometheus::Registry;
 use std::sync::Arc;
 use std::time::SystemTime;
-use tokio::sync::mpsc;
+use tokio::sync::watch;
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::query::{CompareReply, CompareRequest};
 use ullage_model::fat::query::{CopyVerdictReply, CopyVerdictRequest};
@@ -122,7 +122,7 @@ pub struct RunEnvironment {
     /// Runs blocking work.
     pub workers: Workers,
     /// Receives the device settings whenever the configuration is reloaded.
-    pub new_devices: Option<mpsc::Receiver<Vec<DeviceConfig>>>,
+    pub new_devices: Option<watch::Receiver<Vec<DeviceConfig>>>,
     /// The metadata replica in this process, if there is one.
     pub direct_metad: DirectMetad,
 }

@@ -103,7 +103,7 @@ impl Service {
         host: Arc<HostState>,
         media: Media,
         mut config: Config,
-        new_devices: Option<mpsc::Receiver<Vec<DeviceConfig>>>,
+        new_devices: Option<watch::Receiver<Vec<DeviceConfig>>>,
         shutdown: CancellationToken,
     ) -> BoxFuture<'static, Result<Self, AgentError>> {
         Box::pin(async move {
@@ -293,8 +293,9 @@ fn server_limits() -> ServerLimits {
 }
 
 /// Applies the device settings whenever the configuration is reloaded.
-async fn apply_device_settings(agent: Arc<Agent>, mut new_devices: mpsc::Receiver<Vec<DeviceConfig>>) {
-    while let Some(devices) = new_devices.recv().await {
+async fn apply_device_settings(agent: Arc<Agent>, mut new_devices: watch::Receiver<Vec<DeviceConfig>>) {
+    while new_devices.changed().await.is_ok() {
+        let devices = new_devices.borrow_and_update().clone();
         match agent.set_devices(devices).await {
             Ok(()) => tracing::info!("applied the reloaded device settings"),
             Err(error) => tracing::error!(%error, "cannot apply the reloaded device settings"),

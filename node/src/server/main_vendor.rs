@@ -3,19 +3,17 @@
 //! A vendor that was removed, is a clone or cannot enrol must not cost the cluster a metadata node. For example, a replaced machine
 //! cannot enrol until the operator has removed the old vendor with its name.
 
-use super::LoadDevices;
 use crate::services::vendor_agent;
 use crate::supervisor::{FailureLog, Running, Slot, Starting};
-use parking_lot::Mutex;
-use std::sync::Arc;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use ullage_transport::direct_metad::DirectMetad;
 use ullage_vendor_agent::{AgentError, Config as AgentConfig, DeviceConfig, Host, Service};
 
 pub(super) struct MainSlot {
     pub(super) config: AgentConfig,
-    pub(super) load_devices: LoadDevices,
-    pub(super) reloaded: Arc<Mutex<Option<Vec<DeviceConfig>>>>,
+    /// The devices as of the last SIGHUP, which may arrive while no vendor runs.
+    pub(super) devices: watch::Receiver<Vec<DeviceConfig>>,
     /// The host of the node's disks, if it has any.
     pub(super) host: Option<Host>,
     pub(super) direct: DirectMetad,
@@ -25,18 +23,11 @@ pub(super) struct MainSlot {
 impl Slot for MainSlot {
     type Contents = ();
 
-    /// The previous attempt may have got other devices from a SIGHUP.
-    async fn until_ready(&mut self, _retries: u32) {
-        if let Some(devices) = self.reloaded.lock().take() {
-            self.config.device = devices;
-        }
-    }
+    async fn until_ready(&mut self, _retries: u32) {}
 
     fn start(&mut self, (): &(), shutdown: CancellationToken) -> anyhow::Result<Starting> {
-        let load = Arc::clone(&self.load_devices);
-        let reloaded = Arc::clone(&self.reloaded);
-        let reload = move || Ok(reloaded.lock().insert(load()?).clone());
-        let new_devices = Some(vendor_agent::reload_devices_on_sighup(reload)?);
+        self.config.device.clone_from(&self.devices.borrow_and_update());
+        let new_devices = Some(self.devices.clone());
         Ok(Running::service(match &self.host {
             Some(host) => host.start(self.config.clone(), new_devices, shutdown),
             None => {

@@ -97,9 +97,8 @@ pub(super) async fn start(
     }
     if !config.agent.device.is_empty() {
         let slot = MainSlot {
+            devices: vendor_agent::reload_devices_on_sighup(&config.agent, move || load_devices())?,
             config: config.agent,
-            load_devices,
-            reloaded: Arc::default(),
             host,
             direct: direct.clone(),
             log: FailureLog::default(),

@@ -7,7 +7,7 @@ use rand::TryRngCore;
 use rand::rngs::OsRng;
 use std::sync::Arc;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::mpsc;
+use tokio::sync::watch;
 use ullage_transport::direct_metad::DirectMetad;
 use ullage_transport::network::TokioNetwork;
 use ullage_vendor_agent::{AgentError, Config, DeviceConfig, RunEnvironment};
@@ -19,7 +19,7 @@ pub fn run(
 ) -> anyhow::Result<()> {
     signals::serve(|stop| async move {
         let mut environment = environment(DirectMetad::default())?;
-        environment.new_devices = Some(reload_devices_on_sighup(load_devices)?);
+        environment.new_devices = Some(reload_devices_on_sighup(&config, load_devices)?);
         let ended = ullage_vendor_agent::run(config, environment, stop).await;
         ended.map_err(explain)
     })
@@ -51,20 +51,17 @@ pub(crate) fn random_bytes() -> [u8; 32] {
     bytes
 }
 
-/// Reloads the settings on each SIGHUP, and sends the new device list to the returned channel.
+/// Reloads the settings on each SIGHUP, and publishes the device list, which begins as that of `config`.
 pub(crate) fn reload_devices_on_sighup(
+    config: &Config,
     load: impl Fn() -> anyhow::Result<Vec<DeviceConfig>> + Send + 'static,
-) -> anyhow::Result<mpsc::Receiver<Vec<DeviceConfig>>> {
+) -> anyhow::Result<watch::Receiver<Vec<DeviceConfig>>> {
     let mut sighup = signal(SignalKind::hangup()).context("cannot listen for SIGHUP")?;
-    let (sender, receiver) = mpsc::channel(1);
+    let (sender, receiver) = watch::channel(config.device.clone());
     tokio::spawn(async move {
         while tokio::select! { signal = sighup.recv() => signal.is_some(), () = sender.closed() => false } {
             match load() {
-                Ok(devices) => {
-                    if sender.send(devices).await.is_err() {
-                        return;
-                    }
-                }
+                Ok(devices) => drop(sender.send_replace(devices)),
                 Err(error) => tracing::error!(
                     "cannot reload the settings after SIGHUP; the devices are unchanged: {error:#}"
                 ),

@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
-use tokio::sync::mpsc;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument as _, Span};
 use ullage_transport::health::{self, Health};
@@ -86,7 +86,7 @@ impl Host {
     pub fn start(
         &self,
         config: Config,
-        new_devices: Option<mpsc::Receiver<Vec<DeviceConfig>>>,
+        new_devices: Option<watch::Receiver<Vec<DeviceConfig>>>,
         shutdown: CancellationToken,
     ) -> BoxFuture<'static, Result<Service, AgentError>> {
         // Every disk's device has the same ID, so log lines need the path.

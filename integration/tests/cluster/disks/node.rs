@@ -480,11 +480,15 @@ async fn hung_disk_blocks_neither_the_start_nor_the_exit() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn device_vendor_beside_disks_starts_once_its_files_are_repaired() -> anyhow::Result<()> {
+async fn device_vendor_beside_disks_starts_with_current_settings_once_its_files_are_repaired()
+-> anyhow::Result<()> {
     let mut store = directories(2)?;
-    let device = store.nodes.directory().join("extra-device");
-    std::fs::create_dir(&device)?;
-    store.set_flag(0, "--device", device.display());
+    let devices = ["first-device", "second-device"].map(|name| store.nodes.directory().join(name));
+    devices.iter().try_for_each(fs::create_dir)?;
+    let tables = devices.map(|path| format!("[[device]]\npath = {path:?}\n"));
+    let settings = store.nodes.directory().join("node.toml");
+    fs::write(&settings, &tables[0])?;
+    store.set_flag(0, "--config", settings.display());
     store.start().await?;
     store.nodes.start_until_joined(3).await?;
     store.stop(0).await?;
@@ -496,6 +500,9 @@ async fn device_vendor_beside_disks_starts_once_its_files_are_repaired() -> anyh
     store.wait_for_log(0, "continuing without the vendor in").await?;
     store.wait_for_finding(0, "vendor_offline").await?;
 
+    fs::write(&settings, tables.concat())?;
+    store.machine(0).daemon.signal(Signal::HUP)?;
+    store.wait_for_log(0, "received SIGHUP").await?;
     std::fs::write(&key, intact)?;
     let admin = store.admin(0);
     settle::until(settle::deadline(), async || {
@@ -504,6 +511,11 @@ async fn device_vendor_beside_disks_starts_once_its_files_are_repaired() -> anyh
             status.finding("vendor_offline").is_none(),
             "{:?}",
             status.findings
+        );
+        let vendors = admin.vendors()?;
+        ensure!(
+            vendors.iter().any(|vendor| vendor.devices.len() == 2),
+            "{vendors:?}"
         );
         Ok(())
     })
