@@ -11,4 +11,5 @@ mod operator;
 mod placement;
 mod replacement;
 mod returning;
+mod start_guards;
 mod wrong_clock;
