@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use ullage_metad::store::{Databases, DiskBehaviour, DiskCopy, LogDatabase, MemoryDisk, Steps};
 use ullage_model::ids::VendorId;
+use ullage_model::store::Memory;
 use ullage_vendor_agent::storage::local_fat::MemoryIndex;
 
 /// In place of the log's directory, this file holds the number of a replica. The metadata service moves it like the real one.
@@ -97,6 +98,11 @@ impl SystemDisk {
     pub fn last_log_index(&self) -> Option<u64> {
         let log = LogDatabase::in_memory(&self.replica_in(&self.root.join("metad"))?, Steps::default());
         Some(log.last().expect("read the log")?.0)
+    }
+
+    /// Returns the rows of the running replica.
+    pub fn applied_rows(&self) -> Option<Memory> {
+        self.replica_in(&self.root.join("metad"))?.applied_rows()
     }
 
     /// Keeps what a killed process has written, unless the power has failed since.

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use ullage_model::store::{Change, Column, Direction, KeyRange, Memory, Read, StoreError, Visit};
 
 /// This Raft row stands for a damaged block. Its value is 1 if a checksum covers the block.
@@ -99,6 +99,17 @@ pub(super) struct StateDisk {
     snapshot: Option<Arc<Image>>,
     /// Identifies the current handle. Writes through older handles are ignored.
     handle: u64,
+    /// The unflushed state of the last handle.
+    live: Weak<Mutex<Arc<Image>>>,
+}
+
+impl MemoryDisk {
+    /// Returns the rows that the running node has applied, so that a simulation can compare replicas.
+    #[must_use]
+    pub fn applied_rows(&self) -> Option<Memory> {
+        let live = self.lock().state.live.upgrade()?;
+        Some(live.lock().rows.clone())
+    }
 }
 
 impl StateDisk {
@@ -137,7 +148,7 @@ impl StateDisk {
 pub(in crate::store) struct MemoryState {
     disk: MemoryDisk,
     handle: u64,
-    live: Mutex<Arc<Image>>,
+    live: Arc<Mutex<Arc<Image>>>,
 }
 
 impl MemoryState {
@@ -145,10 +156,12 @@ impl MemoryState {
     pub(in crate::store) fn open(disk: &MemoryDisk) -> Self {
         let mut locked = disk.lock();
         locked.state.handle += 1;
+        let live = Arc::new(Mutex::new(Arc::clone(&locked.state.flushed)));
+        locked.state.live = Arc::downgrade(&live);
         Self {
             disk: disk.clone(),
             handle: locked.state.handle,
-            live: Mutex::new(Arc::clone(&locked.state.flushed)),
+            live,
         }
     }
 

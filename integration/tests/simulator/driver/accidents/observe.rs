@@ -29,6 +29,8 @@ const UNPROTECTED: [Code; 7] = [
     Code::MetadataMirrorDegraded,
     Code::MetadataMirrorUnreachable,
 ];
+const CONVERGENCE_TIMEOUT_MS: u64 = 5_000;
+const PAGE_OBJECTS: usize = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
@@ -136,6 +138,7 @@ impl Round<'_, '_> {
                 unreadable.is_empty() || is_excused,
                 "{unreadable:?} cannot be read"
             );
+            self.check_listed_as_unreadable(machine, unreadable)?;
             if absent.is_empty() || !expected.may_lack_chunks {
                 self.write(
                     machine,
@@ -146,8 +149,45 @@ impl Round<'_, '_> {
         }
         let backup = self.take_backup(self.running()[0])?;
         check_invariants(&backup).expect("the metadata satisfies the model's invariants");
+        if absent.is_empty() {
+            self.compare_replicas()?;
+        }
         self.driver.log("the store serves");
         Ok(outcome)
+    }
+
+    /// Checks that `ullage admin fat lost` lists each of `keys`, so that one reported loss cannot hide another.
+    fn check_listed_as_unreadable(&mut self, machine: usize, mut keys: Vec<String>) -> anyhow::Result<()> {
+        self.call(machine, |client| async move {
+            let mut after = None;
+            while !keys.is_empty() {
+                let (listed, next) = client.store.unreadable_objects(after, PAGE_OBJECTS).await?;
+                keys.retain(|key| listed.iter().all(|object| object.key != *key));
+                ensure!(
+                    keys.is_empty() || next.is_some(),
+                    "{keys:?} cannot be read, but are not listed as unreadable"
+                );
+                after = next;
+            }
+            Ok(())
+        })
+    }
+
+    /// Waits for a moment at which all replicas have the same rows. Followers apply each entry a little later than the leader.
+    fn compare_replicas(&mut self) -> anyhow::Result<()> {
+        let deadline = self.driver.now() + CONVERGENCE_TIMEOUT_MS;
+        loop {
+            let machines = &self.driver.scenario.machines[..self.order.len()];
+            let replicas: Vec<_> = machines
+                .iter()
+                .map(|machine| machine.system.applied_rows())
+                .collect();
+            if replicas.iter().all(|rows| rows.is_some() && *rows == replicas[0]) {
+                return Ok(());
+            }
+            ensure!(self.driver.now() < deadline, "the replicas have different rows");
+            self.driver.step()?;
+        }
     }
 
     /// Fails while the store still serves the snapshot, which the history must not record.
