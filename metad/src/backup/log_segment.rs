@@ -13,6 +13,7 @@ use std::io;
 use ullage_model::cluster_time::{ClusterTime, WallTime};
 use ullage_model::codec;
 use ullage_model::command::Command;
+use ullage_model::fat::lineage::LineageChange;
 use ullage_model::fat::vendor_backup::VendorBackupChange;
 use ullage_protocol::backup::SEGMENT_BYTES_MAX;
 
@@ -91,6 +92,21 @@ impl LogSegment {
     #[must_use]
     pub fn last(&self) -> u64 {
         self.header.after.saturating_add(self.entries.len() as u64)
+    }
+
+    /// Identifies the history after the first `count` entries.
+    pub(crate) fn history_after(&self, count: usize) -> HistoryMark {
+        let entries = &self.entries[..count];
+        let begun = entries.iter().rev().find_map(|entry| match codec::decode(entry) {
+            Ok(Command::ChangeLineage(LineageChange::Lead { leadership, .. })) => {
+                Some(format!("{leadership:016x}"))
+            }
+            _ => None,
+        });
+        HistoryMark {
+            leadership: begun.or_else(|| self.header.history_before.leadership.clone()),
+            entry: entries.last().map(|entry| blake3::hash(entry).to_string()),
+        }
     }
 
     /// Whether the segment reaches the end of the log as it was when the segment was read.

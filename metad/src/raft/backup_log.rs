@@ -228,6 +228,13 @@ fn advance(
         .ok()
         .and_then(|overlap| segment.entries.get(overlap..))
         .unwrap_or_default();
+    // Two histories can part within the overlap. The segment's end hides that if a leadership begins in its remaining entries.
+    if !entries.is_empty() {
+        check_history(
+            index,
+            &segment.history_after(segment.entries.len() - entries.len()),
+        )?;
+    }
     let before =
         blake3::Hash::from_hex(&state.changes).map_err(|error| BackupError::Corrupt(error.to_string()))?;
     let changes = hex::encode(apply(rows, hot, index, before.into(), entries)?);
@@ -331,8 +338,12 @@ pub(super) fn read(log: &LogDatabase, range: Range<u64>) -> Result<Vec<Bytes>, E
 #[cfg(test)]
 mod tests {
     use super::{Budget, Bytes, Header, HotRows, LogSegment, Seed, advance, digest};
-    use crate::backup::LogSegmentHeader;
+    use crate::backup::{LogSegmentHeader, RestoreError};
     use ullage_model::cluster_time::{ClusterTime, WallTime};
+    use ullage_model::codec;
+    use ullage_model::command::Command;
+    use ullage_model::fat::lineage::{HistoryPosition, LineageChange, LineageRow};
+    use ullage_model::store::{Change, Column};
 
     #[test]
     fn replay_skips_overlap_and_rejects_a_gap_or_another_digest() {
@@ -364,5 +375,61 @@ mod tests {
         assert_eq!(from(5, [1; 32]), Ok(()));
         assert!(from(5, [2; 32]).unwrap_err().contains("differs"));
         assert!(from(3, [1; 32]).unwrap_err().contains("entry 4 is missing"));
+    }
+
+    /// A segment that was cut at the requested time has no digest and no mark at its end.
+    #[test]
+    fn replay_rejects_a_cut_segment_whose_overlap_is_from_another_history() {
+        let lead = |leadership| {
+            let change = LineageChange::Lead {
+                leadership,
+                witnessed_term: 0,
+            };
+            codec::encode(&Command::ChangeLineage(change))
+        };
+        // The replayed history has leadership 1 from index 1, and leadership 2 from index 5.
+        let continue_with = |overlap: [Bytes; 2]| {
+            let directory = tempfile::tempdir().unwrap();
+            let seed = Seed::create(directory.path(), &Budget::new(8 << 20, 8 << 20)).unwrap();
+            let mut lineage = LineageRow::default();
+            for (leadership, index) in [(1, 1), (2, 5)] {
+                lineage.lead(HistoryPosition { leadership, index });
+            }
+            let row = Change {
+                column: Column::System,
+                key: Bytes::from_static(b"lineage/leaders"),
+                value: Some(codec::encode(&lineage)),
+            };
+            super::write(seed.rows(), vec![row]).unwrap();
+            let mut done = super::Replayed::default();
+            done.header.log_index = 6;
+            done.header.changes = hex::encode([0; 32]);
+            done.header.history.entry = Some(blake3::hash(b"").to_string());
+            let mut header = LogSegmentHeader {
+                after: 4,
+                ..LogSegmentHeader::default()
+            };
+            header.history_before.leadership = Some(format!("{:016x}", 1));
+            let entries = overlap.into_iter().chain([Bytes::new()]).collect();
+            advance(
+                seed.rows(),
+                &mut HotRows::default(),
+                &mut done,
+                "file",
+                &LogSegment { header, entries },
+            )
+        };
+        continue_with([lead(2), Bytes::new()]).unwrap();
+        for overlap in [
+            [Bytes::new(), Bytes::new()],
+            [lead(3), Bytes::new()],
+            [Bytes::new(), lead(2)],
+        ] {
+            let result = continue_with(overlap);
+            assert!(
+                matches!(result, Err(RestoreError::Forked { index: 6, .. })),
+                "{result:?}"
+            );
+        }
     }
 }
