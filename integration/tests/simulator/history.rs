@@ -174,6 +174,15 @@ impl History {
         }
     }
 
+    /// Discards the reads that have completed since `instant`.
+    pub fn discard_reads_since(&self, instant: u64) {
+        for operation in self.record().keys.values_mut().flatten() {
+            if operation.completed > instant && matches!(operation.action, Action::Read(_)) {
+                operation.action = Action::NoOp;
+            }
+        }
+    }
+
     /// Checks each key separately, and returns the first one whose history is not linearizable.
     pub fn check(&self) -> Result<(), (String, Violation)> {
         let record = self.record();

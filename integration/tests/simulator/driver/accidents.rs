@@ -222,9 +222,16 @@ impl Round<'_, '_> {
         }
         let stopping = hosts(self.plan.restarting());
         if self.plan.cuts_power {
+            let failing_since = self.driver.history.instant();
             self.driver.inject(&Fault::FailingPower(stopping.clone()));
             self.driver.run_for(POWER_FAILURE_MS)?;
             self.driver.inject(&Fault::PowerCut(stopping.clone()));
+            // A server whose data disks have all failed still serves reads. They can return a write that it has refused to acknowledge,
+            // because only its system disk has it.
+            if self.plan.machines() == 1 && self.plan.stale().contains(&Slot::System(0)) {
+                self.driver.check_history().context("before the power cut")?;
+                self.driver.history.discard_reads_since(failing_since);
+            }
         } else {
             self.driver.inject(&Fault::Crash(stopping.clone()));
         }

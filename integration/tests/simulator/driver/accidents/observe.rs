@@ -104,19 +104,11 @@ impl Round<'_, '_> {
         expected: Expectation,
     ) -> anyhow::Result<Outcome> {
         let mut outcome = Outcome::Serving;
-        let mut reports_unreadable = true;
         for status in statuses {
             let status = status?;
-            let find = |codes: &[Code]| {
-                status
-                    .findings
-                    .iter()
-                    .find(|it| codes.iter().any(|code| it.is(*code)))
-            };
-            reports_unreadable &= find(&[Code::DataLost, Code::DataUnreadable]).is_some();
             if absent.is_empty() {
                 self.check_complete(&status)?;
-                let unprotected = find(&UNPROTECTED);
+                let unprotected = status.find(&UNPROTECTED);
                 ensure!(
                     unprotected.is_none() || expected.may_lack_chunks,
                     "{unprotected:?}"
@@ -133,12 +125,10 @@ impl Round<'_, '_> {
         // Every gateway reads, so that an unavailable one cannot hide a wrong one.
         for machine in self.running() {
             let unreadable = self.read_all(machine)?;
-            let is_excused = expected.may_lack_chunks && reports_unreadable;
-            ensure!(
-                unreadable.is_empty() || is_excused,
-                "{unreadable:?} cannot be read"
-            );
-            self.check_listed_as_unreadable(machine, unreadable)?;
+            if !unreadable.is_empty() {
+                ensure!(expected.may_lack_chunks, "{unreadable:?} cannot be read");
+                self.check_reported_as_unreadable(machine, unreadable)?;
+            }
             if absent.is_empty() || !expected.may_lack_chunks {
                 self.write(
                     machine,
@@ -156,8 +146,13 @@ impl Round<'_, '_> {
         Ok(outcome)
     }
 
-    /// Checks that `ullage admin fat lost` lists each of `keys`, so that one reported loss cannot hide another.
-    fn check_listed_as_unreadable(&mut self, machine: usize, mut keys: Vec<String>) -> anyhow::Result<()> {
+    /// Checks that the status reports a loss, and that `ullage admin fat lost` lists each of `keys`, so that one loss cannot hide another.
+    fn check_reported_as_unreadable(&mut self, machine: usize, mut keys: Vec<String>) -> anyhow::Result<()> {
+        let status = self.status(machine)?;
+        ensure!(
+            status.find(&[Code::DataLost, Code::DataUnreadable]).is_some(),
+            "{keys:?} cannot be read, but no finding reports that"
+        );
         self.call(machine, |client| async move {
             let mut after = None;
             while !keys.is_empty() {

@@ -13,7 +13,7 @@ use ullage_gateway_core::data::settings::bucket_ref;
 use ullage_gateway_core::error::Error;
 use ullage_integration::damage::accidents::plan::{Slot, Slots};
 use ullage_model::cluster_time::WallTime;
-use ullage_model::health::Finding;
+use ullage_model::health::{Code, Finding};
 use ullage_model::ids::VendorId;
 use ullage_model::namespace::rows::{BucketAccess, Versioning};
 use ullage_model::rejection::Rejection;
@@ -34,6 +34,14 @@ pub(super) struct Status {
     pub(super) disks: Vec<DiskStatus>,
     voters: usize,
     backup: Option<VendorBackupStatus>,
+}
+
+impl Status {
+    pub(super) fn find(&self, codes: &[Code]) -> Option<&Finding> {
+        self.findings
+            .iter()
+            .find(|finding| codes.iter().any(|code| finding.is(*code)))
+    }
 }
 
 impl Round<'_, '_> {
@@ -172,6 +180,9 @@ impl Round<'_, '_> {
     /// Checks that every machine votes and every disk is online.
     pub(super) fn check_complete(&self, status: &Status) -> anyhow::Result<()> {
         ensure!(status.voters == self.order.len(), "{} nodes vote", status.voters);
+        // The old replica of an emptied machine is listed as a voter until the new one has replaced it.
+        let offline = status.find(&[Code::MetadataNodeOffline]);
+        ensure!(offline.is_none(), "{offline:?}");
         let online = status.disks.iter().filter(|disk| disk.state == DiskState::Online);
         ensure!(
             online.count() == self.order.iter().flatten().count(),
