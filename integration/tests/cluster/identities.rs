@@ -152,6 +152,7 @@ const METAD_RULES: &[(&str, PermittedCallers)] = &[
     ("/v1/raft/snapshot", METAD),
     ("/v1/raft/transfer", METAD),
     ("/v1/raft/who", METAD),
+    ("/v1/raft/disk-stamp", METAD),
     ("/v1/raft/join", METAD),
     ("/v1/raft/read-index", METAD),
     ("/v1/raft/committed", METAD),

@@ -28,6 +28,7 @@ pub struct LocalReplica {
 #[derive(Debug)]
 pub struct DiskHistory {
     pub(crate) path: String,
+    pub(crate) is_registered: bool,
     pub(crate) vendor: Option<VendorId>,
     pub(crate) incarnation: Option<Incarnation>,
     pub(crate) mirror_stamp: Option<Stamp>,
@@ -96,13 +97,8 @@ impl LocalReplica {
     }
 
     /// Waits until the history is selected and accepts `disk`. Calls `on_rejection` while it does not. The leader must get the stamp of a
-    /// disk that `is_registered` with this node, because the node may be the stale one.
-    pub async fn until_accepted(
-        &self,
-        disk: &DiskHistory,
-        is_registered: bool,
-        on_rejection: &(dyn Fn() + Sync),
-    ) {
+    /// disk that is registered with this node, because the node may be the stale one.
+    pub async fn until_accepted(&self, disk: &DiskHistory, on_rejection: &(dyn Fn() + Sync)) {
         if let Some(vendor) = disk.vendor {
             self.forget_mirror_stamp(vendor);
             self.mirror_stamps
@@ -113,7 +109,7 @@ impl LocalReplica {
             let Some(selection) = selection.as_ref().filter(|selection| !selection.is_withdrawn) else {
                 return false;
             };
-            let is_rejected = !is_registered && selection.rejects(disk);
+            let is_rejected = !disk.is_registered && selection.rejects(disk);
             if is_rejected {
                 on_rejection();
             }

@@ -7,6 +7,7 @@ mod search;
 mod world;
 
 use super::stamp::{History, Relation, Stamp};
+use serde::{Deserialize, Serialize};
 
 /// Everything that a verdict depends on.
 #[derive(Clone, Debug)]
@@ -59,7 +60,8 @@ pub(crate) enum Source {
     Outsider,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Peers send it, so its layout is fixed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Report {
     Absent,
     /// It has no stamp, or is not expected to report.

@@ -15,6 +15,7 @@ use super::types::{
 use super::wire::{
     self, Addressed, AppendStreamResult, PeerHeader, PeerResponse, SnapshotOffer, SnapshotReceiverMessage,
 };
+use crate::history::{Incarnation, Report, Stamp};
 use bytes::Bytes;
 use openraft::entry::RaftEntry;
 use openraft::impls::BasicNode;
@@ -27,6 +28,8 @@ use serde::{Serialize, de::DeserializeOwned};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::path::Path;
+use ullage_model::fat::lineage::HistoryPosition;
+use ullage_model::ids::ClusterId;
 
 /// Asserts that the sample's golden file contains these bytes.
 fn check(sample: &str, encoded: &[u8]) {
@@ -84,6 +87,30 @@ fn log_entries_match_golden_files() {
         let header = decode_header(300, &stored).unwrap();
         assert_eq!(header.length, 70_000 + encoded.len(), "{sample}");
     }
+}
+
+#[test]
+fn disk_stamps_match_golden_files() {
+    let incarnation = Incarnation {
+        cluster: ClusterId(1 << 100),
+        founded: 300,
+    };
+    let position = Some(HistoryPosition {
+        leadership: 1 << 50,
+        index: 70_000,
+    });
+    check_row("disk-stamp-request-1", &incarnation);
+    check_row(
+        "disk-stamp-reports-1",
+        &[
+            Report::Absent,
+            Report::Blank,
+            Report::Stamp(Stamp {
+                incarnation,
+                position,
+            }),
+        ],
+    );
 }
 
 #[test]

@@ -5,6 +5,7 @@
 use super::condition::ConditionRequest;
 use super::core::Core;
 use super::group::Group;
+use super::mirror::newest_disk_stamp;
 use super::network::VOTE_TIMEOUT_FACTOR;
 use super::rounds::ReadIndexError;
 use super::snapshot_receiver::{self, SnapshotResponder};
@@ -17,6 +18,8 @@ use super::wire::{
     VoteRequest, decode_append,
 };
 use crate::error::Error;
+use crate::history::{Incarnation, Report};
+use crate::store::run_blocking;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt};
@@ -60,6 +63,10 @@ where
             Box::pin(async move { identify_self(&core, request).await })
         },
     );
+    let group_for_stamp = group.clone();
+    let api = api.call(wire::DISK_STAMP, move |state, _peer, incarnation| {
+        disk_stamp(group_for_stamp(&state).core(), incarnation)
+    });
     let api = addressed(api, VOTE, group.clone(), |core, _from, body| {
         Box::pin(vote(core, body))
     });
@@ -167,6 +174,16 @@ impl From<Error> for PeerError {
 
 fn failed(error: impl std::fmt::Display) -> PeerError {
     PeerError::Failed(error.to_string())
+}
+
+fn disk_stamp(core: Arc<Core>, incarnation: Incarnation) -> HandlerFuture<Report> {
+    Box::pin(async move {
+        let data = Arc::clone(&core.data);
+        Ok(run_blocking(core.states.blocks(), move || {
+            newest_disk_stamp(&data, incarnation)
+        })
+        .await?)
+    })
 }
 
 async fn identify_self(core: &Core, request: IdentifyRequest) -> Result<PeerInfo, PeerError> {

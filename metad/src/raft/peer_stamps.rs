@@ -1,7 +1,9 @@
 //! Requests a peer's stamp, for a sole voter that may have forgotten that it has peers.
 
 use super::link::{ConnectionKind, IDENTIFY_TIMEOUT, identify};
-use super::wire::{Addressed, COMMITTED, Committed, CommittedRequest, PeerError, PeerHeader, PeerResponse};
+use super::wire::{
+    Addressed, COMMITTED, Committed, CommittedRequest, DISK_STAMP, PeerError, PeerHeader, PeerResponse,
+};
 use crate::history::{Incarnation, Report, Stamp};
 use crate::store::Identity;
 use std::collections::BTreeSet;
@@ -9,21 +11,35 @@ use ullage_model::ids::ClusterId;
 use ullage_transport::client::{CallError, Client, Target};
 use ullage_transport::identity::{self, Expect};
 
-pub(crate) struct PeerProbe<'a> {
-    pub(crate) client: &'a Client,
+pub(crate) struct PeerProbe {
+    pub(crate) client: Client,
     /// The ID in the client's certificate, which is no member's.
     pub(crate) caller: u64,
     pub(crate) replica: Identity,
     pub(crate) incarnation: Incarnation,
     /// The nodes that are no witnesses.
-    pub(crate) ignored: &'a BTreeSet<u64>,
+    pub(crate) ignored: BTreeSet<u64>,
+    /// Whether an empty peer reports the stamp of its disks. Only a stopped replica can be compared with that, because they follow a
+    /// running one.
+    pub(crate) includes_disks: bool,
 }
 
-impl PeerProbe<'_> {
+impl PeerProbe {
     pub(crate) async fn report(&self, address: &str) -> Report {
-        let Ok(peer) = identify(self.client, self.replica.group, address).await else {
+        let Ok(peer) = identify(&self.client, self.replica.group, address).await else {
             return Report::Absent;
         };
+        let target = Target {
+            address: address.to_owned(),
+            expect: Expect::Exactly(identity::Identity::Metad(peer.node)),
+            channel: ConnectionKind::Other as u8,
+        };
+        if !peer.initialised && self.includes_disks {
+            let call = self
+                .client
+                .call(&target, DISK_STAMP.path, &self.incarnation, IDENTIFY_TIMEOUT);
+            return call.await.unwrap_or_else(|error| report_of_failure(&error));
+        }
         // A peer with this replica's ID is its clone, which `displacement` handles.
         if !peer.initialised || peer.node == self.replica.node || self.ignored.contains(&peer.node) {
             return Report::Blank;
@@ -41,11 +57,6 @@ impl PeerProbe<'_> {
                 false => Report::Blank,
             };
         }
-        let target = Target {
-            address: address.to_owned(),
-            expect: Expect::Exactly(identity::Identity::Metad(peer.node)),
-            channel: ConnectionKind::Other as u8,
-        };
         let request = Addressed {
             head: PeerHeader {
                 cluster: peer.cluster,
@@ -69,9 +80,15 @@ impl PeerProbe<'_> {
                 incarnation: self.incarnation,
                 position: committed.position,
             }),
-            // An older release lacks the route.
-            Err(CallError::Status { status: 404, .. }) => Report::Blank,
-            Err(_) => Report::Absent,
+            Err(error) => report_of_failure(&error),
         }
+    }
+}
+
+fn report_of_failure(error: &CallError<PeerError>) -> Report {
+    match error {
+        // An older release lacks the route.
+        CallError::Status { status: 404, .. } => Report::Blank,
+        _ => Report::Absent,
     }
 }

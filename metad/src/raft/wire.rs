@@ -13,6 +13,7 @@ use super::rounds::ReadIndexError;
 use super::types::{
     Entry, HEADER_BYTES, LogId, TypeConfig, Vote, decode, decode_entry, encode, encode_entry,
 };
+use crate::history::{Incarnation, Report};
 use bytes::{BufMut, Bytes, BytesMut};
 use openraft::raft::{
     AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
@@ -53,8 +54,10 @@ route_table! {
         SNAPSHOT "/v1/raft/snapshot": METAD, 0;
         /// `Addressed<TransferLeaderRequest>` → `PeerResponse<TransferLeaderResponse>`.
         TRANSFER "/v1/raft/transfer": METAD, SMALL_BYTES_MAX;
-        /// `IdentifyRequest` → `PeerInfo`: the only request that does not name its recipient.
+        /// `IdentifyRequest` → `PeerInfo`. The request does not name its recipient.
         IDENTIFY "/v1/raft/who": METAD, SMALL_BYTES_MAX;
+        /// `Incarnation` → `Report`: the newest stamp on an empty node's disks. It has no header, which would make the node join.
+        DISK_STAMP "/v1/raft/disk-stamp": METAD, SMALL_BYTES_MAX;
         /// `Addressed<JoinAnnouncement>` → `PeerResponse<()>`: a node announces its address, and the leader adds it
         /// as a learner or updates the address.
         JOIN "/v1/raft/join": METAD, SMALL_BYTES_MAX;
@@ -270,6 +273,8 @@ versioned!(
     Addressed<TransferLeaderRequest<TypeConfig>> as "a transfer of leadership",
     PeerResponse<TransferLeaderResponse<TypeConfig>> as "a transfer's answer",
     IdentifyRequest as "a question who listens",
+    Incarnation as "a request for the stamp of a node's disks",
+    Report as "the stamp of a node's disks",
     Addressed<JoinAnnouncement> as "a request to join",
     Addressed<ReadIndexRequest> as "a request for a read index",
     PeerResponse<u64> as "a read index",

@@ -138,23 +138,21 @@ impl<'a> Collector<'a> {
             || !mirrors.is_empty();
         let mut has_other_leader = false;
         if needs_peers && self.has_peers() {
-            let client = self.client()?;
-            match (state, mirrors.first()) {
-                (DataState::Intact(identity, stored), _) if stored.history.is_sole_voter => {
-                    witnesses.extend(
-                        self.peers(&client, *identity, stored.history.incarnation, &stored.removed)
-                            .await,
-                    );
-                }
+            let probe = match (state, mirrors.first()) {
+                (DataState::Intact(identity, stored), _) if stored.history.is_sole_voter => Some(PeerProbe {
+                    ignored: stored.removed.clone(),
+                    ..self.probe(*identity, stored.history.incarnation)?
+                }),
                 (DataState::Empty | DataState::Damaged(_), Some(found)) => {
-                    witnesses.extend(
-                        self.peers(&client, found.identity(), found.incarnation(), &BTreeSet::new())
-                            .await,
-                    );
+                    Some(self.probe(found.identity(), found.incarnation())?)
                 }
-                _ => {}
+                _ => None,
+            };
+            if let Some(mut probe) = probe {
+                probe.includes_disks = true;
+                witnesses.extend(self.peers(&probe).await);
             }
-            has_other_leader = rebuild::has_leader(self.file, &client, self.caller).await;
+            has_other_leader = rebuild::has_leader(self.file, &self.client()?, self.caller).await;
         }
         let (names, witnesses): (_, Vec<_>) = witnesses.into_iter().unzip();
         let has_empty_peers = match state {
@@ -200,9 +198,7 @@ impl<'a> Collector<'a> {
         if self.restore != Some(Restore::Newest) || !self.has_peers() {
             return Ok(false);
         }
-        let peers = self
-            .peers(&self.client()?, replica, incarnation, &BTreeSet::new())
-            .await;
+        let peers = self.peers(&self.probe(replica, incarnation)?).await;
         let empty = peers.iter().filter(|(_, peer)| peer.report == Report::Blank);
         Ok(2 * empty.count() > peers.len())
     }
@@ -216,20 +212,18 @@ impl<'a> Collector<'a> {
         .await
     }
 
-    pub(super) async fn peers(
-        &self,
-        client: &Client,
-        replica: Identity,
-        incarnation: Incarnation,
-        ignored: &BTreeSet<u64>,
-    ) -> Vec<(String, Witness)> {
-        let probe = PeerProbe {
-            client,
+    pub(super) fn probe(&self, replica: Identity, incarnation: Incarnation) -> Result<PeerProbe, Error> {
+        Ok(PeerProbe {
+            client: self.client()?,
             caller: self.caller,
             replica,
             incarnation,
-            ignored,
-        };
+            ignored: BTreeSet::new(),
+            includes_disks: false,
+        })
+    }
+
+    pub(super) async fn peers(&self, probe: &PeerProbe) -> Vec<(String, Witness)> {
         let calls: Vec<_> = rebuild::other_peers(self.file)
             .map(|address| probe.report(address))
             .collect();
@@ -249,7 +243,7 @@ impl<'a> Collector<'a> {
     }
 
     /// A wait may outlast a certificate, so each round gets a new client.
-    pub(super) fn client(&self) -> Result<Client, Error> {
+    fn client(&self) -> Result<Client, Error> {
         let cas = ClusterCas::read(&self.file.cluster_secret_file).map_err(secret_error)?;
         if DataDirectory::identity_of(&self.file.data).is_some() {
             ca_record::load_into(&self.file.data, &cas)?;

@@ -61,21 +61,15 @@ async fn is_refuted(metad: &Metad, collector: &Collector<'_>) -> Result<bool, Er
         nodes.extend(metad.group.members().members.iter().map(|member| member.node));
         Ok(nodes)
     };
-    let ignored = members()?;
-    let peers = collector
-        .peers(
-            &collector.client()?,
-            metad.group.identity(),
-            known.incarnation,
-            &ignored,
-        )
-        .await;
+    let mut probe = collector.probe(metad.group.identity(), known.incarnation)?;
+    probe.ignored = members()?;
+    let peers = collector.peers(&probe).await;
     let (names, witnesses): (Vec<_>, Vec<_>) = peers.into_iter().unzip();
     // A peer that has joined meanwhile has later entries of this history.
     let Some(witness) = history::refutation(&known, &witnesses) else {
         return Ok(false);
     };
-    if members()? != ignored {
+    if members()? != probe.ignored {
         return Ok(false);
     }
     tracing::error!(

@@ -122,6 +122,33 @@ async fn first_server_that_has_run_alone_on_its_snapshot_does_not_stop_its_peers
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn disks_of_emptied_peers_keep_the_first_server_from_serving_its_snapshot() -> anyhow::Result<()> {
+    let (mut store, mut ledger, snapshot) = grow().await?;
+    write_until_stamped(&store, &mut ledger, &[store.path(1, 0), store.path(2, 0)]).await?;
+    wait_for_backup(&store.admin(0))?;
+    store.kill(0)?;
+    snapshot.put_back()?;
+    (1..3).try_for_each(|machine| store.lose_data(machine))?;
+    (0..3).try_for_each(|machine| store.machine(machine).spawn())?;
+    store
+        .wait_for_log(0, "waiting for the other metadata nodes")
+        .await?;
+    let log = store.log(0)?;
+    ensure!(
+        log.contains("has seen later writes") && log.contains(ADVICE),
+        "{log}"
+    );
+    store.s3(0).get(BUCKET, "object-1").await?.expect(503)?;
+
+    // The mirror on its disk is as old as the replica.
+    (0..3).try_for_each(|machine| store.lose_data(machine))?;
+    store.set_flag_on_all("--restore-from", "vendors");
+    store.start().await?;
+    check(&store, 0, &mut ledger).await?;
+    write(&store, 1, &mut ledger).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn gateway_of_a_cloned_node_cannot_use_the_original_cluster() -> anyhow::Result<()> {
     let (mut store, mut ledger) = start(1, 1).await?;
     let snapshot = Snapshot::take(&mut store, 0, &[0])?;

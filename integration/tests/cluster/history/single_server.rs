@@ -79,6 +79,23 @@ async fn trial_restore_and_original_leave_each_others_disks_untouched() -> anyho
 
     store.kill(0)?;
     fs::remove_dir_all(store.path(0, stray).join("ullage-disk/metadata"))?;
+    // A read error must not make the disk look as if it had no stamp.
+    let stamp = store
+        .path(0, stray)
+        .join("ullage-disk/device")
+        .join(ullage_protocol::stamp_file::FILE);
+    let saved = store.nodes.directory().join("saved-stamp");
+    fs::rename(&stamp, &saved)?;
+    fs::create_dir(&stamp)?;
+    let before = files(&store.path(0, stray));
+    store.start_machine(0).await?;
+    store
+        .wait_for_log(0, "the disk is not from a trial restore, delete the file")
+        .await?;
+    assert_eq!(files(&store.path(0, stray)), before);
+    store.kill(0)?;
+    fs::remove_dir(&stamp)?;
+    fs::rename(&saved, &stamp)?;
     store.start_machine(0).await?;
     store.wait_for_disks(DISKS + 1).await?;
     check(&store, 0, &mut ledger).await

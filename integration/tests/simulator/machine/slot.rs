@@ -128,12 +128,16 @@ impl DiskSlot {
             return;
         }
         let path = self.disk().path.clone();
-        let history = DiskHistory::read(&self.machine.files.vfs(), Path::new(&path));
         let is_registered = self.machine.system.vendor_at(&path).is_some();
+        let history = loop {
+            match DiskHistory::read(&self.machine.files.vfs(), Path::new(&path), is_registered) {
+                Ok(history) => break history,
+                Err(error) => self.publish(PathState::Failed, &error.to_string()),
+            }
+            sleep(TICK).await;
+        };
         let reject = || self.publish(PathState::Failed, "it belongs to a restored copy of the store");
-        self.replica
-            .until_accepted(&history, is_registered, &reject)
-            .await;
+        self.replica.until_accepted(&history, &reject).await;
     }
 
     async fn until_gone(&self, interruptions: u64) {

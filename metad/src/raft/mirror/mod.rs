@@ -26,7 +26,7 @@ mod writer;
 
 pub(crate) use rebuild::FoundMirrors;
 pub(crate) use saved_time::SavedTime;
-pub(crate) use survey::DiskSurvey;
+pub(crate) use survey::{DiskSurvey, newest_disk_stamp};
 
 use super::health::Health;
 use super::metrics::Metrics;

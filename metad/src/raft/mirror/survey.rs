@@ -36,21 +36,33 @@ struct Records {
     /// The newest of all its stamps.
     stamp: Option<Stamp>,
     mirror_stamp: Option<Stamp>,
+    /// Why its stamp file cannot be read, if no other record has a stamp.
+    stamp_error: Option<io::Error>,
 }
 
 impl DiskHistory {
     /// Reads the disk at a `--disk` path. Blocks.
-    #[must_use]
-    pub fn read(vfs: &Vfs, path: &Path) -> Self {
+    ///
+    /// # Errors
+    /// Fails if the disk is not registered with this node and its stamp cannot be read, because it may come from a trial restore.
+    pub fn read(vfs: &Vfs, path: &Path, is_registered: bool) -> io::Result<Self> {
         let disk = Disk::new(vfs, &path.to_string_lossy());
         let records = Records::read(&disk.vfs, &disk.directory());
-        Self {
+        if let Some(error) = records.stamp_error.filter(|_| !is_registered) {
+            let message = format!(
+                "ullage-disk/device/{}: {error}. If that file is damaged and the disk is not from a trial restore, delete the file",
+                stamp_file::FILE
+            );
+            return Err(io::Error::new(error.kind(), message));
+        }
+        Ok(Self {
+            is_registered,
             path: disk.path,
             vendor: records.view.as_ref().map(|found| found.vendor),
             incarnation: records.stamp.map(|stamp| stamp.incarnation),
             mirror_stamp: records.mirror_stamp,
             knows_mirrors: records.view.is_some_and(|found| !found.view.mirrors.is_empty()),
-        }
+        })
     }
 }
 
@@ -166,6 +178,26 @@ impl DiskSurvey {
     }
 }
 
+/// Returns how far the disks of a node have seen `incarnation`. Other incarnations prove nothing, because they may be trials. Blocks.
+pub(crate) fn newest_disk_stamp(data: &DataDirectory, incarnation: Incarnation) -> Report {
+    let report = data
+        .disks()
+        .map(|report| report.borrow().clone())
+        .unwrap_or_default();
+    let found = read_all(data.mirror_vfs(), &report);
+    let newest = found
+        .iter()
+        .filter(|(path, _)| path.state != PathState::Removed)
+        .filter_map(|(_, records)| records.as_ref()?.stamp)
+        .filter(|stamp| stamp.incarnation == incarnation)
+        .max_by_key(|stamp| stamp.position.map(|position| position.index));
+    match newest {
+        Some(stamp) => Report::Stamp(stamp),
+        None if found.iter().any(|(_, records)| records.is_none()) => Report::Absent,
+        None => Report::Blank,
+    }
+}
+
 /// Returns the newest view of each incarnation that could take the place of the replica `identity`, earliest incarnation first.
 fn newest_views(
     disks: &[(Disk, DiskView)],
@@ -202,7 +234,7 @@ fn newest_views(
     incarnations.into_iter().filter_map(newest).collect()
 }
 
-/// Returns `None` for a path without a disk that responds.
+/// Returns `None` for a path without a disk that responds and can be read.
 fn read_all<'a>(vfs: &Vfs, report: &'a MachineReport) -> Vec<(&'a PathReport, Option<Records>)> {
     let start = |path: &PathReport| match path.state {
         PathState::Missing | PathState::Empty | PathState::Hung => None,
@@ -212,6 +244,7 @@ fn read_all<'a>(vfs: &Vfs, report: &'a MachineReport) -> Vec<(&'a PathReport, Op
     let deadline = Instant::now() + SCAN_TIMEOUT;
     // The node reports a hung disk.
     let records = calls.into_iter().map(|call| call?.wait_until(deadline).ok());
+    let records = records.map(|records| records.filter(|records| records.stamp_error.is_none()));
     report.disks.iter().zip(records).collect()
 }
 
@@ -223,7 +256,7 @@ impl Records {
         let slots = vfs
             .open(&file, Open::Read)
             .and_then(|mut it| whole_file::read_from(&mut it, whole_file::SMALL));
-        let slot = readable(slots, &file).and_then(|slots| Slot::newest(&slots));
+        let slot = slots.as_ref().ok().and_then(|slots| Slot::newest(slots));
         // A view shows a restore before the vendor has a new stamp. Earlier releases wrote only views.
         let from_view = view.as_ref().map(|found| Stamp {
             incarnation: found.view.origin.incarnation(),
@@ -241,8 +274,13 @@ impl Records {
             .filter_map(|number| readable(format::read_stamp(vfs, directory, number), directory)?)
             .max_by_key(order);
         let stamps = [from_view, mirror_stamp, slot.map(|slot| Stamp::from(&slot.seen))];
+        let stamp = stamps.into_iter().flatten().max_by_key(order);
         Self {
-            stamp: stamps.into_iter().flatten().max_by_key(order),
+            // The disk's vendor logs this error when it starts.
+            stamp_error: slots
+                .err()
+                .filter(|error| stamp.is_none() && error.kind() != io::ErrorKind::NotFound),
+            stamp,
             mirror_stamp,
             view,
         }

@@ -101,16 +101,16 @@ impl DiskSlot {
         };
         let history = loop {
             let path = self.path().to_owned();
-            match detached::run(path, |path| Ok(DiskHistory::read(&Vfs::default(), path))).await {
+            let is_registered = self.roster.has_registered(&path);
+            let read = move |path: &Path| DiskHistory::read(&Vfs::default(), path, is_registered);
+            match detached::run(path, read).await {
                 Ok(history) => break history,
                 Err(error) => self.publish(&Unusable::io("read", self.path(), &error)),
             }
             sleep(TICK).await;
         };
         let reject = || self.publish(&Unusable::restored_elsewhere(self.path()));
-        replica
-            .until_accepted(&history, self.roster.has_registered(self.path()), &reject)
-            .await;
+        replica.until_accepted(&history, &reject).await;
     }
 
     /// Waits until the path holds a disk that it may use, and claims the disk.
