@@ -67,12 +67,6 @@ pub struct Environment {
     pub registry: Registry,
 }
 
-impl std::fmt::Debug for Environment {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Environment").finish_non_exhaustive()
-    }
-}
-
 /// Runs a node until `stop` is cancelled, then shuts it down gracefully. A damaged replica is rebuilt, and restarts with a new
 /// `environment`.
 ///

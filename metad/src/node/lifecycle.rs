@@ -57,14 +57,6 @@ pub struct MetadParts<'a> {
     pub issuing: Option<EnrolmentIssuer>,
 }
 
-impl std::fmt::Debug for MetadParts<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("MetadParts")
-            .field("data", &self.data)
-            .finish_non_exhaustive()
-    }
-}
-
 impl Metad {
     /// Opens the node without starting its background tasks.
     pub(crate) async fn open(config: MetadConfig, parts: MetadParts<'_>) -> Result<Arc<Self>, Error> {

@@ -152,15 +152,6 @@ pub struct GroupParts {
     pub seed: Option<u64>,
 }
 
-impl std::fmt::Debug for GroupParts {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("GroupParts")
-            .field("data", &self.data)
-            .field("peers", &self.peers)
-            .finish_non_exhaustive()
-    }
-}
-
 impl From<&MetadFile> for GroupConfig {
     fn from(file: &MetadFile) -> Self {
         let defaults = Self::member(file.advertised().to_owned());

@@ -171,14 +171,6 @@ pub struct LogStore {
     _guard: Option<OpenGuard>,
 }
 
-impl Debug for LogStore {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("LogStore")
-            .field("log", &self.shared.log)
-            .finish_non_exhaustive()
-    }
-}
-
 impl LogStore {
     /// Returns a weak reference, which does not keep the database open.
     pub(super) fn database(&self) -> Weak<LogDatabase> {

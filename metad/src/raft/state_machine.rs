@@ -66,14 +66,6 @@ pub struct StateMachine {
     guard: Option<OpenGuard>,
 }
 
-impl std::fmt::Debug for StateMachine {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("StateMachine")
-            .field("position", &self.position)
-            .finish_non_exhaustive()
-    }
-}
-
 impl StateMachine {
     /// Creates the state machine on the current state in `states`.
     ///

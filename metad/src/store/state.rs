@@ -443,16 +443,6 @@ enum View<'a> {
     Memory(Arc<Image>),
 }
 
-impl std::fmt::Debug for StateSnapshot<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let mut debug = f.debug_struct("StateSnapshot");
-        if let View::Rocks { snapshot, .. } = &self.view {
-            debug.field("sequence", &snapshot.sequence_number());
-        }
-        debug.finish_non_exhaustive()
-    }
-}
-
 impl StateSnapshot<'_> {
     /// Returns one of Raft's own rows as of the snapshot.
     pub fn raft_row(&self, name: &'static str) -> Result<Option<Bytes>, Error> {
