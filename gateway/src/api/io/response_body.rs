@@ -9,7 +9,6 @@ use futures::stream::BoxStream;
 use http::Response;
 use http_body::{Body, Frame, SizeHint};
 use prometheus::{Histogram, IntCounter};
-use std::fmt;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Instant;
@@ -45,24 +44,6 @@ pub(crate) enum ResponseBody {
     Keepalive(KeepaliveBody),
     /// The body of a recorded request.
     Recorded(Box<Self>, Box<Recording>),
-}
-
-impl fmt::Debug for ResponseBody {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Whole(bytes) => f
-                .debug_tuple("Whole")
-                .field(&bytes.as_ref().map(Bytes::len))
-                .finish(),
-            Self::Object { left, .. } => f
-                .debug_struct("Object")
-                .field("left", left)
-                .finish_non_exhaustive(),
-            Self::Streamed(_) => f.write_str("Streamed"),
-            Self::Keepalive(_) => f.write_str("Keepalive"),
-            Self::Recorded(body, _) => fmt::Debug::fmt(body, f),
-        }
-    }
 }
 
 impl ResponseBody {

@@ -28,6 +28,7 @@ const COOKIE_REFRESH_AFTER: Duration = Duration::from_millis(COOKIE_MS / 2);
 /// Probes that are waiting for a reply, by nonce.
 type PendingProbes = Arc<Mutex<HashMap<u64, oneshot::Sender<ProbeReply>>>>;
 
+#[derive(Debug)]
 struct ProbeReply {
     at: MonotonicTime,
     probe: Probe,
@@ -45,12 +46,6 @@ pub(super) struct PathProber {
     /// One socket for IPv4 and one for IPv6, each opened on first use.
     sockets: tokio::sync::Mutex<[Option<Socket>; 2]>,
     paths: Mutex<HashMap<VendorId, ProbeState>>,
-}
-
-impl std::fmt::Debug for ProbeReply {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "ProbeReply({:?})", self.probe)
-    }
 }
 
 /// The probing state of one vendor.

@@ -111,16 +111,6 @@ pub struct ObjectStream {
     failed: bool,
 }
 
-impl std::fmt::Debug for ObjectStream {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(
-            f,
-            "ObjectStream({}: {} of {})",
-            self.version, self.delivered, self.end
-        )
-    }
-}
-
 impl ObjectStream {
     /// Returns the number of plaintext bytes that have not been delivered yet.
     #[must_use]
