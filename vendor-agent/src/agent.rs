@@ -6,7 +6,7 @@ use crate::config_checks::check_config;
 use crate::data_path::ingest::DigestCheck;
 use crate::data_path::read::PlainBytes;
 use crate::data_path::{DataPath, SharedMemory};
-use crate::environment::{AgentEnvironment, ChunkParts, Environment, HopReports};
+use crate::environment::{ChunkParts, Environment, HopReports};
 use crate::error::{AgentError, DeviceFailure};
 use crate::heartbeat::Heartbeats;
 use crate::maintenance::Maintenance;
@@ -75,9 +75,8 @@ impl Agent {
     pub fn open(config: Config, environment: Environment) -> Result<Arc<Self>, AgentError> {
         // Validate before anything is written.
         check_config(&config, environment.devices.is_some())?;
-        let (key_seed, environment) = environment.split();
         let data_dir = DataDir::open(&config.data, |known| {
-            opening::choose_identity(&config, known, key_seed)
+            opening::choose_identity(&config, known, &*environment.key_seed)
         })?;
         Self::open_in(
             config,
@@ -92,7 +91,7 @@ impl Agent {
     pub(crate) fn open_in(
         config: Config,
         mut data_dir: DataDir,
-        mut environment: AgentEnvironment,
+        mut environment: Environment,
         memory: SharedMemory,
         files: OpenFiles,
     ) -> Result<Arc<Self>, AgentError> {

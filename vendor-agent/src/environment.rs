@@ -51,7 +51,7 @@ pub struct Environment {
     /// The wall clock, for the timestamps of storage receipts.
     pub wall: WallClock,
     /// Generates the vendor's secret key. It is called only once in the lifetime of a data directory.
-    pub key_seed: Box<dyn FnOnce() -> [u8; 32] + Send>,
+    pub key_seed: Randomness,
     pub metad: Arc<dyn MetadClient>,
     /// The client for other vendors.
     pub peers: Arc<dyn PeerSender>,
@@ -64,38 +64,8 @@ pub struct Environment {
     pub devices: Option<Vec<(String, Arc<dyn Device>)>>,
     /// Runs blocking work.
     pub workers: Workers,
-}
-
-/// [`Environment`] for an agent whose data directory is already open.
-pub(crate) struct AgentEnvironment {
-    pub(crate) clock: Arc<dyn MonotonicClock>,
-    pub(crate) wall: WallClock,
-    pub(crate) metad: Arc<dyn MetadClient>,
-    pub(crate) peers: Arc<dyn PeerSender>,
-    pub(crate) index: IndexBackend,
-    pub(crate) registry: Registry,
-    pub(crate) devices: Option<Vec<(String, Arc<dyn Device>)>>,
-    pub(crate) workers: Workers,
     /// The ID in the certificate. A vendor that has lost its data directory has no other until it registers.
-    pub(crate) certified_vendor: Option<VendorId>,
-}
-
-impl Environment {
-    /// Separates the key seed from the other dependencies.
-    pub(crate) fn split(self) -> (Box<dyn FnOnce() -> [u8; 32] + Send>, AgentEnvironment) {
-        let rest = AgentEnvironment {
-            clock: self.clock,
-            wall: self.wall,
-            metad: self.metad,
-            peers: self.peers,
-            index: self.index,
-            registry: self.registry,
-            devices: self.devices,
-            workers: self.workers,
-            certified_vendor: None,
-        };
-        (self.key_seed, rest)
-    }
+    pub certified_vendor: Option<VendorId>,
 }
 
 /// Generates 32 random bytes.

@@ -204,12 +204,13 @@ fn open_agents(
         let environment = Environment {
             clock: Arc::new(ullage_vendor_agent::SystemClock::default()),
             wall: Arc::new(std::time::SystemTime::now),
-            key_seed: Box::new(random_bytes),
+            key_seed: Arc::new(random_bytes),
             metad: Arc::new(InProcessMetad(calls.clone())),
             peers: Arc::new(peers.clone()),
             index: IndexBackend::SharedMemory(memory.clone()),
             registry: VendorMetrics::register(registry, &config.name)?,
             devices: None,
+            certified_vendor: None,
             workers: Workers::Threads,
         };
         Agent::open(config, environment)

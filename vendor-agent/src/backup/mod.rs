@@ -14,7 +14,7 @@ pub use crate::data_path::traffic::saved_backup_traffic;
 pub use reading::{read, read_device, stored_bytes};
 
 use crate::data_path::traffic::Traffic;
-use crate::environment::{AgentEnvironment, MetadClient};
+use crate::environment::{Environment, MetadClient};
 use crate::membership::Membership;
 use crate::metrics::Metrics;
 use crate::storage::Storage;
@@ -69,7 +69,7 @@ impl Following {
 impl Backups {
     pub(crate) fn new(
         name: String,
-        environment: &AgentEnvironment,
+        environment: &Environment,
         storage: &Arc<Storage>,
         membership: &Arc<Membership>,
         traffic: &Arc<Traffic>,

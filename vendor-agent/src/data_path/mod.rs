@@ -14,7 +14,7 @@ mod request_ids;
 pub(crate) mod traffic;
 
 use crate::config::Config;
-use crate::environment::AgentEnvironment;
+use crate::environment::Environment;
 use crate::error::AgentError;
 use crate::membership::Membership;
 use crate::metrics::Metrics;
@@ -63,7 +63,7 @@ pub(crate) struct DataPath {
 impl DataPath {
     pub(crate) fn new(
         config: &Config,
-        environment: &AgentEnvironment,
+        environment: &Environment,
         storage: &Arc<Storage>,
         membership: &Arc<Membership>,
         memory: SharedMemory,

@@ -21,7 +21,7 @@ mod sending;
 
 use crate::config::Config;
 use crate::data_path::DataPath;
-use crate::environment::AgentEnvironment;
+use crate::environment::Environment;
 use crate::membership::Membership;
 use crate::metrics::Metrics;
 use crate::storage::Storage;
@@ -64,7 +64,7 @@ pub(crate) struct Maintenance {
 impl Maintenance {
     pub(crate) fn new(
         config: &Config,
-        environment: &AgentEnvironment,
+        environment: &Environment,
         storage: &Arc<Storage>,
         membership: &Arc<Membership>,
         data_path: &DataPath,

@@ -7,7 +7,7 @@ use super::host::{HostState, Media};
 use super::local_peers::LocalPeers;
 use crate::agent::{Agent, OpenFiles};
 use crate::config::Config;
-use crate::environment::{AgentEnvironment, Randomness, random_u64};
+use crate::environment::{Environment, Randomness, random_u64};
 use crate::error::AgentError;
 use crate::membership::ca_rotation::CaFollower;
 use crate::membership::enrol::{Enroller, EnrolmentResult, EnrolmentState};
@@ -122,9 +122,10 @@ pub(super) async fn enrol_and_open(
         random: Box::new(move || random_u64(&jitter)),
         open: NetworkMetrics::register(&registry)?.gateway_connections,
     };
-    let parts = AgentEnvironment {
+    let parts = Environment {
         clock: Arc::clone(&environment.clock),
         wall: Arc::clone(&environment.wall),
+        key_seed: Arc::clone(&environment.random),
         metad: Arc::clone(&metad) as _,
         peers: Arc::new(LocalPeers {
             roster: host.roster.clone(),

@@ -18,14 +18,14 @@ const KEY: &str = "ullage-vendor-key";
 async fn start(config: Config, seed: u8, metad: &Arc<FakeMetad>) -> RunningAgent {
     let peers = Arc::new(Peers::default());
     let mut environment = environment(Arc::clone(metad), Arc::clone(&peers));
-    environment.key_seed = Box::new(move || [seed; 32]);
+    environment.key_seed = Arc::new(move || [seed; 32]);
     start_with(config, environment, Arc::clone(metad), &peers).await
 }
 
 /// Expects the agent to fail to start, and returns the directory and the reason from its error.
 fn startup_error(config: Config, seed: u8) -> (PathBuf, String) {
     let mut environment = environment(FakeMetad::new(1), Arc::default());
-    environment.key_seed = Box::new(move || [seed; 32]);
+    environment.key_seed = Arc::new(move || [seed; 32]);
     match Agent::open(config, environment) {
         Err(AgentError::Foreign { path, reason }) => (path, reason),
         Err(error) => panic!("{error}"),
@@ -100,7 +100,7 @@ async fn starting_before_the_disks_are_mounted_does_not_lose_the_vendor_identity
     // The new key does not replace the original one even after another start, which initializes devices in
     // the empty mount points.
     let mut environment = environment(Arc::clone(&metad), Arc::default());
-    environment.key_seed = Box::new(|| [3; 32]);
+    environment.key_seed = Arc::new(|| [3; 32]);
     let agent = Agent::open(settings.clone(), environment).unwrap();
     assert_eq!(agent.public_key(), unknown_key.public_key());
     drop(agent);

@@ -496,7 +496,7 @@ pub fn environment(metad: Arc<FakeMetad>, peers: Arc<Peers>) -> Environment {
     Environment {
         clock: Arc::new(SystemClock::default()),
         wall: Arc::new(std::time::SystemTime::now),
-        key_seed: Box::new(move || {
+        key_seed: Arc::new(move || {
             let mut seed = [9; 32];
             seed[..8].copy_from_slice(&vendor.to_le_bytes());
             seed
@@ -507,6 +507,7 @@ pub fn environment(metad: Arc<FakeMetad>, peers: Arc<Peers>) -> Environment {
         workers: Workers::Threads,
         registry: prometheus::Registry::new(),
         devices: None,
+        certified_vendor: None,
     }
 }
 
