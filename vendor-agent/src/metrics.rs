@@ -167,6 +167,11 @@ pub enum DeviceErrorKind {
 impl DeviceErrorKind {
     const ALL: [Self; 3] = [Self::Write, Self::Read, Self::Damaged];
 
+    /// Classifies the read of a copy that is either `lost` or damaged.
+    pub(crate) fn of_failed_read(lost: bool) -> Self {
+        if lost { Self::Read } else { Self::Damaged }
+    }
+
     fn label(self) -> &'static str {
         match self {
             Self::Write => "write",

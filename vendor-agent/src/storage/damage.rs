@@ -41,11 +41,7 @@ impl Damage {
     /// Records that `device` did not return `copy` intact: counts the error, queues the copy for reporting,
     /// and starts an urgent scrub of the device.
     pub(crate) fn record_read_failure(&self, device: DeviceId, copy: CopyId, lost: bool) {
-        let failure = if lost {
-            DeviceErrorKind::Read
-        } else {
-            DeviceErrorKind::Damaged
-        };
+        let failure = DeviceErrorKind::of_failed_read(lost);
         self.metrics.count_device_error(device, failure);
         self.scrubs.damage_found(copy, Some(device));
         self.record_damaged(copy, lost);

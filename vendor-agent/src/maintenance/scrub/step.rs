@@ -211,11 +211,7 @@ impl Scrubber {
     /// Unlike `Damage::record_read_failure`, this starts no scrub, and waits instead of dropping the copy if
     /// the report is full.
     async fn report_scrubbed_damage(&self, device: DeviceId, copy: CopyId, lost: bool) {
-        let failure = if lost {
-            DeviceErrorKind::Read
-        } else {
-            DeviceErrorKind::Damaged
-        };
+        let failure = DeviceErrorKind::of_failed_read(lost);
         self.metrics.count_device_error(device, failure);
         while !self.storage.damage.try_queue_damaged(copy, lost, LOST_MAX) {
             sleep(POLL_INTERVAL).await;
