@@ -8,7 +8,7 @@ use ullage_model::cluster_time::ClusterTime;
 use ullage_model::fat::reservation::ReservationState;
 use ullage_model::ids::{ReservationId, UserId, VendorId};
 use ullage_model::rejection::ReservationProblem;
-use ullage_model::units::{parse_bytes, parse_duration};
+use ullage_model::units::parse_duration;
 use ullage_s3_protocol::time::UnixMs;
 
 /// The header with which a write names the reservation that it takes its space from.
@@ -176,11 +176,6 @@ pub(crate) fn parse_name(text: &str) -> Option<ReservationId> {
     let number = text.strip_prefix(PREFIX).unwrap_or(text);
     let is_number = !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit());
     number.parse().ok().filter(|_| is_number).map(ReservationId)
-}
-
-/// Parses a human-readable size such as `100GiB`. The error describes the expected format.
-pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
-    parse_bytes(text)
 }
 
 /// Parses a duration such as `7d` or `12h` into milliseconds. The error describes the expected format.

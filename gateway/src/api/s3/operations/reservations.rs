@@ -5,7 +5,7 @@ mod documents;
 
 use super::operation::Support::Yes;
 use super::operation::{Handler, Operation, Work, respond_without_body};
-use crate::api::reservations::{self, Reservation, parse_name, parse_size, parse_ttl};
+use crate::api::reservations::{self, Reservation, parse_name, parse_ttl};
 use crate::api::s3::call::Call;
 use crate::api::s3::route::Verb::{Delete, Get, Post};
 use crate::s3_errors::s3_error;
@@ -15,6 +15,7 @@ use ullage_gateway_core::error::Error;
 use ullage_model::ids::ReservationId;
 use ullage_model::levels::RESERVATION_LEVEL;
 use ullage_model::rejection::Rejection;
+use ullage_model::units::parse_bytes;
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::convert::DEFAULT_CLASS;
 use ullage_s3_protocol::requests::listing::key_parameter;
@@ -105,7 +106,7 @@ impl CreateReservationRequest {
             })
         });
         Ok(Self {
-            bytes: required_parameter(head, "size", "a size such as 100GiB", parse_size)?,
+            bytes: required_parameter(head, "size", "a size such as 100GiB", parse_bytes)?,
             lifetime_ms: required_parameter(head, "for", "a duration such as 7d or 12h", parse_ttl)?,
             class: key_parameter(head, "class")?.unwrap_or_else(|| DEFAULT_CLASS.to_owned()),
             max_price: max_price.transpose()?,
