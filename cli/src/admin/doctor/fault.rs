@@ -98,14 +98,11 @@ pub(in crate::admin) fn causes(error: &reqwest::Error) -> String {
     if error.is_timeout() {
         return "timed out".to_owned();
     }
-    let mut causes: Vec<String> = Vec::new();
-    let mut next = error.source();
-    while let Some(cause) = next {
-        causes.push(cause.to_string());
-        next = cause.source();
+    let mut innermost: &dyn Error = error;
+    while let Some(cause) = innermost.source() {
+        innermost = cause;
     }
-    // The outer causes add nothing to the innermost one.
-    causes.pop().unwrap_or_else(|| error.to_string())
+    innermost.to_string()
 }
 
 #[cfg(test)]
