@@ -37,14 +37,6 @@ pub struct MetadNodes {
     direct: OnceLock<DirectMetad>,
 }
 
-impl std::fmt::Debug for MetadNodes {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("MetadNodes")
-            .field(&self.addresses().known())
-            .finish()
-    }
-}
-
 impl MetadNodes {
     /// Creates a client for the nodes at `addresses` (`host:port`) that uses the connections of `channel`.
     #[must_use]
