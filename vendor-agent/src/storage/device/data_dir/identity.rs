@@ -242,16 +242,7 @@ fn read_key(path: &Path) -> Result<Option<SigningKey>, AgentError> {
 pub(crate) fn parse_key(path: &Path, text: &str) -> Result<SigningKey, AgentError> {
     let text = text.trim();
     let mut key = [0; 32];
-    let is_valid = text.len() == 64
-        && key.iter_mut().enumerate().all(|(index, byte)| {
-            text.get(index * 2..index * 2 + 2)
-                .and_then(|digits| u8::from_str_radix(digits, 16).ok())
-                .is_some_and(|value| {
-                    *byte = value;
-                    true
-                })
-        });
-    if is_valid {
+    if hex::decode_to_slice(text, &mut key).is_ok() {
         Ok(SigningKey::from_seed(&key))
     } else {
         Err(AgentError::Foreign {
