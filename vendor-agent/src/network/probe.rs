@@ -1,6 +1,6 @@
 //! Responds to path probes. Each probe datagram gets a reply of the same length, provided that it carries a
 //! cookie that was issued over an authenticated connection. The gateway scores the path. Vendors that share a
-//! port have their own cookies, so the probes for a stopped vendor get no reply.
+//! port have their own cookies, so the probes for a stopped vendor get no reply. Nor do those for a vendor that cannot serve.
 
 use crate::environment::MonotonicClock;
 use parking_lot::Mutex;

@@ -59,7 +59,12 @@ impl Roster {
     }
 
     pub(super) fn reply_to_probe(&self, bytes: &[u8], ttl_left: Option<u8>) -> Option<[u8; PROBE_BYTES]> {
-        self.find(|opened| opened.cookies.reply(bytes, ttl_left))
+        self.find(|opened| {
+            opened
+                .cookies
+                .reply(bytes, ttl_left)
+                .filter(|_| opened.agent.can_serve())
+        })
     }
 
     /// Returns the agent that acts as `vendor`. An inactive one may be a clone of a vendor on another machine.

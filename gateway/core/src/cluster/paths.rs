@@ -365,9 +365,21 @@ impl PathTable {
         self.with(vendor, |path| path.reachability.add(0.0));
     }
 
-    /// Lets the next probe alone determine whether the vendor is reachable. Failed transfers still count.
-    pub fn forget_failed_probes(&self, vendor: VendorId) {
-        self.with(vendor, |path| path.reachability = Mean::default());
+    /// Returns the vendors that are in a cooldown, in no particular order.
+    #[must_use]
+    pub fn cooling_down(&self, now: MonotonicTime) -> Vec<VendorId> {
+        let paths = self.paths.lock();
+        let cooling = paths.iter().filter(|(_, path)| path.cooldown_until > now);
+        cooling.map(|(vendor, _)| *vendor).collect()
+    }
+
+    /// Forgets the failed probes and transfers of an outage that has ended.
+    pub fn forget_outage(&self, vendor: VendorId, now: MonotonicTime) {
+        self.with(vendor, |path| {
+            path.reachability = Mean(Some(1.0));
+            path.failures = 0.0;
+            path.record_success(now);
+        });
     }
 
     /// Records that another vendor could not forward a chunk to `vendor`. That may be the sender's fault, so

@@ -1,6 +1,9 @@
 //! Schedules the probes of the paths to vendors. Each vendor is probed periodically with jitter, the number
 //! of concurrent probes is limited, and dead or revoked vendors are not probed. The agent client sends the
 //! probes, and the path table interprets the results.
+//!
+//! A layout may need every disk, so new chunks have less redundancy while one is avoided. Such a disk is
+//! probed every second, and is used again as soon as a probe shows that its outage has ended.
 
 use crate::cluster::session::ClusterView;
 use crate::data::engine::Engine;
@@ -25,6 +28,15 @@ pub async fn run(engine: Arc<Engine>) {
     loop {
         let view = engine.keeper.session().view();
         update_schedule(&engine, &view, &mut due);
+        let mut cooling_disks = engine
+            .context
+            .paths
+            .cooling_down(engine.context.clock.monotonic());
+        cooling_disks.retain(|vendor| is_disk(&view, *vendor));
+        for vendor in &cooling_disks {
+            let tick = engine.keeper.next_tick(SESSION_MAINTENANCE_INTERVAL);
+            due.entry(*vendor).and_modify(|at| *at = tick.min(*at));
+        }
         let now = Instant::now();
         let ready: Vec<VendorId> = due
             .iter()
@@ -63,20 +75,22 @@ pub async fn run(engine: Arc<Engine>) {
             biased;
             Some((vendor, probed)) = probes.next(), if !probes.is_empty() => {
                 in_flight.remove(&vendor);
-                match (due.get_mut(&vendor), probed) {
-                    // The vendor is starting or has no online device, which is not a fault of its path.
-                    (Some(at), Err(ChunkRejection::NotReady)) => *at = Instant::now() + SESSION_MAINTENANCE_INTERVAL,
-                    (Some(at), probed) => {
-                        // A stripe may need every disk, so one that was merely starting must be used again at once.
-                        if probed.is_err() && view.sites([&vendor]).iter().any(|site| site.is_disk) {
-                            unreached_disks.insert(vendor);
-                            *at = Instant::now() + SESSION_MAINTENANCE_INTERVAL;
-                        } else if unreached_disks.remove(&vendor) {
-                            engine.context.paths.forget_failed_probes(vendor);
-                        }
-                        record_result(&engine, vendor, probed);
-                    }
-                    (None, _) => {}
+                let Some(at) = due.get_mut(&vendor) else { continue };
+                // The vendor is starting or has no online device, which is not a fault of its path.
+                let is_unready = matches!(probed, Err(ChunkRejection::NotReady));
+                let has_failed = probed.is_err();
+                // A vendor that has restarted ignores the old cookie, which reveals an outage between two probes.
+                let may_have_restarted = probed.as_ref().is_ok_and(|echo| echo.lost > 0) && cooling_disks.contains(&vendor);
+                if !is_unready {
+                    record_result(&engine, vendor, probed);
+                }
+                if has_failed && is_disk(&view, vendor) {
+                    unreached_disks.insert(vendor);
+                } else if unreached_disks.remove(&vendor) || may_have_restarted {
+                    engine.context.paths.forget_outage(vendor, engine.context.clock.monotonic());
+                }
+                if is_unready || unreached_disks.contains(&vendor) {
+                    *at = Instant::now() + SESSION_MAINTENANCE_INTERVAL;
                 }
             }
             () = tokio::time::sleep_until(wake_at) => {}
@@ -105,6 +119,10 @@ fn update_schedule(engine: &Engine, view: &ClusterView, due: &mut BTreeMap<Vendo
         .context
         .flows
         .retain_vendors(|vendor| view.vendors.contains_key(&vendor));
+}
+
+fn is_disk(view: &ClusterView, vendor: VendorId) -> bool {
+    view.sites([&vendor]).iter().any(|site| site.is_disk)
 }
 
 fn record_result(

@@ -1,10 +1,11 @@
-//! Disks that return from a snapshot, and lack copies that the metadata lists.
+//! Disks that return after an outage, or from a snapshot that lacks copies that the metadata lists.
 
 use anyhow::{Context as _, ensure};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 use ullage_admin_api::repair::GetRepairOverview;
-use ullage_integration::disks::{DiskStore, Ledger, Medium};
+use ullage_integration::disks::{BUCKET, DiskStore, Ledger, Medium};
 use ullage_integration::retry::Fault;
 use ullage_integration::{seed, settle};
 
@@ -79,4 +80,57 @@ async fn rolled_back_machine_is_no_protection_until_it_is_repaired() -> anyhow::
 #[tokio::test(flavor = "multi_thread")]
 async fn rolled_back_disk_with_a_current_index_is_no_protection_until_it_is_repaired() -> anyhow::Result<()> {
     roll_back(false).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_use_a_returning_disk_without_waiting_for_its_cooldown() -> anyhow::Result<()> {
+    let mut store =
+        DiskStore::plan_in_memory(1, &[Medium::Directory; 2])?.context("directories need no privileges")?;
+    store.start().await?;
+    let admin = store.admin(0);
+    let s3 = store.s3(0);
+    let mut ledger = Ledger::create(&s3, 1).await?;
+    // An object whose only copy is on the first disk makes the gateway try that disk during its outage.
+    admin.run(&["repair", "pause"])?;
+    store.disk(0, 1).unmount()?;
+    store.wait_for_disks(1).await?;
+    let key = ledger
+        .put(&store.s3(0).retrying(Fault::FailedDisk), 100_000)
+        .await?;
+    store.disk(0, 1).mount()?;
+    store.wait_for_disks(2).await?;
+    let vendor = store.vendor(0, 0)?.vendor;
+    let is_avoided = || {
+        let paths = admin.paths()?;
+        anyhow::Ok(
+            paths
+                .iter()
+                .any(|path| path.vendor == vendor && path.discarded.is_some()),
+        )
+    };
+
+    store.disk(0, 0).unmount()?;
+    settle::until(settle::deadline(), async || {
+        let row = store.vendor(0, 0)?;
+        ensure!(row.state != "alive", "{row:?}");
+        Ok(())
+    })
+    .await?;
+    // Six failures raise the cooldown to 30 seconds.
+    for _ in 0..6 {
+        s3.get(BUCKET, &key).await?.expect(503)?;
+    }
+    ensure!(is_avoided()?);
+    store.disk(0, 0).mount()?;
+    store.wait_for_disks(2).await?;
+    settle::until(Duration::from_secs(15), async || {
+        ensure!(!is_avoided()?, "{:?}", admin.paths()?);
+        Ok(())
+    })
+    .await?;
+    let key = ledger
+        .put(&store.s3(0).retrying(Fault::FailedDisk), 100_000)
+        .await?;
+    assert_eq!(admin.fat_show(BUCKET, &key)?.chunks[0].copies.len(), 2);
+    Ok(())
 }
