@@ -174,10 +174,19 @@ impl History {
         }
     }
 
-    /// Discards the reads that have completed since `instant`.
+    /// Discards the reads and failed preconditions that have completed since `instant`.
     pub fn discard_reads_since(&self, instant: u64) {
         for operation in self.record().keys.values_mut().flatten() {
-            if operation.completed > instant && matches!(operation.action, Action::Read(_)) {
+            if operation.completed > instant
+                && matches!(
+                    operation.action,
+                    Action::Read(_)
+                        | Action::Write {
+                            done: Some(false),
+                            ..
+                        }
+                )
+            {
                 operation.action = Action::NoOp;
             }
         }

@@ -228,7 +228,7 @@ fn advance(
         .ok()
         .and_then(|overlap| segment.entries.get(overlap..))
         .unwrap_or_default();
-    // Two histories can part within the overlap. The segment's end hides that if a leadership begins in its remaining entries.
+    // Two histories can diverge within the overlap. The segment's end hides that if a leadership begins in its remaining entries.
     if !entries.is_empty() {
         check_history(
             index,

@@ -1,6 +1,7 @@
 //! Requests a peer's stamp, for a sole voter that may have forgotten that it has peers.
 
 use super::link::{ConnectionKind, IDENTIFY_TIMEOUT, identify};
+use super::mirror::SCAN_TIMEOUT;
 use super::wire::{
     Addressed, COMMITTED, Committed, CommittedRequest, DISK_STAMP, PeerError, PeerHeader, PeerResponse,
 };
@@ -19,8 +20,8 @@ pub(crate) struct PeerProbe {
     pub(crate) incarnation: Incarnation,
     /// The nodes that are no witnesses.
     pub(crate) ignored: BTreeSet<u64>,
-    /// Whether an empty peer reports the stamp of its disks. Only a stopped replica can be compared with that, because they follow a
-    /// running one.
+    /// Whether an empty peer reports the stamp of its disks. It is set only before Raft starts, because a running leader keeps
+    /// advancing that stamp.
     pub(crate) includes_disks: bool,
 }
 
@@ -35,9 +36,10 @@ impl PeerProbe {
             channel: ConnectionKind::Other as u8,
         };
         if !peer.initialised && self.includes_disks {
+            let timeout = SCAN_TIMEOUT + IDENTIFY_TIMEOUT;
             let call = self
                 .client
-                .call(&target, DISK_STAMP.path, &self.incarnation, IDENTIFY_TIMEOUT);
+                .call(&target, DISK_STAMP.path, &self.incarnation, timeout);
             return call.await.unwrap_or_else(|error| report_of_failure(&error));
         }
         // A peer with this replica's ID is its clone, which `displacement` handles.

@@ -56,7 +56,8 @@ route_table! {
         TRANSFER "/v1/raft/transfer": METAD, SMALL_BYTES_MAX;
         /// `IdentifyRequest` → `PeerInfo`. The request does not name its recipient.
         IDENTIFY "/v1/raft/who": METAD, SMALL_BYTES_MAX;
-        /// `Incarnation` → `Report`: the newest stamp on an empty node's disks. It has no header, which would make the node join.
+        /// `Incarnation` → `Report`: the newest stamp on an empty node's disks. It omits the peer header, because that
+        /// would make the node join.
         DISK_STAMP "/v1/raft/disk-stamp": METAD, SMALL_BYTES_MAX;
         /// `Addressed<JoinAnnouncement>` → `PeerResponse<()>`: a node announces its address, and the leader adds it
         /// as a learner or updates the address.

@@ -6,11 +6,12 @@ use super::{Environment, listen};
 use crate::config::MetadFile;
 use crate::error::Error;
 use crate::history::{
-    self, History, Obstacle, Relation, Report, Restore, Source, Verdict, Waited, Witness, evaluate,
+    self, History, Obstacle, Relation, Report, Restore, Source, Stamp, Verdict, Waited, Witness, evaluate,
 };
 use crate::raft::{StoredReplica, superseded_by};
 use crate::store::{DataDirectory, Pace, RECOVERED, before_restore, quarantine, run_blocking};
 use prometheus::Registry;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -69,6 +70,7 @@ pub(super) async fn run(
         collector,
         state,
         rejected_mirror: None,
+        peer_stamps: BTreeMap::new(),
     };
     let deciding = async {
         let _done = done.drop_guard();
@@ -111,6 +113,8 @@ struct Start<'a> {
     state: DataState,
     /// Why a loaded mirror was unusable with these disks. Loading takes long, so it is repeated only when they change.
     rejected_mirror: Option<(Vec<Witness>, String)>,
+    /// The last stamp of each peer, by its name.
+    peer_stamps: BTreeMap<String, Stamp>,
 }
 
 impl Start<'_> {
@@ -128,6 +132,7 @@ impl Start<'_> {
         loop {
             let waited = Waited::of(started.elapsed(), timeout);
             let mut found = self.collector.collect(&self.state, waited).await?;
+            self.remember_peers(&mut found);
             self.rejected_mirror
                 .take_if(|(disks, _)| *disks != disks_of(&found));
             for mirror in &mut found.evidence.mirrors {
@@ -169,6 +174,20 @@ impl Start<'_> {
                 Verdict::Join | Verdict::Restore => return self.discard_replica(&found, verdict).await,
             }
             sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// A peer's stamp still counts after the peer has stopped, as it must before a restore.
+    fn remember_peers(&mut self, found: &mut Collected) {
+        let witnesses = found.names.iter().zip(&mut found.evidence.witnesses);
+        for (name, peer) in witnesses.filter(|(_, witness)| witness.source == Source::Peer) {
+            match (peer.report, self.peer_stamps.get(name)) {
+                (Report::Stamp(stamp), _) => {
+                    self.peer_stamps.insert(name.clone(), stamp);
+                }
+                (Report::Absent, Some(stamp)) => peer.report = Report::Stamp(*stamp),
+                (Report::Absent | Report::Blank, _) => {}
+            }
         }
     }
 

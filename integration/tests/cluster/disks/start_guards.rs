@@ -16,7 +16,7 @@ async fn stopped_store() -> anyhow::Result<(DiskStore, Ledger)> {
     Ok((store, ledger))
 }
 
-/// A disk that is full when its vendor registers keeps an identity without a store.
+/// If a disk is full when its vendor registers, its identity file lacks the store's ID.
 #[tokio::test(flavor = "multi_thread")]
 async fn chunks_alone_prevent_a_new_store() -> anyhow::Result<()> {
     let (mut store, mut ledger) = stopped_store().await?;

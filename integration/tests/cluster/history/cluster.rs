@@ -9,6 +9,7 @@ use ullage_integration::retry::Fault;
 use ullage_integration::settle;
 use ullage_integration::vendor_backup::wait_for_backup;
 
+const WAITS: &str = "waiting for the other metadata nodes";
 const REJOINS: &str = "rebuilding this metadata replica from the other nodes";
 
 #[tokio::test(flavor = "multi_thread")]
@@ -123,29 +124,53 @@ async fn first_server_that_has_run_alone_on_its_snapshot_does_not_stop_its_peers
 
 #[tokio::test(flavor = "multi_thread")]
 async fn disks_of_emptied_peers_keep_the_first_server_from_serving_its_snapshot() -> anyhow::Result<()> {
+    let (mut store, mut ledger) = roll_back_first_server_and_empty_its_peers().await?;
+    (0..3).try_for_each(|machine| store.machine(machine).spawn())?;
+    store.wait_for_log(0, WAITS).await?;
+    let log = store.log(0)?;
+    ensure!(
+        log.contains("has seen later writes") && log.contains(ADVICE),
+        "{log}"
+    );
+
+    // The message is repeated after 30 seconds, when a start no longer waits for absent peers.
+    (1..3).try_for_each(|machine| store.kill(machine))?;
+    settle::until(settle::deadline(), async || {
+        ensure!(
+            store.log(0)?[log.len()..].contains(WAITS),
+            "the node has not logged that it still waits"
+        );
+        Ok(())
+    })
+    .await?;
+    store.s3(0).get(BUCKET, "object-1").await?.expect(503)?;
+
+    store.kill(0)?;
+    restore(&mut store, &mut ledger).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_ignores_a_mirror_from_before_the_first_server_had_peers() -> anyhow::Result<()> {
+    let (mut store, mut ledger) = roll_back_first_server_and_empty_its_peers().await?;
+    store.lose_data(0)?;
+    restore(&mut store, &mut ledger).await
+}
+
+async fn roll_back_first_server_and_empty_its_peers() -> anyhow::Result<(DiskStore, Ledger)> {
     let (mut store, mut ledger, snapshot) = grow().await?;
     write_until_stamped(&store, &mut ledger, &[store.path(1, 0), store.path(2, 0)]).await?;
     wait_for_backup(&store.admin(0))?;
     store.kill(0)?;
     snapshot.put_back()?;
     (1..3).try_for_each(|machine| store.lose_data(machine))?;
-    (0..3).try_for_each(|machine| store.machine(machine).spawn())?;
-    store
-        .wait_for_log(0, "waiting for the other metadata nodes")
-        .await?;
-    let log = store.log(0)?;
-    ensure!(
-        log.contains("has seen later writes") && log.contains(ADVICE),
-        "{log}"
-    );
-    store.s3(0).get(BUCKET, "object-1").await?.expect(503)?;
+    Ok((store, ledger))
+}
 
-    // The mirror on its disk is as old as the replica.
-    (0..3).try_for_each(|machine| store.lose_data(machine))?;
+async fn restore(store: &mut DiskStore, ledger: &mut Ledger) -> anyhow::Result<()> {
     store.set_flag_on_all("--restore-from", "vendors");
     store.start().await?;
-    check(&store, 0, &mut ledger).await?;
-    write(&store, 1, &mut ledger).await
+    check(store, 0, ledger).await?;
+    write(store, 1, ledger).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

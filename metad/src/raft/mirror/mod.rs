@@ -27,6 +27,7 @@ mod writer;
 pub(crate) use rebuild::FoundMirrors;
 pub(crate) use saved_time::SavedTime;
 pub(crate) use survey::{DiskSurvey, newest_disk_stamp};
+pub(crate) use view::SCAN_TIMEOUT;
 
 use super::health::Health;
 use super::metrics::Metrics;

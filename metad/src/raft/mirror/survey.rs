@@ -8,6 +8,7 @@ use super::view::{DiskView, LocalViews, SCAN_TIMEOUT, View};
 use crate::config::Surroundings;
 use crate::history::{DiskHistory, Incarnation, Report, Source, Stamp, Witness};
 use crate::store::{DataDirectory, Identity, NO_CLUSTER};
+use std::borrow::Borrow;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::io;
@@ -178,7 +179,7 @@ impl DiskSurvey {
     }
 }
 
-/// Returns how far the disks of a node have seen `incarnation`. Other incarnations prove nothing, because they may be trials. Blocks.
+/// Returns the newest stamp of `incarnation` on the node's disks. Other incarnations prove nothing, because they may be trials. Blocks.
 pub(crate) fn newest_disk_stamp(data: &DataDirectory, incarnation: Incarnation) -> Report {
     let report = data
         .disks()
@@ -193,7 +194,7 @@ pub(crate) fn newest_disk_stamp(data: &DataDirectory, incarnation: Incarnation) 
         .max_by_key(|stamp| stamp.position.map(|position| position.index));
     match newest {
         Some(stamp) => Report::Stamp(stamp),
-        None if found.iter().any(|(_, records)| records.is_none()) => Report::Absent,
+        None if !found.is_empty() && found.iter().all(|(_, records)| records.is_none()) => Report::Absent,
         None => Report::Blank,
     }
 }
@@ -256,7 +257,7 @@ impl Records {
         let slots = vfs
             .open(&file, Open::Read)
             .and_then(|mut it| whole_file::read_from(&mut it, whole_file::SMALL));
-        let slot = slots.as_ref().ok().and_then(|slots| Slot::newest(slots));
+        let slot = readable(slots.as_ref(), &file).and_then(|slots| Slot::newest(slots));
         // A view shows a restore before the vendor has a new stamp. Earlier releases wrote only views.
         let from_view = view.as_ref().map(|found| Stamp {
             incarnation: found.view.origin.incarnation(),
@@ -276,7 +277,6 @@ impl Records {
         let stamps = [from_view, mirror_stamp, slot.map(|slot| Stamp::from(&slot.seen))];
         let stamp = stamps.into_iter().flatten().max_by_key(order);
         Self {
-            // The disk's vendor logs this error when it starts.
             stamp_error: slots
                 .err()
                 .filter(|error| stamp.is_none() && error.kind() != io::ErrorKind::NotFound),
@@ -287,8 +287,8 @@ impl Records {
     }
 }
 
-fn readable<T>(read: io::Result<T>, path: &Path) -> Option<T> {
-    if let Err(error) = &read
+fn readable<T>(read: Result<T, impl Borrow<io::Error>>, path: &Path) -> Option<T> {
+    if let Err(error) = read.as_ref().map_err(Borrow::<io::Error>::borrow)
         && error.kind() != io::ErrorKind::NotFound
     {
         tracing::warn!(%error, path = %path.display(), "cannot read what a disk records about the metadata");

@@ -23,7 +23,7 @@ use ullage_protocol::machine::{MachineReport, PathState};
 const DISK_FILE: &str = "view";
 const LOCAL_FILE: &str = "mirror-view";
 /// How long one scan waits for the views on the disks. A start repeats the scan while it needs a disk that is still spinning up.
-pub(super) const SCAN_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The replica that wrote a view.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
