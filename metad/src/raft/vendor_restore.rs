@@ -397,16 +397,16 @@ impl Restoring<'_> {
         let mut positions = catalog.positions(cluster);
         let newest_founded = positions.keys().copied().max().unwrap_or_default();
         let (incarnations, holders) = catalog.witnesses(cluster, self.until(), &[]);
-        for (founded, names) in incarnations
-            .votes(&holders, self.until())
-            .split_off(&reached.0.plus(1))
-        {
+        let mut votes = incarnations.votes(&holders, self.until());
+        // An incarnation that ended before its disks had saved a mark has files, but no vote.
+        let is_ignored = |founded: &WallTime, _: &mut u64| incarnations.start(*founded) <= self.until();
+        // A member of the store that holds such a history is then reported as `restore_missed_backup`.
+        for (founded, _) in positions.extract_if(reached.0.plus(1).., is_ignored) {
+            let names = votes.remove(&founded).unwrap_or_default();
             tracing::warn!(
                 target: LOG_TARGET, restored_at = format_time(founded), on = names.join(", "),
                 "ignoring the history of a later restore, because most disks hold an earlier one. Unless that restore was a trial, restore again with only its disks"
             );
-            // A member of the store that holds this history is then reported as `restore_missed_backup`.
-            positions.remove(&founded);
         }
         let (founded, index) = positions.into_iter().fold(reached, Ord::max);
         let origin = RestoreOrigin {

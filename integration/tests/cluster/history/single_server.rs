@@ -5,6 +5,7 @@ use crate::nodes::ensure_rejected;
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use std::fs;
+use std::path::PathBuf;
 use std::time::SystemTime;
 use ullage_integration::daemon::{output_within, ready_deadline};
 use ullage_integration::disks::{BUCKET, DiskStore, Medium};
@@ -27,16 +28,23 @@ async fn trial_restore_and_original_leave_each_others_disks_untouched() -> anyho
     store.remove_flag(trial, "--peers");
     store.set_flag(trial, "--restore-from", backup.display());
     store.start_machine(trial).await?;
+    let marks = store.path(trial, 0).join("ullage-disk/device/backup/marks");
     settle::until(settle::deadline(), async || {
         let disks: Vec<Value> = store.admin(trial).get("/v1/disks")?;
         ensure!(
             disks.iter().any(|disk| disk["metadata_mirror"] == true),
             "{disks:?}"
         );
+        ensure!(
+            stamp_path(&store, trial, 0).exists() && marks.exists(),
+            "the trial's disk lacks a stamp or a backup"
+        );
         Ok(())
     })
     .await?;
     store.kill(trial)?;
+    // A trial can end between its first backup file and its first mark.
+    fs::remove_file(marks)?;
     let originals = Vec::from_iter((0..DISKS).map(|disk| store.path(0, disk)));
     let original_files = || Vec::from_iter(originals.iter().map(|path| files(path)));
     let before = original_files();
@@ -80,10 +88,7 @@ async fn trial_restore_and_original_leave_each_others_disks_untouched() -> anyho
     store.kill(0)?;
     fs::remove_dir_all(store.path(0, stray).join("ullage-disk/metadata"))?;
     // A read error must not make the disk look as if it had no stamp.
-    let stamp = store
-        .path(0, stray)
-        .join("ullage-disk/device")
-        .join(ullage_protocol::stamp_file::FILE);
+    let stamp = stamp_path(&store, 0, stray);
     let saved = store.nodes.directory().join("saved-stamp");
     fs::rename(&stamp, &saved)?;
     fs::create_dir(&stamp)?;
@@ -323,4 +328,11 @@ pub(super) async fn mirror_disk(store: &DiskStore) -> anyhow::Result<usize> {
             .context("no disk has a mirror")
     })
     .await
+}
+
+fn stamp_path(store: &DiskStore, machine: usize, disk: usize) -> PathBuf {
+    store
+        .path(machine, disk)
+        .join("ullage-disk/device")
+        .join(stamp_file::FILE)
 }

@@ -21,6 +21,7 @@ use observe::{Outcome, State};
 use rand::Rng;
 use rand::seq::SliceRandom;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use ullage_integration::damage::accidents::advice;
 use ullage_integration::damage::accidents::expectation::Expectation;
 use ullage_integration::damage::accidents::plan::{
@@ -34,6 +35,8 @@ const STAMP_MS: u64 = 6_000;
 const MARK_MS: u64 = 15_000;
 /// A start waits 30 s for absent disks.
 const MISSING_MS: u64 = 45_000;
+/// How long a trial restore runs. It waits 30 s for the original's disks before it writes stamps and backups to its own.
+const TRIAL_MS: Range<u64> = 20_000..45_000;
 /// How long clients send requests in a step without faults.
 const TRAFFIC_MS: u64 = 1_500;
 /// A restore may stop again to have a loss confirmed.
@@ -257,7 +260,8 @@ impl Round<'_, '_> {
             ensure!(disks.iter().any(|disk| disk.has_mirror), "{disks:?}");
             Ok(())
         })?;
-        self.driver.run_for(STAMP_MS)?;
+        let trial_ms = sub_generator(self.driver.plan.seed, 9).random_range(TRIAL_MS);
+        self.driver.run_for(trial_ms)?;
         self.driver.crash(&hosts([SPARE]));
         let image = spare.state().disks[0].snapshot()?;
         let machine = &self.driver.scenario.machines[number];
