@@ -36,6 +36,12 @@ pub fn run(settings: &MetadFile, surroundings: &Surroundings, accept_loss: bool)
                 "If a metadata node has those writes, recover from that node, even if its log is shorter."
             );
         }
+        if settings.peers.len() > remains.members.len() {
+            println!(
+                "Warning: this replica knows fewer nodes than --peers lists. If it has returned to a snapshot from before they joined, \
+                 a recovery loses every write since then. In that case, start all nodes with `--restore-from vendors` instead."
+            );
+        }
         let members: Vec<String> = remains
             .members
             .iter()
