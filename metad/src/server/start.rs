@@ -297,7 +297,11 @@ impl Start<'_> {
     /// Returns a peer that leads a later incarnation.
     fn successor<'a>(&self, found: &'a Collected) -> Option<&'a str> {
         let history = &self.state.stored()?.history;
-        let is_successor = |witness: &Witness| witness.source == Source::Peer && is_foreign(history, witness);
+        let is_successor = |witness: &Witness| {
+            // Only the disks of an empty peer report a position in another incarnation.
+            let is_running = matches!(witness.report, Report::Stamp(Stamp { position: None, .. }));
+            witness.source == Source::Peer && is_running && is_foreign(history, witness)
+        };
         Some(&found.names[found.evidence.witnesses.iter().position(is_successor)?])
     }
 

@@ -2,7 +2,7 @@
 
 use super::{ADVICE, Snapshot, check, copy, start, write, write_until_stamped};
 use anyhow::ensure;
-use ullage_integration::daemon::ready_deadline;
+use ullage_integration::daemon::{output_within, ready_deadline};
 use ullage_integration::disks::{BUCKET, DiskStore, Ledger, Medium};
 use ullage_integration::nodes::NODE_PORT;
 use ullage_integration::retry::Fault;
@@ -124,7 +124,8 @@ async fn first_server_that_has_run_alone_on_its_snapshot_does_not_stop_its_peers
 
 #[tokio::test(flavor = "multi_thread")]
 async fn disks_of_emptied_peers_keep_the_first_server_from_serving_its_snapshot() -> anyhow::Result<()> {
-    let (mut store, mut ledger) = roll_back_first_server_and_empty_its_peers().await?;
+    let (mut store, mut ledger, snapshot) = grow().await?;
+    roll_back_first_server_and_empty_its_peers(&mut store, &mut ledger, &snapshot).await?;
     (0..3).try_for_each(|machine| store.machine(machine).spawn())?;
     store.wait_for_log(0, WAITS).await?;
     let log = store.log(0)?;
@@ -146,24 +147,41 @@ async fn disks_of_emptied_peers_keep_the_first_server_from_serving_its_snapshot(
     store.s3(0).get(BUCKET, "object-1").await?.expect(503)?;
 
     store.kill(0)?;
+    let preview = output_within(
+        store.machine(0).command()?.arg("--recover-alone"),
+        ready_deadline(),
+    )?;
+    ensure!(
+        String::from_utf8_lossy(&preview.stdout).contains(ADVICE),
+        "{preview:?}"
+    );
     restore(&mut store, &mut ledger).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn restore_ignores_a_mirror_from_before_the_first_server_had_peers() -> anyhow::Result<()> {
-    let (mut store, mut ledger) = roll_back_first_server_and_empty_its_peers().await?;
+async fn restores_ignore_a_mirror_and_a_replica_from_before_the_first_server_had_peers() -> anyhow::Result<()>
+{
+    let (mut store, mut ledger, snapshot) = grow().await?;
+    roll_back_first_server_and_empty_its_peers(&mut store, &mut ledger, &snapshot).await?;
     store.lose_data(0)?;
+    restore(&mut store, &mut ledger).await?;
+
+    // The peers' disks now have the stamps of a later incarnation.
+    store.admin(0).wait_until_healthy(settle::deadline()).await?;
+    roll_back_first_server_and_empty_its_peers(&mut store, &mut ledger, &snapshot).await?;
     restore(&mut store, &mut ledger).await
 }
 
-async fn roll_back_first_server_and_empty_its_peers() -> anyhow::Result<(DiskStore, Ledger)> {
-    let (mut store, mut ledger, snapshot) = grow().await?;
-    write_until_stamped(&store, &mut ledger, &[store.path(1, 0), store.path(2, 0)]).await?;
+async fn roll_back_first_server_and_empty_its_peers(
+    store: &mut DiskStore,
+    ledger: &mut Ledger,
+    snapshot: &Snapshot,
+) -> anyhow::Result<()> {
+    write_until_stamped(store, ledger, &[store.path(1, 0), store.path(2, 0)]).await?;
     wait_for_backup(&store.admin(0))?;
     store.kill(0)?;
     snapshot.put_back()?;
-    (1..3).try_for_each(|machine| store.lose_data(machine))?;
-    Ok((store, ledger))
+    (1..3).try_for_each(|machine| store.lose_data(machine))
 }
 
 async fn restore(store: &mut DiskStore, ledger: &mut Ledger) -> anyhow::Result<()> {

@@ -16,6 +16,8 @@ use std::path::Path;
 use tokio::time::Instant;
 use ullage_files::vfs::{Open, Vfs};
 use ullage_files::whole_file;
+use ullage_model::cluster_time::WallTime;
+use ullage_model::fat::epoch::is_allocated_since;
 use ullage_protocol::machine::{MachineReport, PathReport, PathState};
 use ullage_protocol::stamp_file::{self, Slot};
 
@@ -179,7 +181,7 @@ impl DiskSurvey {
     }
 }
 
-/// Returns the newest stamp of `incarnation` on the node's disks. Other incarnations prove nothing, because they may be trials. Blocks.
+/// Returns the newest stamp on the node's disks that can refute a replica of `incarnation`. Blocks.
 pub(crate) fn newest_disk_stamp(data: &DataDirectory, incarnation: Incarnation) -> Report {
     let report = data
         .disks()
@@ -189,9 +191,8 @@ pub(crate) fn newest_disk_stamp(data: &DataDirectory, incarnation: Incarnation) 
     let newest = found
         .iter()
         .filter(|(path, _)| path.state != PathState::Removed)
-        .filter_map(|(_, records)| records.as_ref()?.stamp)
-        .filter(|stamp| stamp.incarnation == incarnation)
-        .max_by_key(|stamp| stamp.position.map(|position| position.index));
+        .filter_map(|(_, records)| records.as_ref()?.stamp_since(incarnation))
+        .max_by_key(order);
     match newest {
         Some(stamp) => Report::Stamp(stamp),
         None if !found.is_empty() && found.iter().all(|(_, records)| records.is_none()) => Report::Absent,
@@ -250,6 +251,15 @@ fn read_all<'a>(vfs: &Vfs, report: &'a MachineReport) -> Vec<(&'a PathReport, Op
 }
 
 impl Records {
+    /// Returns a position of `incarnation` or a later one. A disk that has joined the later one may come from a trial, so it proves nothing.
+    fn stamp_since(&self, incarnation: Incarnation) -> Option<Stamp> {
+        let stamp = self.stamp.filter(|stamp| stamp.position.is_some())?;
+        let Incarnation { cluster, founded } = stamp.incarnation;
+        let has_joined_there = |found: &DiskView| is_allocated_since(found.vendor.0, WallTime(founded));
+        let may_be_trial = founded > incarnation.founded && self.view.as_ref().is_some_and(has_joined_there);
+        (cluster == incarnation.cluster && founded >= incarnation.founded && !may_be_trial).then_some(stamp)
+    }
+
     /// `directory` is that of the mirrors.
     fn read(vfs: &Vfs, directory: &Path) -> Self {
         let view = readable(DiskView::read(vfs, directory), directory);
@@ -263,12 +273,6 @@ impl Records {
             incarnation: found.view.origin.incarnation(),
             position: None,
         });
-        let order = |stamp: &Stamp| {
-            (
-                stamp.incarnation.founded,
-                stamp.position.map(|position| position.index),
-            )
-        };
         let mirrors = readable(format::list(vfs, directory), directory).unwrap_or_default();
         let mirror_stamp = mirrors
             .into_iter()
@@ -285,6 +289,11 @@ impl Records {
             view,
         }
     }
+}
+
+fn order(stamp: &Stamp) -> (u64, Option<u64>) {
+    let index = stamp.position.map(|position| position.index);
+    (stamp.incarnation.founded, index)
 }
 
 fn readable<T>(read: Result<T, impl Borrow<io::Error>>, path: &Path) -> Option<T> {
