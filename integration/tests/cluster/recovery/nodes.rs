@@ -123,6 +123,9 @@ async fn disks_of_three_machines_are_restored_on_new_machines() -> anyhow::Resul
     settle::until(settle::deadline(), async || {
         let backup = wait_for_backup(&store.admin(0))?;
         ensure!(backup["domains"] == 3, "{backup}");
+        // The swap below may leave the second machine without a holder. Its hint then needs a mark, which comes with a later heartbeat.
+        let marks = store.path(1, 1).join("ullage-disk/device/backup/marks");
+        ensure!(marks.exists(), "{marks:?} does not exist");
         Ok(())
     })
     .await?;
