@@ -336,3 +336,21 @@ fn stamp_path(store: &DiskStore, machine: usize, disk: usize) -> PathBuf {
         .join("ullage-disk/device")
         .join(stamp_file::FILE)
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unlisted_disk_is_used_once_its_unreadable_stamp_is_deleted() -> anyhow::Result<()> {
+    let (mut store, mut ledger) = start(1, DISKS).await?;
+    let disk = (mirror_disk(&store).await? + 1) % DISKS;
+    write_until_stamped(&store, &mut ledger, &[store.path(0, disk)]).await?;
+    store.lose_data(0)?;
+    fs::remove_dir_all(store.path(0, disk).join("ullage-disk/metadata"))?;
+    let stamp = stamp_path(&store, 0, disk);
+    fs::remove_file(&stamp)?;
+    fs::create_dir(&stamp)?;
+    store.start_machine(0).await?;
+    store.wait_for_log(0, "delete the file").await?;
+
+    fs::remove_dir(&stamp)?;
+    store.wait_for_disks(DISKS).await?;
+    check(&store, 0, &mut ledger).await
+}
