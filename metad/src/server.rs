@@ -143,7 +143,7 @@ async fn run_replica(
     let watched = Arc::clone(&metad);
     let refuted = Box::pin(async move { watch::until_refuted(&watched, &collector).await });
     let stopped = async move {
-        let finishing = last_backup.on_request(Box::pin(metad.finish_vendor_backup()));
+        let finishing = last_backup.on_request(Box::pin(metad.await_last_backup()));
         stop.run_until_cancelled(finishing).await;
         stop.cancelled().await;
     };

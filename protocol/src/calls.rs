@@ -225,6 +225,9 @@ calls! {
             METAD, SMALL_BYTES, 2 s, Never, Receiver;
         MEMBER_HAS_DISKS "/v1/member/has-disks": EmptyMessage => HasDisks,
             METAD, SMALL_BYTES, 1 s, Never, Receiver;
+        /// A follower that is shutting down waits for the leader's last backup, which needs the follower's vendors and its vote.
+        MEMBER_FINISH_BACKUP "/v1/member/finish-backup": EmptyMessage => EmptyMessage,
+            METAD, SMALL_BYTES, 3 s, Never, Receiver;
         MEMBER_CAS "/v1/member/cas": CaReport => CaReply,
             METAD, SMALL_BYTES, 3 s, Never, Receiver;
     }

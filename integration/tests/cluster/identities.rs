@@ -144,6 +144,7 @@ const METAD_RULES: &[(&str, PermittedCallers)] = &[
     ("/v1/member/cas", METAD),
     ("/v1/member/publish", METAD),
     ("/v1/member/disk", METAD),
+    ("/v1/member/finish-backup", METAD),
     ("/v1/member/has-disks", METAD),
     ("/v1/raft/vote", METAD),
     ("/v1/raft/pre-vote", METAD),

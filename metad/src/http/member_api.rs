@@ -22,6 +22,10 @@ pub(super) fn add(handlers: Handlers) -> Handlers {
         .add_network_only(calls::MEMBER_HAS_DISKS, |state, _, _| async move {
             Ok(state.metad.has_disks())
         })
+        .add_network_only(calls::MEMBER_FINISH_BACKUP, |state, _, _| async move {
+            state.metad.finish_vendor_backup().await;
+            Ok(EmptyMessage)
+        })
         .add_network_only(calls::MEMBER_CAS, |state, caller, report| async move {
             state.metad.report_cas(caller.peer, report).await
         })

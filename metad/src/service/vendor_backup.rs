@@ -4,7 +4,7 @@ use super::unavailable;
 use crate::backup::format_time;
 use crate::leader::leadership::Leadership;
 use crate::leader::vendor_backup::{Catalog, HolderCopy, LogPosition, State};
-use crate::node::Metad;
+use crate::node::{FORWARD_CHANNEL, Metad};
 use crate::raft::applied_position;
 use crate::tasks::vendor_backup::key_set;
 use std::collections::BTreeSet;
@@ -17,8 +17,11 @@ use ullage_model::ids::VendorId;
 use ullage_model::rejection::Rejection;
 use ullage_model::store::{Read, StoreError};
 use ullage_protocol::backup::{HolderStatus, VendorBackupStatus};
-use ullage_protocol::metad::MetadError;
+use ullage_protocol::calls;
+use ullage_protocol::metad::{EmptyMessage, MetadError};
 use ullage_protocol::vendor_backup::{BackupOrders, BackupReport};
+use ullage_transport::client::Target;
+use ullage_transport::identity::{Expect, Identity};
 
 /// Shorter than one attempt of a gateway's call.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -89,6 +92,24 @@ impl Metad {
         }
     }
 
+    /// Waits until the leader has stored the end of the log, because all nodes may be shutting down at once.
+    pub(crate) async fn await_last_backup(&self) {
+        let Some(((leader, address), client)) = self.remote_leader().zip(self.client()) else {
+            return self.finish_vendor_backup().await;
+        };
+        let target = Target {
+            address,
+            expect: Expect::Exactly(Identity::Metad(leader)),
+            channel: FORWARD_CHANNEL,
+        };
+        if let Err(error) = client
+            .call_metad(&target, calls::MEMBER_FINISH_BACKUP, &EmptyMessage)
+            .await
+        {
+            tracing::info!(%error, "the leader has not confirmed the end of the metadata backup; the next leader will continue it");
+        }
+    }
+
     /// Stores the end of the log before a shutdown, if this node is the leader.
     pub async fn finish_vendor_backup(&self) {
         let Some(leadership) = self.active_leadership() else {
@@ -106,7 +127,15 @@ impl Metad {
             Ok(false) => SHUTDOWN_TIMEOUT,
             _ => SHUTDOWN_TIMEOUT + crate::leader::pacing::IDLE_HEARTBEAT_STRETCH,
         };
-        if !timeout(limit, finish).await.unwrap_or(false) {
+        if timeout(limit, finish).await.unwrap_or(false) {
+            return;
+        }
+        let covered = leadership.backup.lock().covered;
+        if covered.map_or(0, |covered| covered.scanned) < self.proposer.last_change() {
+            tracing::warn!(
+                "the metadata backup lacks the last changes before this shutdown; keep the metadata nodes' data until a leader has run again"
+            );
+        } else {
             tracing::info!(
                 "not every holder has stored the end of the metadata backup; the next leader will continue it"
             );
