@@ -3,6 +3,7 @@
 
 mod evidence;
 mod full_disk;
+mod peer_stamps;
 pub mod rebuild;
 mod start;
 mod watch;

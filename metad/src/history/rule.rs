@@ -67,6 +67,8 @@ pub(crate) enum Report {
     /// It has no stamp, or is not expected to report.
     Blank,
     Stamp(Stamp),
+    /// A disk responds, but its stamp is damaged. It may have seen later writes, and waiting for it would not help.
+    Unreadable,
 }
 
 /// What the restore settings request. They may be left over from an earlier restore.
@@ -109,6 +111,8 @@ pub(crate) enum Obstacle {
     NewerMirror(usize),
     /// The replica may be a trial, which must not take over the original's disks.
     OriginalsMirror,
+    /// Only the disks of the empty peer at this index contradict a current mirror, and they may come from a trial restore.
+    PeersDisks(usize),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -160,6 +164,7 @@ struct Votes {
     contradicting: usize,
     absent: usize,
     blank: usize,
+    unreadable: usize,
 }
 
 impl Votes {
@@ -234,6 +239,12 @@ impl<'a> Rule<'a> {
         let is_any_absent = self.is_absent(Source::Disk) || self.is_absent(Source::Peer);
         if is_any_absent && evidence.waited != Waited::Timeout && self.has(Clause::AwaitAllBeforeLoss) {
             Verdict::Wait
+        } else if let Some(peer) = evidence
+            .mirrors
+            .iter()
+            .find_map(|mirror| self.possible_trial(mirror))
+        {
+            Verdict::Stop(Obstacle::PeersDisks(peer))
         } else if (restores_older || evidence.restore == Some(Restore::Newest))
             && !evidence.mirrors.iter().any(|mirror| self.is_undisputed(mirror))
             && (is_empty || !self.may_miss_mirror(evidence))
@@ -246,7 +257,7 @@ impl<'a> Rule<'a> {
 
     fn refutation(&self, history: &History) -> Option<usize> {
         let votes = self.votes(history);
-        let is_outvoted = 2 * votes.contradicting > votes.expected() + votes.blank;
+        let is_outvoted = 2 * votes.contradicting > votes.expected() + votes.blank + votes.unreadable;
         self.witnesses.iter().position(|witness| {
             let Report::Stamp(stamp) = &witness.report else {
                 return false;
@@ -289,6 +300,37 @@ impl<'a> Rule<'a> {
             && self.has(Clause::RestoreSparesLoneMirror)
     }
 
+    /// Returns an empty peer whose disks are from a later incarnation, if nothing else disputes `mirror`. The disks of a trial on several
+    /// machines look the same as those of a real restore, so a leftover restore setting must not choose between them.
+    fn possible_trial(&self, mirror: &Mirror) -> Option<usize> {
+        let is_suspect = |witness: &Witness| {
+            // A running peer reports another incarnation without a position.
+            let Report::Stamp(
+                stamp @ Stamp {
+                    position: Some(_), ..
+                },
+            ) = &witness.report
+            else {
+                return false;
+            };
+            witness.source == Source::Peer && mirror.history.relation(stamp) == Relation::Foreign
+        };
+        let others: Vec<_> = self
+            .witnesses
+            .iter()
+            .copied()
+            .filter(|witness| !is_suspect(witness))
+            .collect();
+        let without_suspects = Rule {
+            witnesses: &others,
+            without: self.without,
+        };
+        self.witnesses
+            .iter()
+            .position(is_suspect)
+            .filter(|_| without_suspects.is_undisputed(mirror))
+    }
+
     /// Whether an absent disk may hold the writes that the backup lacks. A restore setting may be left over, so it does not show that the
     /// disk is dead. The operator confirms that by removing its path, or by emptying the replica.
     fn may_miss_mirror(&self, evidence: &Evidence) -> bool {
@@ -299,7 +341,7 @@ impl<'a> Rule<'a> {
 
     fn must_wait(&self, history: &History, awaits_mirror: bool, waited: Waited) -> bool {
         let votes = self.votes(history);
-        let has_most_disks = 2 * (votes.included + votes.superseded) > votes.expected();
+        let has_most_disks = 2 * (votes.included + votes.superseded) > votes.expected() + votes.unreadable;
         let needs_more_disks = (waited == Waited::Briefly && self.has(Clause::AwaitAllBriefly))
             || (!has_most_disks && self.has(Clause::AwaitMostDisks))
             || (awaits_mirror && self.has(Clause::AwaitMirror));
@@ -313,6 +355,7 @@ impl<'a> Rule<'a> {
             match &witness.report {
                 Report::Absent => votes.absent += 1,
                 Report::Blank => votes.blank += 1,
+                Report::Unreadable => votes.unreadable += 1,
                 Report::Stamp(stamp) => match self.relation(history, stamp) {
                     Relation::Included => votes.included += 1,
                     Relation::Superseded => votes.superseded += 1,

@@ -2,6 +2,7 @@
 //! run, so that a stale replica changes nothing.
 
 use super::evidence::{Collected, Collector, DataState};
+use super::peer_stamps::PeerStamps;
 use super::{Environment, listen};
 use crate::config::MetadFile;
 use crate::error::Error;
@@ -11,7 +12,6 @@ use crate::history::{
 use crate::raft::{StoredReplica, superseded_by};
 use crate::store::{DataDirectory, Pace, RECOVERED, before_restore, quarantine, run_blocking};
 use prometheus::Registry;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -56,6 +56,8 @@ pub(super) async fn run(
     {
         collector.uses_mirrors = false;
     }
+    let data = file.data.clone();
+    let peer_stamps = run_blocking(environment.databases.blocks(), move || PeerStamps::load(data)).await?;
     let listener = listen(&*environment.network, "admin_listen", &file.admin_listen).await?;
     let health = Health::new(Registry::new(), || {
         Err("this node is comparing its metadata with its disks and peers")
@@ -70,7 +72,7 @@ pub(super) async fn run(
         collector,
         state,
         rejected_mirror: None,
-        peer_stamps: BTreeMap::new(),
+        peer_stamps,
     };
     let deciding = async {
         let _done = done.drop_guard();
@@ -113,8 +115,7 @@ struct Start<'a> {
     state: DataState,
     /// Why a loaded mirror was unusable with these disks. Loading takes long, so it is repeated only when they change.
     rejected_mirror: Option<(Vec<Witness>, String)>,
-    /// The last stamp of each peer, by its name.
-    peer_stamps: BTreeMap<String, Stamp>,
+    peer_stamps: PeerStamps,
 }
 
 impl Start<'_> {
@@ -132,13 +133,14 @@ impl Start<'_> {
         loop {
             let waited = Waited::of(started.elapsed(), timeout);
             let mut found = self.collector.collect(&self.state, waited).await?;
-            self.remember_peers(&mut found);
+            self.peer_stamps.complete(&mut found);
             self.rejected_mirror
                 .take_if(|(disks, _)| *disks != disks_of(&found));
             for mirror in &mut found.evidence.mirrors {
                 mirror.is_current &= self.rejected_mirror.is_none();
             }
             let verdict = evaluate(&found.evidence);
+            self.save_peer_stamps(&found, verdict).await?;
             let is_log_due = logged.is_none_or(|(last, at)| last != verdict || at.elapsed() >= LOG_INTERVAL);
             if is_log_due {
                 logged = Some((verdict, Instant::now()));
@@ -152,6 +154,7 @@ impl Start<'_> {
                 Verdict::Wait => {}
                 Verdict::Rebuild(index) | Verdict::Stop(Obstacle::NewerMirror(index)) => {
                     if self.rebuild(found, index).await? {
+                        self.peer_stamps.delete(self.collector.databases.blocks()).await?;
                         return Ok(true);
                     }
                 }
@@ -166,6 +169,11 @@ impl Start<'_> {
                         tracing::error!(error = %self.refusal(&found), "waiting for the other metadata nodes");
                     }
                 }
+                Verdict::Stop(Obstacle::PeersDisks(peer)) => {
+                    if is_log_due {
+                        tracing::error!(error = %may_be_trial(&found.names[peer]), "waiting for the other metadata nodes");
+                    }
+                }
                 Verdict::Stop(Obstacle::NoCurrentMirror) => {
                     tracing::error!(error = %self.refusal(&found), "waiting for the other metadata nodes");
                     return Ok(self.keep_replica(&found));
@@ -177,17 +185,18 @@ impl Start<'_> {
         }
     }
 
-    /// A peer's stamp still counts after the peer has stopped, as it must before a restore.
-    fn remember_peers(&mut self, found: &mut Collected) {
-        let witnesses = found.names.iter().zip(&mut found.evidence.witnesses);
-        for (name, peer) in witnesses.filter(|(_, witness)| witness.source == Source::Peer) {
-            match (peer.report, self.peer_stamps.get(name)) {
-                (Report::Stamp(stamp), _) => {
-                    self.peer_stamps.insert(name.clone(), stamp);
-                }
-                (Report::Absent, Some(stamp)) => peer.report = Report::Stamp(*stamp),
-                (Report::Absent | Report::Blank, _) => {}
-            }
+    /// Stores the peers' stamps while they may be the only evidence against this node's metadata, and deletes them once it serves.
+    async fn save_peer_stamps(&mut self, found: &Collected, verdict: Verdict) -> Result<(), Error> {
+        let blocks = self.collector.databases.blocks();
+        let is_refuted = match self.state.stored() {
+            Some(_) if verdict == Verdict::Serve => return self.peer_stamps.delete(blocks).await,
+            Some(stored) => history::refutation(&stored.history, &found.evidence.witnesses).is_some(),
+            // Any file makes an empty directory look used, so this waits until the node is about to open it.
+            None => verdict == Verdict::Stop(Obstacle::NoCurrentMirror),
+        };
+        match is_refuted {
+            true => self.peer_stamps.save(blocks).await,
+            false => Ok(()),
         }
     }
 
@@ -400,5 +409,16 @@ fn takes_over_original() -> Error {
                  would undo the original's later writes. If this is a trial, remove their --disk flags. To return to the original, and \
                  lose the writes since the restore, start with only its disks, and with its own or an empty --data. To keep the restored \
                  store, add --metadata-mirror false for this one start".to_owned(),
+    }
+}
+
+fn may_be_trial(peer: &str) -> Error {
+    Error::Setting {
+        key: "peers",
+        reason: format!(
+            "the disks of {peer} have been used by a restored copy of the store. If that was only a trial, erase those disks, and start \
+             that node again. If this machine has returned to a snapshot from before a real restore, add \
+             `--restore-from vendors --metadata-mirror false` for one start, which replaces its metadata with the backup"
+        ),
     }
 }

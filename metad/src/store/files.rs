@@ -32,7 +32,7 @@ pub(crate) fn make_directory(path: &Path) -> Result<(), Error> {
 }
 
 /// Atomically and durably replaces a file.
-pub(super) fn replace(path: &Path, content: &[u8]) -> Result<(), Error> {
+pub(crate) fn replace(path: &Path, content: &[u8]) -> Result<(), Error> {
     let file = AtomicFile::new(path, path.with_extension("new"));
     file.write(content).map_err(Error::io("write", path))
 }
@@ -43,7 +43,7 @@ pub(super) fn read_text(path: &Path) -> Result<Option<String>, Error> {
 }
 
 /// Reads a file, if it exists. An unreadable sector or an impossible size counts as damage.
-pub(super) fn read(path: &Path) -> Result<Option<Vec<u8>>, Error> {
+pub(crate) fn read(path: &Path) -> Result<Option<Vec<u8>>, Error> {
     match whole_file::read(path, whole_file::SMALL) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error)

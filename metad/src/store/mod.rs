@@ -10,7 +10,7 @@ pub mod ca_record;
 mod checksums;
 mod databases;
 mod directory;
-mod files;
+pub(crate) mod files;
 mod high_water;
 mod in_place;
 mod incoming;

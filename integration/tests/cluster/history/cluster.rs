@@ -2,6 +2,7 @@
 
 use super::{ADVICE, Snapshot, check, copy, start, write, write_until_stamped};
 use anyhow::ensure;
+use rustix::process::Signal;
 use ullage_integration::daemon::{output_within, ready_deadline};
 use ullage_integration::disks::{BUCKET, DiskStore, Ledger, Medium};
 use ullage_integration::nodes::NODE_PORT;
@@ -134,11 +135,13 @@ async fn disks_of_emptied_peers_keep_the_first_server_from_serving_its_snapshot(
         "{log}"
     );
 
-    // The message is repeated after 30 seconds, when a start no longer waits for absent peers.
-    (1..3).try_for_each(|machine| store.kill(machine))?;
+    // A start waits 30 seconds for absent peers, and then relies on what they reported to an earlier start.
+    (0..3).try_for_each(|machine| store.kill(machine))?;
+    let log = store.log(0)?;
+    store.machine(0).spawn()?;
     settle::until(settle::deadline(), async || {
         ensure!(
-            store.log(0)?[log.len()..].contains(WAITS),
+            store.log(0)?[log.len()..].matches(WAITS).count() >= 2,
             "the node has not logged that it still waits"
         );
         Ok(())
@@ -169,6 +172,43 @@ async fn restores_ignore_a_mirror_and_a_replica_from_before_the_first_server_had
     // The peers' disks now have the stamps of a later incarnation.
     store.admin(0).wait_until_healthy(settle::deadline()).await?;
     roll_back_first_server_and_empty_its_peers(&mut store, &mut ledger, &snapshot).await?;
+    // The disks of a trial would look the same, so the leftover restore flag is not enough.
+    let logged = store.log(0)?.len();
+    (0..3).try_for_each(|machine| store.machine(machine).spawn())?;
+    store
+        .wait_for_log(0, "`--restore-from vendors --metadata-mirror false`")
+        .await?;
+    ensure!(!store.log(0)?[logged..].contains("rebuilding this metadata replica"));
+    store.kill(0)?;
+    store.set_flag(0, "--metadata-mirror", "false");
+    restore(&mut store, &mut ledger).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_that_stop_at_once_back_up_their_last_writes_or_warn() -> anyhow::Result<()> {
+    let (mut store, mut ledger) = start(3, 1).await?;
+    wait_for_backup(&store.admin(0))?;
+    write(&store, 1, &mut ledger).await?;
+    (0..3).try_for_each(|machine| store.machine(machine).daemon.signal(Signal::TERM))?;
+    let mut logs = String::new();
+    for machine in 0..3 {
+        ensure!(
+            store
+                .machine(machine)
+                .daemon
+                .wait_exit(ready_deadline())
+                .await?
+                .success()
+        );
+        logs += &store.log(machine)?;
+    }
+    // The leader waits only two seconds, which a busy machine can exceed.
+    if logs.contains("the metadata backup lacks the last changes") {
+        eprintln!("the leader has reported that the backup is incomplete");
+        store.start().await?;
+        wait_for_backup(&store.admin(0))?;
+    }
+    (0..3).try_for_each(|machine| store.lose_data(machine))?;
     restore(&mut store, &mut ledger).await
 }
 

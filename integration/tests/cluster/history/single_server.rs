@@ -6,7 +6,7 @@ use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use std::fs;
 use std::path::PathBuf;
-use std::time::SystemTime;
+use std::time::{Duration, Instant, SystemTime};
 use ullage_integration::daemon::{output_within, ready_deadline};
 use ullage_integration::disks::{BUCKET, DiskStore, Medium};
 use ullage_integration::retry::Fault;
@@ -352,5 +352,25 @@ async fn unlisted_disk_is_used_once_its_unreadable_stamp_is_deleted() -> anyhow:
 
     fs::remove_dir(&stamp)?;
     store.wait_for_disks(DISKS).await?;
+    check(&store, 0, &mut ledger).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn disk_with_a_damaged_stamp_does_not_end_the_wait_for_a_missing_disk() -> anyhow::Result<()> {
+    let (mut store, mut ledger) = start(1, DISKS).await?;
+    let mirror = mirror_disk(&store).await?;
+    let [damaged, missing] = [1, 2].map(|offset| (mirror + offset) % DISKS);
+    write_until_stamped(&store, &mut ledger, &[store.path(0, damaged)]).await?;
+    store.kill(0)?;
+    fs::write(stamp_path(&store, 0, damaged), "damaged")?;
+    store.disk(0, missing).unmount()?;
+    let started = Instant::now();
+    store.start_machine(0).await?;
+    // The two other disks may have been rolled back together with the system disk.
+    ensure!(
+        started.elapsed() >= Duration::from_secs(30),
+        "the node served after {:?}",
+        started.elapsed()
+    );
     check(&store, 0, &mut ledger).await
 }

@@ -41,6 +41,8 @@ struct Records {
     mirror_stamp: Option<Stamp>,
     /// Why its stamp file cannot be read, if no other record has a stamp.
     stamp_error: Option<io::Error>,
+    /// It has a stamp file, but no record with a position can be read.
+    has_lost_position: bool,
 }
 
 impl DiskHistory {
@@ -97,6 +99,9 @@ impl DiskSurvey {
             let is_absent = records.is_none() || (stamp.is_none() && path.state == PathState::Failed);
             let is_listed = stamp
                 .is_some_and(|stamp| !has_list || path.vendor.is_some() || Some(stamp.incarnation) == own);
+            // Its view still names the incarnation, but that is no support for the replica's position.
+            let is_unreadable = records.as_ref().is_some_and(|records| records.has_lost_position)
+                && stamp.is_some_and(|stamp| Some(stamp.incarnation) == own);
             let witness = Witness {
                 source: match (is_listed || is_absent) && path.state != PathState::Removed {
                     true => Source::Disk,
@@ -104,6 +109,7 @@ impl DiskSurvey {
                 },
                 report: match is_absent {
                     true => Report::Absent,
+                    false if is_unreadable => Report::Unreadable,
                     false => stamp.map_or(Report::Blank, Report::Stamp),
                 },
             };
@@ -278,9 +284,17 @@ impl Records {
             .into_iter()
             .filter_map(|number| readable(format::read_stamp(vfs, directory, number), directory)?)
             .max_by_key(order);
-        let stamps = [from_view, mirror_stamp, slot.map(|slot| Stamp::from(&slot.seen))];
+        let stamps = [
+            from_view,
+            mirror_stamp,
+            slot.as_ref().map(|slot| Stamp::from(&slot.seen)),
+        ];
         let stamp = stamps.into_iter().flatten().max_by_key(order);
+        let has_file = !slots
+            .as_ref()
+            .is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
         Self {
+            has_lost_position: has_file && slot.is_none() && mirror_stamp.is_none(),
             stamp_error: slots
                 .err()
                 .filter(|error| stamp.is_none() && error.kind() != io::ErrorKind::NotFound),
