@@ -48,6 +48,10 @@ pub struct RecoveryStep {
     pub loaded_bytes: u64,
     /// While loading, the number of log segments that have been replayed.
     pub loaded_segments: u64,
+    /// While loading, an estimate of the seconds until the backup is loaded, or null if there is none yet.
+    pub loading_left_s: Option<u64>,
+    /// Once the backup is loaded, the number of object versions that the bucket had at that time, regardless of `prefix`.
+    pub bucket_versions: Option<u64>,
     /// Whether this step created the destination bucket.
     pub created_bucket: bool,
     /// The number of versions that were recovered, or would be in a dry run.

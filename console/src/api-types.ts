@@ -1498,12 +1498,16 @@ export interface RecoveryOptions {
 export interface RecoveryStep {
   /** The requested time in RFC 3339 format. */
   at: string;
+  /** Once the backup is loaded, the number of object versions that the bucket had at that time, regardless of `prefix`. */
+  bucket_versions: number | null;
   /** Whether this step created the destination bucket. */
   created_bucket: boolean;
   /** While loading, the bytes of the full backup that have been read. */
   loaded_bytes: number;
   /** While loading, the number of log segments that have been replayed. */
   loaded_segments: number;
+  /** While loading, an estimate of the seconds until the backup is loaded, or null if there is none yet. */
+  loading_left_s: number | null;
   /** The cursor of the next step, or null when the recovery is done. */
   next: string | null;
   /** In a dry run, the versions that would be recovered. */

@@ -96,8 +96,8 @@ pub struct MetadConfig {
     pub first_copies: u32,
     /// The maximum size of an inline object if this node bootstraps a cluster. 0 disables inlining.
     pub first_inline_bytes: u64,
-    /// The limit on the total size of inline objects if this node bootstraps a cluster.
-    pub first_inline_budget_bytes: u64,
+    /// The limit on the total size of inline objects. The leader lowers it on small disks.
+    pub inline_budget_bytes_max: u64,
     /// The deletion delay of a new cluster. It is 0 until [`MetadFile::apply_to`] sets it.
     pub first_deletion_delay_ms: u64,
     /// Whether a new cluster is raised to this release's format level automatically. Only tests of earlier levels disable it.
@@ -190,7 +190,7 @@ impl MetadConfig {
             recent_bytes: 32 * 1024 * 1024,
             first_copies: 2,
             first_inline_bytes: INLINE_BYTES_DEFAULT,
-            first_inline_budget_bytes: 16 * 1024 * 1024 * 1024,
+            inline_budget_bytes_max: 16 * 1024 * 1024 * 1024,
             first_deletion_delay_ms: 0,
             raise_first_level: true,
             heartbeat_ms: VENDOR_HEARTBEAT_MS_DEFAULT,
@@ -334,7 +334,7 @@ settings! {
         pub snapshot_after_bytes: Option<u64>,
         /// Amount of log that is kept after a snapshot, so that a node that was offline can catch up without one.
         ///
-        /// The leader keeps more [while a node is catching up](../operating/metadata-at-scale.md#adding-or-replacing-a-node).
+        /// A node keeps less if its disk is short of space. The leader keeps more [while a node is catching up](../operating/metadata-at-scale.md#adding-or-replacing-a-node).
         #[setting(Size, shown_default = KEEP_LOG_BYTES_DEFAULT)]
         pub keep_log_bytes: Option<u64>,
         /// Whether the leader automatically promotes nodes at the addresses in `peers` to voters, and replaces a voter that has lost

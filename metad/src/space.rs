@@ -1,5 +1,8 @@
 //! Guards the free space on the metadata disk. Below a low watermark, commands that add data are rejected. If
 //! the disk fills up anyway, a ballast file is deleted so that deletes, which also write, can continue.
+//!
+//! The free space above the watermark is the *headroom*. Whatever is optional on this disk is limited to a share of it, so that it
+//! gives way before a write is rejected: the Raft log, old files of the snapshot, deleted inline objects and new inline objects.
 
 use crate::activity::Activity;
 use crate::error::Error;
@@ -12,6 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 use ullage_files::file_system::{self, Preallocation};
+use ullage_protocol::members::MemberSpace;
 
 /// How often the file system's free space is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -26,6 +30,24 @@ const HYSTERESIS_DIVISOR: u64 = 16;
 /// Where the ballast must be written, it grows by this much per check, so that it does not delay the checks.
 const BALLAST_STEP_BYTES: u64 = 4 * 1024 * 1024;
 const BALLAST: &str = "ballast";
+/// [`Available`] is rounded down to this, so that small changes wake no task.
+const AVAILABLE_STEP_BYTES: u64 = 1024 * 1024;
+
+/// The space that a replica may still use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Available {
+    pub free_bytes: u64,
+    /// The part of `free_bytes` that is above the watermark.
+    pub headroom_bytes: u64,
+}
+
+impl Available {
+    /// For a disk that is not monitored, such as a simulated one.
+    pub const UNLIMITED: Self = Self {
+        free_bytes: u64::MAX,
+        headroom_bytes: u64::MAX,
+    };
+}
 
 /// Monitors the free space of one data directory.
 #[derive(Debug)]
@@ -35,6 +57,7 @@ pub struct Space {
     ballast_bytes: u64,
     capacity: AtomicU64,
     free: AtomicU64,
+    available: watch::Sender<Available>,
     low: AtomicBool,
     is_known_full: bool,
     has_ballast_failed: AtomicBool,
@@ -53,6 +76,7 @@ impl Space {
             ballast_bytes: ballast_bytes.min(capacity / BALLAST_DIVISOR),
             capacity: AtomicU64::new(capacity),
             free: AtomicU64::new(free),
+            available: watch::Sender::new(Available::UNLIMITED),
             low: AtomicBool::new(false),
             is_known_full: false,
             has_ballast_failed: AtomicBool::new(false),
@@ -98,6 +122,31 @@ impl Space {
         self.free_bytes() < self.watermark + self.watermark / 2
     }
 
+    /// Returns the state for the leader's findings and its inline budget.
+    pub(crate) fn report(&self) -> MemberSpace {
+        MemberSpace {
+            is_full: self.is_low(),
+            is_filling: self.free_bytes() < 2 * self.watermark,
+            headroom_bytes: self.available().headroom_bytes,
+        }
+    }
+
+    /// Whether a bucket recovery may continue. It may use half of the space below the watermark, because it cannot wait for a
+    /// larger disk: the deleted data is erased meanwhile.
+    #[must_use]
+    pub fn allows_recovery(&self) -> bool {
+        !self.is_known_full && self.free_bytes() >= self.watermark / 2
+    }
+
+    #[must_use]
+    pub fn available(&self) -> Available {
+        *self.available.borrow()
+    }
+
+    pub(crate) fn watch_available(&self) -> watch::Receiver<Available> {
+        self.available.subscribe()
+    }
+
     /// The size of the file system at the last check.
     #[must_use]
     pub fn capacity_bytes(&self) -> u64 {
@@ -121,6 +170,15 @@ impl Space {
         }
         self.capacity.store(capacity, Ordering::Relaxed);
         self.free.store(free, Ordering::Relaxed);
+        if self.is_enabled() {
+            let free_bytes = free - free % AVAILABLE_STEP_BYTES;
+            let now = Available {
+                free_bytes,
+                headroom_bytes: free_bytes.saturating_sub(self.watermark),
+            };
+            self.available
+                .send_if_modified(|available| std::mem::replace(available, now) != now);
+        }
         let was_low = self.low.load(Ordering::Relaxed);
         let low =
             free < self.watermark || (was_low && free < self.watermark + self.watermark / HYSTERESIS_DIVISOR);

@@ -208,6 +208,8 @@ codes! {
     InlineSpaceFull = "inline_space_full", Info, unhealthy: false;
     /// Deleted data was erased or lost before its deletion delay had passed.
     DeletedDataErasedEarly = "deleted_data_erased_early", Info, unhealthy: false;
+    /// The disk of a metadata node is nearly full.
+    MetadataDiskFilling = "metadata_disk_filling", Warning, unhealthy: false;
     /// The disk of a metadata node is full.
     MetadataDiskFull = "metadata_disk_full", Critical, unhealthy: true;
     /// The metadata leader may open too few files to hold a connection from every vendor.

@@ -136,6 +136,10 @@ pub const HISTORY_LEVEL: u32 = 9;
 pub const CLOCK_CORRECTION_LEVEL: u32 = 9;
 /// On a full disk, the Raft log continues in its overflow file.
 pub const LOG_OVERFLOW_LEVEL: u32 = 9;
+/// Metadata nodes report their free space to the leader.
+pub const MEMBER_SPACE_LEVEL: u32 = 9;
+/// The leader's responses to a bucket recovery estimate the remaining work.
+pub const RECOVERY_ESTIMATE_LEVEL: u32 = 9;
 /// A checkout records the inline blob that it erases.
 pub const INLINE_CHECKOUT_LEVEL: u32 = 9;
 /// Gateways that support this level resend a query that its batch has left out, whatever the cluster's level.

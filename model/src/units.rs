@@ -14,6 +14,7 @@ pub use human_readable::{
 };
 pub use rate::{byte_rate, byte_rate_warning, format_rate, parse_byte_rate, parse_rate, rate};
 pub use share::{PARTS, as_share, parse_share, percent, share};
+use std::time::Duration;
 
 /// Returns the number of frames in a chunk of `plaintext_bytes`. An empty chunk has none.
 #[must_use]
@@ -54,6 +55,17 @@ pub fn disk_space(plaintext_bytes: u64, pieces: u32) -> u64 {
 #[must_use]
 pub fn max_disk_space(plaintext_bytes: u64, pieces: u32) -> u64 {
     disk_space(plaintext_bytes, pieces.max(1))
+}
+
+/// Returns how long the rest of `total` takes if `done` took `elapsed`, or `None` while the rate is unknown.
+#[must_use]
+pub fn remaining_time(elapsed: Duration, done: u64, total: u64) -> Option<Duration> {
+    let rest = u128::from(total.saturating_sub(done));
+    let milliseconds = elapsed
+        .as_millis()
+        .checked_mul(rest)?
+        .checked_div(u128::from(done))?;
+    u64::try_from(milliseconds).ok().map(Duration::from_millis)
 }
 
 #[cfg(test)]

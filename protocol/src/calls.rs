@@ -20,7 +20,7 @@ use crate::enrol::{
 };
 use crate::leader::RetryPolicy;
 use crate::machine::{DiskList, MachineReport};
-use crate::members::{HasDisks, MembersReply, MembersRequest};
+use crate::members::{HasDisks, MemberSpace, MembersReply, MembersRequest};
 use crate::metad::{
     AllocateRequest, AllocateReservedRequest, EmptyMessage, EndSessionRequest, OpenSessionReply,
     OpenSessionRequest, ProvisionalFat, QueryManyReply, QueryManyRequest, QueryReply, RenewSessionReply,
@@ -222,6 +222,9 @@ calls! {
             METAD, SMALL_BYTES, 5 s, Never, Receiver;
         /// Returns `MetadError::NoSpace` while the receiver's disk is full.
         MEMBER_DISK "/v1/member/disk": EmptyMessage => EmptyMessage,
+            METAD, SMALL_BYTES, 2 s, Never, Receiver;
+        /// Replaces `MEMBER_DISK` from `MEMBER_SPACE_LEVEL` on.
+        MEMBER_SPACE "/v1/member/space": EmptyMessage => MemberSpace,
             METAD, SMALL_BYTES, 2 s, Never, Receiver;
         MEMBER_HAS_DISKS "/v1/member/has-disks": EmptyMessage => HasDisks,
             METAD, SMALL_BYTES, 1 s, Never, Receiver;

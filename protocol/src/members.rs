@@ -58,4 +58,15 @@ pub struct MembersReply {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct HasDisks(pub bool);
 
-versioned!(MembersRequest, HasDisks);
+/// The state of a metadata node's disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberSpace {
+    /// The node rejects new data.
+    pub is_full: bool,
+    /// The node is close to rejecting new data.
+    pub is_filling: bool,
+    /// The free space that it can use before it rejects new data.
+    pub headroom_bytes: u64,
+}
+
+versioned!(MembersRequest, HasDisks, MemberSpace);

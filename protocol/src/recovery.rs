@@ -1,8 +1,8 @@
 //! The messages of `ullage admin bucket recover`. `ullage_model::namespace::recovery` explains the method.
 
 use serde::{Deserialize, Serialize};
-use ullage_model::namespace::recovery::Plan;
 pub use ullage_model::namespace::recovery::RecoveryRequest;
+use ullage_model::namespace::recovery::{Page, Plan};
 
 /// The leader's response to a [`RecoveryRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -12,6 +12,12 @@ pub enum RecoveryResponse {
     Plan(Plan),
     /// Repeating the request does not help. The message says what does.
     Failed(String),
+    /// Replaces [`Plan::Page`] from `RECOVERY_ESTIMATE_LEVEL` on.
+    CountedPage {
+        page: Box<Page>,
+        /// The object versions that the whole bucket had at that time.
+        bucket_versions: u64,
+    },
 }
 
 /// How far the leader is with rebuilding the earlier state.
@@ -25,6 +31,8 @@ pub enum Preparation {
         /// Of the log that follows it.
         segments: u64,
     },
+    /// Replaces `Loading` from `RECOVERY_ESTIMATE_LEVEL` on, once the rate is known.
+    Estimated { bytes: u64, segments: u64, left_s: u64 },
 }
 
 ullage_model::codec::versioned!(RecoveryResponse);

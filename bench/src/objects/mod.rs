@@ -74,7 +74,8 @@ async fn start(options: &Options) -> anyhow::Result<Metad> {
     let _ = tempfile::env::override_temp_dir(&options.directory);
     let vendor = AgentPlan {
         devices: 1,
-        device_capacity: (1 << 30) + options.objects * 200,
+        // The inline objects may take only 1/64 of a vendor that holds the backup.
+        device_capacity: (1 << 30) + options.objects * 24_000,
         ..AgentPlan::default()
     };
     let mut cluster = Cluster::start(Plan {

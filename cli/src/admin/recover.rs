@@ -2,6 +2,7 @@
 
 use super::client::{AdminApiError, Client};
 use super::print::{self, Printer};
+use super::units::Unit;
 use crate::escape;
 use crate::progress::{Measure, Progress};
 use anyhow::ensure;
@@ -9,7 +10,7 @@ use clap::Args;
 use serde_json::json;
 use std::time::{Duration, Instant};
 use ullage_admin_api::recovery::{RecoverBucket, RecoveryOptions, RecoveryStep};
-use ullage_model::units::format_bytes;
+use ullage_model::units::{format_bytes, remaining_time};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the store may be unavailable, as during a leader change or a restart of the gateway.
@@ -47,6 +48,8 @@ struct Totals {
     unchanged: u64,
     skipped: u64,
     listed: u64,
+    /// The duration of the steps after the backup was loaded.
+    recovering_time: Duration,
 }
 
 /// Fails if any version was skipped.
@@ -100,21 +103,51 @@ async fn run_steps(
     };
     let mut progress = Progress::new("Recovering", Measure::Count("objects"));
     loop {
+        let started = Instant::now();
         let step = call_with_retries(client, &request, &mut progress, totals.checked()).await?;
         progress.clear();
         totals.add(&step, out, options)?;
-        let Some(next) = step.next else { return Ok(()) };
-        let note = match step.state.as_str() {
-            "waiting" => "waiting for another recovery to finish".to_owned(),
-            "loading" => format!(
-                "reading the metadata backup: {}, {} log segments",
-                format_bytes(step.loaded_bytes),
-                step.loaded_segments
-            ),
-            _ => format!("{} unchanged, {} skipped", totals.unchanged, totals.skipped),
-        };
+        if step.next.is_none() {
+            return Ok(());
+        }
+        if step.state == "recovering" {
+            totals.recovering_time += started.elapsed();
+        }
+        let note = progress_note(&step, totals, options.prefix.is_some());
         progress.set_position_with_note(totals.checked(), &note);
-        request.body.cursor = Some(next);
+        request.body.cursor = step.next;
+    }
+}
+
+/// Describes the current phase, and how long it will take.
+fn progress_note(step: &RecoveryStep, totals: &Totals, has_prefix: bool) -> String {
+    let (note, left_s) = match step.state.as_str() {
+        "waiting" => ("waiting for another recovery to finish".to_owned(), None),
+        "loading" => {
+            let bytes = format_bytes(step.loaded_bytes);
+            let note = format!(
+                "reading the metadata backup: {bytes}, {} log segments",
+                step.loaded_segments
+            );
+            (note, step.loading_left_s)
+        }
+        _ => {
+            let left = step
+                .bucket_versions
+                .and_then(|total| remaining_time(totals.recovering_time, totals.checked(), total));
+            let note = format!("{} unchanged, {} skipped", totals.unchanged, totals.skipped);
+            (note, left.map(|left| left.as_secs()))
+        }
+    };
+    // The leader counts the versions of the whole bucket.
+    let bound = if has_prefix && step.state != "loading" {
+        "up to"
+    } else {
+        "about"
+    };
+    match left_s {
+        Some(seconds) => format!("{note}, {bound} {} left", Unit::Seconds.format(seconds.max(1))),
+        None => note,
     }
 }
 

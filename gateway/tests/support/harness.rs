@@ -83,7 +83,7 @@ impl Harness {
         let agents = Agents::new(setup.vendors, setup.capacity, setup.seed);
         let budget = setup.inline_budget;
         let metad = Metad::start(&agents, setup.seed, |config| {
-            config.first_inline_budget_bytes = budget
+            config.inline_budget_bytes_max = budget
         })
         .await;
         Self::on_cluster(agents, metad, setup).await

@@ -141,6 +141,7 @@ const METAD_RULES: &[(&str, PermittedCallers)] = &[
             ..GATEWAY_FORWARDED
         },
     ),
+    ("/v1/member/space", METAD),
     ("/v1/member/cas", METAD),
     ("/v1/member/publish", METAD),
     ("/v1/member/disk", METAD),

@@ -7,7 +7,7 @@ use crate::node::Metad;
 use ullage_model::fat::query;
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::store::{Read, StoreError};
-use ullage_model::units::count;
+use ullage_model::units::{count, format_bytes};
 
 /// About thirty Raft heartbeats. The metric `ullage_metad_raft_spare_voters` uses the same timeout.
 const OFFLINE_AFTER_MS: u64 = 5000;
@@ -19,6 +19,7 @@ struct Node {
     is_voter: bool,
     is_offline: bool,
     is_full: bool,
+    is_filling: bool,
     /// The number of log entries that it lacks, if it is far behind.
     entries_behind: Option<u64>,
 }
@@ -62,6 +63,8 @@ impl Nodes {
             .any(|member| member.leads && member.node == metad.node())
             && metad.group.leader_term() == Some(leadership.term);
         let expects_responses = still_leads && state.is_past_warm_up();
+        let mut spaces = state.member_spaces.lock().clone();
+        spaces.insert(metad.node(), metad.space().report());
         let nodes = members.into_iter().map(|member| Node {
             is_voter: member.voter,
             is_offline: member
@@ -71,6 +74,7 @@ impl Nodes {
                 true => metad.space().is_low(),
                 false => state.is_disk_full(member.node),
             },
+            is_filling: spaces.get(&member.node).is_some_and(|space| space.is_filling),
             entries_behind: metad
                 .group
                 .entries_behind(member.node)
@@ -158,6 +162,14 @@ impl Nodes {
                     "Enlarge the volume, or delete other files from its file system. Delete nothing in the node's data \
                      directory.",
                 ));
+            } else if node.is_filling {
+                findings.push(Finding::new(
+                    Code::MetadataDiskFilling,
+                    subject(),
+                    format!("the disk of metadata node {address} is nearly full, and will soon refuse writes"),
+                    "Enlarge the volume, delete other files from its file system, or delete objects. Delete nothing in the \
+                     node's data directory.",
+                ));
             }
         }
         findings
@@ -182,8 +194,12 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         findings.push(Finding::new(
             Code::InlineSpaceFull,
             Subject::Cluster,
-            "the space for small objects in the metadata is used up, so new ones are stored on vendors",
-            "No action is required. Expect slower requests for new small objects, and allow space for them on vendors.",
+            format!(
+                "the {} for small objects in the metadata are used up, so new ones are stored on vendors",
+                format_bytes(inline.budget_bytes)
+            ),
+            "No action is required. Expect slower requests for new small objects, and allow space for them on vendors. The limit \
+             follows the free space for the metadata, and the size of the disks that hold its mirrors and backups.",
         ));
     }
     Ok(())
@@ -201,6 +217,7 @@ mod tests {
             is_voter: true,
             is_offline: state == 'o',
             is_full: state == 'f',
+            is_filling: false,
             entries_behind: (state == 'b').then_some(200_000),
         });
         let findings = Nodes(nodes.collect()).findings(false);

@@ -17,8 +17,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
+use ullage_model::levels::MEMBER_SPACE_LEVEL;
 use ullage_protocol::calls;
-use ullage_protocol::members::{Member, MembersReply};
+use ullage_protocol::members::{Member, MemberSpace, MembersReply};
 use ullage_protocol::metad::{EmptyMessage, MetadError};
 use ullage_transport::client::{CallError, Target};
 use ullage_transport::identity::{Expect, Identity};
@@ -100,7 +101,12 @@ async fn poll_disks(metad: &Metad, leadership: &Leadership) -> Option<Member> {
     let state = &leadership.health;
     let mut others = metad.group.members().members;
     others.retain(|member| member.node != metad.node() && metad.space().is_enabled());
-    let responses = join_all(others.iter().map(|member| is_disk_full(metad, member))).await;
+    let responses = join_all(others.iter().map(|member| poll_disk(metad, member))).await;
+    let reports = others.iter().zip(&responses);
+    *state.member_spaces.lock() = reports
+        .filter_map(|(member, space)| Some((member.node, (*space)?)))
+        .collect();
+    let responses = responses.iter().map(|space| space.map(|space| space.is_full));
     let polled: Vec<(Member, Option<bool>)> = others.into_iter().zip(responses).collect();
     // A node that does not respond keeps its last state: its full disk may be what stopped it.
     let full = polled
@@ -125,19 +131,31 @@ async fn poll_disks(metad: &Metad, leadership: &Leadership) -> Option<Member> {
 }
 
 /// Returns `None` if the node does not respond, or runs a release without this route.
-async fn is_disk_full(metad: &Metad, member: &Member) -> Option<bool> {
+async fn poll_disk(metad: &Metad, member: &Member) -> Option<MemberSpace> {
     let target = Target {
         address: member.address.clone(),
         expect: Expect::Exactly(Identity::Metad(member.node)),
         channel: FORWARD_CHANNEL,
     };
-    match metad
-        .client()?
-        .call_metad(&target, calls::MEMBER_DISK, &EmptyMessage)
-        .await
-    {
-        Ok(EmptyMessage) => Some(false),
-        Err(CallError::Application(MetadError::NoSpace(_))) => Some(true),
+    let client = metad.client()?;
+    let without_size = |is_full| MemberSpace {
+        is_full,
+        is_filling: false,
+        headroom_bytes: if is_full { 0 } else { u64::MAX },
+    };
+    let response = if metad.has_level(MEMBER_SPACE_LEVEL) {
+        client
+            .call_metad(&target, calls::MEMBER_SPACE, &EmptyMessage)
+            .await
+    } else {
+        let response = client
+            .call_metad(&target, calls::MEMBER_DISK, &EmptyMessage)
+            .await;
+        response.map(|EmptyMessage| without_size(false))
+    };
+    match response {
+        Ok(space) => Some(space),
+        Err(CallError::Application(MetadError::NoSpace(_))) => Some(without_size(true)),
         Err(error) => {
             tracing::debug!(%error, node = member.address, "cannot poll the disk of a metadata node");
             None

@@ -19,6 +19,9 @@ pub(super) fn add(handlers: Handlers) -> Handlers {
         .add_network_only(calls::MEMBER_DISK, |state, _, _| async move {
             state.metad.check_own_disk().map(|()| EmptyMessage)
         })
+        .add_network_only(calls::MEMBER_SPACE, |state, _, _| async move {
+            Ok(state.metad.space().report())
+        })
         .add_network_only(calls::MEMBER_HAS_DISKS, |state, _, _| async move {
             Ok(state.metad.has_disks())
         })

@@ -102,6 +102,7 @@ impl Metad {
         let restore_from = config.restore_from.clone();
         let group = GroupConfig {
             restore_from: restore_from.map(|source| RestoreFrom { source, ca, vendors }),
+            space: space.watch_available(),
             mirror_keys: config.surroundings.mirror_keys.clone(),
             replica: config.surroundings.replica.clone(),
             local_marks: Some(vendor_backups.local_marks(&config, issuing.as_ref())),
@@ -194,7 +195,7 @@ impl Metad {
         };
         let inline = InlineRow {
             cap_bytes: self.config.first_inline_bytes,
-            budget_bytes: self.config.first_inline_budget_bytes,
+            budget_bytes: self.config.inline_budget_bytes_max,
             used_bytes: 0,
         };
         let command = Command::Initialise {

@@ -322,6 +322,12 @@ impl Metad {
         Ok(())
     }
 
+    /// Whether all services understand the messages of format `level`. If that cannot be read, the older messages are safe.
+    pub(crate) fn has_level(&self, level: u32) -> bool {
+        let cluster = ullage_model::fat::query::cluster(&**self.stale());
+        cluster.is_ok_and(|row| row.is_some_and(|row| row.format_level >= level))
+    }
+
     pub(crate) fn space(&self) -> &Space {
         &self.space
     }

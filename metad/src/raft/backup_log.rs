@@ -16,6 +16,7 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 use std::ops::Range;
 use std::path::Path;
+use std::time::Duration;
 use ullage_model::fat::lineage;
 use ullage_model::store::{Change, Overlay};
 
@@ -33,6 +34,8 @@ pub struct Replayed {
     pub header: Header,
     pub full: Summary,
     pub segments: u64,
+    /// An estimate, while a backup on the vendors is replayed up to a given time.
+    pub time_left: Option<Duration>,
 }
 
 /// A replay whose input is pushed to it: first a full backup, then segments. It occupies a thread only during a step.
@@ -166,8 +169,7 @@ pub(super) fn replay(
     let mut load = seed.bulk_load();
     let mut done = Replayed {
         header: chain.full.header().clone(),
-        full: Summary::default(),
-        segments: 0,
+        ..Replayed::default()
     };
     loop {
         let block = chain

@@ -10,9 +10,11 @@ use crate::config::{
 };
 use crate::error::Error;
 use crate::history::LocalReplica;
+use crate::space::Available;
 use crate::store::{Budget, DataDirectory, Identity, Steps};
 use openraft::{Config, SnapshotPolicy};
 use std::sync::Arc;
+use tokio::sync::watch;
 use ullage_transport::client::Client;
 
 /// The maximum number of entries per append request. The log reader limits its size in bytes.
@@ -33,6 +35,8 @@ pub struct GroupConfig {
     pub snapshot_after_bytes: u64,
     /// The amount of log that is kept although a snapshot covers it.
     pub keep_log_bytes: u64,
+    /// The space on the replica's disk. When it is short, the two amounts above are reduced.
+    pub space: watch::Receiver<Available>,
     /// How long startup waits for the existing log to be applied again.
     pub recovery_ms: u64,
     /// The number of entries between two digests that replicas compare. It should be the same on all members,
@@ -67,6 +71,7 @@ impl Default for GroupConfig {
             election_max_ms: ELECTION_MAX_MS_DEFAULT,
             snapshot_after_bytes: SNAPSHOT_AFTER_BYTES_DEFAULT,
             keep_log_bytes: 256 * 1024 * 1024,
+            space: watch::channel(Available::UNLIMITED).1,
             recovery_ms: 60_000,
             digest_every_entries: super::DIGEST_EVERY_ENTRIES,
             compare_every_ms: 10_000,

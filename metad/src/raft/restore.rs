@@ -297,6 +297,7 @@ pub(super) fn finish(
         header,
         full,
         segments,
+        ..
     } = replayed;
     let rows = seed.rows();
     backup_log::write(rows, import::pause_all(rows, header.log_index)?)?;

@@ -7,6 +7,10 @@
 //! still lacks. The extra log is limited by the free disk space, and by the size of the state: beyond that,
 //! a new snapshot is the shorter way. The exception is a member that is already receiving entries, for which
 //! openraft postpones the purge however slow it is.
+//!
+//! The retained log only saves a snapshot transfer or a full backup, so it must not cause a rejected write. When the disk is short
+//! of space, less is retained, and snapshots are taken sooner. A snapshot also keeps files that compaction has replaced, and
+//! is renewed when they take too much space.
 
 use super::core::Core;
 use super::log_store::LogStore;
@@ -15,14 +19,14 @@ use super::snapshot::{Builder, SnapshotMeta, meta_of};
 use super::state_machine::StateMachine;
 use super::types::TypeConfig;
 use crate::error::Error;
-use crate::space::query_file_system;
+use crate::space::Available;
 use crate::store::{States, run_blocking};
 use openraft::async_runtime::WatchReceiver;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use openraft::{Raft, RaftMetrics};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -31,6 +35,13 @@ const SNAPSHOT_RETRY_DELAY: Duration = Duration::from_secs(60);
 /// A snapshot links and syncs every file of the state. To keep that cost per commit constant, the log between
 /// two snapshots is at least 1/N of the state.
 const STATE_PER_LOG_MAX: u64 = 128;
+/// The log takes at most 1/N of the headroom that the disk would have without it.
+const HEADROOM_PER_LOG: u64 = 4;
+/// Even a full disk retains this much log, so that backups and followers can keep up.
+const LOG_BYTES_MIN: u64 = 4 * 1024 * 1024;
+/// The files that only the snapshot needs take at most 1/N of the headroom.
+const HEADROOM_PER_PINNED: u64 = 8;
+const PINNED_BYTES_MIN: u64 = 1024 * 1024;
 
 /// When a snapshot is taken, and how much log is retained.
 #[derive(Clone, Copy, Debug)]
@@ -87,6 +98,7 @@ pub(super) struct LogTrimmer {
     pub(super) log: LogStore,
     pub(super) states: Arc<States>,
     pub(super) retention: Retention,
+    pub(super) space: watch::Receiver<Available>,
 }
 
 impl LogTrimmer {
@@ -94,6 +106,7 @@ impl LogTrimmer {
     /// finished first.
     pub(super) async fn run(self, mut stop: oneshot::Receiver<()>) {
         let mut changes = self.raft.metrics();
+        let mut space = self.space.clone();
         let mut requested: Option<(Option<u64>, Instant)> = None;
         let mut purged = None;
         let (mut measured, mut state_bytes) = (None, 0);
@@ -127,7 +140,12 @@ impl LogTrimmer {
             purged = now_purged;
             let next_change = async {
                 tokio::time::sleep(POLL_INTERVAL).await;
-                changes.changed().await.is_ok()
+                // The log does not change while another program fills the disk.
+                tokio::select! {
+                    biased;
+                    changed = changes.changed() => changed.is_ok(),
+                    Ok(()) = space.changed() => true,
+                }
             };
             tokio::select! {
                 biased;
@@ -144,13 +162,44 @@ impl LogTrimmer {
         Ok(files.iter().flatten().map(|(_, bytes)| bytes).sum())
     }
 
-    /// Triggers a snapshot if enough log has accumulated since the last one. Returns whether it did.
+    /// Returns how much log the disk has space for.
+    fn log_bytes_max(&self) -> Result<u64, Error> {
+        let headroom_bytes = self.space.borrow().headroom_bytes;
+        let without_log = headroom_bytes.saturating_add(self.log.bytes_after(None)?);
+        Ok((without_log / HEADROOM_PER_LOG).max(LOG_BYTES_MIN))
+    }
+
+    /// Whether the snapshot keeps too many files that the state no longer uses.
+    async fn pins_too_much(&self, state_bytes: u64) -> Result<bool, Error> {
+        let allowed_bytes = (self.space.borrow().headroom_bytes / HEADROOM_PER_PINNED).max(PINNED_BYTES_MIN);
+        if state_bytes <= allowed_bytes {
+            return Ok(false);
+        }
+        let states = Arc::clone(&self.states);
+        Ok(run_blocking(self.states.blocks(), move || states.pinned_bytes()).await?? > allowed_bytes)
+    }
+
+    /// Triggers a snapshot if enough log has accumulated since the last one, or if that frees space. Returns whether it did.
     async fn snapshot_if_due(&self, snapshot: Option<u64>, state_bytes: u64) -> Result<bool, Error> {
+        if self.states.current().is_overlaid() {
+            return Ok(false);
+        }
         let due_bytes = self
             .retention
             .snapshot_after_bytes
             .max(state_bytes / STATE_PER_LOG_MAX);
-        if self.log.bytes_after(snapshot)? < due_bytes || self.states.current().is_overlaid() {
+        let new_bytes = self.log.bytes_after(snapshot)?;
+        // A snapshot flushes the state, which must not fill the disk.
+        let can_flush = new_bytes + LOG_BYTES_MIN <= self.space.borrow().free_bytes / 2;
+        let frees_space =
+            can_flush && (new_bytes >= self.log_bytes_max()? / 2 || self.pins_too_much(state_bytes).await?);
+        if new_bytes < due_bytes && !frees_space {
+            return Ok(false);
+        }
+        if frees_space && new_bytes == 0 {
+            // A snapshot that Raft requests would be discarded, because it is no newer.
+            let states = Arc::clone(&self.states);
+            run_blocking(self.states.blocks(), move || states.renew_snapshot()).await??;
             return Ok(false);
         }
         self.raft.trigger().snapshot().await.map_err(stopped)?;
@@ -166,8 +215,10 @@ impl LogTrimmer {
         purge_advanced: bool,
     ) -> Result<(), Error> {
         let snapshot = metrics.snapshot.map(|log_id| log_id.index);
-        let (states, replicated) = (Arc::clone(&self.states), self.replicated_index(metrics));
-        let (log, keep_bytes) = (self.log.clone(), self.retention.keep_bytes);
+        let replicated = self.replicated_index(metrics);
+        let log = self.log.clone();
+        let keep_bytes = self.retention.keep_bytes.min(self.log_bytes_max()?);
+        let hold_bytes = state_bytes.min(self.space.borrow().headroom_bytes / 2);
         let find_target = move || {
             if purge_advanced {
                 log.reclaim()?;
@@ -177,11 +228,6 @@ impl LogTrimmer {
                 return Ok(None);
             }
             let unneeded = log.purge_target(keep_bytes, snapshot.min(replicated))?;
-            let free_bytes = match states.blocks() {
-                true => query_file_system(states.root())?.1,
-                false => u64::MAX,
-            };
-            let hold_bytes = state_bytes.min(free_bytes / 2);
             let excess = log.purge_target(keep_bytes.saturating_add(hold_bytes), snapshot)?;
             Ok::<_, Error>(unneeded.max(excess))
         };

@@ -5,7 +5,8 @@
 use super::core::Core;
 use super::status::Leadership;
 use super::types::TypeConfig;
-use crate::store::run_blocking;
+use crate::error::Error;
+use crate::store::{InlineCompaction, run_blocking};
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use std::sync::Arc;
@@ -139,8 +140,9 @@ pub(super) async fn sync_high_water(core: Arc<Core>) {
     }
 }
 
-/// Keeps scans of the state fast after deletions.
+/// Keeps scans of the state fast after deletions, and frees the space of deleted inline objects.
 pub(super) async fn remove_tombstones(core: Arc<Core>) {
+    let mut inline = InlineCompaction::default();
     loop {
         // The timeout covers a state that a snapshot has replaced.
         let due = core.states.current().tombstone_check_due();
@@ -149,10 +151,16 @@ pub(super) async fn remove_tombstones(core: Arc<Core>) {
             .unwrap_or_default();
         // A shutdown waits for this reference.
         let states = Arc::clone(&core.states);
-        let remove = move || states.current().remove_tombstones_if_needed();
+        let space = *core.config.space.borrow();
+        let remove = move || {
+            let state = states.current();
+            let has_removed = state.remove_tombstones_if_needed()?;
+            let has_compacted = inline.run_if_due(&state, space)?;
+            Ok::<_, Error>((has_removed || has_compacted).then_some(inline))
+        };
         match run_blocking(core.states.blocks(), remove).await.flatten() {
-            Ok(false) => continue,
-            Ok(true) => (),
+            Ok(None) => continue,
+            Ok(Some(compaction)) => inline = compaction,
             Err(error) => {
                 tracing::error!(%error, "cannot remove tombstones from the state database; check the disk")
             }

@@ -6,11 +6,20 @@ use crate::backup::{LOG_TARGET, RestoreError};
 use crate::store::{Seed, States, run_blocking};
 use futures::future::{BoxFuture, join};
 use std::sync::Arc;
+use tokio::time::Instant;
 use ullage_model::fat::lineage;
+use ullage_model::units::remaining_time;
+
+/// Applying a log entry takes roughly as much time and space as loading this much of a full backup.
+const BYTES_PER_ENTRY: u64 = 4096;
+/// A whole copy of the state takes up to this multiple of its backup, which is compressed, plus the size of the memtables.
+const COPY_PER_BACKUP: u64 = 3;
+const MEMTABLE_BYTES: u64 = 64 * 1024 * 1024;
 
 pub(crate) type OnProgress<'a> = &'a mut (dyn FnMut(&Replayed) + Send);
 
-/// Loads the newest readable full backup of `plan`, and applies its log. `purpose` names the database's directory.
+/// Loads the newest readable full backup of `plan`, and applies its log. `purpose` names the database's directory. If
+/// a whole copy of the state may exceed `headroom_bytes`, the result is a [`States::small_scratch`].
 ///
 /// # Errors
 /// A message for the operator, also if the result would lack writes that the backup is known to have had.
@@ -18,18 +27,19 @@ pub(super) fn replay<'a>(
     plan: &'a VendorPlan,
     states: &'a Arc<States>,
     purpose: &'static str,
+    headroom_bytes: u64,
     progress: OnProgress<'a>,
 ) -> BoxFuture<'a, Result<(Seed, Replayed), RestoreError>> {
     Box::pin(async move {
         let Some(earlier) = plan.without_later_files() else {
-            return replay_files(plan, states, purpose, progress).await;
+            return replay_files(plan, states, purpose, headroom_bytes, progress).await;
         };
-        let error = match replay_files(&earlier, states, purpose, &mut *progress).await {
+        let error = match replay_files(&earlier, states, purpose, headroom_bytes, &mut *progress).await {
             Ok(replayed) => return Ok(replayed),
             Err(error) => error,
         };
         // A clock that was ahead gives later dates to files of the same history.
-        let (seed, replayed) = replay_files(plan, states, purpose, progress).await?;
+        let (seed, replayed) = replay_files(plan, states, purpose, headroom_bytes, progress).await?;
         let reached = lineage::get(seed.rows())?.position(replayed.header.log_index);
         match reached.map(|it| format!("{:016x}", it.leadership)) == plan.leadership {
             true => Ok((seed, replayed)),
@@ -42,6 +52,7 @@ fn replay_files<'a>(
     plan: &'a VendorPlan,
     states: &'a Arc<States>,
     purpose: &'static str,
+    headroom_bytes: u64,
     progress: OnProgress<'a>,
 ) -> BoxFuture<'a, Result<(Seed, Replayed), RestoreError>> {
     Box::pin(async move {
@@ -49,11 +60,33 @@ fn replay_files<'a>(
         for full in &plan.fulls {
             tracing::info!(target: LOG_TARGET, file = %full.name(), bytes = full.bytes(), "reading a full backup from the vendors");
             let shared = Arc::clone(states);
-            let seed = run_blocking(states.blocks(), move || shared.scratch(purpose)).await;
-            let seed = seed.flatten()?;
-            match load(Replay::new(seed), full.reader(), &mut *progress).await? {
+            let work = |bytes: u64, index: u64| {
+                let entries = index.saturating_sub(full.name().first_index);
+                bytes.saturating_add(entries.saturating_mul(BYTES_PER_ENTRY))
+            };
+            let total = work(full.bytes(), plan.steps.last_index());
+            let copy_bytes = total
+                .saturating_mul(COPY_PER_BACKUP)
+                .saturating_add(MEMTABLE_BYTES);
+            let create = move || match copy_bytes <= headroom_bytes {
+                true => shared.scratch(purpose),
+                false => shared.small_scratch(purpose),
+            };
+            let seed = run_blocking(states.blocks(), create).await.flatten()?;
+            let started = Instant::now();
+            let mut report = |done: &Replayed| {
+                let finished = work(done.full.bytes, done.header.log_index);
+                progress(&Replayed {
+                    time_left: plan
+                        .steps
+                        .target
+                        .and(remaining_time(started.elapsed(), finished, total)),
+                    ..done.clone()
+                });
+            };
+            match load(Replay::new(seed), full.reader(), &mut report).await? {
                 Loaded::Complete(replay) => {
-                    return apply_log(replay, full.name().to_string(), plan, progress).await;
+                    return apply_log(replay, full.name().to_string(), plan, &mut report).await;
                 }
                 Loaded::Unreadable(reason) => {
                     tracing::warn!(target: LOG_TARGET, file = %full.name(), reason, "skipping an unreadable full backup");

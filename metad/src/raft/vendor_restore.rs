@@ -279,8 +279,14 @@ impl Restoring<'_> {
         founded: WallTime,
     ) -> Result<Vec<VendorId>, RestoreError> {
         let plan = catalog.plan(cluster, founded, self.until()).await?;
-        let (seed, _) =
-            vendor_replay::replay(&plan, self.states, "owners", &mut restore::log_progress()).await?;
+        let (seed, _) = vendor_replay::replay(
+            &plan,
+            self.states,
+            "owners",
+            u64::MAX,
+            &mut restore::log_progress(),
+        )
+        .await?;
         non_voting_vendors(&seed)
     }
 
@@ -321,8 +327,14 @@ impl Restoring<'_> {
     async fn replay(&self, catalog: &Catalog) -> Result<Candidate, RestoreError> {
         let (cluster, founded) = self.choose(catalog).await?;
         let plan = catalog.plan(cluster, founded, self.until()).await?;
-        let (seed, replayed) =
-            vendor_replay::replay(&plan, self.states, "restore", &mut restore::log_progress()).await?;
+        let (seed, replayed) = vendor_replay::replay(
+            &plan,
+            self.states,
+            "restore",
+            u64::MAX,
+            &mut restore::log_progress(),
+        )
+        .await?;
         let mut vendors = query::vendor_rows(seed.rows())?;
         vendors.retain(|row| row.state != VendorState::Revoked);
         Ok(Candidate {

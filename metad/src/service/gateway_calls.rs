@@ -208,7 +208,7 @@ impl Metad {
             sequence,
             command,
         } = request;
-        if adds_data(&command) {
+        if adds_data(&command) && !self.is_exempt_recovery(&command) {
             self.admit_data()?;
         }
         self.leading().await?;
@@ -254,7 +254,7 @@ impl Metad {
             Ok(Command::InSession { session, command, .. }) => {
                 authorize(session)?;
                 history.clone()?;
-                match adds_data(&command) {
+                match adds_data(&command) && !self.is_exempt_recovery(&command) {
                     true => self.admit_data(),
                     false => Ok(()),
                 }

@@ -2,6 +2,8 @@
 //!
 //! Requests only name the time that they need. One background task loads that state, holds the expiry of deleted data while it
 //! is in use, and deletes it when it is idle, the disk gets full or the leadership ends. The next leader simply loads it again.
+//!
+//! On a nearly full disk, the database holds only the rows that differ from the live state, and may use space that writes may not.
 
 use super::unavailable;
 use crate::backup::format_time;
@@ -14,10 +16,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use ullage_model::cluster_time::WallTime;
-use ullage_model::command::Command;
+use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::retained::RetainedCommand;
 use ullage_model::fat::{query, vendor_backup};
+use ullage_model::levels::RECOVERY_ESTIMATE_LEVEL;
 use ullage_model::limits::CHECKOUT_KEPT_MS;
+use ullage_model::namespace::query::usage;
 use ullage_model::namespace::recovery::{self, Past, Plan, PlanError};
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::recovery::{Preparation, RecoveryRequest, RecoveryResponse};
@@ -34,7 +38,7 @@ const NOT_STARTED: Preparation = Preparation::Loading {
     bytes: 0,
     segments: 0,
 };
-const NO_SPACE: &str = "the leader's metadata disk has too little free space for a temporary copy of the metadata; free some space there, and run the command again";
+const NO_SPACE: &str = "the leader's metadata disk has too little free space for the metadata that has changed since that time; free some space there, and run the command again";
 
 impl Metad {
     /// Returns the next step of a bucket's recovery. It changes no object.
@@ -61,21 +65,33 @@ impl Metad {
             let live = self.reads.linearizable().await?;
             let permit = self.long_query()?;
             let now = self.clock().wall();
+            let has_estimates = self.has_level(RECOVERY_ESTIMATE_LEVEL);
             let work = move || {
                 let past = Past {
                     rows: seed.rows(),
                     index,
                 };
-                let planned = recovery::plan(past, &live.snapshot(), &request, now);
+                let plan = recovery::plan(past, &live.snapshot(), &request, now)?;
                 drop(permit);
-                planned
+                let is_last = matches!(&plan, Plan::Page(page) if page.next.is_none());
+                let response = match plan {
+                    Plan::Page(page) if has_estimates => RecoveryResponse::CountedPage {
+                        bucket_versions: usage(seed.rows(), &[page.batch.source])?
+                            .iter()
+                            .map(|usage| usage.versions)
+                            .sum(),
+                        page,
+                    },
+                    plan => RecoveryResponse::Plan(plan),
+                };
+                Ok::<_, PlanError>((response, is_last))
             };
             let planned = self.run_blocking(work).await?;
-            if planned.is_err() || matches!(&planned, Ok(Plan::Page(page)) if page.next.is_none()) {
+            if !matches!(planned, Ok((_, false))) {
                 self.update_scratch(at, |scratch| scratch.is_finished = true);
             }
             match planned {
-                Ok(plan) => Ok(RecoveryResponse::Plan(plan)),
+                Ok((response, _)) => Ok(response),
                 Err(error @ PlanError::NoSuchBucket(_)) => Ok(RecoveryResponse::Failed(format!(
                     "at {}, {error}",
                     format_time(at)
@@ -84,6 +100,13 @@ impl Metad {
                 Err(error) => Ok(RecoveryResponse::Failed(error.to_string())),
             }
         })
+    }
+
+    /// Whether `command` belongs to a recovery, and is admitted although this node's disk rejects other new data.
+    pub(super) fn is_exempt_recovery(&self, command: &SessionCommand) -> bool {
+        matches!(command, SessionCommand::Recovery(_))
+            && self.space().is_low()
+            && self.space().allows_recovery()
     }
 
     /// Returns why the store cannot go back to `at`.
@@ -191,10 +214,17 @@ impl Metad {
             Ok(pin) => pin,
             Err(error) => return ScratchState::Failed(Err(error)),
         };
+        let has_estimates = self.has_level(RECOVERY_ESTIMATE_LEVEL);
         let mut progress = |done: &Replayed| {
-            let loading = Preparation::Loading {
-                bytes: done.full.bytes,
-                segments: done.segments,
+            let bytes = done.full.bytes;
+            let segments = done.segments;
+            let loading = match done.time_left.filter(|_| has_estimates) {
+                Some(left) => Preparation::Estimated {
+                    bytes,
+                    segments,
+                    left_s: left.as_secs(),
+                },
+                None => Preparation::Loading { bytes, segments },
             };
             self.update_scratch(at, |scratch| scratch.state = ScratchState::Loading(loading));
         };
@@ -220,12 +250,12 @@ impl Metad {
             let has_failed = matches!(scratch.state, ScratchState::Failed(_));
             scratch.used.elapsed() > if has_failed { ACTIVE_TIMEOUT } else { IDLE_TIMEOUT }
         }) {
-            let is_tight = self.space().is_tight();
-            if is_tight && self.update_scratch(at, |scratch| is_active(scratch)) == Some(true) {
+            let is_in_use = self.update_scratch(at, |scratch| is_active(scratch)) == Some(true);
+            if is_in_use && !self.space().allows_recovery() {
                 self.update_scratch(at, |scratch| scratch.state = failed(NO_SPACE.to_owned()));
                 return;
             }
-            if idle || is_tight || self.active_leadership().is_none() {
+            if idle || (!is_in_use && self.space().is_tight()) || self.active_leadership().is_none() {
                 self.scratch.lock().take_if(|scratch| is_taken(scratch, at));
                 return;
             }

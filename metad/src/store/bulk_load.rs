@@ -34,6 +34,9 @@ impl BulkLoad {
 
     /// Adds `rows`, which must follow all earlier rows of their column in key order.
     pub fn add(&mut self, state: &StateDatabase, rows: Vec<Change>) -> Result<(), Error> {
+        if let Some(delta) = state.delta() {
+            return delta.load(&rows);
+        }
         for row in rows {
             if self.bytes >= self.bytes_max || self.rows.last().is_some_and(|last| last.column != row.column)
             {
@@ -45,8 +48,11 @@ impl BulkLoad {
         Ok(())
     }
 
-    /// Makes all added rows readable.
+    /// Makes all added rows readable. Call it after the last row.
     pub fn flush(&mut self, state: &StateDatabase) -> Result<(), Error> {
+        if let Some(delta) = state.delta() {
+            return delta.finish_load();
+        }
         let changes = std::mem::take(&mut self.rows);
         let bytes = std::mem::take(&mut self.bytes);
         match (state.rocks(), &self.budget, changes.first()) {

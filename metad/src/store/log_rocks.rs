@@ -49,7 +49,7 @@ impl RocksLog {
     pub(super) fn open(path: &Path, budget: &Budget) -> Result<Self, Error> {
         super::verify::record_types(path)?;
         let columns = options::log_columns(budget);
-        let db = options::for_path(options::log(budget), path)
+        let db = options::log_in(path, budget)
             .and_then(|options| DB::open_cf_descriptors(&options, path, columns))
             .map_err(|error| log_error("open", error))?;
         super::files::make_directory(path)?;

@@ -38,6 +38,8 @@ const ARENA_BYTES: usize = 128 * 1024;
 const MIN_BLOB_BYTES: u64 = 512;
 /// A blob file is closed at this size.
 const BLOB_FILE_BYTES: u64 = 64 * 1024 * 1024;
+/// A compaction rewrites the live payloads in this fraction of the blob files, oldest first.
+pub(super) const BLOB_AGE_CUTOFF: f64 = 0.25;
 /// Keys per bucket in a data block's hash index.
 const BLOCK_HASH_RATIO: f64 = 0.75;
 /// The fraction of a memtable's size that its Bloom filter uses: about ten bits for each of half a million
@@ -112,6 +114,14 @@ impl Budget {
             recent_bytes: bytes,
             ..self
         }
+    }
+
+    /// Returns a budget with the same block cache, and a separate limit for its memtables.
+    pub(super) fn with_own_write_buffers(&self, bytes: usize) -> Self {
+        Self::shared(
+            self.cache.clone(),
+            WriteBufferManager::new_write_buffer_manager(bytes, false),
+        )
     }
 
     /// Returns the size limit of the cache of recently written rows.
@@ -239,6 +249,18 @@ pub(super) fn log(budget: &Budget) -> Options {
     options
 }
 
+/// Options for writing the log database in `path`. WAL files and the L0 files that they become are freed later than their entries are
+/// purged, so a small file system gets small ones.
+pub(super) fn log_in(path: &Path, budget: &Budget) -> Result<Options, rocksdb::Error> {
+    let mut options = log(budget);
+    // If the parent cannot be inspected, opening the database reports that.
+    if let Some(Ok(space)) = path.parent().map(file_system::space) {
+        let bytes = space.capacity_bytes / CAPACITY_PER_LOG_WAL;
+        options.set_max_total_wal_size(bytes.clamp(LOG_WAL_BYTES_MIN, LOG_WAL_BYTES_MAX));
+    }
+    for_path(options, path)
+}
+
 /// Column families of the log database.
 pub(super) fn log_columns(budget: &Budget) -> Vec<ColumnFamilyDescriptor> {
     let mut entries = column(budget, LOG_WRITE_BUFFER_BYTES);
@@ -259,6 +281,8 @@ pub(super) fn log_columns(budget: &Budget) -> Vec<ColumnFamilyDescriptor> {
 
 /// Maximum total size of the log's WAL files before the column that holds the oldest one is flushed.
 const LOG_WAL_BYTES_MAX: u64 = 4 * LOG_WRITE_BUFFER_BYTES as u64;
+const LOG_WAL_BYTES_MIN: u64 = 1024 * 1024;
+const CAPACITY_PER_LOG_WAL: u64 = 128;
 
 /// Options of the state database.
 pub(super) fn state(budget: &Budget) -> Options {
@@ -342,7 +366,7 @@ pub(super) fn state_column(budget: &Budget, name: Column) -> Options {
         options.set_blob_file_size(BLOB_FILE_BYTES);
         options.set_blob_cache(&budget.cache);
         options.set_enable_blob_gc(true);
-        options.set_blob_gc_age_cutoff(0.25);
+        options.set_blob_gc_age_cutoff(BLOB_AGE_CUTOFF);
         options.set_blob_gc_force_threshold(0.5);
     }
     if matches!(name, Column::Live | Column::Versions) {

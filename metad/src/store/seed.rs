@@ -2,6 +2,7 @@
 //! stored alongside the node's own database. Leftovers of a crash are removed at the next start.
 
 use super::bulk_load::BulkLoad;
+use super::delta::Delta;
 use super::files::remove_tree;
 use super::incoming::IncomingSnapshot;
 use super::memory::{DiskBehaviour, MemoryDisk, MemoryState};
@@ -34,8 +35,27 @@ impl States {
 
     /// Creates an empty database that shares the memory of the node's own. `purpose` appears in its directory's name.
     pub fn scratch(&self, purpose: &str) -> Result<Seed, Error> {
-        let name = format!("{SEED}-{purpose}-{}", self.next_number());
-        Seed::open(self.root().join(name), self.budget())
+        Seed::open(self.scratch_path(purpose), self.budget())
+    }
+
+    /// Like [`Self::scratch`], but it takes space only for the rows that differ from the node's own state. It is slower, must be
+    /// loaded before it is read, and cannot become a snapshot.
+    pub fn small_scratch(&self, purpose: &str) -> Result<Seed, Error> {
+        let Some(budget) = self.budget() else {
+            return self.scratch(purpose);
+        };
+        let directory = TemporaryDirectory(self.scratch_path(purpose));
+        let delta = Delta::create(&directory.0, &self.current(), budget)?;
+        Ok(Seed {
+            database: StateDatabase::from_delta(delta),
+            directory,
+            budget: Some(budget.clone()),
+        })
+    }
+
+    fn scratch_path(&self, purpose: &str) -> PathBuf {
+        self.root()
+            .join(format!("{SEED}-{purpose}-{}", self.next_number()))
     }
 
     /// Adds Raft's rows to `seed` and turns it into a complete, durable snapshot. Unless it is installed, the

@@ -2,6 +2,7 @@
 //! rows. They are written without a WAL and flushed atomically. Both the live database and its snapshots
 //! implement `model`'s `Read`.
 
+use super::delta::Delta;
 use super::memory::{Image, MemoryState};
 use super::options::{self, Budget, RAFT_COLUMN};
 use super::scan::scan;
@@ -47,6 +48,8 @@ enum Backend {
     Rocks(DB),
     /// The read-only database on a full disk, and the current state on top of it.
     Overlaid(Arc<StateDatabase>, Mutex<Arc<OverlaidState>>),
+    /// A scratch state that shares most rows with the node's own.
+    Delta(Box<Delta>),
     Memory(MemoryState),
 }
 
@@ -70,6 +73,7 @@ impl std::fmt::Debug for StateDatabase {
         match &self.backend {
             Backend::Rocks(db) => debug.field("path", &db.path()),
             Backend::Overlaid(stored, _) => debug.field("stored", stored),
+            Backend::Delta(delta) => debug.field("stored", &delta.differences),
             Backend::Memory(_) => debug.field("path", &"memory"),
         };
         debug.finish_non_exhaustive()
@@ -140,6 +144,20 @@ impl StateDatabase {
         matches!(self.backend, Backend::Overlaid(..))
     }
 
+    pub(super) fn from_delta(delta: Delta) -> Self {
+        let mut state = Self::new(Backend::Delta(Box::new(delta)), Steps::default());
+        // Loading it bypasses `write`.
+        *state.may_have_rollback.get_mut() = true;
+        state
+    }
+
+    pub(super) fn delta(&self) -> Option<&Delta> {
+        match &self.backend {
+            Backend::Delta(delta) => Some(delta),
+            _ => None,
+        }
+    }
+
     /// Wraps the state on a simulated disk.
     pub(super) fn in_memory(state: MemoryState, steps: Steps) -> Self {
         Self::new(Backend::Memory(state), steps)
@@ -193,14 +211,14 @@ impl StateDatabase {
     pub(super) fn rocks(&self) -> Option<&DB> {
         match &self.backend {
             Backend::Rocks(db) => Some(db),
-            Backend::Overlaid(..) | Backend::Memory(_) => None,
+            Backend::Overlaid(..) | Backend::Delta(_) | Backend::Memory(_) => None,
         }
     }
 
     /// Returns the current state if the backend is in memory.
     pub(super) fn image(&self) -> Option<Arc<Image>> {
         match &self.backend {
-            Backend::Rocks(_) | Backend::Overlaid(..) => None,
+            Backend::Rocks(_) | Backend::Overlaid(..) | Backend::Delta(_) => None,
             Backend::Memory(state) => Some(state.image()),
         }
     }
@@ -234,7 +252,7 @@ impl StateDatabase {
             Backend::Rocks(db) => {
                 stalls::count_stalls(db, others).map_err(|error| state_error("inspect", error))
             }
-            Backend::Overlaid(..) | Backend::Memory(_) => Ok(Stalls::default()),
+            Backend::Overlaid(..) | Backend::Delta(_) | Backend::Memory(_) => Ok(Stalls::default()),
         }
     }
 
@@ -267,6 +285,7 @@ impl StateDatabase {
         let db = match &self.backend {
             Backend::Rocks(db) => db,
             Backend::Overlaid(_, state) => return Arc::make_mut(&mut *state.lock()).write(write),
+            Backend::Delta(delta) => return delta.write(write),
             Backend::Memory(state) => {
                 state.write(write);
                 return Ok(());
@@ -299,6 +318,7 @@ impl StateDatabase {
         let db = match &self.backend {
             Backend::Rocks(db) => db,
             Backend::Overlaid(_, state) => return current(state).raft_row(name),
+            Backend::Delta(delta) => return delta.differences.raft_row(name),
             Backend::Memory(state) => return Ok(state.image().raft_row(name)),
         };
         let found = db
@@ -337,6 +357,7 @@ impl StateDatabase {
         let db = match &self.backend {
             Backend::Rocks(db) => db,
             Backend::Overlaid(..) => return Err(state_error("flush", Errno::NOSPC)),
+            Backend::Delta(delta) => return delta.differences.flush_once(),
             Backend::Memory(state) => {
                 state.flush();
                 return Ok(());
@@ -406,6 +427,7 @@ impl StateDatabase {
                 tombstones: &self.tombstones,
             },
             Backend::Overlaid(_, state) => View::Overlaid(current(state)),
+            Backend::Delta(delta) => View::Delta(delta),
             Backend::Memory(state) => View::Memory(state.image()),
         };
         StateSnapshot {
@@ -440,6 +462,8 @@ enum View<'a> {
         tombstones: &'a Tombstones,
     },
     Overlaid(Arc<OverlaidState>),
+    /// It is consistent only because a scratch state is not written while others read it.
+    Delta(&'a Delta),
     Memory(Arc<Image>),
 }
 
@@ -454,6 +478,7 @@ impl StateSnapshot<'_> {
                     .map(Bytes::from))
             }
             View::Overlaid(state) => state.raft_row(name),
+            View::Delta(delta) => delta.differences.raft_row(name),
             View::Memory(image) => Ok(image.raft_row(name)),
         }
     }
@@ -490,6 +515,7 @@ impl Read for StateDatabase {
                 Ok(found.map(Bytes::from))
             }
             Backend::Overlaid(_, state) => current(state).rows.get(column, key),
+            Backend::Delta(delta) => delta.get(column, key),
             Backend::Memory(state) => state.image().get(column, key),
         }
     }
@@ -512,6 +538,7 @@ impl Read for StateDatabase {
                 scanned.map_err(|error| read_error(&self.corrupt, column, &error))
             }
             Backend::Overlaid(_, state) => current(state).rows.scan(column, range, direction, visit),
+            Backend::Delta(delta) => delta.scan(column, range, direction, visit),
             Backend::Memory(state) => state.image().scan(column, range, direction, visit),
         }
     }
@@ -538,6 +565,7 @@ impl Read for StateSnapshot<'_> {
                 Ok(found.map(Bytes::from))
             }
             View::Overlaid(state) => state.rows.get(column, key),
+            View::Delta(delta) => delta.get(column, key),
             View::Memory(image) => image.get(column, key),
         }
     }
@@ -566,6 +594,7 @@ impl Read for StateSnapshot<'_> {
                 scanned.map_err(|error| read_error(corrupt, column, &error))
             }
             View::Overlaid(state) => state.rows.scan(column, range, direction, visit),
+            View::Delta(delta) => delta.scan(column, range, direction, visit),
             View::Memory(image) => image.scan(column, range, direction, visit),
         }
     }

@@ -18,6 +18,7 @@ mod departures;
 mod drained;
 mod garbage_collection;
 mod history_expiry;
+mod inline_budget;
 mod ledgers;
 mod lifecycle;
 mod lineage;
@@ -116,6 +117,7 @@ fn all() -> Vec<(&'static str, Box<dyn Task>)> {
         ("members", Box::<members::Members>::default()),
         ("deletion_delay", Box::<deletion_delay::DeletionDelay>::default()),
         ("reclaim", Box::<reclaim::SpaceReclaimer>::default()),
+        ("inline_budget", Box::<inline_budget::InlineBudget>::default()),
         ("lineage", Box::new(lineage::Lineage)),
         ("survey", Box::new(scans::ChunkScans)),
         ("restore_check", Box::<restore_check::RestoreCheck>::default()),

@@ -141,6 +141,102 @@ fn rollback_is_visible_after_a_write_a_restart_and_a_snapshot() {
 }
 
 #[test]
+fn small_scratch_behaves_like_the_reference_store() {
+    let budget = Budget::new(8 << 20, 16 << 20);
+    let mut runner = TestRunner::new(Config {
+        cases: 6,
+        ..Config::default()
+    });
+    let check = |(shared, only_live, only_past, operations): (
+        Vec<Change>,
+        Vec<Change>,
+        Vec<Change>,
+        Vec<Operation>,
+    )| {
+        let data_dir = tempfile::tempdir().unwrap();
+        let states = States::open(data_dir.path(), &budget, Steps::default(), &[]).unwrap();
+        write(&states.current(), [&shared[..], &only_live].concat());
+        let seed = states.small_scratch("test").unwrap();
+        write(&states.current(), only_past.clone());
+        let mut memory = Memory::default();
+        memory.apply([shared, only_past].concat());
+        let all =
+            |rows: &dyn Read, column, direction| scan(&rows, column, &KeyRange::all(), direction, usize::MAX);
+        let mut load = seed.bulk_load();
+        for column in COLUMNS {
+            for block in all(&memory, column, Direction::Forward).chunks(7) {
+                let rows = block.iter().cloned().map(|(key, value)| Change {
+                    column,
+                    key,
+                    value: Some(value),
+                });
+                load.add(seed.rows(), rows.collect()).unwrap();
+            }
+        }
+        load.flush(seed.rows()).unwrap();
+        let rows = seed.rows();
+        for operation in operations {
+            match operation {
+                Operation::Write(changes) => {
+                    memory.apply(changes.clone());
+                    let raft = Vec::new();
+                    rows.write(&StateWrite { changes, raft }).unwrap();
+                }
+                Operation::Flush | Operation::Reopen => rows.flush().unwrap(),
+                Operation::Read(column, key) => {
+                    assert_eq!(rows.get(column, &key).unwrap(), memory.get(column, &key).unwrap());
+                }
+                Operation::Scan(column, range, direction, limit) => assert_eq!(
+                    scan(rows, column, &range, direction, limit),
+                    scan(&memory, column, &range, direction, limit)
+                ),
+            }
+        }
+        for column in COLUMNS {
+            for direction in [Direction::Forward, Direction::Backward] {
+                assert_eq!(all(rows, column, direction), all(&memory, column, direction));
+            }
+        }
+        Ok(())
+    };
+    // Enough of the 85 possible keys differ that a scan needs a second page.
+    let many = || vec(change(), 0..3000);
+    let cases = (many(), many(), vec(change(), 0..100), vec(operation(), 0..40));
+    runner.run(&cases, check).unwrap();
+}
+
+#[test]
+fn small_scratch_takes_no_space_for_rows_that_the_state_has() {
+    let budget = Budget::new(8 << 20, 16 << 20);
+    let data_dir = tempfile::tempdir().unwrap();
+    let states = States::open(data_dir.path(), &budget, Steps::default(), &[]).unwrap();
+    let rows = (0..1000_u32).map(|number| Change {
+        column: Column::Inline,
+        key: number.to_be_bytes().to_vec().into(),
+        value: Some(vec![1; 4096].into()),
+    });
+    let rows: Vec<_> = rows.collect();
+    write(&states.current(), rows.clone());
+    let seed = states.small_scratch("test").unwrap();
+    let mut load = seed.bulk_load();
+    load.add(seed.rows(), rows[..500].to_vec()).unwrap();
+    load.flush(seed.rows()).unwrap();
+    let changes = rows[500..].to_vec();
+    let raft = Vec::new();
+    seed.rows().write(&StateWrite { changes, raft }).unwrap();
+    seed.rows().flush().unwrap();
+    // This counts hard links once.
+    let du = std::process::Command::new("du")
+        .arg("-sb")
+        .arg(data_dir.path())
+        .output()
+        .unwrap();
+    let du = String::from_utf8(du.stdout).unwrap();
+    let bytes: u64 = du.split_whitespace().next().unwrap().parse().unwrap();
+    assert!((4_000_000..5_500_000).contains(&bytes), "{bytes}");
+}
+
+#[test]
 fn behaves_like_the_reference_store() {
     let budget = Budget::new(8 << 20, 16 << 20);
     let mut runner = TestRunner::new(Config {

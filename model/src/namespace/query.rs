@@ -122,7 +122,7 @@ pub(crate) fn upload_parts(
     Ok((numbered.collect::<Result<_, StoreError>>()?, more))
 }
 
-pub(crate) fn usage(rows: &dyn Read, buckets: &[BucketId]) -> Result<Vec<BucketUsageRow>, StoreError> {
+pub fn usage(rows: &dyn Read, buckets: &[BucketId]) -> Result<Vec<BucketUsageRow>, StoreError> {
     let of = |bucket: &BucketId| {
         let row = rows.row(Column::Buckets, &keys::bucket_usage(*bucket))?;
         Ok(row.unwrap_or_default())

@@ -110,6 +110,6 @@ fn read_file(mut chain: Chain, path: &Path) -> anyhow::Result<Replayed> {
     Ok(Replayed {
         header: chain.last_header,
         full: chain.full.read_so_far().clone(),
-        segments: 0,
+        ..Replayed::default()
     })
 }

@@ -46,14 +46,11 @@ pub struct Engine {
 
 impl Engine {
     /// Returns the largest plaintext size that is stored inline. This is the cluster's cap, which this
-    /// gateway may only lower, or 0 if the inline budget is used up.
+    /// gateway may only lower, or the rest of the inline budget if that is less.
     #[must_use]
     pub fn inline_cap(&self, inline: &InlineRow) -> u64 {
-        if inline.used_bytes >= inline.budget_bytes {
-            0
-        } else {
-            inline.cap_bytes.min(self.inline_bytes)
-        }
+        let unused_bytes = inline.budget_bytes.saturating_sub(inline.used_bytes);
+        inline.cap_bytes.min(self.inline_bytes).min(unused_bytes)
     }
 }
 

@@ -5,6 +5,7 @@ mod failures;
 mod full_system_disk;
 mod host;
 mod layout;
+mod metadata_space;
 mod mirror;
 mod node;
 mod operator;

@@ -18,6 +18,7 @@ use ullage_model::fat::rows::ChunkCounts;
 use ullage_model::health::{Code, Finding, HealthReport, Unreadable};
 use ullage_model::ids::{SessionId, VendorId};
 use ullage_model::store::{Read, StoreError};
+use ullage_protocol::members::MemberSpace;
 
 /// How long a new leader waits for vendors and metadata nodes to report before it evaluates health without
 /// them. It is half of a gateway's timeout for a status request.
@@ -41,6 +42,8 @@ pub(crate) struct HealthState {
     pub(crate) superseded_sessions: Mutex<BTreeMap<SessionId, ClusterTime>>,
     /// The other nodes whose disks are full; `None` before the first poll.
     pub(crate) full_disks: Mutex<Option<BTreeSet<u64>>>,
+    /// The reports of the other nodes that responded to the last poll.
+    pub(crate) member_spaces: Mutex<BTreeMap<u64, MemberSpace>>,
     pub(crate) quorum_needs_full_disk: AtomicBool,
     /// See [`HealthState::successor`].
     pub(crate) successor: Mutex<Option<u64>>,
@@ -59,6 +62,7 @@ impl Default for HealthState {
             rejected_clones: Mutex::default(),
             superseded_sessions: Mutex::default(),
             full_disks: Mutex::default(),
+            member_spaces: Mutex::default(),
             successor: Mutex::default(),
             quorum_needs_full_disk: AtomicBool::new(false),
         }

@@ -103,7 +103,8 @@ impl Group {
         purpose: &'static str,
         progress: super::vendor_replay::OnProgress<'_>,
     ) -> Result<(crate::store::Seed, super::Replayed), crate::backup::RestoreError> {
-        super::vendor_replay::replay(plan, &self.core.states, purpose, progress).await
+        let headroom_bytes = self.core.config.space.borrow().headroom_bytes;
+        super::vendor_replay::replay(plan, &self.core.states, purpose, headroom_bytes, progress).await
     }
 
     /// Waits until the node can serve requests: it belongs to a cluster, has re-applied its own log, knows a

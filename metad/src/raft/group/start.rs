@@ -294,6 +294,7 @@ fn spawn_log_trimmer(
         log,
         states: Arc::clone(states),
         retention,
+        space: config.space.clone(),
     };
     let (stop, stopping) = oneshot::channel();
     let task = supervisor.sibling();

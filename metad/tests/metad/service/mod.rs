@@ -635,7 +635,7 @@ async fn reports_a_vendor_that_sends_heartbeats_but_stays_unready() {
 #[tokio::test(flavor = "multi_thread")]
 async fn reports_that_inline_space_is_used_up() {
     let data_dir = tempfile::tempdir().unwrap();
-    let node = Node::start_with(data_dir.path(), |config| config.first_inline_budget_bytes = 8192).await;
+    let node = Node::start_with(data_dir.path(), |config| config.inline_budget_bytes_max = 8192).await;
     let gateway = Gateway::open(&node).await;
     let findings = || node.metric("ullage_health_finding", &["inline_space_full"]);
     eventually("health has been evaluated", async || findings() == Some(0.0)).await;

@@ -24,6 +24,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub struct RecoveryProgress {
     /// Present while the leader is not ready.
     pub preparation: Option<Preparation>,
+    /// The object versions that the whole bucket had at that time, if the leader has reported them.
+    pub bucket_versions: Option<u64>,
     pub created_bucket: bool,
     pub report: Report,
     /// The cursor of the next step, or `None` if the recovery is complete.
@@ -79,16 +81,19 @@ impl Store {
                 self.engine.settings.invalidate_bucket(&name);
                 progress.created_bucket = true;
             }
-            RecoveryResponse::Plan(Plan::Page(page)) => {
-                let (report, next) = self.write_recovered(*page).await?;
-                progress.report.merge(report);
-                progress.next = next;
+            RecoveryResponse::Plan(Plan::Page(page)) => self.write_recovered(*page, progress).await?,
+            RecoveryResponse::CountedPage {
+                page,
+                bucket_versions,
+            } => {
+                progress.bucket_versions = Some(bucket_versions);
+                self.write_recovered(*page, progress).await?;
             }
         }
         Ok(())
     }
 
-    async fn write_recovered(&self, mut page: Page) -> Result<(Report, Option<Cursor>), Error> {
+    async fn write_recovered(&self, mut page: Page, progress: &mut RecoveryProgress) -> Result<(), Error> {
         for mut item in std::mem::take(&mut page.batch.items) {
             match self.rewrap_recovered(&mut item) {
                 Ok(()) => page.batch.items.push(item),
@@ -105,7 +110,10 @@ impl Store {
                     .await?
             }
         };
-        Ok(page.finish(outcomes))
+        let (report, next) = page.finish(outcomes);
+        progress.report.merge(report);
+        progress.next = next;
+        Ok(())
     }
 
     /// The current KEK unwraps all earlier ones, so this works after they have left the KEK file.

@@ -95,7 +95,9 @@ fn parse_cursor(text: &str) -> Option<(WallTime, Cursor)> {
 fn view(request: &RecoveryRequest, progress: RecoveryProgress) -> RecoveryStep {
     let (state, loaded_bytes, loaded_segments) = match progress.preparation {
         Some(Preparation::Waiting) => ("waiting", 0, 0),
-        Some(Preparation::Loading { bytes, segments }) => ("loading", bytes, segments),
+        Some(Preparation::Loading { bytes, segments } | Preparation::Estimated { bytes, segments, .. }) => {
+            ("loading", bytes, segments)
+        }
         None if progress.next.is_some() => ("recovering", 0, 0),
         None => ("done", 0, 0),
     };
@@ -124,6 +126,11 @@ fn view(request: &RecoveryRequest, progress: RecoveryProgress) -> RecoveryStep {
         }),
         loaded_bytes,
         loaded_segments,
+        loading_left_s: match progress.preparation {
+            Some(Preparation::Estimated { left_s, .. }) => Some(left_s),
+            _ => None,
+        },
+        bucket_versions: progress.bucket_versions,
         created_bucket: progress.created_bucket,
         recovered,
         recovered_bytes: report.recovered_bytes,
