@@ -142,5 +142,7 @@ pub const MEMBER_SPACE_LEVEL: u32 = 9;
 pub const RECOVERY_ESTIMATE_LEVEL: u32 = 9;
 /// A checkout records the inline blob that it erases.
 pub const INLINE_CHECKOUT_LEVEL: u32 = 9;
+/// Retained data is charged to accounts.
+pub const RETAINED_ACCOUNTS_LEVEL: u32 = 9;
 /// Gateways that support this level resend a query that its batch has left out, whatever the cluster's level.
 pub const DEFERRED_QUERIES_LEVEL: u32 = 9;

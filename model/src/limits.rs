@@ -31,8 +31,8 @@ pub const CONVERSION_CLAIM_MS: u64 = 60_000;
 /// The maximum number of rows that one command may change. This keeps every Raft entry and every apply step
 /// short.
 pub const ROWS_PER_COMMAND: usize = 4096;
-/// The further rows that a command may change for the deletion delay: one for each copy or blob that it retains or erases.
-pub const RETAINED_ROWS_PER_COMMAND: usize = CHUNKS_PER_GC_STEP * COPIES_MAX as usize;
+/// The further rows that a command may change for the deletion delay: two for each copy or blob that it retains or erases.
+pub const RETAINED_ROWS_PER_COMMAND: usize = 2 * CHUNKS_PER_GC_STEP * COPIES_MAX as usize;
 /// Chunks in one slice or one finalize. A longer body is committed in several slices.
 pub const CHUNKS_PER_SLICE: usize = 56;
 /// Copies in one batch of deletion orders, deletion acknowledgements or lease close lists.
@@ -294,7 +294,7 @@ const _: () = assert!(
     "each chunk changes its row, event and queue entries, and each copy a deletion order, or an index row \
      and a space row"
 );
-const _: () = assert!(EXTENTS_PER_PAGE + EXTENTS_PER_PART <= RETAINED_ROWS_PER_COMMAND);
+const _: () = assert!(2 * (EXTENTS_PER_PAGE + EXTENTS_PER_PART) <= RETAINED_ROWS_PER_COMMAND);
 const _: () = assert!(OUTCOMES_PER_RENEWAL < ROWS_PER_COMMAND);
 const _: () = assert!(
     ROWS_PER_TICK * 6 + MEMBERS_MAX + RESERVATIONS_PER_TICK * (VENDORS_PER_RESERVATION + 2)

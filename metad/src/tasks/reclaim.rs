@@ -1,4 +1,5 @@
-//! Reclaims the space of retained data, oldest first, from the vendors that need it.
+//! Reclaims the space of retained data from the vendors that need it. Each step erases the oldest copies of the account that
+//! retains the most on the vendor.
 //!
 //! Erasing takes a few heartbeats, so the task works ahead of need: it keeps a *headroom* of each vendor's capacity
 //! writable beyond its leases and reservations. That also covers a capacity that shrinks. It reclaims more when a write,
@@ -16,9 +17,9 @@ use std::time::Duration;
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::command::Command;
 use ullage_model::fat::query;
-use ullage_model::fat::retained::{self, RetainedCommand, erasing};
+use ullage_model::fat::retained::{self, RetainedCommand, accounts, erasing};
 use ullage_model::fat::rows::{DeviceState, SpaceRow, VendorRow, VendorState};
-use ullage_model::ids::VendorId;
+use ullage_model::ids::{AccountId, VendorId};
 use ullage_model::store::Read;
 
 /// Reclaimed beyond the shortfall of a device below `keep_free`, because only whole blocks are freed.
@@ -30,6 +31,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a drain that has only retained copies left may make no progress.
 const DRAIN_STALL_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// How long the next account is spared while a vendor erases the copies of the previous one.
+const ERASING_TIMEOUT: Duration = Duration::from_secs(15);
+/// A cursor only saves time, so all are dropped beyond this number.
+const CURSORS_MAX: usize = 1 << 16;
+
 /// A vendor and one of its device classes.
 type Pool = (VendorId, String);
 
@@ -38,8 +44,10 @@ pub(super) struct SpaceReclaimer {
     polled: Option<MonotonicTime>,
     /// The bytes that remain to be reclaimed. The pools take turns.
     due: VecDeque<(Pool, u64)>,
-    /// Where each pool's search continues, so that it does not cross the tombstones of reclaimed copies.
-    cursors: BTreeMap<Pool, Bytes>,
+    /// Where each search continues, so that it does not cross the tombstones of reclaimed copies.
+    cursors: BTreeMap<(Pool, AccountId), Bytes>,
+    /// The account whose copies were last reclaimed in each pool, and when.
+    last_reclaimed: BTreeMap<Pool, (AccountId, MonotonicTime)>,
     /// The retained bytes of each drain that has nothing else left, and since when they are unchanged.
     drains: BTreeMap<VendorId, (u64, MonotonicTime)>,
     /// The bytes that were recently reclaimed for `keep_free`, and since when.
@@ -61,10 +69,18 @@ impl Task for SpaceReclaimer {
             return Ok(TaskAction::Idle);
         };
         let vendor = pool.0;
-        let oldest = erasing::oldest_copies(&rows, (vendor, &pool.1), self.cursors.remove(&pool), bytes)?;
+        let Some(account) = self.next_account(&rows, &pool, now)? else {
+            return Ok(TaskAction::Continue);
+        };
+        let cursor = self.cursors.remove(&(pool.clone(), account));
+        let oldest = erasing::oldest_copies(&rows, (vendor, &pool.1), account, cursor, bytes)?;
         // At the end, the next search starts over, because repair may have added copies behind the cursor.
         if let Some(cursor) = oldest.cursor {
-            self.cursors.insert(pool.clone(), cursor);
+            if self.cursors.len() >= CURSORS_MAX {
+                self.cursors.clear();
+            }
+            self.cursors.insert((pool.clone(), account), cursor);
+            self.last_reclaimed.insert(pool.clone(), (account, now));
             if bytes > oldest.bytes {
                 self.due.push_back((pool, bytes - oldest.bytes));
             }
@@ -83,6 +99,29 @@ impl Task for SpaceReclaimer {
 }
 
 impl SpaceReclaimer {
+    /// Returns the account that retains the most in `pool`, unless the previous account's copies, which are still being
+    /// erased, take more space. A write that waits for those would otherwise cost every other account its data.
+    fn next_account(
+        &self,
+        rows: &impl Read,
+        pool: &Pool,
+        now: MonotonicTime,
+    ) -> Result<Option<AccountId>, Error> {
+        let totals = accounts::totals(rows, (pool.0, &pool.1))?;
+        let Some((account, retained)) = totals.into_iter().max_by_key(|(_, bytes)| *bytes) else {
+            return Ok(None);
+        };
+        let last = self.last_reclaimed.get(pool);
+        let follows_another =
+            last.is_some_and(|(last, at)| *last != account && now.since(*at) < ERASING_TIMEOUT);
+        let spaces = query::spaces(rows, pool.0)?;
+        let is_spared = follows_another
+            && spaces
+                .iter()
+                .any(|(class, space)| *class == pool.1 && space.deleting > retained);
+        Ok((!is_spared).then_some(account))
+    }
+
     /// Finds the pools that need space.
     fn poll(&mut self, context: &TaskContext<'_>, rows: &impl Read, now: MonotonicTime) -> Result<(), Error> {
         let mut requests = context.leadership.reclaim.take(now);

@@ -7,7 +7,7 @@
 
 use crate::fat;
 use crate::fat::rows::{ChunkLocation, ChunkNote, ChunkRow, InlineRow};
-use crate::ids::{BlobId, SessionId};
+use crate::ids::{AccountId, BlobId, SessionId};
 use crate::limits::{
     CHUNK_BYTES_MAX, CHUNKS_PER_SLICE, FRAME_BYTES, IN_ROW_BYTES_MAX, INLINE_BYTES_MAX, PART_BYTES_MAX,
 };
@@ -70,7 +70,7 @@ pub fn abandon(step: &mut Step<'_>, session: SessionId, blob: BlobId) -> Result<
         step.delete(Column::Blobs, key);
         // A write that a restore interrupted may have finished in the lost history, and a second restore may need it.
         if crate::ids::Epoch::of(session.0) < fat::query::incarnation(step)?.epoch {
-            fat::retained::enqueue_blob(step, blob, chunks)?;
+            fat::retained::enqueue_blob(step, blob, chunks, AccountId::FIRST)?;
         } else {
             fat::garbage::enqueue_blob(step, blob, chunks);
         }

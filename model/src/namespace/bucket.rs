@@ -206,6 +206,12 @@ pub fn by_name(rows: &dyn Read, name: &str) -> Result<Option<BucketRow>, StoreEr
     by_index(rows, &id).map(Some)
 }
 
+/// Returns the account of a bucket, or the first account if the bucket has been deleted.
+pub(crate) fn account(rows: &dyn Read, bucket: BucketId) -> Result<AccountId, StoreError> {
+    let row: Option<BucketRow> = rows.row(Column::Buckets, &keys::bucket(bucket))?;
+    Ok(row.map_or(AccountId::FIRST, |row| row.account()))
+}
+
 /// Returns the bucket that a value in the name index points to.
 pub(crate) fn by_index(rows: &dyn Read, id: &[u8]) -> Result<BucketRow, StoreError> {
     let id = BucketId(number(id)?);

@@ -9,7 +9,6 @@
 
 use crate::checksum::Checksum;
 use crate::cluster_time::ClusterTime;
-use crate::fat;
 use crate::fat::cluster;
 use crate::ids::{ManifestId, VersionId};
 use crate::levels::LARGE_OBJECTS_LEVEL;
@@ -23,7 +22,7 @@ use crate::namespace::rows::{
     UploadRow, UploadState, VersionLabel, VersionRow,
 };
 use crate::namespace::successor::Target;
-use crate::namespace::{bounds, keys, refcount, revalidate, upload, version};
+use crate::namespace::{bounds, bucket, keys, refcount, revalidate, upload, version};
 use crate::rejection::{Rejection, SizeReason, UploadReason};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
@@ -109,7 +108,8 @@ fn begin(
     upload: &mut UploadRow,
 ) -> Result<(ManifestId, ManifestRow, ManifestBuilding), TransitionError> {
     if let UploadState::Completing { manifest } = upload.state {
-        fat::garbage::enqueue_manifest(step, manifest);
+        let account = bucket::account(step, upload.bucket)?;
+        refcount::enqueue_manifest(step, manifest, account)?;
     }
     let manifest = ManifestId(cluster::mint(step, |counters| &mut counters.manifest)?);
     upload.state = UploadState::Completing { manifest };

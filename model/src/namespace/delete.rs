@@ -100,7 +100,7 @@ pub(crate) fn one_version(
     match &removed {
         VersionEntry::Object(row) => {
             (versions, bytes) = (1, row.bytes);
-            refcount::removed_content(step, &row.content)?;
+            refcount::removed_content(step, &row.content, bucket_row.account())?;
         }
         VersionEntry::DeleteMarker(_) => delete_markers = 1,
     }

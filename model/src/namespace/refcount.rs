@@ -4,8 +4,9 @@
 
 use crate::cluster_time::ClusterTime;
 use crate::fat::garbage::Referrers;
+use crate::fat::retained::{self, accounts};
 use crate::fat::rows::InlineRow;
-use crate::ids::{BlobId, ManifestId, UploadId};
+use crate::ids::{AccountId, BlobId, ManifestId, UploadId};
 use crate::limits::{
     COMPLETED_UPLOAD_KEPT_MS, EXTENTS_PER_PAGE, PARTS_ROWS_PER_GC_STEP, REFERENCES_MAX, ROWS_PER_TICK,
 };
@@ -42,16 +43,20 @@ impl Referrers for Namespace {
     }
 }
 
-/// Drops the reference to a version's content when the version is removed.
-pub fn removed_content(step: &mut Step<'_>, removed_content: &Content) -> Result<(), StoreError> {
+/// Drops the reference to a version's content when the version is removed from a bucket of `account`.
+pub fn removed_content(
+    step: &mut Step<'_>,
+    removed_content: &Content,
+    account: AccountId,
+) -> Result<(), StoreError> {
     match removed_content {
         Content::Empty => Ok(()),
         Content::Single(extent) => match extent.storage {
             BlobStorage::Inline => delete_inline(step, extent.blob, extent.blob_bytes),
-            BlobStorage::Chunks(chunks) => fat::retained::enqueue_blob(step, extent.blob, chunks),
+            BlobStorage::Chunks(chunks) => retained::enqueue_blob(step, extent.blob, chunks, account),
         },
-        Content::Manifest(manifest) => drop_manifest_reference(step, *manifest),
-        Content::Shared(extent) => drop_blob_reference(step, extent.blob),
+        Content::Manifest(manifest) => drop_manifest_reference(step, *manifest, account),
+        Content::Shared(extent) => drop_blob_reference(step, extent.blob, account),
         Content::Held(extent, _) => free_inline_space(step, extent.blob_bytes),
     }
 }
@@ -94,7 +99,11 @@ pub(crate) fn add_blob_reference(step: &mut Step<'_>, blob: BlobId) -> Result<()
 
 /// Drops a reference to a shared blob, and queues the blob for garbage collection if it was the last one. The
 /// blob's row remains, with a count of 0, until its last chunk row is deleted.
-pub(crate) fn drop_blob_reference(step: &mut Step<'_>, blob: BlobId) -> Result<(), StoreError> {
+pub(crate) fn drop_blob_reference(
+    step: &mut Step<'_>,
+    blob: BlobId,
+    account: AccountId,
+) -> Result<(), StoreError> {
     let mut row = referenced_blob(step, blob)?;
     row.references -= 1;
     let key = keys::shared_blob(blob);
@@ -104,7 +113,7 @@ pub(crate) fn drop_blob_reference(step: &mut Step<'_>, blob: BlobId) -> Result<(
             return delete_inline(step, blob, row.bytes);
         }
         BlobStorage::Chunks(chunks) if row.references == 0 => {
-            fat::retained::enqueue_blob(step, blob, chunks)?
+            retained::enqueue_blob(step, blob, chunks, account)?
         }
         BlobStorage::Inline | BlobStorage::Chunks(_) => {}
     }
@@ -142,14 +151,38 @@ pub(super) fn referenced_manifest(rows: &dyn Read, manifest: ManifestId) -> Resu
         })
 }
 
-fn drop_manifest_reference(step: &mut Step<'_>, manifest: ManifestId) -> Result<(), StoreError> {
+fn drop_manifest_reference(
+    step: &mut Step<'_>,
+    manifest: ManifestId,
+    account: AccountId,
+) -> Result<(), StoreError> {
     let mut row = referenced_manifest(step, manifest)?;
     row.references -= 1;
     step.put(Column::Manifests, keys::manifest(manifest), &row);
     if row.references == 0 {
-        fat::garbage::enqueue_manifest(step, manifest);
+        enqueue_manifest(step, manifest, account)?;
     }
     Ok(())
+}
+
+/// Queues an unreferenced manifest. The blobs that only it refers to will be retained for `account`.
+pub(super) fn enqueue_manifest(
+    step: &mut Step<'_>,
+    manifest: ManifestId,
+    account: AccountId,
+) -> Result<(), StoreError> {
+    fat::garbage::enqueue_manifest(step, manifest);
+    accounts::record(step, retained::keys::manifest_account(manifest), account)
+}
+
+/// Like [`enqueue_manifest`], for the parts of a completed or aborted upload.
+pub(super) fn enqueue_upload(
+    step: &mut Step<'_>,
+    upload: UploadId,
+    account: AccountId,
+) -> Result<(), StoreError> {
+    fat::garbage::enqueue_upload(step, upload);
+    accounts::record(step, retained::keys::upload_account(upload), account)
 }
 
 /// Deletes inline data immediately, in the command that dropped the last reference.
@@ -181,9 +214,10 @@ pub(super) fn collect_manifest_page(
     let pages: Vec<(Bytes, ManifestPage)> = step.rows(Column::Manifests, &range, 2)?;
     let more = pages.len() > 1;
     let checkout = fat::checkout::of_manifest(step, manifest)?;
+    let account = accounts::recorded(step, &retained::keys::manifest_account(manifest))?;
     if let Some((key, page)) = pages.into_iter().next() {
         for extent in &page.extents {
-            drop_blob_reference(step, extent.blob)?;
+            drop_blob_reference(step, extent.blob, account)?;
             if let Some(id) = checkout {
                 namespace::checkout::extent_dereferenced(step, id, extent)?;
             }
@@ -203,6 +237,7 @@ pub(super) fn collect_manifest_page(
     }
     if !more {
         step.delete(Column::Manifests, keys::manifest(manifest));
+        accounts::forget(step, retained::keys::manifest_account(manifest))?;
         fat::checkout::on_manifest_deleted(step, manifest)?;
     }
     Ok(more)
@@ -216,6 +251,7 @@ pub(super) fn collect_upload_page(step: &mut Step<'_>, upload: UploadId) -> Resu
     let mut parts: Vec<(Bytes, PartRow)> = step.rows(Column::Uploads, &range, EXTENTS_PER_PAGE + 1)?;
     let mut more = parts.len() > EXTENTS_PER_PAGE;
     parts.truncate(EXTENTS_PER_PAGE);
+    let account = accounts::recorded(step, &retained::keys::upload_account(upload))?;
     let mut dropped = 0;
     for (key, part) in parts {
         if dropped >= EXTENTS_PER_PAGE {
@@ -223,12 +259,13 @@ pub(super) fn collect_upload_page(step: &mut Step<'_>, upload: UploadId) -> Resu
             break;
         }
         for extent in &part.extents {
-            drop_blob_reference(step, extent.blob)?;
+            drop_blob_reference(step, extent.blob, account)?;
         }
         dropped += part.extents.len();
         step.delete(Column::Uploads, key);
     }
     if !more {
+        accounts::forget(step, retained::keys::upload_account(upload))?;
         let key = keys::upload(upload);
         let row: Option<UploadRow> = step.row(Column::Uploads, &key)?;
         if row.is_some_and(|row| !matches!(row.state, UploadState::Completed { .. })) {

@@ -12,7 +12,7 @@
 //! At most three rows of a key are read, however many versions it has, and only one in an unversioned bucket.
 //! Lifecycle rules that retain a number of noncurrent versions add that many reads.
 
-use crate::ids::BucketId;
+use crate::ids::{AccountId, BucketId};
 use crate::namespace::lifecycle::schedule;
 use crate::namespace::rows::{
     BucketRow, BucketUsageRow, DeleteMarkerRow, LiveRow, NullRow, UploadRow, VersionEntry, VersionRow,
@@ -27,6 +27,7 @@ use crate::store::{Column, Read, StoreError};
 #[derive(Debug)]
 pub struct Target<'a> {
     bucket: BucketId,
+    account: AccountId,
     versioning: Versioning,
     quotas: Quotas,
     key: &'a str,
@@ -48,6 +49,7 @@ impl<'a> Target<'a> {
         };
         Ok(Self {
             bucket: bucket.bucket,
+            account: bucket.account(),
             versioning,
             quotas: Quotas::of(bucket),
             key,
@@ -99,7 +101,7 @@ impl<'a> Target<'a> {
             }
             schedule::version_removed(step, self.bucket, self.key, replaced.version())?;
             if let VersionEntry::Object(version) = replaced {
-                refcount::removed_content(step, &version.content)?;
+                refcount::removed_content(step, &version.content, self.account)?;
             }
         }
         let mut freed = BucketUsageRow::default();

@@ -2,14 +2,13 @@
 
 use crate::checksum::{ChecksumAlgorithm, ChecksumKind, Etag};
 use crate::cluster_time::WallTime;
-use crate::fat;
 use crate::fat::cluster;
 use crate::ids::{BucketId, ReservationId, SessionId, UploadId, UploadRef};
 use crate::limits::{EXTENTS_PER_VERSION, PARTS_PER_UPLOAD};
 use crate::namespace::lifecycle::schedule;
 use crate::namespace::request::{Actor, Body, BucketRef, FinalizePart};
 use crate::namespace::rows::{BucketRow, Metadata, PartRow, UploadRow, UploadState};
-use crate::namespace::{bounds, finalize, keys, refcount, revalidate, usage};
+use crate::namespace::{bounds, bucket, finalize, keys, refcount, revalidate, usage};
 use crate::rejection::{self, Rejection, UploadReason};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
@@ -132,7 +131,7 @@ pub(crate) fn put_part(
     let replaced_bytes = replaced.as_ref().map_or(0, PartRow::bytes);
     let replaced = replaced.map(|part| part.extents).unwrap_or_default();
     for extent in &replaced {
-        refcount::drop_blob_reference(step, extent.blob)?;
+        refcount::drop_blob_reference(step, extent.blob, bucket.account())?;
     }
     let extra_extents = (upload.extents_beyond as usize)
         .checked_sub(replaced.len().saturating_sub(1))
@@ -192,7 +191,8 @@ pub fn abort(
 /// Aborts an upload that is not completed, without checking the caller.
 pub(crate) fn discard(step: &mut Step<'_>, row: &UploadRow) -> Result<(), StoreError> {
     if let UploadState::Completing { manifest } = row.state {
-        fat::garbage::enqueue_manifest(step, manifest);
+        let account = bucket::account(step, row.bucket)?;
+        refcount::enqueue_manifest(step, manifest, account)?;
     }
     step.delete(Column::Uploads, keys::upload(row.upload));
     close(step, row)?;
@@ -209,7 +209,8 @@ pub(crate) fn discard(step: &mut Step<'_>, row: &UploadRow) -> Result<(), StoreE
 pub(crate) fn close(step: &mut Step<'_>, row: &UploadRow) -> Result<(), StoreError> {
     let index = keys::upload_in_bucket(row.bucket, &row.key, row.upload);
     step.delete(Column::Uploads, index);
-    fat::garbage::enqueue_upload(step, row.upload);
+    let account = bucket::account(step, row.bucket)?;
+    refcount::enqueue_upload(step, row.upload, account)?;
     schedule::upload_closed(step, row)
 }
 

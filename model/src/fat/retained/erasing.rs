@@ -1,5 +1,5 @@
 //! Erases retained data, oldest first. Whole blobs *expire* when their delay has passed. Space is *reclaimed* from one
-//! vendor at a time, so a chunk stays recoverable while other vendors have enough of it.
+//! vendor and account at a time, so a chunk stays recoverable while other vendors have enough of it.
 //!
 //! A vendor's deletion orders are sorted by garbage index, and wait for the reads that started before it. With the
 //! current index, a reclaim would wait for every running download. With the index of the deletion, it would land behind
@@ -13,7 +13,7 @@ use crate::fat::garbage::{self, Referrers};
 use crate::fat::query::{self, DeletionPermit};
 use crate::fat::rows::{ChunkLocation, CopyRow, CopyState};
 use crate::fat::space::SpaceBatch;
-use crate::ids::VendorId;
+use crate::ids::{AccountId, VendorId};
 use crate::limits::CHUNKS_PER_SCAN_STEP;
 use crate::rejection::ChunkReason;
 use crate::step::{ReadRows, Step, TransitionError};
@@ -31,14 +31,15 @@ pub struct OldestCopies {
     pub cursor: Option<Bytes>,
 }
 
-/// Returns the oldest retained copies after `cursor` that occupy `bytes`, or as many as one command can reclaim.
+/// Returns the oldest retained copies of `account` after `cursor` that occupy `bytes`, or as many as one command can reclaim.
 pub fn oldest_copies(
     rows: &dyn Read,
     (vendor, device_class): (VendorId, &str),
+    account: AccountId,
     cursor: Option<Bytes>,
     bytes: u64,
 ) -> Result<OldestCopies, StoreError> {
-    let prefix = keys::copies_on(vendor, device_class);
+    let prefix = keys::copies_on(vendor, device_class, account);
     let start = keys::from_index(&prefix, state(rows)?.expired_below).max(cursor.unwrap_or_default());
     let range = KeyRange::prefix(&prefix).from(Bound::Excluded(start));
     let mut found = OldestCopies::default();

@@ -1,7 +1,7 @@
 //! Marks the chunks of retained blobs, and unmarks those of revived ones. Unless it is being deleted, each copy of a
 //! marked chunk is counted in its vendor's `retained` space and listed in the index of retained copies.
 
-use super::{Deletion, ExpiryEntry, keys};
+use super::{Deletion, ExpiryEntry, accounts, keys};
 use crate::fat::cluster::STANDARD;
 use crate::fat::keys::REVIVED_CURSOR;
 use crate::fat::rows::{ChunkLocation, ChunkRow, CopyRow, CopyState, GarbageEntry};
@@ -114,7 +114,11 @@ pub(crate) fn mark_copy(
     chunk: &ChunkRow,
     copy: &CopyRow,
 ) -> Result<(), StoreError> {
-    step.put(Column::Blobs, keys::copy(copy, deletion, place), &place);
+    let account = accounts::of_mark(step, place.blob, deletion)?;
+    accounts::change_total(step, account, copy, |total| {
+        total.checked_add(chunk.copy_space(copy))
+    })?;
+    step.put(Column::Blobs, keys::copy(copy, account, deletion, place), &place);
     let space_key = (copy.vendor, copy.device_class.as_str());
     spaces.shift(
         step,
@@ -134,7 +138,11 @@ pub(crate) fn unmark_copy(
     chunk: &ChunkRow,
     copy: &CopyRow,
 ) -> Result<(), StoreError> {
-    step.delete(Column::Blobs, keys::copy(copy, deletion, place));
+    let account = accounts::of_mark(step, place.blob, deletion)?;
+    accounts::change_total(step, account, copy, |total| {
+        total.checked_sub(chunk.copy_space(copy))
+    })?;
+    step.delete(Column::Blobs, keys::copy(copy, account, deletion, place));
     let space_key = (copy.vendor, copy.device_class.as_str());
     spaces.shift(
         step,

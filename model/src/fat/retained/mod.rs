@@ -4,12 +4,13 @@
 //! The command that drops the reference writes a [`RetainedBlob`]. Garbage collection then marks the blob's chunks
 //! instead of ordering their deletion ([`marking`]), which moves their space from `used` to `retained` and takes them
 //! out of the chunk counts. The copies are erased when the delay has passed, or earlier on a vendor that needs the
-//! space ([`erasing`]).
+//! space ([`erasing`]), beginning with the account that retains the most there ([`accounts`]).
 //!
 //! [`revive`] deletes the row, which protects the whole blob at once, and leaves the marks to garbage collection.
 //! It takes revived blobs before any garbage, so the marks are gone before a second deletion of the blob is
 //! collected. A mark alone therefore never allows a chunk to be erased: its blob's row must have the same [`Deletion`].
 
+pub mod accounts;
 pub mod erasing;
 pub(crate) mod keys;
 pub(super) mod marking;
@@ -20,7 +21,7 @@ use crate::fat::garbage::{self, Referrers};
 use crate::fat::query::{self, DeletionPermit};
 use crate::fat::rows::{ChunkLocation, Deletion, GarbageEntry, StoredChunk};
 use crate::fat::{checkout, ledger};
-use crate::ids::{BlobId, VendorId};
+use crate::ids::{AccountId, BlobId, VendorId};
 use crate::levels::DELETION_DELAY_LEVEL;
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
@@ -225,7 +226,12 @@ pub(super) fn on_restore(step: &mut Step<'_>) -> Result<(), StoreError> {
 
 /// Queues an unreferenced blob for garbage collection. It is retained if the store has a delay, unless it was
 /// checked out.
-pub(crate) fn enqueue_blob(step: &mut Step<'_>, id: BlobId, chunks: u32) -> Result<(), StoreError> {
+pub(crate) fn enqueue_blob(
+    step: &mut Step<'_>,
+    id: BlobId,
+    chunks: u32,
+    account: AccountId,
+) -> Result<(), StoreError> {
     let number = garbage::enqueue_blob(step, id, chunks);
     if chunks == 0 || state(step)?.delay_ms == 0 || checkout::of_blob(step, id)?.is_some() {
         return Ok(());
@@ -242,7 +248,7 @@ pub(crate) fn enqueue_blob(step: &mut Step<'_>, id: BlobId, chunks: u32) -> Resu
         is_erased: false,
     };
     step.put(Column::Blobs, keys::blob(id), &row);
-    Ok(())
+    accounts::record(step, keys::blob_account(id), account)
 }
 
 /// Ends the retention of a blob of `chunks` chunks, which the same command must reference. Changes three rows, or

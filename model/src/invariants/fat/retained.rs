@@ -1,17 +1,31 @@
 //! Invariants of the deletion delay: every retained blob will expire, one that can be revived has all its chunks, and
-//! the index lists exactly the retained copies.
+//! the index lists exactly the retained copies, which add up to the accounts' totals.
 
 use super::{CheckResult, Chunks, count, each, ensure};
-use crate::fat::retained::{self, ExpiryEntry, RetainedBlob, keys};
+use crate::fat::retained::{self, ExpiryEntry, RetainedBlob, accounts, keys};
 use crate::fat::rows::{ChunkLocation, CopyState, GarbageEntry};
 use crate::fat::{self, checkout};
+use crate::ids::AccountId;
 use crate::namespace::blob::blob_of;
 use crate::step::ReadRows;
 use crate::store::{Column, KeyRange, Read};
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) fn check(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
     check_blobs(rows, chunks)?;
-    check_marks(rows, chunks)
+    check_marks(rows, chunks)?;
+    check_accounts(rows, chunks)
+}
+
+fn check_accounts(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
+    let mut recorded = 0;
+    for blob in BTreeSet::from_iter(chunks.keys().map(|(blob, _)| *blob)) {
+        recorded += usize::from(rows.get(Column::Blobs, &keys::blob_account(blob))?.is_some());
+    }
+    ensure(
+        count(rows, Column::Blobs, keys::BLOB_ACCOUNTS)? == recorded,
+        || "a blob without chunks is still charged to an account".to_owned(),
+    )
 }
 
 fn check_blobs(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
@@ -55,11 +69,13 @@ fn check_blobs(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
 fn check_marks(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
     let pending = fat::query::revived_entries(rows, usize::MAX)?;
     let mut copies = 0;
+    let mut totals: BTreeMap<_, BTreeMap<AccountId, u64>> = BTreeMap::new();
     for (&(blob, index), chunk) in chunks {
         let Some(deletion) = &chunk.retained else {
             continue;
         };
         let place = ChunkLocation { blob, index };
+        let account = accounts::of_mark(rows, blob, deletion)?;
         let unmarks = |entry: &GarbageEntry| matches!(entry, GarbageEntry::Revived { blob: revived, next, .. } if *revived == blob && *next <= index);
         let is_explained = retained::blob_of_chunk(rows, place, chunk)?.is_some()
             || pending.iter().any(|(_, entry)| unmarks(entry));
@@ -73,14 +89,32 @@ fn check_marks(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
             .filter(|copy| copy.state != CopyState::Deleting)
         {
             copies += 1;
+            let pool = totals
+                .entry((copy.vendor, copy.device_class.as_str()))
+                .or_default();
+            *pool.entry(account).or_default() += chunk.row.copy_space(copy);
             let indexed: Option<ChunkLocation> =
-                rows.row(Column::Blobs, &keys::copy(copy, deletion, place))?;
+                rows.row(Column::Blobs, &keys::copy(copy, account, deletion, place))?;
             ensure(indexed == Some(place), || {
                 format!("a retained copy of {blob} on {} is not indexed", copy.vendor)
             })?;
         }
     }
-    let indexed = count(rows, Column::Blobs, keys::COPIES)?;
+    for (pool, expected) in &totals {
+        ensure(accounts::totals(rows, *pool)? == *expected, || {
+            format!("the accounts' totals on {} differ from {expected:?}", pool.0)
+        })?;
+    }
+    let with_total = totals
+        .values()
+        .flat_map(BTreeMap::keys)
+        .filter(|account| **account != AccountId::FIRST);
+    ensure(
+        count(rows, Column::Blobs, keys::TOTALS)? == with_total.count(),
+        || "an account has a total on a vendor where it retains nothing".to_owned(),
+    )?;
+    let indexed =
+        count(rows, Column::Blobs, keys::COPIES)? + count(rows, Column::Blobs, keys::ACCOUNT_COPIES)?;
     ensure(indexed == copies, || {
         format!("{indexed} retained copies are indexed, but the chunk rows list {copies}")
     })

@@ -7,7 +7,7 @@
 use super::{clear_keeping_content, unversioned};
 use crate::checksum::Checksum;
 use crate::fat::cluster;
-use crate::ids::{ManifestId, SessionId, VersionId};
+use crate::ids::{AccountId, ManifestId, SessionId, VersionId};
 use crate::limits::{EXTENTS_PER_PAGE, LIST_PAGE_KEYS_MAX, PARTS_PER_UPLOAD};
 use crate::namespace::complete::{add_pages, add_parts};
 use crate::namespace::lifecycle::schedule;
@@ -75,7 +75,7 @@ pub(super) fn append(
     let (bytes, content) = if Append::rewrites(&old) {
         (body.extent().map_or(0, |extent| extent.bytes), body)
     } else {
-        let mut manifest = AppendManifest::of(step, &old)?;
+        let mut manifest = AppendManifest::of(step, &old, bucket.account())?;
         manifest.add(step, &body, request.checksum.clone())?;
         step.put(Column::Manifests, keys::manifest(manifest.id), &manifest.row);
         (manifest.row.bytes, Content::Manifest(manifest.id))
@@ -119,7 +119,7 @@ struct AppendManifest {
 
 impl AppendManifest {
     /// Returns a manifest with the data of `version`, and takes over the version's reference to that data.
-    fn of(step: &mut Step<'_>, version: &VersionRow) -> Result<Self, TransitionError> {
+    fn of(step: &mut Step<'_>, version: &VersionRow, account: AccountId) -> Result<Self, TransitionError> {
         let Content::Manifest(id) = version.content else {
             let mut new = Self::empty(step)?;
             new.add(step, &version.content, version.checksum.clone())?;
@@ -146,7 +146,7 @@ impl AppendManifest {
         for page_parts in parts::page(step, id, 0, COPIED_MAX)?.0.chunks(EXTENTS_PER_PAGE) {
             add_parts(step, new.id, &mut new.row, page_parts.to_vec())?;
         }
-        refcount::removed_content(step, &version.content)?;
+        refcount::removed_content(step, &version.content, account)?;
         Ok(new)
     }
 

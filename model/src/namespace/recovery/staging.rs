@@ -9,7 +9,7 @@ use super::{Batch, Item};
 use crate::cluster_time::ClusterTime;
 use crate::codec::versioned;
 use crate::fat::cluster;
-use crate::ids::ManifestId;
+use crate::ids::{AccountId, ManifestId};
 use crate::levels::RECOVERY_LEVEL;
 use crate::limits::EXTENTS_PER_PAGE;
 use crate::namespace::complete::{add_pages, add_parts};
@@ -113,7 +113,7 @@ pub(crate) fn expire(step: &mut Step<'_>, now: ClusterTime) -> Result<(), StoreE
     for (key, staged) in list(step, CHECKED_PER_TICK)? {
         if staged.expires <= now {
             step.delete(Column::System, key);
-            refcount::removed_content(step, &Content::Manifest(staged.manifest))?;
+            refcount::removed_content(step, &Content::Manifest(staged.manifest), AccountId::FIRST)?;
         }
     }
     Ok(())

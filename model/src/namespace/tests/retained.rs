@@ -6,14 +6,16 @@ use crate::command::{Command, SessionCommand};
 use crate::fat::damage::DamagedCopy;
 use crate::fat::epoch;
 use crate::fat::query::{self, DeletionPermit};
-use crate::fat::retained::{self, RetainedCommand, erasing};
+use crate::fat::retained::{self, RetainedCommand, accounts, erasing};
 use crate::fat::rows::{AuditOutcome, CheckoutId, ChunkCounts, ChunkLocation, StandingRow};
-use crate::ids::{BlobId, VendorId};
+use crate::ids::{AccountId, BlobId, UserId, VendorId};
 use crate::namespace::blob::blob_of;
 use crate::namespace::request::CheckOut;
+use crate::namespace::rows::BucketRow;
 use crate::reply::Reply;
-use crate::step::Step;
+use crate::step::{ReadRows, Step};
 use crate::store::Column;
+use std::collections::BTreeMap;
 
 const DELAY_MS: u64 = 1000;
 const PERMIT: DeletionPermit = DeletionPermit::ALL;
@@ -149,7 +151,13 @@ fn reclaiming_erases_one_vendors_oldest_copies_without_waiting_for_later_reads()
         assert!(!retained::blob(&world.rows, blobs[0]).unwrap().unwrap().is_erased);
         assert_eq!(horizon(&world), 0);
         let (device_class, space) = query::spaces(&world.rows, vendor).unwrap().remove(0);
-        let oldest = erasing::oldest_copies(&world.rows, (vendor, &device_class), None, space.retained / 2);
+        let oldest = erasing::oldest_copies(
+            &world.rows,
+            (vendor, &device_class),
+            AccountId::FIRST,
+            None,
+            space.retained / 2,
+        );
         let places = oldest.unwrap().places;
         let cursor = erasing::lowest_new_order(&world.rows).unwrap();
         run(
@@ -171,6 +179,45 @@ fn reclaiming_erases_one_vendors_oldest_copies_without_waiting_for_later_reads()
 }
 
 #[test]
+fn objects_manifests_and_parts_are_charged_to_the_account_of_their_bucket() {
+    let mut world = world();
+    world.put("key", 1, CHUNK);
+    world.delete("key");
+    world.collect_garbage();
+    let totals = |world: &World| {
+        let mut sums: BTreeMap<AccountId, u64> = BTreeMap::new();
+        for (row, spaces) in query::vendors(&world.rows).unwrap() {
+            for (account, bytes) in accounts::totals(&world.rows, (row.vendor, &spaces[0].0)).unwrap() {
+                *sums.entry(account).or_default() += bytes;
+            }
+        }
+        Vec::from_iter(sums)
+    };
+    let chunk_bytes = totals(&world)[0].1;
+
+    // The invariants would miss the rows of the new creator.
+    world.checks_invariants = false;
+    let key = crate::namespace::keys::bucket(world.bucket.bucket);
+    let mut bucket: BucketRow = world.rows.row(Column::Buckets, &key).unwrap().unwrap();
+    bucket.creator = UserId((1 << 63) | (7 << 32));
+    world.set_row(Column::Buckets, key, &bucket);
+    world.put("key", 1, CHUNK);
+    put_multipart(&mut world, "key");
+    world.delete("key");
+    let upload = world.upload("aborted");
+    world.part("aborted", upload, 1, 1, CHUNK);
+    world.part("aborted", upload, 1, 2, CHUNK);
+    world.submit(world.abort("aborted", upload));
+    world.collect_garbage();
+    assert_eq!(
+        totals(&world),
+        [(AccountId::FIRST, chunk_bytes), (AccountId(7), 5 * chunk_bytes)]
+    );
+    assert_eq!(chunks_at(&mut world, DELAY_MS), 0);
+    world.assert_nothing_stored();
+}
+
+#[test]
 fn marks_of_an_earlier_deletion_do_not_allow_erasing_a_revived_blob() {
     for collected_steps in 0..3 {
         let mut world = world();
@@ -181,9 +228,9 @@ fn marks_of_an_earlier_deletion_do_not_allow_erasing_a_revived_blob() {
             world.run(&Command::CollectGarbage { permit: PERMIT });
         }
         world.run(&Command::Tick { to: ClusterTime(500) });
-        let mut step = Step::new(&world.rows, world.at, crate::levels::DELETION_DELAY_LEVEL);
+        let mut step = Step::new(&world.rows, world.at, crate::levels::RETAINED_ACCOUNTS_LEVEL);
         assert!(retained::revive(&mut step, blob, 150).unwrap());
-        retained::enqueue_blob(&mut step, blob, 150).unwrap();
+        retained::enqueue_blob(&mut step, blob, 150, AccountId(7)).unwrap();
         let changes = step.into_changes();
         world.rows.apply(changes);
         for vendor in (1..=3).map(VendorId) {
