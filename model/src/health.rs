@@ -212,6 +212,8 @@ codes! {
     MetadataDiskFilling = "metadata_disk_filling", Warning, unhealthy: false;
     /// The disk of a metadata node is full.
     MetadataDiskFull = "metadata_disk_full", Critical, unhealthy: true;
+    /// The disks have no space for the metadata's mirrors or backup to grow, so new data is refused.
+    DataDisksFull = "data_disks_full", Critical, unhealthy: true;
     /// The metadata leader may open too few files to hold a connection from every vendor.
     MetadataFileLimit = "metadata_file_limit", Warning, unhealthy: false;
     /// The last backup of the metadata is more than a day old.

@@ -2,6 +2,7 @@
 //! the FAT and the recent reports of vendors and other metadata nodes. Each check is a file in this module
 //! and a line in [`Metad::evaluate_health`].
 
+mod full_disks;
 mod keep_free;
 mod outbound;
 mod paused;
@@ -113,6 +114,7 @@ impl Metad {
         metadata::check(&inputs, &mut findings)?;
         replicas::check(&inputs, &mut findings)?;
         mirror::check(&inputs, &mut findings);
+        full_disks::check(&inputs, &mut findings);
         connections::check(&inputs, &mut findings);
         vendors::check(&inputs, &mut findings)?;
         membership::check(&inputs, &mut findings);
@@ -175,6 +177,7 @@ pub(crate) async fn run(metad: Arc<Metad>, mut stop: watch::Receiver<bool>) {
         _ = stop.wait_for(|stopped| *stopped) => {}
         () = Box::pin(nodes::watch_quorum(Arc::clone(&metad))) => {}
         () = Box::pin(nodes::watch_disks(Arc::clone(&metad))) => {}
+        () = Box::pin(full_disks::watch(Arc::clone(&metad))) => {}
         () = Box::pin(monitor::run(metad)) => {}
     }
 }

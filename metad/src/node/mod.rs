@@ -290,7 +290,7 @@ impl Metad {
     }
 
     /// Rejects commands that grow the metadata while the disk of this node, or of a follower that the quorum
-    /// needs, is nearly full.
+    /// needs, is nearly full, and while the data disks have no space for its mirrors or backup to grow.
     pub(crate) fn admit_data(&self) -> Result<(), MetadError> {
         if self
             .active_leadership()
@@ -298,6 +298,14 @@ impl Metad {
         {
             return Err(MetadError::NoSpace(
                 "the metadata service's disk is full on too many nodes".to_owned(),
+            ));
+        }
+        if self
+            .active_leadership()
+            .is_some_and(|leadership| leadership.health.are_data_disks_full())
+        {
+            return Err(MetadError::NoSpace(
+                "the disks are too full to protect more metadata; delete objects or add disks".to_owned(),
             ));
         }
         self.check_own_disk()

@@ -250,7 +250,9 @@ async fn renews_a_mirror_on_a_full_disk() -> anyhow::Result<()> {
     store.start().await?;
     let mut ledger = Ledger::create(&store.s3(0), 1).await?;
     wait_for_mirrors(&store, 1, None).await?;
-    let first = only_mirror(&store, 0).await?;
+    for _ in 0..150 {
+        ledger.put(&s3(&store), INLINE_BYTES).await?;
+    }
     settle::until(settle::deadline(), async || {
         ensure!(
             fs::metadata(metadata(&store, 0).join("reserve"))?.len() > 0,
@@ -267,11 +269,13 @@ async fn renews_a_mirror_on_a_full_disk() -> anyhow::Result<()> {
         filled.map_err(|error| error.kind()),
         Err(std::io::ErrorKind::StorageFull)
     );
-    // The log on this disk may grow to 512 KiB.
-    for _ in 0..150 {
-        ledger.put(&s3(&store), INLINE_BYTES).await?;
-    }
+    store.wait_for_finding(0, "data_disks_full").await?;
+    let first = only_mirror(&store, 0).await?;
+    // Only deletes are accepted now. The log on this disk may grow to about 512 KiB, and long keys fill it sooner.
     settle::until(settle::deadline(), async || {
+        for _ in 0..150 {
+            s3(&store).delete(BUCKET, &"k".repeat(1000)).await?;
+        }
         ensure!(!first.exists(), "the first mirror is still there");
         Ok(())
     })

@@ -2,6 +2,7 @@
 
 mod capacity;
 mod failures;
+mod full_data_disks;
 mod full_system_disk;
 mod host;
 mod layout;

@@ -45,6 +45,8 @@ pub(crate) struct HealthState {
     /// The reports of the other nodes that responded to the last poll.
     pub(crate) member_spaces: Mutex<BTreeMap<u64, MemberSpace>>,
     pub(crate) quorum_needs_full_disk: AtomicBool,
+    /// The disks have no space for the metadata's mirrors or backup to grow.
+    pub(crate) are_data_disks_full: AtomicBool,
     /// See [`HealthState::successor`].
     pub(crate) successor: Mutex<Option<u64>>,
 }
@@ -65,6 +67,7 @@ impl Default for HealthState {
             member_spaces: Mutex::default(),
             successor: Mutex::default(),
             quorum_needs_full_disk: AtomicBool::new(false),
+            are_data_disks_full: AtomicBool::new(false),
         }
     }
 }
@@ -124,6 +127,10 @@ impl HealthState {
     /// full.
     pub(crate) fn rejects_data(&self) -> bool {
         self.quorum_needs_full_disk.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn are_data_disks_full(&self) -> bool {
+        self.are_data_disks_full.load(Ordering::Relaxed)
     }
 
     /// Returns the voter to hand over to while another follower's disk is full.

@@ -141,23 +141,44 @@ pub(super) fn log_allowance(vfs: &Vfs, directory: &Path) -> io::Result<u64> {
     Ok((vfs.space(directory)?.capacity_bytes / 512).clamp(256 * 1024, 64 * 1024 * 1024))
 }
 
-/// Deletes the mirrors in a disk's `directory` except `keep`, and resizes the reserve.
-pub(super) fn tidy(vfs: &Vfs, directory: &Path, keep: Option<u64>, reserve_bytes: u64) -> io::Result<()> {
+/// The size of a reserve.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Reserve {
+    pub(super) wanted_bytes: u64,
+    /// The mirror cannot be rewritten with less, so this much is taken even from the space that the vendor keeps free.
+    pub(super) needed_bytes: u64,
+    /// Otherwise the mirror takes at most this much more of the disk than it has.
+    pub(super) growth_bytes: u64,
+}
+
+/// Deletes the mirrors in a disk's `directory` except `keep`, and resizes the reserve. Returns the reserve's size.
+pub(super) fn tidy(vfs: &Vfs, directory: &Path, keep: Option<u64>, size: Reserve) -> io::Result<u64> {
+    let mut deleted = 0;
     for number in format::list(vfs, directory)? {
         if Some(number) != keep {
-            vfs.remove_tree(&directory.join(format::directory_name(number)))?;
+            let mirror = directory.join(format::directory_name(number));
+            // An interrupted mirror may lack its files.
+            let files = [FULL, LOG]
+                .into_iter()
+                .flat_map(|name| vfs.metadata(&mirror.join(name)));
+            deleted += files.map(|file| file.bytes).sum::<u64>();
+            vfs.remove_tree(&mirror)?;
             vfs.sync_directory(directory)?;
         }
     }
     let reserve = vfs.open(&directory.join(RESERVE), Open::UpdatePrivate)?;
     let held = reserve.metadata()?.bytes;
     let free = vfs.space(directory)?.free_bytes;
-    let bytes = reserve_bytes.min((held + free).saturating_sub(ZEROS_BYTES as u64));
+    let allowed = size
+        .growth_bytes
+        .saturating_add(held + deleted)
+        .max(size.needed_bytes);
+    let possible = (held + free).saturating_sub(ZEROS_BYTES as u64);
+    let bytes = size.wanted_bytes.min(allowed).min(possible);
     if bytes <= held {
-        return reserve.set_len(bytes);
-    }
-    if let Err(error) = reserve.allocate(bytes) {
+        reserve.set_len(bytes)?;
+    } else if let Err(error) = reserve.allocate(bytes) {
         tracing::info!(%error, directory = %directory.display(), "cannot reserve space for the metadata mirror; it relies on keep_free");
     }
-    Ok(())
+    Ok(bytes)
 }

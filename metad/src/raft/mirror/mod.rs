@@ -66,6 +66,8 @@ pub struct MirrorStatus {
     pub last_failure: Option<String>,
     /// A rebuild could take a dropped mirror for a current one, so no client's change may be acknowledged.
     pub is_ambiguous: bool,
+    /// The disks are too full for the wanted mirrors to grow.
+    pub is_out_of_space: bool,
 }
 
 /// The mirrors of a running replica. All methods except [`Self::status`] block.
@@ -242,6 +244,7 @@ impl Mirrors {
             last_failure: state.last_failure.clone(),
             current,
             is_ambiguous: state.is_needed && state.views.is_ambiguous(),
+            is_out_of_space: state.is_out_of_space(),
         };
     }
 }

@@ -6,6 +6,9 @@ use std::collections::BTreeSet;
 use ullage_model::ids::VendorId;
 use ullage_protocol::machine::{MachineReport, PathState};
 
+/// A mirror takes about four times its full backup. A disk needs twice that for a new one, so that it does not move back and forth.
+const SPARE_BYTES_PER_BACKUP_BYTE: u64 = 8;
+
 impl State {
     /// Updates the known disks, and the number of mirrors for classes that survive `losses`.
     pub(super) fn observe(&mut self, report: &MachineReport, draining: &BTreeSet<VendorId>, losses: usize) {
@@ -69,6 +72,7 @@ impl State {
             vendor: *vendor,
             known,
             has_mirror: self.writers.contains_key(vendor),
+            is_full: self.is_full(*vendor, known),
         });
         let usable = candidates.filter(|it| {
             it.known.is_eligible
@@ -76,6 +80,26 @@ impl State {
                     || (it.known.mirror_retry.is_due() && self.views.current.disks.contains(&it.vendor)))
         });
         best(usable.collect(), data_drive, self.wanted)
+    }
+
+    /// Returns whether full disks leave too few for the wanted mirrors to grow on.
+    pub(super) fn is_out_of_space(&self) -> bool {
+        let eligible = self.disks.iter().filter(|(_, known)| known.is_eligible);
+        let full = eligible
+            .clone()
+            .filter(|(vendor, known)| self.is_full(**vendor, known))
+            .count();
+        full > 0 && eligible.count() - full < self.wanted
+    }
+
+    /// Returns whether a disk lacks the space for its mirror to grow, or for a new one.
+    fn is_full(&self, vendor: VendorId, known: &KnownDisk) -> bool {
+        let backups = self.writers.values().map(|writer| writer.extent.full_bytes);
+        let needed = match self.writers.contains_key(&vendor) {
+            true => 0,
+            false => SPARE_BYTES_PER_BACKUP_BYTE * backups.fold(known.medium.log_allowance, u64::max),
+        };
+        known.spare_bytes.is_some_and(|spare| spare <= needed)
     }
 
     /// Closes all mirrors except those on `keep`.
@@ -96,6 +120,7 @@ struct Candidate<'a> {
     vendor: VendorId,
     known: &'a KnownDisk,
     has_mirror: bool,
+    is_full: bool,
 }
 
 fn best<'a>(
@@ -113,6 +138,7 @@ fn best<'a>(
                 .as_ref()
                 .is_some_and(|drive| drives.contains(&drive));
             (
+                it.is_full,
                 shares_drive,
                 !it.known.medium.is_solid_state,
                 !it.has_mirror,
@@ -152,6 +178,7 @@ mod tests {
             vendor: VendorId(id),
             known,
             has_mirror: id == 2,
+            is_full: false,
         });
         assert_eq!(
             best(candidates.collect(), Some(&"data".to_owned()), 4),

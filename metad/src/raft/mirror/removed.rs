@@ -25,7 +25,7 @@ impl Mirrors {
             let found = DiskView::read(vfs, directory)?;
             let is_own = found.vendor == vendor && found.view.origin.identity() == view.origin.identity();
             match is_own && found.view.generation <= view.generation {
-                true => files::tidy(vfs, directory, None, 0),
+                true => files::tidy(vfs, directory, None, files::Reserve::default()).map(drop),
                 false => Err(io::Error::other("it belongs to another disk or replica")),
             }
         });

@@ -61,6 +61,10 @@ pub(super) struct KnownDisk {
     pub(super) disk: Disk,
     pub(super) drive: Option<String>,
     pub(super) medium: Medium,
+    /// The space that live chunks and the backup leave, if the vendor is online.
+    pub(super) spare_bytes: Option<u64>,
+    /// The size at which the log is rewritten, if the reserve is too small for the usual one.
+    pub(super) log_limit: Option<u64>,
     /// It gets the views.
     pub(super) is_present: bool,
     /// Its vendor runs, which proves that it belongs to this node whatever view it holds.

@@ -3,7 +3,7 @@
 use super::Mirrors;
 use super::cipher::wanted_keys;
 use super::disk::BACKGROUND_TIMEOUT;
-use super::files;
+use super::files::{self, Reserve};
 use super::format::Mirror;
 use super::state::State;
 use super::view::{DiskView, Origin};
@@ -15,7 +15,7 @@ use crate::raft::core::{Core, stopped};
 use crate::raft::types::StoredMembership;
 use crate::store::{LogDatabase, Pace, StateSnapshot};
 use parking_lot::Mutex;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -100,7 +100,9 @@ impl Tasks {
             .max()
             .unwrap_or(0);
         let mut draining = BTreeSet::new();
+        let mut spare = BTreeMap::new();
         for vendor in report.disks.iter().filter_map(|path| path.vendor) {
+            spare.insert(vendor, query::spare_bytes(&**rows, vendor)?);
             draining.extend(query::vendor_plan(&**rows, vendor)?.drain.map(|_| vendor));
         }
         let identity = self.core.me.identity();
@@ -121,6 +123,9 @@ impl Tasks {
             // Once a membership of several voters is committed, a majority of them has the whole log.
             state.is_needed =
                 self.mirrors.is_enabled && (self.is_alone_in(&newest) || self.is_alone_in(&committed));
+            for (vendor, known) in &mut state.disks {
+                known.spare_bytes = spare.get(vendor).copied().flatten();
+            }
             state.observe(&report, &draining, losses as usize);
             if state.view() == state.views.current {
                 Ok(())
@@ -197,22 +202,40 @@ impl Tasks {
     fn tidy(&self, vendor: VendorId) -> io::Result<()> {
         let mut state = self.mirrors.state.lock();
         let keep = state.views.current.mirrors.get(&vendor).copied();
-        let log_space = state.log_space(vendor);
-        let full_bytes = state.writers.get(&vendor).map(|writer| writer.extent.full_bytes);
+        let extent = state.writers.get(&vendor).map(|writer| writer.extent);
         let known = state.disks.entry(vendor).or_default();
+        let allowance = known.medium.log_allowance;
         // The next backup may have grown by the whole log.
-        let reserve_bytes =
-            full_bytes.map_or(0, |full| log_space + 2 * full + 3 * known.medium.log_allowance);
+        let size = extent.map_or_else(Reserve::default, |extent| Reserve {
+            wanted_bytes: extent.full_bytes.max(allowance).saturating_sub(extent.log_bytes)
+                + 2 * extent.full_bytes
+                + 3 * allowance,
+            needed_bytes: extent.full_bytes + 4 * allowance,
+            growth_bytes: known.spare_bytes.unwrap_or(u64::MAX),
+        });
         known.is_tidy = true;
         let call =
             known.disk.call(
                 move |vfs, directory| match DiskView::read(vfs, directory)?.vendor == vendor {
-                    true => files::tidy(vfs, directory, keep, reserve_bytes),
+                    true => files::tidy(vfs, directory, keep, size),
                     false => Err(io::Error::other("another disk is mounted at this path")),
                 },
             );
         drop(state);
-        call.wait(BACKGROUND_TIMEOUT)
+        let reserved = call.wait(BACKGROUND_TIMEOUT)?;
+        // Each byte of the log needs its space twice: in the log, and in the next backup.
+        let log_limit = extent.filter(|_| reserved < size.wanted_bytes).map(|extent| {
+            let for_log = (reserved + extent.log_bytes).saturating_sub(extent.full_bytes + 2 * allowance);
+            (for_log / 2).max(allowance)
+        });
+        self.mirrors
+            .state
+            .lock()
+            .disks
+            .entry(vendor)
+            .or_default()
+            .log_limit = log_limit;
+        Ok(())
     }
 
     fn create(
@@ -312,10 +335,9 @@ impl State {
     /// Returns how much the log on `vendor` may grow before a new full backup is due. It is 0 without a mirror.
     fn log_space(&self, vendor: VendorId) -> u64 {
         self.writers.get(&vendor).map_or(0, |writer| {
-            let limit = writer
-                .extent
-                .full_bytes
-                .max(self.disks[&vendor].medium.log_allowance);
+            let known = &self.disks[&vendor];
+            let usual = writer.extent.full_bytes.max(known.medium.log_allowance);
+            let limit = known.log_limit.map_or(usual, |limit| limit.min(usual));
             limit.saturating_sub(writer.extent.log_bytes)
         })
     }

@@ -174,7 +174,12 @@ impl Machine {
             let Some(keep) = state.views.current.mirrors.get(&vendor).copied() else {
                 return Ok(());
             };
-            let tidy = disk.call(move |vfs, directory| files::tidy(vfs, directory, Some(keep), 4096));
+            let size = files::Reserve {
+                wanted_bytes: 4096,
+                needed_bytes: 4096,
+                growth_bytes: 0,
+            };
+            let tidy = disk.call(move |vfs, directory| files::tidy(vfs, directory, Some(keep), size));
             if let Err(error) = tidy.wait(BACKGROUND_TIMEOUT) {
                 state.record_failure(vendor, &error);
             }

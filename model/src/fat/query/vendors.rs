@@ -2,7 +2,7 @@
 
 use super::{id_at_end, scan_rows, select};
 use crate::fat::keys;
-use crate::fat::rows::{ChunkLocation, SpaceRow, VendorReleaseRow, VendorRow, VendorState};
+use crate::fat::rows::{ChunkLocation, DeviceState, SpaceRow, VendorReleaseRow, VendorRow, VendorState};
 use crate::ids::{CopyId, VendorId};
 use crate::limits::LIST_SCAN_ROWS_MAX;
 use crate::signature::PublicKey;
@@ -69,6 +69,24 @@ pub fn vendor_by_key(rows: &dyn Read, key: &PublicKey) -> Result<Option<VendorRo
         return Ok(None);
     };
     vendor(rows, VendorId(id_at_end(&id)?))
+}
+
+/// Returns the part of a vendor's capacity that live copies do not occupy. It is `None` unless the vendor and all its devices
+/// work, because a failed device reports no free space either.
+pub fn spare_bytes(rows: &dyn Read, id: VendorId) -> Result<Option<u64>, StoreError> {
+    let works = vendor(rows, id)?.is_some_and(|row| {
+        row.state == VendorState::Healthy
+            && !row.devices.is_empty()
+            && row
+                .devices
+                .iter()
+                .all(|device| device.state == DeviceState::Healthy)
+    });
+    let spaces = spaces(rows, id)?;
+    let spare = spaces
+        .iter()
+        .map(|(_, space)| space.capacity.saturating_sub(space.used));
+    Ok(works.then(|| spare.fold(0, u64::saturating_add)))
 }
 
 /// Returns the ids of all revoked vendors.
