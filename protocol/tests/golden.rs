@@ -452,6 +452,12 @@ fn fat_commands() {
 
 #[test]
 fn membership_commands() {
+    let space = ullage_protocol::members::MemberSpace {
+        is_full: false,
+        is_filling: true,
+        headroom_bytes: 300,
+    };
+    check("sample", &space);
     let open = Command::OpenSession {
         gateway: "gateway".to_owned(),
         instance: 1 << 33,

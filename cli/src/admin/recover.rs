@@ -256,3 +256,31 @@ fn summary(options: &Recover, at: &str, totals: &Totals) -> String {
         "{verb} {recovered} {noun} ({bytes}) from {at} into bucket {destination}; {unchanged} unchanged, {skipped} skipped.\n{advice}"
     )
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{Duration, RecoveryStep, Totals, progress_note};
+
+    #[test]
+    fn progress_shows_the_time_left_in_each_phase() {
+        let totals = Totals {
+            recovered: 900,
+            unchanged: 100,
+            recovering_time: Duration::from_secs(20),
+            ..Totals::default()
+        };
+        let note = |state: &str, loading_left_s, bucket_versions, has_prefix| {
+            let step = RecoveryStep {
+                state: state.to_owned(),
+                loading_left_s,
+                bucket_versions,
+                ..RecoveryStep::default()
+            };
+            progress_note(&step, &totals, has_prefix)
+        };
+        assert!(note("loading", Some(90), None, true).ends_with("segments, about 1.5 min left"));
+        assert!(note("recovering", None, Some(10_000), false).ends_with("skipped, about 3 min left"));
+        assert!(note("recovering", None, Some(10_000), true).ends_with("skipped, up to 3 min left"));
+        assert!(note("recovering", None, None, false).ends_with("skipped"));
+    }
+}

@@ -14,7 +14,7 @@ use ullage_model::namespace::rows::{BlobStorage, Content};
 use ullage_model::recovery_outcome::{Outcome, Skip};
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
-use ullage_protocol::recovery::{RecoveryRequest, RecoveryResponse};
+use ullage_protocol::recovery::{Preparation, RecoveryRequest, RecoveryResponse};
 
 #[test]
 fn bucket_recovery() {
@@ -79,6 +79,17 @@ fn bucket_recovery() {
         next: None,
         resume: cursor,
     };
+    let counted = RecoveryResponse::CountedPage {
+        page: Box::new(page.clone()),
+        bucket_versions: 7,
+    };
+    check("counted-page", &counted);
+    let estimated = Preparation::Estimated {
+        bytes: 1,
+        segments: 2,
+        left_s: 3,
+    };
+    check("estimated", &RecoveryResponse::NotReady(estimated));
     check("page", &RecoveryResponse::Plan(Plan::Page(Box::new(page))));
     let skipped = Outcome::Skipped(Skip::Rejected(Box::new(Rejection::QuotaExceeded)));
     check("recovered", &Reply::Recovered(vec![Outcome::Pending, skipped]));
