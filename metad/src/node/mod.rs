@@ -292,6 +292,20 @@ impl Metad {
     /// Rejects commands that grow the metadata while the disk of this node, or of a follower that the quorum
     /// needs, is nearly full, and while the data disks have no space for its mirrors or backup to grow.
     pub(crate) fn admit_data(&self) -> Result<(), MetadError> {
+        self.check_other_disks()?;
+        self.check_own_disk()
+    }
+
+    /// Like [`Self::admit_data`], but a bucket recovery may use some of the space that this node keeps for deletes.
+    pub(crate) fn admit_recovery(&self) -> Result<(), MetadError> {
+        self.check_other_disks()?;
+        match self.space.allows_recovery() {
+            true => Ok(()),
+            false => self.check_own_disk(),
+        }
+    }
+
+    fn check_other_disks(&self) -> Result<(), MetadError> {
         if self
             .active_leadership()
             .is_some_and(|leadership| leadership.health.rejects_data())
@@ -308,7 +322,7 @@ impl Metad {
                 "the disks are too full to protect more metadata; delete objects or add disks".to_owned(),
             ));
         }
-        self.check_own_disk()
+        Ok(())
     }
 
     /// Fails with `error` while a rebuild from the mirror could lose a change. That state may begin while the change is being

@@ -208,9 +208,7 @@ impl Metad {
             sequence,
             command,
         } = request;
-        if adds_data(&command) && !self.is_exempt_recovery(&command) {
-            self.admit_data()?;
-        }
+        self.admit(&command)?;
         self.leading().await?;
         self.check_history().await?;
         self.check_mirror(MetadError::Unavailable)?;
@@ -231,6 +229,15 @@ impl Metad {
             reply,
             leader: None,
         })
+    }
+
+    /// Rejects `command` if it needs space that the disks lack.
+    fn admit(&self, command: &SessionCommand) -> Result<(), MetadError> {
+        match command {
+            SessionCommand::Recovery(_) => self.admit_recovery(),
+            _ if adds_data(command) => self.admit_data(),
+            _ => Ok(()),
+        }
     }
 
     /// Decides a batch of session commands, except those that `authorize` rejects. Returns the results in the
@@ -254,10 +261,7 @@ impl Metad {
             Ok(Command::InSession { session, command, .. }) => {
                 authorize(session)?;
                 history.clone()?;
-                match adds_data(&command) && !self.is_exempt_recovery(&command) {
-                    true => self.admit_data(),
-                    false => Ok(()),
-                }
+                self.admit(&command)
             }
             Ok(_) => Err(invalid("this is not a session command")),
             Err(error) => Err(invalid(&error.to_string())),

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use ullage_model::cluster_time::WallTime;
-use ullage_model::command::{Command, SessionCommand};
+use ullage_model::command::Command;
 use ullage_model::fat::retained::RetainedCommand;
 use ullage_model::fat::{query, vendor_backup};
 use ullage_model::levels::RECOVERY_ESTIMATE_LEVEL;
@@ -100,13 +100,6 @@ impl Metad {
                 Err(error) => Ok(RecoveryResponse::Failed(error.to_string())),
             }
         })
-    }
-
-    /// Whether `command` belongs to a recovery, and is admitted although this node's disk rejects other new data.
-    pub(super) fn is_exempt_recovery(&self, command: &SessionCommand) -> bool {
-        matches!(command, SessionCommand::Recovery(_))
-            && self.space().is_low()
-            && self.space().allows_recovery()
     }
 
     /// Returns why the store cannot go back to `at`.
