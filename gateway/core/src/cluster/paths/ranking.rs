@@ -4,6 +4,7 @@ use super::averages::to_f64;
 use super::score::{self, PeerBaseline};
 use super::{Direction, Path, PathTable};
 use crate::cluster::flow::Flows;
+use std::collections::BTreeSet;
 use std::fmt;
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::rows::VendorState;
@@ -142,6 +143,20 @@ impl PathTable {
             .avoided
             .iter()
             .any(|(_, _, reason)| reason.implies_offline())
+    }
+
+    /// Returns the vendors that seem to be offline even if the metadata service considers them healthy.
+    #[must_use]
+    pub fn unreachable(&self, now: MonotonicTime) -> BTreeSet<VendorId> {
+        // A comparison with its peers can make a vendor slow, but never offline.
+        let no_peers = PeerBaseline::of(std::iter::empty(), Direction::Write);
+        let is_unreachable = |path: &Path| {
+            path.avoid_reason(VendorState::Healthy, Direction::Write, &no_peers, now)
+                .is_some_and(|reason| reason.implies_offline())
+        };
+        let paths = self.paths.lock();
+        let unreachable = paths.iter().filter(|(_, path)| is_unreachable(path));
+        unreachable.map(|(vendor, _)| *vendor).collect()
     }
 
     /// Ranks `vendors` by their scores in one direction. Each is passed with its state according to the

@@ -7,6 +7,7 @@
 
 use super::choose::online_vendors;
 use super::plan::Plan;
+use super::snapshot::Snapshot;
 use super::{machines, zones};
 use crate::data::chunker::SealedChunk;
 use crate::data::engine::Engine;
@@ -136,10 +137,7 @@ pub(super) async fn available_shape(
     };
     let (rule, online) = (class.rule_for(Some(wanted)), online_vendors(engine, plan).await?);
     let is_writable = online >= rule.copies
-        || (online >= rule.write_quorum
-            && can_be_completed(engine, plan, &rule)
-            && zones::may_be_safe(engine, plan, &rule)
-            && machines::may_be_safe(engine, plan, &rule));
+        || (online >= rule.write_quorum && may_lack_shards(&Snapshot::take(engine, plan), &rule));
     if is_writable && vendors_max >= rule.copies {
         return Ok(Some(wanted));
     }
@@ -151,21 +149,19 @@ pub(super) async fn available_shape(
     ))
 }
 
+/// Returns whether a stripe under `rule` may be written without the shards of the vendors that are offline.
+fn may_lack_shards(snapshot: &Snapshot, rule: &ClassRow) -> bool {
+    can_be_completed(snapshot, rule)
+        && zones::may_be_safe(snapshot, rule)
+        && machines::may_be_safe(snapshot, rule)
+}
+
 /// Returns whether the vendors that are online, or only recently offline, could hold all shards under `rule`.
 /// Otherwise a stripe that is written without some shards would survive fewer losses indefinitely.
-fn can_be_completed(engine: &Engine, plan: &Plan, rule: &ClassRow) -> bool {
-    let (view, now) = (plan.session.view(), plan.session.now().local);
-    let leased = plan.lease_pool.newest(&plan.class.name);
+fn can_be_completed(snapshot: &Snapshot, rule: &ClassRow) -> bool {
+    let view = &snapshot.view;
     // An online vendor that the leader left out of the lease takes no data, for example because it is drained.
-    let may_take_data = |vendor| {
-        leased
-            .as_ref()
-            .is_some_and(|(_, vendors)| vendors.contains(&vendor))
-            || engine
-                .context
-                .paths
-                .seems_offline(vendor, view.state(vendor), now)
-    };
+    let may_take_data = |vendor| snapshot.leased.contains(&vendor) || snapshot.seems_offline(vendor);
     let suitable = view.vendors.values().map(|info| &info.row).filter(|row| {
         matches!(row.state, VendorState::Healthy | VendorState::Stale)
             && may_take_data(row.vendor)

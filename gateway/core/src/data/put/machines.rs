@@ -5,11 +5,9 @@
 //! allow that for its width, and gets fewer data shards while too few of them take data. Otherwise its shards go
 //! anywhere, because narrow stripes could never be widened. Vendors that are not disks are unaffected.
 
-use super::choose::CopiesNeeded;
-use super::plan::Plan;
-use super::zones::usable_vendors;
+use super::select::CopiesNeeded;
+use super::snapshot::Snapshot;
 use crate::cluster::session::ClusterView;
-use crate::data::engine::Engine;
 use ullage_model::fat::machines::{
     attainable, count_beside, has_disks, losses_survived, share, spread, turns, within_shares,
 };
@@ -47,16 +45,14 @@ pub(super) fn order(
     order
 }
 
-/// Returns whether a new lease would give a better placement than `holders`. If `is_lease_current`, it would have
-/// the same vendors as the newest one, and only more space.
+/// Returns whether a new lease would give a better placement than `holders`.
 pub(super) fn new_lease_helps(
-    engine: &Engine,
-    plan: &Plan,
+    snapshot: &Snapshot,
+    rule: &ClassRow,
     holders: &[VendorId],
     needed: CopiesNeeded<'_>,
-    is_lease_current: bool,
 ) -> bool {
-    let (rule, view) = (&plan.class, plan.session.view());
+    let view = &*snapshot.view;
     let held = view.sites(holders);
     if !has_disks(&held) {
         return false;
@@ -67,11 +63,12 @@ pub(super) fn new_lease_helps(
         false => attainable(rule, pool) > reached || (held.len() == 1 && pool.len() > 1),
     };
     let is_best = reached == held.len() && (reached > 1 || rule.copies == 1);
-    if is_best || !helps(&installed(&view, rule)) {
+    if is_best || !helps(&installed(view, rule)) {
         return false;
     }
-    let mut vendors = match is_lease_current {
-        true => usable_vendors(engine, plan),
+    // After a recent lease or in a reservation, a new lease has the same vendors and only more space.
+    let mut vendors = match snapshot.is_lease_recent || snapshot.is_reserved {
+        true => snapshot.usable_vendors(rule),
         false => {
             let suitable = view
                 .vendors
@@ -79,38 +76,38 @@ pub(super) fn new_lease_helps(
                 .filter(|info| placement::is_suitable(rule, &info.row));
             let suitable = suitable.map(|info| info.row.vendor);
             suitable
-                .filter(|vendor| !seems_offline(engine, plan, *vendor))
+                .filter(|vendor| !snapshot.seems_offline(*vendor))
                 .collect()
         }
     };
     vendors.retain(|vendor| holders.contains(vendor) || !needed.tried.contains(vendor));
-    helps(&live_sites(&view, &vendors, needed.failed))
+    helps(&live_sites(view, &vendors, needed.failed))
 }
 
 /// Returns whether a chunk may be acknowledged with copies at only `holders`, after `failed` could not store it and
 /// the vendors in `busy` were overloaded or full.
 pub(super) fn is_safe(
-    engine: &Engine,
-    plan: &Plan,
+    snapshot: &Snapshot,
+    rule: &ClassRow,
     holders: &[VendorId],
     failed: &[VendorId],
     busy: &[VendorId],
 ) -> bool {
-    let (rule, view) = (&plan.class, plan.session.view());
+    let view = &*snapshot.view;
     let mut sites = view.sites(holders);
     if !has_disks(&sites) || rule.copies == 1 || survives(rule, &sites) {
         return true;
     }
     if rule.is_stripe() {
-        return stripe_sites(engine, plan, &view, rule, failed).is_none();
+        return stripe_sites(snapshot, rule, failed).is_none();
     }
     // A complete chunk was placed as well as the leases allowed, unless another machine was merely overloaded.
     let mut others = match holders.len() >= rule.copies as usize {
         true => busy.to_vec(),
-        false => usable_vendors(engine, plan),
+        false => snapshot.usable_vendors(rule),
     };
-    others.retain(|vendor| !holders.contains(vendor) && !seems_offline(engine, plan, *vendor));
-    sites.extend(live_sites(&view, &others, failed));
+    others.retain(|vendor| !holders.contains(vendor) && !snapshot.seems_offline(*vendor));
+    sites.extend(live_sites(view, &others, failed));
     match holders {
         [_] => Limits::of(rule).capacity(&[], &sites) < 2,
         _ => attainable(rule, &sites) < 2,
@@ -118,35 +115,27 @@ pub(super) fn is_safe(
 }
 
 /// Returns false if a stripe under `rule` would be unsafe even with a shard at every usable vendor.
-pub(super) fn may_be_safe(engine: &Engine, plan: &Plan, rule: &ClassRow) -> bool {
-    let view = plan.session.view();
-    stripe_sites(engine, plan, &view, rule, &[]).is_none_or(|sites| survives(rule, &sites))
+pub(super) fn may_be_safe(snapshot: &Snapshot, rule: &ClassRow) -> bool {
+    stripe_sites(snapshot, rule, &[]).is_none_or(|sites| survives(rule, &sites))
 }
 
 /// Returns the most shards that a stripe which replaces one under `rule` may have now.
-pub(super) fn width_max(engine: &Engine, plan: &Plan, rule: &ClassRow, failed: &[VendorId]) -> usize {
-    let view = plan.session.view();
-    stripe_sites(engine, plan, &view, rule, failed).map_or(usize::MAX, |sites| sites.len())
+pub(super) fn width_max(snapshot: &Snapshot, rule: &ClassRow, failed: &[VendorId]) -> usize {
+    stripe_sites(snapshot, rule, failed).map_or(usize::MAX, |sites| sites.len())
 }
 
 /// Returns the usable vendors within their machines' shares, if a stripe under `rule` must survive a machine now.
-fn stripe_sites<'a>(
-    engine: &Engine,
-    plan: &Plan,
-    view: &'a ClusterView,
-    rule: &ClassRow,
-    failed: &[VendorId],
-) -> Option<Vec<Site<'a>>> {
-    let (_, leased) = plan.lease_pool.newest(&rule.name).filter(|_| rule.is_stripe())?;
-    let leased = view.sites(&leased);
-    if !has_disks(&leased) || spread(&leased, 1) < 2 {
+fn stripe_sites<'a>(snapshot: &'a Snapshot, rule: &ClassRow, failed: &[VendorId]) -> Option<Vec<Site<'a>>> {
+    let view = &*snapshot.view;
+    let leased = view.sites(&snapshot.leased);
+    if !rule.is_stripe() || !has_disks(&leased) || spread(&leased, 1) < 2 {
         return None;
     }
     let fits = |sites: &[Site<'_>]| attainable(rule, sites) >= rule.copies as usize;
     if !fits(&leased) && !fits(&installed(view, rule)) {
         return None;
     }
-    let usable = live_sites(view, &usable_vendors(engine, plan), failed);
+    let usable = live_sites(view, &snapshot.usable_vendors(rule), failed);
     (spread(&usable, 1) > 1).then(|| within_shares(rule, &usable))
 }
 
@@ -179,12 +168,4 @@ fn is_down(failed: &[Site<'_>], site: Site<'_>) -> bool {
 
 fn survives(rule: &ClassRow, held: &[Site<'_>]) -> bool {
     losses_survived(held, rule.data_shards.unwrap_or(1) as usize) > 0
-}
-
-fn seems_offline(engine: &Engine, plan: &Plan, vendor: VendorId) -> bool {
-    let state = plan.session.view().state(vendor);
-    engine
-        .context
-        .paths
-        .seems_offline(vendor, state, plan.session.now().local)
 }

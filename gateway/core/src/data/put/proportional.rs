@@ -6,7 +6,7 @@
 //! Pareto sampling (Rosén) comes close to any wanted probabilities, including 1. Speed is ignored, because a slow disk
 //! has to be filled too.
 
-use super::choose::{Candidate, ratio};
+use super::select::{Candidate, ratio};
 use crate::cluster::paths::{AvoidReason, Ranking};
 use ullage_model::ids::VendorId;
 

@@ -28,11 +28,13 @@ use crate::cluster::paths::{Direction, Ranking, TransferSample};
 use crate::data::chunker::SealedChunk;
 use crate::data::engine::Engine;
 use crate::data::put::chain;
-use crate::data::put::choose::{CopiesNeeded, PlacedChunk, place, place_chunk};
+use crate::data::put::choose::{PlacedChunk, place, place_chunk};
 use crate::data::put::grace::{Grace, is_quorum};
 use crate::data::put::layout::{self, EncodedChunk};
 use crate::data::put::plan::Plan;
+use crate::data::put::select::CopiesNeeded;
 use crate::data::put::selection_record::SelectionInput;
+use crate::data::put::snapshot::Snapshot;
 use crate::data::put::transfer::{Event, Events, Payload, WriteTransfer};
 use crate::data::put::validate::{ValidatedChunk, ValidatedCopy, validate};
 use crate::data::put::{machines, zones};
@@ -260,7 +262,8 @@ impl<'a> ChunkSender<'a> {
         };
         let rule = &self.plan.class;
         if rule.is_stripe() {
-            let width = machines::width_max(self.engine, self.plan, rule, &self.broken_vendors());
+            let snapshot = Snapshot::take(self.engine, self.plan);
+            let width = machines::width_max(&snapshot, rule, &self.broken_vendors());
             self.narrow_to = u32::try_from(width.min(holders.len()).min(rule.copies as usize - 1)).ok();
         }
         Err(Error::NotStored(format!(
@@ -271,12 +274,13 @@ impl<'a> ChunkSender<'a> {
 
     /// Describes the failure domains that `holders` do not cover well enough, if there are any.
     fn too_few_domains(&self, holders: &[VendorId]) -> Option<&'static str> {
-        if !zones::is_safe(self.engine, self.plan, holders, &self.failed_vendors()) {
+        let (snapshot, rule) = (Snapshot::take(self.engine, self.plan), &self.plan.class);
+        if !zones::is_safe(&snapshot, rule, holders, &self.failed_vendors()) {
             return Some("in too few zones");
         }
         (!machines::is_safe(
-            self.engine,
-            self.plan,
+            &snapshot,
+            rule,
             holders,
             &self.broken_vendors(),
             &self.rejected_by,

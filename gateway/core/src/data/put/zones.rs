@@ -5,8 +5,7 @@
 //! replaced by a complete one with fewer data shards. Whole copies have no such fallback, so they need to cover
 //! only the zones that are up, and writes continue during the outage of a zone.
 
-use super::plan::Plan;
-use crate::data::engine::Engine;
+use super::snapshot::Snapshot;
 use std::collections::BTreeMap;
 use ullage_model::fat::placement;
 use ullage_model::fat::rows::ClassRow;
@@ -17,13 +16,17 @@ use ullage_model::ids::VendorId;
 
 /// Whether a chunk may be acknowledged with copies at only `holders`. The vendors in `failed` could not store
 /// it, so they do not show that their zone is up.
-pub(super) fn is_safe(engine: &Engine, plan: &Plan, holders: &[VendorId], failed: &[VendorId]) -> bool {
-    let rule = &plan.class;
+pub(super) fn is_safe(
+    snapshot: &Snapshot,
+    rule: &ClassRow,
+    holders: &[VendorId],
+    failed: &[VendorId],
+) -> bool {
     if holders.len() >= rule.copies as usize || Tolerance::of(rule).zones == 0 {
         return true;
     }
-    let view = plan.session.view();
-    let mut usable = usable_vendors(engine, plan);
+    let view = &snapshot.view;
+    let mut usable = snapshot.usable_vendors(rule);
     usable.retain(|vendor| !holders.contains(vendor) && !failed.contains(vendor));
     usable.extend(holders);
     keeps_promise(rule, &view.sites(holders), &view.sites(&usable))
@@ -31,30 +34,9 @@ pub(super) fn is_safe(engine: &Engine, plan: &Plan, holders: &[VendorId], failed
 
 /// Returns false if a stripe under `rule` would be unsafe even with a shard at every usable vendor, so that it
 /// need not be encoded to find that out.
-pub(super) fn may_be_safe(engine: &Engine, plan: &Plan, rule: &ClassRow) -> bool {
-    let view = plan.session.view();
-    let usable = view.sites(&usable_vendors(engine, plan));
+pub(super) fn may_be_safe(snapshot: &Snapshot, rule: &ClassRow) -> bool {
+    let usable = snapshot.view.sites(&snapshot.usable_vendors(rule));
     Tolerance::of(rule).zones == 0 || keeps_promise(rule, &usable, &usable)
-}
-
-/// Returns the vendors of the newest lease that are online and still suit the class.
-pub(super) fn usable_vendors(engine: &Engine, plan: &Plan) -> Vec<VendorId> {
-    let rule = &plan.class;
-    let view = plan.session.view();
-    let now = plan.session.now().local;
-    let paths = &engine.context.paths;
-    let distant = paths.too_far(rule);
-    let mut vendors = plan
-        .lease_pool
-        .newest(&rule.name)
-        .map_or_else(Vec::new, |(_, vendors)| vendors);
-    vendors.retain(|vendor| {
-        let info = view.vendors.get(vendor);
-        !paths.seems_offline(*vendor, view.state(*vendor), now)
-            && distant.iter().all(|(distant, _)| distant != vendor)
-            && info.is_some_and(|info| placement::check_price_and_region(rule, &info.row).is_ok())
-    });
-    vendors
 }
 
 /// `usable` includes `held`.

@@ -11,7 +11,8 @@
 
 use super::{ChunkSender, PendingCopy};
 use crate::cluster::leases::Placement;
-use crate::data::put::choose::{CopiesNeeded, place_now};
+use crate::data::put::choose::place_now;
+use crate::data::put::select::CopiesNeeded;
 use crate::limits::RESENDS_PER_CHUNK;
 use ullage_model::fat::machines::{count_beside, share, spread};
 use ullage_model::ids::VendorId;
