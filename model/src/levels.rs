@@ -134,6 +134,8 @@ pub const VENDOR_BACKUP_LEVEL: u32 = 8;
 pub const HISTORY_LEVEL: u32 = 9;
 /// Backups on vendors expire by cluster time, and dates from a clock that was ahead are corrected.
 pub const CLOCK_CORRECTION_LEVEL: u32 = 9;
+/// The shards of a small chunk may be shorter than `limits::SHARD_FRAMES_MIN`.
+pub const SHORT_SHARDS_LEVEL: u32 = 9;
 /// On a full disk, the Raft log continues in its overflow file.
 pub const LOG_OVERFLOW_LEVEL: u32 = 9;
 /// Metadata nodes report their free space to the leader.

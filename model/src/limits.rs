@@ -15,8 +15,8 @@ pub const CHUNK_BYTES_MAX: u64 = 16 * 1024 * 1024;
 pub const PIECES_MAX: u32 = 16;
 /// The maximum number of copies that a class may require.
 pub const COPIES_MAX: u32 = 16;
-/// The minimum number of frames in a shard other than the last. A chunk of up to this many frames (128 KiB) is
-/// stored as whole copies, because smaller shards would cost more in requests than they save in space.
+/// The minimum number of frames (128 KiB) in a shard other than the last, because each shard costs a request and a
+/// seek. Only a chunk that would then have fewer than four data shards may have shorter ones.
 pub const SHARD_FRAMES_MIN: u64 = 4;
 /// A chunk is not converted while its row would then list more copies than this. Superseded copies stay in the
 /// row for as long as their vendors are offline.

@@ -18,6 +18,7 @@ use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::error::Error;
 use ullage_gateway_core::limits::{READ_BLOCK_BYTES, READ_MEMORY};
 use ullage_model::admin::AdminCommand;
+use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::fat::rows::{ChunkRow, ClassRow, CopyState};
 use ullage_model::ids::{CopyId, VendorId};
 use ullage_model::limits::FRAME_BYTES;
@@ -124,12 +125,16 @@ pub struct Coded {
 
 impl Coded {
     pub async fn new(bytes: u64) -> Self {
+        Self::at_level(FORMAT_LEVEL, bytes).await
+    }
+
+    pub async fn at_level(level: u32, bytes: u64) -> Self {
         let writer = Harness::new(Setup {
             vendors: 6,
             ..Setup::default()
         })
         .await;
-        writer.metad.finalize_upgrade().await;
+        writer.metad.raise_to(level).await;
         set_class(&writer, Some(4)).await;
         sleep(30 * SECOND).await;
         let body = Bytes::new();
@@ -203,7 +208,9 @@ impl Coded {
                 .iter()
                 .any(|it| it.shard() == Some(shard) && it.state == CopyState::Good)
         };
-        (0..6).filter(|&shard| !is_good(shard)).collect()
+        (0..row.shape().unwrap().shards())
+            .filter(|&shard| !is_good(shard))
+            .collect()
     }
 }
 
@@ -272,8 +279,9 @@ async fn healthy_reads_decode_nothing_and_touch_only_the_shards_in_range() {
 #[tokio::test(start_paused = true)]
 async fn reads_survive_every_loss_of_two_shards_at_boundary_lengths_and_ranges() {
     let mut coded = Coded::new(CHUNK).await;
-    // Two data shards, the last with one byte; four full shards; a last shard that lacks whole frames.
+    // Short shards, the last with part of a frame or one byte; four full shards; a last shard that lacks whole frames.
     for bytes in [
+        2 * FRAME_BYTES - 1,
         4 * FRAME_BYTES + 1,
         16 * FRAME_BYTES,
         16 * FRAME_BYTES + 1,
@@ -309,6 +317,46 @@ async fn read_fails_if_three_shards_are_missing_unless_its_range_avoids_them() {
     let outcome = reader.gateway.get("key").await;
     assert!(matches!(outcome, Err(Error::Unreadable { .. })), "{outcome:?}");
     reader.read(2 * SHARD, 2 * SHARD).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn small_object_is_read_with_one_request_per_data_shard_and_verified_before_its_first_byte() {
+    for (frames, data_shards) in [(2, 2), (4, 2), (8, 4)] {
+        let coded = Coded::new(frames * FRAME_BYTES).await;
+        let row = coded.row().await;
+        let expected = (0..data_shards).map(|shard| (holder(&row, shard), frames / u64::from(data_shards)));
+        assert_eq!(
+            coded.reader(&[]).await.read(0, u64::MAX).await,
+            Vec::from_iter(expected)
+        );
+
+        let all_but_the_first = [1, 2, 3].map(|shard| (shard, Trouble::Offline));
+        let reader = coded.reader(&all_but_the_first).await;
+        let first = reader.gateway.open_stream("key").await.next().await;
+        assert!(matches!(first, Err(Error::Unreadable { .. })), "{frames} frames");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn small_object_is_read_around_slow_and_wrong_shards() {
+    for trouble in [
+        Trouble::Frozen,
+        Trouble::Trickles,
+        Trouble::Truncates,
+        Trouble::Lies,
+    ] {
+        let coded = Coded::new(2 * FRAME_BYTES).await;
+        let reader = coded.reader(&[(0, trouble), (1, trouble)]).await;
+        let began = Instant::now();
+        reader.read(0, u64::MAX).await;
+        assert!(
+            began.elapsed() < 4 * SECOND,
+            "{:?} with {trouble:?}",
+            began.elapsed()
+        );
+        let liars = (0..2).filter(|_| trouble == Trouble::Lies);
+        assert_eq!(coded.blamed().await, BTreeSet::from_iter(liars), "{trouble:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -12,6 +12,7 @@ use ullage_model::fat::damage::DamagedCopy;
 use ullage_model::fat::rows::ChunkRow;
 use ullage_model::fat::{conversion, query, salvage};
 use ullage_model::ids::{Digest, Epoch};
+use ullage_model::levels::SHORT_SHARDS_LEVEL;
 use ullage_model::limits::FRAME_BYTES;
 
 const BYTES: u64 = CHUNK - FRAME_BYTES - 1;
@@ -57,6 +58,31 @@ async fn converts_only_from_an_intact_whole_copy() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn small_chunks_get_short_shards_after_the_upgrade_but_are_not_rewritten_for_it() {
+    let bytes = 8 * FRAME_BYTES;
+    let mut coded = Coded::at_level(SHORT_SHARDS_LEVEL - 1, bytes).await;
+    let written = coded.row().await;
+    assert_eq!(written.needed(), 2);
+    set_class(&coded.writer, None).await;
+    assert!(is_converted(&coded, &written).await);
+    let copied = coded.row().await;
+    set_class(&coded.writer, Some(4)).await;
+    assert!(is_converted(&coded, &copied).await);
+    let old = coded.row().await;
+    assert_eq!(old.shape(), written.shape());
+
+    coded.writer.metad.raise_to(SHORT_SHARDS_LEVEL).await;
+    set_class(&coded.writer, Some(3)).await;
+    assert!(!is_converted(&coded, &old).await);
+    coded.replace(bytes).await;
+    let new = coded.row().await;
+    assert_eq!(new.needed(), 3);
+    set_class(&coded.writer, Some(4)).await;
+    assert!(is_converted(&coded, &new).await);
+    assert_eq!(coded.row().await.needed(), 4);
+}
+
 /// Starts a new epoch in which the chunk's shards are lost, and their vendors offer them under the ids of a
 /// conversion. The first `liars` offer other bytes with a matching digest, also as every unused parity shard.
 async fn lose_and_offer(coded: &Coded, row: &ChunkRow, liars: usize) {
@@ -100,10 +126,12 @@ async fn lose_and_offer(coded: &Coded, row: &ChunkRow, liars: usize) {
 
 #[tokio::test(start_paused = true)]
 async fn recovers_a_lost_chunk_although_two_vendors_offer_false_shards() {
-    let coded = Coded::new(BYTES).await;
-    let row = coded.row().await;
-    lose_and_offer(&coded, &row, 2).await;
-    assert!(is_converted(&coded, &row).await);
+    for bytes in [BYTES, 8 * FRAME_BYTES] {
+        let coded = Coded::new(bytes).await;
+        let row = coded.row().await;
+        lose_and_offer(&coded, &row, 2).await;
+        assert!(is_converted(&coded, &row).await, "{bytes} bytes");
+    }
 }
 
 #[tokio::test(start_paused = true)]

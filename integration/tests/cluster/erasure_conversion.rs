@@ -124,9 +124,10 @@ async fn aws_cli_stores_objects_as_shards_that_survive_two_lost_vendors() -> any
 
     let mut objects = Vec::new();
     for (bytes, expected) in [
-        (128 * KIB, vec![(1, 3)]),
-        (128 * KIB + 1, vec![(2, 4)]),
-        (384 * KIB, vec![(3, 5)]),
+        (48 * KIB - 1, vec![(1, 3)]),
+        (128 * KIB, vec![(2, 4)]),
+        (128 * KIB + 1, vec![(3, 5)]),
+        (384 * KIB, vec![(4, 6)]),
         (4 * MIB + 1, vec![(4, 6), (1, 3)]),
     ] {
         let key = bytes.to_string();

@@ -326,7 +326,12 @@ async fn writes_of_shards_and_copies_continue_while_one_of_three_required_zones_
     cluster.agents[0].kill()?;
     cluster.agents[1].kill()?;
     wait_for_finding(&admin, "class_degraded", "4 vendors in 2 zones").await?;
-    for (class, bytes) in [("STANDARD", MIB), ("STANDARD", 100_000), ("COPIES", MIB)] {
+    for (class, bytes) in [
+        ("STANDARD", MIB),
+        ("STANDARD", 100_000),
+        ("STANDARD", 40_000),
+        ("COPIES", MIB),
+    ] {
         let (content, headers) = (Content::new(seed, class, bytes), [("x-amz-storage-class", class)]);
         let request = Request::object("PUT", BUCKET, class).headers(&headers);
         s3.send(&request, Body::Content(content)).await?.expect(200)?;

@@ -5,6 +5,7 @@ use crate::plan::erasure::Layout;
 use crate::traffic::CLASS;
 use anyhow::{Context, ensure};
 use std::ops::ControlFlow;
+use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{CopyState, Health, StoredChunk, VendorState};
 use ullage_model::step::decode_row;
@@ -51,7 +52,7 @@ pub fn check_idle(rows: &impl Read, layout: Layout, down: &[usize]) -> anyhow::R
     for chunk in &chunks {
         let row = &chunk.row;
         ensure!(
-            row.shape() == class.stripe_shape(row.plaintext_bytes),
+            class.has_layout(FORMAT_LEVEL, row),
             "a chunk has not been converted: {chunk:?}"
         );
         let mut reachable = row.copies.iter().filter(|copy| online.contains(&copy.vendor));

@@ -39,7 +39,7 @@ pub const CLASS: &str = "STANDARD";
 const KEYS: u64 = 8;
 /// The share of the requests that change something.
 const WRITE_PERCENT: i32 = 62;
-/// A chunk must be larger than this to be split into shards.
+/// A larger chunk is split into shards at every format level.
 const STRIPE_BYTES_MIN: u64 = 128 << 10;
 /// The length of a canary. No other body has it, so it identifies the canaries' chunks in the FAT.
 pub const CANARY_BYTES: u64 = 65_000;

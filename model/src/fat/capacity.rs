@@ -15,6 +15,7 @@ use crate::fat::site::Site;
 use crate::fat::trust::Limits;
 use crate::fat::trust::flow::{self, Link, index_of};
 use crate::fat::{machines, placement};
+use crate::levels::ERASURE_LEVEL;
 use crate::units::max_disk_space;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -253,9 +254,10 @@ pub fn chunk_space(class: &ClassRow) -> u64 {
 }
 
 /// Returns the bytes that a chunk of `plaintext_bytes` occupies on one vendor: a copy, or its longest shard.
+/// Reservations depend on this, so it ignores short shards, and is an upper bound at every format level.
 #[must_use]
 pub fn share_space(class: &ClassRow, plaintext_bytes: u64) -> u64 {
-    let shape = class.stripe_shape(plaintext_bytes);
+    let shape = class.stripe_shape_at(ERASURE_LEVEL, plaintext_bytes);
     let length = shape.map_or(plaintext_bytes, |shape| {
         shape.shard_plaintext_bytes(plaintext_bytes, 0)
     });

@@ -46,7 +46,7 @@ pub fn commit_chunks(
     let mut batch = ChunkCommit::default();
     let blob = first.blob;
     for (chunk, index) in chunks.iter().zip(first.index..) {
-        placement::check_layout(&class, chunk)?;
+        placement::check_layout(&class, step.level, chunk)?;
         let rule = class.rule_for(chunk.shape());
         placement::check_chunk(&rule, placement::write_quorum(&rule, step.level), chunk)?;
         batch.check_vendors(step, &rule, chunk)?;

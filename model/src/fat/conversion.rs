@@ -13,7 +13,7 @@
 //! After a restore, [`salvage`] uses the same queue and command to recover lost chunks.
 
 use crate::cluster_time::ClusterTime;
-use crate::codec::versioned;
+use crate::codec::{FORMAT_LEVEL, versioned};
 use crate::fat::commit::ChunkCommit;
 use crate::fat::rows::{
     ChunkLocation, ChunkNote, ChunkRow, ClassRow, CopyKind, CopyState, SalvageSource, Selection,
@@ -157,7 +157,8 @@ pub fn is_needed(class: &ClassRow, chunk: &StoredChunk) -> bool {
     if chunk.retained.is_some() {
         return false;
     }
-    class.stripe_shape(chunk.row.plaintext_bytes) != chunk.row.shape()
+    // A chunk cannot have the layout of a level that the cluster has not reached, so all replicas agree.
+    !class.has_layout(FORMAT_LEVEL, &chunk.row)
         || !salvage::offered_layouts(&chunk.row, &chunk.salvage).is_empty()
 }
 
@@ -228,10 +229,10 @@ fn recode(step: &mut Step<'_>, session: SessionId, command: &Recode) -> Result<R
     } = command;
     let class = class::current(step, &command.class)?;
     let old = source(step, command)?;
-    if new.shape() != class.stripe_shape(new.plaintext_bytes) {
+    if !class.has_layout(step.level, new) {
         return Err(placement::violation(&class, Violation::Layout { chunk: new.chunk }).into());
     }
-    placement::check_layout(&class, new)?;
+    placement::check_layout(&class, step.level, new)?;
     // A chunk keeps its length, which may exceed the chunk size of its new class.
     let rule = ClassRow {
         chunk_bytes: CHUNK_BYTES_MAX,

@@ -35,7 +35,7 @@ use crate::fat::rows::{ChunkRow, ClassRow, CopyState, DeviceState, StripeShape, 
 use crate::fat::site::Site;
 use crate::fat::trust::Limits;
 use crate::ids::VendorId;
-use crate::levels::REPAIR_LEVEL;
+use crate::levels::{ERASURE_LEVEL, REPAIR_LEVEL};
 use crate::limits::{COPIES_MAX, FORMER_STANDALONE_RACK, PIECES_MAX};
 use crate::rejection::{BadCopyState, ChunkReason, Reason, Rejection, Violation};
 use crate::store::{Read, StoreError};
@@ -370,9 +370,9 @@ pub fn check_chunk(class: &ClassRow, write_quorum: u32, chunk: &ChunkRow) -> Res
     Ok(())
 }
 
-/// Rejects a new chunk whose stripe is malformed or is not one that `class` allows. It may have fewer data
-/// shards than the class, because a gateway uses fewer while vendors are offline.
-pub fn check_layout(class: &ClassRow, chunk: &ChunkRow) -> Result<(), Rejection> {
+/// Rejects a new chunk whose stripe is malformed or is not one that `class` allows at format `level`. It may have
+/// fewer data shards than the class, because a gateway uses fewer while vendors are offline.
+pub fn check_layout(class: &ClassRow, level: u32, chunk: &ChunkRow) -> Result<(), Rejection> {
     let name = chunk.chunk;
     let is_valid = chunk.copies.iter().all(|copy| chunk.accepts(&copy.kind))
         && chunk.count_distinct(|_| true) == chunk.copies.len()
@@ -386,7 +386,15 @@ pub fn check_layout(class: &ClassRow, chunk: &ChunkRow) -> Result<(), Rejection>
     let Some(shape) = chunk.shape() else {
         return Ok(());
     };
-    let is_shape = |data| StripeShape::new(chunk.plaintext_bytes, data, class.parity_shards()) == Some(shape);
+    // A gateway may not know yet that the level has been raised.
+    let level = if shape.has_short_shards() {
+        level
+    } else {
+        ERASURE_LEVEL
+    };
+    let is_shape = |data| {
+        StripeShape::at_level(level, chunk.plaintext_bytes, data, class.parity_shards()) == Some(shape)
+    };
     if !(2..=class.data_shards.unwrap_or(1)).any(is_shape) {
         return Err(violation(class, Violation::Layout { chunk: name }));
     }

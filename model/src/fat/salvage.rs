@@ -13,7 +13,7 @@ use crate::fat::adopt::OfferedCopy;
 use crate::fat::chunks;
 use crate::fat::rows::{ChunkRow, Health, SalvageSource, StoredChunk, StripeShape};
 use crate::ids::{ChunkId, Digest, LeaseId, VendorId};
-use crate::levels::ERASURE_LEVEL;
+use crate::levels::{ERASURE_LEVEL, SHORT_SHARDS_LEVEL};
 use crate::limits::{COPIES_MAX, SALVAGE_SOURCES_MAX, SALVAGE_SOURCES_PER_VENDOR};
 use crate::step::Step;
 use crate::store::StoreError;
@@ -26,6 +26,9 @@ const SLOT_BITS: u32 = 5;
 /// The next bits of the counter: the number of data shards, which is 1 for whole copies.
 const DATA_SHARD_BITS: u32 = 4;
 const LAYOUT_BITS: u32 = SLOT_BITS + DATA_SHARD_BITS;
+/// Added to the number of data shards if they are short, because a chunk may have as many longer ones. No chunk that can
+/// have short shards is long enough for this many others.
+const SHORT_SHARDS_OFFSET: u32 = 8;
 
 const _: () = assert!(COPIES_MAX < 1 << SLOT_BITS && COPIES_MAX <= 1 << DATA_SHARD_BITS);
 
@@ -33,9 +36,9 @@ const _: () = assert!(COPIES_MAX < 1 << SLOT_BITS && COPIES_MAX <= 1 << DATA_SHA
 /// must not repeat for a chunk during a lease, so that no copy id is reused.
 #[must_use]
 pub fn converted_id(digest: &Digest, shape: Option<StripeShape>, attempt: u32) -> ChunkId {
-    let data_shards = shape.map_or(1, |shape| u32::from(shape.data_shards));
+    let layout = shape.map_or(1, layout_number);
     ChunkId {
-        counter: attempt << LAYOUT_BITS | data_shards << SLOT_BITS,
+        counter: attempt << LAYOUT_BITS | layout << SLOT_BITS,
         ..wildcard_id(digest)
     }
 }
@@ -85,7 +88,7 @@ pub fn offered_layouts(chunk: &ChunkRow, sources: &[SalvageSource]) -> Vec<Offer
     let mut layouts = BTreeMap::new();
     for source in sources {
         if let Some((shape, shard)) = parse(chunk, source.copy.chunk) {
-            let layout = layouts.entry(shape.map(|shape| shape.data_shards));
+            let layout = layouts.entry(shape.map(layout_number));
             let sources = Vec::new();
             layout
                 .or_insert(OfferedLayout { shape, sources })
@@ -110,10 +113,14 @@ pub(super) fn note_offer(
         return Ok(());
     }
     let id = offer.copy.chunk;
+    // Replicas of earlier releases do not recognise the ids of short shards.
+    let is_known = |(shape, _): (Option<StripeShape>, u8)| {
+        step.level >= SHORT_SHARDS_LEVEL || !shape.is_some_and(StripeShape::has_short_shards)
+    };
     let is_wanted = |chunk: &StoredChunk| {
         let own = || chunk.salvage.iter().filter(|source| source.vendor == vendor);
         chunk.health == Health::Lost
-            && parse(&chunk.row, id).is_some()
+            && parse(&chunk.row, id).is_some_and(is_known)
             && chunk.salvage.len() < SALVAGE_SOURCES_MAX
             && own().count() < SALVAGE_SOURCES_PER_VENDOR
             && own().all(|source| contents_key(source.copy.chunk) != contents_key(id))
@@ -135,11 +142,31 @@ fn parse(chunk: &ChunkRow, id: ChunkId) -> Option<(Option<StripeShape>, u8)> {
     if id.lease != wildcard_id(&chunk.digest).lease {
         return None;
     }
-    let (data_shards, slot) = (contents_key(id) >> SLOT_BITS, id.counter % (1 << SLOT_BITS));
-    if (data_shards, slot) == (1, 0) {
+    let (layout, slot) = (contents_key(id) >> SLOT_BITS, id.counter % (1 << SLOT_BITS));
+    if (layout, slot) == (1, 0) {
         return Some((None, 0));
     }
-    let shape = StripeShape::new(chunk.plaintext_bytes, data_shards, COPIES_MAX - data_shards)?;
+    let shape_at = |level, data_shards| {
+        StripeShape::at_level(
+            level,
+            chunk.plaintext_bytes,
+            data_shards,
+            COPIES_MAX - data_shards,
+        )
+        .filter(|shape| layout_number(*shape) == layout)
+    };
+    let shape = shape_at(ERASURE_LEVEL, layout)
+        .or_else(|| shape_at(SHORT_SHARDS_LEVEL, layout.checked_sub(SHORT_SHARDS_OFFSET)?))?;
     let shard = u8::try_from(slot.checked_sub(1)?).ok()?;
-    (u32::from(shape.data_shards) == data_shards && shard < shape.shards()).then_some((Some(shape), shard))
+    (shard < shape.shards()).then_some((Some(shape), shard))
+}
+
+/// Returns the number that stands for `shape` in an id. Together with the chunk's length, it determines the data shards.
+fn layout_number(shape: StripeShape) -> u32 {
+    u32::from(shape.data_shards)
+        + if shape.has_short_shards() {
+            SHORT_SHARDS_OFFSET
+        } else {
+            0
+        }
 }

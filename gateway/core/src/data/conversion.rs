@@ -18,6 +18,7 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
+use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::SessionCommand;
 use ullage_model::fat::conversion::{ConversionCommand, ConversionPage, QueuedChunk, Recode};
 use ullage_model::fat::rows::ChunkLocation;
@@ -195,12 +196,11 @@ async fn convert(
     let offered = salvage::offered_layouts(row, &chunk.salvage);
     let rule = |session: &Session| session.view().classes.get(class).cloned();
     // The queue may already reflect a change of the class that this gateway has not seen yet.
-    if rule(session)
-        .is_none_or(|rule| rule.stripe_shape(row.plaintext_bytes) == row.shape() && offered.is_empty())
-    {
+    if rule(session).is_none_or(|rule| rule.has_layout(FORMAT_LEVEL, row) && offered.is_empty()) {
         engine.keeper.refresh().await?;
     }
     let rule = rule(session).ok_or_else(|| Rejection::NoSuchClass(class.to_owned()))?;
+    let shape = rule.stripe_shape_at(session.view().format_level, row.plaintext_bytes);
     let plan = Plan::for_conversion(
         engine,
         Arc::clone(session),
@@ -208,7 +208,7 @@ async fn convert(
         (place.blob, row.plaintext_bytes),
     )
     .await?;
-    check_complete(engine, &plan, row.plaintext_bytes).await?;
+    check_complete(engine, &plan, shape).await?;
     let sealed = SealedChunk {
         index: place.index,
         plaintext_bytes: row.plaintext_bytes,
@@ -218,8 +218,8 @@ async fn convert(
             read_offered_chunk(engine, session, row, &offered).await?
         },
     };
-    let id = salvage::converted_id(&row.digest, plan.class.stripe_shape(row.plaintext_bytes), attempt);
-    let stored = send_complete(engine, &plan, &sealed, id).await?;
+    let id = salvage::converted_id(&row.digest, shape, attempt);
+    let stored = send_complete(engine, &plan, &sealed, shape, id).await?;
     let command = ConversionCommand::Recode(Recode {
         place,
         from: row.chunk,

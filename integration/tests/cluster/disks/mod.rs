@@ -13,5 +13,6 @@ mod operator;
 mod placement;
 mod replacement;
 mod returning;
+mod small_objects;
 mod start_guards;
 mod wrong_clock;

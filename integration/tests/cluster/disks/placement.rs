@@ -8,7 +8,7 @@ use ullage_integration::retry::Fault;
 use ullage_integration::{seed, settle};
 
 /// Stored as whole copies in every class.
-const SMALL: u64 = 100_000;
+const SMALL: u64 = 40_000;
 /// Enough for eight data shards.
 const LARGE: u64 = 1 << 20;
 

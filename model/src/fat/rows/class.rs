@@ -1,6 +1,8 @@
 //! The constraints that a class places on vendors in addition to price and devices (from format level 5 on).
 
-use super::{ClassRow, StripeShape, majority};
+use super::{ChunkRow, ClassRow, StripeShape, majority};
+use crate::codec::FORMAT_LEVEL;
+use crate::levels::ERASURE_LEVEL;
 use crate::planted::{Defect, is_planted};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
@@ -28,10 +30,23 @@ impl ClassRow {
         self.data_shards.is_some_and(|data| data > 1)
     }
 
-    /// Returns the layout that a chunk of this length should have. `None` means whole copies.
+    /// Returns the layout that a new chunk of this length gets at the newest format level. `None` means whole copies.
     #[must_use]
     pub fn stripe_shape(&self, plaintext_bytes: u64) -> Option<StripeShape> {
-        StripeShape::new(plaintext_bytes, self.data_shards?, self.parity_shards())
+        self.stripe_shape_at(FORMAT_LEVEL, plaintext_bytes)
+    }
+
+    /// Like [`Self::stripe_shape`], in a cluster at format `level`. A full chunk has the same shape at every level.
+    #[must_use]
+    pub fn stripe_shape_at(&self, level: u32, plaintext_bytes: u64) -> Option<StripeShape> {
+        StripeShape::at_level(level, plaintext_bytes, self.data_shards?, self.parity_shards())
+    }
+
+    /// Returns whether `chunk` has the layout that this class gives it at `level`, or gave it at an earlier one.
+    #[must_use]
+    pub fn has_layout(&self, level: u32, chunk: &ChunkRow) -> bool {
+        let is_shape_at = |level| self.stripe_shape_at(level, chunk.plaintext_bytes) == chunk.shape();
+        is_shape_at(level) || is_shape_at(ERASURE_LEVEL)
     }
 
     /// Returns the rule for a chunk that is stored in `shape`, which need not be the layout of this class. Whole

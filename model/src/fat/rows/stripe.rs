@@ -3,12 +3,21 @@
 //! The encrypted chunk is cut at frame boundaries into `k` data shards, and `M` parity shards are computed
 //! from them. Any `k` shards are enough to restore the others. To a vendor, a shard is an ordinary copy of a
 //! shorter chunk, with its own id, length and digest.
+//!
+//! Each data shard costs a read one seek, whereas each parity shard costs as much space as a data shard. A small
+//! chunk therefore gets only two to four data shards, and keeps `M`. Before [`SHORT_SHARDS_LEVEL`] those had at
+//! least 128 KiB. Such stripes remain valid, and are not converted merely to save space.
 
+use crate::codec::FORMAT_LEVEL;
 use crate::ids::Digest;
+use crate::levels::SHORT_SHARDS_LEVEL;
 use crate::limits::{COPIES_MAX, FRAME_BYTES, SHARD_FRAMES_MIN};
 use crate::units::{frames, stored_bytes};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
+
+/// Below this length, two data shards would save too little space for the second seek.
+const STRIPE_BYTES_MIN: u64 = 48 * 1024;
 
 /// How parity is computed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,8 +42,21 @@ impl StripeShape {
     /// `None` means that it has only one and is stored as whole copies.
     #[must_use]
     pub fn new(plaintext_bytes: u64, data_shards: u32, parity_shards: u32) -> Option<Self> {
+        Self::at_level(FORMAT_LEVEL, plaintext_bytes, data_shards, parity_shards)
+    }
+
+    /// Like [`Self::new`], in a cluster at format `level`.
+    #[must_use]
+    pub fn at_level(level: u32, plaintext_bytes: u64, data_shards: u32, parity_shards: u32) -> Option<Self> {
         let frames = frames(plaintext_bytes);
-        let shard_frames = frames.div_ceil(data_shards.max(1).into()).max(SHARD_FRAMES_MIN);
+        let shard_frames_min = match frames {
+            _ if level < SHORT_SHARDS_LEVEL || plaintext_bytes < STRIPE_BYTES_MIN => SHARD_FRAMES_MIN,
+            ..=3 => 1,
+            4..=8 => 2,
+            9..=12 => 3,
+            _ => SHARD_FRAMES_MIN,
+        };
+        let shard_frames = frames.div_ceil(data_shards.max(1).into()).max(shard_frames_min);
         let data_shards = frames.div_ceil(shard_frames);
         if data_shards < 2 || parity_shards == 0 || data_shards + u64::from(parity_shards) > COPIES_MAX.into()
         {
@@ -50,6 +72,12 @@ impl StripeShape {
     #[must_use]
     pub fn shards(self) -> u8 {
         self.data_shards.saturating_add(self.parity_shards)
+    }
+
+    /// Returns whether the shape needs [`SHORT_SHARDS_LEVEL`]. It then has at most four data shards.
+    #[must_use]
+    pub fn has_short_shards(self) -> bool {
+        u64::from(self.shard_frames) < SHARD_FRAMES_MIN
     }
 
     /// Returns the length of a shard as vendors see it. A parity shard is as long as the first data shard.

@@ -1,6 +1,7 @@
 //! The figures of a what-if query that depend on whether a class stores copies or shards: usable space, the
 //! data that a conversion rewrites, and the traffic of a repair.
 
+use crate::codec::FORMAT_LEVEL;
 use crate::fat::capacity::{plaintext_of, space_per_copy, total_space};
 use crate::fat::moves::{VendorView, Vendors};
 use crate::fat::placement;
@@ -43,7 +44,7 @@ impl LayoutEffects {
 
     /// Counts `chunk` if its layout differs from the one that `class` gives it.
     pub(super) fn add_conversion(&mut self, class: &ClassRow, chunk: &ChunkRow) {
-        if chunk.shape() == class.stripe_shape(chunk.plaintext_bytes) {
+        if class.has_layout(FORMAT_LEVEL, chunk) {
             return;
         }
         let live = chunk

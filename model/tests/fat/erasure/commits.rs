@@ -29,10 +29,7 @@ fn data_shards_cover_a_chunk_of_any_length_exactly() {
         (1..=130).flat_map(|frames| [-1, 0, 1].map(|by| (frames * FRAME_BYTES).saturating_add_signed(by)));
     for (bytes, data) in lengths.flat_map(|bytes| (2..=14).map(move |data| (bytes, data))) {
         let Some(shape) = StripeShape::new(bytes, data, 2) else {
-            assert!(
-                bytes <= 128 << 10,
-                "{bytes} bytes are not split into {data} shards"
-            );
+            assert!(bytes < 48 << 10, "{bytes} bytes are not split into {data} shards");
             continue;
         };
         assert!(u32::from(shape.data_shards) <= data);

@@ -7,6 +7,7 @@ mod forwarding;
 mod machines;
 pub mod repair;
 mod salvage;
+mod short_shards;
 
 use crate::fixture::{ClusterFixture, LEASE_BYTES, raise_to};
 use crate::support::stripes::laid_out_chunk;

@@ -10,6 +10,7 @@ use ullage_model::fat::adopt::OfferedCopy;
 use ullage_model::fat::rows::{ChunkLocation, Health, SalvageSource, StripeShape};
 use ullage_model::fat::salvage::{converted_id, offered_layouts};
 use ullage_model::ids::{ChunkId, CopyId, Digest, LeaseId, VendorId};
+use ullage_model::levels::{ERASURE_LEVEL, SHORT_SHARDS_LEVEL};
 use ullage_model::limits::{COPIES_MAX, FRAME_BYTES, SALVAGE_SOURCES_PER_VENDOR};
 use ullage_model::reply::Reply;
 
@@ -28,7 +29,12 @@ fn shard_id(digest: &Digest, data_shards: u32, attempt: u32, shard: u32) -> Chun
 }
 
 /// Returns the number of noted copies after the offer, and whether the chunk is queued for a gateway.
-fn offer(cluster: &mut ClusterFixture, place: ChunkLocation, at: usize, chunk: ChunkId) -> (usize, bool) {
+pub(super) fn offer(
+    cluster: &mut ClusterFixture,
+    place: ChunkLocation,
+    at: usize,
+    chunk: ChunkId,
+) -> (usize, bool) {
     let row = cluster.chunk(place).row;
     let lease = row.copies[0].lease;
     let offered = vec![OfferedCopy {
@@ -99,9 +105,10 @@ fn one_vendor_cannot_crowd_out_the_offers_of_others() {
 #[test]
 fn converted_ids_give_back_the_geometry_of_every_layout() {
     let vendors: Vec<VendorId> = (0..COPIES_MAX.into()).map(VendorId).collect();
-    for bytes in (1..300).map(|frames| frames * FRAME_BYTES - 1) {
+    let lengths = (1..300).map(|frames| frames * FRAME_BYTES - 1);
+    for (bytes, level) in lengths.flat_map(|bytes| [(bytes, ERASURE_LEVEL), (bytes, SHORT_SHARDS_LEVEL)]) {
         for data_shards in 1..COPIES_MAX {
-            let shape = StripeShape::new(bytes, data_shards, COPIES_MAX - data_shards);
+            let shape = StripeShape::at_level(level, bytes, data_shards, COPIES_MAX - data_shards);
             let count = shape.map_or(1, |shape| shape.shards().into());
             let mut row = laid_out_chunk((LeaseId(1), 0), bytes, shape, &vendors[..count]);
             row.chunk = converted_id(&row.digest, shape, u32::MAX);

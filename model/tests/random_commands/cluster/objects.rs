@@ -4,8 +4,10 @@ use super::{Cluster, KEYS, ROOT};
 use crate::support::stripes::{IDS_PER_CHUNK, laid_out_chunk};
 use crate::support::{STANDARD, blob, chunk, sealed};
 use ullage_model::checksum::Etag;
+use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::SessionCommand;
 use ullage_model::fat::rows::{ChunkRow, StripeShape};
+use ullage_model::levels::ERASURE_LEVEL;
 use ullage_model::limits::CHUNK_BYTES_MIN;
 use ullage_model::namespace::request::{
     Body, Conditions, CopyObject, CopySource, FinalizeObject, SetObjectTags,
@@ -22,7 +24,14 @@ impl Cluster {
         let class = self.class();
         // Occasionally a gateway uses fewer data shards, as it does while vendors are offline.
         let data_shards = class.data_shards.map(|data| data - u32::from(mask % 7 == 0));
-        let shape = data_shards.and_then(|data| StripeShape::new(bytes, data, class.parity_shards()));
+        // A gateway of an earlier release writes no short shards.
+        let level = if mask % 3 == 0 {
+            ERASURE_LEVEL
+        } else {
+            FORMAT_LEVEL
+        };
+        let shape =
+            data_shards.and_then(|data| StripeShape::at_level(level, bytes, data, class.parity_shards()));
         let class = class.rule_for(shape).into_owned();
         // Occasionally a gateway reaches only the write quorum.
         let quorum_only = self.is_repair_enabled() && mask % 5 == 0;

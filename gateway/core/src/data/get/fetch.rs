@@ -130,7 +130,7 @@ fn is_readable_from(copies: &[&CopyKind], data_shards: Option<u8>) -> bool {
 }
 
 /// Fetches a block, and looks up its location again if no copy can be read. `stripe_memory` is given
-/// for a block that covers a whole degraded chunk, and holds its shards while they are decoded. Returns the parts that
+/// for a block that covers a whole stripe, and holds its shards while they are joined or decoded. Returns the parts that
 /// were not streamed through `queue`.
 ///
 /// # Errors

@@ -285,9 +285,7 @@ impl ObjectStream {
                 self.own_memory().await?;
             }
             // On slow links, waiting for a whole chunk would delay the first byte too much.
-            let stripe = self
-                .degraded_stripe(&span)
-                .filter(|_| !is_head || !links.are_slow());
+            let stripe = self.whole_stripe(&span).filter(|_| !is_head || !links.are_slow());
             let borrowed = stripe.and_then(|shape| self.borrow_for_stripe(span.bytes, shape));
             let (memory, reach, stripe_memory) = if let Some((plain, shards)) = borrowed {
                 (Arc::new(plain), Reach::Chunk, Some(shards))
@@ -338,15 +336,17 @@ impl ObjectStream {
         Ok(())
     }
 
-    /// Returns the shape of the chunk in `span` if the read needs all of it and some of its shards must be decoded.
-    fn degraded_stripe(&self, span: &LocatedSpan) -> Option<StripeShape> {
+    /// Returns the shape of the chunk in `span` if it is best read as one block: the read needs all of it, and some of its
+    /// shards must be decoded or they are short. A small object is thus verified in full before its response begins.
+    fn whole_stripe(&self, span: &LocatedSpan) -> Option<StripeShape> {
         let SpanLocation::Chunk { offset: 0, row, .. } = &span.place else {
             return None;
         };
         let is_whole =
             self.scheduled == span.offset && span.bytes.min(self.end - self.scheduled) == row.plaintext_bytes;
+        let is_degraded = || shards::is_degraded(&self.engine, &self.registered_read.session, row);
         row.shape()
-            .filter(|_| is_whole && shards::is_degraded(&self.engine, &self.registered_read.session, row))
+            .filter(|shape| is_whole && (shape.has_short_shards() || is_degraded()))
     }
 
     /// Borrows memory for a chunk's plaintext and for its shards.

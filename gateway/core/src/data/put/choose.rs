@@ -80,11 +80,12 @@ pub async fn place_chunk(
     )))
 }
 
-/// Returns how many shards of one chunk the vendors that are online could hold, up to those of the class.
+/// Returns how many shards of one chunk the vendors that are online could hold, up to those of the class. If they
+/// are fewer than `wanted`, it first checks whether a new lease has more.
 ///
 /// # Errors
 /// If the vendors of a new lease cannot be looked up.
-pub(super) async fn online_vendors(engine: &Engine, plan: &Plan) -> Result<u32, Error> {
+pub(super) async fn online_vendors(engine: &Engine, plan: &Plan, wanted: u32) -> Result<u32, Error> {
     let class = &plan.class;
     let count = || {
         let snapshot = Snapshot::take(engine, plan);
@@ -103,7 +104,7 @@ pub(super) async fn online_vendors(engine: &Engine, plan: &Plan) -> Result<u32, 
         ))
     };
     match count() {
-        Some((online, is_recent)) if online >= class.copies || is_recent => return Ok(online),
+        Some((online, is_recent)) if online >= wanted || is_recent => return Ok(online),
         // The newest lease may lack vendors that have since returned or joined.
         Some(_) | None => {}
     }

@@ -131,18 +131,20 @@ pub(super) async fn available_shape(
     plaintext_bytes: u64,
     vendors_max: u32,
 ) -> Result<Option<StripeShape>, Error> {
-    let class = &plan.class;
-    let Some(wanted) = class.stripe_shape(plaintext_bytes) else {
+    let (class, level) = (&plan.class, plan.session.view().format_level);
+    let Some(wanted) = class.stripe_shape_at(level, plaintext_bytes) else {
         return Ok(None);
     };
-    let (rule, online) = (class.rule_for(Some(wanted)), online_vendors(engine, plan).await?);
+    let rule = class.rule_for(Some(wanted));
+    let online = online_vendors(engine, plan, rule.copies).await?;
     let is_writable = online >= rule.copies
         || (online >= rule.write_quorum && may_lack_shards(&Snapshot::take(engine, plan), &rule));
     if is_writable && vendors_max >= rule.copies {
         return Ok(Some(wanted));
     }
     let parity = class.parity_shards();
-    Ok(StripeShape::new(
+    Ok(StripeShape::at_level(
+        level,
         plaintext_bytes,
         online.min(vendors_max).saturating_sub(parity),
         parity,

@@ -130,7 +130,7 @@ impl Plan {
         class: Arc<ClassRow>,
         (blob, plaintext_bytes): (BlobId, u64),
     ) -> Result<Self, Error> {
-        let parity_bytes = parity_bytes(class.stripe_shape(plaintext_bytes));
+        let parity_bytes = parity_bytes(class.stripe_shape_at(session.view().format_level, plaintext_bytes));
         let no_key = WrappedKey {
             kek: KekId(0),
             bytes: Bytes::new(),

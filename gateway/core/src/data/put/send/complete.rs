@@ -8,9 +8,10 @@ use crate::data::put::layout::EncodedChunk;
 use crate::data::put::plan::Plan;
 use crate::data::put::validate::ValidatedChunk;
 use crate::error::Error;
+use ullage_model::fat::rows::StripeShape;
 use ullage_model::ids::ChunkId;
 
-/// Stores `chunk` under `id` in exactly the layout of its class, with all copies or shards.
+/// Stores `chunk` under `id` in exactly `shape`, with all copies or shards.
 ///
 /// # Errors
 /// As [`super::send`], and also if too few vendors are online.
@@ -18,9 +19,9 @@ pub async fn send_complete(
     engine: &Engine,
     plan: &Plan,
     chunk: &SealedChunk,
+    shape: Option<StripeShape>,
     id: ChunkId,
 ) -> Result<ValidatedChunk, Error> {
-    let shape = plan.class.stripe_shape(chunk.plaintext_bytes);
     let mut rule = plan.class.rule_for(shape).into_owned();
     rule.write_quorum = rule.copies;
     let encoded = EncodedChunk::new(engine, plan, chunk, shape)?;
@@ -31,16 +32,13 @@ pub async fn send_complete(
         .await
 }
 
-/// Fails if too few vendors are online for [`send_complete`] to store a chunk of `plaintext_bytes`.
+/// Fails if too few vendors are online for [`send_complete`] to store a chunk in `shape`.
 ///
 /// # Errors
 /// `NotStored` with the number of vendors.
-pub async fn check_complete(engine: &Engine, plan: &Plan, plaintext_bytes: u64) -> Result<(), Error> {
-    let needed = plan
-        .class
-        .rule_for(plan.class.stripe_shape(plaintext_bytes))
-        .copies;
-    let online = online_vendors(engine, plan).await?;
+pub async fn check_complete(engine: &Engine, plan: &Plan, shape: Option<StripeShape>) -> Result<(), Error> {
+    let needed = plan.class.rule_for(shape).copies;
+    let online = online_vendors(engine, plan, needed).await?;
     if online < needed {
         return Err(Error::NotStored(format!(
             "class {} needs {needed} vendors for each chunk, but only {online} that satisfy its placement rule are online",
