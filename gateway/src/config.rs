@@ -97,11 +97,11 @@ settings! {
         /// Size of the largest object that is stored in the FAT itself; 0 = none. It can only lower the cluster's setting.
         #[setting(Size, standalone, shown_default = "the cluster's setting")]
         pub inline_bytes: u64 = INLINE_BYTES_MAX,
-        /// Memory for bodies that are being uploaded. When it is used up, clients get 503 SlowDown.
+        /// Memory for bodies that are being uploaded. When it is used up, clients wait, and then get 503 SlowDown.
         ///
         /// See [memory](../operating/capacity-planning.md#memory).
-        #[setting(Size, standalone, shown_default = "256MiB, scaled to the machine")]
-        pub upload_memory: u64 = ullage_transport::resources::buffer_bytes(UPLOAD_MEMORY_DEFAULT),
+        #[setting(Size, standalone, shown_default = "up to a quarter of the memory")]
+        pub upload_memory: u64 = ullage_transport::resources::client_buffer_bytes(UPLOAD_MEMORY_DEFAULT),
         /// Whether S3 accepts Signature Version 2, which older clients and boto3's presigned URLs use, in addition to Version 4.
         ///
         /// Older POST forms use it too. Set it to `false` if no client needs it: it relies on SHA-1, covers neither bodies nor the

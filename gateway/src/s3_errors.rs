@@ -1,6 +1,8 @@
 //! The only place where data path errors are converted to S3 errors. They are also logged here, where
 //! necessary.
 
+use parking_lot::Mutex;
+use std::time::{Duration, Instant};
 use tracing::{error, warn};
 use ullage_gateway_core::error::{AbortReason, Error, METAD_OVERLOADED};
 use ullage_model::fat::class::BUILT_IN;
@@ -9,6 +11,27 @@ use ullage_model::limits;
 use ullage_model::rejection::{Rejection, ReservationProblem};
 use ullage_s3_protocol::refusal::Refusal;
 use ullage_s3_protocol::{ErrorCode, S3Error};
+
+const OVERLOAD_LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// When an overload was last logged, and how many requests have been rejected since.
+static OVERLOAD_LOG: Mutex<(Option<Instant>, u64)> = Mutex::new((None, 0));
+
+/// Logs that a request was rejected because of an overload, at most once per [`OVERLOAD_LOG_INTERVAL`].
+pub(crate) fn log_overload(reason: &str) {
+    let mut log = OVERLOAD_LOG.lock();
+    let (logged_at, unlogged) = *log;
+    if logged_at.is_some_and(|at| at.elapsed() < OVERLOAD_LOG_INTERVAL) {
+        *log = (logged_at, unlogged + 1);
+        return;
+    }
+    *log = (Some(Instant::now()), 0);
+    drop(log);
+    warn!(
+        reason,
+        unlogged, "overloaded: rejected a request with SlowDown; see docs/runbooks/S3SlowDown.md"
+    );
+}
 
 /// Converts a data path error to an S3 error. Errors that the client cannot fix are logged here, once.
 ///
@@ -47,8 +70,18 @@ pub(crate) fn s3_error(error: Error) -> S3Error {
             )
             .with_cause(Refusal::Vendors)
         }
-        Error::SlowDown(METAD_OVERLOADED) => S3Error::from(ErrorCode::SlowDown).with_cause(Refusal::Metad),
-        Error::SlowDown(_) | Error::ReadAborted(AbortReason::MemoryTimeout) => ErrorCode::SlowDown.into(),
+        Error::SlowDown(reason) => {
+            log_overload(reason);
+            let cause = if reason == METAD_OVERLOADED {
+                Refusal::Metad
+            } else {
+                Refusal::Memory
+            };
+            S3Error::from(ErrorCode::SlowDown).with_cause(cause)
+        }
+        Error::ReadAborted(AbortReason::MemoryTimeout) => {
+            s3_error(Error::SlowDown("the gateway's read memory is exhausted"))
+        }
         Error::ReadAborted(AbortReason::ShuttingDown) => S3Error::new(
             ErrorCode::ServiceUnavailable,
             "The server is shutting down. Try again in a moment.",

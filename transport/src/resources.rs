@@ -37,6 +37,14 @@ pub fn buffer_bytes(standard_bytes: u64) -> u64 {
     scale_buffer(standard_bytes, memory_bytes(), cores())
 }
 
+/// Like [`buffer_bytes`], for a pool that slow clients fill. They need no cores, so it also grows with the memory alone.
+#[must_use]
+pub fn client_buffer_bytes(standard_bytes: u64) -> u64 {
+    // The rest of a node needs about this much.
+    let spare_bytes = memory_bytes().saturating_sub(SMALL_MEMORY_BYTES);
+    buffer_bytes(standard_bytes).max(spare_bytes / 4)
+}
+
 /// Returns how many connections a client may open to one busy target. One task serves each connection, so its encryption
 /// uses at most one core.
 #[must_use]

@@ -41,8 +41,8 @@ pub enum Error {
     /// This gateway or the metadata service is overloaded. Nothing was changed.
     #[error("too many requests in flight: {0}")]
     SlowDown(&'static str),
-    /// The client sent the body too slowly, so the upload was aborted.
-    #[error("the request body arrived too slowly")]
+    /// The client stopped sending the body, so the upload was aborted.
+    #[error("the client stopped sending the request body")]
     SlowBody,
     /// The body's length differs from the declared length.
     #[error("the request body does not have the declared length of {declared} bytes")]

@@ -13,5 +13,6 @@ pub mod kek;
 pub mod limits;
 pub mod memory;
 pub mod metrics;
+pub mod pace;
 pub mod request_times;
 pub mod tenant;

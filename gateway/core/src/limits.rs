@@ -6,7 +6,7 @@ use ullage_model::limits::{
 };
 use ullage_protocol::backoff::Backoff;
 
-/// The default memory budget for chunks being uploaded, in plaintext bytes.
+/// The memory budget for chunks being uploaded on an ordinary machine, in plaintext bytes. It is enough for fast clients.
 pub const UPLOAD_MEMORY_DEFAULT: u64 = 256 * 1024 * 1024;
 /// The memory budget for read-ahead on an ordinary machine, in plaintext bytes.
 pub const READ_MEMORY: u64 = 128 * 1024 * 1024 - DECODE_MEMORY;
@@ -17,11 +17,13 @@ pub const DECODE_MEMORY: u64 = 8 * 1024 * 1024;
 pub const POOLED_BYTES: usize = 32 * 1024 * 1024;
 /// Smaller buffers are not worth pooling.
 pub const POOLED_BUFFER_BYTES_MIN: usize = 256 * 1024;
-/// How long an upload or a read waits for memory before it fails with `SlowDown`.
+/// How long a request waits for memory before it fails with `SlowDown`.
 pub const ADMISSION_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same for an upload, which may wait for slow clients. It is below the 60 s timeout of the AWS SDKs.
+pub const UPLOAD_ADMISSION_TIMEOUT: Duration = Duration::from_secs(45);
 /// The maximum number of requests that wait for memory at once.
 pub const ADMISSION_QUEUE: usize = 1024;
-/// How long a request waits for memory before a tenant above its share must release some.
+/// How long a request waits for memory before a slow client, or a tenant above its share, must release some.
 pub const PREEMPTION_DELAY: Duration = Duration::from_secs(2);
 /// The time for which an account's unused rate accumulates.
 pub const RATE_LIMIT_BURST: Duration = Duration::from_secs(1);
@@ -40,10 +42,19 @@ pub const CHUNKS_PER_SYNC: usize = 4;
 pub const WRITE_PING_INTERVAL: Duration = Duration::from_millis(250);
 /// If the ping gets no response for this long, the copy is also sent to a spare vendor.
 pub const WRITE_PING_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long a client may go without sending any of a request body.
-pub const BODY_IDLE_TIMEOUT: Duration = Duration::from_secs(20);
-/// The same timeout while other requests are waiting for the memory that the upload holds.
-pub const BODY_IDLE_TIMEOUT_UNDER_PRESSURE: Duration = Duration::from_secs(1);
+/// How long a client may go without sending any of a request body, or without reading any of a response.
+pub const CLIENT_IDLE_TIMEOUT: Duration = Duration::from_secs(120);
+/// A client that sends a body more slowly than this lags (`pace.rs`).
+pub const BODY_BYTES_PER_S_MIN: u64 = 32 * 1024;
+/// The lag at which an upload gives its memory to the uploads that are waiting for it.
+pub const UPLOAD_LAG_MAX: Duration = Duration::from_secs(1);
+/// The lag at which a request gives up its connection, or the memory of its document, if others need them.
+pub const BODY_LAG_MAX: Duration = Duration::from_secs(20);
+/// A chunk that fills at this rate, after [`FAST_UPLOAD_DELAY`], keeps the memory for the bytes that are still to come.
+pub const FAST_UPLOAD_BYTES_PER_S: u64 = 2 * 1024 * 1024;
+pub const FAST_UPLOAD_DELAY: Duration = Duration::from_millis(100);
+/// The buffer of a slower chunk grows by half, and at least by this much.
+pub const UPLOAD_GROWTH_BYTES_MIN: u64 = 2 * FRAME_BYTES;
 /// How often an idle upload checks whether other requests are waiting for memory.
 pub const PRESSURE_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a client may go without reading a response before its read-ahead memory is given to waiting
@@ -52,8 +63,6 @@ pub const READ_IDLE_TIMEOUT_UNDER_PRESSURE: Duration = Duration::from_secs(2);
 /// The number of response bytes that a connection holds as a copy while read memory is scarce. They are
 /// outside any budget, and limited only by the number of connections.
 pub const SENT_COPIED_BYTES: usize = 32 * 1024;
-/// An upload is aborted if its body arrives more slowly than this, measured while it fills a chunk.
-pub const BODY_BYTES_PER_S_MIN: u64 = 32 * 1024;
 /// How long stored chunks may wait before their slice is committed. This is well below the TTL of a lease.
 pub const SLICE_AGE_MAX: Duration = Duration::from_secs(10);
 /// The number of frames in each message of an outgoing chunk. It is small enough for the hops of a chain to
@@ -271,9 +280,8 @@ pub const VERIFIED_BATCHES: usize = 64;
 
 const _: () = assert!(UPLOAD_MEMORY_DEFAULT >= CHUNK_BYTES_MAX);
 const _: () = assert!(
-    BODY_IDLE_TIMEOUT_UNDER_PRESSURE.as_millis() + PRESSURE_POLL_INTERVAL.as_millis()
-        < ADMISSION_TIMEOUT.as_millis(),
-    "idle uploads must yield their memory before a waiting request times out"
+    PREEMPTION_DELAY.as_millis() + PRESSURE_POLL_INTERVAL.as_millis() < ADMISSION_TIMEOUT.as_millis(),
+    "slow clients must yield their memory before a waiting request times out"
 );
 const _: () = assert!(
     READ_MEMORY / 4 >= READ_BLOCK_BYTES.long,

@@ -5,6 +5,10 @@
 //! steps: a request within its share uses the reserve; released memory goes to the waiting tenant that holds
 //! the least; and after `PREEMPTION_DELAY`, transfers of a tenant above its share are preempted.
 
+mod trimmed;
+
+pub use trimmed::Trimmed;
+
 use crate::error::Error;
 use crate::limits::{
     ADMISSION_QUEUE, ADMISSION_TIMEOUT, POOLED_BUFFER_BYTES_MIN, POOLED_BYTES, PREEMPTION_DELAY,
@@ -17,6 +21,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use ullage_model::ids::UserId;
@@ -25,11 +30,13 @@ use ullage_model::ids::UserId;
 const UNIT_BYTES: u64 = 1024;
 
 /// A memory budget in bytes. An admitted request reserves everything that it needs to make progress up front,
-/// so holders never wait for each other.
+/// so holders never wait for each other. The exception is a [`Trimmed`] permit.
 #[derive(Debug)]
 pub struct Budget {
     state: Arc<Mutex<State>>,
     total: u64,
+    /// How long a new request may wait.
+    timeout: Duration,
     rejection_reason: &'static str,
 }
 
@@ -38,19 +45,37 @@ struct State {
     memory: Shares,
     /// The places in `queues`, which one tenant must not be able to fill either.
     places: Shares,
-    /// Each user's waiting requests, oldest first. No queue is empty.
+    /// Each user's waiting requests, in the order of their tickets. No queue is empty.
     queues: BTreeMap<UserId, VecDeque<Waiter>>,
-    next_ticket: u64,
+    next_serial: u64,
     /// The bytes that all waiting requests need.
     wanted: u64,
     /// How many of those bytes idle holders have been instructed to release.
     promised: u64,
+    /// The bytes that trimmed permits always leave to others.
+    headroom: u64,
+    /// The bytes that further trimmed permits may hold.
+    trimmable: u64,
+}
+
+/// Requests that already hold some memory are served first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Stage {
+    Started,
+    New,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Ticket {
+    stage: Stage,
+    serial: u64,
 }
 
 #[derive(Debug)]
 struct Waiter {
-    ticket: u64,
+    ticket: Ticket,
     bytes: u64,
+    since: Instant,
     /// The earliest time at which the next transfer is preempted for this request.
     preempts_at: Instant,
     admitted: Arc<Notify>,
@@ -125,6 +150,24 @@ impl MemoryPermit {
         }
         false
     }
+
+    /// Returns whether a holder that is making too little progress must release this permit now, because another
+    /// request has waited for `PREEMPTION_DELAY`. Only as many holders get `true` as the waiting requests need. A
+    /// holder within its share does not yield to the requests of a heavier tenant.
+    #[must_use]
+    pub fn must_yield(&self) -> bool {
+        let mut state = self.state.lock();
+        let now = Instant::now();
+        let has_claim = |(user, queue): (&UserId, &VecDeque<Waiter>)| {
+            !state.memory.crowds_out(*user, self.user, self.bytes())
+                && queue.iter().any(|waiter| waiter.since + PREEMPTION_DELAY <= now)
+        };
+        let must = self.bytes() > 0 && state.promised < state.wanted && state.queues.iter().any(has_claim);
+        if must {
+            state.promised += self.bytes();
+        }
+        must
+    }
 }
 
 impl Drop for MemoryPermit {
@@ -146,32 +189,27 @@ impl Budget {
             memory: Shares::new(total),
             places: Shares::new(ADMISSION_QUEUE as u64),
             queues: BTreeMap::new(),
-            next_ticket: 0,
+            next_serial: 0,
             wanted: 0,
             promised: 0,
+            headroom: total / 4,
+            trimmable: total - total / 4,
         };
         Self {
             state: Arc::new(Mutex::new(state)),
             total,
+            timeout: ADMISSION_TIMEOUT,
             rejection_reason,
         }
     }
 
-    /// Returns whether a holder that is making no progress must release its permit now because other
-    /// requests are waiting. Only as many holders get `true` as the waiting requests need. A holder within its
-    /// share does not yield to the requests of a heavier tenant.
+    /// Lets new requests wait for `timeout` instead of `ADMISSION_TIMEOUT`.
     #[must_use]
-    pub fn must_yield(&self, held: &MemoryPermit) -> bool {
-        let mut state = self.state.lock();
-        let has_claim = |waiter: &UserId| !state.memory.crowds_out(*waiter, held.user, held.bytes());
-        let must = held.bytes() > 0 && state.promised < state.wanted && state.queues.keys().any(has_claim);
-        if must {
-            state.promised += held.bytes();
-        }
-        must
+    pub fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
     }
 
-    /// Reserves `bytes`, waiting briefly if necessary. One user's requests are admitted in FIFO order. The
+    /// Reserves `bytes`, waiting if necessary. One user's requests are admitted in FIFO order. The
     /// caller must hold no other permit from this budget.
     ///
     /// # Errors
@@ -180,11 +218,8 @@ impl Budget {
         if let Some(permit) = self.try_reserve(bytes) {
             return Ok(permit);
         }
-        let rejected = || Error::SlowDown(self.rejection_reason);
-        let mut request = self.enqueue(self.rounded(bytes)).ok_or_else(rejected)?;
-        let admitted = tokio::time::timeout(ADMISSION_TIMEOUT, request.admitted.notified()).await;
-        admitted.map_err(|_| rejected())?;
-        Ok(request.permit.split(u64::MAX))
+        let request = self.enqueue(tenant::current().user, self.rounded(bytes), Stage::New);
+        self.wait(request, self.timeout).await
     }
 
     /// Reserves `bytes` if they are free now and no request is waiting.
@@ -235,24 +270,38 @@ impl Budget {
         Some(self.permit(user, bytes))
     }
 
-    /// Returns `None` if the queue is full.
-    fn enqueue(&self, bytes: u64) -> Option<QueuedRequest> {
-        let user = tenant::current().user;
+    async fn wait(&self, request: Option<QueuedRequest>, timeout: Duration) -> Result<MemoryPermit, Error> {
+        let rejected = || Error::SlowDown(self.rejection_reason);
+        let mut request = request.ok_or_else(rejected)?;
+        let admitted = tokio::time::timeout(timeout, request.admitted.notified()).await;
+        admitted.map_err(|_| rejected())?;
+        Ok(request.permit.split(u64::MAX))
+    }
+
+    /// Returns `None` if the queue is full. Started requests are limited by the memory that they hold instead.
+    fn enqueue(&self, user: UserId, bytes: u64, stage: Stage) -> Option<QueuedRequest> {
         let mut state = self.state.lock();
-        if !state.places.fits(user, 1) {
+        if stage == Stage::New && !state.places.fits(user, 1) {
             return None;
         }
-        let ticket = state.next_ticket;
+        let ticket = Ticket {
+            stage,
+            serial: state.next_serial,
+        };
         let admitted = Arc::new(Notify::new());
-        state.next_ticket += 1;
+        state.next_serial += 1;
         state.places.take(user, 1);
         state.wanted += bytes;
-        state.queues.entry(user).or_default().push_back(Waiter {
+        let since = Instant::now();
+        let waiter = Waiter {
             ticket,
             bytes,
-            preempts_at: Instant::now() + PREEMPTION_DELAY,
+            since,
+            preempts_at: since + PREEMPTION_DELAY,
             admitted: Arc::clone(&admitted),
-        });
+        };
+        let queue = state.queues.entry(user).or_default();
+        queue.insert(queue.partition_point(|ahead| ahead.ticket < ticket), waiter);
         state.admit_waiters();
         Some(QueuedRequest {
             ticket,
@@ -286,11 +335,14 @@ impl State {
 
     /// Chooses the request of the tenant that holds the least. If it does not fit, only requests for the
     /// reserve may overtake it, so that a heavy tenant's small requests cannot starve it.
-    fn next_admissible(&self) -> Option<(UserId, u64)> {
+    fn next_admissible(&self) -> Option<(UserId, Ticket)> {
+        // A request that exceeds the headroom may need the memory of those that have started, so it waits for them.
+        let has_started = self
+            .fronts()
+            .any(|(_, waiter)| waiter.ticket.stage == Stage::Started);
         let fronts = || {
-            self.queues
-                .iter()
-                .filter_map(|(user, queue)| Some((*user, queue.front()?)))
+            self.fronts()
+                .filter(|(_, waiter)| !has_started || waiter.bytes <= self.headroom)
         };
         fronts()
             .min_by_key(|(user, waiter)| (self.memory.rank(*user), waiter.ticket))
@@ -303,8 +355,15 @@ impl State {
             .map(|(user, waiter)| (user, waiter.ticket))
     }
 
+    /// Returns each user's first waiting request.
+    fn fronts(&self) -> impl Iterator<Item = (UserId, &Waiter)> {
+        self.queues
+            .iter()
+            .filter_map(|(user, queue)| Some((*user, queue.front()?)))
+    }
+
     /// Returns `None` if the request has been admitted already.
-    fn dequeue(&mut self, user: UserId, ticket: u64) -> Option<Waiter> {
+    fn dequeue(&mut self, user: UserId, ticket: Ticket) -> Option<Waiter> {
         let queue = self.queues.get_mut(&user)?;
         let waiter = queue.remove(queue.binary_search_by_key(&ticket, |it| it.ticket).ok()?)?;
         if queue.is_empty() {
@@ -320,7 +379,7 @@ impl State {
 /// A request's place in the queue. Dropping it leaves the queue, or releases the memory if the request was
 /// admitted in the meantime.
 struct QueuedRequest {
-    ticket: u64,
+    ticket: Ticket,
     admitted: Arc<Notify>,
     /// Backed by memory only once the request has been admitted.
     permit: MemoryPermit,
@@ -445,7 +504,7 @@ impl Drop for PooledBuffer {
 
 #[cfg(test)]
 mod tests {
-    use super::{Budget, BufferPool};
+    use super::{Budget, BufferPool, MemoryPermit, PREEMPTION_DELAY};
     use crate::error::Error;
     use crate::tenant::scope;
     use bytes::Bytes;
@@ -466,7 +525,8 @@ mod tests {
         let light = enqueue(1).unwrap();
         drop(held.split(1024));
         let light = light.await.unwrap();
-        assert!(!budget.must_yield(&light) && budget.must_yield(&held));
+        tokio::time::sleep(PREEMPTION_DELAY).await;
+        assert!(!light.must_yield() && held.must_yield());
         drop((held, light, heavy));
         assert_eq!(budget.in_use(), 0);
     }
@@ -477,7 +537,7 @@ mod tests {
         let held = budget.admit(4096).await.unwrap();
         assert_eq!(budget.in_use(), 4096);
         assert_eq!(budget.admit(1).await.unwrap_err(), Error::SlowDown("full"));
-        assert!(!budget.must_yield(&held), "no request is waiting any more");
+        assert!(!held.must_yield(), "no request is waiting any more");
         drop(held);
         assert!(budget.admit(1).await.is_ok());
         assert!(
@@ -517,19 +577,39 @@ mod tests {
         for _ in 0..4 {
             held.push(budget.admit(1024).await.unwrap());
         }
-        assert!(!budget.must_yield(&held[0]), "no request is waiting");
+        assert!(!held[0].must_yield(), "no request is waiting");
         let (admitted, ()) = tokio::join!(budget.admit(2048), async {
-            let must = held.iter().map(|held| budget.must_yield(held));
+            assert!(!held[0].must_yield(), "the request has only begun to wait");
+            tokio::time::sleep(PREEMPTION_DELAY).await;
+            let must = held.iter().map(MemoryPermit::must_yield);
             assert_eq!(must.collect::<Vec<_>>(), [true, true, false, false]);
             held.drain(..2);
         });
         assert!(admitted.is_ok());
-        assert!(!budget.must_yield(&held[0]));
+        assert!(!held[0].must_yield());
         assert!(
             budget.admit(1024).await.is_err(),
             "no holder was instructed to yield"
         );
-        assert!(!budget.must_yield(&held[0]), "the waiting request has timed out");
+        assert!(!held[0].must_yield(), "the waiting request has timed out");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn trimmed_permits_can_always_grow_even_behind_an_oversized_request() {
+        let budget = Budget::new(16 << 10, "full");
+        let trim = || {
+            let permit = Arc::new(budget.try_reserve(4096)?);
+            budget.trim(&permit, 2048)
+        };
+        let trimmed: Vec<_> = std::iter::from_fn(trim).collect();
+        assert_eq!(budget.in_use(), 12 << 10);
+        let oversized = scope(UserId(9), budget.admit(16 << 10));
+        let growing = futures::future::try_join_all(trimmed.into_iter().map(|it| budget.restore(it)));
+        let began = tokio::time::Instant::now();
+        let (oversized, grown) = tokio::join!(oversized, growing);
+        assert_eq!((grown.unwrap().len(), began.elapsed().as_secs()), (6, 0));
+        assert!(budget.trim(&Arc::new(oversized.unwrap()), 1024).is_none());
+        assert_eq!(budget.in_use(), 0);
     }
 
     #[test]

@@ -7,8 +7,6 @@ use ullage_s3_protocol::limits::COMPLETE_BODY_MAX;
 /// How many buckets of a listing are looked up concurrently to check whether their policies let the caller
 /// list them.
 pub const CONCURRENT_BUCKET_CHECKS: usize = 16;
-/// How long a client may stall while it sends a document.
-pub const DOCUMENT_IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Memory per listener for request documents while they are read and parsed, in bytes.
 pub const DOCUMENT_MEMORY: u64 = 64 * 1024 * 1024;
 /// A separate budget for unauthenticated clients, and for forms, whose credentials are in the body. They must

@@ -16,9 +16,8 @@ pub const READ_BYTES_MIN: usize = 31 * 1024;
 /// The time allowed for receiving a request's headers, counted from the end of the previous request. This is
 /// therefore also the idle timeout of a connection.
 pub const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a client may go without reading any of a response.
-pub const WRITE_STALL_TIMEOUT: Duration = Duration::from_secs(120);
-pub const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A handshake may share a slow link with the client's other transfers, as headers do.
+pub const TLS_HANDSHAKE_TIMEOUT: Duration = HEADER_READ_TIMEOUT;
 /// How often the S3 listener's certificate files are checked. A change is picked up within two checks.
 pub const CERTIFICATE_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The delay after `accept` fails, for example because file descriptors have run out.

@@ -3,12 +3,16 @@
 use super::CHUNK;
 use crate::support::harness::{Harness, Setup, TestUpload, into_error, unknown_length_request};
 use bytes::Bytes;
+use futures::future::join_all;
 use std::convert::Infallible;
 use std::time::Duration;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
 use ullage_gateway_core::data::put::Upload;
 use ullage_gateway_core::data::put::finalize::ObjectFinish;
 use ullage_gateway_core::data::put::plan::PutRequest;
 use ullage_gateway_core::error::Error;
+use ullage_gateway_core::limits::{CLIENT_IDLE_TIMEOUT, READ_REGISTRATION_TTL, UPLOAD_ADMISSION_TIMEOUT};
 use ullage_model::limits::CHUNKS_PER_SLICE;
 use ullage_model::namespace::lookup::ByteRange;
 use ullage_model::namespace::request::Conditions;
@@ -59,11 +63,11 @@ async fn overwrite_and_delete_do_not_affect_slow_read() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn rejects_body_that_is_too_slow_or_has_wrong_length() {
+async fn rejects_body_that_stops_or_has_wrong_length() {
     let harness = Harness::new(Setup::default()).await;
     let body = harness.body(2 * CHUNK);
     let mut upload = harness.upload("key", &body, Conditions::default());
-    upload.pause = Duration::from_secs(60);
+    upload.pause = CLIENT_IDLE_TIMEOUT + Duration::from_secs(1);
     let request = unknown_length_request();
     assert_eq!(
         into_error(harness.store.put(&request, &mut upload).await.unwrap_err()),
@@ -82,7 +86,7 @@ async fn rejects_body_that_is_too_slow_or_has_wrong_length() {
     assert_eq!(harness.copies_stored(), 0);
 }
 
-struct ServerSideCopy(TestUpload);
+pub(super) struct ServerSideCopy(pub(super) TestUpload);
 
 impl Upload for ServerSideCopy {
     type Finish = ObjectFinish;
@@ -133,59 +137,168 @@ async fn uploads_beyond_memory_limit_wait_or_get_slow_down() {
         let body = &body;
         async move { harness.put(&format!("key-{at}"), body).await }
     });
-    let stored = futures::future::join_all(uploads).await;
+    let stored = join_all(uploads).await;
     assert!(
         stored.iter().all(Result::is_ok),
         "{:?}",
         stored.iter().find(|it| it.is_err())
     );
-    // Uploads keep their memory as long as they send at the minimum rate or faster.
-    let slow_uploads = start_slow_uploads(&harness, Duration::from_millis(900));
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    // Copies keep their memory however slow they are.
+    let copies: Vec<_> = (0..16)
+        .map(|_| tokio::spawn(hold_chunk(&harness, ServerSideCopy)))
+        .collect();
+    sleep(Duration::from_secs(1)).await;
+    let began = Instant::now();
     let rejected = harness.put("one too many", &body).await.unwrap_err();
     assert!(matches!(rejected, Error::SlowDown(_)), "{rejected:?}");
-    slow_uploads.iter().for_each(tokio::task::JoinHandle::abort);
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(began.elapsed().as_secs(), UPLOAD_ADMISSION_TIMEOUT.as_secs());
+    copies.iter().for_each(JoinHandle::abort);
     harness.put("one too many", &body).await.unwrap();
 }
 
-/// Starts enough uploads to use all upload memory. Each one waits for `pause` between the parts of its body.
-fn start_slow_uploads(harness: &Harness, pause: Duration) -> Vec<tokio::task::JoinHandle<Option<Error>>> {
-    let body = harness.body(4 * CHUNK);
-    let start_upload = |at| {
-        let mut upload = harness.upload(&format!("held-{at}"), &body, Conditions::default());
-        upload.pause = pause;
-        let store = harness.store.clone();
-        tokio::spawn(async move {
-            let request = unknown_length_request();
-            store.put(&request, &mut upload).await.err().map(into_error)
-        })
+/// An upload whose first bytes arrive at once.
+struct FastStart<U> {
+    first: Option<Bytes>,
+    rest: U,
+}
+
+impl<U: Upload> Upload for FastStart<U> {
+    type Finish = U::Finish;
+    type Rejection = U::Rejection;
+
+    const IS_SERVER_SIDE_COPY: bool = U::IS_SERVER_SIDE_COPY;
+
+    async fn next(&mut self) -> Result<Option<Bytes>, U::Rejection> {
+        match self.first.take() {
+            Some(first) => Ok(Some(first)),
+            None => self.rest.next().await,
+        }
+    }
+
+    async fn finish(&mut self, stale: bool) -> Result<U::Finish, U::Rejection> {
+        self.rest.finish(stale).await
+    }
+}
+
+/// Returns an upload that fills most of a chunk, and so needs all of its memory. It then sends ten bytes a second for
+/// 100 seconds.
+pub(super) fn hold_chunk<U, W>(harness: &Harness, wrap: W) -> impl Future<Output = Option<Error>> + use<U, W>
+where
+    U: Upload<Finish = ObjectFinish, Rejection = Infallible>,
+    W: Fn(TestUpload) -> U,
+{
+    let mut rest = harness.upload("held", &Bytes::new(), Conditions::default());
+    rest.parts = std::iter::repeat_n(Bytes::from_static(b"x"), 1000).collect();
+    rest.pause = Duration::from_millis(100);
+    let mut upload = FastStart {
+        first: Some(harness.body(CHUNK * 3 / 4)),
+        rest: wrap(rest),
     };
-    (0..16).map(start_upload).collect()
+    let store = harness.store.clone();
+    async move {
+        let request = unknown_length_request();
+        store.put(&request, &mut upload).await.err().map(into_error)
+    }
 }
 
 #[tokio::test(start_paused = true)]
-async fn idle_upload_is_evicted_when_another_waits_for_memory() {
+async fn slow_upload_is_evicted_only_when_another_waits_for_its_memory() {
     let harness = Harness::new(Setup {
         upload_memory: 16 << 20,
         ..Setup::default()
     })
     .await;
-    let slow_uploads = start_slow_uploads(&harness, Duration::from_secs(15));
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    let slow_uploads: Vec<_> = (0..16)
+        .map(|_| tokio::spawn(hold_chunk(&harness, |upload| upload)))
+        .collect();
+    sleep(Duration::from_secs(60)).await;
     assert!(
         slow_uploads.iter().all(|it| !it.is_finished()),
         "no upload should be evicted while none is waiting for memory"
     );
     harness.put("quick", &harness.body(100)).await.unwrap();
-    let evicted = slow_uploads.iter().filter(|it| it.is_finished()).count();
-    assert_eq!(evicted, 1, "exactly one upload should be evicted");
-    for ended in slow_uploads
+    let evicted: Vec<_> = join_all(slow_uploads)
+        .await
         .into_iter()
-        .filter(tokio::task::JoinHandle::is_finished)
-    {
-        assert!(matches!(ended.await.unwrap(), Some(Error::SlowDown(_))));
+        .filter_map(Result::unwrap)
+        .collect();
+    assert!(matches!(evicted[..], [Error::SlowDown(_)]), "{evicted:?}");
+}
+
+/// Uploads `body` in pieces of `step` bytes, with `pause` before each, and reads it back.
+async fn put_slowly(harness: &Harness, key: &str, body: &Bytes, step: usize, pause: Duration) {
+    let mut upload = harness.upload(key, body, Conditions::default());
+    upload.parts = body.chunks(step).map(|part| body.slice_ref(part)).collect();
+    upload.pause = pause;
+    let stored = harness.store.put(&unknown_length_request(), &mut upload).await;
+    stored.map_err(into_error).unwrap();
+    assert!(harness.get(key).await.unwrap().unwrap() == body, "{key}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_transfers_outlast_leases_tokens_and_read_registrations() {
+    let harness = Harness::new(Setup::default()).await;
+    put_slowly(
+        &harness,
+        "small",
+        &harness.body(450_000),
+        10_000,
+        Duration::from_secs(1),
+    )
+    .await;
+    let body = harness.body(7 * CHUNK / 2);
+    put_slowly(&harness, "large", &body, 500_000, Duration::from_secs(100)).await;
+    let mut stream = harness.open_stream("large").await;
+    let mut whole = stream.next().await.unwrap().unwrap().to_vec();
+    sleep(READ_REGISTRATION_TTL).await;
+    while let Some(bytes) = stream.next().await.unwrap() {
+        whole.extend_from_slice(&bytes);
     }
+    assert!(whole == body);
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_uploads_hold_only_the_memory_for_what_they_have_sent() {
+    let harness = Harness::new(Setup {
+        upload_memory: 16 * CHUNK,
+        ..Setup::default()
+    })
+    .await;
+    let body = harness.body(60_000);
+    let began = Instant::now();
+    let upload = async |at| {
+        put_slowly(
+            &harness,
+            &format!("key-{at}"),
+            &body,
+            1000,
+            Duration::from_secs(1),
+        )
+        .await
+    };
+    join_all((0..150).map(upload)).await;
+    assert!(began.elapsed() < Duration::from_secs(70), "{:?}", began.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_uploads_that_exceed_the_memory_together_all_complete() {
+    let harness = Harness::new(Setup {
+        upload_memory: 8 * CHUNK,
+        ..Setup::default()
+    })
+    .await;
+    let body = harness.body(3 * CHUNK / 2);
+    let upload = async |at| {
+        put_slowly(
+            &harness,
+            &format!("key-{at}"),
+            &body,
+            10_001,
+            Duration::from_millis(100),
+        )
+        .await
+    };
+    join_all((0..24).map(upload)).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -247,7 +360,7 @@ async fn slow_hashing_does_not_count_against_the_client() {
     let mut upload = SlowlyHashed(harness.upload("key", &body, Conditions::default()));
     upload.0.parts = body.chunks(body.len() / 4).map(Bytes::copy_from_slice).collect();
     upload.0.pause = Duration::from_millis(10);
-    let (request, began) = (unknown_length_request(), tokio::time::Instant::now());
+    let (request, began) = (unknown_length_request(), Instant::now());
     harness.store.put(&request, &mut upload).await.unwrap();
     assert!(began.elapsed() >= Duration::from_secs(100));
     assert_eq!(harness.get("key").await.unwrap().unwrap(), body);

@@ -1,15 +1,17 @@
 //! Tests of tenants that compete for memory, and of limits on bytes per second.
 
 use super::CHUNK;
-use crate::support::harness::{Harness, Setup, into_error, unknown_length_request};
-use bytes::Bytes;
+use super::clients::{ServerSideCopy, hold_chunk};
+use crate::support::harness::{Harness, Setup, unknown_length_request};
 use futures::future::join_all;
 use std::num::NonZeroU64;
 use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use ullage_gateway_core::error::Error;
-use ullage_gateway_core::limits::{PREEMPTION_DELAY, READ_BLOCK_BYTES, READ_MEMORY};
+use ullage_gateway_core::limits::{
+    PREEMPTION_DELAY, READ_BLOCK_BYTES, READ_MEMORY, UPLOAD_ADMISSION_TIMEOUT,
+};
 use ullage_gateway_core::tenant::{self, Tenant};
 use ullage_model::ids::{AccountId, UserId};
 use ullage_model::namespace::lookup::ByteRange;
@@ -20,21 +22,9 @@ const HEAVY: UserId = UserId(1);
 /// A client that pauses for this long does not count as idle.
 const PAUSE: Duration = Duration::from_millis(900);
 
-/// Starts 16 slow uploads, each of which needs one chunk of memory.
+/// Starts 16 slow uploads, each of which needs one chunk of memory. They are copies, which yield only to another tenant.
 fn start_uploads(harness: &Harness, user: UserId) -> Vec<JoinHandle<Option<Error>>> {
-    let start = |_| {
-        let mut upload = harness.upload("slow", &Bytes::new(), Conditions::default());
-        upload.parts = std::iter::repeat_n(Bytes::from_static(b"x"), 100).collect();
-        upload.pause = PAUSE;
-        let store = harness.store.clone();
-        tokio::spawn(tenant::scope(user, async move {
-            store
-                .put(&unknown_length_request(), &mut upload)
-                .await
-                .err()
-                .map(into_error)
-        }))
-    };
+    let start = |_| tokio::spawn(tenant::scope(user, hold_chunk(harness, ServerSideCopy)));
     (0..16).map(start).collect()
 }
 
@@ -62,6 +52,8 @@ async fn other_account_or_user_gets_half_of_the_upload_memory() {
 
         let others = start_uploads(&harness, other);
         sleep(Duration::from_secs(6)).await;
+        assert_eq!(running(&heavy), expected.0);
+        sleep(UPLOAD_ADMISSION_TIMEOUT).await;
         assert_eq!((running(&heavy), running(&others)), expected);
         for preempted in heavy.into_iter().filter(JoinHandle::is_finished) {
             assert!(matches!(preempted.await.unwrap(), Some(Error::SlowDown(_))));

@@ -61,6 +61,7 @@ mod scrubs;
 mod secret_rotation;
 mod settlement;
 mod shared_disks;
+mod slow_clients;
 mod spinning;
 mod tenant_limits;
 mod unreachable;

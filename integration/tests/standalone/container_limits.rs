@@ -1,5 +1,6 @@
 //! The default sizes of the buffers respect a container's memory limit.
 
+use std::ops::RangeInclusive;
 use std::process::Command;
 
 use anyhow::{Context as _, ensure};
@@ -8,12 +9,22 @@ use ullage_integration::http1::Body;
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::{clients, faults, metrics, seed, settle};
 
-/// Shows the process a limit of 512 MiB in both cgroup versions, in a private mount namespace.
-const WITH_LIMIT: &str = "g=/sys/fs/cgroup; mount -t tmpfs none $g && mkdir $g/memory && echo 536870912 > $g/memory.max \
+/// Shows the process a limit of `$0` bytes in both cgroup versions, in a private mount namespace.
+const WITH_LIMIT: &str = "g=/sys/fs/cgroup; mount -t tmpfs none $g && mkdir $g/memory && echo $0 > $g/memory.max \
                           && cp $g/memory.max $g/memory/memory.limit_in_bytes && exec \"$@\"";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn buffers_are_halved_in_a_container_of_512_mib() -> anyhow::Result<()> {
+    check_buffers(512, 128.0, 60.0..=72.0).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn upload_memory_grows_with_the_memory_of_a_container() -> anyhow::Result<()> {
+    check_buffers(3072, 512.0, 128.0..=128.0).await
+}
+
+async fn check_buffers(limit_mib: u64, upload_mib: f64, read_mib: RangeInclusive<f64>) -> anyhow::Result<()> {
+    let limit_bytes = (limit_mib << 20).to_string();
     let wrapper = [
         "unshare",
         "--map-root-user",
@@ -21,11 +32,11 @@ async fn buffers_are_halved_in_a_container_of_512_mib() -> anyhow::Result<()> {
         "sh",
         "-c",
         WITH_LIMIT,
-        "sh",
+        &limit_bytes,
     ];
     if let Err(error) = faults::run(Command::new(wrapper[0]).args(&wrapper[1..]).arg("true")) {
         clients::skip(
-            "buffers_are_halved_in_a_container_of_512_mib",
+            "a container's memory limit",
             &format!("needs permission to mount in a user namespace: {error:#}"),
         );
         return Ok(());
@@ -37,7 +48,7 @@ async fn buffers_are_halved_in_a_container_of_512_mib() -> anyhow::Result<()> {
     .await?;
     settle::until(settle::deadline(), async || {
         let page = store.metrics().await?;
-        for (way, expected) in [("upload", 128.0..=128.0), ("read", 60.0..=72.0)] {
+        for (way, expected) in [("upload", upload_mib..=upload_mib), ("read", read_mib.clone())] {
             let bytes = metrics::sum(&page, "ullage_gateway_memory_max_bytes", way).context("no metric")?;
             ensure!(expected.contains(&(bytes / 1_048_576.0)), "{way}: {bytes} bytes");
         }

@@ -1,5 +1,5 @@
 //! Splits plaintext into chunks and encrypts it frame by frame into one buffer per chunk. This is the only
-//! time that a body is copied in memory. The module is pure apart from its buffers, and does not know where
+//! time that a fast client's body is copied in memory. The module is pure apart from its buffers, and does not know where
 //! chunks are sent.
 
 use crate::memory::PooledBuffer;
@@ -64,8 +64,19 @@ impl Chunker {
         self.total
     }
 
-    /// Supplies the buffer for the next chunk.
-    pub fn fill(&mut self, buffer: PooledBuffer) {
+    /// Returns the number of plaintext bytes in the current chunk.
+    #[must_use]
+    pub fn filled(&self) -> u64 {
+        self.filling.as_ref().map_or(0, |filling| filling.plaintext_bytes)
+    }
+
+    /// Supplies the buffer for the next chunk, or moves the current chunk into it.
+    pub fn fill(&mut self, mut buffer: PooledBuffer) {
+        if let Some(filling) = &mut self.filling {
+            buffer.bytes.extend_from_slice(&filling.buffer.bytes);
+            filling.buffer = buffer;
+            return;
+        }
         self.filling = Some(PartialChunk {
             buffer,
             frame_start: 0,

@@ -26,6 +26,9 @@ pub struct Engine {
     pub settings: SettingsCache,
     /// The memory budget for incoming bodies.
     pub upload_memory: Budget,
+    /// Limits how much of `upload_memory` holds chunks that are sent while their upload continues. More of them would
+    /// only lengthen the queues for vendors.
+    pub pipelined_memory: Budget,
     /// The budget for hedged reads of slow blocks.
     pub hedge_budget: HedgeBudget,
     /// The memory budget for outgoing bytes.

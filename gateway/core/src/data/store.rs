@@ -73,7 +73,7 @@ use crate::cluster::transfers::TransferCounters;
 use crate::environment::{Clock, Randomness};
 use crate::error::Error;
 use crate::kek::Kek;
-use crate::limits::DECODE_MEMORY;
+use crate::limits::{DECODE_MEMORY, UPLOAD_ADMISSION_TIMEOUT, UPLOAD_MEMORY_DEFAULT};
 use crate::memory::{Budget, BufferPool};
 use crate::metrics::Metrics;
 use futures::future::BoxFuture;
@@ -144,7 +144,12 @@ impl Store {
             let keeper = SessionKeeper::open(Arc::clone(&context), parts.name).await?;
             let engine = Arc::new(Engine {
                 settings: SettingsCache::new(Arc::clone(&context), Arc::clone(&keeper)),
-                upload_memory: Budget::new(parts.upload_memory, "the gateway's upload memory is exhausted"),
+                upload_memory: Budget::new(parts.upload_memory, "the gateway's upload memory is exhausted")
+                    .with_timeout(UPLOAD_ADMISSION_TIMEOUT),
+                pipelined_memory: Budget::new(
+                    ullage_transport::resources::buffer_bytes(UPLOAD_MEMORY_DEFAULT),
+                    "too many chunks are in flight",
+                ),
                 read_memory: Budget::new(parts.read_memory, "the gateway's read memory is exhausted"),
                 decode_memory: Budget::new(DECODE_MEMORY, "the gateway's decoding memory is exhausted"),
                 hedge_budget: HedgeBudget::default(),

@@ -1,16 +1,12 @@
-//! Parses a form (`multipart/form-data`) from the connection. The fields are read first, with limits on
-//! memory and time, and the file is then exposed as a streaming body. Anything after the file is ignored.
+//! Parses a form (`multipart/form-data`) from the connection. The fields are read first, in limited
+//! memory, and the file is then exposed as a streaming body. Anything after the file is ignored.
 
 use super::request_body::ByteSource;
-use crate::api::limits::DOCUMENT_IDLE_TIMEOUT;
 use bytes::Bytes;
 use futures::{Stream, stream};
 use multer::{Field, Multipart};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
-use tokio::time::timeout;
-use ullage_gateway_core::limits::BODY_BYTES_PER_S_MIN;
 use ullage_s3_protocol::form::FormFields;
 use ullage_s3_protocol::limits::{FORM_FIELDS_BYTES_MAX, FORM_HEAD_BYTES_MAX};
 use ullage_s3_protocol::{ErrorCode, Result, S3Error};
@@ -47,15 +43,11 @@ impl<'a> Form<'a> {
     /// Reads the fields up to the file.
     ///
     /// # Errors
-    /// MalformedPOSTRequest; MaxPostPreDataLengthExceeded; InvalidArgument; RequestTimeout for a client that
-    /// sends too slowly.
+    /// MalformedPOSTRequest; MaxPostPreDataLengthExceeded; InvalidArgument; the errors of reading the body.
     pub(crate) async fn read<S: ByteSource>(body: &'a mut S, boundary: String) -> Result<Self> {
         let left = Arc::new(AtomicU64::new(FORM_HEAD_BYTES_MAX));
         let form = Multipart::new(wire(body, Arc::clone(&left)), boundary);
-        let time_limit =
-            DOCUMENT_IDLE_TIMEOUT + Duration::from_secs(FORM_HEAD_BYTES_MAX / BODY_BYTES_PER_S_MIN);
-        let read = timeout(time_limit, read_fields(form)).await;
-        let form = read.map_err(|_| S3Error::from(ErrorCode::RequestTimeout))??;
+        let form = read_fields(form).await?;
         // The remaining bytes belong to the file, whose size is limited by the POST policy.
         left.store(u64::MAX, Ordering::Relaxed);
         Ok(form)

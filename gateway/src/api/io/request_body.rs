@@ -3,11 +3,12 @@
 
 use super::response_body::ResponseBody;
 use crate::api::limits::{
-    ANONYMOUS_MEMORY, DOCUMENT_IDLE_TIMEOUT, DOCUMENT_MEMORY, DRAIN_BYTES_AFTER, DRAIN_BYTES_BEFORE,
-    DRAIN_WAIT_AFTER, DRAIN_WAIT_BEFORE,
+    ANONYMOUS_MEMORY, DOCUMENT_MEMORY, DRAIN_BYTES_AFTER, DRAIN_BYTES_BEFORE, DRAIN_WAIT_AFTER,
+    DRAIN_WAIT_BEFORE,
 };
-use crate::api::trace;
+use crate::api::{connection_shares, trace};
 use crate::background_md5::BackgroundMd5;
+use crate::s3_errors::{log_overload, s3_error};
 use bytes::{Bytes, BytesMut};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Response, header};
@@ -15,12 +16,16 @@ use http_body::Body as _;
 use http_body_util::{BodyExt as _, Either, Full};
 use hyper::body::Incoming;
 use prometheus::IntCounter;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::time::{Instant, timeout, timeout_at};
-use ullage_gateway_core::limits::BODY_BYTES_PER_S_MIN;
+use tokio::time::timeout;
+use ullage_gateway_core::error::Error;
+use ullage_gateway_core::limits::BODY_LAG_MAX;
 use ullage_gateway_core::memory::{Budget, MemoryPermit};
+use ullage_gateway_core::pace::Pace;
 use ullage_s3_protocol::body::BodyDigests;
 use ullage_s3_protocol::md5::Backlog;
+use ullage_s3_protocol::refusal::Refusal;
 use ullage_s3_protocol::{BodyDecoder, BodyPlan, ErrorCode, RequiredDigests, Result, S3Error};
 
 #[derive(Debug)]
@@ -35,6 +40,9 @@ pub(crate) struct RequestBody {
     started: bool,
     /// Reading failed, so nothing more can be read.
     broken: bool,
+    pace: Pace,
+    /// The memory of the document or form that is being read.
+    memory: Weak<MemoryPermit>,
 }
 
 /// Creates the memory budget for the request documents of one listener.
@@ -99,6 +107,8 @@ impl RequestBody {
             expects_continue,
             started: false,
             broken: false,
+            pace: Pace::default(),
+            memory: Weak::new(),
         }
     }
 
@@ -111,6 +121,8 @@ impl RequestBody {
             expects_continue: false,
             started: false,
             broken: false,
+            pace: Pace::default(),
+            memory: Weak::new(),
         }
     }
 
@@ -123,15 +135,21 @@ impl RequestBody {
     /// client is waiting for it, so call it only for authenticated requests. Cancel-safe.
     ///
     /// # Errors
-    /// IncompleteBody if the client disconnects or violates HTTP framing.
+    /// IncompleteBody if the client disconnects or violates HTTP framing; RequestTimeout if it stops sending;
+    /// SlowDown if others need its connection or memory.
     pub(crate) async fn read(&mut self) -> Result<Option<Bytes>> {
         self.started = true;
         loop {
-            match self.incoming.frame().await {
+            let Some(frame) = self.pace.wait(self.incoming.frame()).await else {
+                self.check_pace()?;
+                continue;
+            };
+            match frame {
                 None => return Ok(None),
                 Some(Ok(frame)) => {
                     // S3 does not use HTTP trailers.
                     if let Ok(data) = frame.into_data() {
+                        self.pace.received(data.len());
                         if let Some(received) = &self.received {
                             received.inc_by(data.len() as u64);
                             trace::note(|record| record.received_bytes += data.len() as u64);
@@ -147,12 +165,37 @@ impl RequestBody {
         }
     }
 
+    fn check_pace(&self) -> Result<()> {
+        if self.pace.has_timed_out() {
+            return Err(ErrorCode::RequestTimeout.into());
+        }
+        let lags = self.pace.lag() >= BODY_LAG_MAX;
+        if lags && connection_shares::must_yield() {
+            log_overload("a client sent its body too slowly while the gateway was short of connections");
+            return Err(S3Error::from(ErrorCode::SlowDown).with_cause(Refusal::Connections));
+        }
+        if let Some(memory) = self.memory.upgrade()
+            && (memory.is_preempted() || (lags && memory.must_yield()))
+        {
+            let reason =
+                "other requests were waiting for the memory of a request body that was still arriving";
+            return Err(s3_error(Error::SlowDown(reason)));
+        }
+        Ok(())
+    }
+
+    /// Makes reading fail if other requests need `memory`, until the returned permit is dropped.
+    pub(crate) fn read_into(&mut self, memory: MemoryPermit) -> Arc<MemoryPermit> {
+        let memory = Arc::new(memory);
+        self.memory = Arc::downgrade(&memory);
+        memory
+    }
+
     /// Reads and verifies a whole document, up to the size limit in `plan`. It counts against `memory` until
     /// it is dropped.
     ///
     /// # Errors
-    /// Any decoder error; SlowDown if the memory budget is exhausted; RequestTimeout if the client stalls or
-    /// sends too slowly.
+    /// Any decoder error; SlowDown if the memory budget is exhausted; the errors of [`RequestBody::read`].
     pub(crate) async fn document(&mut self, plan: BodyPlan, memory: &Budget) -> Result<Bytes> {
         let (document, _) = self.document_with_response_memory(plan, memory, |_| 0).await?;
         Ok(document)
@@ -175,25 +218,22 @@ impl RequestBody {
         let reserved = memory
             .admit(bytes_max.saturating_add(response_bytes(bytes_max)))
             .await;
-        let mut reserved = reserved.map_err(|_| S3Error::from(ErrorCode::SlowDown))?;
-        let for_document = reserved.split(bytes_max);
-        let deadline =
-            Instant::now() + DOCUMENT_IDLE_TIMEOUT + Duration::from_secs(bytes_max / BODY_BYTES_PER_S_MIN);
+        let reserved = self.read_into(reserved.map_err(s3_error)?);
         let mut decoder = BodyDecoder::new(plan, RequiredDigests::default());
         let mut slices = Vec::new();
         let mut document = BytesMut::new();
-        loop {
-            let read = timeout_at(deadline.min(Instant::now() + DOCUMENT_IDLE_TIMEOUT), self.read()).await;
-            let Some(data) = read.map_err(|_| S3Error::from(ErrorCode::RequestTimeout))?? else {
-                break;
-            };
+        while let Some(data) = self.read().await? {
             decoder.push(data, &mut slices)?;
             for slice in slices.drain(..) {
                 document.extend_from_slice(&slice);
             }
         }
         decoder.finish()?;
-        Ok((for_document.hold(document.freeze()), reserved))
+        let for_document = reserved.split_shared(bytes_max);
+        Ok((
+            for_document.hold(document.freeze()),
+            reserved.split_shared(u64::MAX),
+        ))
     }
 
     /// Discards the unread part of the body before the response is sent, and decides what happens to the

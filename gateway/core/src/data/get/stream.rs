@@ -36,7 +36,7 @@ use ullage_model::namespace::rows::Extent;
 use ullage_model::units::{frames, stored_bytes};
 use ullage_protocol::frames::BlobKey;
 
-/// The maximum number of sessions that one read may span.
+/// The maximum number of sessions that one read may span without delivering a byte.
 const SESSIONS_PER_READ: u32 = 3;
 
 /// The bytes that a read with a rate limit delivers at a time.
@@ -173,6 +173,7 @@ impl ObjectStream {
             if let Some(buffer) = self.next_buffer() {
                 self.delivered += buffer.len() as u64;
                 self.position.store(self.delivered, Ordering::Relaxed);
+                self.sessions = 1;
                 return Ok(buffer);
             }
             self.object_key

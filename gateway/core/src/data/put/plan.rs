@@ -228,9 +228,8 @@ impl Plan {
         usize::try_from(stored_bytes(plaintext_bytes)).unwrap_or(usize::MAX)
     }
 
-    /// Returns the memory that this body was admitted with.
-    #[must_use]
-    pub fn permit(&self) -> Arc<MemoryPermit> {
-        Arc::clone(&self.permit)
+    /// Hands over the memory that this body was admitted with.
+    pub(super) fn take_permit(&self) -> Arc<MemoryPermit> {
+        Arc::new(self.permit.split_shared(u64::MAX))
     }
 }

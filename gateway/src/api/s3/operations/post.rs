@@ -16,6 +16,7 @@ use crate::api::s3::call::progress::Progress;
 use crate::api::s3::call::{Call, access_records};
 use crate::api::s3::route::Verb::Post;
 use crate::proxies::Peer;
+use crate::s3_errors::s3_error;
 use std::sync::OnceLock;
 use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::memory::Budget;
@@ -25,9 +26,7 @@ use ullage_s3_protocol::names::check_bucket_name;
 use ullage_s3_protocol::requests::post::{check_head, read_put_object};
 use ullage_s3_protocol::responses::{CompleteUploadResponse, PostObjectResponse};
 use ullage_s3_protocol::time::UnixMs;
-use ullage_s3_protocol::{
-    Authenticated, Credential, Endpoint, ErrorCode, Head, Realm, Reply, Result, S3Error,
-};
+use ullage_s3_protocol::{Authenticated, Credential, Endpoint, Head, Realm, Reply, Result, S3Error};
 
 pub(super) const OPERATIONS: &[Operation] = &[POST_OBJECT];
 
@@ -66,8 +65,7 @@ pub(crate) struct FormUpload<'a> {
     pub(crate) memory: &'a Budget,
 }
 
-/// The fields contain the credentials, so they are read before authentication, with limits on memory and
-/// time.
+/// The fields contain the credentials, so they are read before authentication, in limited memory.
 pub(crate) async fn post_object(upload: &FormUpload<'_>, body: &mut RequestBody) -> Result<Reply> {
     let FormUpload {
         shared, store, head, ..
@@ -78,8 +76,7 @@ pub(crate) async fn post_object(upload: &FormUpload<'_>, body: &mut RequestBody)
     accepted::check(head, &POST_OBJECT)?;
     let bucket = head.bucket().unwrap_or("");
     check_bucket_name(bucket)?;
-    let memory = upload.memory.admit(FORM_MEMORY).await;
-    let memory = memory.map_err(|_| S3Error::from(ErrorCode::SlowDown))?;
+    let memory = body.read_into(upload.memory.admit(FORM_MEMORY).await.map_err(s3_error)?);
     let Form { fields, mut file } = Form::read(body, boundary).await?;
     fields.require("key")?;
     let signer = authenticate_form(upload, &fields, bucket).await?;

@@ -150,6 +150,7 @@ impl Host for Worker {
         if self.slot.reserve_pages(bytes as u64) {
             return Ok(());
         }
+        crate::s3_errors::log_overload("the memory for Parquet pages is exhausted");
         Err(self.fail(S3Error::new(
             ErrorCode::SlowDown,
             "The memory for Parquet pages is in use by other selects. Try again later.",
