@@ -96,7 +96,7 @@ metrics! {
         /// This is checked when deletion receipts are fetched.
         #[metric("ullage_gateway_erased_copies_served_total")]
         pub deleted_copies_served: IntCounter,
-        /// S3 requests that an account's rate limit rejected.
+        /// Requests to any API that an account's rate limit rejected.
         #[metric("ullage_gateway_throttled_requests_total", labels("account"))]
         pub throttled_requests: IntCounterVec,
         /// Bytes of object data that an account's rate limit delayed.

@@ -3,6 +3,7 @@
 //! no dependencies in the other direction.
 
 pub mod admin;
+mod admission;
 pub mod audit;
 pub(crate) mod connection_shares;
 pub mod context;

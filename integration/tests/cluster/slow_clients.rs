@@ -67,7 +67,10 @@ async fn download_at_a_few_kilobytes_a_second_completes() -> anyhow::Result<()> 
     let slow_until = Instant::now() + Duration::from_secs(seed::ci_or_all(5, 150));
     let mut received = 0;
     while let Some(piece) = connection.next_piece(&mut head).await? {
-        ensure!(content.check(received, piece).is_ok(), "wrong bytes at {received}");
+        ensure!(
+            content.check(received, piece).is_ok(),
+            "wrong bytes at {received}"
+        );
         received += piece.len() as u64;
         if Instant::now() < slow_until {
             tokio::time::sleep(Duration::from_millis(piece.len() as u64 / 4)).await;

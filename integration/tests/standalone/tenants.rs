@@ -9,6 +9,7 @@ use ullage_integration::http1::{Body, Connection, http_status};
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::{metrics, seed};
+use ullage_s3_client::signing::sha256_hex;
 
 const SECRET: &str = "a secret long enough";
 const PUBLIC: &str = r#"{"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Principal": "*",
@@ -95,6 +96,43 @@ async fn account_cannot_take_all_connections_or_upload_memory() -> anyhow::Resul
         "reason=\"connections\"",
     );
     ensure!(rejected == Some(8.0), "{rejected:?}");
+    let logged = store
+        .log()?
+        .matches("the gateway is short of connections")
+        .count();
+    ensure!((1..8).contains(&logged), "{logged} rejections were logged");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stalled_uploads_give_up_their_connections_only_beyond_their_share() -> anyhow::Result<()> {
+    let store = Standalone::start(Options {
+        wrapper: ["prlimit", "--nofile=320:320"].map(str::to_owned).to_vec(),
+        ..Options::single()
+    })
+    .await?;
+    let (heavy, light) = (account(&store, "heavy")?, account(&store, "light")?);
+    heavy.create_bucket("heavy").await?;
+    light.create_bucket("light").await?;
+    let stall = async |s3: &S3, bucket| {
+        let put = Request::object("PUT", bucket, "key").headers(&[("expect", "100-continue")]);
+        let (connection, status) = begin(s3, &put, 1).await?;
+        ensure!(status == 100, "{status}");
+        Ok(connection)
+    };
+    let mut within_share = stall(&light, "light").await?;
+    // With the two that created the buckets, these are all of the 28 connections for callers.
+    let mut beyond_share = Vec::new();
+    for _ in 0..25 {
+        beyond_share.push(stall(&heavy, "heavy").await?);
+    }
+    let responses = beyond_share
+        .iter_mut()
+        .map(|connection| Box::pin(connection.read_head(false)));
+    let status = futures::future::select_all(responses).await.0?.status;
+    ensure!(status == 503, "{status}");
+    within_share.send_raw(b"x").await?;
+    ensure!(within_share.read_head(false).await?.status == 200);
     Ok(())
 }
 
@@ -170,6 +208,21 @@ async fn rate_limits_apply_to_one_account_and_survive_a_restart() -> anyhow::Res
             "{name}"
         );
     }
+
+    let form = b"Action=ListUsers";
+    let list_users = Request {
+        method: "POST",
+        headers: &[("content-type", "application/x-www-form-urlencoded")],
+        payload_hash: &sha256_hex(form),
+        ..Request::default()
+    };
+    let iam = S3::for_iam(store.s3_address(), heavy.credentials().clone());
+    let (started, mut served) = (Instant::now(), 0);
+    for _ in 0..30 {
+        let response = iam.send(&list_users, Body::Bytes(form)).await?;
+        served += u64::from(response.element("Code").as_deref() != Some("Throttling"));
+    }
+    ensure!(served <= started.elapsed().as_secs() + 2, "{served} were served");
 
     admin.run(&["account", "rate-limit", "heavy", "--none"])?;
     ensure!(count_rejected(200, async || list(&heavy).await).await? == 0);

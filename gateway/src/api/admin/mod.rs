@@ -12,6 +12,7 @@ mod handlers;
 mod invitation;
 mod response;
 
+use crate::api::admission;
 use crate::api::audit::{AUDIT, AuditLine};
 use crate::api::context::{Api, ApiContext};
 use crate::api::io::request_body::{RequestBody, document_memory};
@@ -159,6 +160,7 @@ impl AdminApi {
         let path = format!("/v1/{}", rest.unwrap_or_default());
         let (route, parameter) = find_route(parts.method.as_str(), &path)?;
         let mut rights = identity.admin_rights(store).await?;
+        admission::admit_unless_operator(store, &identity, rights).await?;
         let bytes_max = if rights == AdminRights::Full {
             ROOT_ADMIN_BODY_BYTES_MAX
         } else {

@@ -18,6 +18,7 @@ mod sts;
 mod views;
 mod web_identity;
 
+use super::admission;
 use super::audit::{AUDIT, AuditLine};
 use super::context::ApiContext;
 use super::identity::{Identity, identify_signer, reload_user};
@@ -239,6 +240,7 @@ impl<'a> IncomingIamRequest<'a> {
                 "The request is not signed.",
             )
         })?;
+        admission::admit(self.store, &signer).await?;
         let work = Box::pin(run_as_signer(request, &signer));
         match request.work {
             ActionKind::Read(..)

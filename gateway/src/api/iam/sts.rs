@@ -7,6 +7,7 @@ use super::call::{
 use super::error::{IamError, Result};
 use super::parameters::{check_tags, must};
 use super::views;
+use crate::api::admission;
 use tracing::error;
 use ullage_gateway_core::data::settings::{SessionKind, Terms, Token, unique_id};
 use ullage_model::cluster_time::WallTime;
@@ -216,7 +217,13 @@ pub(super) async fn assume(
             .bind_policy(owner, &role.trust, &mut trust)
             .await?;
     }
+    let is_web_identity = candidate.principal.account().is_none();
     check_trust(candidate, &action, (row, &trust), &terms)?;
+    // It counts against the role's account only now, so that strangers cannot use up that account's rate.
+    if is_web_identity {
+        admission::claim_connection(row.id)?;
+        admission::count_request(request.store, row.id, Some(row.account())).await?;
+    }
     let seconds_max = if is_chained {
         HOUR
     } else {

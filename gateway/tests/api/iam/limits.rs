@@ -2,8 +2,10 @@
 
 use super::{Gateway, Keys, SECRET, TestResponse, account, allow, start};
 use crate::api::client::Client;
+use crate::api::console::Browser;
 use crate::api::notifications::admin;
 use serde_json::{Value, json};
+use std::time::Instant;
 
 const RATE_LIMIT: &str = "/v1/accounts/rate-limit";
 const LIMITS: &str = "/v1/reservation-limits";
@@ -182,6 +184,81 @@ async fn creating_users_does_not_raise_reservation_limit() {
     let listed = admin(&gateway, "GET", LIMITS, &Value::Null).await.json();
     assert_eq!(listed.as_array().map(Vec::len), Some(1), "{listed}");
     gateway.metad.check_invariants();
+}
+
+pub(super) async fn limit_to_one_request_a_second(gateway: &Gateway, account: &str) {
+    let rates = json!({"account": account, "requests_per_second": 1});
+    admin(gateway, "PUT", RATE_LIMIT, &rates).await.expect(200);
+}
+
+/// Checks that a rate limit of one request a second rejects all other requests with `code`.
+pub(super) async fn expect_throttled(code: &str, send: impl AsyncFn(u64) -> TestResponse) {
+    let (began, mut served) = (Instant::now(), 0);
+    for number in 0..20 {
+        let response = send(number).await;
+        assert!(
+            response.status == 200 || response.text().contains(code),
+            "{}",
+            response.text()
+        );
+        served += u64::from(response.status == 200);
+    }
+    assert!(served <= began.elapsed().as_secs() + 2, "{served} were served");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rate_limit_covers_iam_sts_the_admin_api_and_the_console() {
+    let (gateway, root) = start().await;
+    account(&gateway, "acme").await;
+    let acme = Keys::new(&gateway, "acme", SECRET);
+    let browser = Browser::signed_in(&gateway, "acme", SECRET).await;
+    let tenant = Client::new(gateway.admin, "ullage", "acme", SECRET);
+    limit_to_one_request_a_second(&gateway, "acme").await;
+    expect_throttled("Throttling", async |at| {
+        acme.call(&format!("CreateUser UserName=u{at}")).await
+    })
+    .await;
+    expect_throttled("Throttling", async |_| acme.call("GetSessionToken").await).await;
+    expect_throttled("SlowDown", async |_| {
+        tenant.send("GET", "/v1/reservations", &[], b"").await
+    })
+    .await;
+    expect_throttled("SlowDown", async |_| browser.request("PUT", "session").await).await;
+    let keys = json!({"access_key": "acme", "secret_key": SECRET}).to_string();
+    let headers = [("content-type", "application/json")];
+    expect_throttled("SlowDown", async |_| {
+        browser.send("POST", "session", &headers, &keys).await
+    })
+    .await;
+    browser.request("DELETE", "session").await.expect(200);
+
+    limit_to_one_request_a_second(&gateway, "000000000000").await;
+    for _ in 0..5 {
+        root.expect_ok("GetCallerIdentity").await;
+        admin(&gateway, "GET", LIMITS, &Value::Null).await.expect(200);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn account_that_holds_all_document_memory_yields_to_another() {
+    let (gateway, _) = start().await;
+    let mut started = Vec::new();
+    // The first account takes the whole budget, and the second needs more than the reserve.
+    for (name, requests) in [("heavy", 16), ("light", 3)] {
+        let (_, client) = account(&gateway, name).await;
+        client
+            .send("PUT", &format!("/{name}"), &[], b"")
+            .await
+            .expect(200);
+        let target = format!("/{name}/key?uploadId={}", "0".repeat(32));
+        let head = client.head("POST", &target, &[("expect", "100-continue")], 4 << 20);
+        for _ in 0..requests {
+            let mut connection = client.connect().await;
+            connection.send(head.as_bytes()).await;
+            assert!(connection.read_some().await.starts_with(b"HTTP/1.1 100"));
+            started.push(connection);
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,6 +2,7 @@
 
 mod claims;
 
+use super::limits::{expect_throttled, limit_to_one_request_a_second};
 use super::{FIRST_ACCOUNT_ARN, Gateway, Keys, TestResponse, form, with_string_equals};
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
 use jsonwebtoken::jwk::Jwk;
@@ -185,4 +186,11 @@ async fn id_token_is_accepted_only_if_operator_account_and_role_all_trust_it() {
             .expect_error(status, code);
     }
     assert_eq!(unlisted.requests.load(Ordering::Relaxed), 0);
+
+    // Only a token that the role trusts counts against the account's rate limit.
+    limit_to_one_request_a_second(&gateway, "000000000000").await;
+    expect_throttled("Throttling", async |_| assume_with_token(&gateway, &good).await).await;
+    assume_with_token(&gateway, &issuer.token_with("sub", json!("another")))
+        .await
+        .expect_error(403, "AccessDenied");
 }

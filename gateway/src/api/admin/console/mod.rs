@@ -36,6 +36,8 @@ use tokio::sync::Semaphore;
 use tracing::{Instrument as _, Span};
 use ullage_admin_api::{SERVICE, parse_json};
 use ullage_gateway_core::memory::Budget;
+use ullage_gateway_core::tenant;
+use ullage_model::namespace::rows::ANONYMOUS_USER;
 use ullage_s3_protocol::{Authenticated, BodyPlan, BodyUse, Head, RequestIds};
 
 /// The path prefix of the routes that the web page calls.
@@ -93,6 +95,12 @@ enum ConsoleDestination<'a> {
 
 impl Api for Console {
     async fn respond(self: Arc<Self>, request: Request<Incoming>, peer: Peer) -> Response<ResponseBody> {
+        tenant::scope(ANONYMOUS_USER, self.dispatch(request, peer)).await
+    }
+}
+
+impl Console {
+    async fn dispatch(&self, request: Request<Incoming>, peer: Peer) -> Response<ResponseBody> {
         if let Some(route) = route_of(request.uri()) {
             let is_pdf = route == "/pdf";
             let method = request.method().clone();
@@ -114,9 +122,7 @@ impl Api for Console {
             }
         }
     }
-}
 
-impl Console {
     pub(crate) fn new(admin: AdminApi, s3: Arc<S3Api>, metrics: Arc<ServerMetrics>) -> Self {
         Self {
             shared: Arc::clone(&admin.shared),
@@ -232,6 +238,10 @@ impl Console {
                 _ => Err(AdminError::not_found("no such API route")),
             };
         };
+        // IAM counts its own requests, and a user must always be able to sign out.
+        if !matches!(route, ("POST", "/iam") | ("DELETE", "/session")) {
+            self.count_request(&user).await?;
+        }
         let memory = &self.admin.documents;
         match route {
             ("GET", "/session") => self.show(&head, &user).await,

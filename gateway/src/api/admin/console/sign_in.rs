@@ -5,6 +5,7 @@ use super::person::{Federation, Person};
 use super::session::{Session, constant_time_eq};
 use crate::api::admin::error::{AdminError, Result};
 use crate::api::admin::response::{JSON, buffered_response, json};
+use crate::api::admission;
 use crate::api::audit::AUDIT;
 use crate::api::context::SESSION_COOKIE;
 use crate::api::identity::{Identity, identify};
@@ -204,8 +205,20 @@ impl Console {
             identity,
             federation: None,
         };
+        self.count_request(&user).await?;
         user.audit(peer, "signed in to the console");
         self.renew(head, user, peer).await
+    }
+
+    /// Applies the limits of the user's account to a request that the console serves itself.
+    pub(super) async fn count_request(&self, user: &ConsoleUser<'_>) -> Result<()> {
+        let store = self.shared.store().ok_or_else(AdminError::starting)?;
+        // The limits are stored in the metadata, and a session must keep working without it.
+        if store.reaches_quorum() {
+            let rights = user.identity.admin_rights(store).await?;
+            admission::admit_unless_operator(store, &user.identity, rights).await?;
+        }
+        Ok(())
     }
 
     pub(super) async fn renew(

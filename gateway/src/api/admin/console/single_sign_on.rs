@@ -206,6 +206,14 @@ impl Console {
         if !reply.status.is_success() {
             let document = Element::parse(&reply.body, "ErrorResponse")?;
             let error = document.required("Error")?.required("Message")?.as_str()?;
+            let code = document.required("Error")?.required("Code")?.as_str()?;
+            if code == "Throttling" {
+                return Err(AdminError::new(
+                    StatusCode::SERVICE_UNAVAILABLE,
+                    "SlowDown",
+                    error,
+                ));
+            }
             if reply.status.is_server_error() {
                 return Err(AdminError::new(reply.status, "Unavailable", error));
             }
