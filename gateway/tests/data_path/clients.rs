@@ -301,6 +301,27 @@ async fn slow_uploads_that_exceed_the_memory_together_all_complete() {
     join_all((0..24).map(upload)).await;
 }
 
+/// Clients send a chunk each in 16 seconds, as at 2 Mbit/s with the default chunk size.
+#[tokio::test(start_paused = true)]
+async fn hundreds_of_slow_uploads_fit_into_the_default_memory() {
+    // The defaults of machines with 512 MiB and 8 GiB, in chunks.
+    for (chunks, clients) in [(32, 100), (448, 400)] {
+        if clients > 100 && std::env::var_os("ULLAGE_TEST_ALL").is_none() {
+            continue;
+        }
+        let harness = Harness::new(Setup {
+            upload_memory: chunks * CHUNK,
+            ..Setup::default()
+        })
+        .await;
+        let (body, began) = (harness.body(CHUNK), Instant::now());
+        let pause = Duration::from_millis(500);
+        let upload = async |at| put_slowly(&harness, &format!("key-{at}"), &body, 32 << 10, pause).await;
+        join_all((0..clients).map(upload)).await;
+        println!("{clients} uploads took {:?}", began.elapsed());
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn stalled_reads_yield_memory_and_resume_without_data_loss() {
     let harness = Harness::new(Setup::default()).await;
