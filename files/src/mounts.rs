@@ -124,7 +124,7 @@ impl Mount {
     }
 
     /// Returns the device number of the file system, or a hash of its ZFS pool's name.
-    fn share(&self) -> Option<u64> {
+    pub fn share(&self) -> Option<u64> {
         if let Some(pool) = self.zfs_pool() {
             return Some(u64::from_le_bytes(
                 *blake3::hash(pool.as_bytes()).as_bytes().first_chunk()?,

@@ -1,6 +1,7 @@
 //! The agent's settings. The command line combines the file, the environment and the flags.
 
 use crate::keep_free::KeepFree;
+use crate::storage::device::sharing::Neighbours;
 use serde::{Deserialize as _, Deserializer};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -174,6 +175,10 @@ settings! {
         /// Device class, such as `hdd` or `ssd`.
         #[setting(Text)]
         pub class: String = "ssd".to_owned(),
+    }
+    internal {
+        /// Set for the disks of a node, and for the devices of a standalone store.
+        pub neighbours: Neighbours,
     }
 }
 

@@ -42,6 +42,7 @@ pub use storage::device::data_dir::DataDir;
 pub use storage::device::key_copy::{Identity, vendor_name_on};
 pub use storage::device::lock::check_device_unused;
 pub use storage::device::marker::DeviceMarker;
+pub use storage::device::sharing::Neighbours;
 pub use storage::listing::{LocalCopy, LocalPiece};
 pub use ullage_transport::health::PUBLIC_ROUTES;
 pub use workers::Workers;

@@ -50,7 +50,8 @@ impl Task for DeletionDelay {
             return Ok(TaskAction::Idle);
         };
         let is_early = now < expiry;
-        let needs_space = metad.space.is_nearly_low() || metad.admit_data().is_err();
+        let needs_space =
+            metad.space.is_nearly_low() || metad.space.is_low() || context.leadership.health.rejects_data();
         // During a hold, it may be the scratch database of a recovery that fills the disk.
         if is_early && (!needs_space || now < retained::state(&rows)?.held_until) {
             return Ok(TaskAction::Idle);

@@ -17,7 +17,7 @@ use ullage_metad::config::MetadFile;
 use ullage_model::address::is_same;
 use ullage_settings::format::{Directory, File, List, Text};
 use ullage_settings::{Declared, Setting, settings};
-use ullage_vendor_agent::{Config as AgentConfig, DeviceConfig};
+use ullage_vendor_agent::{Config as AgentConfig, DeviceConfig, Neighbours};
 
 /// The services' settings that a node derives from its own.
 const DERIVED: [&str; 13] = [
@@ -255,7 +255,17 @@ impl Settings {
         if !agent.device.is_empty() {
             agent.check()?;
         }
-        let disks = disk_setting::resolve(node.disk, &agent)?;
+        let mut disks = disk_setting::resolve(node.disk, &agent)?;
+        let neighbours = Neighbours {
+            devices: disks
+                .iter()
+                .map(|disk| (disk.path.clone(), disk.capacity))
+                .collect(),
+            metadata: Some(metad.data.clone()),
+        };
+        for disk in &mut disks {
+            disk.neighbours = neighbours.clone();
+        }
         gateway.check()?;
         let is_peer = metad.peers.iter().any(|peer| is_same(peer, metad.advertised()));
         let mut listeners = vec![

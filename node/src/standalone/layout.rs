@@ -28,6 +28,8 @@ use ullage_model::{parse_error, text};
 /// The percentage of the file system's free space that a store created without `--device-capacity` leaves for
 /// other uses, including the metadata service.
 const KEEP_FREE_PERCENT: u64 = 10;
+/// With less, a device's half of this share would not hold a few chunks.
+const TRIAL_DEVICE_BYTES_MIN: u64 = 24 << 20;
 
 /// An open data directory. It stays locked until this is dropped.
 #[derive(Debug)]
@@ -236,15 +238,19 @@ fn initial_topology(root: &Path, settings: &StoreSettings) -> anyhow::Result<Sto
             .with_context(|| format!("cannot determine the free space of {}", root.display()))?;
         let free = space.free_bytes;
         let share = free / 100 * (100 - KEEP_FREE_PERCENT) / devices;
-        if share < DEVICE_BYTES_MIN {
+        // The vendors divide a small file system themselves, if the store has most of it.
+        let min_bytes = match free > space.capacity_bytes / 2 {
+            true => TRIAL_DEVICE_BYTES_MIN,
+            false => DEVICE_BYTES_MIN,
+        };
+        if share < min_bytes {
             anyhow::bail!(BadConfiguration(format!(
                 "--data {}: only {free} bytes are free, which is not enough for {devices} devices of at \
-                 least {} bytes; use another directory, or reduce --vendors or --devices-per-vendor",
-                root.display(),
-                DEVICE_BYTES_MIN
+                 least {min_bytes} bytes; use another directory, or reduce --vendors or --devices-per-vendor",
+                root.display()
             )));
         }
-        Ok(share)
+        Ok(share.max(DEVICE_BYTES_MIN))
     };
     Ok(StoreTopology {
         vendors,

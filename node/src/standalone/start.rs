@@ -38,7 +38,7 @@ use ullage_model::admin::class_update::ClassChange;
 use ullage_model::ids::ClusterId;
 use ullage_transport::network::bind;
 use ullage_vendor_agent::storage::local_fat::{IndexBackend, IndexMemory};
-use ullage_vendor_agent::{Agent, Config as AgentConfig, DeviceConfig, Environment, Workers};
+use ullage_vendor_agent::{Agent, Config as AgentConfig, DeviceConfig, Environment, Neighbours, Workers};
 
 /// Memory that all RocksDB instances in the process share for block caches and memtables, in bytes.
 const DATABASE_MEMORY: usize = 64 * 1024 * 1024;
@@ -220,9 +220,17 @@ fn open_agents(
 
 fn agent_config(settings: &Settings, layout: &Layout, cluster: ClusterId, number: u32) -> AgentConfig {
     let name = format!("v{number}");
+    let paths = layout.topology.devices(&layout.root).into_iter();
+    let neighbours = Neighbours {
+        devices: paths
+            .map(|path| (path, layout.topology.device_capacity))
+            .collect(),
+        metadata: Some(layout.metad()),
+    };
     let devices = (1..=layout.topology.devices_per_vendor).map(|device| DeviceConfig {
         path: layout.device(number, device),
         capacity: layout.topology.device_capacity,
+        neighbours: neighbours.clone(),
         ..settings.device.clone()
     });
     AgentConfig {

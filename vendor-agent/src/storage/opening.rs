@@ -207,6 +207,7 @@ fn open_directory(
 ) -> Result<DirectoryDevice, AgentError> {
     DirectoryDevice::open(DirectoryOptions {
         keep_free: config.keep_free,
+        neighbours: config.neighbours.clone(),
         ..DirectoryOptions::new(config.path.clone(), marker, is_new, config.capacity)
     })
 }

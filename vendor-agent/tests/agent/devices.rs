@@ -259,6 +259,7 @@ async fn reloading_settings_adds_and_removes_devices() {
         capacity: CAPACITY,
         keep_free: ullage_vendor_agent::KeepFree::Bytes(0),
         class: class.to_owned(),
+        ..DeviceConfig::default()
     };
     let (first, second, third) = (
         device("device-0", "ssd"),

@@ -15,4 +15,5 @@ mod replacement;
 mod returning;
 mod small_objects;
 mod start_guards;
+mod trial;
 mod wrong_clock;

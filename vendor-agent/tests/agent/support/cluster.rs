@@ -278,7 +278,7 @@ impl Cluster {
             path: self.dir.join(format!("{name}-device")),
             capacity: CAPACITY,
             keep_free: ullage_vendor_agent::KeepFree::Bytes(0),
-            class: "ssd".to_owned(),
+            ..DeviceConfig::default()
         };
         let mut config = Config::new(self.dir.join(name), name.to_owned(), vec![device]);
         config.listen = "127.0.0.1:0".to_owned();

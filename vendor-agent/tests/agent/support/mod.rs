@@ -481,7 +481,7 @@ pub fn config(data: &Path, devices: usize) -> Config {
             path: data.join(format!("device-{device}")),
             capacity: CAPACITY,
             keep_free: ullage_vendor_agent::KeepFree::Bytes(0),
-            class: "ssd".to_owned(),
+            ..DeviceConfig::default()
         })
         .collect();
     let mut config = Config::new(data.join("agent"), "test".to_owned(), devices);

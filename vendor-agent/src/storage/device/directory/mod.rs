@@ -16,7 +16,7 @@
 //! | `backup/` | backups of the metadata: see [`super::backup_files`] |
 //! | `segments/*.tmp` | a preallocated segment whose predecessor is not sealed yet; removed at startup |
 //!
-//! The active segment is preallocated (64 MiB unless the device is nearly full). It is sealed, which means
+//! The active segment is preallocated (64 MiB unless the device is small or nearly full). It is sealed, which means
 //! truncated after its last record and synced, when the next record does not fit and at every startup. Only
 //! then is its successor renamed into place, so after a power failure at any point, all segments except the
 //! newest are complete. Segment ids only increase. Without `fallocate`, a segment grows as it is written.
@@ -41,6 +41,7 @@ use super::reclaim::Reclaim;
 use super::record::{HEADER_BYTES, Record, RecordBody, is_aligned, record_span};
 use super::scan::{PayloadCheck, ScanSummary, ScannedRecord, walk};
 use super::segment::{self, Batch, FileSource};
+use super::sharing::Neighbours;
 use super::summary::trailer_start;
 use super::write_rate::WriteRate;
 use super::{Device, DurableBatch, Fault, Location, Position, SegmentInfo, Space, Wait, WritePurpose};
@@ -77,7 +78,7 @@ const OPEN_FILES_MAX: u64 = 512;
 /// Each device also keeps at most one in this many of the process's file descriptors.
 const OPEN_FILES_SHARE: u64 = 128;
 /// The minimum size of a preallocated segment on a nearly full file system.
-const SEGMENT_BYTES_MIN: u64 = 1024 * 1024;
+pub(super) const SEGMENT_BYTES_MIN: u64 = 1024 * 1024;
 
 /// Options for opening a directory device.
 #[derive(Clone, Debug)]
@@ -93,8 +94,9 @@ pub struct DirectoryOptions {
     pub capacity: u64,
     /// The space to leave free on its file system.
     pub keep_free: KeepFree,
-    /// The size of one segment: `limits::SEGMENT_BYTES`, except in tests.
+    /// The size of one segment: `limits::SEGMENT_BYTES`, except in tests and on a small, shared file system.
     pub segment_bytes: u64,
+    pub neighbours: Neighbours,
 }
 
 impl DirectoryOptions {
@@ -108,6 +110,7 @@ impl DirectoryOptions {
             capacity,
             keep_free: KeepFree::Bytes(0),
             segment_bytes: SEGMENT_BYTES,
+            neighbours: Neighbours::default(),
         }
     }
 }
@@ -154,8 +157,8 @@ impl DirectoryDevice {
     /// # Errors
     /// Fails if the device is missing, in use or belongs to another vendor, or if it has no `capacity` and its file
     /// system reports no size.
-    pub fn open(options: DirectoryOptions) -> Result<Self, AgentError> {
-        let path = &options.path;
+    pub fn open(mut options: DirectoryOptions) -> Result<Self, AgentError> {
+        let path = &options.path.clone();
         if options.is_new {
             marker::create_device(path, &options.marker)?;
         } else {
@@ -179,12 +182,6 @@ impl DirectoryDevice {
             }
             .into());
         }
-        // If the file system reports no size, its free space is unknown too.
-        let keep_free = if file_system_bytes == 0 {
-            KeepFree::Bytes(0)
-        } else {
-            options.keep_free
-        };
         let file_system = FileSystem::of(&segments_path)
             .map_err(AgentError::file("test the file system of", &segments_path))?;
         if !file_system.punches {
@@ -197,8 +194,16 @@ impl DirectoryDevice {
             .map_err(AgentError::file("open", &marker))?;
         let metadata = std::fs::metadata(&marker).map_err(AgentError::file("stat", &marker))?;
         let share = file_system.share(path, metadata.dev());
+        let configured_capacity = options.capacity;
+        options.fit(share, file_system_bytes);
+        // If the file system reports no size, its free space is unknown too.
+        let keep_free = if file_system_bytes == 0 {
+            KeepFree::Bytes(0)
+        } else {
+            options.keep_free
+        };
         let block_device = BlockDevice::of(metadata.dev());
-        let device = Self {
+        let mut device = Self {
             id,
             file_system,
             reclaim: Reclaim::of(file_system),
@@ -228,6 +233,10 @@ impl DirectoryDevice {
             options,
         };
         device.load()?;
+        // A device that holds more than its share could not even compact.
+        if device.table.lock().allocated() > device.capacity() {
+            device.options.capacity = configured_capacity;
+        }
         Ok(device)
     }
 
