@@ -93,7 +93,7 @@ impl Plan {
             0
         };
         let needed = request.bytes.unwrap_or(u64::MAX).min(class.chunk_bytes);
-        let parity_bytes = parity_bytes(class.stripe_shape(needed));
+        let parity_bytes = parity_bytes(class.stripe_shape_at(view.format_level, needed));
         let permit = Arc::new(engine.upload_memory.admit(needed + parity_bytes).await?);
         let (blob_key, key) = session.new_blob();
         let lease_pool = match request.reserved {
