@@ -1,9 +1,9 @@
-//! A FUSE file system with two files: `disk`, whose requests take the time that the [`Head`] computes, and `counts`.
+//! A FUSE file system with three files: `disk`, whose requests take the time that the [`Head`] computes, `counts` and `bad-sectors`.
 //!
 //! The FUSE thread only queues requests, and a second thread replies to each when it is due, so concurrent requests wait in the
-//! model's queue and not in the kernel's. Both files bypass the page cache.
+//! model's queue and not in the kernel's. All files bypass the page cache.
 
-use super::head::{Head, Operation, Request, Served};
+use super::head::{Head, Operation, Request, Served, Standby};
 use fuser::{
     Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo, InitFlags,
     KernelConfig, LockOwner, OpenFlags, ReplyAttr, ReplyData, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyWrite,
@@ -19,6 +19,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 const DISK: INodeNo = INodeNo(2);
 const COUNTS: INodeNo = INodeNo(3);
+const BAD_SECTORS: INodeNo = INodeNo(4);
 const ATTRIBUTE_TTL: Duration = Duration::from_secs(86_400);
 /// Enough for the loop device's 128 requests, each of which FUSE may split.
 const QUEUE_DEPTH: u16 = 1024;
@@ -45,12 +46,12 @@ pub struct DiskFiles {
 
 impl DiskFiles {
     /// Starts the thread that serves requests from `image` until the process exits.
-    pub fn start(image: File, trace: Option<File>) -> io::Result<Self> {
+    pub fn start(image: File, standby: Option<Standby>, trace: Option<File>) -> io::Result<Self> {
         let disk_bytes = image.metadata()?.len();
         let drive = Arc::new(Drive {
             image,
             created: Instant::now(),
-            head: Mutex::new(Head::new()),
+            head: Mutex::new(Head::new(standby)),
             submitted: Condvar::new(),
         });
         let serving = Arc::clone(&drive);
@@ -121,8 +122,8 @@ impl Drive {
                         .read_exact_at(&mut buffer[..bytes], served.request.offset);
                     wait();
                     match read {
-                        Ok(()) => reply.data(&buffer[..bytes]),
-                        Err(_) => reply.error(Errno::EIO),
+                        Ok(()) if !served.has_failed => reply.data(&buffer[..bytes]),
+                        _ => reply.error(Errno::EIO),
                     }
                 }
                 Reply::Write(reply, bytes) => {
@@ -148,22 +149,33 @@ impl Drive {
     }
 }
 
+/// Parses `OFFSET DELAY_MS`.
+fn parse_bad_sector(line: &[u8]) -> Option<(u64, Duration)> {
+    let (offset, delay_ms) = str::from_utf8(line).ok()?.trim().split_once(' ')?;
+    Some((
+        offset.parse().ok()?,
+        Duration::from_millis(delay_ms.parse().ok()?),
+    ))
+}
+
 fn trace_line(
     Served {
         request,
         has_seek,
+        has_failed,
         end,
     }: &Served<Reply>,
 ) -> String {
     format!(
-        "disk={} arrival={:.4} end={:.4} {:?} offset={} bytes={}{}\n",
+        "disk={} arrival={:.4} end={:.4} {:?} offset={} bytes={}{}{}\n",
         std::process::id(),
         request.arrival.as_secs_f64(),
         end.as_secs_f64(),
         request.operation,
         request.offset,
         request.bytes,
-        if *has_seek { " seek" } else { "" }
+        if *has_seek { " seek" } else { "" },
+        if *has_failed { " failed" } else { "" }
     )
 }
 
@@ -180,6 +192,7 @@ impl Filesystem for DiskFiles {
         let ino = match name.to_str() {
             Some("disk") => DISK,
             Some("counts") => COUNTS,
+            Some("bad-sectors") => BAD_SECTORS,
             _ => return reply.error(Errno::ENOENT),
         };
         reply.entry(&ATTRIBUTE_TTL, &self.attributes(ino), Generation(0));
@@ -212,6 +225,9 @@ impl Filesystem for DiskFiles {
                 .drive
                 .submit(Operation::Read, offset, bytes, Reply::Read(reply, bytes as usize));
         }
+        if ino == BAD_SECTORS {
+            return reply.data(&[]);
+        }
         let mut text = self.counts_text.lock();
         if offset == 0 {
             let counts = self.drive.head.lock().counts;
@@ -235,6 +251,13 @@ impl Filesystem for DiskFiles {
     ) {
         // Storing the data at once saves a copy. A block device promises no order between unfinished requests.
         match u32::try_from(data.len()) {
+            Ok(bytes) if ino == BAD_SECTORS => match parse_bad_sector(data) {
+                Some((offset, delay)) => {
+                    self.drive.head.lock().bad_sectors.insert(offset, delay);
+                    reply.written(bytes);
+                }
+                None => reply.error(Errno::EINVAL),
+            },
             Ok(bytes) if ino == DISK && self.drive.image.write_all_at(data, offset).is_ok() => {
                 self.drive
                     .submit(Operation::Write, offset, bytes, Reply::Write(reply, bytes));

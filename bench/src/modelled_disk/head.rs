@@ -3,8 +3,12 @@
 //! The head sweeps towards higher offsets and then returns to the lowest waiting request (C-LOOK). A short gap ahead of it passes at
 //! the transfer rate. Any other movement costs a seek, even one block backwards. A flush is a barrier, as on a SATA drive. The head has
 //! its own clock, so a caller that is scheduled late changes neither the order nor the busy time of the requests that are queued.
+//!
+//! A read fails at its first bad sector, after that sector's delay, and a write repairs the sectors that it covers. A drive that has
+//! been idle for long enough spins up before its next request. All other requests wait meanwhile.
 
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 const SEEK_TIME: Duration = Duration::from_millis(8);
@@ -29,9 +33,17 @@ pub struct Request<R> {
     pub reply: R,
 }
 
+#[derive(Clone, Copy, Debug)]
+pub struct Standby {
+    /// The idle time after which the drive spins down.
+    pub after: Duration,
+    pub spin_up: Duration,
+}
+
 pub struct Served<R> {
     pub request: Request<R>,
     pub has_seek: bool,
+    pub has_failed: bool,
     /// The time since the disk was created at which the request completes.
     pub end: Duration,
 }
@@ -44,6 +56,8 @@ pub struct Counts {
     pub read_bytes: u64,
     pub written_bytes: u64,
     pub busy_ns: u64,
+    pub failed_reads: u64,
+    pub spin_ups: u64,
 }
 
 impl Counts {
@@ -67,12 +81,17 @@ impl Counts {
             read_bytes: operator(self.read_bytes, other.read_bytes),
             written_bytes: operator(self.written_bytes, other.written_bytes),
             busy_ns: operator(self.busy_ns, other.busy_ns),
+            failed_reads: operator(self.failed_reads, other.failed_reads),
+            spin_ups: operator(self.spin_ups, other.spin_ups),
         }
     }
 }
 
 pub struct Head<R> {
     pub counts: Counts,
+    /// The offset of each bad sector, and how long the drive tries to read it.
+    pub bad_sectors: BTreeMap<u64, Duration>,
+    standby: Option<Standby>,
     /// In order of arrival. The kernel limits its length.
     queue: Vec<Request<R>>,
     position: u64,
@@ -80,8 +99,10 @@ pub struct Head<R> {
 }
 
 impl<R> Head<R> {
-    pub fn new() -> Self {
+    pub fn new(standby: Option<Standby>) -> Self {
         Self {
+            bad_sectors: BTreeMap::new(),
+            standby,
             counts: Counts::default(),
             queue: Vec::new(),
             position: 0,
@@ -94,7 +115,11 @@ impl<R> Head<R> {
     }
 
     pub fn serve_next(&mut self) -> Option<Served<R>> {
-        let start = self.busy_until.max(self.queue.first()?.arrival);
+        let mut start = self.busy_until.max(self.queue.first()?.arrival);
+        if let Some(standby) = self.standby.filter(|it| start - self.busy_until >= it.after) {
+            start += standby.spin_up;
+            self.counts.spin_ups += 1;
+        }
         let nearest = self
             .queue
             .iter()
@@ -113,7 +138,10 @@ impl<R> Head<R> {
             self.position = request.offset + request.bytes;
             transfer(request.bytes) + if has_seek { SEEK_TIME } else { transfer(gap) }
         };
+        let error_delay = self.visit_sectors(&request);
+        let time = time + error_delay.unwrap_or_default();
         match request.operation {
+            Operation::Read if error_delay.is_some() => self.counts.failed_reads += 1,
             Operation::Read => self.counts.read_bytes += request.bytes,
             Operation::Write => self.counts.written_bytes += request.bytes,
             Operation::Flush => self.counts.flushes += 1,
@@ -125,8 +153,18 @@ impl<R> Head<R> {
         Some(Served {
             request,
             has_seek,
+            has_failed: error_delay.is_some(),
             end: self.busy_until,
         })
+    }
+
+    /// Returns the delay of the error if `request` fails.
+    fn visit_sectors(&mut self, request: &Request<R>) -> Option<Duration> {
+        let range = request.offset..request.offset + request.bytes;
+        if request.operation == Operation::Write {
+            self.bad_sectors.retain(|offset, _| !range.contains(offset));
+        }
+        self.bad_sectors.range(range).next().map(|(_, delay)| *delay)
     }
 }
 
@@ -140,7 +178,10 @@ mod tests {
 
     /// Takes each request's operation, block number and arrival in ms. Returns when each completes, in ms.
     fn serve(requests: &[(Operation, u64, u64)]) -> (Vec<u128>, Counts) {
-        let mut head = Head::new();
+        serve_with(Head::new(None), requests)
+    }
+
+    fn serve_with(mut head: Head<usize>, requests: &[(Operation, u64, u64)]) -> (Vec<u128>, Counts) {
         for (index, &(operation, block, arrival_ms)) in requests.iter().enumerate() {
             head.submit(Request {
                 operation,
@@ -168,6 +209,7 @@ mod tests {
             read_bytes: 2 * BLOCK,
             written_bytes: BLOCK,
             busy_ns: 27_000_000,
+            ..Counts::default()
         };
         assert_eq!(counts, expected);
         assert_eq!(counts.plus(counts).since(counts), expected);
@@ -195,6 +237,29 @@ mod tests {
     #[test]
     fn does_not_wait_for_a_nearer_request_that_has_not_arrived() {
         assert_eq!(serve(&[(Read, 5, 0), (Read, 9, 1), (Read, 6, 10)]).0, [9, 18, 27]);
+    }
+
+    #[test]
+    fn bad_sector_delays_the_queue_until_it_is_written() {
+        let mut head = Head::new(None);
+        head.bad_sectors.insert(BLOCK + 512, Duration::from_secs(2));
+        let (ends, counts) = serve_with(
+            head,
+            &[(Read, 1, 0), (Read, 2, 0), (Write, 1, 3000), (Read, 1, 4000)],
+        );
+        assert_eq!(ends, [2002, 2003, 3009, 4009]);
+        assert_eq!((counts.failed_reads, counts.read_bytes), (1, 2 * BLOCK));
+    }
+
+    #[test]
+    fn spins_up_once_after_a_long_pause() {
+        let head = Head::new(Some(Standby {
+            after: Duration::from_secs(1),
+            spin_up: Duration::from_secs(18),
+        }));
+        let (ends, counts) = serve_with(head, &[(Read, 0, 900), (Read, 1, 2000), (Read, 2, 5000)]);
+        assert_eq!(ends, [901, 20_001, 20_002]);
+        assert_eq!(counts.spin_ups, 1);
     }
 
     #[test]

@@ -15,6 +15,7 @@ use std::io::{BufRead as _, BufReader};
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
 use ullage_model::units::parse_bytes;
@@ -27,12 +28,25 @@ pub struct Settings {
     /// The kernel's read-ahead for the disk.
     #[arg(long, default_value = "128KiB", value_parser = parse_bytes)]
     read_ahead: u64,
+    /// Seconds that the disk needs to spin up [default: it never spins down].
+    #[arg(long)]
+    spin_up_s: Option<u64>,
+    /// Seconds without a request after which the disk spins down, if --spin-up-s is given.
+    #[arg(long, default_value_t = 60)]
+    spin_down_after_s: u64,
     /// File to which a line is appended for each disk request [default: none].
     #[arg(long)]
     trace: Option<PathBuf>,
 }
 
 impl Settings {
+    fn standby(&self) -> Option<head::Standby> {
+        self.spin_up_s.map(|seconds| head::Standby {
+            after: Duration::from_secs(self.spin_down_after_s),
+            spin_up: Duration::from_secs(seconds),
+        })
+    }
+
     pub fn open_trace(&self) -> anyhow::Result<Option<File>> {
         let open = |path| File::options().create(true).append(true).open(path);
         self.trace
@@ -59,6 +73,10 @@ impl ModelledDisk {
             .arg(directory.path());
         command.arg(format!("--capacity={capacity_bytes}"));
         command.arg(format!("--read-ahead={}", settings.read_ahead));
+        if let Some(seconds) = settings.spin_up_s {
+            command.arg(format!("--spin-up-s={seconds}"));
+            command.arg(format!("--spin-down-after-s={}", settings.spin_down_after_s));
+        }
         if let Some(trace) = &settings.trace {
             command.arg("--trace").arg(trace);
         }

@@ -19,7 +19,8 @@ const NICENESS: i32 = -15;
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// The disk is mounted at DIRECTORY/mount, and DIRECTORY/model/counts has its counts as JSON.
+    /// The disk is mounted at DIRECTORY/mount, and DIRECTORY/model/counts has its counts as JSON. Appending the line
+    /// `OFFSET DELAY_MS` to DIRECTORY/model/bad-sectors makes reads of that byte fail after the delay, until it is written.
     #[arg(long)]
     directory: PathBuf,
     /// Size of the disk. Every block that is written takes memory.
@@ -64,7 +65,11 @@ fn mount(options: &Options, cleanup: &mut Cleanup) -> anyhow::Result<()> {
     let mount = options.directory.join(MOUNT_DIRECTORY);
     std::fs::create_dir_all(&options.directory)?;
     create_directory(model.clone(), cleanup)?;
-    let files = DiskFiles::start(formatted_image(options.capacity)?, options.settings.open_trace()?)?;
+    let files = DiskFiles::start(
+        formatted_image(options.capacity)?,
+        options.settings.standby(),
+        options.settings.open_trace()?,
+    )?;
     let session = fuser::spawn_mount(files, &model, &fuser::Config::default())
         .context("cannot mount a FUSE file system")?;
     cleanup.push(move || session.umount_and_join());
