@@ -63,19 +63,27 @@ pub fn slow_reads(
 }
 
 fn build_library(name: &str, directory: &Path) -> anyhow::Result<Option<PathBuf>> {
-    let Some(compiler) = ["cc", "gcc", "clang"].into_iter().find_map(find) else {
+    compile(name, &["-shared", "-fPIC"], directory.join(format!("{name}.so")))
+}
+
+pub(crate) fn build_program(name: &str, directory: &Path) -> anyhow::Result<Option<PathBuf>> {
+    compile(name, &[], directory.join(name))
+}
+
+pub(crate) fn c_compiler() -> Option<PathBuf> {
+    ["cc", "gcc", "clang"].into_iter().find_map(find)
+}
+
+fn compile(name: &str, options: &[&str], output: PathBuf) -> anyhow::Result<Option<PathBuf>> {
+    let Some(compiler) = c_compiler() else {
         return Ok(None);
     };
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/scripts/{name}.c"));
-    let library = directory.join(format!("{name}.so"));
     let mut command = Command::new(compiler);
-    command
-        .args(["-shared", "-fPIC", "-O1", "-o"])
-        .arg(&library)
-        .arg(source);
+    command.args(options).args(["-O1", "-o"]).arg(&output).arg(source);
     let status = command.status().context("start the C compiler")?;
     ensure!(status.success(), "the C compiler failed: {status}");
-    Ok(Some(library))
+    Ok(Some(output))
 }
 
 /// Returns the environment that skews a process's wall clock by `seconds`, using the library from
@@ -310,6 +318,11 @@ pub(crate) fn shut_down(directory: &File) -> rustix::io::Result<()> {
 }
 
 pub fn run(command: &mut Command) -> anyhow::Result<()> {
+    output_of(command).map(drop)
+}
+
+/// As [`run`], and returns the command's trimmed output.
+pub(crate) fn output_of(command: &mut Command) -> anyhow::Result<String> {
     // The mount tools are in directories that may be missing from the user's PATH.
     let path = std::env::var("PATH").unwrap_or_default();
     let output = command.env("PATH", format!("{path}:/usr/sbin:/sbin")).output();
@@ -320,7 +333,7 @@ pub fn run(command: &mut Command) -> anyhow::Result<()> {
         "{command:?}: {}: {stderr}",
         output.status
     );
-    Ok(())
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! A mount point with a disk that can die, hang, be unmounted and be replaced.
 
+use super::Drive;
 use crate::clients::find;
 use crate::daemon::ready_deadline;
 use crate::faults::{FileSystem, LoopFileSystem, run, shut_down};
@@ -57,6 +58,7 @@ pub struct Disk {
     is_hung: bool,
     /// The bindfs processes. The last one serves the current mount, and the others serve files that are still open.
     servers: Vec<Child>,
+    drive: Option<Drive>,
 }
 
 impl Disk {
@@ -71,6 +73,7 @@ impl Disk {
             is_dead: false,
             is_hung: false,
             servers: Vec::new(),
+            drive: None,
         };
         disk.replace(medium)?;
         Ok(disk)
@@ -149,6 +152,7 @@ impl Disk {
                 .arg(&self.path))?;
         }
         self.is_mounted = false;
+        self.drive = None;
         Ok(())
     }
 
@@ -203,6 +207,20 @@ impl Disk {
         self.unmount()?;
         self.replace_image(snapshot)?;
         self.mount()
+    }
+
+    /// Moves a mounted [`Medium::Ext4`] to a [`Drive`], until it is unmounted. No process may use the disk meanwhile.
+    pub fn attach_drive(&mut self) -> anyhow::Result<()> {
+        let copy = self.snapshot()?;
+        self.unmount()?;
+        fs::remove_file(std::mem::replace(&mut self.backing, copy))?;
+        self.drive = Some(Drive::mount(&self.backing, &self.path)?);
+        self.is_mounted = true;
+        Ok(())
+    }
+
+    pub fn drive(&mut self) -> anyhow::Result<&mut Drive> {
+        self.drive.as_mut().context("the disk has no drive")
     }
 
     fn replace_image(&mut self, source: &Path) -> anyhow::Result<()> {

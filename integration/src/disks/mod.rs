@@ -1,9 +1,11 @@
 //! Runs machines whose `ullage node` has `--disk` flags, on mounts that a test can break. Machines and disks are indexed from 0.
 
 mod disk;
+mod drive;
 mod ledger;
 
 pub use disk::{Disk, Medium};
+pub use drive::Drive;
 pub use ledger::{BUCKET, Ledger};
 
 use crate::admin_json::{Admin, Finding, Vendor};

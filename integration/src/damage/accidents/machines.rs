@@ -4,7 +4,7 @@ use super::plan::{ADDED_DISKS, Slot, Slots, WrongClock};
 use crate::daemon::{Daemon, output_within, ready_deadline};
 use crate::damage::plan::Stop;
 use crate::damage::store::{check_voters, stop};
-use crate::disks::{Disk, DiskStore, Medium};
+use crate::disks::{Disk, DiskStore, Drive, Medium};
 use crate::faults::{build_clock_skew_library, clock_skew_environment};
 use crate::{settle, vendor_backup};
 use anyhow::{Context as _, ensure};
@@ -21,7 +21,7 @@ const SECONDS_PER_DAY: i64 = 86_400;
 /// Returns the reason why the rounds cannot run on this machine, if any.
 #[must_use]
 pub fn unavailable() -> Option<String> {
-    Medium::MOUNT.unavailable()
+    Drive::unavailable()
 }
 
 pub(super) struct Machines {

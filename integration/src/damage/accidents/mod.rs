@@ -12,6 +12,7 @@ mod machines;
 mod observe;
 pub mod plan;
 mod round;
+mod wear;
 
 pub use machines::unavailable;
 pub use plan::Plan;

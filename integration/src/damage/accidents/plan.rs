@@ -1,5 +1,6 @@
 //! Draws the hardware and the accidents of a round from its seed.
 
+use super::wear::Wear;
 use crate::damage::plan::{Stop, weighted};
 use crate::seed::generator;
 use rand::Rng as _;
@@ -119,12 +120,18 @@ pub struct Plan {
     pub wrong_clock: Option<WrongClock>,
     pub leftover: Option<Leftover>,
     pub cuts_power: bool,
+    /// Only rounds with real disks have it.
+    pub(super) wear: Option<Wear>,
 }
 
 impl Plan {
     #[must_use]
     pub fn from_seed(seed: u64) -> Self {
-        Self::matching(seed, |_| true)
+        let plan = Self::matching(seed, |_| true);
+        Self {
+            wear: Wear::draw(&plan),
+            ..plan
+        }
     }
 
     /// Draws plans from `seed` until one `is_wanted`.
@@ -165,6 +172,7 @@ impl Plan {
             wrong_clock: None,
             leftover: None,
             cuts_power: false,
+            wear: None,
         };
         let weights = [
             (Kind::Growth, if shape.0 == 1 { 2 } else { 0 }),
@@ -388,6 +396,7 @@ impl fmt::Display for Plan {
             self.cloned.map(|it| format!("{it:?}")),
             self.wrong_clock.map(|it| format!("{it:?}")),
             self.leftover.map(|it| format!("leftover {it:?}")),
+            self.wear.as_ref().map(|it| format!("{it:?}")),
         ];
         formatter.write_str(&parts.into_iter().flatten().collect::<Vec<_>>().join("; "))
     }

@@ -73,6 +73,9 @@ impl Round<'_> {
         let stray = self.attach_stray().await.context("prepare the stray disk")?;
         let stray_files = stray.as_deref().map(files::digests).transpose()?;
         self.rearrange_disks()?;
+        if let Some(wear) = &self.plan.wear {
+            wear.apply(&mut self.machines, self.plan.seed)?;
+        }
         self.machines.flags = leftover;
         self.boot().await.context("while disks are absent")?;
         let outcome = self.recover().await?;
