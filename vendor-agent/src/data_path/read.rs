@@ -1,7 +1,8 @@
 //! Reads the stored bytes of a copy. Only the requested frames are sent, and each is verified first.
 //!
 //! Frames are read from the page cache in small parts, as the receiver takes them. At the first miss, one call on the device's
-//! threads loads the rest of the request into the cache.
+//! threads loads the rest of the request into the cache. That call also reports a damaged copy, because a failing disk is slow,
+//! and the gateway has usually cancelled the read by then.
 //!
 //! For a gateway in the same process, frames are decrypted in the buffer into which they were read. Authentication is stronger
 //! than the checksum, which is then checked only after a failure, to find out whether the device is at fault.
@@ -26,7 +27,7 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use ullage_model::ids::{CopyId, DeviceId, SessionId};
 use ullage_model::limits::{FRAME_BYTES, FRAME_TAG_BYTES};
 use ullage_model::units;
@@ -210,7 +211,10 @@ impl Reader {
 
     async fn prefetch(&self, window: Window) -> Result<bool, DeviceError> {
         let monitor = Arc::clone(&self.storage.devices.get(window.device)?.monitor);
-        monitor.call(move |device| Ok(window.prefetch(device))).await
+        let storage = Arc::downgrade(&self.storage);
+        monitor
+            .call(move |device| Ok(prefetch(&storage, device, &window)))
+            .await
     }
 
     /// Reads and verifies a window in a context that may block on the disk.
@@ -331,12 +335,6 @@ impl CopyRead {
                             // together.
                             return Err(ChunkRejection::Devices(error.to_string()));
                         }
-                        tracing::warn!(copy = %self.copy, frame = window.first_frame, device = %window.device, %error, "cannot read a copy; reporting it as damaged or lost");
-                        let lost = !matches!(error, WindowError::Damaged);
-                        self.reader
-                            .storage
-                            .damage
-                            .record_read_failure(window.device, self.copy, lost);
                         return Err(ChunkRejection::CopyDamaged(self.copy));
                     }
                 }
@@ -362,7 +360,8 @@ impl CopyRead {
                 &self.reader.buffers,
                 self.key.as_ref(),
             ) {
-                Err(WindowError::Device(DeviceError::WouldWait { .. })) => {}
+                // The blocking read below reports any damage.
+                Err(WindowError::Device(_) | WindowError::Damaged) => {}
                 read => return Ok((first.frames, read?)),
             }
         }
@@ -378,14 +377,16 @@ impl CopyRead {
         drop(opened);
         let buffers = Arc::clone(&self.reader.buffers);
         let key = self.key.clone();
+        let storage = Arc::downgrade(&self.reader.storage);
         let read = move |device: &dyn Device| {
-            let is_cached = prefetches && window.prefetch(device);
+            let is_cached = prefetches && prefetch(&storage, device, &window);
             let first = window.truncate(if is_cached { PART_FRAMES } else { WINDOW_FRAMES });
             read_frames(device, &first, Wait::ForMedium, &buffers, key.as_ref())
                 .map(|parts| (first.frames, parts))
+                .inspect_err(|error| report_damage(&storage, &first, error))
         };
         let later = futures::future::join_all(later.into_iter().map(|window| self.reader.prefetch(window)));
-        // A device that fails to prefetch reports its error when its piece is read.
+        // A device that is offline returns that error again when its piece is read.
         futures::future::join(monitor.call(read), later).await.0
     }
 
@@ -404,5 +405,35 @@ impl CopyRead {
             first_frame: frame,
             frames: end - frame,
         })
+    }
+}
+
+/// Returns whether `window` is in the page cache. After a failure, the frames before the bad sector can still be read.
+fn prefetch(storage: &Weak<Storage>, device: &dyn Device, window: &Window) -> bool {
+    window.prefetch(device).unwrap_or_else(|error| {
+        report_damage(storage, window, &error.into());
+        false
+    })
+}
+
+/// Reports the copy if `error` shows that it is damaged or lost. Blocks.
+fn report_damage(storage: &Weak<Storage>, window: &Window, error: &WindowError) {
+    let lost = match error {
+        WindowError::Unauthentic(_)
+        | WindowError::Device(DeviceError::Gone { .. } | DeviceError::Shortage { .. }) => return,
+        WindowError::Damaged => false,
+        WindowError::Device(_) => true,
+    };
+    let Some(storage) = storage.upgrade() else { return };
+    let copy = window.piece.copy;
+    match storage.fat.is_live(window.device, window.location, &window.piece) {
+        // Compaction has moved the copy, or a deletion order has removed it.
+        Ok(false) => {}
+        Ok(true) if storage.damage.is_pending(copy) => {}
+        Ok(true) => {
+            tracing::warn!(%copy, frame = window.first_frame, device = %window.device, %error, "cannot read a copy; reporting it as damaged or lost");
+            storage.damage.record_read_failure(window.device, copy, lost);
+        }
+        Err(error) => tracing::warn!(%copy, %error, "cannot look up a copy after a failed read"),
     }
 }

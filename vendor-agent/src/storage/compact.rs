@@ -262,7 +262,7 @@ impl Compactor {
 
     fn is_unreadable(&self, segment: u64) -> Result<bool, DeviceError> {
         match self.device.scan_segment(segment, &mut |_| Ok(())) {
-            Ok(summary) => Ok(summary.records == 0),
+            Ok(summary) => Ok(summary.records == 0 || summary.unreadable > 0),
             Err(DeviceError::Read { .. }) => Ok(true),
             Err(error) => Err(error),
         }
@@ -338,7 +338,7 @@ impl Compactor {
             Ok(())
         })?;
         drop(turn);
-        if scanned.damaged_bytes > 0 {
+        if scanned.damaged_bytes > 0 || scanned.unreadable > 0 {
             self.pin(state, segment, "has damaged bytes between its records");
             return Ok(());
         }

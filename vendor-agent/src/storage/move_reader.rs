@@ -147,7 +147,7 @@ impl MoveReader {
             }
             served.lock().extend(waiters);
             bytes = bytes.saturating_sub(range.end - range.start);
-            if device.prefetch(segment, range.clone(), range.end) {
+            if device.prefetch(segment, range.clone(), range.end)? {
                 continue;
             }
             for offset in range.clone().step_by(BUFFER_BYTES) {

@@ -3,7 +3,7 @@
 
 use crate::config::{Config, DeviceConfig};
 use crate::error::{AgentError, DeviceError};
-use crate::metrics::Metrics;
+use crate::metrics::{DeviceErrorKind, Metrics};
 use crate::storage::device::Device;
 use crate::storage::device::data_dir;
 use crate::storage::device::data_dir::DataDir;
@@ -263,6 +263,10 @@ fn replay_until(
     match fat.replay(device.as_ref(), is_stopping) {
         Ok(summary) => {
             tracing::info!(device = %start.id, records = summary.records, "replayed device");
+            if summary.unreadable > 0 {
+                metrics.count_device_error(start.id, DeviceErrorKind::Read);
+                tracing::warn!(device = %start.id, "replay skipped bad sectors; scrubbing the device to find the copies that they held");
+            }
             if summary.damaged_bytes > 0 {
                 metrics.replay_damaged_bytes.inc_by(summary.damaged_bytes);
                 tracing::error!(device = %start.id, bytes = summary.damaged_bytes, "replay found damaged bytes between records");

@@ -1,5 +1,6 @@
 //! Machines with `--disk`, where each disk is a failure domain.
 
+mod bad_sectors;
 mod capacity;
 mod failures;
 mod full_data_disks;

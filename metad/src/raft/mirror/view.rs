@@ -10,6 +10,7 @@ use super::format::{encode_record, read_file};
 use crate::error::Error;
 use crate::history::{History, Incarnation, Relation, Stamp};
 use crate::store::Identity;
+use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -202,7 +203,14 @@ pub(super) fn scan(vfs: &Vfs, report: &MachineReport) -> Vec<(Disk, DiskView)> {
 pub(super) fn overwrite(vfs: &Vfs, path: &Path, record: &[u8]) -> io::Result<()> {
     let mut file = vfs.open(path, Open::UpdatePrivate)?;
     let is_new = file.metadata()?.bytes == 0;
-    file.write_all(record)?;
+    file.write_all(record).or_else(|error| {
+        // Overwriting a part of a block first reads it, which a bad sector would prevent for ever.
+        if Errno::from_io_error(&error) != Some(Errno::IO) {
+            return Err(error);
+        }
+        file.set_len(0)?;
+        file.write_all_at(record, 0)
+    })?;
     file.sync_data()?;
     if is_new { vfs.sync_parent(path) } else { Ok(()) }
 }

@@ -46,7 +46,7 @@ impl Window {
 
     /// A gateway that splits a chunk into several requests usually sends the others next, so a window at the start of a record
     /// announces all of it.
-    pub(super) fn prefetch(&self, device: &dyn Device) -> bool {
+    pub(super) fn prefetch(&self, device: &dyn Device) -> Result<bool, DeviceError> {
         let needed = self.offset()..self.offset() + self.bytes() as u64;
         let likely_end = if self.first_frame == self.piece.first_frame {
             needed.start + self.piece.payload_bytes()

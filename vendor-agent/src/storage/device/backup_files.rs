@@ -8,12 +8,14 @@ use super::files::replace;
 use super::{Wait, uncached};
 use crate::error::DeviceError;
 use bytes::Bytes;
+use rustix::io::Errno;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, IoSliceMut};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use ullage_files::{file_system, fsync, whole_file};
+use ullage_model::limits::BLOCK_BYTES;
 use ullage_protocol::vendor_backup::{BackupName, BackupRejection};
 
 const DIRECTORY: &str = "backup";
@@ -154,8 +156,18 @@ impl BackupFiles for BackupDirectory {
                 _ => File::options().write(true).open(&path)?,
             };
             if let Err(error) = file.write_all_at(data, offset).and_then(|()| file.sync_data()) {
+                // Writing to a part of a block first reads it. Without its bad last block, the leader finds the copy too short,
+                // and writes it again.
+                let has_bad_end = Errno::from_io_error(&error) == Some(Errno::IO)
+                    && self
+                        .read_range(name, length.saturating_sub(1), 1, Wait::BypassCache)
+                        .is_err();
                 // The kernel may have dropped the pages, and a later sync would then report success for them.
-                file.set_len(length)?;
+                file.set_len(if has_bad_end {
+                    length - length % BLOCK_BYTES
+                } else {
+                    length
+                })?;
                 return Err(error);
             }
             Ok(length.max(offset + data.len() as u64))

@@ -3,13 +3,15 @@
 //!
 //! The file `ullage-vendor-key` (JSON, mode 0600) is stored next to the device's marker. It contains the
 //! vendor's name, and the data directory's `key` and `credentials` as of the last time the device was opened
-//! or the cluster's CAs changed.
+//! or the cluster's CAs changed. A disk of a node is its vendor's only device, so `ullage-vendor-key-copy` repeats the file in
+//! case of a bad sector.
 
 use super::credentials::{CredentialsFile, StoredCredentials};
 use super::data_dir::identity::parse_key;
 use super::data_dir::{DataDir, FORMAT, check_format};
 use super::files::{read_json, write_json};
 use super::marker::{DEVICE_MARKER, DeviceMarker};
+use super::marker_copy;
 use crate::error::AgentError;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -18,6 +20,7 @@ use ullage_protocol::ed25519::SigningKey;
 use zeroize::Zeroize as _;
 
 const KEY_COPY: &str = "ullage-vendor-key";
+const SECOND_COPY: &str = "ullage-vendor-key-copy";
 
 /// A vendor's identity, with which a data directory is initialized.
 pub struct Identity {
@@ -80,18 +83,24 @@ impl KeyCopy {
     /// # Errors
     /// Fails if the device cannot be written.
     pub(crate) fn store(&self, path: &Path) -> Result<(), AgentError> {
-        let path = path.join(KEY_COPY);
-        // An unreadable copy is treated as missing.
-        if read_json::<Self>(&path).ok().flatten().as_ref() == Some(self) {
-            return Ok(());
+        for file in [KEY_COPY, SECOND_COPY].map(|name| path.join(name)) {
+            // An unreadable copy is treated as missing.
+            if read_json::<Self>(&file).ok().flatten().as_ref() != Some(self) {
+                write_json(&file, self)?;
+            }
         }
-        write_json(&path, self)
+        Ok(())
+    }
+
+    fn read(device: &Path) -> Result<Option<Self>, AgentError> {
+        let second = || read_json(&device.join(SECOND_COPY)).ok().flatten();
+        read_json(&device.join(KEY_COPY)).or_else(|error| second().map(Some).ok_or(error))
     }
 
     /// Like [`KeyCopy::store`], but only if the device at `path` already has a copy of the same key. The path may be unmounted, or
     /// may belong to another vendor by now.
     pub(crate) fn update(&self, path: &Path) -> Result<(), AgentError> {
-        match read_json::<Self>(&path.join(KEY_COPY))? {
+        match Self::read(path)? {
             Some(found) if found.key == self.key => self.store(path),
             _ => Ok(()),
         }
@@ -101,7 +110,7 @@ impl KeyCopy {
 /// Returns the name of the vendor that last opened the device at `path`, unless its key copy is missing or unreadable. Blocks.
 #[must_use]
 pub fn vendor_name_on(path: &Path) -> Option<String> {
-    Some(read_json::<KeyCopy>(&path.join(KEY_COPY)).ok()??.name.clone())
+    Some(KeyCopy::read(path).ok()??.name.clone())
 }
 
 /// Returns whether any of `paths` holds a device of a vendor other than the one with `key`. Unreadable
@@ -135,7 +144,9 @@ pub(crate) fn recover_identity<'a>(
     let mut first: Option<(&Path, String)> = None;
     let mut found: Result<Option<KeyCopy>, AgentError> = Ok(None);
     for path in paths {
-        let Some(marker) = read_json::<DeviceMarker>(&path.join(DEVICE_MARKER))? else {
+        let marker = read_json(&path.join(DEVICE_MARKER))
+            .or_else(|error| marker_copy::read_copy(path).map(Some).ok_or(error));
+        let Some(marker) = marker? else {
             empty = empty.or(Some(path));
             continue;
         };
@@ -204,7 +215,7 @@ pub(crate) fn recover_identity<'a>(
 /// Returns the key copy on the device at `path`, if it has one. Fails if the key does not match the device's
 /// marker.
 fn read_key_copy(path: &Path, marker: &DeviceMarker) -> Result<Option<KeyCopy>, AgentError> {
-    let Some(copy) = read_json::<KeyCopy>(&path.join(KEY_COPY))? else {
+    let Some(copy) = KeyCopy::read(path)? else {
         return Ok(None);
     };
     check_format(path, copy.format)?;

@@ -48,7 +48,14 @@ pub(crate) fn read_marker(path: &Path) -> Result<Option<DeviceMarker>, AgentErro
 
 /// Checks that a device's directory exists and belongs to this vendor, and that its disk can be read.
 pub(crate) fn check_device(path: &Path, marker: &DeviceMarker) -> Result<(), AgentError> {
-    match read_marker(path)? {
+    let found = match read_marker(path) {
+        // The marker may be on a bad sector.
+        Err(AgentError::File { .. }) => {
+            super::marker_copy::read_or_restore(path, &marker.vendor_key, Some(marker.device))
+        }
+        found => found,
+    };
+    match found? {
         Some(found) => {
             check_marker(path, &found, marker)?;
             let file = path.join(DEVICE_MARKER);

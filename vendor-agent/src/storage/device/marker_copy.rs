@@ -67,6 +67,6 @@ pub(super) fn read_either(path: &Path, read: fn(&Path) -> io::Result<()>) -> io:
 }
 
 /// An unreadable copy is treated as missing, and is replaced when the device is opened.
-fn read_copy(path: &Path) -> Option<DeviceMarker> {
+pub(super) fn read_copy(path: &Path) -> Option<DeviceMarker> {
     read_json(&path.join(MARKER_COPY)).ok().flatten()
 }

@@ -191,8 +191,16 @@ pub trait Device: Send + Sync + 'static {
 
     /// Loads the `needed` bytes of a segment into memory. A spinning disk continues up to `likely_end` in the background.
     /// Returns whether they can now be read with [`Wait::Never`].
-    fn prefetch(&self, _segment: u64, _needed: std::ops::Range<u64>, _likely_end: u64) -> bool {
-        false
+    ///
+    /// # Errors
+    /// Fails if it finds that some of the `needed` bytes cannot be read.
+    fn prefetch(
+        &self,
+        _segment: u64,
+        _needed: std::ops::Range<u64>,
+        _likely_end: u64,
+    ) -> Result<bool, DeviceError> {
+        Ok(false)
     }
 
     /// Returns whether the medium is known to be a spinning disk. Never blocks.
@@ -229,7 +237,7 @@ pub trait Device: Send + Sync + 'static {
     /// Reads all records in order, starting at `from`, or at the beginning if it is `None`.
     ///
     /// # Errors
-    /// Fails on an I/O error, or if `each` fails.
+    /// Fails if a segment cannot be opened or the device is offline, or if `each` fails. A bad sector is no error.
     fn scan(
         &self,
         from: Option<Position>,
@@ -310,6 +318,11 @@ pub trait Device: Send + Sync + 'static {
 
     /// Returns the error if an operation recently ran out of file descriptors or memory. Never blocks.
     fn recent_shortage(&self) -> Option<String> {
+        None
+    }
+
+    /// Returns when a read last failed on a bad sector. Never blocks.
+    fn last_bad_sector(&self) -> Option<std::time::Instant> {
         None
     }
 

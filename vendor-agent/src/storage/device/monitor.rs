@@ -201,6 +201,7 @@ impl Monitor {
                 std::thread::sleep(TICK);
                 let Some(monitor) = weak.upgrade() else { return };
                 let mut state = monitor.state.lock();
+                state.reads.restart_before(monitor.device.last_bad_sector());
                 if state.tick() {
                     monitor.hung.cancel();
                     drop(state);
@@ -444,6 +445,20 @@ mod tests {
 
     fn ticks_until_hung(state: &mut State) -> Option<u32> {
         (1..=10 * IO_TICKS).find(|_| state.tick())
+    }
+
+    #[test]
+    fn read_that_keeps_finding_bad_sectors_is_not_hung() {
+        let mut state = State::default();
+        let reads = Arc::clone(&state.reads);
+        let _running = reads.begin();
+        let failure = Some(Instant::now() + TICK);
+        assert!(!(1..IO_TICKS).any(|_| state.tick()));
+        let hung_after = (1..=IO_TICKS).find(|_| {
+            reads.restart_before(failure);
+            state.tick()
+        });
+        assert_eq!(hung_after, Some(IO_TICKS));
     }
 
     #[test]

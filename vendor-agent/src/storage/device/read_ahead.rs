@@ -3,8 +3,6 @@
 //! The kernel's read-ahead suits fast disks, because it fills the cache with large folios, which are cheaper to allocate and to
 //! read. On a spinning disk, its windows make concurrent readers seek within records, and run on into unrelated ones. There,
 //! exactly the wanted range is queued at once, and one range after another.
-//!
-//! Prefetching is only a hint. The read that follows encounters and reports any I/O error.
 
 use parking_lot::Mutex;
 use rustix::fs::Advice;
@@ -35,13 +33,13 @@ impl ReadAhead {
         self.request_bytes.is_some()
     }
 
-    /// See [`super::Device::prefetch`].
-    pub(super) fn load(&self, file: &File, needed: Range<u64>, likely_end: u64) -> io::Result<bool> {
+    /// Starts to load `range`. Returns whether the file system can serve it from the page cache without blocking.
+    pub(super) fn queue(&self, file: &File, range: Range<u64>) -> io::Result<bool> {
         if let Some(step) = self.request_bytes {
             let _queueing = self.queueing.lock();
             // An unaligned step would cover one page too many.
-            let mut at = needed.start - needed.start % BLOCK_BYTES;
-            while let Some(left) = NonZeroU64::new(likely_end.saturating_sub(at)) {
+            let mut at = range.start - range.start % BLOCK_BYTES;
+            while let Some(left) = NonZeroU64::new(range.end.saturating_sub(at)) {
                 rustix::fs::fadvise(file, at, Some(left.min(step)), Advice::WillNeed)?;
                 at += step.get();
             }
@@ -50,21 +48,22 @@ impl ReadAhead {
         let probe = rustix::io::preadv2(
             file,
             &mut [IoSliceMut::new(&mut [0])],
-            needed.start,
+            range.start,
             ReadWriteFlags::NOWAIT,
         );
-        if matches!(probe, Err(Errno::OPNOTSUPP | Errno::NOSYS)) {
-            return Ok(false);
-        }
-        // This waits for the pages without copying them.
-        let null = File::options().write(true).open("/dev/null")?;
-        let mut at = needed.start;
-        while at < needed.end {
-            let left = usize::try_from(needed.end - at).unwrap_or(usize::MAX);
-            if rustix::fs::sendfile(&null, file, Some(&mut at), left)? == 0 {
-                return Ok(false);
-            }
-        }
-        Ok(true)
+        Ok(!matches!(probe, Err(Errno::OPNOTSUPP | Errno::NOSYS)))
     }
+}
+
+/// Returns when `range` is in the page cache.
+pub(super) fn wait_without_copying(file: &File, range: Range<u64>) -> io::Result<()> {
+    let null = File::options().write(true).open("/dev/null")?;
+    let mut at = range.start;
+    while at < range.end {
+        let left = usize::try_from(range.end - at).unwrap_or(usize::MAX);
+        if rustix::fs::sendfile(&null, file, Some(&mut at), left)? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+    }
+    Ok(())
 }

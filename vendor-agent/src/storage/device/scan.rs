@@ -1,5 +1,8 @@
 //! Reads a segment record by record, on any medium. A torn tail ends the scan, and damage in the middle is
 //! skipped by searching for the next header. Records are not interpreted here.
+//!
+//! A bad sector is skipped in the same way, but counted wherever it is, because it may have held an acknowledged record. A piece
+//! with a readable header is returned even if its payload is unreadable, so that a scrub reports its copy.
 
 use super::record::{ClosedState, PieceHeader, RecordBody, Tombstone};
 use super::record::{
@@ -9,6 +12,7 @@ use super::record::{
 use super::{Location, Position};
 use crate::error::DeviceError;
 use serde::{Deserialize, Serialize};
+use std::cell::Cell;
 use ullage_model::ids::CopyId;
 use ullage_model::limits::BLOCK_BYTES;
 
@@ -84,6 +88,10 @@ pub struct ScanSummary {
     pub records: u64,
     /// The bytes skipped between records because they contained no valid header or payload.
     pub damaged_bytes: u64,
+    /// The number of reads that have failed.
+    pub unreadable: u64,
+    /// A read has failed after the last record in the last segment.
+    pub has_unreadable_tail: bool,
     /// The end of the last record in the last segment, including its padding.
     pub end: u64,
 }
@@ -93,6 +101,8 @@ impl ScanSummary {
     pub fn add(&mut self, later: ScanSummary) {
         self.records += later.records;
         self.damaged_bytes += later.damaged_bytes;
+        self.unreadable += later.unreadable;
+        self.has_unreadable_tail = later.has_unreadable_tail;
         self.end = later.end;
     }
 }
@@ -111,8 +121,27 @@ pub trait Source {
     /// Fills `buffer` starting at `offset`, and returns the number of bytes read.
     ///
     /// # Errors
-    /// Fails on an I/O error.
+    /// Fails with [`DeviceError::Read`] if the range has a bad sector.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<usize, DeviceError>;
+}
+
+/// Reads from a source, and counts its bad sectors instead of failing.
+struct Reader<'a> {
+    source: &'a dyn Source,
+    unreadable: Cell<u64>,
+}
+
+impl Reader<'_> {
+    /// Returns `None` if the range has a bad sector.
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<Option<usize>, DeviceError> {
+        match self.source.read_at(offset, buffer) {
+            Err(DeviceError::Read { .. }) => {
+                self.unreadable.set(self.unreadable.get() + 1);
+                Ok(None)
+            }
+            read => read.map(Some),
+        }
+    }
 }
 
 /// The result of reading at one offset of a segment.
@@ -129,7 +158,7 @@ enum RecordProbe {
 /// Passes the records of `segment`, starting at `from`, to `each`.
 ///
 /// # Errors
-/// Fails on an I/O error or if `each` fails. Damage is not an error.
+/// Fails if the device is unavailable or `each` fails. Neither damage nor a bad sector is an error.
 pub fn walk(
     source: &dyn Source,
     segment: u64,
@@ -140,6 +169,10 @@ pub fn walk(
     let mut summary = ScanSummary {
         end: from,
         ..ScanSummary::default()
+    };
+    let source = &Reader {
+        source,
+        unreadable: Cell::new(0),
     };
     let mut at = from.next_multiple_of(RECORD_ALIGN);
     loop {
@@ -159,29 +192,34 @@ pub fn walk(
                 at = found.end.offset;
                 summary.records += 1;
                 summary.end = at;
+                summary.unreadable = source.unreadable.get();
                 each(found)?;
             }
             RecordProbe::Unfinished(end) => at = end,
-            RecordProbe::Nothing => return Ok(summary),
+            RecordProbe::Nothing => {
+                summary.has_unreadable_tail = source.unreadable.get() > summary.unreadable;
+                summary.unreadable = source.unreadable.get();
+                return Ok(summary);
+            }
         }
     }
 }
 
 /// Returns whether `at` is inside a block whose remaining bytes are zeros. Any other bytes are a damaged header,
 /// which intact records may follow in the same block.
-fn is_padding(source: &dyn Source, at: u64) -> Result<bool, DeviceError> {
+fn is_padding(source: &Reader<'_>, at: u64) -> Result<bool, DeviceError> {
     let mut rest = vec![0; usize::try_from(at.next_multiple_of(BLOCK_BYTES) - at).unwrap_or_default()];
-    Ok(source.read_at(at, &mut rest)? > 0 && rest.iter().all(|byte| *byte == 0))
+    Ok(source.read_at(at, &mut rest)? > Some(0) && rest.iter().all(|byte| *byte == 0))
 }
 
 fn read_record(
-    source: &dyn Source,
+    source: &Reader<'_>,
     segment: u64,
     at: u64,
     payloads: PayloadCheck,
 ) -> Result<RecordProbe, DeviceError> {
     let mut bytes = [0; HEADER_BYTES];
-    if source.read_at(at, &mut bytes)? < HEADER_BYTES {
+    if source.read_at(at, &mut bytes)? != Some(HEADER_BYTES) {
         return Ok(RecordProbe::Nothing);
     }
     let Some(header) = Header::parse(&bytes).filter(|header| header.segment == segment) else {
@@ -198,10 +236,10 @@ fn read_record(
         None
     } else {
         let mut payload = vec![0; header.payload_bytes as usize];
-        if source.read_at(at + HEADER_BYTES as u64, &mut payload)? < payload.len() {
-            return Ok(RecordProbe::Nothing);
+        match source.read_at(at + HEADER_BYTES as u64, &mut payload)? {
+            Some(read) if read < payload.len() => return Ok(RecordProbe::Nothing),
+            read => read.map(|_| payload),
         }
-        Some(payload)
     };
     let body = match (header.kind, payload) {
         (KIND_PIECE, Some(payload)) if !verify_payload(&header.piece, &payload) => None,
@@ -227,7 +265,7 @@ fn read_record(
 
 /// Returns the first valid record at or after `from`.
 fn resync(
-    source: &dyn Source,
+    source: &Reader<'_>,
     segment: u64,
     from: u64,
     payloads: PayloadCheck,
@@ -235,12 +273,27 @@ fn resync(
     let mut buffer = vec![0; RESYNC_STEP_BYTES];
     let step = usize::try_from(RECORD_ALIGN).unwrap_or(8);
     let mut at = from;
+    // A step that has failed is read again block by block.
+    let mut failed_until = 0;
     loop {
-        let read = source.read_at(at, &mut buffer)?;
-        if read < HEADER_BYTES {
-            return Ok(RecordProbe::Nothing);
-        }
-        for offset in (0..read - 3).step_by(step) {
+        let block_end = (at + 1).next_multiple_of(BLOCK_BYTES);
+        let bytes = match at < failed_until {
+            true => usize::try_from(block_end - at).unwrap_or(step),
+            false => RESYNC_STEP_BYTES,
+        };
+        let read = match source.read_at(at, &mut buffer[..bytes])? {
+            Some(0) => return Ok(RecordProbe::Nothing),
+            Some(read) => read,
+            None if at < failed_until => {
+                at = block_end;
+                continue;
+            }
+            None => {
+                failed_until = at + RESYNC_STEP_BYTES as u64;
+                continue;
+            }
+        };
+        for offset in (0..read.saturating_sub(3)).step_by(step) {
             if buffer[offset..offset + 4] == MAGIC
                 && let found @ RecordProbe::Record(_) =
                     read_record(source, segment, at + offset as u64, payloads)?

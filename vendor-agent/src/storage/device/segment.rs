@@ -4,19 +4,17 @@
 use super::direct::{self, StagingBuffer};
 use super::reclaim::Reclaim;
 use super::record;
-use super::scan::Source;
+use super::uncached::{FOLIO_BYTES, whole_folios};
 use super::write_rate::WriteRate;
-use crate::error::DeviceError;
 use bytes::{Bytes, BytesMut};
 use rustix::fs::{Advice, FallocateFlags};
-use rustix::io::ReadWriteFlags;
+use rustix::io::{Errno, ReadWriteFlags};
 use std::fs::File;
 use std::io::{self, IoSlice, IoSliceMut};
-use std::os::unix::fs::FileExt;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
-use ullage_model::ids::DeviceId;
 use ullage_model::limits::{ALIGNED_RECORD_BYTES, BLOCK_BYTES};
 
 /// Records of at least this size, including padding, bypass the page cache during bulk writes. They share no
@@ -80,35 +78,96 @@ pub(super) fn drop_cached(file: &File) -> io::Result<()> {
     Ok(rustix::fs::fadvise(file, 0, None, Advice::DontNeed)?)
 }
 
+/// Returns the offsets that a read into `slices` covers.
+pub(super) fn span(offset: u64, slices: &[IoSliceMut<'_>]) -> Range<u64> {
+    offset..offset + slices.iter().map(|slice| slice.len() as u64).sum::<u64>()
+}
+
 /// Fills `into` with the bytes of `file` starting at `offset`. `flags` are passed to `preadv2`.
 pub(super) fn read(
     file: &File,
     mut offset: u64,
     mut into: &mut [IoSliceMut<'_>],
     flags: ReadWriteFlags,
-) -> rustix::io::Result<()> {
+) -> io::Result<()> {
     IoSliceMut::advance_slices(&mut into, 0);
     while !into.is_empty() {
-        let count = into.len().min(SLICES_PER_CALL);
-        let slices = &mut into[..count];
-        // Linux before 4.6, which many NAS boxes run, and qemu-user lack `preadv2`. That must not count as damage.
-        let result = match rustix::io::preadv2(file, slices, offset, flags) {
-            Err(rustix::io::Errno::NOSYS) if flags.is_empty() => rustix::io::preadv(file, slices, offset),
-            Err(rustix::io::Errno::NOSYS) => Err(rustix::io::Errno::OPNOTSUPP),
-            result => result,
-        };
-        match result {
-            // The file is shorter than expected.
-            Ok(0) => return Err(rustix::io::Errno::IO),
+        match read_once(file, offset, into, flags) {
+            Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
             Ok(read) => {
                 offset += read as u64;
                 IoSliceMut::advance_slices(&mut into, read);
             }
-            Err(rustix::io::Errno::INTR) => {}
-            Err(error) => return Err(error),
+            Err(Errno::INTR) => {}
+            Err(error) => return Err(error.into()),
         }
     }
     Ok(())
+}
+
+/// A failed read through the page cache.
+pub(super) struct CachedReadError {
+    pub(super) error: io::Error,
+    /// If a sector has failed, it is in this range.
+    pub(super) suspect: Range<u64>,
+}
+
+/// Like a blocking [`read`], but waits for the disk only within one block at a time. The kernel then retries a bad sector once
+/// after its read-ahead has failed, and not three times. `into` can be used again afterwards.
+pub(super) fn read_cached(
+    file: &File,
+    start: u64,
+    into: &mut [IoSliceMut<'_>],
+    is_remote: bool,
+) -> Result<(), CachedReadError> {
+    let all = span(start, into);
+    let mut slices: Vec<_> = into.iter_mut().map(|slice| IoSliceMut::new(slice)).collect();
+    let mut rest = &mut slices[..];
+    let mut offset = start;
+    IoSliceMut::advance_slices(&mut rest, 0);
+    while !rest.is_empty() && !is_remote {
+        let bytes = match read_once(file, offset, rest, ReadWriteFlags::NOWAIT) {
+            Ok(bytes @ 1..) => bytes,
+            Ok(0) | Err(Errno::AGAIN) => {
+                let in_block = usize::try_from(BLOCK_BYTES - offset % BLOCK_BYTES).unwrap_or(1);
+                let bytes = rest[0].len().min(in_block);
+                let block = &mut [IoSliceMut::new(&mut rest[0][..bytes])];
+                read(file, offset, block, ReadWriteFlags::empty()).map_err(|error| {
+                    // After a readable byte, the failed folio starts here, and a folio is aligned to its size.
+                    let suspect = match offset > start {
+                        true => offset..offset + FOLIO_BYTES.min(1 << offset.trailing_zeros()),
+                        false => whole_folios(offset..offset + 1),
+                    };
+                    CachedReadError { error, suspect }
+                })?;
+                bytes
+            }
+            // The file system has no non-blocking reads, or the read below fails too.
+            Err(_) => break,
+        };
+        offset += bytes as u64;
+        IoSliceMut::advance_slices(&mut rest, bytes);
+    }
+    read(file, offset, rest, ReadWriteFlags::empty()).map_err(|error| CachedReadError {
+        error,
+        suspect: whole_folios(all),
+    })
+}
+
+fn read_once(
+    file: &File,
+    offset: u64,
+    into: &mut [IoSliceMut<'_>],
+    flags: ReadWriteFlags,
+) -> rustix::io::Result<usize> {
+    let count = into.len().min(SLICES_PER_CALL);
+    let slices = &mut into[..count];
+    // Linux before 4.6, which many NAS boxes run, and qemu-user lack `preadv2`. That must not count as damage.
+    match rustix::io::preadv2(file, slices, offset, flags) {
+        Err(Errno::NOSYS) if flags.is_empty() => rustix::io::preadv(file, slices, offset),
+        Err(Errno::NOSYS) => Err(Errno::OPNOTSUPP),
+        result => result,
+    }
 }
 
 /// Frees all blocks of a dead aligned record except the first. Returns the number of bytes freed.
@@ -258,7 +317,7 @@ impl WriteRun {
             let mut written = match rustix::io::pwritev(file, &slices, at) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(written) => written,
-                Err(rustix::io::Errno::INTR) => continue,
+                Err(Errno::INTR) => continue,
                 Err(error) => return Err(error.into()),
             };
             at += written as u64;
@@ -273,35 +332,11 @@ impl WriteRun {
     }
 }
 
-/// A segment file as a source of records.
-pub(super) struct FileSource<'a> {
-    pub(super) device: DeviceId,
+/// A segment file of `device` as a source of records.
+pub(super) struct FileSource<'a, Device> {
+    pub(super) device: &'a Device,
     pub(super) segment: u64,
     pub(super) file: &'a File,
     /// Nothing is read at or after this offset.
     pub(super) end: u64,
-}
-
-impl Source for FileSource<'_> {
-    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<usize, DeviceError> {
-        let mut read = 0;
-        let wanted = usize::try_from(self.end.saturating_sub(offset))
-            .unwrap_or(usize::MAX)
-            .min(buffer.len());
-        while read < wanted {
-            match self.file.read_at(&mut buffer[read..wanted], offset + read as u64) {
-                Ok(0) => break,
-                Ok(bytes) => read += bytes,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => {
-                    return Err(DeviceError::Read {
-                        device: self.device,
-                        segment: self.segment,
-                        reason: error.to_string(),
-                    });
-                }
-            }
-        }
-        Ok(read)
-    }
 }

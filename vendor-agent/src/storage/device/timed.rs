@@ -45,6 +45,15 @@ impl RunningReads {
         running.values().next().map_or(0, |(_, ticks)| *ticks)
     }
 
+    /// Restarts the reads that began before a bad sector was found. A drive that returns errors is slow, but not stuck.
+    pub(super) fn restart_before(&self, failure: Option<Instant>) {
+        for read in self.0.lock().values_mut() {
+            if let Some(failure) = failure.filter(|failure| read.0 < *failure) {
+                *read = (failure, 0);
+            }
+        }
+    }
+
     pub(super) fn has_older_than(&self, age: Duration) -> bool {
         let running = self.0.lock();
         running.values().next().is_some_and(|(at, _)| at.elapsed() > age)
@@ -107,7 +116,7 @@ impl Device for TimedDevice {
         self.inner.record_scrub(ended_s)
     }
 
-    fn prefetch(&self, segment: u64, needed: Range<u64>, likely_end: u64) -> bool {
+    fn prefetch(&self, segment: u64, needed: Range<u64>, likely_end: u64) -> Result<bool, DeviceError> {
         let _running = self.reads.begin();
         self.inner.prefetch(segment, needed, likely_end)
     }
@@ -174,6 +183,10 @@ impl Device for TimedDevice {
 
     fn has_segment_of(&self, segment: u64, bytes: u64) -> bool {
         self.inner.has_segment_of(segment, bytes)
+    }
+
+    fn last_bad_sector(&self) -> Option<Instant> {
+        self.inner.last_bad_sector()
     }
 
     fn recent_shortage(&self) -> Option<String> {

@@ -9,15 +9,20 @@ use rustix::fs::{Advice, OFlags};
 use std::fs::File;
 use std::io::{self, IoSliceMut};
 use std::num::NonZeroU64;
+use std::ops::Range;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
 /// The alignment of the offset, length and buffer of a direct read. It is a multiple of the usual logical
 /// block sizes.
 const ALIGNMENT: usize = 4096;
-/// The kernel drops only folios that the range covers completely, so the range is widened to the usual
-/// largest folio.
-const FOLIO_BYTES: u64 = 2 * 1024 * 1024;
+/// The usual largest folio, which is the unit in which the page cache loads and drops data.
+pub(super) const FOLIO_BYTES: u64 = 2 * 1024 * 1024;
+
+/// Widens `bytes` to the largest folios that may contain them.
+pub(super) fn whole_folios(bytes: Range<u64>) -> Range<u64> {
+    bytes.start - bytes.start % FOLIO_BYTES..bytes.end.next_multiple_of(FOLIO_BYTES)
+}
 
 /// Fills `into` from disk with the bytes at `offset` of `file`, whose path is `path`.
 pub(super) fn read(path: &Path, file: &File, offset: u64, into: &mut [IoSliceMut<'_>]) -> io::Result<()> {
@@ -33,17 +38,12 @@ pub(super) fn read(path: &Path, file: &File, offset: u64, into: &mut [IoSliceMut
         // Another failure, such as EMFILE, is no evidence of damage, so the file that is already open is used.
         Err(_) => {}
     }
-    let start = offset - offset % FOLIO_BYTES;
-    let length = (offset + bytes as u64).next_multiple_of(FOLIO_BYTES) - start;
-    if let Err(error) = rustix::fs::fadvise(file, start, NonZeroU64::new(length), Advice::DontNeed) {
+    // The kernel drops only folios that the range covers completely.
+    let Range { start, end } = whole_folios(offset..offset + bytes as u64);
+    if let Err(error) = rustix::fs::fadvise(file, start, NonZeroU64::new(end - start), Advice::DontNeed) {
         tracing::debug!(path = %path.display(), %error, "cannot drop cached pages before a scrub read");
     }
-    Ok(super::segment::read(
-        file,
-        offset,
-        into,
-        rustix::io::ReadWriteFlags::empty(),
-    )?)
+    super::segment::read(file, offset, into, rustix::io::ReadWriteFlags::empty())
 }
 
 fn read_aligned(file: &File, offset: u64, bytes: usize, into: &mut [IoSliceMut<'_>]) -> io::Result<()> {

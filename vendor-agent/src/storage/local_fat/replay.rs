@@ -60,7 +60,7 @@ impl LocalFat {
             return Err(error);
         }
         let summary = scanned?;
-        if summary.damaged_bytes > 0 {
+        if summary.damaged_bytes > 0 || summary.unreadable > 0 {
             self.damaged_devices.lock().insert(id);
         }
         Ok(summary)
@@ -81,7 +81,12 @@ impl LocalFat {
                 Ok(())
             });
             match scanned {
-                Ok(_) => drop(self.apply(device.id(), &records, indexed)?),
+                Ok(summary) => {
+                    if summary.unreadable > 0 {
+                        self.damaged_devices.lock().insert(device.id());
+                    }
+                    self.apply(device.id(), &records, indexed)?;
+                }
                 // The compactor keeps such a segment.
                 Err(error @ DeviceError::Read { .. }) => {
                     tracing::error!(%error, "cannot index a segment")

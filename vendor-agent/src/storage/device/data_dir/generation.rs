@@ -11,6 +11,7 @@ use super::identity::ignore_not_found;
 use crate::error::AgentError;
 use crate::storage::device::clone_marker;
 use crate::storage::device::files::sync_directory;
+use rustix::io::Errno;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
@@ -102,7 +103,14 @@ fn overwrite(directory: &Path, name: &str, bytes: &[u8]) -> Result<(), AgentErro
             .create(true)
             .truncate(false)
             .open(&path)?;
-        file.write_all_at(bytes, 0)?;
+        file.write_all_at(bytes, 0).or_else(|error| {
+            // Overwriting a part of a block first reads it.
+            if Errno::from_io_error(&error) != Some(Errno::IO) {
+                return Err(error);
+            }
+            file.set_len(0)?;
+            file.write_all_at(bytes, 0)
+        })?;
         file.sync_all()
     };
     write().map_err(AgentError::file("write", &path))?;

@@ -22,8 +22,10 @@
 //! newest are complete. Segment ids only increase. Without `fallocate`, a segment grows as it is written.
 
 mod backups;
+mod bad_sectors;
 mod checks;
 mod fault;
+mod reads;
 mod reserve;
 mod roll;
 mod scrub_date;
@@ -49,6 +51,7 @@ use crate::error::{AgentError, DeviceError};
 use crate::keep_free::KeepFree;
 use crate::storage::device::files::sync_directory;
 use crate::storage::device::marker::{self, DeviceMarker};
+use bad_sectors::{BadSectors, Blocks};
 use bytes::Bytes;
 use checks::LastCheck;
 use parking_lot::Mutex;
@@ -144,6 +147,7 @@ pub struct DirectoryDevice {
     block_device: Option<BlockDevice>,
     is_solid_state: bool,
     read_ahead: ReadAhead,
+    bad_sectors: BadSectors,
     last_marker_read: LastCheck,
     last_trial_write: LastCheck,
     backups: Mutex<BackupDirectory>,
@@ -223,6 +227,7 @@ impl DirectoryDevice {
             shortage: Mutex::default(),
             is_solid_state: block_device.as_ref().is_some_and(BlockDevice::is_solid_state),
             read_ahead: ReadAhead::of(block_device.as_ref()),
+            bad_sectors: BadSectors::default(),
             block_device,
             last_marker_read: LastCheck::default(),
             last_trial_write: LastCheck::default(),
@@ -364,7 +369,9 @@ impl DirectoryDevice {
     ) -> Result<DurableBatch, DeviceError> {
         let mut locations = Vec::with_capacity(records.len());
         let mut batch: Option<Batch> = None;
-        let mut at = slot.as_ref().map_or(0, |active| active.at);
+        let mut at = slot.as_ref().map_or(0, |active| {
+            self.append_offset(active.segment, &active.output.file, active.at)
+        });
         for record in records {
             let payload = record.payload();
             let payload_bytes: usize = payload.iter().map(Bytes::len).sum();
@@ -421,18 +428,21 @@ impl DirectoryDevice {
         })
     }
 
-    /// Returns how many bytes of records are missing just before `indexed`, because its segment was truncated or
-    /// replaced with an older version.
-    fn missing_bytes(&self, indexed: Position) -> Result<u64, DeviceError> {
+    /// Checks the segment of `indexed` up to that position. Its damaged bytes are those of the last records, if the segment was
+    /// truncated or replaced with an older version.
+    fn check_indexed(&self, indexed: Position) -> Result<ScanSummary, DeviceError> {
+        let mut summary = ScanSummary::default();
         let Some(length) = self.table.lock().size(indexed.segment).map(|size| size.length) else {
-            return Ok(0);
+            return Ok(summary);
         };
         match self.list_records(indexed.segment, 0..indexed.offset, &mut |_| Ok(())) {
-            Ok(found) => Ok(indexed.offset.saturating_sub(found.end.min(length))),
-            // A bad sector must not keep the whole device offline. The scrub finds the copies that it affects.
-            Err(DeviceError::Read { .. }) => Ok(indexed.offset),
-            Err(error) => Err(error),
+            Ok(found) if found.unreadable > 0 => summary.unreadable = found.unreadable,
+            Ok(found) => summary.damaged_bytes = indexed.offset.saturating_sub(found.end.min(length)),
+            // One segment must not keep the whole device offline. The scrub finds the copies that it held.
+            Err(DeviceError::Read { .. }) => summary.damaged_bytes = indexed.offset,
+            Err(error) => return Err(error),
         }
+        Ok(summary)
     }
 
     fn scan_file(
@@ -445,7 +455,7 @@ impl DirectoryDevice {
         let file = self.file(segment)?;
         walk(
             &FileSource {
-                device: self.id,
+                device: self,
                 segment,
                 file: &file,
                 end: range.end,
@@ -497,15 +507,8 @@ impl Device for DirectoryDevice {
         written
     }
 
-    fn prefetch(&self, segment: u64, needed: Range<u64>, likely_end: u64) -> bool {
-        let load = |file: Arc<File>| {
-            let loaded = self.read_ahead.load(&file, needed, likely_end);
-            loaded.unwrap_or_else(|error| {
-                tracing::debug!(device = %self.id, segment, %error, "cannot prefetch a record");
-                false
-            })
-        };
-        !self.file_system.is_remote() && self.file(segment).is_ok_and(load)
+    fn prefetch(&self, segment: u64, needed: Range<u64>, likely_end: u64) -> Result<bool, DeviceError> {
+        self.load_range(segment, needed, likely_end)
     }
 
     fn is_spinning(&self) -> bool {
@@ -519,25 +522,16 @@ impl Device for DirectoryDevice {
         into: &mut [IoSliceMut<'_>],
         wait: Wait,
     ) -> Result<(), DeviceError> {
-        if wait == Wait::Never && (self.file_system.is_remote() || !self.files.lock().contains_key(&segment))
-        {
-            return Err(DeviceError::WouldWait { device: self.id });
+        if wait != Wait::Never {
+            return self.read_blocking(segment, &*self.file(segment)?, offset, into, wait);
         }
-        let file = self.file(segment)?;
-        let flags = match wait {
-            Wait::ForMedium => ReadWriteFlags::empty(),
-            Wait::Never => ReadWriteFlags::NOWAIT,
-            Wait::BypassCache => {
-                let path = self.segments_path.join(segment::file_name(segment));
-                return super::uncached::read(&path, &file, offset, into)
-                    .map_err(|error| self.read_fault(segment, &error));
-            }
-        };
-        segment::read(&file, offset, into, flags).map_err(|error| match wait {
-            // Classifying the error reads from the disk, so the caller must repeat the read where it may block.
-            Wait::Never => DeviceError::WouldWait { device: self.id },
-            _ => self.read_fault(segment, &error.into()),
-        })
+        // Even a read that does not wait starts the kernel's read-ahead.
+        let blocks = Blocks::covering(segment, segment::span(offset, into));
+        let may_try = !self.file_system.is_remote() && !self.bad_sectors.is_near_failure(blocks);
+        let file = self.files.lock().get(&segment).filter(|_| may_try).cloned();
+        // Classifying an error reads from the disk, so the caller must repeat the read where it may block.
+        file.and_then(|file| segment::read(&file, offset, into, ReadWriteFlags::NOWAIT).ok())
+            .ok_or(DeviceError::WouldWait { device: self.id })
     }
 
     fn release(&self, locations: &[Location]) -> Result<u64, DeviceError> {
@@ -594,11 +588,8 @@ impl Device for DirectoryDevice {
             table.next = table.next.max(from.segment.saturating_add(1));
             (table.list(from.segment..=u64::MAX), table.unsynced)
         };
-        let missing_bytes = self.missing_bytes(from)?;
-        let mut summary = ScanSummary {
-            damaged_bytes: missing_bytes,
-            ..ScanSummary::default()
-        };
+        let mut summary = self.check_indexed(from)?;
+        let missing_bytes = summary.damaged_bytes;
         for SegmentInfo { segment, .. } in segments {
             let start = if segment == from.segment { from.offset } else { 0 };
             if unsynced != Some(segment) {
@@ -608,13 +599,19 @@ impl Device for DirectoryDevice {
             let file = self.file(segment)?;
             segment::drop_cached(&file).map_err(|error| self.io_fault("sync a segment file", &error))?;
             let found = self.scan_file(segment, start..u64::MAX, PayloadCheck::Verified, each)?;
+            let end = if found.has_unreadable_tail {
+                // A bad sector may hide acknowledged records, so what follows the last readable one is no torn write.
+                self.length(segment, &file)?
+            } else {
+                self.keep_tail(segment, &file, found.end);
+                // An older version of the segment has only preallocated space where the index expects records. Its length must show that.
+                let written = start.saturating_sub(missing_bytes);
+                let is_rolled_back = found.end == start && tails::is_blank(&file, written..start);
+                if is_rolled_back { written } else { found.end }
+            };
             // The records that were found may be only in the page cache. Seal the segment, because they
             // count as durable from now on.
-            self.keep_tail(segment, &file, found.end);
-            // An older version of the segment has only preallocated space where the index expects records. Its length must show that.
-            let written = start.saturating_sub(missing_bytes);
-            let is_rolled_back = found.end == start && tails::is_blank(&file, written..start);
-            self.seal(segment, &file, if is_rolled_back { written } else { found.end })?;
+            self.seal(segment, &file, end)?;
             // Records are written before the segment's name is synced, and the process may have died in between.
             fsync::open_directory(&self.open_directory()?)
                 .map_err(|error| self.io_fault("sync the segment directory", &error))?;
@@ -669,6 +666,10 @@ impl Device for DirectoryDevice {
             .lock()
             .size(segment)
             .is_some_and(|size| size.length >= bytes)
+    }
+
+    fn last_bad_sector(&self) -> Option<Instant> {
+        self.bad_sectors.last_failure()
     }
 
     fn recent_shortage(&self) -> Option<String> {

@@ -176,8 +176,9 @@ impl DirectoryDevice {
 
     /// Durably truncates `segment` after its last record, which frees the unused space.
     pub(super) fn seal(&self, segment: u64, file: &File, end: u64) -> Result<(), DeviceError> {
-        let sealed = file
-            .set_len(end)
+        // Truncating reads the last block even if the length stays the same, and that block may be unreadable.
+        let has_length = file.metadata().is_ok_and(|found| found.len() == end);
+        let sealed = if has_length { Ok(()) } else { file.set_len(end) }
             .and_then(|()| file.sync_all())
             .and_then(|()| file.metadata());
         let metadata = sealed.map_err(|error| self.io_fault("seal a segment file", &error))?;

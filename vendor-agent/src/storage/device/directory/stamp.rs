@@ -2,8 +2,8 @@
 
 use super::DirectoryDevice;
 use crate::error::AgentError;
-use crate::storage::device::WritePurpose;
-use std::io;
+use crate::storage::device::{WritePurpose, uncached};
+use std::io::{self, IoSliceMut};
 use std::path::Path;
 use ullage_files::vfs::{Backend as _, Open, Os};
 use ullage_files::{fsync, whole_file};
@@ -17,9 +17,19 @@ pub(super) fn read(device: &Path) -> Option<Slot> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(error) => {
             tracing::warn!(%error, file = %path.display(), "cannot read the last position of the metadata; replacing it");
-            None
+            read_surviving_slot(&path)
         }
     }
+}
+
+/// The page cache loads both slots together, although a bad sector affects only one.
+fn read_surviving_slot(path: &Path) -> Option<Slot> {
+    let file = std::fs::File::open(path).ok()?;
+    [0, SLOT_BYTES as u64].into_iter().find_map(|offset| {
+        let mut slot = [0; SLOT_BYTES];
+        uncached::read(path, &file, offset, &mut [IoSliceMut::new(&mut slot)]).ok()?;
+        Slot::newest(&slot)
+    })
 }
 
 pub(super) fn write(device: &DirectoryDevice, seen: &SignedPosition) -> Result<(), AgentError> {

@@ -4,12 +4,13 @@
 //! the next reader scans the segment and requests a new one. Every scrub reads all summaries.
 
 use super::DirectoryDevice;
+use super::bad_sectors::Blocks;
 use crate::error::DeviceError;
-use crate::storage::device::WritePurpose;
 use crate::storage::device::scan::{PayloadCheck, ScanSummary, ScannedRecord};
 use crate::storage::device::summary::{Summary, gapless_end, trailer_start};
+use crate::storage::device::{Wait, WritePurpose};
 use std::fs::File;
-use std::io;
+use std::io::{self, IoSliceMut};
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use ullage_model::limits::BLOCK_BYTES;
@@ -47,7 +48,7 @@ impl DirectoryDevice {
         Ok(totals)
     }
 
-    /// Scans the segment. A bad sector in its trailer is no error.
+    /// Scans the segment. A bad sector in its trailer does not count as damage.
     fn scan_headers(
         &self,
         segment: u64,
@@ -60,10 +61,9 @@ impl DirectoryDevice {
         let mut totals = self.scan_file(segment, before, PayloadCheck::Trusted, each)?;
         if let Some(start) = start {
             // A truncated file can have the length of one with a trailer, so there may be more records.
-            match self.scan_file(segment, totals.end..range.end, PayloadCheck::Trusted, each) {
-                Ok(rest) => totals.add(rest),
-                Err(DeviceError::Read { .. }) if totals.end.next_multiple_of(BLOCK_BYTES) == start => {}
-                Err(error) => return Err(error),
+            let rest = self.scan_file(segment, totals.end..range.end, PayloadCheck::Trusted, each)?;
+            if rest.records > 0 || totals.end.next_multiple_of(BLOCK_BYTES) != start {
+                totals.add(rest);
             }
         }
         Ok(totals)
@@ -76,7 +76,14 @@ impl DirectoryDevice {
             return Ok(None);
         };
         let mut bytes = vec![0; usize::try_from(length - start).unwrap_or_default()];
-        let error = file.read_exact_at(&mut bytes, start).err();
+        let read = self.read_blocking(
+            segment,
+            &file,
+            start,
+            &mut [IoSliceMut::new(&mut bytes)],
+            Wait::ForMedium,
+        );
+        let error = read.err();
         let summary = Summary::decode(&bytes, segment, start);
         if summary.is_none() {
             tracing::info!(device = %self.id, segment, ?error, "the summary of a segment is incomplete or damaged; scanning the segment instead");
@@ -114,6 +121,9 @@ impl DirectoryDevice {
             false if records.last().is_none_or(|last| last.end.offset > length) => return Ok(scanned),
             false => (Summary::Omitted, length),
         };
+        if kept < length {
+            self.bad_sectors.forget(Blocks::covering(segment, kept..length));
+        }
         // The segment works without a summary, so a failure does not take the device out of service.
         if let Err(error) = append(&file, kept, segment, &summary) {
             tracing::warn!(device = %self.id, segment, %error, "cannot write the summary of a segment; the next scrub retries");
@@ -121,7 +131,7 @@ impl DirectoryDevice {
         Ok(scanned)
     }
 
-    fn length(&self, segment: u64, file: &File) -> Result<u64, DeviceError> {
+    pub(super) fn length(&self, segment: u64, file: &File) -> Result<u64, DeviceError> {
         let metadata = file
             .metadata()
             .map_err(|error| self.read_fault(segment, &error))?;
@@ -133,6 +143,10 @@ impl DirectoryDevice {
 fn append(file: &File, kept: u64, segment: u64, summary: &Summary) -> io::Result<()> {
     let start = kept.next_multiple_of(BLOCK_BYTES);
     let trailer = summary.encode(segment, start).map_err(io::Error::other)?;
+    // Overwriting a part of a block would first read it, and the old trailer may have a bad sector.
+    if file.metadata()?.len() > start {
+        file.set_len(start)?;
+    }
     // The length is set first, so that an interrupted write is still recognised as a trailer.
     file.set_len(start + trailer.len() as u64)?;
     file.write_all_at(&trailer, start)
