@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use ullage_model::fat::margin::Tolerated;
+use ullage_model::health::{Code, HealthReport, Subject};
 use ullage_model::units::{count, format_bytes};
 use ullage_protocol::protection::ProtectionReport;
 
@@ -41,9 +42,46 @@ pub struct FailuresTolerated {
     pub disks: u32,
     /// The number of machines.
     pub machines: u32,
+    /// Some drives cannot be identified, so more disks may be tolerated. The finding `drives_unknown` names the paths.
+    pub drives_unknown: bool,
 }
 
 impl Protection {
+    #[must_use]
+    pub fn new(report: ProtectionReport, health: &HealthReport) -> Self {
+        let unknown = || {
+            health
+                .findings
+                .iter()
+                .filter(|finding| finding.is(Code::DrivesUnknown))
+        };
+        let failures = |Tolerated { disks, machines }, drives_unknown| FailuresTolerated {
+            disks,
+            machines,
+            drives_unknown,
+        };
+        Self {
+            layout: report.layout.to_string(),
+            written_as: report.written_as.map(|layout| layout.to_string()),
+            usable_bytes: report.usable_bytes,
+            disks: report.disks,
+            disks_online: report.disks_online,
+            machines: report.machines,
+            machines_online: report.machines_online,
+            // The finding about `--data` has the metadata node as its subject.
+            data: failures(
+                report.data,
+                unknown().any(|finding| finding.subject == Subject::Cluster),
+            ),
+            // Several voters are on separate machines, so their drives do not matter.
+            metadata: failures(
+                report.metadata,
+                report.metadata.machines == 0 && unknown().next().is_some(),
+            ),
+            checking: report.checking,
+        }
+    }
+
     /// Returns the labelled lines that `ullage admin status` and the banner of a node show.
     #[must_use]
     pub fn lines(&self) -> [(&'static str, String); 3] {
@@ -81,29 +119,13 @@ impl Protection {
 
 impl FailuresTolerated {
     fn phrase(&self) -> String {
-        let disks = count(self.disks, "failed disk");
+        let bound = if self.drives_unknown { "at least " } else { "" };
+        let disks = format!("{bound}{}", count(self.disks, "failed disk"));
         match (self.disks, self.machines) {
+            (0, 0) if self.drives_unknown => "unknown".to_owned(),
             (0, 0) => "no failure".to_owned(),
             (_, 0) => format!("{disks}, no machine"),
             (_, machines) => format!("{disks} or {}", count(machines, "machine")),
-        }
-    }
-}
-
-impl From<ProtectionReport> for Protection {
-    fn from(report: ProtectionReport) -> Self {
-        let failures = |Tolerated { disks, machines }| FailuresTolerated { disks, machines };
-        Self {
-            layout: report.layout.to_string(),
-            written_as: report.written_as.map(|layout| layout.to_string()),
-            usable_bytes: report.usable_bytes,
-            disks: report.disks,
-            disks_online: report.disks_online,
-            machines: report.machines,
-            machines_online: report.machines_online,
-            data: failures(report.data),
-            metadata: failures(report.metadata),
-            checking: report.checking,
         }
     }
 }

@@ -296,7 +296,9 @@ impl RepairOverview {
             summary,
             healthy: verdict == Verdict::Healthy,
             checking: verdict == Verdict::Checking,
-            protection: reply.protection.map(Into::into),
+            protection: reply
+                .protection
+                .map(|protection| crate::protection::Protection::new(protection, &report)),
             chunks: reply
                 .chunks
                 .map(|counts| ChunkHealth::new(counts, report.unreadable)),

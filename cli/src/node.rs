@@ -68,8 +68,8 @@ fn print(notice: Notice<'_>) {
             file.display()
         ),
         Notice::Starting { config, former } => print_banner(config, former),
-        Notice::Protection(report) => {
-            let lines = Protection::from(report)
+        Notice::Protection(report, health) => {
+            let lines = Protection::new(report, &health)
                 .lines()
                 .map(|(label, text)| format!("{label:14}{text}"));
             // Unlike the rest of the banner, this is printed while the node serves, so a failure must not change its exit status.

@@ -654,6 +654,8 @@ export interface Extension {
 export interface FailuresTolerated {
   /** The number of disks. Paths on one drive count as one disk. */
   disks: number;
+  /** Some drives cannot be identified, so more disks may be tolerated. The finding `drives_unknown` names the paths. */
+  drives_unknown: boolean;
   /** The number of machines. */
   machines: number;
 }

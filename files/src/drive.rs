@@ -1,10 +1,12 @@
-//! What sysfs reports about the block devices below a file system. Partitions and logical volumes of one drive count as one disk.
+//! What sysfs reports about the block devices below a file system. Partitions, logical volumes, arrays and Btrfs file systems
+//! resolve to the set of drives below them. Sysfs ends at a virtual disk, a loop device or a RAID controller, so each counts as a drive.
 
 use crate::whole_file;
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+pub(crate) const SYSFS: &str = "/sys";
 const BY_NUMBER: &str = "/sys/dev/block";
 
 /// The entries in sysfs of a block device and of those below it, as with LVM or LUKS. It ends at an array, which may survive the loss
@@ -53,29 +55,44 @@ impl BlockDevice {
     }
 }
 
-/// Returns the drive's entry in sysfs. `number` is the mount's `MAJOR:MINOR`, which on Btrfs is not that of its `source`.
-pub(crate) fn find(number: &str, source: &str) -> Option<PathBuf> {
-    below(&Path::new(BY_NUMBER).join(number)).or_else(|| {
-        let name = source.strip_prefix("/dev/")?;
-        match Path::new(source).metadata() {
-            Ok(node) => below(&entry_of(node.rdev())),
-            // A container has sysfs, but no device nodes.
-            Err(_) => below(&Path::new("/sys/class/block").join(name)),
-        }
-    })
+/// Returns the drives below the block device with the number `MAJOR:MINOR`, or `None` if any is unknown.
+pub(crate) fn below_number(sysfs: &Path, number: &str) -> Option<BTreeSet<String>> {
+    below(&sysfs.join("dev/block").join(number))
 }
 
-/// An array over several drives counts as a drive of its own.
-fn below(entry: &Path) -> Option<PathBuf> {
+/// Returns the drives of the Btrfs file system that was mounted from `source`, which is only one of its devices.
+pub(crate) fn below_btrfs(sysfs: &Path, source: &str) -> Option<BTreeSet<String>> {
+    let name = source.strip_prefix("/dev/")?;
+    let entry = match Path::new(source).metadata() {
+        Ok(node) => entry_of(node.rdev()),
+        // A container has sysfs, but no device nodes.
+        Err(_) => sysfs.join("class/block").join(name),
+    };
+    let entry = entry.canonicalize().ok()?;
+    let name = entry.file_name()?;
+    let mut lists = entries(&sysfs.join("fs/btrfs")).map(|file_system| file_system.join("devices"));
+    below_all(entries(&lists.find(|devices| devices.join(name).exists())?))
+}
+
+fn below(entry: &Path) -> Option<BTreeSet<String>> {
     let entry = entry.canonicalize().ok()?;
     if entry.join("partition").exists() {
         return below(entry.parent()?);
     }
-    let mut drives: BTreeSet<PathBuf> = members(&entry).filter_map(|member| below(&member)).collect();
-    match drives.len() {
-        1 => drives.pop_first(),
-        _ => Some(entry),
+    if members(&entry).next().is_some() {
+        return below_all(members(&entry));
     }
+    let name = entry.file_name()?.display().to_string();
+    let is_memory = name.starts_with("ram") || name.starts_with("zram");
+    (!is_memory).then(|| [name].into())
+}
+
+fn below_all(devices: impl Iterator<Item = PathBuf>) -> Option<BTreeSet<String>> {
+    let mut drives = BTreeSet::new();
+    for device in devices {
+        drives.extend(below(&device)?);
+    }
+    Some(drives)
 }
 
 /// Virtio disks claim to be rotational whatever stores them.
@@ -96,12 +113,12 @@ fn entry_of(device: u64) -> PathBuf {
 
 /// Returns the devices directly below a volume or an array.
 fn members(entry: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    let listing = std::fs::read_dir(entry.join("slaves"));
-    listing
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|member| member.path())
+    entries(&entry.join("slaves"))
+}
+
+fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let listing = std::fs::read_dir(directory);
+    listing.into_iter().flatten().flatten().map(|entry| entry.path())
 }
 
 fn queue_setting(entry: &Path, name: &str) -> Option<u64> {
@@ -116,34 +133,56 @@ fn attribute(entry: &Path, name: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use super::{below_btrfs, below_number};
+    use std::collections::BTreeSet;
     use std::fs;
 
+    /// The links are those that the kernel's `bd_link_disk_holder` and `btrfs_sysfs_add_device` create.
     #[test]
-    fn partitions_and_volumes_resolve_to_their_drive() -> std::io::Result<()> {
+    fn partitions_volumes_arrays_and_btrfs_resolve_to_their_drives() -> std::io::Result<()> {
         let directory = tempfile::tempdir()?;
-        let root = directory.path().canonicalize()?;
-        for partition in ["sda/sda1", "sda/sda2", "sdb/sdb1"] {
-            fs::create_dir_all(root.join(partition))?;
-            fs::write(root.join(partition).join("partition"), "1")?;
+        let sysfs = directory.path();
+        let device = |path: &str| sysfs.join("devices").join(path);
+        for partition in ["a/a1", "a/a2", "b/b1", "b/b2", "c/c1", "md0/md0p1"] {
+            fs::create_dir_all(device(partition))?;
+            fs::write(device(partition).join("partition"), "1")?;
         }
-        for (volume, member) in [
-            ("dm-0", "sda/sda1"),
-            ("dm-0", "sda/sda2"),
-            ("md0", "sda/sda1"),
-            ("md0", "sdb/sdb1"),
-            ("dm-1", "md0"),
+        for (list, members) in [
+            ("devices/linear/slaves", &["a/a1", "a/a2"][..]),
+            ("devices/spanning/slaves", &["a/a2", "c/c1"]),
+            ("devices/md0/slaves", &["a/a1", "b/b1"]),
+            ("devices/crypt/slaves", &["md0/md0p1"]),
+            ("devices/cached/slaves", &["b/b2", "zram0"]),
+            ("fs/btrfs/first/devices", &["b/b2", "spanning"]),
+            ("fs/btrfs/second/devices", &["c/c1"]),
+            ("fs/btrfs/features", &[]),
+            ("class/block", &["b/b2", "c/c1", "a/a1"]),
+            (
+                "dev/block",
+                &["a/a2", "b", "linear", "spanning", "crypt", "cached"],
+            ),
         ] {
-            let members = root.join(volume).join("slaves");
-            fs::create_dir_all(&members)?;
-            std::os::unix::fs::symlink(root.join(member), members.join(member.replace('/', "-")))?;
+            fs::create_dir_all(sysfs.join(list))?;
+            for member in members.iter().copied().map(device) {
+                fs::create_dir_all(&member)?;
+                let name = member.file_name().expect("a name");
+                std::os::unix::fs::symlink(&member, sysfs.join(list).join(name))?;
+            }
         }
-        for (entry, drive) in [
-            ("sda/sda2", "sda"),
-            ("sdb", "sdb"),
-            ("dm-0", "sda"),
-            ("dm-1", "md0"),
+        let text = |drives: Option<BTreeSet<String>>| drives.map_or("unknown".to_owned(), String::from_iter);
+        for (number, expected) in [
+            ("a2", "a"),
+            ("b", "b"),
+            ("linear", "a"),
+            ("spanning", "ac"),
+            ("crypt", "ab"),
+            ("cached", "unknown"),
+            ("0:27", "unknown"),
         ] {
-            assert_eq!(super::below(&root.join(entry)), Some(root.join(drive)), "{entry}");
+            assert_eq!(text(below_number(sysfs, number)), expected, "{number}");
+        }
+        for (source, expected) in [("/dev/b2", "abc"), ("/dev/c1", "c"), ("/dev/a1", "unknown")] {
+            assert_eq!(text(below_btrfs(sysfs, source)), expected, "{source}");
         }
         Ok(())
     }

@@ -11,5 +11,6 @@ pub mod limits;
 pub mod lock_id;
 pub mod mounts;
 pub mod rocksdb_records;
+pub mod spin_up;
 pub mod vfs;
 pub mod whole_file;

@@ -5,9 +5,9 @@ use std::time::Duration;
 /// A disk may have spun down this long after its last write.
 pub const SLEEPS_AFTER: Duration = Duration::from_secs(60);
 /// How long a sleeping disk may need to spin up.
-pub const SPIN_UP: Duration = Duration::from_secs(20);
+pub const SPIN_UP: Duration = Duration::from_secs(30);
 /// How long an operation waits for a disk that may be asleep: the spin-up, and a margin for the operation itself.
-pub const SPIN_UP_TIMEOUT: Duration = SPIN_UP.saturating_add(Duration::from_secs(10));
+pub const SPIN_UP_TIMEOUT: Duration = SPIN_UP.saturating_add(Duration::from_secs(5));
 /// How long an unused thread of a Tokio blocking pool is kept. It exceeds the intervals of an idle node's checks, which would
 /// otherwise start a thread each time.
 pub const BLOCKING_THREAD_TTL: Duration = Duration::from_secs(90);

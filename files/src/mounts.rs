@@ -5,6 +5,7 @@
 
 use crate::{drive, whole_file};
 use parking_lot::Mutex;
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd as _;
@@ -26,12 +27,14 @@ struct Table {
     mounts: Vec<Mount>,
 }
 
-/// How a path is mounted, and on which drive.
+/// How a path is mounted, and on which drives.
 #[derive(Clone, Debug)]
 pub struct Location {
     pub kind: Kind,
-    /// The name of the drive, or else of the file system.
-    pub drive: Option<String>,
+    /// `None` if they cannot be identified, as with tmpfs, ZFS, FUSE and network file systems.
+    pub drives: Option<BTreeSet<String>>,
+    /// A name that all paths on the file system or ZFS pool have in common.
+    pub file_system: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,7 +69,8 @@ impl Location {
         let Some(mount) = Mount::containing(&resolved) else {
             return Self {
                 kind: Kind::Doubtful("/proc/self/mountinfo does not show its file system".to_owned()),
-                drive: None,
+                drives: None,
+                file_system: None,
             };
         };
         let fstab = read(Path::new("/etc/fstab"));
@@ -74,15 +78,18 @@ impl Location {
         let ancestors = path.ancestors().chain(resolved.ancestors());
         let planned = ancestors.filter(|it| is_in_fstab(&fstab, it) || has_mount_unit(it));
         let planned: Vec<PathBuf> = planned.map(resolve).collect();
-        let entry = drive::find(&mount.number, &mount.source);
-        let drive = match entry.as_deref().and_then(Path::file_name) {
-            Some(name) => name.display().to_string(),
-            None if let Some(pool) = mount.zfs_pool() => format!("zfs {pool}"),
-            None => format!("{} {}", mount.file_system, mount.number),
-        };
+        let sysfs = Path::new(drive::SYSFS);
         Self {
             kind: mount.classify(&resolved, &planned),
-            drive: Some(drive),
+            drives: match mount.file_system.as_str() {
+                "btrfs" => drive::below_btrfs(sysfs, &mount.source),
+                _ => drive::below_number(sysfs, &mount.number),
+            },
+            file_system: Some(format!(
+                "{} {}",
+                mount.file_system,
+                mount.zfs_pool().unwrap_or(&mount.number)
+            )),
         }
     }
 }

@@ -162,6 +162,8 @@ codes! {
     MachineNameConflict = "machine_name_conflict", Warning, unhealthy: false;
     /// A disk of the store is missing, hung, failed, read-only or offline.
     DiskFailed = "disk_failed", Warning, unhealthy: true;
+    /// A disk of the store is not in service yet, because its node has just started or is rebuilding its index.
+    DiskStarting = "disk_starting", Info, unhealthy: true;
     /// A `--disk` path has not become a disk of the store.
     DiskUnused = "disk_unused", Warning, unhealthy: false;
     /// A disk was replaced, and its data is being rebuilt.
@@ -170,6 +172,8 @@ codes! {
     DiskDraining = "disk_draining", Info, unhealthy: false;
     /// Several `--disk` paths are on one drive or file system, so they fail together.
     DisksShareDrive = "disks_share_drive", Warning, unhealthy: false;
+    /// The drives below a `--disk` path or `--data` cannot be identified, so it may fail together with any other.
+    DrivesUnknown = "drives_unknown", Info, unhealthy: false;
 
     /// A device is missing, unresponsive or read-only.
     DeviceFailed = "device_failed", Warning, unhealthy: true;

@@ -136,6 +136,8 @@ pub const HISTORY_LEVEL: u32 = 9;
 pub const CLOCK_CORRECTION_LEVEL: u32 = 9;
 /// The shards of a small chunk may be shorter than `limits::SHARD_FRAMES_MIN`.
 pub const SHORT_SHARDS_LEVEL: u32 = 9;
+/// Nodes that support this level report sets of drives, late mounts and indexing, whatever the cluster's level.
+pub const DRIVE_SETS_LEVEL: u32 = 9;
 /// On a full disk, the Raft log continues in its overflow file.
 pub const LOG_OVERFLOW_LEVEL: u32 = 9;
 /// Metadata nodes report their free space to the leader.

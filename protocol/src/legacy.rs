@@ -3,5 +3,6 @@
 
 pub mod cluster;
 pub mod heartbeat;
+pub mod machine;
 pub mod session;
 mod untyped_rejections;

@@ -2,6 +2,7 @@
 //! vendor that could send a heartbeat.
 
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use ullage_model::codec::versioned;
 use ullage_model::ids::VendorId;
 
@@ -15,13 +16,11 @@ pub struct MachineReport {
     pub machine: String,
     /// The advertised address of its metadata node, if it has one.
     pub metad: Option<String>,
-    /// The drive that holds `--data`: see [`PathReport::drive`].
-    pub data_drive: Option<String>,
+    /// The drives below `--data`.
+    pub data_drives: Drives,
     /// One entry for each `--disk`.
     pub disks: Vec<PathReport>,
 }
-
-versioned!(MachineReport);
 
 /// The state of one `--disk` path.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,10 +31,40 @@ pub struct PathReport {
     pub cause: String,
     /// The vendor that runs on the path, or last ran on it.
     pub vendor: Option<VendorId>,
-    /// The physical drive where that is known, and otherwise the file system. Paths of one machine with the same value fail together.
-    pub drive: Option<String>,
+    pub drives: Drives,
     /// The I/O errors and damaged copies that the disk has had since the node started.
     pub errors: u64,
+    /// The node has just started, and it is no fault yet if the disk is not mounted or not in service.
+    pub is_booting: bool,
+    /// Set while the disk is starting, and the rebuild of its index makes progress.
+    pub indexing: Option<Indexing>,
+}
+
+/// What stores a file system. Paths of one machine that have a name in common fail together.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Drives {
+    /// The names of the drives if they are known, and otherwise the name of the file system, if any.
+    pub names: BTreeSet<String>,
+    /// If it is false, the file system may be on any drive of the machine.
+    pub is_known: bool,
+}
+
+impl Drives {
+    #[must_use]
+    pub fn single(name: &str) -> Self {
+        Self {
+            names: [name.to_owned()].into(),
+            is_known: true,
+        }
+    }
+}
+
+/// The progress of a vendor that rebuilds its index from its disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Indexing {
+    /// A node that has lost `--data` lacks [`PathReport::vendor`] until the vendor has registered.
+    pub vendor: VendorId,
+    pub seconds_left: u64,
 }
 
 /// Whether a `--disk` path is in use.

@@ -35,6 +35,7 @@ use ullage_model::ids::{ClusterId, CopyId, DeviceId, VendorId};
 use ullage_model::signature::PublicKey;
 use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, DownloadConfirmation, ReadRequest};
 use ullage_protocol::frames::CopyKey;
+use ullage_protocol::machine::Indexing;
 use ullage_protocol::proof::{ProveReply, ProveRequest};
 use ullage_protocol::rebuild::ShardReadRequest;
 
@@ -56,12 +57,21 @@ pub struct Agent {
 pub(crate) struct OpenFiles {
     pub(crate) mounts: Mounts,
     index: Arc<Mutex<Weak<LocalFat>>>,
+    vendor: Arc<Mutex<Option<VendorId>>>,
 }
 
 impl OpenFiles {
     /// Every thread that may still write or remove a segment holds the index.
     pub(crate) fn is_index_open(&self) -> bool {
         self.index.lock().strong_count() > 0
+    }
+
+    pub(crate) fn indexing(&self) -> Option<Indexing> {
+        let index = self.index.lock().upgrade()?;
+        Some(Indexing {
+            seconds_left: index.replay_seconds_left()?,
+            vendor: (*self.vendor.lock())?,
+        })
     }
 }
 
@@ -105,6 +115,7 @@ impl Agent {
         let fat = Arc::new(index);
         let metrics = Arc::new(Metrics::register(&environment.registry)?);
         *files.index.lock() = Arc::downgrade(&fat);
+        *files.vendor.lock() = environment.certified_vendor;
         let mounts = files.mounts;
         let (configured, to_start) = match environment.devices.take() {
             Some(devices) => {

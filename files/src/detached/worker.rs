@@ -4,8 +4,9 @@
 //!
 //! On a file system that does not block, each request is handled as it is sent, and no thread is used.
 
-use super::spawn;
+use super::{TICK, spawn};
 use crate::limits::{SLEEPS_AFTER, SPIN_UP};
+use crate::spin_up;
 use crate::vfs::Vfs;
 use parking_lot::Mutex;
 use std::io;
@@ -110,11 +111,15 @@ impl<Q, T> Worker<Q, T> {
     pub fn wait_until(&self, deadline: Instant) -> io::Result<T> {
         let written_at = self.disk.0.lock().written_at;
         let may_sleep = written_at.is_some_and(|at| at.elapsed() >= SLEEPS_AFTER);
-        let deadline = if may_sleep { deadline + SPIN_UP } else { deadline };
-        match self
-            .responses
-            .recv_timeout(deadline.saturating_duration_since(Instant::now()))
-        {
+        let mut timeout = deadline.saturating_duration_since(Instant::now());
+        if may_sleep {
+            if let Ok(response) = self.responses.recv_timeout(TICK) {
+                return response;
+            }
+            spin_up::wake_all();
+            timeout = (deadline + SPIN_UP).saturating_duration_since(Instant::now());
+        }
+        match self.responses.recv_timeout(timeout) {
             Ok(response) => response,
             Err(RecvTimeoutError::Disconnected) => Err(io::Error::other("the disk's thread has stopped")),
             Err(RecvTimeoutError::Timeout) => {

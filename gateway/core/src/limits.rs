@@ -89,8 +89,8 @@ pub const SOURCE_CHANGED_RETRIES: u32 = 4;
 pub const PARTS_CHANGED_RETRIES: u32 = 4;
 /// How long a command that is known not to have been applied is retried.
 pub const SUBMIT_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long the gateway tries to resolve the unknown outcome of a command.
-pub const RESOLVE_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long the gateway tries to resolve the unknown outcome of a command, whose commit may wait for a mirror's disk to spin up.
+pub const RESOLVE_TIMEOUT: Duration = ullage_files::limits::SPIN_UP;
 /// The timeout of a request for a provisional FAT, across all the nodes that are tried.
 pub const METAD_ALLOCATE_TIMEOUT: Duration = ullage_protocol::calls::ALLOCATE.spec.timeout;
 /// The maximum size of a hop's report: the receipts of one fsync group, each with up to 16 pieces.

@@ -38,7 +38,7 @@ use ullage_metad::server;
 use ullage_metad::store::Budget;
 use ullage_node::direct_agents::DirectAgents;
 use ullage_node::supervisor::supervise;
-use ullage_protocol::machine::{MachineReport, PathState};
+use ullage_protocol::machine::{Drives, MachineReport, PathState};
 use ullage_transport::cluster_cas::ClusterCas;
 use ullage_vendor_agent::storage::local_fat::IndexBackend;
 use ullage_vendor_agent::{RunEnvironment, Workers};
@@ -214,7 +214,7 @@ impl Machine {
         MachineReport {
             machine: self.name(),
             metad: Some(settings.advertised().to_owned()),
-            data_drive: Some("system".to_owned()),
+            data_drives: Drives::single("system"),
             disks: paths
                 .map(|disk| disk.report(self.system.vendor_at(&disk.path)))
                 .collect(),

@@ -2,6 +2,9 @@
 //!
 //! The other checks treat a disk like any vendor. A finding of this check replaces theirs about the same fault, so a fault that it
 //! does not recognise is still reported. The findings that remain are reworded in terms of disks.
+//!
+//! While a node boots, its disks are expected to be offline for some seconds. `disk_starting` then keeps the store from being
+//! reported as healthy, and replaces the alarms that their absence would raise.
 
 use super::Inputs;
 use super::text::duration;
@@ -30,6 +33,17 @@ const FAULTS: [Code; 6] = [
     Code::DeviceFailed,
     Code::DataUnderReplicated,
 ];
+/// The findings about the store that booting disks cause.
+const BOOT_CONSEQUENCES: [Code; 8] = [
+    Code::DataUnreadable,
+    Code::DataOnLastCopy,
+    Code::ClassUnwritable,
+    Code::ClassDegraded,
+    Code::GatewayIsolated,
+    Code::MetadataMirrorDegraded,
+    Code::MetadataMirrorUnreachable,
+    Code::VendorBackupDegraded,
+];
 
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
     let disks = disks::list(inputs.leadership, inputs.rows, inputs.vendors, inputs.machines)?;
@@ -55,15 +69,19 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         let is_down = is_down(inputs, machine);
         let (mut offline, mut addresses) = (0u64, BTreeSet::new());
         let mut is_needed = false;
-        for Disk { status, row } in machine {
-            let Some(row) = row else {
-                added.extend(unused(inputs, status));
+        for disk in machine {
+            let status = &disk.status;
+            let Some(row) = disk.row else {
+                added.extend(unused(inputs, status).filter(|_| !disk.is_indexing));
                 continue;
             };
             if in_maintenance.contains(&row.vendor) {
                 continue;
             }
-            if status.state == DiskState::Offline && unreachable.contains(&row.vendor) {
+            if disk.is_booting || disk.is_indexing {
+                covered.insert(row.vendor);
+                added.push(starting(status, row));
+            } else if status.state == DiskState::Offline && unreachable.contains(&row.vendor) {
                 // The disks of a machine share one address, but any vendor can claim the machine's name.
                 if !addresses.insert(&row.characteristics.address) {
                     covered.insert(row.vendor);
@@ -119,8 +137,43 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
                     && (finding.is(Code::VendorDrained) || finding.is(Code::VendorLeaving)))
         })
     });
+    if is_only_booting(inputs, &disks)? {
+        findings.retain(|finding| !BOOT_CONSEQUENCES.iter().any(|code| finding.is(*code)));
+    }
     findings.append(&mut added);
     Ok(())
+}
+
+/// Whether disks are booting, and every other vendor that the store relies on is online.
+fn is_only_booting(inputs: &Inputs<'_, impl Read>, disks: &[Disk<'_>]) -> Result<bool, StoreError> {
+    let booting = disks.iter().filter(|disk| disk.is_booting);
+    let booting: BTreeSet<VendorId> = booting.filter_map(|disk| disk.status.vendor).collect();
+    if booting.is_empty() {
+        return Ok(false);
+    }
+    for (row, _) in inputs.vendors {
+        if matches!(row.state, VendorState::Stale | VendorState::Dead)
+            && !booting.contains(&row.vendor)
+            && !query::vendor_plan(inputs.rows, row.vendor)?.declared_lost
+        {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+fn starting(disk: &DiskStatus, row: &VendorRow) -> Finding {
+    let predicate = match disk.state {
+        DiskState::Missing => "is not mounted yet".to_owned(),
+        _ if disk.cause.is_empty() => "is starting".to_owned(),
+        _ => format!("is starting: {}", disk.cause),
+    };
+    Finding::new(
+        Code::DiskStarting,
+        Subject::Vendor(row.vendor, row.name.clone()),
+        format!("disk {}:{} {predicate}", disk.machine, disk.path),
+        "Wait, and keep the other disks online. Requests that need this disk get 503 until then.",
+    )
 }
 
 fn reword_finding(finding: &mut Finding) {
@@ -194,7 +247,10 @@ fn member(
             },
         ),
         DiskState::Online => return Ok(None),
-        DiskState::Starting if row.state == VendorState::Healthy && !is_overdue(inputs, disk) => return Ok(None),
+        DiskState::Starting if row.state == VendorState::Healthy && !is_overdue(inputs, disk) => {
+            // The store does not rely on a new disk yet.
+            return Ok((!row.devices.is_empty()).then(|| starting(disk, row)));
+        }
         DiskState::Starting => {
             let (predicate, check) = describe_fault(disk);
             (Code::DiskFailed, predicate, check)
@@ -267,10 +323,7 @@ fn is_overdue(inputs: &Inputs<'_, impl Read>, disk: &DiskStatus) -> bool {
 /// takes precedence.
 fn describe_fault(disk: &DiskStatus) -> (String, String) {
     let (predicate, check) = match disk.state {
-        DiskState::Starting => (
-            "is still starting",
-            "Read the node's log, which may show that the disk's index is being rebuilt",
-        ),
+        DiskState::Starting => ("is still starting", "Check the kernel log and the node's log"),
         DiskState::Missing => ("is missing", "Mount the disk"),
         DiskState::Empty => (
             "is empty",

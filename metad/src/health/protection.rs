@@ -2,9 +2,11 @@
 //!
 //! The figures for data come from the FAT's counts of chunks by margin, so their cost depends only on the number of
 //! vendors. Whatever the leader does not know counts against the store: a disk without a recent heartbeat is offline, a
-//! returning disk protects nothing until it has compared its copies, and the disks of a machine without a report share one drive.
+//! returning disk protects nothing until it has compared its copies, and the disks of a machine share one drive if it has sent no
+//! report or cannot identify the drives of one of them.
 
 use super::Inputs;
+use super::machines::{drive_groups, running};
 use super::metadata::Nodes;
 use crate::leader::leadership::Leadership;
 use crate::node::{DEFAULT_CLASS, Metad};
@@ -18,12 +20,12 @@ use ullage_model::ids::VendorId;
 use ullage_model::limits::FORMER_STANDALONE_RACK;
 use ullage_model::store::{Read, StoreError};
 use ullage_model::units::max_disk_space;
-use ullage_protocol::machine::PathState;
+use ullage_protocol::machine::{Drives, PathState};
 use ullage_protocol::protection::ProtectionReport;
 
 /// The drive of all disks of a machine that has not reported them.
 const UNREPORTED_DRIVE: &str = "";
-/// The drive of all disks that their node cannot find in its mount table, as in a chroot.
+/// The drive of all disks of a machine on which any disk may share a drive with any other.
 const UNKNOWN_DRIVE: &str = "?";
 
 /// A disk or another vendor, as the leader sees it now.
@@ -49,7 +51,19 @@ impl<'a> DiskState<'a> {
         let offline = super::traffic::unavailable(inputs.leadership, inputs.rows)?;
         let now = query::cluster_time(inputs.rows)?;
         let mut paths = BTreeMap::new();
+        let mut drives = BTreeMap::new();
         for report in inputs.machines {
+            if running(report).all(|path| path.drives.is_known) {
+                for group in drive_groups(report) {
+                    let name = group.paths.first().copied().unwrap_or(UNKNOWN_DRIVE);
+                    drives.extend(
+                        group
+                            .paths
+                            .iter()
+                            .map(|path| ((report.machine.as_str(), *path), name)),
+                    );
+                }
+            }
             paths.extend(
                 report
                     .disks
@@ -67,8 +81,11 @@ impl<'a> DiskState<'a> {
                 && !offline.affects(vendor)
                 && inputs.is_recent(inputs.leadership.soft.vendor(vendor).as_ref())
                 && path.is_none_or(|path| path.state == PathState::Running && path.vendor == Some(vendor));
-            let drive = match path {
-                Some(path) => path.drive.as_deref().unwrap_or(UNKNOWN_DRIVE),
+            let drive = match location.filter(|_| path.is_some()) {
+                Some(disk) => drives
+                    .get(&(disk.machine, disk.path))
+                    .copied()
+                    .unwrap_or(UNKNOWN_DRIVE),
                 None if site.is_disk => UNREPORTED_DRIVE,
                 None => &row.name,
             };
@@ -252,12 +269,10 @@ fn tolerated_by_metadata(inputs: &Inputs<'_, impl Read>) -> Tolerated {
         .as_ref()
         .map_or(0, |report| {
             let report = report.borrow();
-            let paths = report.disks.iter().filter(|path| {
-                path.state == PathState::Running
-                    && path.vendor.is_some_and(|vendor| mirrors.contains(&vendor))
-            });
-            let drives = paths.filter_map(|path| path.drive.as_ref());
-            BTreeSet::from_iter(drives.filter(|drive| Some(*drive) != report.data_drive.as_ref())).len()
+            let paths =
+                running(&report).filter(|path| path.vendor.is_some_and(|vendor| mirrors.contains(&vendor)));
+            let copies = paths.map(|path| &path.drives).chain([&report.data_drives]);
+            count_independent(copies.collect()).saturating_sub(1)
         });
     Tolerated {
         disks: machines.max(u32::try_from(other_drives).unwrap_or(0)),
@@ -265,10 +280,46 @@ fn tolerated_by_metadata(inputs: &Inputs<'_, impl Read>) -> Tolerated {
     }
 }
 
+/// Returns a lower bound on the number of `copies` of which no two share a drive.
+fn count_independent(mut copies: Vec<&Drives>) -> usize {
+    copies.sort_by_key(|drives| drives.names.len());
+    let mut used = BTreeSet::new();
+    let mut count = 0;
+    for drives in copies.into_iter().filter(|drives| drives.is_known) {
+        if drives.names.is_disjoint(&used) {
+            used.extend(drives.names.iter().cloned());
+            count += 1;
+        }
+    }
+    count
+}
+
 #[cfg(test)]
 mod tests {
-    use super::{DiskState, Holder, Margin, MarginGroup, Site, SpaceRow, tolerated_by_stored_data};
+    use super::{
+        DiskState, Drives, Holder, Margin, MarginGroup, Site, SpaceRow, count_independent,
+        tolerated_by_stored_data,
+    };
     use ullage_model::ids::VendorId;
+
+    #[test]
+    fn copies_are_independent_only_on_separate_known_drives() {
+        // Each word is a copy, each letter one of its drives, and `?` a file system on unknown drives.
+        for (copies, expected) in [
+            ("a b c", 3),
+            ("a a b", 2),
+            ("ab a b", 2),
+            ("ab bc", 1),
+            ("? a b", 2),
+        ] {
+            let drives = |word: &str| Drives {
+                names: word.chars().map(String::from).collect(),
+                is_known: word != "?",
+            };
+            let all = Vec::from_iter(copies.split(' ').map(drives));
+            assert_eq!(count_independent(all.iter().collect()), expected, "{copies}");
+        }
+    }
 
     #[test]
     fn device_vendor_may_share_a_drive_with_a_disk_of_its_machine() {

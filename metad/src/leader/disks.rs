@@ -12,12 +12,16 @@ use ullage_model::fat::rows::{DeviceState, DiskLocation, VendorRow, VendorState}
 use ullage_model::fat::{departure, replacement};
 use ullage_model::ids::VendorId;
 use ullage_model::store::{Read, StoreError};
-use ullage_protocol::machine::{DiskState, DiskStatus, MachineReport, PathReport, PathState};
+use ullage_model::units::count;
+use ullage_protocol::machine::{DiskState, DiskStatus, Indexing, MachineReport, PathReport, PathState};
 
 pub(crate) struct Disk<'a> {
     pub(crate) status: DiskStatus,
     /// `None` unless the disk is a member of the store.
     pub(crate) row: Option<&'a VendorRow>,
+    /// Its node has just started, and it is not in service yet.
+    pub(crate) is_booting: bool,
+    pub(crate) is_indexing: bool,
 }
 
 /// Returns all disks and paths, sorted by machine and path.
@@ -45,6 +49,11 @@ pub(crate) fn list<'a>(
         .values()
         .filter(is_present)
         .filter_map(|path| path.vendor)
+        .collect();
+    // A disk that has moved is indexed at another path than the one in its row.
+    let indexing: BTreeMap<VendorId, Indexing> = paths
+        .values()
+        .filter_map(|path| path.indexing.map(|indexing| (indexing.vendor, indexing)))
         .collect();
     let mut unclaimed = paths.clone();
     let mut disks = Vec::new();
@@ -77,7 +86,15 @@ pub(crate) fn list<'a>(
             ..of_path(location, own)
         };
         let is_displaced = own.is_none() && path.is_some_and(|path| path.state == PathState::Running);
-        if is_displaced && !present.contains(&row.vendor) && replacement::is_marked(rows, row.vendor)? {
+        // If the disk is running, it is a clone that is being indexed.
+        let indexing = indexing
+            .get(&row.vendor)
+            .filter(|_| own.is_none_or(|path| path.state != PathState::Running));
+        if let Some(indexing) = indexing {
+            status.state = DiskState::Starting;
+            status.cause = describe_indexing(indexing);
+        } else if is_displaced && !present.contains(&row.vendor) && replacement::is_marked(rows, row.vendor)?
+        {
             status.state = DiskState::Replaced;
         } else if status.state == DiskState::Removed {
             // Only the FAT can show that the store no longer needs a disk.
@@ -99,9 +116,18 @@ pub(crate) fn list<'a>(
         if departure::is_forgotten(rows, row)? {
             "it is removed once the store no longer needs its data".clone_into(&mut status.cause);
         }
+        // A node that keeps restarting must not hide a dead disk for ever.
+        let is_booting = own.is_some_and(|path| path.is_booting)
+            && matches!(
+                status.state,
+                DiskState::Missing | DiskState::Starting | DiskState::Offline
+            )
+            && !query::vendor_plan(rows, row.vendor)?.declared_lost;
         disks.push(Disk {
             status,
             row: Some(row),
+            is_booting,
+            is_indexing: indexing.is_some(),
         });
     }
     for (location, path) in unclaimed {
@@ -124,7 +150,12 @@ pub(crate) fn list<'a>(
             status.vendor = Some(row.vendor);
             status.name = row.name;
         }
-        disks.push(Disk { status, row: None });
+        disks.push(Disk {
+            status,
+            row: None,
+            is_booting: false,
+            is_indexing: path.indexing.is_some(),
+        });
     }
     disks.sort_by(|a, b| (&a.status.machine, &a.status.path).cmp(&(&b.status.machine, &b.status.path)));
     Ok(disks)
@@ -147,6 +178,14 @@ fn of_path(location: DiskLocation<'_>, path: Option<&PathReport>) -> DiskStatus 
         errors: path.map(|path| path.errors),
         ..DiskStatus::default()
     }
+}
+
+fn describe_indexing(indexing: &Indexing) -> String {
+    let minutes = indexing.seconds_left.div_ceil(60).max(1);
+    format!(
+        "its index is being rebuilt, with about {} left",
+        count(minutes, "minute")
+    )
 }
 
 fn of_vendor(row: &VendorRow, is_draining: bool) -> DiskState {

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use ullage_model::cluster_time::MonotonicTime;
+use ullage_model::ids::VendorId;
 use ullage_protocol::machine::{MachineReport, PathState};
 
 const REPORT_TTL: Duration = Duration::from_secs(15);
@@ -30,12 +31,16 @@ impl Node {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Machines(Mutex<BTreeMap<u64, Node>>);
+pub(crate) struct Machines {
+    nodes: Mutex<BTreeMap<u64, Node>>,
+    /// When each disk was last reported to make progress with its index. This outlasts a restart of its node.
+    indexed_at: Mutex<BTreeMap<VendorId, MonotonicTime>>,
+}
 
 impl Machines {
     /// Returns false if too many other nodes report.
     pub(crate) fn record(&self, gateway: u64, report: MachineReport, now: MonotonicTime) -> bool {
-        let mut nodes = self.0.lock();
+        let mut nodes = self.nodes.lock();
         let before = nodes.remove(&gateway);
         if before.is_none() {
             nodes.retain(|_, node| node.is_current(now));
@@ -43,6 +48,10 @@ impl Machines {
         if nodes.len() >= NODES_MAX {
             return false;
         }
+        let indexing = report.disks.iter().filter_map(|disk| disk.indexing);
+        self.indexed_at
+            .lock()
+            .extend(indexing.map(|indexing| (indexing.vendor, now)));
         let starting = report
             .disks
             .iter()
@@ -65,7 +74,7 @@ impl Machines {
 
     /// Returns one unexpired report for each machine, sorted by name.
     pub(crate) fn current(&self, now: MonotonicTime) -> Vec<Arc<MachineReport>> {
-        let nodes = self.0.lock();
+        let nodes = self.nodes.lock();
         newest(&nodes, now)
             .into_values()
             .map(|node| Arc::clone(&node.report))
@@ -74,7 +83,7 @@ impl Machines {
 
     /// Returns the names that several running nodes have.
     pub(crate) fn contested_names(&self, now: MonotonicTime) -> Vec<String> {
-        let nodes = self.0.lock();
+        let nodes = self.nodes.lock();
         let mut newest = newest(&nodes, now);
         let mut names = Vec::new();
         for node in nodes.values().filter(|node| node.is_current(now)) {
@@ -90,9 +99,17 @@ impl Machines {
         names
     }
 
+    /// Whether the disk of `vendor` has made progress with its index within `period`.
+    pub(crate) fn has_indexed_within(&self, vendor: VendorId, period: Duration, now: MonotonicTime) -> bool {
+        self.indexed_at
+            .lock()
+            .get(&vendor)
+            .is_some_and(|at| now.since(*at) < period)
+    }
+
     /// Returns how long this leader has seen the path starting.
     pub(crate) fn starting_for(&self, machine: &str, path: &str, now: MonotonicTime) -> Duration {
-        let nodes = self.0.lock();
+        let nodes = self.nodes.lock();
         let named = nodes.values().filter(|node| node.report.machine == machine);
         let since = named
             .max_by_key(|node| node.first_seen)

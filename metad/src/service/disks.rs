@@ -51,7 +51,7 @@ impl Metad {
         let machines = leadership.soft.machines.current(self.clock().now());
         let mirrors = self.group.mirror_status();
         let mut list = DiskList::default();
-        for disks::Disk { mut status, row } in disks::list(leadership, &rows, &vendors, &machines)? {
+        for disks::Disk { mut status, row, .. } in disks::list(leadership, &rows, &vendors, &machines)? {
             if let Some(row) = row.filter(|_| status.state == DiskState::Draining) {
                 status.cause = if move_controls::get(&rows)?.repair.paused {
                     "waiting for `ullage admin repair resume`".to_owned()

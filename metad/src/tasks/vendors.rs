@@ -11,7 +11,7 @@ use ullage_protocol::link::ALLOWANCE_MAX;
 
 /// Updates the state of vendors from which this leader has received no heartbeat for long enough in its own
 /// term. A dead vendor is declared lost, and its chunks are re-replicated, once the configured timeout has
-/// expired and unless it is in maintenance.
+/// expired and unless it is in maintenance. For a disk that rebuilds its index, the timeout counts from its last progress.
 #[derive(Debug, Default)]
 pub(super) struct UnresponsiveVendors {
     pages: VendorPages,
@@ -57,7 +57,10 @@ impl Task for UnresponsiveVendors {
                     let plan = query::vendor_plan(&**state, vendor)?;
                     let waited = plan.silent.map_or(0, |since| time.since(since));
                     let timeout = config.lost_after_ms.saturating_sub(config.dead_ms);
+                    let lost_after = Duration::from_millis(config.lost_after_ms);
+                    let machines = &context.leadership.soft.machines;
                     if plan.silent.is_some()
+                        && !machines.has_indexed_within(vendor, lost_after, now)
                         && !plan.declared_lost
                         && !plan.in_maintenance(time)
                         && waited >= timeout

@@ -32,6 +32,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use ullage_files::directory_lock::DirectoryLock;
 use ullage_metad::config::{MetadFile, Surroundings};
+use ullage_model::health::HealthReport;
 use ullage_protocol::protection::ProtectionReport;
 use ullage_transport::certificate_authority::TrustError;
 use ullage_transport::cluster_cas::ClusterCas;
@@ -48,7 +49,7 @@ pub enum Notice<'a> {
         former: &'a [AgentConfig],
     },
     /// The layout of a node with disks is known.
-    Protection(ProtectionReport),
+    Protection(ProtectionReport, HealthReport),
 }
 
 pub type Notify = fn(Notice<'_>);

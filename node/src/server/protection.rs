@@ -31,20 +31,16 @@ pub(super) async fn report_when_known(
     let instance = Instance::ephemeral(&*environment.random).number();
     let connections = ullage_gateway::connect(cas, &peers, instance, &environment)?;
     let mut first_report = None;
-    let report = loop {
+    let notice = loop {
         let is_starting = machine
             .borrow()
             .disks
             .iter()
             .any(|path| path.state == PathState::Starting);
         sleep(POLL_INTERVAL).await;
-        match connections
-            .metad
-            .repair_status()
-            .await
-            .map(|reply| reply.protection)
-        {
-            Ok(Some(report)) => {
+        let status = connections.metad.repair_status().await;
+        match status.map(|reply| (reply.protection, reply.health)) {
+            Ok((Some(report), health)) => {
                 let timeout = if is_starting || report.checking {
                     CHECKING_TIMEOUT
                 } else {
@@ -52,16 +48,16 @@ pub(super) async fn report_when_known(
                 };
                 let deadline = *first_report.get_or_insert_with(Instant::now) + timeout;
                 if (!is_starting && is_complete(&report)) || Instant::now() >= deadline {
-                    break report;
+                    break Notice::Protection(report, health.unwrap_or_default());
                 }
             }
-            Ok(None) => {}
+            Ok((None, _)) => {}
             Err(error) => {
                 tracing::debug!(%error, "cannot query the protection report for the banner; retrying")
             }
         }
     };
-    notify(Notice::Protection(report));
+    notify(notice);
     Ok(())
 }
 

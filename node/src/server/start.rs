@@ -61,6 +61,10 @@ pub(super) async fn start(
                 supervise(slot, local.clone(), stop)
             });
         }
+        services.start(Stage::Vendors, |stop| async move {
+            stop.run_until_cancelled(roster.end_boot()).await;
+            Ok(())
+        });
     }
     notify(Notice::Starting {
         config: &config,

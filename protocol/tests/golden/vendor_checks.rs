@@ -6,7 +6,8 @@ use ullage_protocol::agent::Heartbeat;
 use ullage_protocol::cluster_ca::ServiceKind;
 use ullage_protocol::enrol::{GatewayPort, InviteReply, JoinToken, VendorPortState};
 use ullage_protocol::legacy::heartbeat::Heartbeat8;
-use ullage_protocol::machine::{DiskList, DiskState, DiskStatus, MachineReport, PathReport, PathState};
+use ullage_protocol::legacy::machine::{MachineReport8, PathReport8};
+use ullage_protocol::machine::{DiskList, DiskState, DiskStatus, Indexing, MachineReport, PathState};
 use ullage_protocol::reachability::{FailedChecks, ReachabilityReport};
 use ullage_protocol::scrub::{ScrubAge, ScrubAges, ScrubRequest, ScrubResponse};
 use ullage_protocol::upgrade::{OlderServices, ServiceLevel};
@@ -84,7 +85,7 @@ fn heartbeat_before_the_comparison() {
 
 #[test]
 fn disks_of_machines() {
-    let path = PathReport {
+    let path = PathReport8 {
         path: "/a".to_owned(),
         state: PathState::Removed,
         cause: "c".to_owned(),
@@ -92,13 +93,21 @@ fn disks_of_machines() {
         drive: Some("d".to_owned()),
         errors: 4,
     };
-    let report = MachineReport {
+    let report = MachineReport8 {
         machine: "m".to_owned(),
         metad: Some("e".to_owned()),
         data_drive: None,
         disks: vec![path],
     };
     check("sample", &report);
+    let mut newer = MachineReport::from(report.clone());
+    assert_eq!(MachineReport8::from(&newer), report);
+    newer.disks[0].is_booting = true;
+    newer.disks[0].indexing = Some(Indexing {
+        vendor: VendorId(3),
+        seconds_left: 300,
+    });
+    check("sample", &newer);
     let disk = DiskStatus {
         machine: "m".to_owned(),
         path: "/a".to_owned(),

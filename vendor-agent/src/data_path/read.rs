@@ -282,7 +282,11 @@ impl CopyRead {
 
     async fn next(&mut self) -> Option<Result<Result<Bytes, CryptError>, ChunkRejection>> {
         if self.ready.is_empty() && !self.failed && self.next_frame < self.end_frame {
-            let failure = match self.fill().await {
+            let filled = match self.client {
+                Some(_) => ullage_files::spin_up::wake_all_if_slow(std::pin::pin!(self.fill())).await,
+                None => self.fill().await,
+            };
+            let failure = match filled {
                 Ok(Ok(())) => None,
                 Ok(Err(unauthentic)) => Some(Ok(Err(unauthentic))),
                 Err(refusal) => {

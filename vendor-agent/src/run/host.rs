@@ -19,11 +19,12 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument as _, Span};
+use ullage_protocol::machine::Indexing;
 use ullage_transport::health::{self, Health};
 use ullage_transport::network::{Datagrams, Listener, Network};
 use ullage_transport::server::SharedPort;
@@ -77,6 +78,13 @@ impl Host {
     #[must_use]
     pub fn with_media(self, media: Media) -> Self {
         Self { media, ..self }
+    }
+
+    /// Returns the progress of the agent with the data directory `data`, while the rebuild of its index advances and shortly afterwards.
+    #[must_use]
+    pub fn indexing(&self, data: &Path) -> Option<Indexing> {
+        let files = self.state.open_files.lock().get(data).cloned()?;
+        files.indexing()
     }
 
     /// Starts an agent. At most one at a time may lack [`Config::disk`]; it serves the clients that name no vendor.

@@ -34,6 +34,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
+use ullage_files::limits::SPIN_UP_TIMEOUT;
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::command::SessionCommand;
 use ullage_model::fat::rows::LeaseState;
@@ -112,19 +113,25 @@ impl SessionKeeper {
     /// # Errors
     /// If no session can be opened.
     pub async fn live_session(&self) -> Result<Arc<Session>, Error> {
-        let session = self.session();
-        if session.has_ended() {
+        if self.session().has_ended() {
             self.reopen().await?;
             return Ok(self.session());
         }
-        if self.view_age() >= SESSION_MAY_EXPIRE_AFTER {
+        while self.view_age() >= SESSION_MAY_EXPIRE_AFTER {
             // This process or the metadata service was stalled, so the session has probably expired without
             // notice.
-            self.renew_unless(&|keeper| keeper.view_age() < SESSION_MAY_EXPIRE_AFTER)
-                .await?;
-            return Ok(self.session());
+            let renewal = self.renew_unless(&|keeper| keeper.view_age() < SESSION_MAY_EXPIRE_AFTER);
+            match renewal.await {
+                // Renewals time out while a commit waits for a mirror's disk to spin up.
+                Err(Error::OutcomeUnknown(_))
+                    if self.view_age() < SESSION_RENEW_INTERVAL + SPIN_UP_TIMEOUT =>
+                {
+                    tokio::time::sleep(METAD_BACKOFF.max).await;
+                }
+                result => return result.map(|()| self.session()),
+            }
         }
-        Ok(session)
+        Ok(self.session())
     }
 
     /// Returns whether the session is being renewed on time. A quorum confirms every renewal.

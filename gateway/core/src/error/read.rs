@@ -36,13 +36,16 @@ pub enum ReadError {
 }
 
 impl ReadError {
-    /// Whether the last vendor that was tried is starting or stopping, or cannot access the copy's device. The
-    /// cluster view shows neither.
+    /// Whether the last vendor that was tried is starting, stopping or unreachable, or cannot access the copy's
+    /// device. The cluster view shows that late or not at all.
     pub(crate) fn is_vendor_unready(&self) -> bool {
         match self {
             Self::CopyFailed { fault, .. } => matches!(
                 fault,
-                ReadFault::Refused(ChunkRejection::NotReady | ChunkRejection::Devices(_))
+                ReadFault::Unresponsive
+                    | ReadFault::Refused(
+                        ChunkRejection::NotReady | ChunkRejection::Devices(_) | ChunkRejection::Link(_)
+                    )
             ),
             Self::TooFewSources {
                 last_failure: Some(cause),
@@ -139,6 +142,8 @@ mod tests {
         for (fault, expected) in [
             (ChunkRejection::NotReady.into(), true),
             (ChunkRejection::Devices("offline".to_owned()).into(), true),
+            (ChunkRejection::Link("refused".to_owned()).into(), true),
+            (ReadFault::Unresponsive, true),
             (super::VerifyError::Digest.into(), false),
             (ReadFault::UnknownVendor, false),
         ] {

@@ -2,6 +2,7 @@
 
 mod bad_sectors;
 mod capacity;
+mod drives;
 mod failures;
 mod full_data_disks;
 mod full_system_disk;
@@ -14,6 +15,7 @@ mod operator;
 mod placement;
 mod replacement;
 mod returning;
+mod slow_start;
 mod small_objects;
 mod start_guards;
 mod trial;

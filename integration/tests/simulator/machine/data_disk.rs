@@ -13,7 +13,7 @@ use std::path::Path;
 use std::sync::Arc;
 use ullage_files_test_utils::{Fault, Snapshot};
 use ullage_model::ids::{DeviceId, VendorId};
-use ullage_protocol::machine::{PathReport, PathState};
+use ullage_protocol::machine::{Drives, PathReport, PathState};
 use ullage_vendor_agent::storage::device::Device;
 use ullage_vendor_agent::storage::device::memory::{Faults, MemoryDevice};
 
@@ -98,8 +98,10 @@ impl DataDisk {
             state: self.path_state(),
             cause: String::new(),
             vendor,
-            drive: Some(self.path.clone()),
+            drives: Drives::single(&self.path),
             errors: 0,
+            is_booting: false,
+            indexing: None,
         }
     }
 

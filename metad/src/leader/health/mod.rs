@@ -89,7 +89,12 @@ impl HealthState {
 
     pub(crate) fn publish(&self, report: HealthReport, counts: ChunkCounts, ttl: Duration) {
         let mut by_vendor: BTreeMap<VendorId, Vec<Finding>> = BTreeMap::new();
-        for finding in &report.findings {
+        // A vendor logs its findings as warnings, and every start has this one.
+        for finding in report
+            .findings
+            .iter()
+            .filter(|finding| !finding.is(Code::DiskStarting))
+        {
             if let Some(vendor) = finding.subject.vendor() {
                 by_vendor.entry(vendor).or_default().push(finding.clone());
             }

@@ -35,7 +35,7 @@ impl State {
             let path = path.filter(|path| path.state != PathState::Running || path.vendor == Some(*vendor));
             let state = path.map_or(PathState::Missing, |path| path.state);
             let has_mirror = self.writers.contains_key(vendor);
-            known.drive = path.and_then(|path| path.drive.clone());
+            known.drives = path.map(|path| path.drives.names.clone()).unwrap_or_default();
             known.is_running = state == PathState::Running;
             known.is_present = known.is_running || state == PathState::Starting;
             known.is_removed =
@@ -60,14 +60,14 @@ impl State {
         } else {
             0
         };
-        let chosen = self.choose(report.data_drive.as_ref());
+        let chosen = self.choose(&report.data_drives.names);
         if chosen.len() == self.wanted && chosen.iter().all(|vendor| self.writers.contains_key(vendor)) {
             self.retire(&chosen);
         }
     }
 
     /// Returns the disks that should hold the mirrors. There may be fewer than wanted.
-    pub(super) fn choose(&self, data_drive: Option<&String>) -> Vec<VendorId> {
+    pub(super) fn choose(&self, data_drives: &BTreeSet<String>) -> Vec<VendorId> {
         let candidates = self.disks.iter().map(|(vendor, known)| Candidate {
             vendor: *vendor,
             known,
@@ -79,7 +79,7 @@ impl State {
                 && (it.has_mirror
                     || (it.known.mirror_retry.is_due() && self.views.current.disks.contains(&it.vendor)))
         });
-        best(usable.collect(), data_drive, self.wanted)
+        best(usable.collect(), data_drives, self.wanted)
     }
 
     /// Returns whether full disks leave too few for the wanted mirrors to grow on.
@@ -123,20 +123,12 @@ struct Candidate<'a> {
     is_full: bool,
 }
 
-fn best<'a>(
-    mut candidates: Vec<Candidate<'a>>,
-    data_drive: Option<&'a String>,
-    wanted: usize,
-) -> Vec<VendorId> {
-    let mut drives: Vec<&String> = data_drive.into_iter().collect();
+fn best(mut candidates: Vec<Candidate<'_>>, data_drives: &BTreeSet<String>, wanted: usize) -> Vec<VendorId> {
+    let mut drives = data_drives.clone();
     let mut chosen = Vec::new();
     while chosen.len() < wanted && !candidates.is_empty() {
         candidates.sort_by_key(|it| {
-            let shares_drive = it
-                .known
-                .drive
-                .as_ref()
-                .is_some_and(|drive| drives.contains(&drive));
+            let shares_drive = !it.known.drives.is_disjoint(&drives);
             (
                 it.is_full,
                 shares_drive,
@@ -147,7 +139,7 @@ fn best<'a>(
             )
         });
         let next = candidates.remove(0);
-        drives.extend(&next.known.drive);
+        drives.extend(next.known.drives.iter().cloned());
         chosen.push(next.vendor);
     }
     chosen
@@ -168,7 +160,7 @@ mod tests {
         ]
         .map(|(drive, is_solid_state)| {
             let mut known = KnownDisk {
-                drive: Some(drive.to_owned()),
+                drives: [drive.to_owned()].into(),
                 ..KnownDisk::default()
             };
             known.medium.is_solid_state = is_solid_state;
@@ -181,7 +173,7 @@ mod tests {
             is_full: false,
         });
         assert_eq!(
-            best(candidates.collect(), Some(&"data".to_owned()), 4),
+            best(candidates.collect(), &["data".to_owned()].into(), 4),
             [3, 2, 1, 0].map(VendorId)
         );
     }

@@ -59,7 +59,7 @@ pub(super) struct Medium {
 #[derive(Default)]
 pub(super) struct KnownDisk {
     pub(super) disk: Disk,
-    pub(super) drive: Option<String>,
+    pub(super) drives: BTreeSet<String>,
     pub(super) medium: Medium,
     /// The space that live chunks and the backup leave, if the vendor is online.
     pub(super) spare_bytes: Option<u64>,

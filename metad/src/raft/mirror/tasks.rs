@@ -154,7 +154,7 @@ impl Tasks {
         }
         self.mirrors.clear_removed_disk();
         let keys = wanted_keys(&self.core.config.mirror_keys, &**self.core.states.current())?;
-        let data_drive = self.mirrors.report.borrow().data_drive.clone();
+        let data_drives = self.mirrors.report.borrow().data_drives.names.clone();
         let state = self.mirrors.state.lock();
         if state.views.is_ambiguous() || state.view() != state.views.current {
             return Ok(POLL_INTERVAL);
@@ -162,7 +162,7 @@ impl Tasks {
         // A disk runs only once the leader has accepted its stamp. Until then, its old mirror may have writes that this replica lacks.
         let is_due =
             |vendor: &VendorId| state.disks[vendor].is_running && state.disks[vendor].mirror_retry.is_due();
-        let due = state.choose(data_drive.as_ref()).into_iter().filter(|vendor| {
+        let due = state.choose(&data_drives).into_iter().filter(|vendor| {
             is_due(vendor)
                 && (state.log_space(*vendor) == 0 || state.writers[vendor].key.is_outdated(keys.as_ref()))
         });

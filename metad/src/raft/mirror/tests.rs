@@ -33,7 +33,7 @@ use ullage_model::fat::keys;
 use ullage_model::fat::rows::ClusterRow;
 use ullage_model::ids::{ClusterId, Epoch, VendorId};
 use ullage_model::store::{Change, Column};
-use ullage_protocol::machine::{MachineReport, PathReport, PathState};
+use ullage_protocol::machine::{Drives, MachineReport, PathReport, PathState};
 
 const DISKS: [&str; 3] = ["/0", "/1", "/2"];
 const WANTED: usize = 2;
@@ -60,8 +60,10 @@ impl Machine {
             state: PathState::Running,
             cause: String::new(),
             vendor: Some(VendorId(vendor)),
-            drive: None,
+            drives: Drives::default(),
             errors: 0,
+            is_booting: false,
+            indexing: None,
         });
         let report = MachineReport {
             disks: paths.collect(),

@@ -1,6 +1,9 @@
 //! What the supervisors of a node's disks share: which path uses which disk, the machine's report, and the record in the data directory.
 //!
 //! The record only adds to what the disks contain. It names the vendor of a path whose disk is absent, and the original of two clones.
+//!
+//! A service manager does not wait for `nofail` mounts, so a node usually starts before its disks are mounted. A disk that the record
+//! lists is therefore *booting* at first: its absence is no error until [`Roster::end_boot`], or until it fails or has been in use.
 
 use super::admission::{Observation, Unusable};
 use super::survey::{Survey, fingerprints};
@@ -13,15 +16,20 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use ullage_files::limits::SPIN_UP_TIMEOUT;
 use ullage_files::mounts::Location;
 use ullage_model::ids::{ClusterId, VendorId};
-use ullage_protocol::machine::{MachineReport, PathReport, PathState};
+use ullage_protocol::machine::{Drives, MachineReport, PathReport, PathState};
 use ullage_transport::cluster_cas::ClusterCas;
 
 /// The directory in `--data` with the data directory of each disk's vendor.
 pub(in crate::server) const INDEXES: &str = "disks";
 const RECORD_FILE: &str = "disk-paths";
+/// How long the leader may take to count a running disk as online.
+const LEADER_DELAY: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Record {
@@ -106,17 +114,23 @@ impl Roster {
                 state: PathState::Starting,
                 cause: String::new(),
                 vendor: record.paths.get(&disk.path).and_then(|it| it.vendor),
-                drive: found
+                drives: found
                     .as_ref()
                     .ok()
                     .filter(|it| !it.is_blank())
-                    .and_then(|it| it.location.drive.clone()),
+                    .map(|it| drives_of(&it.location))
+                    .unwrap_or_default(),
                 errors: 0,
+                is_booting: record
+                    .paths
+                    .get(&disk.path)
+                    .is_some_and(|last| last.vendor.is_some() && !last.is_removed),
+                indexing: None,
             });
         let report = MachineReport {
             machine: config.agent.name.clone(),
             metad: config.metad.as_ref().map(|it| it.advertised().to_owned()),
-            data_drive: Location::of(&std::path::absolute(config.data.join("metad"))?).drive,
+            data_drives: drives_of(&Location::of(&std::path::absolute(config.data.join("metad"))?)),
             disks: disks.collect(),
         };
         let mut paths: Vec<(&Path, Result<&Identity, Unusable>)> = (config.disks.iter().zip(&survey.found))
@@ -248,13 +262,28 @@ impl Roster {
             _ => state,
         };
         let is_changed = self.update(path, &|report| {
+            report.is_booting &= match state {
+                PathState::Missing | PathState::Starting => report.state != PathState::Running,
+                other => other == PathState::Running,
+            };
+            report.indexing = report.indexing.filter(|_| state == PathState::Starting);
             report.state = state;
             cause.clone_into(&mut report.cause);
         });
+        let is_booting = || {
+            let report = self.report.borrow();
+            report
+                .disks
+                .iter()
+                .any(|disk| disk.is_booting && Path::new(&disk.path) == path)
+        };
         let path = path.display();
         match state {
             _ if !is_changed => {}
             PathState::Running => tracing::info!(target: super::LOG_TARGET, %path, "disk is in use"),
+            PathState::Missing if is_booting() => {
+                tracing::info!(target: super::LOG_TARGET, %path, "waiting for the disk to be mounted")
+            }
             PathState::Starting if cause.is_empty() => {}
             PathState::Starting | PathState::Empty | PathState::Removed => {
                 tracing::warn!(%path, "disk is not in use: {cause}")
@@ -263,6 +292,28 @@ impl Roster {
                 tracing::error!(%path, "disk is not in use: {cause}")
             }
         }
+    }
+
+    /// Waits until the booting disks are in service or have had the time to spin up, and then reports those that are missing.
+    pub(in crate::server) async fn end_boot(&self) {
+        let in_service = async {
+            let is_awaited = |disk: &PathReport| disk.is_booting && disk.state != PathState::Running;
+            // This cannot fail, because `self` has the sender.
+            drop(
+                self.subscribe()
+                    .wait_for(|report| !report.disks.iter().any(is_awaited))
+                    .await,
+            );
+            sleep(LEADER_DELAY).await;
+        };
+        timeout(SPIN_UP_TIMEOUT, in_service).await.unwrap_or_default();
+        self.report.send_modify(|report| {
+            for disk in &mut report.disks {
+                if std::mem::take(&mut disk.is_booting) && disk.state == PathState::Missing {
+                    tracing::error!(path = %disk.path, "disk is not in use: {}", disk.cause);
+                }
+            }
+        });
     }
 
     /// Edits the report of `path`, and returns whether it has changed.
@@ -313,5 +364,13 @@ impl Roster {
             }
         }
         Ok(())
+    }
+}
+
+pub(super) fn drives_of(location: &Location) -> Drives {
+    let file_system = || location.file_system.iter().cloned().collect();
+    Drives {
+        names: location.drives.clone().unwrap_or_else(file_system),
+        is_known: location.drives.is_some(),
     }
 }

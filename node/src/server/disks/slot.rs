@@ -6,7 +6,7 @@
 //! vendor too, because its copies can still be read and drained.
 
 use super::admission::{Observation, Unusable};
-use super::roster::{Conflict, Roster};
+use super::roster::{Conflict, Roster, drives_of};
 use crate::disk::identity::{DiskId, Identity};
 use crate::disk::{self, Contents, Disk};
 use crate::supervisor::{Running, Slot, Starting, Vendor};
@@ -17,7 +17,9 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use ullage_files::detached::{self, HUNG_TICKS, TICK, unless_hung};
+use ullage_files::limits::SPIN_UP;
 use ullage_files::mounts::Mount;
+use ullage_files::spin_up;
 use ullage_files::vfs::Vfs;
 use ullage_metad::history::{DiskHistory, LocalReplica};
 use ullage_model::levels::DISKS_LEVEL;
@@ -79,6 +81,7 @@ impl Slot for DiskSlot {
         tokio::select! {
             () = self.until_gone(disk, vendor) => {}
             Some(()) = OptionFuture::from(vendor.map(|vendor| self.follow_agent(disk, vendor))) => {}
+            Some(()) = OptionFuture::from(vendor.map(|vendor| self.wake_with_other_disks(vendor))) => {}
         }
     }
 
@@ -130,9 +133,8 @@ impl DiskSlot {
         let disk = found.disk()?;
         match self.roster.claim(self.path(), &disk.identity) {
             Ok(()) => {
-                self.roster.update(self.path(), &|report| {
-                    report.drive.clone_from(&found.location.drive)
-                });
+                self.roster
+                    .update(self.path(), &|report| report.drives = drives_of(&found.location));
                 Ok(disk.clone())
             }
             Err(Conflict::Foreign) => Err(Unusable::foreign(self.path())),
@@ -248,6 +250,9 @@ impl DiskSlot {
                 AGENT_POLL_INTERVAL
             };
             ticks::pause(interval).await;
+            if recorded.is_none() {
+                self.publish_indexing(disk, vendor);
+            }
             let Some(agent) = vendor.agent().filter(|_| !self.stop.is_cancelled()) else {
                 continue;
             };
@@ -275,6 +280,34 @@ impl DiskSlot {
                     self.roster.set_state(self.path(), PathState::Running, "");
                 }
                 _ => {}
+            }
+        }
+    }
+
+    fn publish_indexing(&self, disk: &Disk, vendor: &Vendor) {
+        let indexing = self.host.indexing(&self.roster.index_directory(disk.identity.id));
+        if indexing.is_some() && vendor.agent().is_none() {
+            // The path may still show the failure of the previous attempt.
+            self.roster.set_state(self.path(), PathState::Starting, "");
+        }
+        self.roster.update(self.path(), &|report| {
+            report.indexing = indexing.filter(|_| report.state == PathState::Starting);
+        });
+    }
+
+    /// Runs until the future is dropped.
+    async fn wake_with_other_disks(&self, vendor: &Vendor) {
+        loop {
+            spin_up::until_wake_request().await;
+            if !vendor.can_serve() {
+                continue;
+            }
+            let wake = detached::run(self.path().to_owned(), |path| {
+                spin_up::wake(&disk::directory(path))
+            });
+            // The pause limits what busy disks cost the others.
+            if let (Err(error), ()) = tokio::join!(wake, sleep(SPIN_UP)) {
+                tracing::debug!(path = %self.path().display(), %error, "cannot wake the disk; its first request will");
             }
         }
     }

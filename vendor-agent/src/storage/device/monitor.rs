@@ -34,6 +34,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 use ullage_files::detached::{HUNG_TICKS, TICK};
 use ullage_files::limits::{BLOCKING_THREAD_TTL, SLEEPS_AFTER, SPIN_UP_TIMEOUT};
+use ullage_files::spin_up;
 use ullage_model::ids::DeviceId;
 use ullage_protocol::disks::FileSystemId;
 use ullage_transport::supervisor::Supervisor;
@@ -47,8 +48,8 @@ const IDLE_CHANGE_BYTES: u64 = 16 * 1024 * 1024;
 /// A read or a group of writes that takes this many ticks is hung even if space queries succeed, as they do on a local
 /// file system whose block device is stuck. The kernel reports a hung task after the same time.
 const IO_TICKS: u32 = 120;
-/// A device is also hung if a worker that must stop neither does so nor completes a write for this many ticks.
-const JOIN_TICKS: u32 = 30;
+/// A device is also hung if a worker that must stop neither does so nor completes a write for this long.
+const JOIN_TIMEOUT: Duration = SPIN_UP_TIMEOUT;
 /// New pieces avoid a device whose current write has taken this many ticks, so that few of them tie up ingest
 /// memory while they wait for it.
 const STALLED_TICKS: u32 = 2;
@@ -133,7 +134,7 @@ impl State {
         TICK * self.ticks_without_progress >= timeout
             || read_ticks >= IO_TICKS
             || self.write_ticks >= Some(IO_TICKS)
-            || self.join_ticks >= Some(JOIN_TICKS)
+            || self.join_ticks.is_some_and(|ticks| TICK * ticks >= JOIN_TIMEOUT)
     }
 }
 
@@ -208,6 +209,9 @@ impl Monitor {
                     monitor.changed.notify_all();
                     tracing::error!(device = %monitor.device.id(), "the device's file system does not respond; the device is offline until it does");
                     return on_hang();
+                }
+                if state.write_ticks == Some(STALLED_TICKS) {
+                    spin_up::wake_all();
                 }
                 if state.is_idle() {
                     monitor.watchdog.get_or_init(std::thread::current);
@@ -508,6 +512,9 @@ mod tests {
             join_ticks: Some(0),
             ..State::default()
         };
-        assert_eq!(ticks_until_hung(&mut joining), Some(JOIN_TICKS));
+        assert_eq!(
+            ticks_until_hung(&mut joining).map(|ticks| TICK * ticks),
+            Some(JOIN_TIMEOUT)
+        );
     }
 }

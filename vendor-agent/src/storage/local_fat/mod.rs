@@ -138,6 +138,7 @@ pub struct LocalFat {
     unevaluated: Mutex<BTreeMap<LeaseId, u64>>,
     /// See [`LocalFat::take_damaged_devices`].
     damaged_devices: Mutex<BTreeSet<DeviceId>>,
+    replay_progress: Mutex<Option<replay::Progress>>,
 }
 
 impl LocalFat {
@@ -160,6 +161,7 @@ impl LocalFat {
             segments: Mutex::default(),
             unevaluated: Mutex::default(),
             damaged_devices: Mutex::default(),
+            replay_progress: Mutex::default(),
         };
         fat.load()?;
         Ok(fat)

@@ -7,10 +7,19 @@ use crate::storage::device::scan::{ScanSummary, ScannedBody};
 use crate::storage::device::{Device, Position};
 use std::time::Duration;
 use tokio::time::Instant;
+use ullage_files::limits::SPIN_UP_TIMEOUT;
 
 /// The number of records, and of the items in control records, that are added to the index together.
 const BATCH_ITEMS: usize = 256;
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+const ESTIMATE_INTERVAL: Duration = Duration::from_secs(1);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The last estimate of a long replay.
+#[derive(Clone, Copy)]
+pub(super) struct Progress {
+    at: Instant,
+    seconds_left: u64,
+}
 
 impl LocalFat {
     /// Replays the records of `device` that are not in the index yet.
@@ -32,9 +41,9 @@ impl LocalFat {
         let mut batch = Vec::new();
         let mut items = 0;
         let mut end = Position::default();
-        let mut log_progress = progress_logger(device, from);
+        let mut record_progress = self.progress_recorder(device, from);
         let scanned = device.scan(from, &mut |found| {
-            log_progress(found.end.segment);
+            record_progress(found.end.segment);
             end = found.end;
             items += found.body.items();
             batch.push((found.location, IndexUpdate::from_scan(found.body)));
@@ -107,21 +116,34 @@ impl LocalFat {
             self.damaged_devices.lock().insert(device.id());
         }
     }
-}
 
-/// Returns a function that takes the segment being replayed, and logs the progress at intervals.
-fn progress_logger(device: &dyn Device, from: Option<Position>) -> impl FnMut(u64) {
-    let id = device.id();
-    let segments = device.segments_in(from.unwrap_or_default().segment..=u64::MAX);
-    let started_at = Instant::now();
-    let mut logged_at = started_at;
-    move |segment| {
-        if logged_at.elapsed() >= PROGRESS_INTERVAL {
-            logged_at = Instant::now();
+    /// Returns the time that a long replay still needs, if it has read a record recently.
+    pub(crate) fn replay_seconds_left(&self) -> Option<u64> {
+        let progress = (*self.replay_progress.lock())?;
+        (progress.at.elapsed() < SPIN_UP_TIMEOUT).then_some(progress.seconds_left)
+    }
+
+    /// Returns a function that takes the segment being replayed, and records and logs the progress at intervals.
+    fn progress_recorder(&self, device: &dyn Device, from: Option<Position>) -> impl FnMut(u64) {
+        let id = device.id();
+        let segments = device.segments_in(from.unwrap_or_default().segment..=u64::MAX);
+        let started_at = Instant::now();
+        let mut estimated_at = started_at;
+        let mut logged_at = started_at;
+        move |segment| {
+            let at = Instant::now();
+            if at < estimated_at + ESTIMATE_INTERVAL {
+                return;
+            }
+            estimated_at = at;
             let done = segments.partition_point(|info| info.segment < segment) as u64;
             let total = segments.len() as u64;
             let seconds_left = started_at.elapsed().as_secs() * (total - done) / done.max(1);
-            tracing::warn!(device = %id, seconds_left, "the device is offline until it is indexed: {done} of {total} segments are done");
+            *self.replay_progress.lock() = Some(Progress { at, seconds_left });
+            if at >= logged_at + LOG_INTERVAL {
+                logged_at = at;
+                tracing::warn!(device = %id, seconds_left, "the device is offline until it is indexed: {done} of {total} segments are done");
+            }
         }
     }
 }

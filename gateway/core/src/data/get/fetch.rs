@@ -185,19 +185,29 @@ pub fn fetch(
                 if is_any_at_traffic_limit(&session, &block.row) {
                     return Err(Error::TrafficLimit(blob));
                 }
-                tracing::error!(%blob, chunk = %block.row.chunk, reason = %failure, "no copy of a chunk can be read");
+                let chunk = block.row.chunk;
+                let is_offline = failure.is_vendor_unready() || awaits_offline_vendor(&session, &block.row);
+                if is_offline {
+                    // The leader reports the vendors if they stay offline.
+                    tracing::warn!(%blob, %chunk, reason = %failure, "a chunk cannot be read while its vendors are offline");
+                } else {
+                    tracing::error!(%blob, %chunk, reason = %failure, "no copy of a chunk can be read");
+                }
                 return Err(Error::Unreadable {
                     blob,
-                    is_offline: failure.is_vendor_unready() || awaits_offline_vendor(&session, &block.row),
+                    is_offline,
                     reason: Box::new(failure),
                 });
             }
             let copies = block.row.copies.iter();
             let vendors: Vec<VendorId> = copies.map(|copy| copy.vendor).collect();
             engine.keeper.ensure_vendors_known(&vendors).await?;
-            if relocations == RELOCATIONS {
-                // The next attempt is the last, and a vendor may have restarted at another address.
-                engine.keeper.refresh().await?;
+            // The next attempt is the last, and a vendor may have restarted at another address. The attempt may succeed without a new
+            // view, which is delayed while a mirror's disk spins up.
+            if relocations == RELOCATIONS
+                && let Err(error) = engine.keeper.refresh().await
+            {
+                tracing::debug!(%error, "cannot refresh the vendors' addresses before reading a chunk again");
             }
             let span = Locator::relocate(&block.source, &session, block.offset).await?;
             match span.place {

@@ -21,13 +21,14 @@ const UNDECIDED: [Code; 3] = [
     Code::PlacementScanRunning,
 ];
 /// With one of these findings, a lost chunk may return with its vendor or device.
-const MAY_RETURN: [Code; 8] = [
+const MAY_RETURN: [Code; 9] = [
     Code::VendorOffline,
     Code::VendorLost,
     Code::VendorUnreachable,
     Code::VendorInMaintenance,
     Code::MachineOffline,
     Code::DiskFailed,
+    Code::DiskStarting,
     Code::DiskRebuilding,
     Code::DeviceFailed,
 ];
