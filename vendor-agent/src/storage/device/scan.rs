@@ -26,6 +26,8 @@ pub struct ScannedRecord {
     /// The end of the record, including its padding.
     pub end: Position,
     pub body: ScannedBody,
+    /// The scan has met a bad sector in its payload.
+    pub is_unreadable: bool,
 }
 
 impl ScannedRecord {
@@ -41,6 +43,7 @@ impl ScannedRecord {
             },
             end: Position { segment, offset: end },
             body,
+            is_unreadable: false,
         })
     }
 
@@ -241,6 +244,7 @@ fn read_record(
             read => read.map(|_| payload),
         }
     };
+    let is_unreadable = payload.is_none() && payloads == PayloadCheck::Verified;
     let body = match (header.kind, payload) {
         (KIND_PIECE, Some(payload)) if !verify_payload(&header.piece, &payload) => None,
         (KIND_PIECE, _) => Some(ScannedBody::Piece(header.piece)),
@@ -258,6 +262,7 @@ fn read_record(
             },
             end: Position { segment, offset: end },
             body,
+            is_unreadable,
         }),
         None => RecordProbe::Unfinished(end),
     })

@@ -9,7 +9,7 @@ use super::store::{Batch, Walk};
 use super::{CopyEntry, LocalFat, add_row, empty};
 use crate::error::AgentError;
 use crate::storage::device::record::{ClosedState, PieceHeader, Tombstone, record_span};
-use crate::storage::device::scan::ScannedBody;
+use crate::storage::device::scan::{ScannedBody, ScannedRecord};
 use crate::storage::device::{Location, Position, Wait};
 use std::collections::{BTreeMap, BTreeSet};
 use ullage_model::codec::{decode, encode};
@@ -22,6 +22,8 @@ pub enum IndexUpdate {
     NewPiece(PieceHeader),
     /// A piece found by a replay. It may be already indexed, moved, or dead.
     ReplayedPiece(PieceHeader),
+    /// A replayed piece with a bad sector, which must not replace another record of the same piece.
+    UnreadablePiece(PieceHeader),
     /// A piece that compaction rewrote, with its previous location.
     MovedPiece(PieceHeader, Location),
     /// Tombstones for deleted copies.
@@ -35,8 +37,9 @@ pub enum IndexUpdate {
 impl IndexUpdate {
     /// Returns the update for a record found by a replay.
     #[must_use]
-    pub fn from_scan(body: ScannedBody) -> Self {
-        match body {
+    pub fn from_scan(record: ScannedRecord) -> Self {
+        match record.body {
+            ScannedBody::Piece(piece) if record.is_unreadable => Self::UnreadablePiece(piece),
             ScannedBody::Piece(piece) => Self::ReplayedPiece(piece),
             ScannedBody::Deleted(items) => Self::Deleted(items),
             ScannedBody::Kept(copies) => Self::Kept(copies),
@@ -147,7 +150,8 @@ impl BatchBuilder<'_> {
                 self.put_piece(piece, PieceRow::new(device, location, piece));
                 self.mark_unevaluated(piece.copy.lease);
             }
-            IndexUpdate::ReplayedPiece(piece) => self.replay_piece(device, location, piece)?,
+            IndexUpdate::ReplayedPiece(piece) => self.replay_piece(device, location, piece, true)?,
+            IndexUpdate::UnreadablePiece(piece) => self.replay_piece(device, location, piece, false)?,
             IndexUpdate::MovedPiece(piece, from) => {
                 let mut row = PieceRow::new(device, location, piece);
                 let old = self.entry(piece.copy)?;
@@ -224,6 +228,7 @@ impl BatchBuilder<'_> {
         device: DeviceId,
         location: Location,
         piece: &PieceHeader,
+        is_readable: bool,
     ) -> Result<(), AgentError> {
         let entry = self.entry(piece.copy)?;
         let here = (device, location.segment);
@@ -243,7 +248,7 @@ impl BatchBuilder<'_> {
             }
             // An interrupted compaction leaves two records, and the one in the newer segment is kept. A write
             // that failed on one device and was retried on another may also leave two.
-            let newer = known.device == device && known.segment < location.segment;
+            let newer = is_readable && known.device == device && known.segment < location.segment;
             if newer {
                 row.stale.clone_from(&known.stale);
                 add_stale(&mut row.stale, (known.device, known.segment));
@@ -437,6 +442,25 @@ mod tests {
             }
             let rows = |fat: &LocalFat| (fat.list(None, 10).unwrap(), fat.segment_rows(DEVICE));
             assert_eq!(rows(&fats[0]), rows(&fats[1]), "{records:?}");
+        }
+    }
+
+    #[test]
+    fn unreadable_record_of_an_interrupted_compaction_does_not_replace_the_original() {
+        let IndexUpdate::ReplayedPiece(header) = piece(1) else {
+            unreachable!()
+        };
+        for (is_unreadable, segment) in [(true, 1), (false, 2)] {
+            let fat = open();
+            fat.apply(DEVICE, &[(at(0), piece(1))], end()).unwrap();
+            let moved = ScannedRecord {
+                is_unreadable,
+                ..ScannedRecord::after(2, 0, 500, ScannedBody::Piece(header)).unwrap()
+            };
+            let end = moved.end;
+            fat.apply(DEVICE, &[(moved.location, IndexUpdate::from_scan(moved))], end)
+                .unwrap();
+            assert_eq!(fat.list(None, 1).unwrap()[0].pieces[0].1.segment, segment);
         }
     }
 

@@ -46,7 +46,7 @@ impl LocalFat {
             record_progress(found.end.segment);
             end = found.end;
             items += found.body.items();
-            batch.push((found.location, IndexUpdate::from_scan(found.body)));
+            batch.push((found.location, IndexUpdate::from_scan(found)));
             let stops = is_stopping();
             if failed.is_none() && (items >= BATCH_ITEMS || stops) {
                 items = 0;
@@ -85,7 +85,7 @@ impl LocalFat {
             let scanned = device.scan_segment(segment, &mut |found| {
                 // The index must keep the newest record of closed leases.
                 if !matches!(found.body, ScannedBody::Closed(_)) {
-                    records.push((found.location, IndexUpdate::from_scan(found.body)));
+                    records.push((found.location, IndexUpdate::from_scan(found)));
                 }
                 Ok(())
             });
