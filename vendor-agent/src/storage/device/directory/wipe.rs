@@ -22,14 +22,26 @@ impl DirectoryDevice {
     /// Punches out or durably overwrites the payload of every record of `copies` in `segment`.
     pub(super) fn erase(&self, segment: u64, copies: &BTreeSet<CopyId>) -> Result<(), DeviceError> {
         let mut records = Vec::new();
-        self.list_records(segment, 0..u64::MAX, &mut |found| {
+        let scanned = self.list_records(segment, 0..u64::MAX, &mut |found| {
             if matches!(&found.body, ScannedBody::Piece(piece) if copies.contains(&piece.copy)) {
                 records.push(found.location);
             }
             Ok(())
         })?;
+        self.erase_records(segment, &records)?;
+        if scanned.unreadable > 0 {
+            return Err(DeviceError::Read {
+                device: self.id,
+                segment,
+                reason: "a bad sector may hide a record that must be erased".to_owned(),
+            });
+        }
+        Ok(())
+    }
+
+    fn erase_records(&self, segment: u64, records: &[Location]) -> Result<(), DeviceError> {
         if self.file_system.punches {
-            return self.release(&records).map(drop);
+            return self.release(records).map(drop);
         }
         self.check_writable(WritePurpose::Maintenance)?;
         // Use a separate descriptor. The kernel reports a write-back error once per open file, and the sync
@@ -37,7 +49,7 @@ impl DirectoryDevice {
         let path = self.segments_path.join(super::segment::file_name(segment));
         let file = File::options().write(true).open(path);
         let file = file.map_err(|error| self.read_fault(segment, &error))?;
-        zero(&file, &records).map_err(|error| self.write_fault("overwrite deleted records", &error))
+        zero(&file, records).map_err(|error| self.write_fault("overwrite deleted records", &error))
     }
 }
 
