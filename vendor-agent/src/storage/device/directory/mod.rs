@@ -146,6 +146,8 @@ pub struct DirectoryDevice {
     shortage: Mutex<Option<(Instant, String)>>,
     block_device: Option<BlockDevice>,
     is_solid_state: bool,
+    /// Its capacity is a share of a small file system. An earlier release may have filled all of that share.
+    has_share: bool,
     read_ahead: ReadAhead,
     bad_sectors: BadSectors,
     last_marker_read: LastCheck,
@@ -226,6 +228,7 @@ impl DirectoryDevice {
             fault: Mutex::default(),
             shortage: Mutex::default(),
             is_solid_state: block_device.as_ref().is_some_and(BlockDevice::is_solid_state),
+            has_share: options.capacity != configured_capacity,
             read_ahead: ReadAhead::of(block_device.as_ref()),
             bad_sectors: BadSectors::default(),
             block_device,
@@ -238,9 +241,10 @@ impl DirectoryDevice {
             options,
         };
         device.load()?;
-        // A device that holds more than its share could not even compact.
+        // A device that already holds more than its share keeps its old capacity.
         if device.table.lock().allocated() > device.capacity() {
             device.options.capacity = configured_capacity;
+            device.has_share = false;
         }
         Ok(device)
     }

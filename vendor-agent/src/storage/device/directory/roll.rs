@@ -63,7 +63,8 @@ impl DirectoryDevice {
         };
         // A device written by an earlier release can start above its capacity, because those releases counted
         // punched holes as free on Btrfs. Only compaction can bring it back below.
-        let may_exceed = purpose == WritePurpose::Maintenance && self.reclaim == Reclaim::RewriteSegments;
+        let may_exceed = purpose == WritePurpose::Maintenance
+            && (self.has_share || self.reclaim == Reclaim::RewriteSegments);
         let capacity = segment_capacity(self.capacity(), self.backup_bytes.load(Ordering::Relaxed));
         if !may_exceed && allocated + bytes + reserve > capacity {
             return Err(DeviceError::Full { device: self.id });
