@@ -371,7 +371,7 @@ impl State {
         }
         self.places.release(user, 1);
         self.wanted -= waiter.bytes;
-        self.promised = self.promised.saturating_sub(waiter.bytes);
+        self.promised = self.promised.saturating_sub(waiter.bytes).min(self.wanted);
         Some(waiter)
     }
 }

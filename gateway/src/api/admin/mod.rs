@@ -37,7 +37,9 @@ use tracing::{error, info};
 use ullage_admin_api::{ReceivedRequest, SERVICE, find_route};
 use ullage_gateway_core::cluster::local_fats::LocalFats;
 use ullage_gateway_core::memory::Budget;
+use ullage_gateway_core::tenant;
 use ullage_model::namespace::identity::AdminRights;
+use ullage_model::namespace::rows::ANONYMOUS_USER;
 use ullage_s3_protocol::time::UnixMs;
 use ullage_s3_protocol::{BodyPlan, BodyUse, Credential, Endpoint, Head, Realm};
 use ullage_transport::health;
@@ -236,7 +238,7 @@ impl Api for AdminApi {
         let response = match unauthenticated {
             Some(response) => response,
             None => {
-                let result = Box::pin(self.perform(&parts, &mut body));
+                let result = Box::pin(tenant::scope(ANONYMOUS_USER, self.perform(&parts, &mut body)));
                 let result = AssertUnwindSafe(result).catch_unwind().await;
                 into_response(result.unwrap_or_else(|_| {
                     error!(path = parts.uri.path(), "admin API request handler panicked");
