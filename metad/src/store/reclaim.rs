@@ -23,8 +23,9 @@ const PAYLOAD_PER_OVERHEAD: u64 = 4;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct InlineCompaction {
-    /// The live bytes at the last compaction that could not rewrite them. Repeating it frees nothing until they change.
-    exhausted_at: Option<u64>,
+    /// Whether the last compaction could rewrite the payloads, and the live and stored bytes before it. Repeating it frees nothing
+    /// until they change.
+    exhausted_at: Option<(bool, u64, u64)>,
 }
 
 impl InlineCompaction {
@@ -51,7 +52,8 @@ impl InlineCompaction {
             return Ok(false);
         }
         let can_rewrite = live_bytes <= writable_bytes;
-        if !can_rewrite && self.exhausted_at.replace(live_bytes) == Some(live_bytes) {
+        let sizes = (can_rewrite, live_bytes, stored_bytes);
+        if self.exhausted_at.replace(sizes) == Some(sizes) {
             return Ok(false);
         }
         let set_cutoff = |cutoff: f64| {
