@@ -5,7 +5,7 @@
 
 use super::evidence::Collected;
 use crate::error::Error;
-use crate::history::{Report, Source, Stamp};
+use crate::history::{Report, Source, Stamp, Waited};
 use crate::store::{files, run_blocking};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -43,7 +43,8 @@ impl PeerStamps {
         }
     }
 
-    /// Records the reports of the peers that have responded, and fills in those of the absent ones.
+    /// Records the reports of the peers that have responded, and fills in those of the absent ones. An old stamp must not shorten
+    /// the wait for a peer, which may have a newer one.
     pub(super) fn complete(&mut self, found: &mut Collected) {
         let witnesses = found.names.iter().zip(&mut found.evidence.witnesses);
         for (name, peer) in witnesses.filter(|(_, witness)| witness.source == Source::Peer) {
@@ -51,6 +52,7 @@ impl PeerStamps {
                 Report::Stamp(stamp) => {
                     self.known.insert(name.clone(), stamp);
                 }
+                Report::Absent if found.evidence.waited != Waited::Timeout => {}
                 Report::Absent => {
                     peer.report = self
                         .known

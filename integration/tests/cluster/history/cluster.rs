@@ -141,7 +141,7 @@ async fn disks_of_emptied_peers_keep_the_first_server_from_serving_its_snapshot(
     store.machine(0).spawn()?;
     settle::until(settle::deadline(), async || {
         ensure!(
-            store.log(0)?[log.len()..].matches(WAITS).count() >= 2,
+            store.log(0)?[log.len()..].contains(WAITS),
             "the node has not logged that it still waits"
         );
         Ok(())
