@@ -21,6 +21,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::Instant;
+use ullage_files::limits::SPIN_UP_TIMEOUT;
 use ullage_model::fat::rows::ClassRow;
 use ullage_model::fat::{lineage, query};
 use ullage_model::ids::VendorId;
@@ -294,7 +295,8 @@ impl Tasks {
                 .get(&vendor)
                 .map(|writer| (writer.mirror.clone(), writer.extent));
             drop(state);
-            let view = disk.call(DiskView::read).wait(BACKGROUND_TIMEOUT);
+            // The commit that has ended an idle period may be waking this disk.
+            let view = disk.call(DiskView::read).wait(SPIN_UP_TIMEOUT);
             let damage =
                 mirror.and_then(|(mirror, extent)| Some((mirror.number, mirror.verify(extent, pace).err()?)));
             pace.step()?;
