@@ -363,6 +363,7 @@ mod tests {
         Batch, CopyId, DeviceId, IndexUpdate, LeaseId, LocalFat, Location, PieceHeader, Position, Tombstone,
         kept_key,
     };
+    use super::{ScannedBody, ScannedRecord};
     use crate::storage::local_fat::{IndexBackend, MemoryIndex};
     use std::path::Path;
     use ullage_model::ids::{ChunkId, Digest, SessionId};
