@@ -213,6 +213,12 @@ pub fn is_out_of_space(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::NOSPC | Errno::DQUOT))
 }
 
+/// Whether the drive has failed a request, for example at a bad sector.
+#[must_use]
+pub fn is_drive_error(error: &io::Error) -> bool {
+    Errno::from_io_error(error) == Some(Errno::IO)
+}
+
 /// Returns whether `error` means that the process or the machine is out of file descriptors or memory.
 pub fn is_shortage(error: &io::Error) -> bool {
     matches!(

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+/// The unit in which a call to a disk is timed. One that takes longer is slow.
+pub const TICK: Duration = Duration::from_secs(1);
 /// A disk may have spun down this long after its last write.
 pub const SLEEPS_AFTER: Duration = Duration::from_secs(60);
 /// How long a sleeping disk may need to spin up.

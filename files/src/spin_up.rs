@@ -4,7 +4,7 @@
 //! its turn, the delays would add up. So a request that has to wait for one disk wakes all of them. Nothing is woken by a request
 //! that the caches serve, or by a scrub or an audit. A disk that is merely busy has the same effect, which costs each disk one sync.
 
-use crate::detached::TICK;
+use crate::limits::TICK;
 use std::fs::File;
 use std::io;
 use std::path::Path;

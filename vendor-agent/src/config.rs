@@ -1,7 +1,7 @@
 //! The agent's settings. The command line combines the file, the environment and the flags.
 
 use crate::keep_free::KeepFree;
-use crate::storage::device::sharing::Neighbours;
+use crate::neighbours::Neighbours;
 use serde::{Deserialize as _, Deserializer};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

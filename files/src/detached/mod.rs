@@ -16,10 +16,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, TryRecvError};
-use std::time::Duration;
 use tokio::sync::{Semaphore, oneshot};
 
-pub const TICK: Duration = Duration::from_secs(1);
+pub use crate::limits::TICK;
+
 /// A file system that completes nothing for this many ticks is hung. Counting ticks keeps a process that was suspended from blaming its
 /// disks.
 pub const HUNG_TICKS: u32 = 12;

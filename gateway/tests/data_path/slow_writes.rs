@@ -8,6 +8,7 @@ use crate::support::metad::{MetadFaults, classes, copies_in_fat};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
+use ullage_files::limits::SPIN_UP_TIMEOUT;
 use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::limits::QUORUM_GRACE_MIN;
 use ullage_model::admin::AdminCommand;
@@ -436,9 +437,9 @@ async fn fabricated_progress_does_not_keep_write_alive() {
             .put_as("key", &harness.body(MIB), CLASS, Conditions::default())
             .await;
         assert!(stored.is_err());
-        // There are three attempts, and each ends with the inactivity timeout.
+        // There are three attempts, and each ends with the inactivity timeout. One also allows for a disk that spins up.
         assert!(
-            began.elapsed() < Duration::from_secs(60),
+            began.elapsed() < SPIN_UP_TIMEOUT + Duration::from_secs(30),
             "{per_second}: {:?}",
             began.elapsed()
         );

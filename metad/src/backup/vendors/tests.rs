@@ -8,6 +8,7 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use ullage_files::limits::SPIN_UP_TIMEOUT;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::ids::{ClusterId, VendorId};
 use ullage_protocol::vendor_backup::BackupKind::{self, Full, Log};
@@ -260,7 +261,7 @@ async fn stalling_flooding_and_foreign_vendors_change_nothing() {
     let started = tokio::time::Instant::now();
     assert_eq!(restore(&catalog(&ours, vendors).await, u64::MAX).await, Ok(9));
     assert!(
-        started.elapsed() < Duration::from_secs(40),
+        started.elapsed() < SPIN_UP_TIMEOUT + Duration::from_secs(10),
         "{:?}",
         started.elapsed()
     );

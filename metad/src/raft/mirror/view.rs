@@ -10,13 +10,13 @@ use super::format::{encode_record, read_file};
 use crate::error::Error;
 use crate::history::{History, Incarnation, Relation, Stamp};
 use crate::store::Identity;
-use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::time::Duration;
 use tokio::time::Instant;
+use ullage_files::file_system::is_drive_error;
 use ullage_files::vfs::{Open, Vfs};
 use ullage_model::ids::{ClusterId, VendorId};
 use ullage_protocol::machine::{MachineReport, PathState};
@@ -205,7 +205,7 @@ pub(super) fn overwrite(vfs: &Vfs, path: &Path, record: &[u8]) -> io::Result<()>
     let is_new = file.metadata()?.bytes == 0;
     file.write_all(record).or_else(|error| {
         // Overwriting a part of a block first reads it, which a bad sector would prevent for ever.
-        if Errno::from_io_error(&error) != Some(Errno::IO) {
+        if !is_drive_error(&error) {
             return Err(error);
         }
         file.set_len(0)?;

@@ -8,7 +8,6 @@ use super::files::replace;
 use super::{Wait, uncached};
 use crate::error::DeviceError;
 use bytes::Bytes;
-use rustix::io::Errno;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, IoSliceMut};
@@ -158,7 +157,7 @@ impl BackupFiles for BackupDirectory {
             if let Err(error) = file.write_all_at(data, offset).and_then(|()| file.sync_data()) {
                 // Writing to a part of a block first reads it. Without its bad last block, the leader finds the copy too short,
                 // and writes it again.
-                let has_bad_end = Errno::from_io_error(&error) == Some(Errno::IO)
+                let has_bad_end = file_system::is_drive_error(&error)
                     && self
                         .read_range(name, length.saturating_sub(1), 1, Wait::BypassCache)
                         .is_err();

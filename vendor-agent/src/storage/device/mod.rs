@@ -30,7 +30,7 @@ mod reclaim;
 pub mod record;
 pub mod scan;
 mod segment;
-pub(crate) mod sharing;
+mod sharing;
 pub(crate) mod summary;
 pub(crate) mod time_share;
 mod timed;

@@ -7,7 +7,7 @@
 
 use super::directory::{DirectoryOptions, SEGMENT_BYTES_MIN};
 use crate::keep_free::KeepFree;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use ullage_files::mounts::Mount;
 use ullage_model::fair_share;
 use ullage_model::limits::SEGMENT_BYTES;
@@ -19,14 +19,6 @@ const METADATA_BYTES_MAX: u64 = 768 << 20;
 /// eighth of the file system and at most 256 MiB.
 const KEEP_FREE_BYTES_MAX: u64 = 320 << 20;
 const SEGMENTS_PER_DEVICE: u64 = 32;
-
-/// What a process stores, on any file system.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Neighbours {
-    /// The path and the configured capacity of each device, including the one that has these neighbours.
-    pub devices: Vec<(PathBuf, u64)>,
-    pub metadata: Option<PathBuf>,
-}
 
 impl DirectoryOptions {
     /// Adapts the options to a file system of `size` bytes with the number `share`. No neighbour is accessed, because it may hang.

@@ -11,11 +11,11 @@ use super::identity::ignore_not_found;
 use crate::error::AgentError;
 use crate::storage::device::clone_marker;
 use crate::storage::device::files::sync_directory;
-use rustix::io::Errno;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
+use ullage_files::file_system::is_drive_error;
 use ullage_files::whole_file;
 
 const ON_DEVICE: &str = "ullage-generation";
@@ -105,7 +105,7 @@ fn overwrite(directory: &Path, name: &str, bytes: &[u8]) -> Result<(), AgentErro
             .open(&path)?;
         file.write_all_at(bytes, 0).or_else(|error| {
             // Overwriting a part of a block first reads it.
-            if Errno::from_io_error(&error) != Some(Errno::IO) {
+            if !is_drive_error(&error) {
                 return Err(error);
             }
             file.set_len(0)?;
