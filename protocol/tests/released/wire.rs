@@ -83,6 +83,8 @@ const RENAMED: &[(&str, &str)] = &[
     ("answer", "response"),
     ("answers", "responses"),
     ("asked", "requested"),
+    ("data_drive", "data_drives"),
+    ("drive", "drives"),
     ("erase", "deletions"),
     ("erase_backlog", "deletion_backlog"),
     ("erasing", "deleting"),
@@ -284,6 +286,10 @@ fn contains(today: &Value, released: &Value) -> bool {
         }
         // The field `null` of a version has become a `VersionLabel` with the same encoding.
         (Value::String(today), Value::Bool(is_null)) => today == if *is_null { "Null" } else { "Generated" },
+        // The optional drive of a path has become a set.
+        (Value::Object(today), Value::String(_) | Value::Null) if today.contains_key("is_known") => {
+            today["names"] == Value::from_iter(released.as_str())
+        }
         // A 128-bit number is read as a float, and serde_json does not round that exactly.
         (Value::Number(today), Value::Number(released)) if released.is_f64() => {
             (today.as_f64().unwrap() / released.as_f64().unwrap() - 1.0).abs() < 1e-12

@@ -457,6 +457,6 @@ async fn hung_device_unblocks_its_callers_and_slow_device_stays_in_service() {
         let mut slow_reports = state.heartbeats.iter().map(|beat| beat.devices[1].state);
         assert!(slow_reports.all(|state| state == DeviceState::Healthy));
     });
+    // The device stays hung. Its writer would otherwise close the index while the process exits, which aborts RocksDB.
     running.stop().await;
-    hung.set_hanging(false);
 }
