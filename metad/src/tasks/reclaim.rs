@@ -31,7 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a drain that has only retained copies left may make no progress.
 const DRAIN_STALL_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// How long the next account is spared while a vendor erases the copies of the previous one.
+/// How long the next account is spared while a vendor erases the copies of the previous one, or garbage is collected.
 const ERASING_TIMEOUT: Duration = Duration::from_secs(15);
 /// A cursor only saves time, so all are dropped beyond this number.
 const CURSORS_MAX: usize = 1 << 16;
@@ -48,6 +48,8 @@ pub(super) struct SpaceReclaimer {
     cursors: BTreeMap<(Pool, AccountId), Bytes>,
     /// The account whose copies were last reclaimed in each pool, and when.
     last_reclaimed: BTreeMap<Pool, (AccountId, MonotonicTime)>,
+    /// Since when each pool has waited for garbage collection to reveal who retains the most.
+    awaits_garbage: BTreeMap<Pool, MonotonicTime>,
     /// The retained bytes of each drain that has nothing else left, and since when they are unchanged.
     drains: BTreeMap<VendorId, (u64, MonotonicTime)>,
     /// The bytes that were recently reclaimed for `keep_free`, and since when.
@@ -80,6 +82,7 @@ impl Task for SpaceReclaimer {
                 self.cursors.clear();
             }
             self.cursors.insert((pool.clone(), account), cursor);
+            self.awaits_garbage.remove(&pool);
             self.last_reclaimed.insert(pool.clone(), (account, now));
             if bytes > oldest.bytes {
                 self.due.push_back((pool, bytes - oldest.bytes));
@@ -99,10 +102,11 @@ impl Task for SpaceReclaimer {
 }
 
 impl SpaceReclaimer {
-    /// Returns the account that retains the most in `pool`, unless the previous account's copies, which are still being
-    /// erased, take more space. A write that waits for those would otherwise cost every other account its data.
+    /// Returns the account that retains the most in `pool`, unless it is spared for a moment. An account that overwrites quickly
+    /// has most of its deleted data in the garbage queue or in the vendor's deletion orders. A write that waits for those would
+    /// otherwise cost every other account its data.
     fn next_account(
-        &self,
+        &mut self,
         rows: &impl Read,
         pool: &Pool,
         now: MonotonicTime,
@@ -111,21 +115,33 @@ impl SpaceReclaimer {
         let Some((account, retained)) = totals.into_iter().max_by_key(|(_, bytes)| *bytes) else {
             return Ok(None);
         };
-        let last = self.last_reclaimed.get(pool);
-        let follows_another =
-            last.is_some_and(|(last, at)| *last != account && now.since(*at) < ERASING_TIMEOUT);
+        let recent = self
+            .last_reclaimed
+            .get(pool)
+            .filter(|(_, at)| now.since(*at) < ERASING_TIMEOUT);
+        let previous = recent.map(|(previous, _)| *previous);
         let spaces = query::spaces(rows, pool.0)?;
-        let is_spared = follows_another
-            && spaces
-                .iter()
-                .any(|(class, space)| *class == pool.1 && space.deleting > retained);
-        Ok((!is_spared).then_some(account))
+        let space = spaces.iter().find(|(class, _)| *class == pool.1);
+        let Some((_, space)) = space.filter(|_| previous != Some(account)) else {
+            return Ok(Some(account));
+        };
+        if previous.is_some() && space.deleting > retained {
+            return Ok(None);
+        }
+        if retained < headroom(space) && !query::garbage_entries(rows, 1)?.is_empty() {
+            let since = self.awaits_garbage.entry(pool.clone()).or_insert(now);
+            return Ok((now.since(*since) >= ERASING_TIMEOUT).then_some(account));
+        }
+        Ok(Some(account))
     }
 
     /// Finds the pools that need space.
     fn poll(&mut self, context: &TaskContext<'_>, rows: &impl Read, now: MonotonicTime) -> Result<(), Error> {
         let mut requests = context.leadership.reclaim.take(now);
         self.add_keep_free(context, rows, &mut requests, now)?;
+        // A shortage that has ended must not shorten the wait of the next one.
+        self.awaits_garbage
+            .retain(|_, since| now.since(*since) < 2 * ERASING_TIMEOUT);
         let mut needed = BTreeMap::new();
         let drains = std::mem::take(&mut self.drains);
         for row in candidates(context, rows, &requests)? {
