@@ -9,7 +9,7 @@ use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::{seed, settle};
-use ullage_model::limits::CHUNK_BYTES_DEFAULT;
+use ullage_model::limits::{CHUNK_BYTES_DEFAULT, FRAME_BYTES};
 
 const MIB: u64 = 1 << 20;
 const BUCKET: &str = "trial";
@@ -49,6 +49,22 @@ async fn node_stores_and_overwrites_what_it_announces() -> anyhow::Result<()> {
         })
         .await?;
         write_and_overwrite(&store.s3(0), &admin, announced).await?;
+
+        // This chunk is larger than a segment here, and an odd number of frames gives its record a length like that of a summary.
+        for key in 1..CHUNK_BYTES_DEFAULT / MIB {
+            store.s3(0).delete(BUCKET, &key.to_string()).await?;
+        }
+        let chunk = Body::Content(Content::new(0, "0", CHUNK_BYTES_DEFAULT - FRAME_BYTES));
+        store
+            .s3(0)
+            .retrying(Fault::FullDisk)
+            .put(BUCKET, "0", chunk)
+            .await?;
+        store.stop(0).await?;
+        store.start_machine(0).await?;
+        store.wait_for_disks(disks).await?;
+        let log = store.log(0)?;
+        ensure!(!log.contains("replay found damaged bytes"), "{log}");
     }
     Ok(())
 }

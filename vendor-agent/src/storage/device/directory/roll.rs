@@ -13,6 +13,7 @@ use std::fs::File;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use ullage_files::{file_system, fsync};
+use ullage_model::limits::BLOCK_BYTES;
 
 /// A segment that is preallocated but still has its temporary name.
 pub(super) struct PreparedSegment {
@@ -46,8 +47,10 @@ impl DirectoryDevice {
         purpose: WritePurpose,
         needed: u64,
     ) -> Result<PreparedSegment, DeviceError> {
-        let min_bytes =
-            (needed + self.reserved_tail() + 4096).max(SEGMENT_BYTES_MIN.min(self.options.segment_bytes));
+        // Any other length could look like that of a segment with a summary.
+        let min_bytes = (needed + self.reserved_tail() + BLOCK_BYTES)
+            .next_multiple_of(BLOCK_BYTES)
+            .max(SEGMENT_BYTES_MIN.min(self.options.segment_bytes));
         let mut bytes = self.options.segment_bytes.max(min_bytes);
         let (segment, allocated) = {
             let mut table = self.table.lock();
