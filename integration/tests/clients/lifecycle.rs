@@ -23,18 +23,20 @@ async fn lifecycle_expiry_and_transitions_survive_crash() -> anyhow::Result<()> 
     store.restart().await?;
     let python = python.retrying(Fault::Kill);
 
-    // The objects are too small for three data shards, so STANDARD stores them as 2+1.
+    // STANDARD stores the objects as 3+1, and the other classes as whole copies.
     // Each chunk must have as many copies as its class requires, and the vendors must hold them. Surplus
     // copies are deleted only when the killed gateway's session expires, which the test does not wait for.
     settle::until(settle::deadline(), async || {
-        for (key, copies) in [
-            ("more/parts", 4),
-            ("fewer/own", 1),
-            ("fewer/copy", 3),
-            ("kept", 3),
+        for (key, copies, are_shards) in [
+            ("more/parts", 4, false),
+            ("fewer/own", 1, false),
+            ("fewer/copy", 4, true),
+            ("kept", 4, true),
         ] {
             for mut chunk in admin.fat_show("aging", key)?.chunks {
-                chunk.copies.retain(|copy| copy.state == "good");
+                chunk
+                    .copies
+                    .retain(|copy| copy.state == "good" && copy.shard.is_some() == are_shards);
                 ensure!(chunk.copies.len() == copies, "{key}: {chunk:?}");
             }
         }

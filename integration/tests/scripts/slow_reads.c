@@ -1,6 +1,5 @@
 /* Delays the reads that miss RocksDB's cache. The library is preloaded, and replaces pread, which Rust does not use: it calls pread64.
- * Each byte in the file READ_DELAY_FILE adds a millisecond. If READ_DELAY_SUFFIX is set, only files whose names end with it are slow.
- * The suffix .seg selects a vendor's reads of its segments instead. */
+ * Each byte in the file READ_DELAY_FILE adds a millisecond. If READ_DELAY_SUFFIX is set, only files whose names end with it are slow. */
 #define _GNU_SOURCE
 #include <limits.h>
 #include <stdio.h>
@@ -33,7 +32,7 @@ static int is_slow(int file)
     return start >= 0 && memcmp(path + start, suffix, strlen(suffix)) == 0;
 }
 
-static void delay(int file)
+ssize_t pread(int file, void *buffer, size_t bytes, off_t offset)
 {
     long left_ms = is_slow(file) ? delay_ms() : 0;
     for (long waited_ms = STEP_MS; left_ms > STEP_MS; waited_ms += STEP_MS) {
@@ -42,20 +41,6 @@ static void delay(int file)
     }
     if (left_ms > 0) {
         usleep(left_ms * 1000);
-    }
-}
-
-ssize_t pread(int file, void *buffer, size_t bytes, off_t offset)
-{
-    delay(file);
-    return syscall(SYS_pread64, file, buffer, bytes, offset);
-}
-
-ssize_t pread64(int file, void *buffer, size_t bytes, off64_t offset)
-{
-    const char *suffix = getenv("READ_DELAY_SUFFIX");
-    if (suffix != NULL && strcmp(suffix, ".seg") == 0) {
-        delay(file);
     }
     return syscall(SYS_pread64, file, buffer, bytes, offset);
 }

@@ -1,13 +1,14 @@
 //! Disks that are mounted after their node has started, or that take long to index, are waited for without an alarm or a rebuild.
 
 use anyhow::{Context as _, ensure};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use std::process::Command;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use ullage_integration::admin_json::Finding;
-use ullage_integration::clients::skip;
+use ullage_integration::clients::{find, skip};
 use ullage_integration::disks::{BUCKET, DiskStore, Ledger, Medium};
-use ullage_integration::faults::slow_reads;
 use ullage_integration::{seed, settle};
 
 const DISKS: usize = 4;
@@ -116,9 +117,8 @@ async fn disks_are_not_declared_lost_while_they_are_indexed() -> anyhow::Result<
     let name = "disks_are_not_declared_lost_while_they_are_indexed";
     let store = DiskStore::plan_in_memory(1, &[Medium::Directory; 3])?;
     let mut store = store.context("directories need no privileges")?;
-    let delay_file = store.nodes.directory().join("delay");
-    let Some(environment) = slow_reads(store.nodes.directory(), &delay_file)? else {
-        skip(name, "needs a C compiler");
+    let Some(strace) = find("strace") else {
+        skip(name, "needs strace");
         return Ok(());
     };
     store.set_flag(0, "--vendors-dead-ms", 8000);
@@ -134,9 +134,17 @@ async fn disks_are_not_declared_lost_while_they_are_indexed() -> anyhow::Result<
 
     // The segments have no summaries after a crash, so each record is read.
     store.lose_data(0)?;
-    std::fs::write(&delay_file, [0; 1000])?;
-    let mut command = store.machine(0).command()?;
-    command.envs(environment).env("READ_DELAY_SUFFIX", ".seg");
+    // Segments are read with a raw system call, which a preloaded library cannot delay.
+    let node = store.machine(0).command()?;
+    let mut command = Command::new(strace);
+    command.args("-D -f -qq -o /dev/null -e trace=preadv2 -e inject=preadv2:delay_enter=500ms".split(' '));
+    command.arg(node.get_program()).args(node.get_args());
+    for (name, value) in node.get_envs() {
+        match value {
+            Some(value) => command.env(name, value),
+            None => command.env_remove(name),
+        };
+    }
     store.machine(0).daemon.spawn(command)?;
     store.wait_for_finding(0, "disk_starting").await?;
     // The old client has connections to the process that was killed.
@@ -158,7 +166,10 @@ async fn disks_are_not_declared_lost_while_they_are_indexed() -> anyhow::Result<
         "{status:?}"
     );
 
-    std::fs::write(&delay_file, [])?;
+    let process = std::fs::read_to_string(format!("/proc/{}/status", store.machine(0).daemon.pid()?))?;
+    let tracer = process.lines().find_map(|line| line.strip_prefix("TracerPid:"));
+    let tracer = tracer.and_then(|pid| Pid::from_raw(pid.trim().parse().ok()?));
+    kill_process(tracer.context("the node is not traced")?, Signal::KILL)?;
     store.admin(0).wait_until_healthy(settle::deadline()).await?;
     let log = store.log(0)?;
     ensure!(
