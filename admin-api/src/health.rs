@@ -46,7 +46,8 @@ impl Finding {
             Code::MetadataNoQuorum,
             Subject::Cluster,
             "no leader of the metadata service is responding to this gateway",
-            "Check that more than half of the metadata nodes are running, and that they can reach each other and be reached \
+            "If a node has just started, give it a minute, because it may be waiting for its disks. \
+             Check that more than half of the metadata nodes are running, and that they can reach each other and be reached \
              from the gateway. Their logs show whether a replica is damaged. \
              If other gateways work, check that this one has the same cluster secret or secret file; its log \
              names the cause. If a majority is permanently lost, add `--recover-alone` to the command of one \

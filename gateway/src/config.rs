@@ -100,7 +100,7 @@ settings! {
         /// Memory for bodies that are being uploaded. When it is used up, clients wait, and then get 503 SlowDown.
         ///
         /// See [memory](../operating/capacity-planning.md#memory).
-        #[setting(Size, standalone, shown_default = "up to a quarter of the memory")]
+        #[setting(Size, standalone, shown_default = "about a quarter of the memory")]
         pub upload_memory: u64 = ullage_transport::resources::client_buffer_bytes(UPLOAD_MEMORY_DEFAULT),
         /// Whether S3 accepts Signature Version 2, which older clients and boto3's presigned URLs use, in addition to Version 4.
         ///
