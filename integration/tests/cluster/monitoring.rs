@@ -140,7 +140,7 @@ fn check_gateway(page: &str) -> anyhow::Result<()> {
         page,
         "ullage_gateway_memory_max_bytes",
         "way=\"upload\"",
-        (256 * MIB) as f64,
+        ullage_transport::resources::client_buffer_bytes(256 * MIB) as f64,
     )?;
     let files = rustix::process::getrlimit(rustix::process::Resource::Nofile).maximum;
     let limit = ((files.unwrap_or(u64::MAX) - 256) / 2).min(8192);
