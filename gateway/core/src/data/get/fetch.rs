@@ -186,7 +186,8 @@ pub fn fetch(
                     return Err(Error::TrafficLimit(blob));
                 }
                 let chunk = block.row.chunk;
-                let is_offline = failure.is_vendor_unready() || awaits_offline_vendor(&session, &block.row);
+                let is_offline = (failure.is_vendor_unready() && !needs_revoked_vendor(&session, &block.row))
+                    || awaits_offline_vendor(&session, &block.row);
                 if is_offline {
                     // The leader reports the vendors if they stay offline.
                     tracing::warn!(%blob, %chunk, reason = %failure, "a chunk cannot be read while its vendors are offline");
@@ -229,6 +230,16 @@ fn awaits_offline_vendor(session: &Session, chunk: &ChunkRow) -> bool {
         .filter(|state| *state != VendorState::Revoked);
     let needed = chunk.shape().map_or(1, |shape| usize::from(shape.data_shards));
     states.clone().count() >= needed && states.any(|state| state != VendorState::Healthy)
+}
+
+/// Whether too few copies or shards of `chunk` are on vendors that may return.
+fn needs_revoked_vendor(session: &Session, chunk: &ChunkRow) -> bool {
+    let view = session.view();
+    let remaining = chunk
+        .copies
+        .iter()
+        .filter(|copy| view.state(copy.vendor) != VendorState::Revoked);
+    remaining.count() < chunk.shape().map_or(1, |shape| usize::from(shape.data_shards))
 }
 
 /// Whether a vendor with a readable copy of `chunk` has reported that its traffic limit makes it reject
