@@ -259,6 +259,7 @@ pub(crate) fn kind_name(row: &ChunkRow, copy: &CopyRow) -> &'static str {
         CopyKind::Shard(shard) if usize::from(shard) < row.needed() => "data",
         CopyKind::Shard(_) => "parity",
         CopyKind::Superseded(_) => "superseded",
+        CopyKind::OffSite => "off_site",
     }
 }
 

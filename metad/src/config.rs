@@ -251,13 +251,18 @@ settings! {
         /// See [restoring from the vendors](../operating/backup.md#restore-from-the-vendors).
         #[setting(Switch)]
         pub restore_without_peers: bool = false,
+        /// Restore from the off-site copy even if some friends do not respond. The data that they hold is lost unless they return.
+        ///
+        /// See [the off-site copy](../operating/off-site.md#restore).
+        #[setting(Switch)]
+        pub restore_without_friends: bool = false,
         /// File with the join key, created by `ullage keygen`. Vendor agents that have the same key need no join token.
         ///
         /// The file is read whenever a vendor joins, so a new [join key](../operating/scaling.md#add-capacity) takes effect at once.
         #[setting(File, shown_default = "none")]
         pub join_key_file: Option<PathBuf>,
-        /// Metadata backup from which a new cluster starts: `vendors` for the one on the store's own vendors, or a file, a directory,
-        /// or s3://BUCKET/PREFIX with the AWS variables. It is read only while the data directories
+        /// Metadata backup from which a new cluster starts: `vendors` for the one on the store's own vendors, `off-site` for the copy at
+        /// friends, or a file, a directory, or s3://BUCKET/PREFIX with the AWS variables. It is read only while the data directories
         /// of all metadata nodes are empty, or if `vendors` is added after a rollback. In a standalone store, DIR/metad must be empty or missing.
         ///
         /// See [restoring a backup](../operating/backup.md#restore).

@@ -17,6 +17,7 @@ use crate::fat::damage::DamagedCopy;
 use crate::fat::departure::DepartureChange;
 use crate::fat::legacy::{ClassRow1, ClassRow2, ClassRow3};
 use crate::fat::move_controls::{ControlChange, MoveKind};
+use crate::fat::off_site::OffSiteCommand;
 use crate::fat::query::DeletionPermit;
 use crate::fat::retained::RetainedCommand;
 use crate::fat::rows::{
@@ -329,6 +330,8 @@ pub enum Command {
     Retained(RetainedCommand),
     /// Records the progress of the continuous backup to the named place. Requires format level 8.
     SetPlaceProgress(String, BackupProgressRow),
+    /// Configures or advances the off-site copy. Requires format level 9.
+    OffSite(OffSiteCommand),
 }
 
 impl Command {
@@ -340,7 +343,8 @@ impl Command {
             Self::InSession { command, .. } => command.level(),
             Self::SetMemberRow(_) => MEMBERS_LEVEL,
             Self::AddCopy(add) | Self::AddSelectedCopy(add, _) if add.copy.level() > 1 => add.copy.level(),
-            Self::AddRebuiltShard { .. } => ERASURE_LEVEL,
+            Self::AddRebuiltShard { add, .. } => add.copy.level().max(ERASURE_LEVEL),
+            Self::OffSite(_) => crate::levels::OFF_SITE_LEVEL,
             Self::SetClassRow(_)
             | Self::DrainVendor { .. }
             | Self::MaintainVendor { .. }
@@ -414,6 +418,7 @@ impl Command {
             }
             | Self::SetLostAfter { .. } => true,
             Self::Retained(command) => matches!(command, RetainedCommand::SetDelay { .. }),
+            Self::OffSite(command) => !command.is_progress(),
             Self::Initialise { .. }
             | Self::Tick { .. }
             | Self::DatedTick { .. }

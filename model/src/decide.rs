@@ -106,6 +106,7 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Transitio
             receipt,
         } => fat::garbage::acknowledge_signed(step, &Namespace, *vendor, copies, receipt),
         Command::Retained(command) => fat::retained::decide(step, &Namespace, command),
+        Command::OffSite(command) => fat::off_site::decide(step, command),
         Command::ForgetCheckouts => fat::checkout::prune(step),
         Command::ExpireHistory => fat::history::prune(step),
         Command::ReportDamaged { vendor, copies } => fat::damage::report(step, *vendor, copies),
@@ -188,7 +189,9 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Transitio
             other_sources,
         } => {
             crate::rejection::check_level(step.level, ERASURE_LEVEL)?;
-            fat::copies::add(step, add, Some(selection), other_sources)
+            // A friend is not selected among the vendors of the chunk's class.
+            let selection = (!add.copy.is_off_site()).then_some(selection);
+            fat::copies::add(step, add, selection, other_sources)
         }
         Command::DropCopy { place, copy, vendor } => fat::copies::drop_copy(step, *place, *copy, *vendor),
         Command::RemoveSurplusCopies(places) => fat::copies::trim_surplus(step, places),

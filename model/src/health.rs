@@ -242,6 +242,12 @@ codes! {
     VendorBackupDegraded = "vendor_backup_degraded", Warning, unhealthy: false;
     /// The leader cannot take a full backup for the vendors, or cannot maintain their copies.
     VendorBackupFailing = "vendor_backup_failing", Warning, unhealthy: false;
+    /// A friend has lost part of the off-site copy, and it has not been sent again yet.
+    OffSiteDamaged = "off_site_damaged", Warning, unhealthy: true;
+    /// The off-site copy cannot advance until the operator or a friend acts.
+    OffSiteBlocked = "off_site_blocked", Warning, unhealthy: false;
+    /// Changes have been waiting for the off-site copy for more than three days.
+    OffSiteBehind = "off_site_behind", Warning, unhealthy: false;
     /// It is not known yet whether the restored objects have their chunks.
     RestoreChecking = "restore_checking", Warning, unhealthy: true;
     /// The restored metadata is at a format level at which it rejects writes that send events.

@@ -154,3 +154,5 @@ pub const RETAINED_ACCOUNTS_LEVEL: u32 = 9;
 pub const DEFERRED_QUERIES_LEVEL: u32 = 9;
 /// The repair status has the causes and commands of findings.
 pub const ANNOTATIONS_LEVEL: u32 = 9;
+/// Classes can have an off-site copy.
+pub const OFF_SITE_LEVEL: u32 = 9;

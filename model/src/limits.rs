@@ -32,7 +32,8 @@ pub const CONVERSION_CLAIM_MS: u64 = 60_000;
 /// short.
 pub const ROWS_PER_COMMAND: usize = 4096;
 /// The further rows that a command may change for the deletion delay: two for each copy or blob that it retains or erases.
-pub const RETAINED_ROWS_PER_COMMAND: usize = 2 * CHUNKS_PER_GC_STEP * COPIES_MAX as usize;
+/// Only such a store can have an off-site copy, whose rows and queue entry count as four more copies.
+pub const RETAINED_ROWS_PER_COMMAND: usize = 2 * CHUNKS_PER_GC_STEP * (COPIES_MAX as usize + 4);
 /// Chunks in one slice or one finalize. A longer body is committed in several slices.
 pub const CHUNKS_PER_SLICE: usize = 56;
 /// Copies in one batch of deletion orders, deletion acknowledgements or lease close lists.

@@ -221,6 +221,8 @@ pub enum Query {
     Import(ImportQuery),
     /// The deletion delay and the retained space. Requires format level 8.
     DeletionDelay,
+    /// The settings and the progress of the off-site copy. Requires format level 9.
+    OffSite,
 }
 
 impl Query {
@@ -238,6 +240,7 @@ impl Query {
             | Self::LostObjects { .. }
             | Self::PlacementHistory(_)
             | Self::Space => RESERVATION_LEVEL,
+            Self::OffSite => crate::levels::OFF_SITE_LEVEL,
             Self::DeletionDelay => crate::levels::DELETION_DELAY_LEVEL,
             Self::Limits(LimitsQuery::RateLimits) => RATE_LIMITS_LEVEL,
             Self::Identity(

@@ -92,6 +92,28 @@ pub fn reconstruct(
     Ok(())
 }
 
+/// Appends the stored bytes of a whole chunk of `plaintext_bytes` to `out`. Data shards that are not among the `sources` are decoded.
+///
+/// # Errors
+/// See [`reconstruct`].
+pub fn join(
+    shape: StripeShape,
+    plaintext_bytes: u64,
+    sources: &[(u8, &[u8])],
+    out: &mut Vec<u8>,
+) -> Result<(), ErasureError> {
+    for shard in 0..shape.data_shards {
+        if let Some((_, stored)) = sources.iter().find(|(source, _)| *source == shard) {
+            out.extend_from_slice(stored);
+        } else {
+            let start = out.len();
+            out.resize(start + shape.stored_range(plaintext_bytes, shard).len(), 0);
+            reconstruct(shape, sources, shard, &mut out[start..])?;
+        }
+    }
+    Ok(())
+}
+
 fn check_count(expected: u8, given: usize) -> Result<(), ErasureError> {
     if usize::from(expected) == given {
         Ok(())

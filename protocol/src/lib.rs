@@ -27,6 +27,7 @@ pub mod link;
 pub mod machine;
 pub mod members;
 pub mod metad;
+pub mod off_site;
 pub mod outbound;
 pub mod owner;
 pub mod probe;

@@ -6,12 +6,18 @@
 //!
 //! If a chunk lacks several shards, one rebuilder gets an order for each, all with the same sources. It reads
 //! these once, and forwards the additional shards to their vendors.
+//!
+//! The same order makes a friend fetch an off-site copy: see [`WHOLE_CHUNK`].
 
 use crate::chunk::{AccessToken, ChunkHeader, ChunkRejection, SignedReceipts};
 use serde::{Deserialize, Serialize};
 use ullage_model::codec::versioned;
 use ullage_model::fat::rows::{ErasureCode, StripeShape};
 use ullage_model::ids::{CopyId, Digest, SessionId, VendorId};
+
+/// As [`RebuildOrder::shard`], it orders the vendor to store all data shards as one copy. A replicated chunk counts as a stripe with
+/// one data shard, of which each copy is another source. From format level 9.
+pub const WHOLE_CHUNK: u8 = u8::MAX;
 
 /// The leader's order to rebuild one shard and store it. The order is repeated in every heartbeat reply until
 /// the vendor reports its result.

@@ -197,6 +197,8 @@ pub struct RepairStatusReply {
     pub repair_time_left_ms: Option<u64>,
     /// One for each finding in `health`, in the same order. Empty before format level 9.
     pub annotations: Vec<Annotation>,
+    /// `None` if the store has neither an off-site class nor a friend.
+    pub off_site: Option<crate::off_site::OffSiteStatus>,
 }
 
 versioned!(OfferRequest, OfferReply,);

@@ -29,6 +29,8 @@ pub const POLL_HOLD: Duration = Duration::from_secs(5);
 pub enum BackupKind {
     Full,
     Log,
+    /// An empty file on a friend, whose name states that the off-site copy is complete at `first_index`. From format level 9.
+    Point,
 }
 
 /// The name of a backup file. Names sort by their fields, in this order.
@@ -57,6 +59,7 @@ impl BackupName {
             kind: match extension {
                 "full" => BackupKind::Full,
                 "log" => BackupKind::Log,
+                "point" => BackupKind::Point,
                 _ => return None,
             },
             first_index: fields.next()?.parse().ok()?,
@@ -72,6 +75,7 @@ impl fmt::Display for BackupName {
         let extension = match self.kind {
             BackupKind::Full => "full",
             BackupKind::Log => "log",
+            BackupKind::Point => "point",
         };
         write!(
             f,

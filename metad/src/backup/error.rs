@@ -12,6 +12,11 @@ pub enum RestoreError {
     )]
     NoBackup,
     #[error(
+        "no friend that has responded holds a complete off-site copy. Start the other friends, and give them this server's address. \
+         If the first copy was never completed, nothing can be restored from them"
+    )]
+    NoOffSitePoint,
+    #[error(
         "two clusters use this secret: {0}, and {1}. Stop the vendors of the one that you are not restoring"
     )]
     TwoClusters(String, String),

@@ -14,6 +14,7 @@ use ullage_model::cluster_time::{ClusterTime, WallTime};
 use ullage_model::codec;
 use ullage_model::command::Command;
 use ullage_model::fat::lineage::LineageChange;
+use ullage_model::fat::off_site::OffSiteCommand;
 use ullage_model::fat::vendor_backup::VendorBackupChange;
 use ullage_protocol::backup::SEGMENT_BYTES_MAX;
 
@@ -118,30 +119,16 @@ impl LogSegment {
     /// Whether it has only the entries that an idle cluster keeps writing, whose loss no client or operator would notice.
     #[must_use]
     pub fn is_idle(&self) -> bool {
-        self.entries
-            .iter()
-            .filter(|entry| !entry.is_empty())
-            .all(|entry| {
-                matches!(
-                    codec::decode(entry),
-                    Ok(Command::Tick { .. }
-                        | Command::DatedTick { .. }
-                        | Command::RenewSession { .. }
-                        | Command::UpdateDevices { .. }
-                        | Command::NoteAudit { .. }
-                        | Command::NoteBackup { .. }
-                        | Command::CloseLedgerPeriods { .. }
-                        | Command::ChangeVendorBackup(
-                            VendorBackupChange::SetHolders(_)
-                                | VendorBackupChange::RecordFile(_)
-                                | VendorBackupChange::ForgetFiles(_)
-                                | VendorBackupChange::RecordIdle(_)
-                                | VendorBackupChange::RecordVerified(_)
-                        )
-                        | Command::SetPlaceProgress(..)
-                        | Command::SetBackupProgress(_))
-                )
-            })
+        self.entries.iter().all(|entry| is_idle(entry))
+    }
+
+    /// Returns the index of its last entry that a new off-site round would have to include.
+    pub(crate) fn last_write(&self) -> Option<u64> {
+        let is_write = |entry: &Bytes| {
+            !is_idle(entry) && !matches!(codec::decode(entry), Ok(Command::OffSite(OffSiteCommand::Begin { .. })))
+        };
+        let position = self.entries.iter().rposition(is_write)?;
+        Some(self.header.after + 1 + position as u64)
     }
 
     /// Returns the date of the entry before each tick, and that of the last entry.
@@ -244,6 +231,31 @@ fn tick(entry: &[u8]) -> Option<Tick> {
         Ok(Command::DatedTick { to, date }) => Some(Tick { to, date: Some(date) }),
         _ => None,
     }
+}
+
+
+fn is_idle(entry: &[u8]) -> bool {
+    entry.is_empty()
+        || matches!(
+            codec::decode(entry),
+            Ok(Command::Tick { .. }
+                | Command::DatedTick { .. }
+                | Command::RenewSession { .. }
+                | Command::UpdateDevices { .. }
+                | Command::NoteAudit { .. }
+                | Command::NoteBackup { .. }
+                | Command::CloseLedgerPeriods { .. }
+                | Command::ChangeVendorBackup(
+                    VendorBackupChange::SetHolders(_)
+                        | VendorBackupChange::RecordFile(_)
+                        | VendorBackupChange::ForgetFiles(_)
+                        | VendorBackupChange::RecordIdle(_)
+                        | VendorBackupChange::RecordVerified(_)
+                )
+                | Command::OffSite(OffSiteCommand::Finish(_))
+                | Command::SetPlaceProgress(..)
+                | Command::SetBackupProgress(_))
+        )
 }
 
 #[cfg(test)]

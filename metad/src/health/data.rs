@@ -4,8 +4,8 @@ use super::Inputs;
 use super::text::{chunks_have, estimate};
 use ullage_model::fat::move_controls;
 use ullage_model::fat::offline::Weakened;
-use ullage_model::fat::query;
-use ullage_model::fat::rows::{ChunkCounts, MoveReason};
+use ullage_model::fat::{chunks, conversion, query};
+use ullage_model::fat::rows::{ChunkCounts, Health, MoveReason};
 use ullage_model::fat::tolerance::may_have_shards;
 use ullage_model::health::{Code, Finding, Subject, Unreadable};
 use ullage_model::store::{Read, StoreError};
@@ -98,6 +98,7 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
             &waiting,
         ) {
             (Some(progress), _) => progress,
+            (None, _) if is_copying_back(inputs.rows, &counts)? => "they are being copied back from the friends".to_owned(),
             (None, Some(_)) => "repair is blocked".to_owned(),
             (None, None) if is_paused => "repair is paused".to_owned(),
             (None, None) if missing == 0 => format!("repair waits in case the offline {noun}s return"),
@@ -167,7 +168,7 @@ fn weakened(inputs: &Inputs<'_, impl Read>) -> Result<Weakened, StoreError> {
     }
     let offline = super::traffic::unavailable(inputs.leadership, inputs.rows)?;
     let now = query::cluster_time(inputs.rows)?;
-    for (row, _) in inputs.vendors {
+    for (row, _) in inputs.local_vendors() {
         if offline.affects(row.vendor) && !query::vendor_plan(inputs.rows, row.vendor)?.in_maintenance(now) {
             return Ok(inputs.leadership.health.unreadable.lock().weakened(&offline));
         }
@@ -228,6 +229,18 @@ fn progress(inputs: &Inputs<'_, impl Read>, counts: &ChunkCounts, wording: &Word
     let mut done = moves.done().into_iter();
     done.any(|done| done.reason == MoveReason::Repair && done.in_flight > 0)
         .then_some(action)
+}
+
+/// Whether gateways are converting, and the first chunk on its last copy has only its off-site copy.
+fn is_copying_back(rows: &dyn Read, counts: &ChunkCounts) -> Result<bool, StoreError> {
+    let state = conversion::state(rows)?;
+    let is_working = state.failure.is_empty() && !move_controls::get(rows)?.conversion.paused;
+    if counts.last == 0 || state.queued == 0 || !is_working {
+        return Ok(false);
+    }
+    let first = query::unhealthy(rows, Health::Last, None, 1)?.pop();
+    let chunk = first.map(|(place, _)| chunks::require(rows, place)).transpose()?;
+    Ok(chunk.is_some_and(|chunk| !chunk.row.is_locally_readable()))
 }
 
 /// Returns whether a placement scan is running, or a vendor scan of a vendor that holds copies.

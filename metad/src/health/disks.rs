@@ -151,7 +151,7 @@ fn is_only_booting(inputs: &Inputs<'_, impl Read>, disks: &[Disk<'_>]) -> Result
     if booting.is_empty() {
         return Ok(false);
     }
-    for (row, _) in inputs.vendors {
+    for (row, _) in inputs.local_vendors() {
         if matches!(row.state, VendorState::Stale | VendorState::Dead)
             && !booting.contains(&row.vendor)
             && !query::vendor_plan(inputs.rows, row.vendor)?.declared_lost

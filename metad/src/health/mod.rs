@@ -29,6 +29,7 @@ mod mirror;
 mod monitor;
 mod newer_backup;
 mod nodes;
+pub(crate) mod off_site;
 mod protection;
 mod reachability;
 mod replicas;
@@ -74,7 +75,12 @@ pub(crate) struct Inputs<'a, R> {
     pub(crate) machines: &'a [Arc<MachineReport>],
 }
 
-impl<R> Inputs<'_, R> {
+impl<'a, R> Inputs<'a, R> {
+    /// Returns the vendors that are not reserved for off-site copies.
+    fn local_vendors(&self) -> impl Iterator<Item = &'a VendorWithSpace> + use<'a, R> {
+        self.vendors.iter().filter(|(row, _)| !row.characteristics.is_off_site())
+    }
+
     /// Returns what findings about the whole store call a vendor.
     fn noun(&self) -> &'static str {
         crate::leader::disks::noun(self.vendors.iter().map(|(row, _)| row), self.machines)
@@ -139,6 +145,7 @@ impl Metad {
         probation::check(&inputs, &mut findings)?;
         machines::check(&inputs, &mut findings);
         empty_vendors::check(&inputs, &mut findings)?;
+        off_site::check(&inputs, &mut findings)?;
         // Last, because it replaces the findings about vendors.
         disks::check(&inputs, &mut findings)?;
         rollback::hide_consequences(&inputs, &mut findings);

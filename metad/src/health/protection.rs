@@ -73,7 +73,7 @@ impl<'a> DiskState<'a> {
             );
         }
         let mut disks = Vec::new();
-        for (row, spaces) in inputs.vendors {
+        for (row, spaces) in inputs.local_vendors() {
             let (vendor, location) = (row.vendor, row.characteristics.disk());
             let site = Site::new(row, query::vendor_trust(inputs.rows, vendor)?);
             let path = location.and_then(|disk| paths.get(&(disk.machine, disk.path)).copied());

@@ -212,7 +212,7 @@ pub(crate) fn noun<'a>(
 ) -> &'static str {
     let mut members = vendors
         .into_iter()
-        .filter(|row| row.state != VendorState::Revoked)
+        .filter(|row| row.state != VendorState::Revoked && !row.characteristics.is_off_site())
         .peekable();
     let are_disks = (members.peek().is_some() || !machines.is_empty())
         && members.all(|row| row.characteristics.disk().is_some());

@@ -144,7 +144,8 @@ impl Leadership {
         }
         let mut vendors = BTreeSet::new();
         for row in candidates {
-            if self.is_uncompared(rows, &row)? {
+            // No protection figure counts a friend.
+            if !row.characteristics.is_off_site() && self.is_uncompared(rows, &row)? {
                 vendors.insert(row.vendor);
             }
         }

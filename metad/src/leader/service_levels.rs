@@ -41,6 +41,10 @@ impl ServiceLevels {
         }
     }
 
+    pub(crate) fn of_vendor(&self, vendor: VendorId) -> Option<u32> {
+        self.vendors.lock().get(&vendor).copied()
+    }
+
     pub(crate) fn older(&self, rows: &dyn Read) -> Result<OlderServices, StoreError> {
         let is_older = |level: Option<u32>| level.is_none_or(|level| level < FORMAT_LEVEL);
         let mut services = Vec::new();
@@ -63,7 +67,7 @@ impl ServiceLevels {
             }
         }
         for row in query::vendor_rows(rows)? {
-            let format_level = self.vendors.lock().get(&row.vendor).copied();
+            let format_level = self.of_vendor(row.vendor);
             if row.state != VendorState::Revoked && is_older(format_level) {
                 let trust = query::vendor_trust(rows, row.vendor)?;
                 services.push(ServiceLevel {

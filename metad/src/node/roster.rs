@@ -49,13 +49,13 @@ impl Metad {
             })
     }
 
-    /// Whether the store is standalone, or has one metadata node and no vendors except the disks of one machine.
+    /// Whether the store is standalone, or has one metadata node and no vendors except friends and the disks of one machine.
     pub(crate) fn is_one_machine(&self) -> Result<bool, Error> {
         if self.client.is_none() {
             return Ok(true);
         }
         let vendors = query::vendor_rows(&**self.stale())?;
-        let admitted = vendors.iter().filter(|row| row.state != VendorState::Revoked);
+        let admitted = vendors.iter().filter(|row| row.state != VendorState::Revoked && !row.characteristics.is_off_site());
         let machines: BTreeSet<_> = admitted
             .map(|row| row.characteristics.disk().map(|disk| disk.machine))
             .collect();

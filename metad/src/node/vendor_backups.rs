@@ -62,8 +62,10 @@ impl VendorBackups {
         config: &MetadConfig,
         issuing: Option<&EnrolmentIssuer>,
     ) -> Option<VendorRestore> {
+        let from = config.restore_from.as_ref()?.vendors()?;
         Some(VendorRestore {
-            until: config.restore_from.as_ref()?.vendors()?.until,
+            until: from.until,
+            off_site: from.off_site,
             exchange: Arc::clone(&self.exchange),
             keys: keys(config, issuing, None),
             key_ids: issuing

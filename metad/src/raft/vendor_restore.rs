@@ -4,14 +4,16 @@
 //! holders and the restored state names all other vendors, and any of them may know of a later backup. The node therefore waits
 //! for them, but only for as long as it takes a vendor to count as dead. It replays the backup meanwhile, and again if a vendor
 //! brings something new. Nothing is changed on the vendors, so a restore can be interrupted and repeated.
+//!
+//! A restore from the off-site copy replays exactly the newest point that a friend names, and waits for all friends without a deadline.
 
-use super::backup_log::Replayed;
+use super::backup_log::{self, Replayed};
 use super::link::Link;
 use super::restore::{self, RestoreFrom, RestoredState};
 use super::restore_ca::RestoreCa;
 use super::vendor_replay;
 use crate::backup::vendors::{
-    BackupKeys, Catalog, Exchange, INVENTORY_TIMEOUT, Inventories, Inventory, VendorPlan,
+    AbsentFriends, BackupKeys, Catalog, Exchange, INVENTORY_TIMEOUT, Inventories, Inventory, VendorPlan,
 };
 use crate::backup::{LOG_TARGET, RestoreError, format_time};
 use crate::error::Error;
@@ -28,7 +30,7 @@ use tokio::time::{Instant, sleep};
 use ullage_model::address;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::cluster_ca::{self, Fingerprint};
-use ullage_model::fat::query;
+use ullage_model::fat::{off_site, query};
 use ullage_model::fat::restore::RestoreOrigin;
 use ullage_model::fat::rows::{VendorRow, VendorState};
 use ullage_model::ids::{ClusterId, VendorId};
@@ -39,6 +41,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(5);
 const DISCOVERY_TIME: Duration = Duration::from_secs(3);
 /// The least time that missing vendors get, whatever `vendors.dead_ms` is.
 const WAIT_MIN: Duration = Duration::from_secs(10);
+/// Stands for no deadline.
+const FOREVER: Duration = Duration::from_secs(10 * 365 * 86_400);
 /// How soon a failed inventory is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -50,6 +54,7 @@ pub struct VendorRestore {
     /// The ID of the key that each configured secret yields.
     pub key_ids: Vec<(Fingerprint, u64)>,
     pub until: Option<WallTime>,
+    pub off_site: Option<AbsentFriends>,
     /// How long to wait for missing vendors, from when the first backup or mark is found.
     pub wait: Duration,
     /// The operator has confirmed that unreachable peers are lost.
@@ -80,6 +85,7 @@ struct Candidate {
     plan: VendorPlan,
     seed: Seed,
     replayed: Replayed,
+    /// The vendors that may have a backup: for the off-site copy, only the friends.
     vendors: Vec<VendorRow>,
 }
 
@@ -154,7 +160,7 @@ impl Restoring<'_> {
                     }));
                 }
                 Err(reason) => {
-                    tracing::info!(target: LOG_TARGET, reason, "the vendors that have responded so far are not enough; waiting for more");
+                    tracing::warn!(target: LOG_TARGET, reason, "the vendors that have responded so far are not enough; waiting for more");
                     let before = responses.lock().file_count();
                     while Instant::now() < deadline && responses.lock().file_count() == before {
                         sleep(POLL_INTERVAL).await;
@@ -197,7 +203,11 @@ impl Restoring<'_> {
             }
             sleep(POLL_INTERVAL).await;
         }
-        let deadline = Instant::now() + self.vendors.wait.max(WAIT_MIN);
+        let deadline = Instant::now()
+            + match self.vendors.off_site {
+                Some(AbsentFriends::Await) => FOREVER,
+                _ => self.vendors.wait.max(WAIT_MIN),
+            };
         sleep(DISCOVERY_TIME).await;
         deadline
     }
@@ -210,7 +220,9 @@ impl Restoring<'_> {
         deadline: Instant,
     ) {
         let mut missing = BTreeSet::new();
-        if let Some((catalog, candidate)) = known {
+        if let Some((_, candidate)) = known.filter(|_| self.vendors.off_site.is_some()) {
+            missing.extend(candidate.vendors.iter().map(|row| row.vendor));
+        } else if let Some((catalog, candidate)) = known {
             missing.extend(catalog.holders(candidate.cluster).iter().copied());
             missing.extend(
                 candidate
@@ -233,8 +245,17 @@ impl Restoring<'_> {
             }
             if logged.elapsed() >= LOG_INTERVAL {
                 logged = Instant::now();
-                let vendors = self.vendors.exchange.describe_all(&awaited);
-                tracing::info!(target: LOG_TARGET, vendors, seconds_left = left.as_secs(), "waiting for vendors that may know of a newer backup");
+                if let Some((_, candidate)) = known.filter(|_| self.vendors.off_site == Some(AbsentFriends::Await)) {
+                    let rows = candidate.vendors.iter().filter(|row| awaited.contains(&row.vendor));
+                    let friends = Vec::from_iter(rows.map(|row| row.name.as_str())).join(", ");
+                    tracing::warn!(
+                        target: LOG_TARGET, friends,
+                        "waiting for all friends; give them this server's address. If one is lost, add --restore-without-friends"
+                    );
+                } else {
+                    let vendors = self.vendors.exchange.describe_all(&awaited);
+                    tracing::info!(target: LOG_TARGET, vendors, seconds_left = left.as_secs(), "waiting for vendors that may know of a newer backup");
+                }
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -304,7 +325,7 @@ impl Restoring<'_> {
             .filter(|row| row.left.is_none())
             .count();
         let restored = History::of(seed.rows(), reached.log_index, members <= 1)?;
-        let Some(restored) = restored.filter(|_| self.vendors.until.is_none()) else {
+        let Some(restored) = restored.filter(|_| self.vendors.until.is_none() && self.vendors.off_site.is_none()) else {
             return Ok(());
         };
         let plan = catalog.plan(*cluster, reached.founded_ms, WallTime::MAX).await?;
@@ -314,6 +335,10 @@ impl Restoring<'_> {
     /// Whether `catalog`, which has more vendors, leads to the same state as `candidate`.
     async fn is_confirmed(&self, catalog: &Catalog, candidate: &Candidate) -> Result<bool, RestoreError> {
         let reached = &candidate.replayed.header;
+        if self.vendors.off_site.is_some() {
+            let (founded, plan) = catalog.plan_off_site(catalog.cluster()?)?;
+            return Ok((founded, plan.steps.last_index()) == (reached.founded_ms, reached.log_index));
+        }
         let (cluster, founded) = self.choose(catalog).await?;
         Ok((cluster, founded) == (candidate.cluster, reached.founded_ms)
             && (candidate.plan.steps.is_cut
@@ -324,8 +349,11 @@ impl Restoring<'_> {
     }
 
     async fn replay(&self, catalog: &Catalog) -> Result<Candidate, RestoreError> {
-        let (cluster, founded) = self.choose(catalog).await?;
-        let plan = catalog.plan(cluster, founded, self.until()).await?;
+        let cluster = catalog.cluster()?;
+        let plan = match self.vendors.off_site {
+            Some(_) => catalog.plan_off_site(cluster)?.1,
+            None => catalog.plan(cluster, self.choose(catalog).await?.1, self.until()).await?,
+        };
         let (seed, replayed) = vendor_replay::replay(
             &plan,
             self.states,
@@ -336,6 +364,11 @@ impl Restoring<'_> {
         .await?;
         let mut vendors = query::vendor_rows(seed.rows())?;
         vendors.retain(|row| row.state != VendorState::Revoked);
+        if self.vendors.off_site.is_some() {
+            let lost = query::vendor_plans(seed.rows())?.into_iter().filter(|(_, plan)| plan.declared_lost);
+            let lost = BTreeSet::from_iter(lost.map(|(vendor, _)| vendor));
+            vendors.retain(|row| row.characteristics.is_off_site() && !lost.contains(&row.vendor));
+        }
         Ok(Candidate {
             cluster,
             plan,
@@ -353,7 +386,7 @@ impl Restoring<'_> {
             .keys()
             .map(|vendor| (*vendor, None))
             .collect();
-        if self.link.is_some() {
+        if self.link.is_some() && self.vendors.off_site.is_none() {
             let holders = catalog
                 .cluster()
                 .map(|cluster| catalog.holders(cluster))
@@ -434,7 +467,12 @@ impl Restoring<'_> {
             newest_seen: Some((founded, if plan.steps.is_cut { u64::MAX } else { index })),
             ..RestoreOrigin::default()
         };
+        let is_off_site = self.vendors.off_site.is_some();
         run_blocking(self.states.blocks(), move || {
+            if is_off_site {
+                let changes = off_site::declare_site_lost(seed.rows(), replayed.header.log_index)?;
+                backup_log::write(seed.rows(), changes)?;
+            }
             restore::finish(&from, seed, &replayed, origin, newest_founded)
         })
         .await?

@@ -27,6 +27,10 @@ impl Metad {
         leadership: &Leadership,
         row: &VendorRow,
     ) -> Result<ShutdownApproval, MetadError> {
+        // No client waits for a friend.
+        if row.characteristics.is_off_site() {
+            return Ok(ShutdownApproval::Now);
+        }
         let situation = self.shutdown_situation(leadership, row).map_err(unavailable)?;
         let decision = leadership.soft.shutdowns.decide(&situation, self.clock().now());
         tracing::info!(vendor = %row.vendor, name = row.name, ?decision, "vendor requested approval to shut down");
@@ -74,7 +78,8 @@ impl Metad {
         let mut others = Vec::new();
         let mut lost_with_data = Vec::new();
         let plans: std::collections::BTreeMap<_, _> = query::vendor_plans(&rows)?.into_iter().collect();
-        let vendors = query::vendors(&rows)?;
+        let mut vendors = query::vendors(&rows)?;
+        vendors.retain(|(other, _)| !other.characteristics.is_off_site());
         for (other, used) in &vendors {
             // Ignore vendors that were removed, declared lost or fully drained, because nothing relies on
             // their copies.

@@ -124,6 +124,7 @@ impl Metad {
                 repair_time_left_ms: repair_time_left_ms.filter(|_| !is_paused),
                 protection: self.protection(leadership)?,
                 vendor_backup: self.vendor_backup_status(leadership, &rows)?,
+                off_site: crate::health::off_site::status(leadership, &rows)?,
             })
         };
         let reply = read().map_err(unavailable)?;

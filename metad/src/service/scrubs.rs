@@ -22,7 +22,7 @@ impl Metad {
         let vendor = self.admitted_vendor(request.vendor)?.vendor;
         leadership
             .backup
-            .update(|state| state.needs_verification |= state.holders.contains(vendor));
+            .update(|state| state.needs_verification |= state.copies.contains_key(&vendor));
         let (soft, deadline) = (&leadership.soft, Instant::now() + CONFIRMATION_TIMEOUT);
         let stale = Duration::from_millis(self.config().stale_ms).max(CONFIRMATION_TIMEOUT);
         let mut ordered = None;

@@ -58,8 +58,15 @@ impl Metad {
                 "the metadata is not backed up to the vendors; run `ullage admin backup enable` to keep its history from now on".to_owned(),
             )));
         }
+        let mut holders = Vec::from_iter(row.holders.all());
+        {
+            let state = leadership.backup.lock();
+            if !state.files.is_empty() && state.files.values().all(|file| state.is_on_own_holder(file)) {
+                holders.retain(|vendor| state.is_own(*vendor));
+            }
+        }
         let pin = BackupPin {
-            holders: row.holders.all().collect(),
+            holders,
             _reader: Arc::clone(&leadership.backup.pins),
         };
         let files = vendor_backup::files(&**self.stale()).map_err(unavailable)?;
@@ -167,6 +174,13 @@ impl Metad {
         let keys = key_set(&self.backup_keys());
         let chain = leadership.backup.lock().current_chain();
         let files = vendor_backup::files(&**self.stale()).map_err(unavailable)?;
+        let state = leadership.backup.lock();
+        if state.off_site.targets().any(|target| !target.chain.has_keys(keys)) {
+            return Err(MetadError::Refused(Rejection::Invalid(
+                "the off-site copy cannot be restored with the new cluster secret yet. That changes when the friends have caught up: \
+                 check `ullage admin status`, and run this command again".to_owned(),
+            )));
+        }
         if files.is_empty() || chain.is_some_and(|chain| chain.has_keys(keys)) {
             return Ok(());
         }
@@ -190,7 +204,7 @@ impl Metad {
         };
         leadership.backup.reports.lock().insert(vendor, report);
         let state = leadership.backup.lock();
-        let is_chosen = state.holders.chosen.contains(&vendor);
+        let is_chosen = state.holders.chosen.contains(&vendor) || state.friends().any(|(friend, _)| friend == vendor);
         BackupOrders {
             should_poll: self.backup_exchange().is_wanted(vendor),
             mark: state.mark.clone(),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::command::Command;
 use ullage_model::fat::rows::{ChunkLocation, Health};
-use ullage_model::fat::{chunks, query, restore, salvage};
+use ullage_model::fat::{chunks, off_site, query, restore, salvage};
 use ullage_model::levels::{ERASURE_LEVEL, RESTORE_CHECK_LEVEL};
 use ullage_model::store::{Read, StoreError};
 
@@ -74,7 +74,8 @@ impl RestoreCheck {
         if std::mem::replace(&mut self.lost, lost) < lost {
             self.search = None;
         }
-        if lost == 0 {
+        // The friends may have copies that were sent after the restored state.
+        if lost == 0 && off_site::get(rows)?.waiting_chunks == 0 {
             return Ok(RestoreStage::Finished);
         }
         if level < ERASURE_LEVEL {

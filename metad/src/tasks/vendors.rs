@@ -68,8 +68,10 @@ impl Task for UnresponsiveVendors {
                     {
                         let custom_timeout =
                             lost_after::get(&**state, (row, &plan), config.vendor_timeouts(), time)?;
-                        if custom_timeout.is_some_and(|custom_timeout| custom_timeout.remaining_ms.is_some())
-                        {
+                        let is_expected = custom_timeout.is_some_and(|custom_timeout| custom_timeout.remaining_ms.is_some());
+                        if is_expected && row.characteristics.is_off_site() {
+                            continue;
+                        } else if is_expected {
                             tracing::info!(%vendor, name = row.name,
                                 "vendor is offline but expected back; re-replicating only chunks on their last copy");
                         } else {
@@ -81,7 +83,11 @@ impl Task for UnresponsiveVendors {
                 }
                 VendorState::Healthy | VendorState::Stale | VendorState::Revoked => continue,
             };
-            tracing::warn!(%vendor, name = row.name, state = ?new_state, "vendor is unresponsive");
+            if row.characteristics.is_off_site() {
+                tracing::info!(%vendor, name = row.name, state = ?new_state, "off-site vendor is offline");
+            } else {
+                tracing::warn!(%vendor, name = row.name, state = ?new_state, "vendor is unresponsive");
+            }
             return Ok(TaskAction::Propose(Command::SetVendorState {
                 vendor,
                 state: new_state,

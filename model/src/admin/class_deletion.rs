@@ -194,6 +194,7 @@ pub(super) fn advance(step: &mut Step<'_>, name: &str) -> Result<Reply, Transiti
         }),
         None => {
             step.delete(Column::Classes, keys::class(name));
+            crate::fat::off_site::forget_class(step, name)?;
             machines::refresh(step)?;
         }
     }

@@ -11,7 +11,7 @@
 //!
 //! Each shard of an erasure-coded chunk has its own id and digest, so a shard that was moved or rebuilt is
 //! adopted in the same way, unless that shard already has a readable copy. Copies from a conversion after the
-//! backup are left to [`super::salvage`].
+//! backup are left to [`super::salvage`]. An off-site copy is adopted if its chunk is queued for one.
 
 use crate::fat::rows::{ChunkLocation, ChunkRow, CopyKind, CopyRow, CopyState, StoredChunk, VendorState};
 use crate::fat::space::{Holder, SpaceBatch};
@@ -22,7 +22,6 @@ use crate::rejection::{ChunkReason, PlacementReason};
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
-use crate::units::disk_space;
 use serde::{Deserialize, Serialize};
 
 /// A complete quarantined copy of an under-replicated chunk, as offered by its vendor.
@@ -67,7 +66,7 @@ pub fn adopt(
         if !quarantined.contains(&Epoch::of(offer.copy.lease.0)) || indexed.is_some() {
             continue;
         }
-        let Some((mut chunk, shard)) = under_replicated_chunk(step, offer)? else {
+        let Some((mut chunk, kind)) = under_replicated_chunk(step, offer)? else {
             if query::spaces(step, vendor)?
                 .iter()
                 .any(|(name, _)| *name == offer.device_class)
@@ -80,41 +79,46 @@ pub fn adopt(
         if !has_space_row || !remove_conflicting_copy(step, &mut spaces, vendor, &mut chunk, &quarantined)? {
             continue;
         }
-        // The copy is already on disk, so its space is charged even if none is free.
-        let bytes = disk_space(chunk.row.contents_of(shard).plaintext_bytes, offer.pieces);
-        let space_key = (vendor, offer.device_class.as_str());
-        spaces.shift(step, space_key, bytes, Holder::Free, Holder::Used)?;
-        step.put(Column::Copies, keys::copy(vendor, offer.copy), &offer.place);
-        chunk.row.copies.push(CopyRow {
+        let copy = CopyRow {
             vendor,
             lease: offer.copy.lease,
             device_class: offer.device_class.clone(),
             pieces: offer.pieces,
             score: 0,
             state,
-            kind: shard.map_or(CopyKind::Whole, CopyKind::Shard),
-        });
+            kind,
+        };
+        // The copy is already on disk, so its space is charged even if none is free.
+        let space_key = (vendor, offer.device_class.as_str());
+        spaces.shift(step, space_key, chunk.row.copy_space(&copy), Holder::Free, Holder::Used)?;
+        step.put(Column::Copies, keys::copy(vendor, offer.copy), &offer.place);
+        chunk.row.copies.push(copy);
         chunks::trim_surplus(step, &mut spaces, offer.place, chunk, None)?;
     }
     spaces.write(step);
     Ok(Reply::Done)
 }
 
-/// Returns the chunk that `offer` belongs to and the shard that it contains, if the chunk needs it.
+/// Returns the chunk that `offer` belongs to and the part of it that it contains, if the chunk needs it.
 fn under_replicated_chunk(
     rows: &dyn Read,
     offer: &OfferedCopy,
-) -> Result<Option<(StoredChunk, Option<u8>)>, StoreError> {
+) -> Result<Option<(StoredChunk, CopyKind)>, StoreError> {
     let is_complete = (1..=PIECES_MAX).contains(&offer.pieces);
     let Some(chunk) = chunks::get(rows, offer.place)?.filter(|_| is_complete) else {
         return Ok(None);
     };
+    let off_site = chunk.row.off_site_contents();
+    if (off_site.chunk, off_site.digest) == (offer.copy.chunk, offer.digest) {
+        let is_queued = rows.get(Column::Blobs, &keys::off_site_entry(offer.place))?.is_some();
+        return Ok((is_queued && chunk.retained.is_none()).then_some((chunk, CopyKind::OffSite)));
+    }
     let shard = adoptable(&chunk.row).into_iter().find(|shard| {
         let contents = chunk.row.contents_of(*shard);
         contents.chunk == offer.copy.chunk && contents.digest == offer.digest
     });
     Ok(match shard {
-        Some(shard) if chunks::health(rows, &chunk)?.lacks_copies() => Some((chunk, shard)),
+        Some(shard) if chunks::health(rows, &chunk)?.lacks_copies() => Some((chunk, shard.into())),
         _ => None,
     })
 }

@@ -20,9 +20,9 @@
 use crate::cluster_time::ClusterTime;
 use crate::fat::rows::{ClassRow, LeaseRow, LeaseState, LeaseVendorRow, SpaceRow, VendorRow};
 use crate::fat::space::{Holder, SpaceBatch};
-use crate::fat::{cluster, keys, placement, query, session, vendor};
+use crate::fat::{cluster, keys, off_site, placement, query, session, vendor};
 use crate::ids::{LeaseId, SessionId, VendorId};
-use crate::levels::REPAIR_LEVEL;
+use crate::levels::{OFF_SITE_LEVEL, REPAIR_LEVEL};
 use crate::limits::{LEASE_MS_MAX, LEASES_PER_SESSION, VENDORS_PER_LEASE};
 use crate::planted::{Defect, is_planted};
 use crate::rejection::{LeaseReason, PlacementReason, Rejection, Violation};
@@ -42,7 +42,10 @@ pub fn allocate(
     rows: &[(VendorId, String, u64)],
     duration_ms: u64,
 ) -> Result<Reply, TransitionError> {
-    let class = query::class(step, class)?.ok_or_else(|| Rejection::NoSuchClass(class.to_owned()))?;
+    let class = match class {
+        off_site::RULE if step.level >= OFF_SITE_LEVEL && session::is_mover(step, session)? => off_site::lease_rule(),
+        _ => query::class(step, class)?.ok_or_else(|| Rejection::NoSuchClass(class.to_owned()))?,
+    };
     lease(step, session, class, rows, duration_ms, Holder::Free)
 }
 

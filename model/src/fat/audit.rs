@@ -17,7 +17,7 @@ use crate::fat::damage::DamagedCopy;
 use crate::fat::rows::{
     AuditOutcome, ChunkLocation, CopyState, OutstandingChallenge, StandingRow, StoredChunk,
 };
-use crate::fat::{chunks, damage, keys, ledger, plan, query, trust, vendor};
+use crate::fat::{chunks, damage, keys, ledger, off_site, plan, query, trust, vendor};
 use crate::ids::{CopyId, Epoch, VendorId};
 use crate::levels::AUDITS_LEVEL;
 use crate::rejection::ClusterReason;
@@ -60,7 +60,7 @@ pub fn record(
     if step.level < AUDITS_LEVEL {
         return Err(ClusterReason::AuditsNeedLevel { needed: AUDITS_LEVEL }.into());
     }
-    vendor::require_admitted(step, vendor)?;
+    let is_friend = vendor::require_admitted(step, vendor)?.characteristics.is_off_site();
     let Some(device_class) = expected_device_class(step, vendor, copy)? else {
         return Ok(Reply::Done);
     };
@@ -85,6 +85,8 @@ pub fn record(
     }
     standing.points = match outcome {
         AuditOutcome::Passed => standing.points.saturating_sub(1),
+        // A friend's link is slow, and may be busy with the copy itself. The challenge still stays outstanding.
+        AuditOutcome::Slow | AuditOutcome::Inconclusive if is_friend => standing.points,
         AuditOutcome::Slow => standing.points.saturating_add(SLOW_POINTS),
         AuditOutcome::Inconclusive if challenge.is_none() => {
             standing.points.saturating_add(INCONCLUSIVE_POINTS)
@@ -106,6 +108,9 @@ pub fn record(
     };
     if outcome == AuditOutcome::Wrong {
         standing.last_wrong = Some(now);
+    }
+    if is_friend && outcome == AuditOutcome::Passed {
+        off_site::record_proof(step, vendor)?;
     }
     store_and_enforce(step, vendor, standing)?;
     trust::count_audit(step, vendor, outcome)?;
@@ -152,6 +157,9 @@ fn store_and_enforce(
 ) -> Result<(), TransitionError> {
     if standing.points >= DISTRUST_POINTS {
         standing.distrusted = standing.distrusted.or(Some(step.at.cluster_time));
+        if vendor::require(step, vendor)?.characteristics.is_off_site() {
+            off_site::withdraw(step)?;
+        }
     }
     step.put(Column::Vendors, keys::standing(vendor), &standing);
     if standing.distrusted.is_some() && query::vendor_plan(step, vendor)?.drain.is_none() {

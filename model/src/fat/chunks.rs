@@ -20,7 +20,7 @@ use crate::fat::rows::{
 use crate::fat::site::Site;
 use crate::fat::space::{Holder, SpaceBatch};
 use crate::fat::trust::Limits;
-use crate::fat::{conversion, history, keys, machines, placement, query, retained, stripes};
+use crate::fat::{conversion, history, keys, machines, off_site, placement, query, retained, stripes};
 use crate::ids::VendorId;
 use crate::levels::REPAIR_LEVEL;
 use crate::planted::{Defect, is_planted};
@@ -34,7 +34,7 @@ pub fn get(rows: &dyn Read, place: ChunkLocation) -> Result<Option<StoredChunk>,
 }
 
 /// Returns the chunk row at `place`. The row is referenced, so its absence is an inconsistency.
-pub(crate) fn require(rows: &dyn Read, place: ChunkLocation) -> Result<StoredChunk, StoreError> {
+pub fn require(rows: &dyn Read, place: ChunkLocation) -> Result<StoredChunk, StoreError> {
     get(rows, place)?.ok_or_else(|| {
         StoreError::Inconsistent(format!("chunk {} of {} is missing", place.index, place.blob))
     })
@@ -82,6 +82,7 @@ pub(crate) fn write(
         conversion::update_queue(step, place, chunk.unconverted, is_unconverted)?;
         chunk.unconverted = is_unconverted;
         super::margin::update(step, &mut chunk)?;
+        off_site::queue::on_write(step, place, &chunk)?;
     }
     step.put(Column::Chunks, keys::chunk(place.blob, place.index), &chunk);
     Ok(())
@@ -146,7 +147,7 @@ fn counted_health(
 }
 
 pub(crate) fn is_readable(chunk: &ChunkRow) -> bool {
-    chunk.count_distinct(|copy| copy.state.is_readable()) >= chunk.needed()
+    chunk.is_readable_from(|copy| copy.state.is_readable())
 }
 
 pub(crate) fn is_released(chunk: &ChunkRow) -> bool {
@@ -168,18 +169,20 @@ fn health_in(rows: &dyn Read, class: Option<&ClassRow>, chunk: &ChunkRow) -> Res
     let Some(class) = class else {
         return Ok(Health::Unknown);
     };
-    let (class, copies) = (class.rule_for(chunk.shape()), &chunk.copies);
+    let (class, copies) = (class.rule_for(chunk.shape()), || chunk.local_copies());
     let readable = chunk.count_distinct(|copy| copy.state.is_readable());
     Ok(match readable {
+        _ if readable < chunk.needed() && chunk.has_off_site_copy() => Health::Last,
         _ if readable < chunk.needed() => Health::Lost,
         _ if readable == chunk.needed() && readable < class.copies as usize => Health::Last,
         _ if readable < class.copies as usize => Health::Degraded,
         // Fast path for almost all chunks, which avoids reading vendor rows.
-        _ if copies.len() == class.copies as usize
-            && copies.iter().all(|copy| copy.state == CopyState::Good)
+        _ if copies().count() == class.copies as usize
+            && copies().all(|copy| copy.state == CopyState::Good)
             && is_unconstrained(&class)
             && machines::required_spread(rows, &class)? == 0
-            && !any_on_probation(rows, copies)? =>
+            && !any_on_probation(rows, chunk)?
+ && !any_on_friend(rows, chunk)? =>
         {
             Health::Full
         }
@@ -200,13 +203,22 @@ fn is_unconstrained(class: &ClassRow) -> bool {
         && placement::required_zones(class) == 0
 }
 
-fn any_on_probation(rows: &dyn Read, copies: &[CopyRow]) -> Result<bool, StoreError> {
-    for copy in copies {
+fn any_on_probation(rows: &dyn Read, chunk: &ChunkRow) -> Result<bool, StoreError> {
+    for copy in chunk.local_copies() {
         if query::probation(rows, copy.vendor)?.is_some() {
             return Ok(true);
         }
     }
     Ok(false)
+}
+
+/// Whether an ordinary copy is on a vendor that has since become a friend.
+fn any_on_friend(rows: &dyn Read, chunk: &ChunkRow) -> Result<bool, StoreError> {
+    if !off_site::get(rows)?.has_converted_vendors {
+        return Ok(false);
+    }
+    let vendors = query::vendors_by_id(rows, chunk.local_copies().map(|copy| copy.vendor))?;
+    Ok(vendors.iter().any(|row| row.characteristics.is_off_site()))
 }
 
 /// Returns the vendors of the copies that count towards `class`: good copies that meet its device class,
@@ -217,7 +229,7 @@ fn qualifying_vendors(
     chunk: &ChunkRow,
 ) -> Result<Vec<VendorRow>, StoreError> {
     let mut vendors = Vec::with_capacity(chunk.copies.len());
-    for copy in &chunk.copies {
+    for copy in chunk.local_copies() {
         if copy.state != CopyState::Good || !placement::allows_device_class(class, &copy.device_class) {
             continue;
         }
@@ -248,7 +260,7 @@ pub fn surplus(
     if chunk.stripe.is_some() {
         let is_good = |copy: &CopyRow| copy.state == CopyState::Good;
         let has_duplicates =
-            chunk.copies.iter().filter(|copy| is_good(copy)).count() > chunk.count_distinct(is_good);
+            chunk.local_copies().filter(|copy| is_good(copy)).count() > chunk.count_distinct(is_good);
         if has_duplicates {
             qualifying = sort_for_deletion(rows, qualifying, instead_of)?;
         }
@@ -290,8 +302,7 @@ pub fn surplus(
     }
     let is_spread = spread_over_machines(rows, class, &qualifying, &mut kept)?;
     let surplus = chunk
-        .copies
-        .iter()
+        .local_copies()
         .filter(|copy| copy.state != CopyState::Deleting);
     let surplus = surplus.map(|copy| copy.vendor);
     let surplus: Vec<VendorId> = surplus
@@ -366,13 +377,13 @@ pub(crate) fn trim_surplus(
     mut chunk: StoredChunk,
     instead_of: Option<VendorId>,
 ) -> Result<(), StoreError> {
-    if let Some(class) = query::class(step, &chunk.class)?
-        && let Some(surplus) = surplus(step, &class, &chunk.row, instead_of)?
-    {
-        let now = (step.at.index, step.at.cluster_time);
-        for vendor in surplus {
-            retire(step, spaces, now, place, &mut chunk, vendor)?;
-        }
+    let mut vendors = off_site::queue::surplus(step, &chunk, instead_of)?;
+    if let Some(class) = query::class(step, &chunk.class)? {
+        vendors.extend(surplus(step, &class, &chunk.row, instead_of)?.unwrap_or_default());
+    }
+    let now = (step.at.index, step.at.cluster_time);
+    for vendor in vendors {
+        retire(step, spaces, now, place, &mut chunk, vendor)?;
     }
     put(step, place, chunk)
 }

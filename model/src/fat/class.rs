@@ -63,6 +63,7 @@ pub fn set(step: &mut Step<'_>, class: &ClassRow) -> Result<Reply, TransitionErr
     if !is_defined && query::classes(step)?.len() >= CLASSES_MAX {
         return Err(ClusterReason::TooManyClasses.into());
     }
+    super::off_site::on_class_defined(step, &row.name)?;
     row.settings_version = cluster::next_settings_version(step, previous)?;
     step.put(Column::Classes, keys::class(&row.name), &row);
     machines::refresh(step)?;

@@ -10,7 +10,8 @@
 //! deletion of the old copies, so a chunk is never less protected than in either layout. If the gateway fails
 //! earlier, its copies are deleted when its lease closes.
 //!
-//! After a restore, [`salvage`] uses the same queue and command to recover lost chunks.
+//! After a restore, [`salvage`] uses the same queue and command to recover lost chunks. So does a chunk of which only the
+//! off-site copy is left.
 
 use crate::cluster_time::ClusterTime;
 use crate::codec::{FORMAT_LEVEL, versioned};
@@ -151,7 +152,8 @@ pub fn page(
     })
 }
 
-/// Returns whether the layout of a live chunk differs from that of `class`, or the chunk can be salvaged.
+/// Returns whether the layout of a live chunk differs from that of `class`, or the chunk must be salvaged or copied back
+/// from a friend.
 #[must_use]
 pub fn is_needed(class: &ClassRow, chunk: &StoredChunk) -> bool {
     if chunk.retained.is_some() {
@@ -160,6 +162,7 @@ pub fn is_needed(class: &ClassRow, chunk: &StoredChunk) -> bool {
     // A chunk cannot have the layout of a level that the cluster has not reached, so all replicas agree.
     !class.has_layout(FORMAT_LEVEL, &chunk.row)
         || !salvage::offered_layouts(&chunk.row, &chunk.salvage).is_empty()
+        || chunk.row.has_off_site_copy() && !chunk.row.is_locally_readable()
 }
 
 /// Adds a chunk to the queue or removes it.
@@ -255,12 +258,13 @@ fn recode(step: &mut Step<'_>, session: SessionId, command: &Recode) -> Result<R
         return Err(ChunkReason::ConversionOutdated { chunk: command.from }.into());
     }
     let mut retired = old.clone();
-    let vendors: Vec<VendorId> = retired.row.copies.iter().map(|copy| copy.vendor).collect();
+    let vendors: Vec<VendorId> = retired.row.local_copies().map(|copy| copy.vendor).collect();
     let now = (step.at.index, step.at.cluster_time);
     for vendor in vendors {
         chunks::retire(step, &mut batch.space_rows, now, *place, &mut retired, vendor)?;
     }
-    for copy in &retired.row.copies {
+    row.copies.extend(retired.row.off_site_copies().cloned());
+    for copy in retired.row.local_copies() {
         let mut superseded = copy.clone();
         let mut contents = retired.row.contents(copy);
         if is_planted(Defect::SupersededUnderNewId) {
@@ -306,6 +310,7 @@ fn source(step: &Step<'_>, command: &Recode) -> Result<StoredChunk, TransitionEr
             && old.row.plaintext_bytes == new.plaintext_bytes
             && (old.row.digest == new.digest || is_planted(Defect::OtherBytesConverted))
             && !old.row.has_id(new.chunk)
+            && old.row.off_site_copies().all(|kept| new.copies.iter().all(|copy| copy.vendor != kept.vendor))
             && !new.has_id(old.row.chunk)
             && !old
                 .row

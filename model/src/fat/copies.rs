@@ -16,7 +16,7 @@ use crate::fat::rows::{
     ChunkLocation, ChunkRow, CopyRow, CopyState, MoveReason, MoveRecord, Selection, StoredChunk, VendorState,
 };
 use crate::fat::space::SpaceBatch;
-use crate::fat::{ledger, query, retained, vendor};
+use crate::fat::{ledger, off_site, placement, query, retained, vendor};
 use crate::ids::{CopyId, SessionId, VendorId};
 use crate::levels::{FORWARDED_SHARDS_LEVEL, REPAIR_LEVEL};
 use crate::limits::{CHUNKS_PER_SCAN_STEP, COPIES_MAX, MOVER_INSTANCE, MOVES_KEPT};
@@ -59,7 +59,7 @@ pub(crate) fn check_level(step: &Step<'_>) -> Result<(), Rejection> {
 /// Adds a copy for which its vendor has signed a receipt, and deletes the copies that become surplus. How the
 /// vendor was selected is recorded for as long as the copy exists. For a rebuilt shard, `other_sources` are the
 /// vendors besides `add.source` whose shards were read. If a rebuilder decoded the shard along with its own and
-/// forwarded it, both name only that rebuilder.
+/// forwarded it, both name only that rebuilder. An off-site copy is joined from its sources in the same way.
 ///
 /// # Errors
 /// Rejected if the chunk or the source copy is gone, if the target already has a copy, is offline or is not
@@ -83,7 +83,7 @@ pub fn add(
         return Err(Rejection::SessionGone.into());
     }
     let mut chunk = live_chunk(step, add.place, add.source.0)?;
-    let class =
+    let mut class =
         query::class(step, &chunk.class)?.ok_or_else(|| Rejection::NoSuchClass(chunk.class.clone()))?;
     let is_usable = |copy: &&CopyRow| {
         copy.state.is_readable()
@@ -94,10 +94,8 @@ pub fn add(
         return Err(ChunkReason::SourceUnusable { copy: add.source.0 }.into());
     };
     let is_rebuilt = !other_sources.is_empty();
-    if !chunk.row.accepts(&add.copy.kind)
-        || (source.kind != add.copy.kind) != is_rebuilt
-        || other_sources.len() >= COPIES_MAX as usize
-    {
+    let fits_layout = chunk.row.accepts(&add.copy.kind) && (source.kind != add.copy.kind) == is_rebuilt;
+    if !(fits_layout || add.copy.is_off_site()) || other_sources.len() >= COPIES_MAX as usize {
         return Err(ChunkReason::Shards {
             chunk: chunk.row.chunk,
         }
@@ -117,6 +115,10 @@ pub fn add(
         return Err(PlacementReason::VendorOffline { vendor: to }.into());
     }
     let mut copy = add.copy.clone();
+    if copy.is_off_site() {
+        class = off_site::rule_for(&class);
+        placement::check_vendors(&class, std::iter::once(&row))?;
+    }
     copy.state = query::vendor_plan(step, to)?.copy_state(&row);
     let mut settling = ChunkCommit::default();
     settling.commit_copy(step, (add.session, &class), &chunk.row, &copy, add.place)?;

@@ -88,6 +88,7 @@ pub fn begin(rows: &dyn Read, index: u64, now: WallTime) -> Result<NewEpoch, Sto
     }
     session::end_all(&mut step)?;
     super::retained::on_restore(&mut step)?;
+    super::off_site::on_restore(&mut step)?;
     let counters =
         query::counters(rows)?.ok_or_else(|| inconsistent("the cluster's counters row is missing"))?;
     let advance = |next: u64| next.max(first);

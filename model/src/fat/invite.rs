@@ -3,7 +3,7 @@
 use crate::cluster_time::ClusterTime;
 use crate::fat::rows::{InviteRow, Terms};
 use crate::fat::vendor::RegisterRequest;
-use crate::fat::{cluster, keys, query, trust, vendor};
+use crate::fat::{cluster, keys, off_site, query, trust, vendor};
 use crate::ids::Digest;
 use crate::limits::{INVITE_MS_MAX, INVITES_MAX, ROWS_PER_TICK};
 use crate::rejection::{Rejection, VendorReason};
@@ -30,6 +30,7 @@ pub fn invite(step: &mut Step<'_>, secret: &Digest, ttl_ms: u64) -> Result<Reply
     let row = InviteRow {
         expires: step.at.cluster_time.plus(ttl_ms),
         terms: Terms::default(),
+is_off_site: false,
     };
     step.put(Column::System, keys::invite(secret), &row);
     Ok(Reply::Done)
@@ -51,7 +52,7 @@ pub fn enrol(
     }
     let secret = secret.ok_or(Rejection::NotInvited)?;
     let is_valid = |row: &InviteRow| row.expires > step.at.cluster_time;
-    let InviteRow { terms, .. } = query::invite(step, secret)?
+    let InviteRow { terms, is_off_site, .. } = query::invite(step, secret)?
         .filter(is_valid)
         .ok_or(Rejection::NotInvited)?;
     step.delete(Column::System, keys::invite(secret));
@@ -62,6 +63,7 @@ pub fn enrol(
     let reply = vendor::register(step, &request)?;
     if let Reply::Vendor(vendor) = reply {
         trust::accept_terms(step, vendor, &terms)?;
+        off_site::set_role(step, vendor, is_off_site)?;
     }
     Ok(reply)
 }

@@ -48,6 +48,10 @@ pub const MOVE_CONTROLS: &[u8] = b"move-controls";
 pub const CONVERSION: &[u8] = b"conversion";
 /// `Column::Blobs`: prefix of the conversion queue.
 pub const UNCONVERTED: &[u8] = b"c";
+/// `Column::System`: the `OffSiteRow`.
+pub const OFF_SITE: &[u8] = b"off-site";
+/// `Column::Blobs`: prefix of the queue of chunks that need an off-site copy.
+pub const OFF_SITE_QUEUE: &[u8] = b"O";
 /// `Column::System`: the replicated wall clock.
 pub const WALL_CLOCK: &[u8] = b"wall";
 /// `Column::Blobs`: prefix of closed ledger periods.
@@ -390,4 +394,16 @@ pub fn garbage_entry(garbage_index: u64, number: u32) -> Bytes {
 #[must_use]
 pub fn tail<const N: usize>(key: &[u8]) -> Option<[u8; N]> {
     key.len().checked_sub(N).and_then(|at| key[at..].try_into().ok())
+}
+
+/// `Column::Blobs`: [`OFF_SITE_QUEUE`], then the chunk's key.
+#[must_use]
+pub fn off_site_entry(place: ChunkLocation) -> Bytes {
+    [OFF_SITE_QUEUE, &chunk(place.blob, place.index)].concat().into()
+}
+
+/// `Column::Vendors`: `O`, then the id of a friend that has passed an audit.
+#[must_use]
+pub fn off_site_proof(vendor: VendorId) -> Bytes {
+    [b"O".as_slice(), &vendor.0.to_be_bytes()].concat().into()
 }

@@ -11,7 +11,7 @@ use crate::fat::rows::{
 use crate::ids::{CopyId, Digest, VendorId};
 use crate::levels::{
     BACKUP_LEVEL, BOUNDS_LEVEL, DELETION_DELAY_LEVEL, DISKS_LEVEL, ERASURE_LEVEL, MEMBERS_LEVEL, NOTES_LEVEL,
-    REPAIR_LEVEL, RESERVATION_LEVEL, TRUST_LEVEL,
+    OFF_SITE_LEVEL, REPAIR_LEVEL, RESERVATION_LEVEL, TRUST_LEVEL,
 };
 use crate::signature::PublicKey;
 use serde::{Deserialize, Serialize};
@@ -226,8 +226,17 @@ pub struct InviteRow1 {
     pub expires: ClusterTime,
 }
 
-extends!(InviteRow1 { expires } by InviteRow { terms: Terms::default() });
-follows!(InviteRow after InviteRow1, level TRUST_LEVEL);
+/// [`InviteRow`] at format levels 7 and 8.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InviteRow2 {
+    pub expires: ClusterTime,
+    pub terms: Terms,
+}
+
+extends!(InviteRow1 { expires } by InviteRow2 { terms: Terms::default() });
+extends!(InviteRow2 { expires, terms } by InviteRow { is_off_site: false });
+follows!(InviteRow2 after InviteRow1, level TRUST_LEVEL);
+follows!(InviteRow after InviteRow2, level OFF_SITE_LEVEL);
 
 /// [`SpaceRow`] at format level 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,11 +4,13 @@
 //! counting, and its chunks enter the repair queue. The setting only makes the leader postpone the repair of
 //! those chunks that still have two available copies. A chunk on its last copy is therefore never repaired
 //! later than it would be without the setting, whichever vendors fail in whichever order.
+//!
+//! A friend that holds off-site copies is different: its copies keep counting until this timeout has passed.
 
 use crate::cluster_time::ClusterTime;
 use crate::codec::versioned;
 use crate::fat::rows::{VendorPlan, VendorRow, VendorState};
-use crate::fat::vendor;
+use crate::fat::{off_site, vendor};
 use crate::ids::VendorId;
 use crate::levels::LOST_AFTER_LEVEL;
 use crate::rejection::{VendorReason, check_level};
@@ -63,7 +65,7 @@ fn key(vendor: VendorId) -> Bytes {
     Bytes::from([b"L".as_slice(), &vendor.0.to_be_bytes()].concat())
 }
 
-/// Returns the vendor's setting, if it has one. A vendor that is being drained is not expected back.
+/// Returns the vendor's setting if it has one, as every friend does. A vendor that is being drained is not expected back.
 pub fn get(
     rows: &dyn Read,
     (row, plan): (&VendorRow, &VendorPlan),
@@ -71,8 +73,9 @@ pub fn get(
     now: ClusterTime,
 ) -> Result<Option<LostAfter>, StoreError> {
     let setting: Option<LostAfterRow> = rows.row(Column::Vendors, &key(row.vendor))?;
-    Ok(setting.map(|setting| {
-        let offline_ms = setting.offline_ms.max(timeouts.declare_lost_ms);
+    let default = row.characteristics.is_off_site().then_some(off_site::LOST_AFTER_MS);
+    Ok(setting.map(|setting| setting.offline_ms).or(default).map(|offline_ms| {
+        let offline_ms = offline_ms.max(timeouts.declare_lost_ms);
         let is_expected = row.state == VendorState::Dead && plan.drain.is_none();
         LostAfter {
             offline_ms,

@@ -90,7 +90,7 @@ pub fn raise_format(step: &mut Step<'_>, to: u32) -> Result<Reply, TransitionErr
     // A store that has been used keeps its behaviour until the operator changes it.
     if reaches_delay && query::is_unused(step)? {
         super::retained::on_new_store(step)?;
-        super::vendor_backup::enable_for_new_store(step)?;
+        super::vendor_backup::enable(step)?;
     }
     if placement_scan::is_due(cluster.format_level, to) {
         placement_scan::begin(step)?;

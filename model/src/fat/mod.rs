@@ -27,7 +27,7 @@
 //! [`commit`], [`close`], [`garbage`], [`checkout`], [`damage`], [`copies`], [`conversion`], [`plan`], [`placement_scan`],
 //! [`invite`], [`trust`] and [`member`]. [`epoch`] takes over the table after metadata nodes were lost, and
 //! [`adopt`] and [`salvage`] recover copies that a restored table does not reference. [`ledger`] records the service that
-//! vendors provided, and [`history`] records changes to copies. The read-only code is in [`query`],
+//! vendors provided, [`history`] records changes to copies, and [`off_site`] keeps a copy at other owners. The read-only code is in [`query`],
 //! [`placement`], [`choice`], [`moves`], [`names`], [`selection`] and [`what_if`]. Only [`chunks`] writes
 //! chunk rows. The namespace interacts with the FAT only when space is committed and during garbage
 //! collection.
@@ -74,6 +74,7 @@ pub mod member;
 pub mod move_controls;
 pub mod moves;
 pub mod names;
+pub mod off_site;
 pub mod offline;
 pub mod placement;
 pub mod placement_scan;

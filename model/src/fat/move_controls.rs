@@ -45,7 +45,7 @@ impl MoveKind {
         match reason {
             MoveReason::Repair | MoveReason::Drain | MoveReason::Placement => self == Self::Repair,
             MoveReason::Balance => self == Self::Rebalance,
-            MoveReason::Offload => false,
+            MoveReason::Offload | MoveReason::OffSite => false,
         }
     }
 }

@@ -76,7 +76,8 @@ impl VendorView {
     }
 
     /// Returns the most free bytes in any one device class that `class` may use.
-    pub(crate) fn free_for(&self, class: &ClassRow) -> u64 {
+    #[must_use]
+    pub fn free_for(&self, class: &ClassRow) -> u64 {
         let allowed = self
             .spaces
             .iter()
@@ -231,7 +232,9 @@ impl fmt::Display for Obstacle {
 
 /// Returns the next repair step for `chunk`.
 pub fn next_step(rows: &dyn Read, vendors: &Vendors, chunk: &StoredChunk) -> Result<Need, StoreError> {
-    let Some(class) = query::class(rows, &chunk.class)? else {
+    // A gateway copies a chunk back from its friend.
+    let is_only_off_site = chunk.row.has_off_site_copy() && !chunk.row.is_locally_readable();
+    let Some(class) = query::class(rows, &chunk.class)?.filter(|_| !is_only_off_site) else {
         return Ok(Need::Nothing);
     };
     if let Some(surplus) = chunks::surplus(rows, &class, &chunk.row, None)? {
@@ -243,10 +246,7 @@ pub fn next_step(rows: &dyn Read, vendors: &Vendors, chunk: &StoredChunk) -> Res
     }
     let class = class.rule_for(chunk.row.shape());
     let is_draining = chunk
-        .row
-        .copies
-        .iter()
-        .any(|copy| copy.state == CopyState::Leaving);
+.row.local_copies().any(|copy| copy.state == CopyState::Leaving);
     let reason = if chunk.health.lacks_copies() {
         MoveReason::Repair
     } else if is_draining {
@@ -337,12 +337,12 @@ pub fn plan_offload(
     from: VendorId,
 ) -> Result<Option<(Sources, Vec<VendorId>)>, StoreError> {
     // If any holder is unresponsive, its copy would be deleted as the surplus one instead.
-    let all_healthy = chunk.row.copies.iter().all(|copy| {
+    let all_healthy = chunk.row.local_copies().all(|copy| {
         let view = vendors.get(copy.vendor);
         view.is_some_and(|view| view.row.state == VendorState::Healthy)
     });
     let has_it = |copy: &CopyRow| copy.vendor == from && copy.state == CopyState::Good;
-    let Some(copy) = chunk.row.copies.iter().find(|copy| all_healthy && has_it(copy)) else {
+    let Some(copy) = chunk.row.local_copies().find(|copy| all_healthy && has_it(copy)) else {
         return Ok(None);
     };
     let Some(class) = query::class(rows, &chunk.class)? else {
@@ -399,11 +399,11 @@ pub fn sole_copies(
     Ok((sole, last))
 }
 
-/// Returns the currently readable copies, with those on healthy vendors first.
+/// Returns the currently readable local copies, with those on healthy vendors first.
 #[must_use]
 pub fn sources(vendors: &Vendors, chunk: &StoredChunk) -> Sources {
     let mut found = Vec::new();
-    for copy in chunk.row.copies.iter().filter(|copy| copy.state.is_readable()) {
+    for copy in chunk.row.local_copies().filter(|copy| copy.state.is_readable()) {
         let view = vendors
             .get(copy.vendor)
             .filter(|view| view.traffic < TrafficState::AtLimit);
@@ -452,10 +452,7 @@ fn targets_among<'a>(
 ) -> Result<Vec<VendorId>, Obstacle> {
     let has_copy = |vendor: VendorId| chunk.row.copies.iter().any(|copy| copy.vendor == vendor);
     let counted = chunk
-        .row
-        .copies
-        .iter()
-        .filter(|copy| copy.state == CopyState::Good && Some(copy.vendor) != without);
+.row.local_copies().filter(|copy| copy.state == CopyState::Good && Some(copy.vendor) != without);
     let counted: Vec<&VendorView> = counted.filter_map(|copy| vendors.get(copy.vendor)).collect();
     let zones: BTreeSet<(&str, &str)> = counted
         .iter()
@@ -522,6 +519,7 @@ pub(crate) fn counted_sites<'a>(
 fn counted_site<'a>(vendors: &'a Vendors, class: &ClassRow, copy: &CopyRow) -> Option<Site<'a>> {
     let view = vendors.get(copy.vendor)?;
     let counts = copy.state == CopyState::Good
+        && !copy.is_off_site()
         && placement::allows_device_class(class, &copy.device_class)
         && placement::check_price_and_region(class, &view.row).is_ok();
     counts.then(|| view.site())
@@ -566,7 +564,7 @@ fn droppable_copy(vendors: &Vendors, class: &ClassRow, chunk: &StoredChunk) -> O
         .count_distinct(|copy| copy.state == CopyState::Good && is_healthy(copy.vendor));
     // An offline vendor that may return soon could take the copy that a forced drain would drop.
     let may_return = |view: &VendorView| match view.row.state {
-        VendorState::Stale | VendorState::Dead => !view.plan.declared_lost,
+        VendorState::Stale | VendorState::Dead => !view.plan.declared_lost && !view.row.characteristics.is_off_site(),
         VendorState::Healthy | VendorState::Revoked => false,
     };
     let all_online = !vendors.all.iter().any(may_return);
@@ -582,6 +580,6 @@ fn droppable_copy(vendors: &Vendors, class: &ClassRow, chunk: &StoredChunk) -> O
             CopyState::Good | CopyState::Deleting | CopyState::Offline => false,
         }
     };
-    let copy = chunk.row.copies.iter().find(is_droppable)?;
+    let copy = chunk.row.local_copies().find(is_droppable)?;
     Some((chunk.row.copy_id(copy), copy.vendor))
 }

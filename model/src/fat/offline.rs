@@ -76,7 +76,9 @@ impl Offline {
     /// Reads what is currently offline.
     pub fn read(rows: &dyn Read) -> Result<Self, StoreError> {
         let mut outages = BTreeMap::new();
+        let mut friends = BTreeSet::new();
         for row in query::vendor_rows(rows)? {
+            friends.extend(row.characteristics.is_off_site().then_some(row.vendor));
             if row.state == VendorState::Healthy {
                 let is_present = |class: &String| {
                     let mut devices = row.devices.iter();
@@ -97,6 +99,10 @@ impl Offline {
             if !is_lost || plan.scan.is_some() {
                 outages.insert(row.vendor, Outage::Vendor);
             }
+        }
+        // A friend's outage matters only to chunks that lack local copies, and a scan of all its copies would be slow.
+        if outages.keys().all(|vendor| friends.contains(vendor)) && query::unconverted_count(rows)? == 0 {
+            outages.clear();
         }
         Ok(Self(outages))
     }
@@ -158,10 +164,11 @@ impl Offline {
         let is_offline = |copy: &CopyRow| self.0.get(&copy.vendor) == Some(&Outage::Vendor);
         let online = chunk.count_distinct(|copy| copy.state.is_readable() && !is_offline(copy));
         if online < chunk.count_distinct(|copy| copy.state.is_readable()) {
+            let has_no_spare = online == chunk.needed() || online < chunk.needed() && !self.is_unreadable(chunk);
             let is_full = matches!(stored.health, Health::Full | Health::Misplaced);
             counts.weakened.full = u64::from(is_full);
             counts.weakened.last =
-                u64::from(online == chunk.needed() && (is_full || stored.health == Health::Degraded));
+                u64::from(has_no_spare && (is_full || stored.health == Health::Degraded));
         }
         if self.is_unreadable(chunk) {
             counts.unreadable = 1;
@@ -178,8 +185,7 @@ impl Offline {
     /// chunk without enough good ones is lost or deleted.
     #[must_use]
     pub fn is_unreadable(&self, chunk: &ChunkRow) -> bool {
-        let online = chunk.count_distinct(|copy| copy.state.is_readable() && !self.contains(copy));
-        online < chunk.needed() && chunk.count_distinct(|copy| copy.state.is_readable()) >= chunk.needed()
+        !chunk.is_readable_from(|copy| copy.state.is_readable() && !self.contains(copy)) && chunks::is_readable(chunk)
     }
 
     /// Counts the unreadable chunks among the next `limit` copies on the offline vendors, and returns where

@@ -6,6 +6,7 @@
 //! | rule | to lock space | to commit copies |
 //! |---|---|---|
 //! | state | the vendor is healthy | the vendor is not revoked (otherwise its receipt is enough) |
+//! | role | the vendor is not reserved for off-site copies | the same |
 //! | price | the vendor costs at most the maximum | the same |
 //! | regions | the vendor is in an allowed region | the same |
 //! | availability | the vendor's recent availability meets the minimum | not checked |
@@ -30,7 +31,7 @@
 //! write, the write is rejected with `StaleSettings`, and the gateway's next attempt is checked against the
 //! new rule.
 
-use crate::fat::ledger;
+use crate::fat::{ledger, off_site};
 use crate::fat::rows::{ChunkRow, ClassRow, CopyState, DeviceState, StripeShape, VendorRow, VendorState};
 use crate::fat::site::Site;
 use crate::fat::trust::Limits;
@@ -75,9 +76,12 @@ pub fn is_in_region(allowed: &[String], region: &str) -> bool {
     allowed.is_empty() || allowed.iter().any(same)
 }
 
-/// Checks the constraints that apply for a copy's whole lifetime: the vendor's price and region. Copies on
+/// Checks the constraints that apply for a copy's whole lifetime: the vendor's role, price and region. Copies on
 /// vendors that fail this check are moved.
 pub fn check_price_and_region(class: &ClassRow, vendor: &VendorRow) -> Result<(), ExclusionReason> {
+    if vendor.characteristics.is_off_site() != (class.name == off_site::RULE) {
+        return Err(ExclusionReason::OffSite);
+    }
     check_price(class, vendor)?;
     let region = &vendor.characteristics.region;
     if is_in_region(&class.bounds.regions, region) {
@@ -117,6 +121,7 @@ pub fn check_availability_value(class: &ClassRow, parts: Option<u32>) -> Result<
 pub fn check_vendor(class: &ClassRow, vendor: &VendorRow) -> Result<(), ExclusionReason> {
     match vendor.state {
         VendorState::Healthy => check_price_and_region(class, vendor),
+        _ if vendor.characteristics.is_off_site() && class.name != off_site::RULE => Err(ExclusionReason::OffSite),
         VendorState::Stale => Err(ExclusionReason::Stale),
         VendorState::Dead => Err(ExclusionReason::Dead),
         VendorState::Revoked => Err(ExclusionReason::Revoked),

@@ -254,6 +254,9 @@ pub(crate) fn on_vendor_change(
     if step.level < REPAIR_LEVEL {
         return Ok(());
     }
+    if now.state == VendorState::Revoked {
+        super::off_site::on_vendor_revoked(step, now.vendor)?;
+    }
     let previous = query::vendor_plan(step, now.vendor)?;
     let mut plan = previous;
     match now.state {

@@ -98,6 +98,8 @@ pub struct InviteRow {
     pub expires: ClusterTime,
     /// The owner and the probation of the vendor that uses it.
     pub terms: Terms,
+    /// That vendor holds only off-site copies.
+    pub is_off_site: bool,
 }
 
 /// The counters from which ids are allocated. Each holds the next value; see [`Epoch::id`].

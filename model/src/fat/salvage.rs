@@ -53,6 +53,15 @@ pub fn wildcard_id(digest: &Digest) -> ChunkId {
     }
 }
 
+/// Returns the id of the chunk's off-site copy. It has no layout, so no conversion uses it.
+#[must_use]
+pub fn off_site_id(digest: &Digest) -> ChunkId {
+    ChunkId {
+        counter: 1,
+        ..wildcard_id(digest)
+    }
+}
+
 #[must_use]
 pub fn is_wildcard(id: ChunkId) -> bool {
     id.lease.0 & CONVERTED_BIT != 0 && id.counter == 0

@@ -17,7 +17,7 @@ impl From<&ExclusionReason> for (Verdict, u64) {
                 (Verdict::Offline, 0)
             }
             ExclusionReason::Price { price, .. } => (Verdict::TooExpensive, *price),
-            ExclusionReason::Region { .. } => (Verdict::Region, 0),
+            ExclusionReason::Region { .. } | ExclusionReason::OffSite => (Verdict::Region, 0),
             ExclusionReason::Availability { parts, .. } => (Verdict::Unreliable, u64::from(*parts)),
             ExclusionReason::DeviceClass { .. } => (Verdict::DeviceClass, 0),
             ExclusionReason::Devices { working, .. } => (Verdict::Devices, u64::from(*working)),

@@ -164,6 +164,8 @@ impl ExcludedVendors {
     pub(super) fn count(&mut self, unfit: &ExclusionReason) {
         *match unfit {
             ExclusionReason::Stale | ExclusionReason::Dead | ExclusionReason::Revoked => &mut self.offline,
+            // A friend's space is not part of the store's capacity.
+            ExclusionReason::OffSite => return,
             ExclusionReason::Price { .. } => &mut self.too_expensive,
             ExclusionReason::Region { .. } => &mut self.wrong_region,
             ExclusionReason::Availability { .. } => &mut self.unreliable,

@@ -26,9 +26,7 @@ pub(super) fn surplus(
     qualifying: &[VendorRow],
 ) -> Result<Option<Vec<VendorId>>, StoreError> {
     let live = || {
-        chunk
-            .copies
-            .iter()
+        chunk.local_copies()
             .filter(|copy| copy.state != CopyState::Deleting)
     };
     let sites = query::sites(rows, qualifying.iter())?;

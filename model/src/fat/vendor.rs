@@ -4,7 +4,7 @@ use crate::codec::versioned;
 use crate::fat::rows::{
     Characteristics, DeviceReport, DeviceState, SpaceRow, VendorReleaseRow, VendorRow, VendorState,
 };
-use crate::fat::{cluster, keys, ledger, machines, plan, prices, query, replacement};
+use crate::fat::{cluster, keys, ledger, machines, off_site, plan, prices, query, replacement};
 use crate::ids::VendorId;
 use crate::levels::{ADMIN_LEVEL, DISKS_LEVEL, NAMES_LEVEL};
 use crate::limits::{DEVICE_BYTES_MAX, DEVICES_PER_VENDOR, VENDORS_MAX, VENDORS_MAX_BEFORE_LEVEL_7};
@@ -33,7 +33,7 @@ versioned!(RegisterRequest);
 
 /// Registers a new vendor, or re-registers a known one, identified by its public key. The reported values
 /// replace the stored ones, and the vendor becomes healthy. A price increase may have to wait for approval:
-/// see [`prices`]. An owner that the operator has assigned is kept.
+/// see [`prices`]. An owner or an off-site role that the operator has assigned is kept.
 ///
 /// # Errors
 /// Rejected if another vendor that is not revoked has the name, a value is out of range, there are too many
@@ -49,7 +49,17 @@ pub fn register(step: &mut Step<'_>, request: &RegisterRequest) -> Result<Reply,
 /// Rejected in the same cases as [`register`], and below format level 7.
 pub fn readmit(step: &mut Step<'_>, request: &RegisterRequest) -> Result<Reply, TransitionError> {
     check_level(step.level, ADMIN_LEVEL)?;
-    admit(step, request, 0)
+    let is_known = query::vendor_by_key(step, &request.public_key)?.is_some();
+    let reply = admit(step, request, 0)?;
+    // Its invitation is lost. Taking a friend for an ordinary vendor would put shards on a slow link.
+    if let Reply::Vendor(vendor) = reply
+        && !is_known
+        && request.characteristics.disk().is_none()
+        && off_site::get(step)?.is_enabled()
+    {
+        off_site::set_role(step, vendor, true)?;
+    }
+    Ok(reply)
 }
 
 /// `first_price` is the most that a vendor with an unknown key may charge without approval.
@@ -88,6 +98,9 @@ fn admit(step: &mut Step<'_>, request: &RegisterRequest, first_price: u64) -> Re
         row.characteristics
             .owner
             .clone_from(&before.characteristics.owner);
+    }
+    if before.as_ref().is_some_and(|before| before.characteristics.is_off_site()) {
+        row.characteristics.set_off_site(true);
     }
     let current = match (&before, name_holder) {
         (Some(before), _) => before.characteristics.price,

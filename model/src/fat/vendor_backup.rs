@@ -7,7 +7,7 @@ use crate::cluster_time::{ClusterTime, WallTime};
 use crate::codec::versioned;
 use crate::ids::{Digest, VendorId};
 use crate::levels::{CLOCK_CORRECTION_LEVEL, VENDOR_BACKUP_LEVEL};
-use crate::rejection::check_level;
+use crate::rejection::{VendorReason, check_level};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, KeyRange, Read, StoreError};
@@ -117,13 +117,16 @@ pub fn age_ms(rows: &dyn Read, full: &BackupFileRow, now: WallTime) -> Result<u6
     Ok(super::query::cluster_time(rows)?.since(ClusterTime(u64::from_be_bytes(recorded))))
 }
 
-pub(crate) fn enable_for_new_store(step: &mut Step<'_>) -> Result<(), StoreError> {
+pub(crate) fn enable(step: &mut Step<'_>) -> Result<(), StoreError> {
     update(step, |row| row.enabled = true)
 }
 
 pub(crate) fn change(step: &mut Step<'_>, change: &VendorBackupChange) -> Result<Reply, TransitionError> {
     check_level(step.level, VENDOR_BACKUP_LEVEL)?;
     match change {
+        VendorBackupChange::SetEnabled(false) if super::off_site::get(step)?.is_enabled() => {
+            return Err(VendorReason::BackupNeededOffSite.into());
+        }
         VendorBackupChange::SetEnabled(enabled) => update(step, |row| row.enabled = *enabled)?,
         VendorBackupChange::SetHolders(holders) => update(step, |row| row.holders = holders.clone())?,
         VendorBackupChange::RecordFile(file) => {

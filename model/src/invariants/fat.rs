@@ -3,6 +3,7 @@
 
 mod checkout;
 mod margins;
+mod off_site;
 mod placement_history;
 mod retained;
 mod stripes;
@@ -50,6 +51,7 @@ pub(super) fn check(rows: &dyn Read) -> CheckResult {
     check_health(rows, &chunks)?;
     check_queue(rows)?;
     stripes::check(rows, &chunks)?;
+    off_site::check(rows, &chunks)?;
     retained::check(rows, &chunks)?;
     margins::check(rows, &chunks)?;
     checkout::check(rows, &chunks.keys().map(|(blob, _)| *blob).collect())?;

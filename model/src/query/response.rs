@@ -139,6 +139,7 @@ pub enum QueryResponse {
     Prediction(Result<Box<Prediction>, Rejection>),
     Import(ImportResponse),
     DeletionDelay(fat::retained::DelaySummary),
+    OffSite(fat::off_site::OffSiteRow),
 }
 
 /// Evaluates `query`.
@@ -216,6 +217,7 @@ pub fn evaluate(rows: &dyn Read, query: &Query) -> Result<QueryResponse, StoreEr
             )
         }
         Query::Space => QueryResponse::Space(reported_space(rows)?),
+        Query::OffSite => QueryResponse::OffSite(fat::off_site::get(rows)?),
         Query::DeletionDelay => QueryResponse::DeletionDelay(fat::retained::summary(rows)?),
         Query::Classes => {
             QueryResponse::Classes(fat::query::classes(rows)?.iter().map(ClassRow1::from).collect())

@@ -542,6 +542,7 @@ fn exclusion_reason(reason: &ExclusionReason) -> String {
         ExclusionReason::Stale => "it is stale".to_owned(),
         ExclusionReason::Dead => "it is dead".to_owned(),
         ExclusionReason::Revoked => "it is revoked".to_owned(),
+        ExclusionReason::OffSite => reason.to_string(),
         ExclusionReason::Price { price, max } => format!("it costs {price}, more than {max}"),
         ExclusionReason::Region { region } if region.is_empty() => "it names no region".to_owned(),
         ExclusionReason::Region { region } => format!("it is in {region}, no region of the class"),

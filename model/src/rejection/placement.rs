@@ -130,6 +130,8 @@ pub enum ExclusionReason {
     /// Each piece of a chunk needs its own device.
     #[error("it has {}, but {pieces} pieces need one each", count(*.working, "working device"))]
     Devices { working: u32, pieces: u32 },
+    #[error("off-site copies, and only those, are stored on off-site vendors")]
+    OffSite,
 }
 
 /// The limit on the copies of one chunk that prevents a placement.

@@ -10,7 +10,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::runtime::Handle;
-use ullage_metad::backup::vendors::FromVendors;
+use ullage_metad::backup::vendors::{AbsentFriends, FromVendors};
 use ullage_metad::backup::{BackupError, BackupSource, Chain, Dated, FILE_EXTENSION, LOG_TARGET, LogSegment};
 use ullage_metad::config::MetadFile;
 use ullage_model::cluster_time::WallTime;
@@ -38,9 +38,22 @@ pub fn from_settings(settings: &MetadFile) -> Result<Option<Arc<dyn BackupSource
         check_in_place(settings.restore_until.as_deref().zip(until))?;
     }
     match settings.restore_from.clone() {
-        Some(location) if means_vendors(&location) => Ok(Some(Arc::new(FromVendors {
+        Some(location) if is_keyword(&location, FromVendors::NAME) => Ok(Some(Arc::new(FromVendors {
             until: until.map(|until| WallTime(until.0)),
+            off_site: None,
         }))),
+        Some(location) if is_keyword(&location, FromVendors::OFF_SITE_NAME) => match until {
+            None => Ok(Some(Arc::new(FromVendors {
+                until: None,
+                off_site: Some(match settings.restore_without_friends {
+                    true => AbsentFriends::Ignore,
+                    false => AbsentFriends::Await,
+                }),
+            }))),
+            Some(_) => Err(BadConfiguration(
+                "the off-site copy has only the state of its announced time; remove restore_until".to_owned(),
+            )),
+        },
         Some(location) => Ok(Some(Arc::new(Source {
             location,
             until,
@@ -67,11 +80,11 @@ fn check_in_place(until: Option<(&str, UnixMs)>) -> Result<(), BadConfiguration>
     Err(BadConfiguration(format!("restore_in_place needs {needed}")))
 }
 
-/// Earlier releases read `vendors` as a relative path, which it remains if that is a file or holds backups.
-fn means_vendors(location: &Path) -> bool {
+/// Earlier releases read each keyword as a relative path, which it remains if that is a file or holds backups.
+fn is_keyword(location: &Path, keyword: &str) -> bool {
     let is_backup =
         |entry: std::fs::DirEntry| FileName::parse(&entry.file_name().to_string_lossy()).is_some();
-    location.as_os_str() == FromVendors::NAME
+    location.as_os_str() == keyword
         && !location.is_file()
         && !location
             .read_dir()

@@ -135,7 +135,7 @@ pub struct RepairStatusReply4 {
 extends!(RepairStatusReply4 {
     chunks, scanning, vendors, moves, waiting, oldest_ms, backup, health, space, scrubs, traffic, lost_after, quarantine_holders,
     protection, vendor_backup, repair_time_left_ms
-} by RepairStatusReply { annotations: Vec::new() });
+} by RepairStatusReply { annotations: Vec::new(), off_site: None });
 
 /// [`RepairStatusReply`] at format level 7.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

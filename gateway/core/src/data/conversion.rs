@@ -196,7 +196,7 @@ async fn convert(
     let offered = salvage::offered_layouts(row, &chunk.salvage);
     let rule = |session: &Session| session.view().classes.get(class).cloned();
     // The queue may already reflect a change of the class that this gateway has not seen yet.
-    if rule(session).is_none_or(|rule| rule.has_layout(FORMAT_LEVEL, row) && offered.is_empty()) {
+    if rule(session).is_none_or(|rule| rule.has_layout(FORMAT_LEVEL, row) && row.is_locally_readable()) {
         engine.keeper.refresh().await?;
     }
     let rule = rule(session).ok_or_else(|| Rejection::NoSuchClass(class.to_owned()))?;

@@ -177,6 +177,23 @@ impl<'a> Planner<'a> {
             };
             self.stop_at(target, &mut plan);
         }
+        Ok(self.add_files(plan))
+    }
+
+    /// Like [`Self::finish`], for a target whose index is known.
+    #[must_use]
+    pub fn finish_at(self, target: Dated) -> Plan {
+        self.add_files(Plan {
+            target: Some(target),
+            is_cut: true,
+            is_exact: true,
+            required_index: target.index,
+            without_full: "start the other friends".to_owned(),
+            ..Plan::default()
+        })
+    }
+
+    fn add_files(&self, mut plan: Plan) -> Plan {
         let end = plan.last_index();
         for (id, item) in self.ordered.iter().filter(|(_, it)| it.index <= end) {
             plan.required_index = plan.required_index.max(item.stored.min(end));
@@ -186,7 +203,7 @@ impl<'a> Planner<'a> {
                 Kind::Mark => {}
             }
         }
-        Ok(plan)
+        plan
     }
 
     fn stop_at(&self, target: Dated, plan: &mut Plan) {

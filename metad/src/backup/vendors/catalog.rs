@@ -6,7 +6,7 @@ use super::log_reader::Outline;
 use super::reader::Copies;
 use super::{BackupKeys, Exchange, FileKey, FileReader, Inventories};
 use crate::backup::plan::{Incarnations, Item, Kind, Plan, Planner, Witness};
-use crate::backup::{Header, RestoreError, format_time};
+use crate::backup::{Dated, Header, RestoreError, format_time};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use ullage_model::cluster_time::WallTime;
@@ -214,20 +214,36 @@ impl Catalog {
                 format_time(since.minus(1))
             );
         }
-        let files = |ids: &[usize]| Vec::from_iter(ids.iter().filter_map(|id| evidence[*id].file.cloned()));
         let locked = self
             .locked
             .iter()
             .filter(|name| name.cluster == cluster && name.time <= until);
         Ok(VendorPlan {
-            fulls: files(&steps.fulls),
-            logs: files(&steps.logs),
             locked: locked
                 .max_by_key(|name| (name.founded, name.first_index))
                 .copied(),
-            steps,
             leadership,
+            ..VendorPlan::new(steps, &evidence)
         })
+    }
+
+    /// Plans the restore of the newest off-site point of `cluster`, and returns its incarnation.
+    pub(crate) fn plan_off_site(&self, cluster: ClusterId) -> Result<(WallTime, VendorPlan), RestoreError> {
+        let points = self.files.values().filter(|file| !file.key.is_inherited).map(CatalogFile::name);
+        // The order of names is that of their incarnations and indexes.
+        let point = points
+            .filter(|name| name.kind == BackupKind::Point && name.cluster == cluster)
+            .max()
+            .ok_or(RestoreError::NoOffSitePoint)?;
+        let founded = WallTime(point.founded);
+        let evidence = self.usable(cluster, WallTime::MAX);
+        let items = Vec::from_iter(evidence.iter().map(|it| it.item));
+        let steps = Planner::new(&items, founded, WallTime::MAX).finish_at(Dated {
+            index: point.first_index,
+            date: point.time,
+            cluster_time: None,
+        });
+        Ok((founded, VendorPlan::new(steps, &evidence)))
     }
 
     /// Returns when the current secret took over. A retired secret may have leaked, so it vouches only for the time before.
@@ -273,6 +289,7 @@ impl CatalogFile {
         let name = self.name();
         let (kind, index) = match name.kind {
             BackupKind::Full => (Kind::Full, name.first_index),
+            BackupKind::Point => (Kind::Mark, name.first_index),
             BackupKind::Log => (Kind::Log, name.first_index.saturating_sub(1)),
         };
         Evidence {
@@ -307,6 +324,17 @@ impl CatalogFile {
 }
 
 impl VendorPlan {
+    fn new(steps: Plan, evidence: &[Evidence<'_>]) -> Self {
+        let files = |ids: &[usize]| Vec::from_iter(ids.iter().filter_map(|id| evidence[*id].file.cloned()));
+        Self {
+            fulls: files(&steps.fulls),
+            logs: files(&steps.logs),
+            steps,
+            locked: None,
+            leadership: None,
+        }
+    }
+
     /// Fails if a log that ends at `reached` lacks writes from before the requested time. `damage` is why it ends.
     pub(crate) fn check_end(&self, reached: &Header, damage: Option<String>) -> Result<(), RestoreError> {
         let (index, time) = (reached.log_index, reached.time_ms);

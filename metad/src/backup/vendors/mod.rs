@@ -29,21 +29,32 @@ use super::{BackupSource, Chain};
 use std::fmt;
 use ullage_model::cluster_time::WallTime;
 
-/// The source that `restore_from = "vendors"` selects.
-#[derive(Clone, Copy, Debug)]
+/// The source that `restore_from = "vendors"` or `"off-site"` selects.
+#[derive(Clone, Copy, Debug, Default)]
 pub struct FromVendors {
     /// `None` restores the newest state.
     pub until: Option<WallTime>,
+    /// Restores the off-site point instead, and takes all vendors except the friends for lost.
+    pub off_site: Option<AbsentFriends>,
+}
+
+/// What a restore from the off-site copy does about friends that do not respond.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AbsentFriends {
+    /// Any of them may know of a newer point, whose end has released the data of the older one.
+    Await,
+    Ignore,
 }
 
 impl FromVendors {
     /// The value of `restore_from`.
     pub const NAME: &str = "vendors";
+    pub const OFF_SITE_NAME: &str = "off-site";
 }
 
 impl fmt::Display for FromVendors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("on the vendors")
+        f.write_str(if self.off_site.is_some() { "at the friends" } else { "on the vendors" })
     }
 }
 

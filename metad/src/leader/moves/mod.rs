@@ -34,6 +34,7 @@ use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::rows::{ChunkCounts, ChunkLocation, MoveReason, Selection};
 use ullage_model::ids::{ChunkId, CopyId, SessionId, VendorId};
 use ullage_model::units::stored_bytes;
+use ullage_protocol::off_site::OffSiteObstacle;
 use ullage_protocol::rebuild::RebuildOrder;
 use ullage_protocol::repair::{MoveHints, MoveStatistics, SendOrder, SendResult};
 
@@ -133,6 +134,10 @@ pub(crate) struct Inner {
     pub(crate) waiting: BTreeMap<String, u64>,
     /// The number of chunks whose repair is postponed because vendors are expected back, from the same pass.
     pub(crate) postponed: u64,
+    /// How many of the moves in flight are off-site copies.
+    off_site_moves: usize,
+    /// Why the last pass over the off-site queue skipped a chunk.
+    pub(crate) off_site_obstacle: Option<OffSiteObstacle>,
 }
 
 #[derive(Debug, Default)]
@@ -157,6 +162,11 @@ impl Inner {
 
     pub(crate) fn len(&self) -> usize {
         self.in_flight.len()
+    }
+
+    /// Returns the number of moves other than off-site copies, which may take long on their slow links.
+    pub(crate) fn local_len(&self) -> usize {
+        self.len() - self.off_site_moves
     }
 
     pub(crate) fn in_flight(&self) -> impl Iterator<Item = &InFlight> {
@@ -289,11 +299,13 @@ impl Inner {
                 .insert(copy.id());
         }
         *self.by_place.entry(copy.place).or_default() += 1;
+        self.off_site_moves += usize::from(copy.reason == MoveReason::OffSite);
         self.in_flight.insert(copy.id(), copy);
     }
 
     fn remove(&mut self, id: ChunkId) -> Option<InFlight> {
         let copy = self.in_flight.remove(&id)?;
+        self.off_site_moves -= usize::from(copy.reason == MoveReason::OffSite);
         for vendor in copy.vendors() {
             let moves = self.by_vendor.entry(vendor).or_default();
             moves.ids.remove(&id);
@@ -313,7 +325,8 @@ impl Inner {
     fn change_loads(&mut self, copy: &InFlight, change: fn(&mut Load, u64)) {
         let bytes = stored_bytes(copy.order.header().plaintext_bytes);
         for (_, from) in copy.senders() {
-            change(&mut self.by_vendor.entry(from).or_default().sending, bytes);
+            let share = if copy.reason == MoveReason::OffSite { copy.order.reads() as u64 } else { 1 };
+            change(&mut self.by_vendor.entry(from).or_default().sending, bytes / share);
         }
         let target = self.by_vendor.entry(copy.placed.vendor).or_default();
         // A rebuilder needs orders beyond those that fill its memory, so not all sources count.
@@ -371,7 +384,9 @@ impl Moves {
                 in_flight: count_in_flight(reason),
             }
         });
-        done.collect()
+        // Gateways of earlier releases cannot decode that reason.
+        done.filter(|it| it.reason != MoveReason::OffSite || it.copies + it.failed + it.in_flight > 0)
+            .collect()
     }
 
     /// Finds the move for the result `sent` that `vendor` reported. Returns `None` if the move was aborted or

@@ -37,16 +37,22 @@ impl Catalog {
     }
 
     pub(crate) fn newest_chain(&self) -> Option<FileChain> {
+        Some(self.chain(self.fulls().next_back()?, u64::MAX))
+    }
+
+    /// Returns `full` with the log files that continue it, up to the one that has the entry at `index`.
+    pub(crate) fn chain(&self, full: &BackupFileRow, index: u64) -> FileChain {
         let mut chain = FileChain {
-            full: *self.fulls().next_back()?,
+            full: *full,
             logs: Vec::new(),
         };
         for file in &self.0 {
-            if (file.after..file.last).contains(&chain.end().last) {
+            let end = chain.end().last;
+            if end < index && (file.after..file.last).contains(&end) {
                 chain.logs.push(*file);
             }
         }
-        Some(chain)
+        chain
     }
 
     /// Returns the time of the oldest full backup from which the history reaches the newest one without a gap.

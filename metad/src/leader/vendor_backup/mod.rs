@@ -3,10 +3,12 @@
 
 mod catalog;
 mod file;
+mod off_site;
 
 pub use catalog::chain_entries_max;
 pub(crate) use catalog::{Catalog, FileChain, is_needed_from};
 pub(crate) use file::{BATCH_BYTES, File, READ_ATTEMPTS, name_of};
+pub(crate) use off_site::{OffSiteFiles, Target};
 
 use crate::activity::Activity;
 use parking_lot::{Mutex, MutexGuard};
@@ -52,8 +54,9 @@ pub(crate) struct State {
     pub(crate) started: Option<Instant>,
     pub(crate) files: BTreeMap<u64, File>,
     pub(crate) holders: Holders,
-    /// The copy of each vendor in `holders`.
+    /// The copy of each vendor in `holders`, and of each friend.
     pub(crate) copies: BTreeMap<VendorId, HolderCopy>,
+    pub(crate) off_site: OffSiteFiles,
     /// How far the log files reach.
     pub(crate) log: Option<LogPosition>,
     /// The newest position that continues a full backup, and can therefore be restored.
@@ -83,8 +86,21 @@ pub(crate) struct LogPosition {
     pub(crate) time: WallTime,
 }
 
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Role {
+    #[default]
+    Own,
+    /// It has another owner or is outbound-only, so its link is probably slow.
+    External,
+    /// It is not among the holders, and gets only the [`OffSiteFiles`].
+    Friend,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct HolderCopy {
+    pub(crate) role: Role,
+    /// The file that names a friend's restorable state, if this leader has written it since the last listing.
+    pub(crate) point: Option<BackupName>,
     pub(crate) is_online: bool,
     /// The vendor's revision when it was listed. `None` until then, and after a call has failed.
     pub(crate) listed: Option<u64>,
@@ -168,13 +184,39 @@ impl State {
         })
     }
 
-    /// Returns the reachable holders of a file with the lengths of their copies, in order of preference.
+    /// Returns the vendors from which a file is read. External ones are left out while the store's own suffice.
     pub(crate) fn sources(&self, id: u64) -> Vec<(VendorId, u64)> {
+        let mut sources = self.holders_of(id);
+        if self.files.get(&id).is_some_and(|file| self.is_on_own_holder(file)) {
+            sources.retain(|(vendor, _)| self.is_own(*vendor));
+        }
+        sources
+    }
+
+    pub(crate) fn is_own(&self, vendor: VendorId) -> bool {
+        self.copies.get(&vendor).is_some_and(|copy| copy.role == Role::Own)
+    }
+
+    /// Whether an own holder has all of `file` that is recorded or no longer in memory, and reading it has not failed.
+    pub(crate) fn is_on_own_holder(&self, file: &File) -> bool {
+        let length = file.row.bytes.max(file.buffered_from);
+        let has_it = |copy: &HolderCopy| copy.role == Role::Own && copy.is_reachable() && copy.length(file.row.id) >= length;
+        file.read_failures == 0 && self.copies.values().any(has_it)
+    }
+
+    pub(crate) fn friends(&self) -> impl Iterator<Item = (VendorId, &HolderCopy)> {
+        let copies = self.copies.iter().map(|(vendor, copy)| (*vendor, copy));
+        copies.filter(|(_, copy)| copy.role == Role::Friend)
+    }
+
+    /// Returns the reachable holders of a file with the lengths of their copies, in order of preference.
+    pub(crate) fn holders_of(&self, id: u64) -> Vec<(VendorId, u64)> {
         let source = |vendor| {
             let copy = self.copies.get(&vendor).filter(|copy| copy.is_reachable())?;
             Some((vendor, copy.length(id))).filter(|(_, length)| *length > 0)
         };
-        self.holders.all().filter_map(source).collect()
+        let friends = self.friends().map(|(vendor, _)| vendor);
+        self.holders.all().chain(friends).filter_map(source).collect()
     }
 
     pub(crate) fn chosen(&self) -> impl Iterator<Item = &HolderCopy> {
@@ -185,11 +227,13 @@ impl State {
     }
 
     /// Returns how much of a file a quorum has stored. That is half of the holders, or all that work if those are fewer, so neither
-    /// a slow nor a dead holder delays the backup.
+    /// a slow nor a dead holder delays the backup. External holders count only while none of the store's own works.
     pub(crate) fn quorum_length(&self, id: u64) -> u64 {
-        let mut lengths = Vec::from_iter(self.chosen().map(|copy| copy.length(id)));
+        let has_own = self.chosen().any(|copy| copy.role == Role::Own && copy.is_working());
+        let counted = || self.chosen().filter(|copy| copy.role == Role::Own || !has_own);
+        let mut lengths = Vec::from_iter(counted().map(|copy| copy.length(id)));
         lengths.sort_unstable();
-        let working = self.chosen().filter(|copy| copy.is_working()).count();
+        let working = counted().filter(|copy| copy.is_working()).count();
         let quorum = lengths.len().div_ceil(2).min(working).max(1);
         lengths.into_iter().nth_back(quorum - 1).unwrap_or(0)
     }

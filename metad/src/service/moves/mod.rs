@@ -18,6 +18,7 @@ use futures::future::join_all;
 use std::time::Duration;
 use ullage_model::command::Command;
 use ullage_model::fat::copies::AddCopy;
+use ullage_model::fat::rows::{CopyKind, MoveReason};
 use ullage_model::fat::{chunks, query};
 use ullage_model::ids::VendorId;
 use ullage_model::levels::NOTES_LEVEL;
@@ -153,11 +154,15 @@ impl Metad {
         let Some(session) = moves.lock().session else {
             return Ok(Err("the leader's move session has ended".to_owned()));
         };
+        let mut row = copy.placed.copy_row(copy.shard, pieces);
+        if copy.reason == MoveReason::OffSite {
+            row.kind = CopyKind::OffSite;
+        }
         let add = AddCopy {
             session,
             place: copy.place,
             source: copy.source,
-            copy: copy.placed.copy_row(copy.shard, pieces),
+            copy: row,
             reason: copy.reason,
             instead_of: copy.instead_of,
         };

@@ -57,12 +57,12 @@ impl<R: Read> PlannerInputs<'_, R> {
     /// Whether the repair of `chunk` can wait, because it has an available copy to spare and the missing
     /// ones are expected back.
     pub(super) fn is_postponed(&self, chunk: &StoredChunk) -> Result<bool, StoreError> {
-        let (copies, expected_back) = (&chunk.row.copies, &self.roster.expected_back);
+        let (copies, expected_back) = (|| chunk.row.local_copies(), &self.roster.expected_back);
         let is_expected =
             |copy: &&CopyRow| copy.state == CopyState::Offline && expected_back.contains(&copy.vendor);
-        let expected = copies.iter().filter(is_expected).count();
+        let expected = copies().filter(is_expected).count();
         // A drain cannot finish before its chunks have all their copies.
-        let is_draining = copies.iter().any(|copy| copy.state == CopyState::Leaving);
+        let is_draining = copies().any(|copy| copy.state == CopyState::Leaving);
         if expected == 0
             || is_draining
             || chunk.health != Health::Degraded

@@ -18,12 +18,13 @@
 //! vendors can repair, and then returns to where it was. Lost chunks cannot be repaired, but a drain still
 //! moves their remaining shards, which become useful again if a lost vendor returns.
 //!
-//! The chunks of deleted data are repaired last: see [`retained`].
+//! The chunks of deleted data are repaired last: see [`retained`]. Friends get their copies from [`off_site`].
 //!
 //! None of this state is replicated. A new leader scans the queue from the start.
 
 mod balance;
 mod limits;
+mod off_site;
 mod offloading;
 mod rebuild;
 mod retained;
@@ -141,6 +142,7 @@ pub(super) struct MovePlanner {
     renewed: MonotonicTime,
     scan: RepairQueueScan,
     retained: retained::RetainedScan,
+    off_site: off_site::OffSiteSender,
     /// During a look-ahead: the position to return to, and the number of pages examined so far.
     lookahead: Option<(RepairQueueScan, usize)>,
     /// When the last look-ahead ended.
@@ -351,6 +353,9 @@ impl MovePlanner {
         let mut outcome = self.plan_repair(inputs, inner)?;
         if matches!(outcome, PlanOutcome::Enough) {
             outcome = self.plan_offloading(inputs, inner)?;
+        }
+        if matches!(outcome, PlanOutcome::Enough) {
+            outcome = self.plan_off_site(inputs, inner)?;
         }
         if matches!(outcome, PlanOutcome::Enough) {
             outcome = self.plan_balance(inputs, inner)?;

@@ -7,7 +7,7 @@ use crate::error::Error;
 use crate::leader::moves::Inner;
 use std::collections::BTreeSet;
 use ullage_model::fat::moves::{self, Vendors};
-use ullage_model::fat::rows::MoveReason;
+use ullage_model::fat::rows::{CopyRow, MoveReason};
 use ullage_model::fat::{chunks, query};
 use ullage_model::ids::VendorId;
 use ullage_model::store::Read;
@@ -51,7 +51,7 @@ impl MovePlanner {
                 } else {
                     OFFLOAD_IN_FLIGHT_MAX
                 };
-                if inner.len() >= slots * inputs.roster.move_scale() {
+                if inner.local_len() >= slots * inputs.roster.move_scale() {
                     break;
                 }
                 let Some(place) = query::copy_place(rows, vendor, copy)? else {
@@ -60,6 +60,17 @@ impl MovePlanner {
                 let Some(chunk) = chunks::get(rows, place)?.filter(|_| !inner.is_moving(place)) else {
                     continue;
                 };
+                if chunk.row.find(vendor, copy).is_some_and(CopyRow::is_off_site) {
+                    // A second upload is worth it only if the friend's owner needs the space, or a device is failing.
+                    if (urgent || request.reason == VendorPressure::Device)
+                        && chunk.retained.is_none()
+                        && let Ok(SendOutcome::NeedsCommand(command, pending)) =
+                            self.send_off_site(inputs, inner, (place, &chunk), Some(vendor))?
+                    {
+                        return Ok(PlanOutcome::Command(command, pending));
+                    }
+                    continue;
+                }
                 let Some((sources, targets)) = moves::plan_offload(rows, vendors, &chunk, vendor)? else {
                     continue;
                 };

@@ -105,24 +105,7 @@ impl MovePlanner {
             Err(outcome) => return Ok(outcome),
         };
         let (reader, is_urgent) = (destination.placed.vendor, inputs.is_urgent(chunk));
-        sources.sort_by_key(|source| inner.has_failed(source.2, reader, now));
-        let authorize = |&(shard, copy, vendor): &Source| {
-            let contents = chunk.row.contents_of(Some(shard));
-            let action = TokenAction::ReadShard {
-                copy,
-                reader,
-                is_urgent,
-            };
-            RebuildSource {
-                shard,
-                vendor,
-                copy,
-                plaintext_bytes: contents.plaintext_bytes,
-                digest: contents.digest,
-                access_token: inputs.sign_token(destination.header.owner, vendor, action),
-            }
-        };
-        let authorized: Vec<RebuildSource> = sources.iter().map(authorize).collect();
+        let authorized = inputs.authorize_sources(inner, chunk, &mut sources, &destination, is_urgent);
         let plan = |shard, destination: Destination, source, kind: fn(RebuildOrder) -> Order| InFlight {
             place,
             chunk: chunk.row.chunk,
@@ -220,6 +203,38 @@ impl MovePlanner {
     }
 }
 
+impl<R: Read> PlannerInputs<'_, R> {
+    /// Moves the `sources` that have recently failed for the vendor of `destination` to the end, and allows it to read them all.
+    pub(super) fn authorize_sources(
+        &self,
+        inner: &Inner,
+        chunk: &StoredChunk,
+        sources: &mut [Source],
+        destination: &Destination,
+        is_urgent: bool,
+    ) -> Vec<RebuildSource> {
+        let reader = destination.placed.vendor;
+        sources.sort_by_key(|source| inner.has_failed(source.2, reader, self.now));
+        let authorize = |&(shard, copy, vendor): &Source| {
+            let contents = chunk.row.contents_of(Some(shard));
+            let action = TokenAction::ReadShard {
+                copy,
+                reader,
+                is_urgent,
+            };
+            RebuildSource {
+                shard,
+                vendor,
+                copy,
+                plaintext_bytes: contents.plaintext_bytes,
+                digest: contents.digest,
+                access_token: self.sign_token(destination.header.owner, vendor, action),
+            }
+        };
+        sources.iter().map(authorize).collect()
+    }
+}
+
 /// Changes `chunk` as the commit of its rebuilt `shard` will.
 fn assume_committed(chunk: &mut StoredChunk, shard: u8, destination: &Destination) {
     let copies = &mut chunk.row.copies;
@@ -256,8 +271,8 @@ fn free_targets(
 }
 
 /// Returns one copy of each readable shard, best first. The preferences are those for the source of any move:
-/// online, without traffic limits, fast, and then least busy.
-fn rank_sources(
+/// online, without traffic limits, fast, and then least busy. Whole copies are numbered by their position.
+pub(super) fn rank_sources(
     inputs: &PlannerInputs<'_, impl Read>,
     inner: &Inner,
     chunk: &StoredChunk,
@@ -277,11 +292,11 @@ fn rank_sources(
         tiers.extend(best.iter().map(|it| (it.vendor, (!it.is_online, tier))));
         remaining.retain(|it| !tiers.contains_key(&it.vendor));
     }
-    let numbered = |&(copy, vendor): &(CopyId, VendorId)| {
-        let shard = chunk.row.find(vendor, copy)?.shard()?;
+    let numbered = |(&(copy, vendor), position): (&(CopyId, VendorId), u8)| {
+        let shard = chunk.row.find(vendor, copy)?.shard().unwrap_or(position);
         Some((shard, copy, vendor))
     };
-    let mut ranked: Vec<Source> = sources.iter().filter_map(numbered).collect();
+    let mut ranked: Vec<Source> = sources.iter().zip(0..u8::MAX).filter_map(numbered).collect();
     ranked.sort_by_cached_key(|&(_, _, vendor)| {
         let (is_offline, tier) = tiers.get(&vendor).copied().unwrap_or_default();
         let is_near_limit = view(vendor).is_none_or(|view| view.traffic != TrafficState::Normal);

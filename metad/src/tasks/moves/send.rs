@@ -10,7 +10,7 @@ use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::choice::{SpaceRequest, choose_rows_among};
 use ullage_model::fat::moves::Vendors;
 use ullage_model::fat::rows::{ChunkLocation, Contents, MoveReason, Selection, StoredChunk, VendorState};
-use ullage_model::fat::{query, selection};
+use ullage_model::fat::{off_site, query, selection};
 use ullage_model::ids::{CopyId, SessionId, VendorId};
 use ullage_model::limits::{LEASE_MS, MOVER_INSTANCE};
 use ullage_model::store::Read;
@@ -128,7 +128,11 @@ impl MovePlanner {
                 PendingMoveCommand::OpenSession,
             )));
         };
-        let Some(class) = query::class(inputs.rows, &chunk.class)? else {
+        let class = match contents == chunk.row.off_site_contents() {
+            true => Some(off_site::lease_rule()),
+            false => query::class(inputs.rows, &chunk.class)?,
+        };
+        let Some(class) = class else {
             return Ok(Err(SendOutcome::NoSpace));
         };
         let bytes_needed = max_disk_space(contents.plaintext_bytes, class.pieces);
@@ -179,11 +183,13 @@ impl MovePlanner {
             lease: placed.lease,
             access_token: inputs.sign_token(session, placed.vendor, action),
         };
+        if class.name != off_site::RULE {
         let good = chunk.row.count_distinct(|copy| copy.state.is_readable());
         let wanted = u64::from(class.rule_for(chunk.row.shape()).copies);
         inner
             .estimate
             .record_chunk(chunk.health, wanted.saturating_sub(good as u64));
+        }
         Ok(Ok(Destination {
             space: bytes_needed,
             header: ChunkHeader {

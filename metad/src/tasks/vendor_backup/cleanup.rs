@@ -5,7 +5,7 @@
 
 use super::{WriteError, Writer};
 use crate::backup::vendors::CallError;
-use crate::leader::vendor_backup::is_needed_from;
+use crate::leader::vendor_backup::{Role, is_needed_from};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,6 +53,9 @@ impl Writer<'_> {
     fn obsolete_file(&self, vendor: VendorId) -> Option<BackupName> {
         let state = self.backup.lock();
         let copy = state.copies.get(&vendor).filter(|copy| copy.is_reachable())?;
+        if copy.role == Role::Friend {
+            return self.obsolete_on_friend(&state, copy);
+        }
         let fulls = state
             .files
             .values()
@@ -72,6 +75,7 @@ impl Writer<'_> {
             }
             match (state.files.get(&name.id), &chain) {
                 _ if is_replaced => true,
+                _ if state.off_site.needs(name.id) => false,
                 (Some(file), Some(chain)) => {
                     !file.is_growing() && !is_needed_from(&file.row, copy.history_start.min(chain.full.last))
                 }
@@ -88,7 +92,7 @@ impl Writer<'_> {
     }
 
     /// Whether `name` belongs to an earlier incarnation that need no longer be restorable.
-    fn is_superseded(&self, name: &BackupName, needs_space: bool) -> bool {
+    pub(super) fn is_superseded(&self, name: &BackupName, needs_space: bool) -> bool {
         let is_old = matches!(self.incarnation_age_ms(), Ok(age_ms) if age_ms > EARLIER_INCARNATIONS_KEPT_MS);
         let is_settled = matches!(self.metad.newer_backup(), Ok(None));
         name.founded < self.founded && is_settled && (needs_space || is_old)
@@ -109,9 +113,9 @@ impl Writer<'_> {
         let mut next_visits: BTreeMap<VendorId, Instant> = BTreeMap::new();
         loop {
             self.metad.pause(POLL_INTERVAL).await;
-            let holders = self.backup.lock().holders.clone();
-            next_visits.retain(|vendor, due| *due > Instant::now() && !holders.contains(*vendor));
-            let is_due = |vendor: VendorId| !holders.contains(vendor) && !next_visits.contains_key(&vendor);
+            let holders = Vec::from_iter(self.backup.lock().copies.keys().copied());
+            next_visits.retain(|vendor, due| *due > Instant::now() && !holders.contains(vendor));
+            let is_due = |vendor: VendorId| !holders.contains(&vendor) && !next_visits.contains_key(&vendor);
             let due = Vec::from_iter(
                 self.backup
                     .reports
@@ -141,7 +145,7 @@ impl Writer<'_> {
             !state.holders.contains(vendor) && (!self.is_enabled || state.is_replicated())
         };
         let row = query::vendor(&**self.metad.stale(), vendor)?;
-        if row.is_none_or(|row| row.state != VendorState::Healthy) || !is_spare() || !self.may_delete()? {
+        if row.is_none_or(|row| row.state != VendorState::Healthy || self.is_enabled && row.characteristics.is_off_site()) || !is_spare() || !self.may_delete()? {
             return Ok(false);
         }
         for BackupFile { name, .. } in self.metad.backup_exchange().list(vendor).await?.files {

@@ -45,7 +45,10 @@ impl Writer<'_> {
             position: self.recorded_position(idle),
             ..LogCursor::default()
         };
-        self.backup.lock().log = cursor.position;
+        self.backup.update(|state| {
+            state.log = cursor.position;
+            state.off_site.last_write = cursor.position.map_or(0, |position| position.scanned);
+        });
         loop {
             let result = self.advance_log(&mut cursor).await;
             if self.report("store the log", result) {
@@ -142,10 +145,14 @@ impl Writer<'_> {
             cursor.file = None;
             return Ok(());
         };
-        let (is_idle, mut segment) = self
+        let (is_idle, last_write, mut segment) = self
             .metad
-            .run_blocking(move || (segment.is_idle(), segment))
+            .run_blocking(move || (segment.is_idle(), segment.last_write(), segment))
             .await?;
+        // The entries before a first read are unknown.
+        if let Some(index) = last_write.or(scanned.is_none().then_some(segment.last())) {
+            self.backup.lock().off_site.last_write = index;
+        }
         let stored = cursor.position.map_or(segment.last(), |position| position.stored);
         if !is_idle && stored < segment.header.after {
             match self.metad.log_segment(Some(stored)).await? {

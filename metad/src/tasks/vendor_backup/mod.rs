@@ -3,7 +3,7 @@
 //! Two producers, [`log`] and [`full`], seal records into memory and record a file's length in the FAT once a quorum of holders has
 //! it. They never wait for one particular vendor. [`replicate`] sends each holder whatever it lacks, from memory or from the other
 //! holders, which makes writing, repair and drains one mechanism. [`plan`] chooses the holders and expires old files, [`cleanup`]
-//! deletes their copies, and [`verify`] finds damaged ones.
+//! deletes their copies, [`verify`] finds damaged ones, and [`off_site`] decides what the friends get.
 //!
 //! All of these are futures of one task, and are dropped together when the leadership ends. The next leader continues from the FAT
 //! with new files. A leader whose metadata was rolled back does nothing, because the vendors may have the only copy of the lost writes.
@@ -11,6 +11,7 @@
 mod cleanup;
 mod full;
 mod log;
+mod off_site;
 mod placement;
 mod plan;
 mod replicate;
@@ -279,7 +280,11 @@ impl Writer<'_> {
     }
 
     async fn commit(&self, change: VendorBackupChange) -> Result<(), WriteError> {
-        match self.metad.propose(&Command::ChangeVendorBackup(change)).await? {
+        self.propose(Command::ChangeVendorBackup(change)).await
+    }
+
+    async fn propose(&self, command: Command) -> Result<(), WriteError> {
+        match self.metad.propose(&command).await? {
             Reply::Done => Ok(()),
             other => Err(WriteError::Other(format!(
                 "the catalog of the backup was not updated: {other:?}"

@@ -1,6 +1,7 @@
 //! Chooses the vendors that hold the backup.
 //!
-//! Each holder in turn is the vendor that adds the most failure domains to the earlier ones. Among equals, the present holders win in
+//! Vendors of other owners never replace the store's own, because their links are slow. Apart from that, each holder in turn is the
+//! vendor that adds the most failure domains to the earlier ones. Among equals, the present holders win in
 //! their present order, so the choice changes only when that improves it.
 
 use std::cmp::Reverse;
@@ -56,9 +57,9 @@ fn best<'a>(
         (
             next.is_impaired,
             site.on_probation,
+            next.is_external(),
             sites().filter(|it| it.machine_id() == site.machine_id()).count(),
             sites().any(|it| it.zone == site.zone),
-            next.is_external(),
             sites().filter(|it| it.owner == site.owner).count(),
             present
                 .iter()
@@ -98,6 +99,8 @@ mod tests {
         assert_eq!(choose(&vendors, &first, 3), [0, 4, 5, 8, 6].map(VendorId));
         assert_eq!(choose(&vendors[..3], &first, 4), [0, 1, 2].map(VendorId));
         vendors[7].site.zone = Some(("eu", "far"));
-        assert_eq!(choose(&vendors, &first, 3), [0, 7, 4, 8].map(VendorId));
+        assert_eq!(choose(&vendors, &first, 3), [0, 4, 5, 8, 7].map(VendorId));
+        let one_machine = [vendors[0], vendors[1], vendors[6], vendors[8]];
+        assert_eq!(choose(&one_machine, &[], 2), [0, 1, 8, 6].map(VendorId));
     }
 }

@@ -3,14 +3,14 @@
 use super::placement::{self, Candidate};
 use super::{WriteError, Writer};
 use crate::leader::leadership::Leadership;
-use crate::leader::vendor_backup::{HolderCopy, State, is_needed_from, required_holders};
+use crate::leader::vendor_backup::{HolderCopy, Role, State, is_needed_from, required_holders};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use ullage_model::fat::rows::{DeviceState, VendorRow, VendorState};
 use ullage_model::fat::vendor_backup::{self, BackupFileRow, Holders, VendorBackupChange};
-use ullage_model::fat::{query, retained};
+use ullage_model::fat::{off_site, query, retained};
 use ullage_model::ids::VendorId;
 use ullage_model::store::{Read, StoreError};
 
@@ -38,6 +38,7 @@ struct Planner {
     obsolete: Vec<u64>,
     avoided: BTreeMap<VendorId, Instant>,
     last_choice: Option<Instant>,
+    round_began: Option<Instant>,
 }
 
 impl Writer<'_> {
@@ -73,7 +74,7 @@ impl Writer<'_> {
         let expired = self.expired_files()?;
         self.forget(&expired).await?;
         self.publish();
-        Ok(())
+        self.advance_off_site(&mut planner.round_began).await
     }
 
     async fn set_holders(&self, holders: Holders) -> Result<(), WriteError> {
@@ -96,13 +97,20 @@ impl Writer<'_> {
     }
 
     /// Updates each holder's copy from the FAT: whether it is online, and how much history it has space for.
-    fn observe_holders(&self) -> Result<(), StoreError> {
+    pub(super) fn observe_holders(&self) -> Result<(), StoreError> {
         let rows = self.metad.stale();
         let history_ms = retained::state(&**rows)?.delay_ms().max(HISTORY_MS_MIN);
         let may_delete = self.may_delete()?;
+        let off_site = off_site::get(&**rows)?;
+        let is_sent = off_site::is_sent(&**rows)?;
+        let mut friends = Vec::new();
+        for &friend in &off_site.friends {
+            friends.extend((!query::vendor_plan(&**rows, friend)?.declared_lost).then_some(friend));
+        }
         let mut state = self.backup.lock();
         let holders = state.holders.clone();
-        state.copies.retain(|vendor, _| holders.contains(*vendor));
+        state.copies.retain(|vendor, _| holders.contains(*vendor) || friends.contains(vendor));
+        state.follow_off_site(&off_site, is_sent);
         let catalog = state.catalog();
         let mut old = BTreeSet::new();
         for full in catalog.fulls() {
@@ -112,7 +120,7 @@ impl Writer<'_> {
         }
         let is_old = |full: &BackupFileRow| old.contains(&full.id);
         let mut log_bytes = LOG_BYTES_MAX;
-        for vendor in holders.all() {
+        for vendor in holders.all().chain(friends.iter().copied()) {
             let row = query::vendor(&**rows, vendor)?;
             let copy = state.copies.entry(vendor).or_default();
             copy.is_online = row.as_ref().is_some_and(|row| row.state == VendorState::Healthy);
@@ -120,6 +128,13 @@ impl Writer<'_> {
                 copy.failure = None;
                 copy.listed = None;
             }
+            if friends.contains(&vendor) {
+                copy.role = Role::Friend;
+                continue;
+            }
+            let is_external = query::vendor_trust(&**rows, vendor)?.owner_assigned
+                || row.as_ref().is_some_and(|row| row.characteristics.is_outbound_only());
+            copy.role = if is_external { Role::External } else { Role::Own };
             if State::is_complete(copy, &catalog) {
                 copy.behind_since = None;
             } else {
@@ -216,7 +231,7 @@ impl Writer<'_> {
         let mut leaving = Vec::new();
         for vendor in present.all().filter(|vendor| !chosen.contains(vendor)) {
             let rows = self.metad.stale();
-            let Some(row) = query::vendor(&**rows, vendor)?.filter(|row| row.state != VendorState::Revoked)
+            let Some(row) = query::vendor(&**rows, vendor)?.filter(|row| row.state != VendorState::Revoked && !row.characteristics.is_off_site())
             else {
                 continue;
             };
@@ -245,7 +260,7 @@ impl Writer<'_> {
         let expired = state
             .files
             .values()
-            .filter(|file| !file.is_growing() && !is_needed_from(&file.row, start));
+            .filter(|file| !file.is_growing() && !is_needed_from(&file.row, start) && !state.off_site.needs(file.row.id));
         Ok(expired.map(|file| file.row.id).collect())
     }
 }
@@ -281,7 +296,7 @@ fn choose(
             && report.is_present
             && !report.is_traffic_limited;
         let is_leaving = row.state == VendorState::Revoked || plan.drain.is_some() || plan.declared_lost;
-        if is_leaving || !(present.contains(&vendor) || can_start && plan.accepts_copies(now)) {
+        if is_leaving || row.characteristics.is_off_site() || !(present.contains(&vendor) || can_start && plan.accepts_copies(now)) {
             continue;
         }
         let is_dead = row.state == VendorState::Dead && !plan.in_maintenance(now);

@@ -5,7 +5,7 @@
 
 use super::{RETRY_DELAY, WriteError, Writer};
 use crate::backup::vendors::{CallError, FileReader};
-use crate::leader::vendor_backup::{BATCH_BYTES, Failure, File, is_needed_from};
+use crate::leader::vendor_backup::{BATCH_BYTES, Failure, File, Role, is_needed_from};
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use ullage_model::fat::vendor_backup::BackupFileRow;
 use ullage_model::ids::VendorId;
 use ullage_protocol::backoff::Backoff;
-use ullage_protocol::vendor_backup::{BackupOrder, BackupOutcome, BackupRejection};
+use ullage_protocol::vendor_backup::{BackupName, BackupOrder, BackupOutcome, BackupRejection};
 
 const BACKOFF: Backoff = Backoff {
     first: RETRY_DELAY,
@@ -90,6 +90,7 @@ impl Writer<'_> {
     ) -> Result<bool, WriteError> {
         if transfer == Transfer::Background {
             self.list_if_changed(vendor).await?;
+            self.send_point(vendor).await?;
             self.clean_holder(vendor).await?;
         }
         let Some((row, mut offset)) = self.next_missing(vendor, transfer) else {
@@ -103,7 +104,7 @@ impl Writer<'_> {
             .get(&row.id)
             .and_then(|file| file.batch_at(offset));
         if let Some(batch) = buffered {
-            self.send(vendor, &row, offset, batch).await?;
+            self.send(vendor, self.name(&row), offset, batch).await?;
             return Ok(true);
         }
         let end = self
@@ -118,7 +119,7 @@ impl Writer<'_> {
         let mut reader = self.open_reader(&row).await?;
         while offset < end {
             let batch = self.read_batch(&mut reader, row.id, offset..end).await?;
-            offset = self.send(vendor, &row, offset, batch).await?;
+            offset = self.send(vendor, self.name(&row), offset, batch).await?;
         }
         if let Some(file) = self.backup.lock().files.get_mut(&row.id) {
             file.read_failures = 0;
@@ -185,12 +186,15 @@ impl Writer<'_> {
                 let found = listed.get(&self.name(&file.row)).copied().unwrap_or(0);
                 // What follows the last acknowledged append may be torn, and a shorter copy may end within a record.
                 let expected = copy.lengths.remove(id).unwrap_or(file.row.bytes);
-                if found >= expected {
-                    copy.lengths.insert(*id, expected);
-                }
+                // A friend may have only the part that the off-site point needs.
+                let point = state.off_site.point.as_ref().map(|point| point.chain.end());
+                let needed = point.filter(|end| end.id == *id).map(|end| end.bytes);
+                let length = [expected].into_iter().chain(needed).find(|length| found >= *length);
+                copy.lengths.extend(length.map(|length| (*id, length)));
             }
             copy.names = listed.into_keys().collect();
             copy.listed = revision;
+            copy.point = None;
         });
         Ok(())
     }
@@ -201,10 +205,11 @@ impl Writer<'_> {
         let copy = state
             .copies
             .get(&vendor)
-            .filter(|copy| copy.is_reachable() && state.holders.chosen.contains(&vendor))?;
+            .filter(|copy| copy.is_reachable() && (copy.role == Role::Friend || state.holders.chosen.contains(&vendor)))?;
         let is_missing = |file: &&File| {
+            let is_history = file.is_growing() || is_needed_from(&file.row, copy.history_start);
             copy.length(file.row.id) < file.length
-                && (file.is_growing() || is_needed_from(&file.row, copy.history_start))
+                && (is_history && copy.role != Role::Friend || state.off_site.needs(file.row.id))
                 && state.is_readable(file.row.id)
         };
         let (segments, others): (Vec<&File>, Vec<&File>) = state
@@ -229,11 +234,10 @@ impl Writer<'_> {
     pub(super) async fn send(
         &self,
         vendor: VendorId,
-        row: &BackupFileRow,
+        name: BackupName,
         offset: u64,
         data: Bytes,
     ) -> Result<u64, WriteError> {
-        let name = self.name(row);
         let end = offset + data.len() as u64;
         let order = BackupOrder::Append { name, offset, data };
         let outcome = self.metad.backup_exchange().call(vendor, order).await?;
@@ -244,8 +248,11 @@ impl Writer<'_> {
             state.written_bytes += end - offset;
             if let Some(copy) = state.copies.get_mut(&vendor) {
                 copy.names.insert(name);
-                if state.files.contains_key(&row.id) && (offset..end).contains(&copy.length(row.id)) {
-                    copy.lengths.insert(row.id, end);
+                if state.files.contains_key(&name.id) && (offset..end).contains(&copy.length(name.id)) {
+                    copy.lengths.insert(name.id, end);
+                }
+                if copy.role == Role::Friend {
+                    state.off_site.sent_bytes += end - offset;
                 }
             }
             state.release_buffers();

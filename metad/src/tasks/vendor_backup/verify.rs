@@ -7,7 +7,7 @@
 
 use super::{SLOW_BACKOFF, WriteError, Writer};
 use crate::backup::vendors::CallError;
-use crate::leader::vendor_backup::READ_ATTEMPTS;
+use crate::leader::vendor_backup::{READ_ATTEMPTS, Role};
 use bytes::Bytes;
 use futures::future::join_all;
 use std::collections::BTreeSet;
@@ -69,6 +69,7 @@ impl Writer<'_> {
             || state
                 .copies
                 .values()
+                .filter(|copy| copy.role != Role::Friend)
                 .any(|copy| copy.loses_data || copy.is_suspect || copy.failure.is_some())
     }
 
@@ -116,6 +117,8 @@ impl Writer<'_> {
         }
         for copy in state.copies.values_mut() {
             copy.is_suspect |= std::mem::take(&mut copy.loses_data);
+            // Writing a point file again costs no more than checking it.
+            copy.point = None;
         }
         let mut files = Vec::from_iter(
             state
@@ -151,7 +154,7 @@ impl Writer<'_> {
             let started = Instant::now();
             let batch = self.read_batch(&mut reader, row.id, offset..row.bytes).await?;
             let end = offset + batch.len() as u64;
-            let mut holders = self.backup.lock().sources(row.id);
+            let mut holders = self.backup.lock().holders_of(row.id);
             holders.retain(|(_, length)| *length >= end);
             let mut checks = Vec::new();
             for (vendor, _) in &holders {
@@ -185,7 +188,7 @@ impl Writer<'_> {
         }
         tracing::warn!(%vendor, file = %self.name(row), offset, "a vendor's copy of the metadata backup is damaged; repairing it");
         let repair = async {
-            self.send(vendor, row, offset, expected.clone()).await?;
+            self.send(vendor, self.name(row), offset, expected.clone()).await?;
             self.has_range(vendor, row, offset, expected).await
         };
         let is_repaired = repair.await;

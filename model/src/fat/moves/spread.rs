@@ -26,7 +26,7 @@ impl SpreadGoal {
         required: usize,
         reason: MoveReason,
     ) -> Self {
-        let readable = chunk.row.copies.iter().filter(|copy| copy.state.is_readable());
+        let readable = chunk.row.local_copies().filter(|copy| copy.state.is_readable());
         let holders = readable.filter_map(|copy| vendors.get(copy.vendor));
         let may_wait = required > 0
             && !matches!(reason, MoveReason::Repair | MoveReason::Placement)

@@ -1,14 +1,14 @@
 //! Queries for repair and rebalancing: chunk health, vendor plans, and the comparison of a vendor's local FAT
 //! with the FAT.
 
-use super::{closed_leases, cluster, copies, deletion_orders_from, id_at_end};
+use super::{closed_leases, cluster, copies, deletion_orders_from, id_at_end, vendor as vendor_row};
 use crate::codec::versioned;
 use crate::fat::query::DeletionPermit;
 use crate::fat::rows::{
     ChunkCounts, ChunkLocation, CopyRow, CopyState, Health, MoveRecord, PlacementScanRow, Selection,
     UnhealthyRow, VendorPlan,
 };
-use crate::fat::{adopt, chunks, keys, placement_scan, salvage};
+use crate::fat::{adopt, chunks, keys, off_site, placement_scan, salvage};
 use crate::ids::{ChunkId, CopyId, Digest, Epoch, VendorId};
 use crate::levels::ERASURE_LEVEL;
 use crate::limits::{COPIES_PER_BATCH, LIST_SCAN_ROWS_MAX, LOCATE_PAGE_CHUNKS};
@@ -153,6 +153,9 @@ pub fn under_replicated(
     if left == 0 {
         return Ok((found, None));
     }
+    if vendor_row(rows, vendor)?.is_some_and(|row| row.characteristics.is_off_site()) {
+        return without_off_site_copy(rows, after, limit);
+    }
     let may_be_converted = cluster(rows)?.is_some_and(|row| row.format_level >= ERASURE_LEVEL);
     let is_remaining =
         |health: &Health| health.lacks_copies() && after.is_none_or(|after| *health >= after.health);
@@ -190,6 +193,25 @@ pub fn under_replicated(
         }
     }
     Ok((found, None))
+}
+
+/// Implements [`under_replicated`] for a friend. The health in its cursor has no meaning.
+fn without_off_site_copy(
+    rows: &dyn Read,
+    after: Option<UnderReplicatedCursor>,
+    limit: usize,
+) -> Result<(Vec<UnderReplicatedChunk>, Option<UnderReplicatedCursor>), StoreError> {
+    let mut found = Vec::new();
+    for (place, _) in off_site::queue::page(rows, after.map(|after| after.place), limit)? {
+        let chunk = chunks::require(rows, place)?.row.off_site_contents().chunk;
+        found.push(UnderReplicatedChunk { place, chunk });
+    }
+    let last = found.last().filter(|_| found.len() == limit);
+    let next = last.map(|last| UnderReplicatedCursor {
+        health: Health::Lost,
+        place: last.place,
+    });
+    Ok((found, next))
 }
 
 /// Serves `Query::Moves`: returns the most recent moves of chunks.

@@ -1,6 +1,6 @@
 //! Erases retained data, oldest first. Whole blobs *expire* when their delay has passed. Space is *reclaimed* from one
 //! vendor and account at a time, so a chunk stays recoverable while other vendors have enough of it. Only a full metadata
-//! disk makes an account lose whole chunks early.
+//! disk makes an account lose whole chunks early. Data that the [`off_site`] copy holds does not expire, and loses only its local copies.
 //!
 //! A vendor's deletion orders are sorted by garbage index, and wait for the reads that started before it. With the
 //! current index, a reclaim would wait for every running download. With the index of the deletion, it would land behind
@@ -9,7 +9,7 @@
 
 use super::{DelayRow, ExpiryEntry, RetainedBlob, keys, state, update};
 use crate::cluster_time::ClusterTime;
-use crate::fat::chunks;
+use crate::fat::{chunks, off_site};
 use crate::fat::garbage::{self, Referrers};
 use crate::fat::query::{self, DeletionPermit};
 use crate::fat::rows::{ChunkLocation, CopyRow, CopyState};
@@ -42,9 +42,14 @@ pub fn oldest_copies(
 ) -> Result<OldestCopies, StoreError> {
     let range = copies_after(rows, (vendor, device_class), account, cursor)?;
     let mut found = OldestCopies::default();
+    let off_site = off_site::get(rows)?;
     for (key, place) in rows.rows::<ChunkLocation>(Column::Blobs, &range, CHUNKS_PER_SCAN_STEP)? {
-        found.cursor = Some(key);
         let chunk = chunks::require(rows, place)?;
+        if off_site.spares(&chunk) && chunk.row.off_site_copies().any(|copy| is_spared_on(copy, vendor)) {
+            // The friend's later copies are held too.
+            break;
+        }
+        found.cursor = Some(key);
         if super::blob_of_chunk(rows, place, &chunk)?.is_some() {
             let here = chunk.row.copies.iter().filter(|copy| is_kept_on(copy, vendor));
             found.bytes += here.map(|copy| chunk.row.copy_space(copy)).sum::<u64>();
@@ -97,7 +102,11 @@ pub fn lowest_new_order(rows: &dyn Read) -> Result<u64, StoreError> {
 pub fn next_expiry(rows: &dyn Read) -> Result<Option<ClusterTime>, StoreError> {
     let state = state(rows)?;
     let oldest = oldest_blobs(rows, &state, 1)?.pop();
-    Ok(oldest.map(|(_, row)| expiry(&state, &row)))
+    let off_site = off_site::get(rows)?;
+    Ok(oldest.map(|(_, row)| match off_site.holds(row.deletion.index) {
+        true => ClusterTime(u64::MAX),
+        false => expiry(&state, &row),
+    }))
 }
 
 fn expiry(state: &DelayRow, row: &RetainedBlob) -> ClusterTime {
@@ -136,7 +145,8 @@ pub(super) fn expire(
     let mut spaces = SpaceBatch::default();
     let mut budget = CHUNKS_PER_SCAN_STEP;
     for (ExpiryEntry { blob, mut next }, row) in oldest_blobs(step, &state, budget)? {
-        if budget == 0 || !is_early && step.at.cluster_time < expiry(&state, &row) {
+        let is_held = off_site::get(step)?.holds(row.deletion.index);
+        if budget == 0 || is_held || !is_early && step.at.cluster_time < expiry(&state, &row) {
             break;
         }
         while next < row.chunks && budget > 0 {
@@ -200,13 +210,24 @@ fn erase(
     };
     let floor = state(step)?.order_floor.unwrap_or_default();
     let released = (row.deletion.index.max(floor), row.deletion.time);
+    let is_spared = off_site::get(step)?.spares(&chunk);
     if let Some(vendor) = only {
+        if is_spared && chunk.row.off_site_copies().any(|copy| is_spared_on(copy, vendor)) {
+            return Ok(());
+        }
         chunks::retire(step, spaces, released, place, &mut chunk, vendor)?;
         // Offline and damaged copies count, because their vendor or device may return.
         if chunk.row.count_distinct(|copy| copy.state != CopyState::Deleting) >= chunk.row.needed() {
             return Ok(chunks::put(step, place, chunk)?);
         }
     }
+    if is_spared {
+        for vendor in Vec::from_iter(chunk.row.local_copies().map(|copy| copy.vendor)) {
+            chunks::retire(step, spaces, released, place, &mut chunk, vendor)?;
+        }
+        return Ok(chunks::put(step, place, chunk)?);
+    }
+    off_site::queue::on_erase(step, place, &chunk)?;
     step.put(
         Column::Blobs,
         keys::blob(place.blob),
@@ -226,6 +247,10 @@ fn erase(
 
 fn is_kept_on(copy: &CopyRow, vendor: VendorId) -> bool {
     copy.vendor == vendor && copy.state != CopyState::Deleting
+}
+
+fn is_spared_on(copy: &CopyRow, vendor: VendorId) -> bool {
+    copy.vendor == vendor && copy.state.is_readable()
 }
 
 /// Moves the starts of the queues forward, so that scans do not cross the tombstones of earlier entries.

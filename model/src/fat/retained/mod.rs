@@ -20,7 +20,7 @@ use crate::codec::versioned;
 use crate::fat::garbage::{self, Referrers};
 use crate::fat::query::{self, DeletionPermit};
 use crate::fat::rows::{ChunkLocation, Deletion, GarbageEntry, StoredChunk};
-use crate::fat::{checkout, ledger};
+use crate::fat::{checkout, ledger, off_site};
 use crate::ids::{AccountId, BlobId, VendorId};
 use crate::levels::{DELETION_DELAY_LEVEL, RETAINED_ACCOUNTS_LEVEL};
 use crate::reply::Reply;
@@ -213,6 +213,12 @@ fn set_delay(step: &mut Step<'_>, delay_ms: u64) -> Result<(), StoreError> {
     })
 }
 
+/// Prepares a store that may have no delay for retained data.
+pub(super) fn enable(step: &mut Step<'_>) -> Result<(), StoreError> {
+    let index = step.at.index;
+    update(step, |state| state.order_floor = state.order_floor.or(Some(index)))
+}
+
 /// See [`RetainedCommand::Hold`].
 pub(crate) fn hold(step: &mut Step<'_>, ttl_ms: u64) -> Result<(), StoreError> {
     let until = step.at.cluster_time.plus(ttl_ms);
@@ -233,7 +239,7 @@ pub(super) fn on_restore(step: &mut Step<'_>) -> Result<(), StoreError> {
     update(step, |state| state.restored = now)
 }
 
-/// Queues an unreferenced blob for garbage collection. It is retained if the store has a delay, unless it was
+/// Queues an unreferenced blob for garbage collection. It is retained if the store has a delay or an off-site copy, unless it was
 /// checked out.
 pub(crate) fn enqueue_blob(
     step: &mut Step<'_>,
@@ -242,7 +248,8 @@ pub(crate) fn enqueue_blob(
     account: AccountId,
 ) -> Result<(), StoreError> {
     let number = garbage::enqueue_blob(step, id, chunks);
-    if chunks == 0 || state(step)?.delay_ms == 0 || checkout::of_blob(step, id)?.is_some() {
+    let is_delayed = state(step)?.delay_ms > 0 || off_site::get(step)?.is_enabled();
+    if chunks == 0 || !is_delayed || checkout::of_blob(step, id)?.is_some() {
         return Ok(());
     }
     let deletion = Deletion {

@@ -9,7 +9,7 @@
 
 use super::{CopyState, Stripe, StripeShape};
 use crate::ids::{ChunkId, CopyId, Digest, LeaseId, VendorId};
-use crate::levels::ERASURE_LEVEL;
+use crate::levels::{ERASURE_LEVEL, OFF_SITE_LEVEL};
 use crate::planted::{Defect, is_planted};
 use crate::units::disk_space;
 use serde::de::Error as _;
@@ -34,6 +34,8 @@ pub enum CopyKind {
     Shard(u8),
     /// A copy or shard from before the chunk was converted to its present layout. It is being deleted.
     Superseded(Box<Contents>),
+    /// The whole chunk at a friend, outside the chunk's layout: see [`crate::fat::off_site`].
+    OffSite,
 }
 
 impl From<Option<u8>> for CopyKind {
@@ -64,7 +66,7 @@ impl CopyRow {
     pub fn shard(&self) -> Option<u8> {
         match self.kind {
             CopyKind::Shard(shard) => Some(shard),
-            CopyKind::Whole | CopyKind::Superseded(_) => None,
+            CopyKind::Whole | CopyKind::Superseded(_) | CopyKind::OffSite => None,
         }
     }
 
@@ -76,11 +78,16 @@ impl CopyRow {
     /// Returns the lowest format level that can decode the row.
     #[must_use]
     pub fn level(&self) -> u32 {
-        if self.kind == CopyKind::Whole {
-            1
-        } else {
-            ERASURE_LEVEL
+        match self.kind {
+            CopyKind::Whole => 1,
+            CopyKind::Shard(_) | CopyKind::Superseded(_) => ERASURE_LEVEL,
+            CopyKind::OffSite => OFF_SITE_LEVEL,
         }
+    }
+
+    #[must_use]
+    pub fn is_off_site(&self) -> bool {
+        self.kind == CopyKind::OffSite
     }
 }
 
@@ -108,6 +115,7 @@ impl ChunkRow {
     pub fn contents(&self, copy: &CopyRow) -> Contents {
         match &copy.kind {
             CopyKind::Superseded(contents) => **contents,
+            CopyKind::OffSite => self.off_site_contents(),
             CopyKind::Whole | CopyKind::Shard(_) => self.contents_of(copy.shard()),
         }
     }
@@ -130,6 +138,57 @@ impl ChunkRow {
                 plaintext_bytes: self.plaintext_bytes,
                 digest: self.digest,
             },
+        }
+    }
+
+    /// Returns the id, length and digest of an off-site copy. The id follows from the digest, so a conversion keeps it.
+    #[must_use]
+    pub fn off_site_contents(&self) -> Contents {
+        Contents {
+            chunk: crate::fat::salvage::off_site_id(&self.digest),
+            ..self.contents_of(None)
+        }
+    }
+
+    /// Returns all copies except the off-site ones.
+    pub fn local_copies(&self) -> impl Iterator<Item = &CopyRow> + Clone {
+        self.copies.iter().filter(|copy| !copy.is_off_site())
+    }
+
+    pub fn off_site_copies(&self) -> impl Iterator<Item = &CopyRow> {
+        self.copies.iter().filter(|copy| copy.is_off_site())
+    }
+
+    /// Whether it has a readable off-site copy.
+    #[must_use]
+    pub fn has_off_site_copy(&self) -> bool {
+        self.off_site_copies().any(|copy| copy.state.is_readable())
+    }
+
+    /// Whether it can be read without an off-site copy.
+    #[must_use]
+    pub fn is_locally_readable(&self) -> bool {
+        self.count_distinct(|copy| copy.state.is_readable()) >= self.needed()
+    }
+
+    /// Whether the copies that `keep` accepts suffice for a read, including an off-site one.
+    pub fn is_readable_from(&self, keep: impl Fn(&CopyRow) -> bool) -> bool {
+        self.count_distinct(&keep) >= self.needed() || self.off_site_copies().any(keep)
+    }
+
+    /// Returns the chunk as if it were replicated, and its readable off-site copies were its only ones.
+    #[must_use]
+    pub fn off_site_view(&self) -> Self {
+        let readable = self.off_site_copies().filter(|copy| copy.state.is_readable());
+        let as_whole = |copy: &CopyRow| CopyRow {
+            kind: CopyKind::Whole,
+            ..copy.clone()
+        };
+        Self {
+            chunk: self.off_site_contents().chunk,
+            copies: readable.map(as_whole).collect(),
+            stripe: None,
+            ..*self
         }
     }
 
@@ -183,7 +242,7 @@ impl ChunkRow {
         self.shape().map_or(1, |shape| shape.data_shards.into())
     }
 
-    /// Counts the whole copies, or the distinct shards, among the copies that `keep` accepts.
+    /// Counts the whole copies, or the distinct shards, among the local copies that `keep` accepts.
     pub fn count_distinct(&self, mut keep: impl FnMut(&CopyRow) -> bool) -> usize {
         let (mut whole, mut shards) = (0, 0_u64);
         for copy in self.copies.iter().filter(|copy| keep(copy)) {
@@ -191,7 +250,7 @@ impl ChunkRow {
                 CopyKind::Whole => whole += 1,
                 CopyKind::Shard(_) if is_planted(Defect::DuplicateShardCounted) => whole += 1,
                 CopyKind::Shard(shard) => shards |= 1_u64.checked_shl(shard.into()).unwrap_or(0),
-                CopyKind::Superseded(_) => {}
+                CopyKind::Superseded(_) | CopyKind::OffSite => {}
             }
         }
         whole + shards.count_ones() as usize

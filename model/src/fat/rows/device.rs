@@ -18,8 +18,8 @@ pub struct Characteristics {
     /// The failure zone within the region. A class may require the copies of a chunk to be in distinct zones.
     /// A vendor with an empty zone does not count toward that requirement.
     pub zone: String,
-    /// The rack within the zone, followed by a [`DiskLocation`] if the vendor is one disk of a node. Read it with
-    /// [`Self::rack_name`] and [`Self::disk`].
+    /// The rack within the zone, followed by a [`DiskLocation`] if the vendor is one disk of a node, or by its off-site role.
+    /// Read it with [`Self::rack_name`], [`Self::disk`] and [`Self::is_off_site`].
     pub rack: String,
     /// The price in micro-units of the cluster's currency per GiB per month.
     pub price: u64,
@@ -31,6 +31,8 @@ pub struct Characteristics {
 /// Separates the parts of [`Characteristics::rack`]. A rack could never contain a control character, so no earlier vendor is
 /// mistaken for a disk, and the many messages that contain a vendor's row keep their layouts.
 const SEPARATOR: char = '\u{1f}';
+/// Follows the only separator in the rack of a friend. A vendor that registers with such a rack is rejected, so it cannot claim the role.
+const OFF_SITE_ROLE: &str = "off-site";
 
 /// Where the vendor of one disk last ran.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -69,6 +71,22 @@ impl Characteristics {
         self.rack
             .split_once(SEPARATOR)
             .map_or(&self.rack, |(rack, _)| rack)
+    }
+
+    /// Whether the operator has reserved the vendor for off-site copies.
+    #[must_use]
+    pub fn is_off_site(&self) -> bool {
+        self.rack
+            .split_once(SEPARATOR)
+            .is_some_and(|(_, role)| role == OFF_SITE_ROLE)
+    }
+
+    /// Assigns or removes that role. The vendor is no disk afterwards.
+    pub fn set_off_site(&mut self, is_off_site: bool) {
+        self.rack = match is_off_site {
+            true => format!("{}{SEPARATOR}{OFF_SITE_ROLE}", self.rack_name()),
+            false => self.rack_name().to_owned(),
+        };
     }
 
     /// Whether the vendor accepts no connections and connects to the gateways instead.

@@ -68,7 +68,7 @@ pub enum Health {
     Unknown,
     /// No copy is currently readable, or too few shards are.
     Lost,
-    /// Only one of several copies is still readable, or only as many shards as a read needs.
+    /// Only one of several copies is still readable, only as many shards as a read needs, or only the off-site copy.
     Last,
     /// Under-replicated: the chunk has more than one readable copy, but fewer than its class requires.
     Degraded,
@@ -146,16 +146,19 @@ pub enum MoveReason {
     Offload,
     /// Another vendor had more free space.
     Balance,
+    /// The chunk needed an off-site copy. From format level 9.
+    OffSite,
 }
 
 impl MoveReason {
     /// All reasons, most urgent first.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::Repair,
         Self::Drain,
         Self::Placement,
         Self::Offload,
         Self::Balance,
+        Self::OffSite,
     ];
 
     /// Returns the name used in output and metrics.
@@ -167,6 +170,7 @@ impl MoveReason {
             Self::Placement => "placement",
             Self::Offload => "relief",
             Self::Balance => "balance",
+Self::OffSite => "off_site",
         }
     }
 }

@@ -64,7 +64,7 @@ fn check_layout(chunk: &ChunkRow) -> CheckResult {
     for copy in &chunk.copies {
         let fits = match copy.is_superseded() {
             true => copy.state == CopyState::Deleting && !chunk.has_id(chunk.contents(copy).chunk),
-            false => chunk.accepts(&copy.kind),
+            false => chunk.accepts(&copy.kind) || copy.is_off_site(),
         };
         ensure(fits, || {
             format!("{copy:?} does not fit the layout of {}", chunk.chunk)

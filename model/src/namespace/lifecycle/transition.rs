@@ -17,7 +17,7 @@ use super::state;
 use crate::fat::rows::{ChunkLocation, ClassRow};
 use crate::fat::space::SpaceBatch;
 use crate::fat::tolerance::Tolerance;
-use crate::fat::{chunks, placement, query};
+use crate::fat::{chunks, off_site, placement, query};
 use crate::ids::{BlobId, BucketId};
 use crate::namespace::rows::{BlobRow, BlobStorage, Content, Extent, ManifestRow, VersionEntry, VersionRow};
 use crate::namespace::{copy, keys, locate, version};
@@ -197,8 +197,10 @@ fn change_chunk_class(
     if chunk.class == class.name {
         return Ok(true);
     }
+    let off_site = off_site::get(step)?;
     let is_allowed = is_exclusive
-        || query::class(step, &chunk.class)?.is_some_and(|old| is_at_least_as_strict(class, &old));
+        || query::class(step, &chunk.class)?.is_some_and(|old| is_at_least_as_strict(class, &old))
+            && off_site.covers(step, &class.name)? >= off_site.covers(step, &chunk.class)?;
     if is_allowed {
         chunk.class.clone_from(&class.name);
         let mut space_changes = SpaceBatch::default();

@@ -8,6 +8,7 @@
 //! decides how many rebuilds run at once.
 //!
 //! If the chunk lacks further shards, they are decoded from the same sources and forwarded to their vendors.
+//! A friend fetches an off-site copy in the same way, but joins the sources into the whole chunk.
 
 mod queue;
 mod sources;
@@ -35,7 +36,7 @@ use ullage_model::limits::CHUNK_BYTES_MAX;
 use ullage_model::units::stored_bytes;
 use ullage_protocol::chunk::{ChunkPart, ChunkRejection, SignedReceipts};
 use ullage_protocol::erasure;
-use ullage_protocol::rebuild::{RebuildFailure, RebuildOrder, RebuildResult, SourceFault};
+use ullage_protocol::rebuild::{RebuildFailure, RebuildOrder, RebuildResult, SourceFault, WHOLE_CHUNK};
 
 /// The number of concurrent rebuilds over slow links while no client is active.
 const PACED_REBUILDS: usize = 2;
@@ -264,7 +265,9 @@ fn memory_needed(Rebuild { order, forwarded, .. }: &Rebuild) -> Result<u64, Rebu
             "a shard exceeds the maximum chunk size".to_owned(),
         ));
     }
-    Ok(stored_bytes(longest) * (u64::from(order.shape.data_shards) + 1 + forwarded.len() as u64))
+    let sources = order.sources.iter().map(|source| source.plaintext_bytes).max();
+    let source_bytes = stored_bytes(sources.unwrap_or(0)) * u64::from(order.shape.data_shards);
+    Ok(source_bytes + stored_bytes(longest) * (1 + forwarded.len() as u64))
 }
 
 /// Decodes the ordered shard from verified `shards`, and checks its digest.
@@ -276,9 +279,19 @@ fn decode(order: &RebuildOrder, shards: &[(u8, Vec<u8>)]) -> Result<Bytes, Rebui
         .iter()
         .map(|(number, bytes)| (*number, bytes.as_slice()))
         .collect();
-    let mut shard = vec![0; length];
-    match order.code {
-        ErasureCode::CauchyGf256 => erasure::reconstruct(order.shape, &sources, order.shard, &mut shard),
+    let mut shard = Vec::with_capacity(length);
+    match (order.code, order.shard, sources.as_slice()) {
+        (_, WHOLE_CHUNK, [(_, copy)]) => {
+            shard.extend_from_slice(copy);
+            Ok(())
+        }
+        (ErasureCode::CauchyGf256, WHOLE_CHUNK, _) => {
+            erasure::join(order.shape, order.header.plaintext_bytes, &sources, &mut shard)
+        }
+        (ErasureCode::CauchyGf256, wanted, _) => {
+            shard.resize(length, 0);
+            erasure::reconstruct(order.shape, &sources, wanted, &mut shard)
+        }
     }
     .map_err(|error| failed(&error))?;
     if Digest::of(&shard) != order.digest {

@@ -59,7 +59,7 @@ pub(super) struct Links {
 impl Links {
     pub(super) fn of(engine: &Engine, row: &ChunkRow) -> Self {
         let mut links = Self::default();
-        for copy in &row.copies {
+        for copy in row.local_copies() {
             let load = engine.context.flows.load(copy.vendor, Direction::Read);
             links.best_rate = links.best_rate.max(load.rate);
             if engine.context.agents.is_local(copy.vendor) {

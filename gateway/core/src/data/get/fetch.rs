@@ -17,6 +17,7 @@
 use super::choose;
 use super::decode::{self, Decoded};
 use super::hedge::{self, Pace, Reason};
+use super::off_site::{self, Site};
 use super::output::{BlockOutput, PartQueue};
 use super::shards::{self, DataShard};
 use super::transfer::{BlockReceiver, CopyRead, ReadTransfer, has_stalled, record_read_failure};
@@ -127,7 +128,7 @@ fn is_readable_from(copies: &[&CopyKind], data_shards: Option<u8>) -> bool {
     };
     let shards = copies.iter().filter_map(|kind| match kind {
         CopyKind::Shard(shard) => Some(*shard),
-        CopyKind::Whole | CopyKind::Superseded(_) => None,
+        CopyKind::Whole | CopyKind::Superseded(_) | CopyKind::OffSite => None,
     });
     shards.collect::<BTreeSet<_>>().len() >= usize::from(needed)
 }
@@ -152,7 +153,9 @@ pub fn fetch(
         let capacity = usize::try_from(block.span.plaintext_bytes()).unwrap_or(usize::MAX);
         let wanted = block.skip..block.skip + block.bytes;
         let mut output = BlockOutput::new(&engine.pool, permit, queue, capacity, wanted);
-        if let (Some(_memory), Some(shape)) = (stripe_memory, block.row.shape()) {
+        if let (Some(_memory), Some(shape)) = (stripe_memory, block.row.shape())
+            && off_site::sites(&session, &block.row, false) == [Site::Local]
+        {
             let reading = decode::read_stripe(&engine, &session, &block, shape, &mut output);
             if let Err(reason) = Box::pin(reading).await {
                 let chunk = block.row.chunk;
@@ -167,8 +170,7 @@ pub fn fetch(
             }
             let before = output.verified_bytes();
             let attempt_began = Instant::now();
-            let attempt = FetchAttempt::new(&engine, &session, &block, &mut output);
-            let Err(failure) = attempt.run().await else {
+            let Err(failure) = try_sites(&engine, &session, &block, &mut output, relocations > 0).await else {
                 continue;
             };
             if session.has_ended() {
@@ -226,6 +228,31 @@ pub fn fetch(
     })
 }
 
+/// Makes one attempt at each site until one succeeds.
+async fn try_sites(
+    engine: &Engine,
+    session: &Session,
+    block: &ReadBlock,
+    output: &mut BlockOutput,
+    has_failed: bool,
+) -> Result<(), ReadError> {
+    let mut failure = None;
+    for site in off_site::sites(session, &block.row, has_failed) {
+        let at_friend = (*site == Site::Friend).then(|| {
+            Box::new(ReadBlock {
+                row: block.row.off_site_view(),
+                ..block.clone()
+            })
+        });
+        let attempt = FetchAttempt::new(engine, session, at_friend.as_deref().unwrap_or(block), output);
+        match attempt.run().await {
+            Ok(()) => return Ok(()),
+            Err(error) => failure = failure.or(Some(error)),
+        }
+    }
+    Err(failure.unwrap_or(ReadError::NoCopies))
+}
+
 fn is_being_erased(chunk: &ChunkRow) -> bool {
     !chunk.copies.is_empty() && chunk.copies.iter().all(|copy| copy.state == CopyState::Deleting)
 }
@@ -233,22 +260,18 @@ fn is_being_erased(chunk: &ChunkRow) -> bool {
 /// Whether `chunk` still has enough copies or shards, and the leader reports one of their vendors as offline.
 fn awaits_offline_vendor(session: &Session, chunk: &ChunkRow) -> bool {
     let view = session.view();
-    let readable = chunk.copies.iter().filter(|copy| copy.state.is_readable());
-    let mut states = readable
-        .map(|copy| view.state(copy.vendor))
-        .filter(|state| *state != VendorState::Revoked);
-    let needed = chunk.shape().map_or(1, |shape| usize::from(shape.data_shards));
-    states.clone().count() >= needed && states.any(|state| state != VendorState::Healthy)
+    let counts = |copy: &CopyRow| copy.state.is_readable() && view.state(copy.vendor) != VendorState::Revoked;
+    let is_offline = |copy: &CopyRow| counts(copy) && view.state(copy.vendor) != VendorState::Healthy;
+    match chunk.count_distinct(counts) >= chunk.needed() {
+        true => chunk.local_copies().any(is_offline),
+        false => chunk.off_site_copies().any(is_offline),
+    }
 }
 
 /// Whether too few copies or shards of `chunk` are on vendors that may return.
 fn needs_revoked_vendor(session: &Session, chunk: &ChunkRow) -> bool {
     let view = session.view();
-    let remaining = chunk
-        .copies
-        .iter()
-        .filter(|copy| view.state(copy.vendor) != VendorState::Revoked);
-    remaining.count() < chunk.shape().map_or(1, |shape| usize::from(shape.data_shards))
+    !chunk.is_readable_from(|copy| view.state(copy.vendor) != VendorState::Revoked)
 }
 
 /// Whether a vendor with a readable copy of `chunk` has reported that its traffic limit makes it reject

@@ -1,6 +1,7 @@
 //! The read path. It looks up where an object's bytes are stored ([`locate`]), fetches a limited window of
 //! them ahead of the client ([`fetch`]), and verifies every frame before delivering it ([`verify`]).
 //! Frames of an erasure-coded chunk are read from their data shard, or decoded from other shards if that fails.
+//! The [`off_site`] copy is the last resort.
 //!
 //! A read registers with its session before it queries the metadata service, so that the copies that it may
 //! need are not deleted while it runs. Overwriting or deleting the object therefore does not affect a slow
@@ -14,6 +15,7 @@ pub mod fetch;
 mod gather;
 pub mod hedge;
 pub mod locate;
+mod off_site;
 mod output;
 pub mod salvage;
 pub mod sealed;

@@ -4,6 +4,7 @@
 //! recorded when it was written, and the result with the digest of the chunk.
 
 use super::gather::{Gather, SourceCheck};
+use super::off_site::{self, Site};
 use crate::cluster::session::Session;
 use crate::data::engine::Engine;
 use crate::error::{Error, ReadError};
@@ -25,6 +26,16 @@ const PRIORITY: u64 = READ_AHEAD_BYTES;
 /// `ChunkUnreadable` if too few copies or shards can be read and verified, or `SessionLost` if the session has
 /// ended.
 pub async fn read_sealed_chunk(engine: &Engine, session: &Session, row: &ChunkRow) -> Result<Bytes, Error> {
+    let vendors: Vec<VendorId> = row.copies.iter().map(|copy| copy.vendor).collect();
+    engine.keeper.ensure_vendors_known(&vendors).await?;
+    // Local copies that fail are reported or go offline, and the next pass over the queue then reads from the friend.
+    match off_site::sites(session, row, false) {
+        [Site::Friend, ..] => read_copies(engine, session, &row.off_site_view()).await,
+        _ => read_copies(engine, session, row).await,
+    }
+}
+
+async fn read_copies(engine: &Engine, session: &Session, row: &ChunkRow) -> Result<Bytes, Error> {
     let unreadable = |reason: ReadError| {
         if session.has_ended() {
             return Error::SessionLost;
@@ -34,8 +45,6 @@ pub async fn read_sealed_chunk(engine: &Engine, session: &Session, row: &ChunkRo
             reason: Box::new(reason),
         }
     };
-    let vendors: Vec<VendorId> = row.copies.iter().map(|copy| copy.vendor).collect();
-    engine.keeper.ensure_vendors_known(&vendors).await?;
     let gather = Gather {
         engine,
         session,
@@ -70,14 +79,6 @@ pub(super) fn join(
 ) -> Result<Bytes, ErasureError> {
     let capacity = usize::try_from(stored_bytes(row.plaintext_bytes)).unwrap_or(usize::MAX);
     let mut sealed = engine.pool.take(capacity, None);
-    for shard in 0..shape.data_shards {
-        if let Some((_, stored)) = inputs.iter().find(|(source, _)| *source == shard) {
-            sealed.bytes.extend_from_slice(stored);
-        } else {
-            let range = shape.stored_range(row.plaintext_bytes, shard);
-            sealed.bytes.resize(range.end, 0);
-            erasure::reconstruct(shape, inputs, shard, &mut sealed.bytes[range])?;
-        }
-    }
+    erasure::join(shape, row.plaintext_bytes, inputs, &mut sealed.bytes)?;
     Ok(Bytes::from_owner(sealed))
 }

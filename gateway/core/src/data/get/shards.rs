@@ -10,7 +10,7 @@ use crate::cluster::session::Session;
 use crate::data::engine::Engine;
 use std::ops::Range;
 use std::time::Duration;
-use ullage_model::fat::rows::{ChunkRow, CopyKind, CopyRow, StripeShape};
+use ullage_model::fat::rows::{ChunkRow, CopyRow, StripeShape};
 use ullage_model::traffic::TrafficState;
 use ullage_model::units::frames;
 
@@ -62,8 +62,7 @@ pub(super) struct Candidate<'a> {
 /// Returns the copies in the chunk's present layout, best first. Among equals, data shards come before parity
 /// shards, because they need no decoding.
 pub(super) fn ranked<'a>(engine: &Engine, session: &Session, row: &'a ChunkRow) -> Vec<Candidate<'a>> {
-    let is_present = |copy: &&CopyRow| !matches!(copy.kind, CopyKind::Superseded(_));
-    let copies = || row.copies.iter().filter(is_present);
+    let copies = || row.local_copies().filter(|copy| !copy.is_superseded());
     let view = session.view();
     let states: Vec<_> = copies()
         .map(|copy| (copy.vendor, view.state(copy.vendor)))

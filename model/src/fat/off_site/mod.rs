@@ -1,0 +1,399 @@
+//! The off-site copy: one more whole copy of each chunk of the *covered* classes, on vendors that hold nothing else (*friends*).
+//! docs/internals/decisions/off-site.md has the reasons.
+//!
+//! Writes never wait for it. A chunk that lacks the copy enters the [`queue`], and the leader sends it later. Since the metadata
+//! is always ahead of these copies, the promise to the operator advances in *rounds*. A round fixes a log index, and ends when every
+//! chunk that was live at that index, and the metadata up to it, is at the friends. The index then becomes the *point*, which a
+//! restore returns to. Data that was deleted after the point is retained until a later round has ended.
+//!
+//! If a copy that the point may need is lost, the point is *withdrawn*. It never becomes valid again, but the next round includes the
+//! repair. Until then it still retains its data, so that a restore returns as much as possible.
+
+pub mod queue;
+
+use crate::cluster_time::{ClusterTime, WallTime};
+use crate::codec::versioned;
+use crate::fat::class::BUILT_IN;
+use crate::fat::cluster::STANDARD;
+use crate::fat::rows::{ClassRow, InviteRow, PlacementConstraints, StoredChunk, VendorState};
+use crate::fat::{keys, ledger, machines, placement_scan, plan, query, retained, vendor, vendor_backup};
+use crate::ids::{Digest, VendorId};
+use crate::levels::OFF_SITE_LEVEL;
+use crate::limits::CHUNK_BYTES_MAX;
+use crate::rejection::{Rejection, VendorReason, check_level};
+use crate::reply::Reply;
+use crate::step::{LogPosition, ReadRows, Step, TransitionError};
+use crate::store::{Change, Column, Read, StoreError};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::num::NonZeroU64;
+
+/// The name of [`lease_rule`]. No class can have it, because it contains a space.
+pub const RULE: &str = "off-site copy";
+/// How long a friend may be offline before it is declared lost, unless it has its own timeout.
+pub const LOST_AFTER_MS: u64 = 14 * ledger::DAY_MS;
+
+/// The settings and the progress. A store that has never used an off-site copy lacks this row.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OffSiteRow {
+    /// The covered classes. A built-in class without a definition follows `STANDARD`.
+    pub classes: BTreeSet<String>,
+    /// The friends that have not been removed. Their own rows have the role too, for the placement rules.
+    pub friends: BTreeSet<VendorId>,
+    /// Bytes per second; `None` means unlimited.
+    pub limit: Option<NonZeroU64>,
+    /// A vendor became a friend while it had or expected ordinary copies. Other stores need not check their copies for that.
+    pub has_converted_vendors: bool,
+    /// The number of entries in the queue.
+    pub queued: u64,
+    /// The queued chunks that have no readable off-site copy, and their plaintext bytes.
+    pub waiting_chunks: u64,
+    pub waiting_bytes: u64,
+    /// About when the oldest change that the point lacks was made.
+    pub behind_since: Option<ClusterTime>,
+    pub round: Option<Round>,
+    pub point: Option<Point>,
+}
+
+/// The state of the store at one log index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Moment {
+    pub index: u64,
+    /// The state includes every write that was acknowledged before this time.
+    pub date: WallTime,
+    /// The log index of the full backup from which the state is replayed.
+    pub full_index: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Round {
+    pub at: Moment,
+    pub began: ClusterTime,
+    /// The chunks that it still waits for.
+    pub waiting_chunks: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Point {
+    pub at: Moment,
+    /// How much of the last backup file the replay needs. That file may have grown since.
+    pub last_file_bytes: u64,
+    /// The first friend that had the metadata.
+    pub holder: VendorId,
+    pub state: PointState,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PointState {
+    Valid,
+    /// A friend has lost something that it may need.
+    Withdrawn,
+    /// It lacks a class that was covered later, or belongs to the incarnation before a restore.
+    Outdated,
+    /// The operator has released its deleted data, to make space at the friends.
+    Abandoned,
+}
+
+/// When a friend last passed an audit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProofRow {
+    pub date: WallTime,
+}
+
+versioned!(OffSiteRow, ProofRow);
+
+/// The commands of the off-site copy. They require format level 9.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OffSiteCommand {
+    /// Makes the vendor that uses the invitation with this digest a friend.
+    Invite(Digest),
+    /// Makes a vendor a friend, or an ordinary vendor again. The copies that it may no longer hold are moved.
+    SetRole(VendorId, bool),
+    /// Covers a class, or ends that and deletes its off-site copies.
+    SetClass(String, bool),
+    SetLimit(Option<NonZeroU64>),
+    /// See [`PointState::Abandoned`].
+    Abandon,
+    /// Begins a round at this command's index, instead of any that is running. Does nothing unless [`may_begin`].
+    Begin { date: WallTime, full_index: u64 },
+    /// Ends the round with this point. Does nothing unless it is the round's, and [`is_sent`].
+    Finish(Point),
+    /// No friend has the metadata of the point.
+    Withdraw,
+}
+
+impl OffSiteCommand {
+    /// Whether the leader proposes it to record its progress, as opposed to the operator.
+    #[must_use]
+    pub fn is_progress(&self) -> bool {
+        matches!(self, Self::Begin { .. } | Self::Finish(_) | Self::Withdraw)
+    }
+}
+
+impl OffSiteRow {
+    #[must_use]
+    pub fn is_enabled(&self) -> bool {
+        !self.classes.is_empty()
+    }
+
+    /// Returns the point, if it is valid.
+    #[must_use]
+    pub fn valid_point(&self) -> Option<Point> {
+        self.point.filter(|point| point.state == PointState::Valid)
+    }
+
+    /// Whether data that was deleted at log `index` must stay restorable.
+    #[must_use]
+    pub fn holds(&self, index: u64) -> bool {
+        let point = self.point.filter(|point| point.state != PointState::Abandoned);
+        let oldest = point.map(|point| point.at).or(self.round.map(|round| round.at));
+        oldest.is_some_and(|at| at.index < index)
+    }
+
+    /// Whether `chunk` is retained, and has an off-site copy that must not be erased yet.
+    pub(crate) fn spares(&self, chunk: &StoredChunk) -> bool {
+        chunk.retained.is_some_and(|deletion| self.holds(deletion.index)) && chunk.row.has_off_site_copy()
+    }
+
+    /// Whether the chunks of `class` get an off-site copy.
+    pub fn covers(&self, rows: &dyn Read, class: &str) -> Result<bool, StoreError> {
+        Ok(self.classes.contains(class)
+            || self.classes.contains(STANDARD)
+                && BUILT_IN.contains(&class)
+                && query::defined_class(rows, class)?.is_none())
+    }
+
+    /// Changes the state of a valid point.
+    fn invalidate(&mut self, state: PointState) {
+        if let Some(point) = self.point.as_mut().filter(|point| point.state == PointState::Valid) {
+            point.state = state;
+        }
+    }
+}
+
+pub fn get(rows: &dyn Read) -> Result<OffSiteRow, StoreError> {
+    Ok(rows.row(Column::System, keys::OFF_SITE)?.unwrap_or_default())
+}
+
+/// Returns when `friend` last passed an audit.
+pub fn last_proof(rows: &dyn Read, friend: VendorId) -> Result<Option<WallTime>, StoreError> {
+    let row: Option<ProofRow> = rows.row(Column::Vendors, &keys::off_site_proof(friend))?;
+    Ok(row.map(|row| row.date))
+}
+
+/// Returns the rule under which the leader leases space at friends.
+#[must_use]
+pub fn lease_rule() -> ClassRow {
+    ClassRow {
+        name: RULE.to_owned(),
+        copies: 1,
+        write_quorum: 1,
+        zones: 0,
+        device_class: None,
+        max_price: None,
+        chunk_bytes: CHUNK_BYTES_MAX,
+        pieces: 1,
+        settings_version: 0,
+        bounds: PlacementConstraints::default(),
+        data_shards: None,
+    }
+}
+
+/// Returns the rule for the off-site copies of `class`. Only its price limit and its regions apply to friends.
+#[must_use]
+pub fn rule_for(class: &ClassRow) -> ClassRow {
+    let mut rule = lease_rule();
+    rule.max_price = class.max_price;
+    rule.bounds.regions.clone_from(&class.bounds.regions);
+    rule
+}
+
+/// Whether every live chunk that lacks its off-site copy is queued. A class change and a recovery reach their chunks only later.
+pub fn may_begin(rows: &dyn Read) -> Result<bool, StoreError> {
+    Ok(get(rows)?.is_enabled()
+        && query::placement_scan(rows)?.is_none()
+        && query::revived_entries(rows, 1)?.is_empty())
+}
+
+/// Whether a round is running, and all its chunks are at friends that can be trusted to have them.
+pub fn is_sent(rows: &dyn Read) -> Result<bool, StoreError> {
+    if get(rows)?.round.is_none_or(|round| round.waiting_chunks > 0) {
+        return Ok(false);
+    }
+    for (row, spaces) in query::vendors(rows)? {
+        // The scan of a friend that was lost or revoked has yet to queue some of its chunks.
+        if row.characteristics.is_off_site()
+            && (query::vendor_plan(rows, row.vendor)?.scan.is_some()
+                || query::standing(rows, row.vendor)?.distrusted.is_some()
+                    && spaces.iter().any(|(_, space)| space.used > 0))
+        {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+pub(crate) fn decide(step: &mut Step<'_>, command: &OffSiteCommand) -> Result<Reply, TransitionError> {
+    check_level(step.level, OFF_SITE_LEVEL)?;
+    match command {
+        OffSiteCommand::Invite(secret) => {
+            let row = InviteRow {
+                is_off_site: true,
+                ..query::invite(step, secret)?.ok_or(Rejection::NotInvited)?
+            };
+            step.put(Column::System, keys::invite(secret), &row);
+        }
+        OffSiteCommand::SetRole(vendor, is_off_site) => set_role(step, *vendor, *is_off_site)?,
+        OffSiteCommand::SetClass(name, is_covered) => set_class(step, name, *is_covered)?,
+        OffSiteCommand::SetLimit(limit) => update(step, |row| row.limit = *limit)?,
+        OffSiteCommand::Abandon => update(step, |row| {
+            row.round = None;
+            if let Some(point) = &mut row.point {
+                point.state = PointState::Abandoned;
+            }
+        })?,
+        &OffSiteCommand::Begin { date, full_index } if may_begin(step)? => {
+            let (index, began) = (step.at.index, step.at.cluster_time);
+            update(step, |row| {
+                row.behind_since.get_or_insert(began);
+                row.round = Some(Round {
+                    at: Moment {
+                        index,
+                        date,
+                        full_index,
+                    },
+                    began,
+                    waiting_chunks: row.waiting_chunks,
+                });
+            })?;
+        }
+        OffSiteCommand::Finish(point) if is_sent(step)? => update(step, |row| {
+            if let Some(round) = row.round.take_if(|round| round.at == point.at) {
+                row.behind_since = (row.waiting_chunks > 0).then_some(round.began);
+                row.point = Some(*point);
+            }
+        })?,
+        OffSiteCommand::Begin { .. } | OffSiteCommand::Finish(_) => {}
+        OffSiteCommand::Withdraw => withdraw(step)?,
+    }
+    Ok(Reply::Done)
+}
+
+pub(super) fn set_role(step: &mut Step<'_>, vendor: VendorId, is_off_site: bool) -> Result<(), TransitionError> {
+    let mut row = vendor::require_admitted(step, vendor)?;
+    if row.characteristics.is_off_site() == is_off_site {
+        return Ok(());
+    }
+    if row.characteristics.disk().is_some() {
+        return Err(VendorReason::DiskOffSite.into());
+    }
+    row.characteristics.set_off_site(is_off_site);
+    step.put(Column::Vendors, keys::vendor(vendor), &row);
+    machines::refresh(step)?;
+    plan::reevaluate_copies(step, vendor)?;
+    let spaces = query::spaces(step, vendor)?;
+    Ok(update(step, |row| {
+        row.friends.remove(&vendor);
+        row.friends.extend(is_off_site.then_some(vendor));
+        row.has_converted_vendors |= spaces.iter().any(|(_, space)| space.stored() + space.leased > 0);
+        // A restore waits only for the friends that the restored state knows.
+        row.round = None;
+        if !is_off_site {
+            row.invalidate(PointState::Outdated);
+        }
+    })?)
+}
+
+fn set_class(step: &mut Step<'_>, name: &str, is_covered: bool) -> Result<(), TransitionError> {
+    let class = query::class(step, name)?.ok_or_else(|| Rejection::NoSuchClass(name.to_owned()))?;
+    if get(step)?.covers(step, name)? == is_covered {
+        return Ok(());
+    }
+    // A built-in class no longer follows `STANDARD`.
+    super::class::set(step, &class)?;
+    if is_covered {
+        retained::enable(step)?;
+        vendor_backup::enable(step)?;
+        update(step, |row| {
+            row.classes.insert(name.to_owned());
+            row.round = None;
+            row.invalidate(PointState::Outdated);
+        })?;
+    } else {
+        forget_class(step, name)?;
+    }
+    Ok(placement_scan::begin(step)?)
+}
+
+/// Keeps a built-in class covered, if it is, before it gets its own definition.
+pub(super) fn on_class_defined(step: &mut Step<'_>, name: &str) -> Result<(), StoreError> {
+    if get(step)?.covers(step, name)? {
+        update(step, |row| row.classes.extend([name.to_owned()]))?;
+    }
+    Ok(())
+}
+
+/// Stops covering a class. Without any, there is no point to keep.
+pub(crate) fn forget_class(step: &mut Step<'_>, name: &str) -> Result<(), StoreError> {
+    update(step, |row| {
+        if row.classes.remove(name) && !row.is_enabled() {
+            (row.round, row.point, row.behind_since) = (None, None, None);
+        }
+    })
+}
+
+pub(super) fn on_vendor_revoked(step: &mut Step<'_>, vendor: VendorId) -> Result<(), StoreError> {
+    update(step, |row| row.friends.retain(|friend| *friend != vendor))
+}
+
+pub(super) fn withdraw(step: &mut Step<'_>) -> Result<(), StoreError> {
+    update(step, |row| row.invalidate(PointState::Withdrawn))
+}
+
+pub(super) fn record_proof(step: &mut Step<'_>, friend: VendorId) -> Result<(), StoreError> {
+    let date = ledger::now(step, step.at.cluster_time)?.unwrap_or_default();
+    step.put(Column::Vendors, keys::off_site_proof(friend), &ProofRow { date });
+    Ok(())
+}
+
+/// The friends have no metadata of a new incarnation yet.
+pub(super) fn on_restore(step: &mut Step<'_>) -> Result<(), StoreError> {
+    update(step, |row| {
+        row.round = None;
+        row.behind_since = None;
+        row.invalidate(PointState::Outdated);
+    })
+}
+
+/// Returns the changes that declare all vendors except the friends lost, in a state that was restored from the off-site copy.
+/// Reads then go to the friends at once. A vendor that has survived counts again as soon as it returns.
+pub fn declare_site_lost(rows: &dyn Read, index: u64) -> Result<Vec<Change>, StoreError> {
+    let at = LogPosition {
+        index,
+        cluster_time: query::cluster_time(rows)?,
+    };
+    let mut step = Step::new(rows, at, super::member::supported_level(rows)?);
+    for row in query::vendor_rows(rows)? {
+        if row.state != VendorState::Revoked
+            && !row.characteristics.is_off_site()
+            && let Err(error) = plan::declare_lost_now(&mut step, row.vendor)
+        {
+            return Err(match error {
+                TransitionError::Store(error) => error,
+                TransitionError::Rejected(rejection) => StoreError::Inconsistent(rejection.to_string()),
+            });
+        }
+    }
+    Ok(step.into_changes())
+}
+
+fn update(step: &mut Step<'_>, change: impl FnOnce(&mut OffSiteRow)) -> Result<(), StoreError> {
+    let before = get(step)?;
+    let mut row = before.clone();
+    change(&mut row);
+    if row != before {
+        step.put(Column::System, Bytes::from_static(keys::OFF_SITE), &row);
+    }
+    Ok(())
+}

@@ -1,0 +1,36 @@
+//! Invariants of the off-site copy: the totals match the queue, and a live chunk of a covered class has its copy or is queued.
+
+use super::{CheckResult, Chunks, ensure};
+use crate::fat::off_site::{self, OffSiteRow, Round, queue};
+use crate::fat::{chunks, query};
+use crate::store::Read;
+use std::collections::BTreeMap;
+
+pub(super) fn check(rows: &dyn Read, all: &Chunks) -> CheckResult {
+    let state = off_site::get(rows)?;
+    let mut counted = OffSiteRow {
+        queued: 0,
+        waiting_chunks: 0,
+        waiting_bytes: 0,
+        round: state.round.map(|round| Round {
+            waiting_chunks: 0,
+            ..round
+        }),
+        ..state.clone()
+    };
+    let queued = queue::page(rows, None, usize::MAX)?.into_iter();
+    let mut queued = BTreeMap::from_iter(queued.map(|(place, entry)| ((place.blob, place.index), entry)));
+    let is_scanned = query::placement_scan(rows)?.is_none();
+    for (key, chunk) in all {
+        let entry = queued.remove(key);
+        queue::count(&mut counted, entry, chunk.row.plaintext_bytes, u64::saturating_add);
+        let is_live = chunk.retained.is_none() && !chunks::is_released(&chunk.row);
+        let needs_copy = is_scanned && is_live && state.covers(rows, &chunk.class)?;
+        ensure(!needs_copy || entry.is_some() || chunk.row.has_off_site_copy(), || {
+            format!("{chunk:?} has no off-site copy, and is not queued for one")
+        })?;
+    }
+    ensure(queued.is_empty() && counted == state, || {
+        format!("the off-site queue adds up to {counted:?} and {queued:?}, but its row is {state:?}")
+    })
+}

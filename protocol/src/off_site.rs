@@ -1,0 +1,50 @@
+//! The status of the off-site copy, as the leader reports it.
+
+use serde::{Deserialize, Serialize};
+use ullage_model::cluster_time::WallTime;
+use ullage_model::fat::off_site::OffSiteRow;
+use ullage_model::ids::VendorId;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OffSiteStatus {
+    pub row: OffSiteRow,
+    /// Everything up to this time is off-site. It is later than the point if nothing has changed since. `None` without a valid point.
+    pub safe_until: Option<WallTime>,
+    /// For how long changes have been waiting.
+    pub behind_ms: u64,
+    pub obstacle: Option<OffSiteObstacle>,
+    /// The metadata that this leader has sent to friends.
+    pub metadata_sent_bytes: u64,
+    pub friends: Vec<FriendStatus>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FriendStatus {
+    pub vendor: VendorId,
+    pub name: String,
+    pub is_online: bool,
+    /// Including deleted data that it still holds.
+    pub stored_bytes: u64,
+    pub capacity_bytes: u64,
+    /// When it last passed an audit.
+    pub proved: Option<WallTime>,
+}
+
+/// Why chunks are not being sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum OffSiteObstacle {
+    #[error("no friend is eligible")]
+    NoFriend,
+    #[error("the friends are full")]
+    NoSpace,
+    #[error("the friends that have space are offline, in maintenance or near their traffic limits")]
+    Offline,
+    #[error("the friends run a release that cannot hold an off-site copy")]
+    OldRelease,
+    #[error("a friend must first delete its damaged copies, or give up its ordinary ones")]
+    Replacing,
+    #[error("some chunks cannot be read from the local disks")]
+    Unreadable,
+    #[error("recent transfers failed")]
+    Failed,
+}
