@@ -125,7 +125,11 @@ impl LogSegment {
     /// Returns the index of its last entry that a new off-site round would have to include.
     pub(crate) fn last_write(&self) -> Option<u64> {
         let is_write = |entry: &Bytes| {
-            !is_idle(entry) && !matches!(codec::decode(entry), Ok(Command::OffSite(OffSiteCommand::Begin { .. })))
+            !is_idle(entry)
+                && !matches!(
+                    codec::decode(entry),
+                    Ok(Command::OffSite(OffSiteCommand::Begin { .. }))
+                )
         };
         let position = self.entries.iter().rposition(is_write)?;
         Some(self.header.after + 1 + position as u64)
@@ -232,7 +236,6 @@ fn tick(entry: &[u8]) -> Option<Tick> {
         _ => None,
     }
 }
-
 
 fn is_idle(entry: &[u8]) -> bool {
     entry.is_empty()

@@ -164,7 +164,8 @@ fn excluded(left_out: &ExcludedVendors) -> String {
 }
 
 fn space_low(inputs: &Inputs<'_, impl Read>) -> Option<Finding> {
-    let mut online = inputs.local_vendors()
+    let mut online = inputs
+        .local_vendors()
         // A vendor that has only just enrolled has not reported its devices yet.
         .filter(|(row, _)| row.state == VendorState::Healthy && !row.devices.is_empty())
         .peekable();

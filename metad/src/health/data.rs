@@ -4,9 +4,9 @@ use super::Inputs;
 use super::text::{chunks_have, estimate};
 use ullage_model::fat::move_controls;
 use ullage_model::fat::offline::Weakened;
-use ullage_model::fat::{chunks, conversion, query};
 use ullage_model::fat::rows::{ChunkCounts, Health, MoveReason};
 use ullage_model::fat::tolerance::may_have_shards;
+use ullage_model::fat::{chunks, conversion, query};
 use ullage_model::health::{Code, Finding, Subject, Unreadable};
 use ullage_model::store::{Read, StoreError};
 use ullage_model::units::count;
@@ -98,7 +98,9 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
             &waiting,
         ) {
             (Some(progress), _) => progress,
-            (None, _) if is_copying_back(inputs.rows, &counts)? => "they are being copied back from the friends".to_owned(),
+            (None, _) if is_copying_back(inputs.rows, &counts)? => {
+                "they are being copied back from the friends".to_owned()
+            }
             (None, Some(_)) => "repair is blocked".to_owned(),
             (None, None) if is_paused => "repair is paused".to_owned(),
             (None, None) if missing == 0 => format!("repair waits in case the offline {noun}s return"),

@@ -21,7 +21,8 @@ pub(super) fn with_offline_copies(
 ) -> Result<Vec<(VendorRow, u64)>, StoreError> {
     let mut vendors = Vec::new();
     for (vendor, copies) in leadership.soft.offline_copies() {
-        let online = query::vendor(rows, vendor)?.filter(|row| row.state == VendorState::Healthy && !row.characteristics.is_off_site());
+        let online = query::vendor(rows, vendor)?
+            .filter(|row| row.state == VendorState::Healthy && !row.characteristics.is_off_site());
         vendors.extend(online.map(|row| (row, copies)));
     }
     Ok(vendors)

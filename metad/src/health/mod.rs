@@ -78,7 +78,9 @@ pub(crate) struct Inputs<'a, R> {
 impl<'a, R> Inputs<'a, R> {
     /// Returns the vendors that are not reserved for off-site copies.
     fn local_vendors(&self) -> impl Iterator<Item = &'a VendorWithSpace> + use<'a, R> {
-        self.vendors.iter().filter(|(row, _)| !row.characteristics.is_off_site())
+        self.vendors
+            .iter()
+            .filter(|(row, _)| !row.characteristics.is_off_site())
     }
 
     /// Returns what findings about the whole store call a vendor.

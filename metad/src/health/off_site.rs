@@ -39,7 +39,11 @@ pub(crate) fn status(leadership: &Leadership, rows: &impl Read) -> Result<Option
     }
     let obstacle = match row.friends.is_empty() {
         true => Some(OffSiteObstacle::NoFriend),
-        false => leadership.moves.lock().off_site_obstacle.filter(|_| row.queued > 0),
+        false => leadership
+            .moves
+            .lock()
+            .off_site_obstacle
+            .filter(|_| row.queued > 0),
     };
     let now = query::cluster_time(rows)?;
     let backup = leadership.backup.lock();
@@ -59,7 +63,9 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         return Ok(());
     };
     let now = query::cluster_time(inputs.rows)?;
-    let is_needed = findings.iter().any(|it| it.is(Code::DataUnreadable) || it.is(Code::RestoreChecking));
+    let is_needed = findings
+        .iter()
+        .any(|it| it.is(Code::DataUnreadable) || it.is(Code::RestoreChecking));
     for friend in &status.friends {
         let is_about_friend = |finding: &Finding| finding.subject.vendor() == Some(friend.vendor);
         let since = query::vendor_plan(inputs.rows, friend.vendor)?.silent;
@@ -78,7 +84,10 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
 }
 
 fn withdrawn(status: &OffSiteStatus) -> Option<Finding> {
-    status.row.point.filter(|point| point.state == PointState::Withdrawn)?;
+    status
+        .row
+        .point
+        .filter(|point| point.state == PointState::Withdrawn)?;
     Some(Finding::new(
         Code::OffSiteDamaged,
         Subject::Cluster,
@@ -92,21 +101,34 @@ fn blocked(status: &OffSiteStatus) -> Option<Finding> {
     let obstacle = status.obstacle?;
     let next_step = match obstacle {
         OffSiteObstacle::NoFriend => {
-            format!("Invite a friend with {INVITE}. It must be within the price limit and the regions of the class, and not be draining.")
+            format!(
+                "Invite a friend with {INVITE}. It must be within the price limit and the regions of the class, and not be draining."
+            )
         }
         OffSiteObstacle::NoSpace => format!(
             "Have a friend offer more space, or invite another with {INVITE}. If deleted data fills the friends, `ullage admin off-site \
              abandon --yes` frees it, but nothing is promised until the copy has caught up."
         ),
         OffSiteObstacle::OldRelease => "Have the friends upgrade Ullage.".to_owned(),
-        OffSiteObstacle::Offline | OffSiteObstacle::Replacing | OffSiteObstacle::Unreadable | OffSiteObstacle::Failed => return None,
+        OffSiteObstacle::Offline
+        | OffSiteObstacle::Replacing
+        | OffSiteObstacle::Unreadable
+        | OffSiteObstacle::Failed => return None,
     };
     let cause = format!("the off-site copy cannot advance: {obstacle}");
-    Some(Finding::new(Code::OffSiteBlocked, Subject::Cluster, cause, next_step))
+    Some(Finding::new(
+        Code::OffSiteBlocked,
+        Subject::Cluster,
+        cause,
+        next_step,
+    ))
 }
 
 fn behind(status: &OffSiteStatus) -> Option<Finding> {
-    let reason = status.obstacle.map(|obstacle| format!("; {obstacle}")).unwrap_or_default();
+    let reason = status
+        .obstacle
+        .map(|obstacle| format!("; {obstacle}"))
+        .unwrap_or_default();
     let cause = format!(
         "the off-site copy is {} behind, with {} waiting{reason}",
         duration(status.behind_ms / 1000),
@@ -114,5 +136,6 @@ fn behind(status: &OffSiteStatus) -> Option<Finding> {
     );
     let next_step = "Check with `ullage admin off-site status` that the friends are online, and that the waiting data shrinks. If it does \
         not, raise `ullage admin off-site limit`, or keep fewer buckets off-site.";
-    (status.behind_ms >= GRACE_MS).then(|| Finding::new(Code::OffSiteBehind, Subject::Cluster, cause, next_step))
+    (status.behind_ms >= GRACE_MS)
+        .then(|| Finding::new(Code::OffSiteBehind, Subject::Cluster, cause, next_step))
 }

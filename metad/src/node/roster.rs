@@ -55,7 +55,9 @@ impl Metad {
             return Ok(true);
         }
         let vendors = query::vendor_rows(&**self.stale())?;
-        let admitted = vendors.iter().filter(|row| row.state != VendorState::Revoked && !row.characteristics.is_off_site());
+        let admitted = vendors
+            .iter()
+            .filter(|row| row.state != VendorState::Revoked && !row.characteristics.is_off_site());
         let machines: BTreeSet<_> = admitted
             .map(|row| row.characteristics.disk().map(|disk| disk.machine))
             .collect();

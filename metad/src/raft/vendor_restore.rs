@@ -30,9 +30,9 @@ use tokio::time::{Instant, sleep};
 use ullage_model::address;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::cluster_ca::{self, Fingerprint};
-use ullage_model::fat::{off_site, query};
 use ullage_model::fat::restore::RestoreOrigin;
 use ullage_model::fat::rows::{VendorRow, VendorState};
+use ullage_model::fat::{off_site, query};
 use ullage_model::ids::{ClusterId, VendorId};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -245,8 +245,13 @@ impl Restoring<'_> {
             }
             if logged.elapsed() >= LOG_INTERVAL {
                 logged = Instant::now();
-                if let Some((_, candidate)) = known.filter(|_| self.vendors.off_site == Some(AbsentFriends::Await)) {
-                    let rows = candidate.vendors.iter().filter(|row| awaited.contains(&row.vendor));
+                if let Some((_, candidate)) =
+                    known.filter(|_| self.vendors.off_site == Some(AbsentFriends::Await))
+                {
+                    let rows = candidate
+                        .vendors
+                        .iter()
+                        .filter(|row| awaited.contains(&row.vendor));
                     let friends = Vec::from_iter(rows.map(|row| row.name.as_str())).join(", ");
                     tracing::warn!(
                         target: LOG_TARGET, friends,
@@ -325,7 +330,9 @@ impl Restoring<'_> {
             .filter(|row| row.left.is_none())
             .count();
         let restored = History::of(seed.rows(), reached.log_index, members <= 1)?;
-        let Some(restored) = restored.filter(|_| self.vendors.until.is_none() && self.vendors.off_site.is_none()) else {
+        let Some(restored) =
+            restored.filter(|_| self.vendors.until.is_none() && self.vendors.off_site.is_none())
+        else {
             return Ok(());
         };
         let plan = catalog.plan(*cluster, reached.founded_ms, WallTime::MAX).await?;
@@ -352,7 +359,11 @@ impl Restoring<'_> {
         let cluster = catalog.cluster()?;
         let plan = match self.vendors.off_site {
             Some(_) => catalog.plan_off_site(cluster)?.1,
-            None => catalog.plan(cluster, self.choose(catalog).await?.1, self.until()).await?,
+            None => {
+                catalog
+                    .plan(cluster, self.choose(catalog).await?.1, self.until())
+                    .await?
+            }
         };
         let (seed, replayed) = vendor_replay::replay(
             &plan,
@@ -365,7 +376,9 @@ impl Restoring<'_> {
         let mut vendors = query::vendor_rows(seed.rows())?;
         vendors.retain(|row| row.state != VendorState::Revoked);
         if self.vendors.off_site.is_some() {
-            let lost = query::vendor_plans(seed.rows())?.into_iter().filter(|(_, plan)| plan.declared_lost);
+            let lost = query::vendor_plans(seed.rows())?
+                .into_iter()
+                .filter(|(_, plan)| plan.declared_lost);
             let lost = BTreeSet::from_iter(lost.map(|(vendor, _)| vendor));
             vendors.retain(|row| row.characteristics.is_off_site() && !lost.contains(&row.vendor));
         }

@@ -175,7 +175,11 @@ impl Metad {
         let chain = leadership.backup.lock().current_chain();
         let files = vendor_backup::files(&**self.stale()).map_err(unavailable)?;
         let state = leadership.backup.lock();
-        if state.off_site.targets().any(|target| !target.chain.has_keys(keys)) {
+        if state
+            .off_site
+            .targets()
+            .any(|target| !target.chain.has_keys(keys))
+        {
             return Err(MetadError::Refused(Rejection::Invalid(
                 "the off-site copy cannot be restored with the new cluster secret yet. That changes when the friends have caught up: \
                  check `ullage admin status`, and run this command again".to_owned(),
@@ -204,7 +208,8 @@ impl Metad {
         };
         leadership.backup.reports.lock().insert(vendor, report);
         let state = leadership.backup.lock();
-        let is_chosen = state.holders.chosen.contains(&vendor) || state.friends().any(|(friend, _)| friend == vendor);
+        let is_chosen =
+            state.holders.chosen.contains(&vendor) || state.friends().any(|(friend, _)| friend == vendor);
         BackupOrders {
             should_poll: self.backup_exchange().is_wanted(vendor),
             mark: state.mark.clone(),

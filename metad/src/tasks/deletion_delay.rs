@@ -98,7 +98,8 @@ impl EarlyErasing {
         let mut totals = Vec::new();
         for (row, spaces) in query::vendors(rows)? {
             // Erasing spares most of a friend's copies.
-            let has_data = |(_, space): &&(String, SpaceRow)| space.retained > 0 && !row.characteristics.is_off_site();
+            let has_data =
+                |(_, space): &&(String, SpaceRow)| space.retained > 0 && !row.characteristics.is_off_site();
             for (device_class, _) in spaces.iter().filter(has_data) {
                 for (account, bytes) in accounts::totals(rows, (row.vendor, device_class))? {
                     totals.push((Reverse(bytes), account, (row.vendor, device_class.clone())));

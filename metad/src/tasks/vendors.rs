@@ -68,7 +68,8 @@ impl Task for UnresponsiveVendors {
                     {
                         let custom_timeout =
                             lost_after::get(&**state, (row, &plan), config.vendor_timeouts(), time)?;
-                        let is_expected = custom_timeout.is_some_and(|custom_timeout| custom_timeout.remaining_ms.is_some());
+                        let is_expected = custom_timeout
+                            .is_some_and(|custom_timeout| custom_timeout.remaining_ms.is_some());
                         if is_expected && row.characteristics.is_off_site() {
                             continue;
                         } else if is_expected {

@@ -90,7 +90,13 @@ pub fn adopt(
         };
         // The copy is already on disk, so its space is charged even if none is free.
         let space_key = (vendor, offer.device_class.as_str());
-        spaces.shift(step, space_key, chunk.row.copy_space(&copy), Holder::Free, Holder::Used)?;
+        spaces.shift(
+            step,
+            space_key,
+            chunk.row.copy_space(&copy),
+            Holder::Free,
+            Holder::Used,
+        )?;
         step.put(Column::Copies, keys::copy(vendor, offer.copy), &offer.place);
         chunk.row.copies.push(copy);
         chunks::trim_surplus(step, &mut spaces, offer.place, chunk, None)?;
@@ -110,7 +116,9 @@ fn under_replicated_chunk(
     };
     let off_site = chunk.row.off_site_contents();
     if (off_site.chunk, off_site.digest) == (offer.copy.chunk, offer.digest) {
-        let is_queued = rows.get(Column::Blobs, &keys::off_site_entry(offer.place))?.is_some();
+        let is_queued = rows
+            .get(Column::Blobs, &keys::off_site_entry(offer.place))?
+            .is_some();
         return Ok((is_queued && chunk.retained.is_none()).then_some((chunk, CopyKind::OffSite)));
     }
     let shard = adoptable(&chunk.row).into_iter().find(|shard| {

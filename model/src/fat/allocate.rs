@@ -43,7 +43,9 @@ pub fn allocate(
     duration_ms: u64,
 ) -> Result<Reply, TransitionError> {
     let class = match class {
-        off_site::RULE if step.level >= OFF_SITE_LEVEL && session::is_mover(step, session)? => off_site::lease_rule(),
+        off_site::RULE if step.level >= OFF_SITE_LEVEL && session::is_mover(step, session)? => {
+            off_site::lease_rule()
+        }
         _ => query::class(step, class)?.ok_or_else(|| Rejection::NoSuchClass(class.to_owned()))?,
     };
     lease(step, session, class, rows, duration_ms, Holder::Free)

@@ -60,7 +60,9 @@ pub fn record(
     if step.level < AUDITS_LEVEL {
         return Err(ClusterReason::AuditsNeedLevel { needed: AUDITS_LEVEL }.into());
     }
-    let is_friend = vendor::require_admitted(step, vendor)?.characteristics.is_off_site();
+    let is_friend = vendor::require_admitted(step, vendor)?
+        .characteristics
+        .is_off_site();
     let Some(device_class) = expected_device_class(step, vendor, copy)? else {
         return Ok(Reply::Done);
     };

@@ -182,7 +182,7 @@ fn health_in(rows: &dyn Read, class: Option<&ClassRow>, chunk: &ChunkRow) -> Res
             && is_unconstrained(&class)
             && machines::required_spread(rows, &class)? == 0
             && !any_on_probation(rows, chunk)?
- && !any_on_friend(rows, chunk)? =>
+            && !any_on_friend(rows, chunk)? =>
         {
             Health::Full
         }

@@ -310,7 +310,10 @@ fn source(step: &Step<'_>, command: &Recode) -> Result<StoredChunk, TransitionEr
             && old.row.plaintext_bytes == new.plaintext_bytes
             && (old.row.digest == new.digest || is_planted(Defect::OtherBytesConverted))
             && !old.row.has_id(new.chunk)
-            && old.row.off_site_copies().all(|kept| new.copies.iter().all(|copy| copy.vendor != kept.vendor))
+            && old
+                .row
+                .off_site_copies()
+                .all(|kept| new.copies.iter().all(|copy| copy.vendor != kept.vendor))
             && !new.has_id(old.row.chunk)
             && !old
                 .row

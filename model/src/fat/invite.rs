@@ -30,7 +30,7 @@ pub fn invite(step: &mut Step<'_>, secret: &Digest, ttl_ms: u64) -> Result<Reply
     let row = InviteRow {
         expires: step.at.cluster_time.plus(ttl_ms),
         terms: Terms::default(),
-is_off_site: false,
+        is_off_site: false,
     };
     step.put(Column::System, keys::invite(secret), &row);
     Ok(Reply::Done)
@@ -52,7 +52,9 @@ pub fn enrol(
     }
     let secret = secret.ok_or(Rejection::NotInvited)?;
     let is_valid = |row: &InviteRow| row.expires > step.at.cluster_time;
-    let InviteRow { terms, is_off_site, .. } = query::invite(step, secret)?
+    let InviteRow {
+        terms, is_off_site, ..
+    } = query::invite(step, secret)?
         .filter(is_valid)
         .ok_or(Rejection::NotInvited)?;
     step.delete(Column::System, keys::invite(secret));

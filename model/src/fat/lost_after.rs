@@ -73,17 +73,23 @@ pub fn get(
     now: ClusterTime,
 ) -> Result<Option<LostAfter>, StoreError> {
     let setting: Option<LostAfterRow> = rows.row(Column::Vendors, &key(row.vendor))?;
-    let default = row.characteristics.is_off_site().then_some(off_site::LOST_AFTER_MS);
-    Ok(setting.map(|setting| setting.offline_ms).or(default).map(|offline_ms| {
-        let offline_ms = offline_ms.max(timeouts.declare_lost_ms);
-        let is_expected = row.state == VendorState::Dead && plan.drain.is_none();
-        LostAfter {
-            offline_ms,
-            remaining_ms: timeouts
-                .remaining_ms(plan, offline_ms, now)
-                .filter(|_| is_expected),
-        }
-    }))
+    let default = row
+        .characteristics
+        .is_off_site()
+        .then_some(off_site::LOST_AFTER_MS);
+    Ok(setting
+        .map(|setting| setting.offline_ms)
+        .or(default)
+        .map(|offline_ms| {
+            let offline_ms = offline_ms.max(timeouts.declare_lost_ms);
+            let is_expected = row.state == VendorState::Dead && plan.drain.is_none();
+            LostAfter {
+                offline_ms,
+                remaining_ms: timeouts
+                    .remaining_ms(plan, offline_ms, now)
+                    .filter(|_| is_expected),
+            }
+        }))
 }
 
 pub(super) fn is_set(rows: &dyn Read, vendor: VendorId) -> Result<bool, StoreError> {

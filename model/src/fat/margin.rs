@@ -184,7 +184,8 @@ pub(crate) fn evaluate(rows: &dyn Read, stored: &StoredChunk) -> Result<Option<M
     }
     // Ignoring the second copy of a shard can only understate the margin.
     let mut shards = BTreeSet::new();
-    let counted = chunk.local_copies()
+    let counted = chunk
+        .local_copies()
         .filter(|copy| copy.state.is_readable() && copy.shard().is_none_or(|shard| shards.insert(shard)));
     let vendors = query::vendors_by_id(rows, counted.map(|copy| copy.vendor))?;
     let mut machines: BTreeMap<&str, u32> = BTreeMap::new();

@@ -246,7 +246,9 @@ pub fn next_step(rows: &dyn Read, vendors: &Vendors, chunk: &StoredChunk) -> Res
     }
     let class = class.rule_for(chunk.row.shape());
     let is_draining = chunk
-.row.local_copies().any(|copy| copy.state == CopyState::Leaving);
+        .row
+        .local_copies()
+        .any(|copy| copy.state == CopyState::Leaving);
     let reason = if chunk.health.lacks_copies() {
         MoveReason::Repair
     } else if is_draining {
@@ -452,7 +454,9 @@ fn targets_among<'a>(
 ) -> Result<Vec<VendorId>, Obstacle> {
     let has_copy = |vendor: VendorId| chunk.row.copies.iter().any(|copy| copy.vendor == vendor);
     let counted = chunk
-.row.local_copies().filter(|copy| copy.state == CopyState::Good && Some(copy.vendor) != without);
+        .row
+        .local_copies()
+        .filter(|copy| copy.state == CopyState::Good && Some(copy.vendor) != without);
     let counted: Vec<&VendorView> = counted.filter_map(|copy| vendors.get(copy.vendor)).collect();
     let zones: BTreeSet<(&str, &str)> = counted
         .iter()
@@ -564,7 +568,9 @@ fn droppable_copy(vendors: &Vendors, class: &ClassRow, chunk: &StoredChunk) -> O
         .count_distinct(|copy| copy.state == CopyState::Good && is_healthy(copy.vendor));
     // An offline vendor that may return soon could take the copy that a forced drain would drop.
     let may_return = |view: &VendorView| match view.row.state {
-        VendorState::Stale | VendorState::Dead => !view.plan.declared_lost && !view.row.characteristics.is_off_site(),
+        VendorState::Stale | VendorState::Dead => {
+            !view.plan.declared_lost && !view.row.characteristics.is_off_site()
+        }
         VendorState::Healthy | VendorState::Revoked => false,
     };
     let all_online = !vendors.all.iter().any(may_return);

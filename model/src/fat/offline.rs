@@ -164,11 +164,11 @@ impl Offline {
         let is_offline = |copy: &CopyRow| self.0.get(&copy.vendor) == Some(&Outage::Vendor);
         let online = chunk.count_distinct(|copy| copy.state.is_readable() && !is_offline(copy));
         if online < chunk.count_distinct(|copy| copy.state.is_readable()) {
-            let has_no_spare = online == chunk.needed() || online < chunk.needed() && !self.is_unreadable(chunk);
+            let has_no_spare =
+                online == chunk.needed() || online < chunk.needed() && !self.is_unreadable(chunk);
             let is_full = matches!(stored.health, Health::Full | Health::Misplaced);
             counts.weakened.full = u64::from(is_full);
-            counts.weakened.last =
-                u64::from(has_no_spare && (is_full || stored.health == Health::Degraded));
+            counts.weakened.last = u64::from(has_no_spare && (is_full || stored.health == Health::Degraded));
         }
         if self.is_unreadable(chunk) {
             counts.unreadable = 1;
@@ -185,7 +185,8 @@ impl Offline {
     /// chunk without enough good ones is lost or deleted.
     #[must_use]
     pub fn is_unreadable(&self, chunk: &ChunkRow) -> bool {
-        !chunk.is_readable_from(|copy| copy.state.is_readable() && !self.contains(copy)) && chunks::is_readable(chunk)
+        !chunk.is_readable_from(|copy| copy.state.is_readable() && !self.contains(copy))
+            && chunks::is_readable(chunk)
     }
 
     /// Counts the unreadable chunks among the next `limit` copies on the offline vendors, and returns where

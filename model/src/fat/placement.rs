@@ -31,10 +31,10 @@
 //! write, the write is rejected with `StaleSettings`, and the gateway's next attempt is checked against the
 //! new rule.
 
-use crate::fat::{ledger, off_site};
 use crate::fat::rows::{ChunkRow, ClassRow, CopyState, DeviceState, StripeShape, VendorRow, VendorState};
 use crate::fat::site::Site;
 use crate::fat::trust::Limits;
+use crate::fat::{ledger, off_site};
 use crate::ids::VendorId;
 use crate::levels::{ERASURE_LEVEL, REPAIR_LEVEL};
 use crate::limits::{COPIES_MAX, FORMER_STANDALONE_RACK, PIECES_MAX};
@@ -121,7 +121,9 @@ pub fn check_availability_value(class: &ClassRow, parts: Option<u32>) -> Result<
 pub fn check_vendor(class: &ClassRow, vendor: &VendorRow) -> Result<(), ExclusionReason> {
     match vendor.state {
         VendorState::Healthy => check_price_and_region(class, vendor),
-        _ if vendor.characteristics.is_off_site() && class.name != off_site::RULE => Err(ExclusionReason::OffSite),
+        _ if vendor.characteristics.is_off_site() && class.name != off_site::RULE => {
+            Err(ExclusionReason::OffSite)
+        }
         VendorState::Stale => Err(ExclusionReason::Stale),
         VendorState::Dead => Err(ExclusionReason::Dead),
         VendorState::Revoked => Err(ExclusionReason::Revoked),

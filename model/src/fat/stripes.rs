@@ -26,7 +26,8 @@ pub(super) fn surplus(
     qualifying: &[VendorRow],
 ) -> Result<Option<Vec<VendorId>>, StoreError> {
     let live = || {
-        chunk.local_copies()
+        chunk
+            .local_copies()
             .filter(|copy| copy.state != CopyState::Deleting)
     };
     let sites = query::sites(rows, qualifying.iter())?;

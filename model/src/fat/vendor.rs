@@ -99,7 +99,10 @@ fn admit(step: &mut Step<'_>, request: &RegisterRequest, first_price: u64) -> Re
             .owner
             .clone_from(&before.characteristics.owner);
     }
-    if before.as_ref().is_some_and(|before| before.characteristics.is_off_site()) {
+    if before
+        .as_ref()
+        .is_some_and(|before| before.characteristics.is_off_site())
+    {
         row.characteristics.set_off_site(true);
     }
     let current = match (&before, name_holder) {

@@ -41,7 +41,9 @@ pub enum VendorReason {
     ProbationWithoutAudits,
     #[error("too many transfers in one report: the limit is {TRANSFERS_PER_REPORT}")]
     TooManyTransfers,
-    #[error("a disk of one of the store's own nodes cannot hold the off-site copy; use `ullage vendor run` on the friend's machine")]
+    #[error(
+        "a disk of one of the store's own nodes cannot hold the off-site copy; use `ullage vendor run` on the friend's machine"
+    )]
     DiskOffSite,
     #[error(
         "the off-site copy needs the metadata backup on the vendors; to end both, first run \

@@ -50,7 +50,10 @@ impl MetadHost {
 
     /// Empties the node, and gives it `--restore-from vendors` for all further starts.
     pub fn wipe_for_restore(&self, until: Option<WallTime>) -> anyhow::Result<()> {
-        *self.restore_from.lock() = Some(Arc::new(FromVendors { until, off_site: None }));
+        *self.restore_from.lock() = Some(Arc::new(FromVendors {
+            until,
+            off_site: None,
+        }));
         self.damage(ReplicaDamage::Wiped, &self.disk.copy())
     }
 

@@ -229,7 +229,11 @@ impl Catalog {
 
     /// Plans the restore of the newest off-site point of `cluster`, and returns its incarnation.
     pub(crate) fn plan_off_site(&self, cluster: ClusterId) -> Result<(WallTime, VendorPlan), RestoreError> {
-        let points = self.files.values().filter(|file| !file.key.is_inherited).map(CatalogFile::name);
+        let points = self
+            .files
+            .values()
+            .filter(|file| !file.key.is_inherited)
+            .map(CatalogFile::name);
         // The order of names is that of their incarnations and indexes.
         let point = points
             .filter(|name| name.kind == BackupKind::Point && name.cluster == cluster)

@@ -54,7 +54,11 @@ impl FromVendors {
 
 impl fmt::Display for FromVendors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.off_site.is_some() { "at the friends" } else { "on the vendors" })
+        f.write_str(if self.off_site.is_some() {
+            "at the friends"
+        } else {
+            "on the vendors"
+        })
     }
 }
 

@@ -325,8 +325,15 @@ impl Inner {
     fn change_loads(&mut self, copy: &InFlight, change: fn(&mut Load, u64)) {
         let bytes = stored_bytes(copy.order.header().plaintext_bytes);
         for (_, from) in copy.senders() {
-            let share = if copy.reason == MoveReason::OffSite { copy.order.reads() as u64 } else { 1 };
-            change(&mut self.by_vendor.entry(from).or_default().sending, bytes / share);
+            let share = if copy.reason == MoveReason::OffSite {
+                copy.order.reads() as u64
+            } else {
+                1
+            };
+            change(
+                &mut self.by_vendor.entry(from).or_default().sending,
+                bytes / share,
+            );
         }
         let target = self.by_vendor.entry(copy.placed.vendor).or_default();
         // A rebuilder needs orders beyond those that fill its memory, so not all sources count.

@@ -187,20 +187,28 @@ impl State {
     /// Returns the vendors from which a file is read. External ones are left out while the store's own suffice.
     pub(crate) fn sources(&self, id: u64) -> Vec<(VendorId, u64)> {
         let mut sources = self.holders_of(id);
-        if self.files.get(&id).is_some_and(|file| self.is_on_own_holder(file)) {
+        if self
+            .files
+            .get(&id)
+            .is_some_and(|file| self.is_on_own_holder(file))
+        {
             sources.retain(|(vendor, _)| self.is_own(*vendor));
         }
         sources
     }
 
     pub(crate) fn is_own(&self, vendor: VendorId) -> bool {
-        self.copies.get(&vendor).is_some_and(|copy| copy.role == Role::Own)
+        self.copies
+            .get(&vendor)
+            .is_some_and(|copy| copy.role == Role::Own)
     }
 
     /// Whether an own holder has all of `file` that is recorded or no longer in memory, and reading it has not failed.
     pub(crate) fn is_on_own_holder(&self, file: &File) -> bool {
         let length = file.row.bytes.max(file.buffered_from);
-        let has_it = |copy: &HolderCopy| copy.role == Role::Own && copy.is_reachable() && copy.length(file.row.id) >= length;
+        let has_it = |copy: &HolderCopy| {
+            copy.role == Role::Own && copy.is_reachable() && copy.length(file.row.id) >= length
+        };
         file.read_failures == 0 && self.copies.values().any(has_it)
     }
 
@@ -229,7 +237,9 @@ impl State {
     /// Returns how much of a file a quorum has stored. That is half of the holders, or all that work if those are fewer, so neither
     /// a slow nor a dead holder delays the backup. External holders count only while none of the store's own works.
     pub(crate) fn quorum_length(&self, id: u64) -> u64 {
-        let has_own = self.chosen().any(|copy| copy.role == Role::Own && copy.is_working());
+        let has_own = self
+            .chosen()
+            .any(|copy| copy.role == Role::Own && copy.is_working());
         let counted = || self.chosen().filter(|copy| copy.role == Role::Own || !has_own);
         let mut lengths = Vec::from_iter(counted().map(|copy| copy.length(id)));
         lengths.sort_unstable();

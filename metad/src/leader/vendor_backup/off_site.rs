@@ -32,7 +32,10 @@ impl Target {
     }
 
     pub(crate) fn is_on(&self, copy: &HolderCopy) -> bool {
-        self.is_complete() && copy.is_reachable() && !copy.loses_data && self.chain.files().all(|row| copy.has(row))
+        self.is_complete()
+            && copy.is_reachable()
+            && !copy.loses_data
+            && self.chain.files().all(|row| copy.has(row))
     }
 }
 
@@ -42,7 +45,8 @@ impl OffSiteFiles {
     }
 
     pub(crate) fn needs(&self, id: u64) -> bool {
-        self.targets().any(|target| target.chain.files().any(|row| row.id == id))
+        self.targets()
+            .any(|target| target.chain.files().any(|row| row.id == id))
     }
 
     /// Returns the newest state that a restore could take from `friend`, given the chunks on all friends.
@@ -55,7 +59,11 @@ impl OffSiteFiles {
 impl State {
     /// Updates the targets from the FAT.
     pub(crate) fn follow_off_site(&mut self, row: &OffSiteRow, is_sent: bool) {
-        let recorded = self.files.values().map(|file| file.row).filter(|row| row.bytes > 0);
+        let recorded = self
+            .files
+            .values()
+            .map(|file| file.row)
+            .filter(|row| row.bytes > 0);
         let catalog = Catalog::new(recorded.collect());
         let target = |at: Moment| {
             let full = catalog.fulls().find(|full| full.last == at.full_index)?;
@@ -73,9 +81,14 @@ impl State {
         });
         // A complete chain is not read again, because a friend could never catch up with a growing file.
         let at = row.round.map(|round| round.at);
-        files.round.take_if(|round| Some(round.at) != at || !round.is_complete());
+        files
+            .round
+            .take_if(|round| Some(round.at) != at || !round.is_complete());
         files.round = files.round.take().or_else(|| target(at?));
-        if let Some(point) = row.valid_point().filter(|point| files.last_write <= point.at.index) {
+        if let Some(point) = row
+            .valid_point()
+            .filter(|point| files.last_write <= point.at.index)
+        {
             files.unchanged = self.log.map(|log| (point.at.index, log.time));
         }
     }

@@ -86,7 +86,9 @@ fn pools(inputs: &PlannerInputs<'_, impl Read>, inner: &Inner) -> Vec<Pool> {
     for view in inputs.vendors.sample() {
         let vendor = view.row.vendor;
         let report = leadership.soft.vendor(vendor);
-        let Some(report) = report.filter(|_| view.takes_copies(inputs.vendors.now) && !view.row.characteristics.is_off_site()) else {
+        let Some(report) = report
+            .filter(|_| view.takes_copies(inputs.vendors.now) && !view.row.characteristics.is_off_site())
+        else {
             continue;
         };
         let accepts = !view.distrusted
@@ -217,8 +219,10 @@ impl MovePlanner {
         } else {
             IN_FLIGHT_MAX * inputs.roster.move_scale()
         };
-        let is_busy =
-            inner.local_len() >= slots || inner.in_flight().any(|copy| !matches!(copy.reason, MoveReason::Balance | MoveReason::OffSite));
+        let is_busy = inner.local_len() >= slots
+            || inner
+                .in_flight()
+                .any(|copy| !matches!(copy.reason, MoveReason::Balance | MoveReason::OffSite));
         // Below this format level, the operator cannot pause rebalancing.
         let level = query::cluster(inputs.rows)?.map_or(0, |row| row.format_level);
         if is_busy

@@ -5,7 +5,9 @@
 
 use super::rebuild::rank_sources;
 use super::send::SendOutcome;
-use super::{MovePlanner, PAGE, PendingMoveCommand, PlanOutcome, PlannerInputs, RATE_LIMIT_BURST, RESCAN_INTERVAL};
+use super::{
+    MovePlanner, PAGE, PendingMoveCommand, PlanOutcome, PlannerInputs, RATE_LIMIT_BURST, RESCAN_INTERVAL,
+};
 use crate::error::Error;
 use crate::leader::moves::{InFlight, Inner, Order, Progress};
 use std::cmp::Reverse;
@@ -62,7 +64,9 @@ impl MovePlanner {
         let state = off_site::get(inputs.rows)?;
         let round = state.round.map(|round| round.at);
         let sender = &mut self.off_site;
-        sender.throttle.set_rate(state.limit, RATE_LIMIT_BURST, inputs.now);
+        sender
+            .throttle
+            .set_rate(state.limit, RATE_LIMIT_BURST, inputs.now);
         if state.queued == 0 || std::mem::replace(&mut sender.round, round) != round {
             sender.scans = Default::default();
             inner.off_site_obstacle.take_if(|_| state.queued == 0);
@@ -71,10 +75,19 @@ impl MovePlanner {
         if state.queued == 0 || restore::needs_check(inputs.rows)? {
             return Ok(PlanOutcome::Enough);
         }
-        let friends = || state.friends.iter().filter_map(|friend| inputs.vendors.get(*friend));
+        let friends = || {
+            state
+                .friends
+                .iter()
+                .filter_map(|friend| inputs.vendors.get(*friend))
+        };
         if !friends().any(|view| view.takes_copies(inputs.vendors.now)) {
             let has_friends = friends().any(|view| view.plan.drain.is_none());
-            inner.off_site_obstacle = Some(if has_friends { OffSiteObstacle::Offline } else { OffSiteObstacle::NoFriend });
+            inner.off_site_obstacle = Some(if has_friends {
+                OffSiteObstacle::Offline
+            } else {
+                OffSiteObstacle::NoFriend
+            });
             return Ok(PlanOutcome::Enough);
         }
         let is_round_waiting = state.round.is_some_and(|round| round.waiting_chunks > 0);
@@ -114,7 +127,8 @@ impl MovePlanner {
             if round.is_none_or(|at| entry.delays(at)) && !inner.is_moving(place) {
                 let chunk = chunks::require(inputs.rows, place)?;
                 // Writing the row also drops the entry of a deleted chunk that only a cancelled round needed.
-                let is_needless = chunk.retained.is_some() && !self.off_site.round.is_some_and(|at| entry.is_awaited(at, &chunk));
+                let is_needless = chunk.retained.is_some()
+                    && !self.off_site.round.is_some_and(|at| entry.is_awaited(at, &chunk));
                 if is_needless || !queue::surplus(inputs.rows, &chunk, None)?.is_empty() {
                     with_surplus.push(place);
                 } else {
@@ -133,7 +147,9 @@ impl MovePlanner {
                             break;
                         }
                         Ok(SendOutcome::NoSpace) => scan.obstacle = Some(OffSiteObstacle::NoSpace),
-                        Ok(SendOutcome::Failed | SendOutcome::NoRebuilder) => scan.obstacle = Some(OffSiteObstacle::Failed),
+                        Ok(SendOutcome::Failed | SendOutcome::NoRebuilder) => {
+                            scan.obstacle = Some(OffSiteObstacle::Failed)
+                        }
                         Err(obstacle) => scan.obstacle = Some(obstacle),
                     }
                 }
@@ -145,10 +161,15 @@ impl MovePlanner {
             }
         }
         // A command for a lease is simply planned again.
-        Ok(match with_surplus.is_empty() || matches!(outcome, PlanOutcome::Command(..)) {
-            true => outcome,
-            false => PlanOutcome::Command(Box::new(Command::RemoveSurplusCopies(with_surplus)), PendingMoveCommand::Other),
-        })
+        Ok(
+            match with_surplus.is_empty() || matches!(outcome, PlanOutcome::Command(..)) {
+                true => outcome,
+                false => PlanOutcome::Command(
+                    Box::new(Command::RemoveSurplusCopies(with_surplus)),
+                    PendingMoveCommand::Other,
+                ),
+            },
+        )
     }
 
     /// Starts the transfer of `chunk` to a friend that has no copy of it.
@@ -174,9 +195,13 @@ impl MovePlanner {
             return Ok(Err(OffSiteObstacle::Failed));
         }
         let eligible = targets.len();
-        targets.retain(|to| inner.involving(*to).count() < IN_FLIGHT_PER_FRIEND && inner.can_receive(*to, inputs.now));
+        targets.retain(|to| {
+            inner.involving(*to).count() < IN_FLIGHT_PER_FRIEND && inner.can_receive(*to, inputs.now)
+        });
         let is_any_busy = targets.len() < eligible;
-        let can_send = sources[..needed].iter().all(|source| inner.can_send(source.2, inputs.now));
+        let can_send = sources[..needed]
+            .iter()
+            .all(|source| inner.can_send(source.2, inputs.now));
         if targets.is_empty() || !can_send || !self.off_site.throttle.allows() {
             return Ok(Ok(SendOutcome::Busy));
         }
@@ -223,20 +248,40 @@ fn friends_for(
     chunk: &StoredChunk,
 ) -> Result<Result<Vec<VendorId>, OffSiteObstacle>, Error> {
     let class = query::class(inputs.rows, &chunk.class)?;
-    let rule = class.as_ref().map_or_else(off_site::lease_rule, off_site::rule_for);
+    let rule = class
+        .as_ref()
+        .map_or_else(off_site::lease_rule, off_site::rule_for);
     let needed_bytes = max_disk_space(chunk.row.plaintext_bytes, rule.pieces);
-    let mut friends = Vec::from_iter(off_site::get(inputs.rows)?.friends.iter().filter_map(|friend| inputs.vendors.get(*friend)));
+    let mut friends = Vec::from_iter(
+        off_site::get(inputs.rows)?
+            .friends
+            .iter()
+            .filter_map(|friend| inputs.vendors.get(*friend)),
+    );
     let has_copy = |view: &VendorView| chunk.row.copies.iter().any(|copy| copy.vendor == view.row.vendor);
     let conditions: [(&dyn Fn(&VendorView) -> bool, OffSiteObstacle); 5] = [
         (
             &|view| placement::check_price_and_region(&rule, &view.row).is_ok() && view.plan.drain.is_none(),
             OffSiteObstacle::NoFriend,
         ),
-        (&|view| view.free_for(&rule) >= needed_bytes || has_copy(view), OffSiteObstacle::NoSpace),
-        (&|view| !has_copy(view), OffSiteObstacle::Replacing),
-        (&|view| view.takes_copies(inputs.vendors.now), OffSiteObstacle::Offline),
         (
-            &|view| inputs.context.leadership.service_levels.of_vendor(view.row.vendor) >= Some(OFF_SITE_LEVEL),
+            &|view| view.free_for(&rule) >= needed_bytes || has_copy(view),
+            OffSiteObstacle::NoSpace,
+        ),
+        (&|view| !has_copy(view), OffSiteObstacle::Replacing),
+        (
+            &|view| view.takes_copies(inputs.vendors.now),
+            OffSiteObstacle::Offline,
+        ),
+        (
+            &|view| {
+                inputs
+                    .context
+                    .leadership
+                    .service_levels
+                    .of_vendor(view.row.vendor)
+                    >= Some(OFF_SITE_LEVEL)
+            },
             OffSiteObstacle::OldRelease,
         ),
     ];

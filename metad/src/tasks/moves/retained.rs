@@ -60,7 +60,9 @@ impl MovePlanner {
             return Ok(PlanOutcome::Enough);
         }
         for (place, _) in page {
-            if inner.local_len() >= IN_FLIGHT_MAX * inputs.roster.move_scale() || !self.repair_throttle.allows() {
+            if inner.local_len() >= IN_FLIGHT_MAX * inputs.roster.move_scale()
+                || !self.repair_throttle.allows()
+            {
                 return Ok(PlanOutcome::Enough);
             }
             match self.repair_retained(inputs, inner, place)? {

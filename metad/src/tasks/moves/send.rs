@@ -184,11 +184,11 @@ impl MovePlanner {
             access_token: inputs.sign_token(session, placed.vendor, action),
         };
         if class.name != off_site::RULE {
-        let good = chunk.row.count_distinct(|copy| copy.state.is_readable());
-        let wanted = u64::from(class.rule_for(chunk.row.shape()).copies);
-        inner
-            .estimate
-            .record_chunk(chunk.health, wanted.saturating_sub(good as u64));
+            let good = chunk.row.count_distinct(|copy| copy.state.is_readable());
+            let wanted = u64::from(class.rule_for(chunk.row.shape()).copies);
+            inner
+                .estimate
+                .record_chunk(chunk.health, wanted.saturating_sub(good as u64));
         }
         Ok(Ok(Destination {
             space: bytes_needed,

@@ -145,7 +145,11 @@ impl Writer<'_> {
             !state.holders.contains(vendor) && (!self.is_enabled || state.is_replicated())
         };
         let row = query::vendor(&**self.metad.stale(), vendor)?;
-        if row.is_none_or(|row| row.state != VendorState::Healthy || self.is_enabled && row.characteristics.is_off_site()) || !is_spare() || !self.may_delete()? {
+        if row.is_none_or(|row| {
+            row.state != VendorState::Healthy || self.is_enabled && row.characteristics.is_off_site()
+        }) || !is_spare()
+            || !self.may_delete()?
+        {
             return Ok(false);
         }
         for BackupFile { name, .. } in self.metad.backup_exchange().list(vendor).await?.files {

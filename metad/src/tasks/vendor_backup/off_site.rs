@@ -23,15 +23,18 @@ impl Writer<'_> {
         if !row.is_enabled() {
             return Ok(());
         }
-        let may_begin =
-            began.is_none_or(|at| at.elapsed() >= ROUND_INTERVAL) && off_site::may_begin(&**self.metad.stale())?;
+        let may_begin = began.is_none_or(|at| at.elapsed() >= ROUND_INTERVAL)
+            && off_site::may_begin(&**self.metad.stale())?;
         let keys = key_set(&self.metad.backup_keys());
         let command = {
             let state = self.backup.lock();
             let chain = state.current_chain().filter(|chain| chain.has_keys(keys));
             if let Some(point) = finished_round(&state) {
                 OffSiteCommand::Finish(point)
-            } else if row.valid_point().is_some_and(|point| is_point_lost(&state, point)) {
+            } else if row
+                .valid_point()
+                .is_some_and(|point| is_point_lost(&state, point))
+            {
                 OffSiteCommand::Withdraw
             } else if let Some(chain) = chain.filter(|_| may_begin && is_round_due(&state, &row, keys)) {
                 *began = Some(Instant::now());
@@ -54,7 +57,9 @@ impl Writer<'_> {
             let copy = state.friends().find(|(vendor, _)| *vendor == friend);
             copy.and_then(|(_, copy)| {
                 let at = state.off_site.restorable_from(copy)?;
-                copy.point.is_none_or(|name| name.first_index != at.index).then_some(at)
+                copy.point
+                    .is_none_or(|name| name.first_index != at.index)
+                    .then_some(at)
             })
         };
         let Some(at) = due else { return Ok(()) };
@@ -79,10 +84,17 @@ impl Writer<'_> {
     pub(super) fn obsolete_on_friend(&self, state: &State, friend: &HolderCopy) -> Option<BackupName> {
         let files = &state.off_site;
         let is_current = !files.is_enabled || files.targets().any(|target| names(friend, target));
-        let own = || friend.names.iter().filter(|name| name.cluster == self.metad.cluster());
+        let own = || {
+            friend
+                .names
+                .iter()
+                .filter(|name| name.cluster == self.metad.cluster())
+        };
         let has_point = own().any(|name| name.founded == self.founded && name.kind == BackupKind::Point);
         let is_obsolete = |name: &&BackupName| match name.kind {
-            _ if name.founded != self.founded => is_current && self.is_superseded(name, friend.is_out_of_space),
+            _ if name.founded != self.founded => {
+                is_current && self.is_superseded(name, friend.is_out_of_space)
+            }
             _ if has_point && !is_current && !friend.is_out_of_space => false,
             BackupKind::Point => !files.is_enabled || !is_current || friend.point != Some(**name),
             BackupKind::Full | BackupKind::Log => !files.needs(name.id),
@@ -94,7 +106,10 @@ impl Writer<'_> {
 
 /// Whether `friend` has `target`, and a point file for it.
 fn names(friend: &HolderCopy, target: &Target) -> bool {
-    target.is_on(friend) && friend.point.is_some_and(|name| name.first_index == target.at.index)
+    target.is_on(friend)
+        && friend
+            .point
+            .is_some_and(|name| name.first_index == target.at.index)
 }
 
 fn finished_round(state: &State) -> Option<Point> {
@@ -111,7 +126,11 @@ fn finished_round(state: &State) -> Option<Point> {
 /// Whether no friend has the metadata of `point`. Its first holder is trusted to have it while it cannot be reached.
 fn is_point_lost(state: &State, point: Point) -> bool {
     !state.friends().any(|(vendor, friend)| {
-        let has_point = state.off_site.point.as_ref().is_some_and(|target| target.is_on(friend));
+        let has_point = state
+            .off_site
+            .point
+            .as_ref()
+            .is_some_and(|target| target.is_on(friend));
         has_point || vendor == point.holder && !friend.is_reachable()
     })
 }
@@ -121,11 +140,20 @@ fn is_round_due(state: &State, row: &OffSiteRow, keys: Digest) -> bool {
     let files = &state.off_site;
     if row.round.is_some() {
         return files.round.as_ref().is_none_or(|round| {
-            let is_lost = |id| state.files.get(&id).is_none_or(|file| file.read_failures >= READ_ATTEMPTS);
+            let is_lost = |id| {
+                state
+                    .files
+                    .get(&id)
+                    .is_none_or(|file| file.read_failures >= READ_ATTEMPTS)
+            };
             let has_gap = !round.is_complete() && state.log.is_some_and(|log| log.stored >= round.at.index);
             has_gap || !round.chain.has_keys(keys) || round.chain.files().any(|row| is_lost(row.id))
         });
     }
-    row.valid_point().is_none_or(|point| point.at.index < files.last_write)
-        || files.point.as_ref().is_none_or(|point| !point.chain.has_keys(keys))
+    row.valid_point()
+        .is_none_or(|point| point.at.index < files.last_write)
+        || files
+            .point
+            .as_ref()
+            .is_none_or(|point| !point.chain.has_keys(keys))
 }

@@ -109,7 +109,9 @@ impl Writer<'_> {
         }
         let mut state = self.backup.lock();
         let holders = state.holders.clone();
-        state.copies.retain(|vendor, _| holders.contains(*vendor) || friends.contains(vendor));
+        state
+            .copies
+            .retain(|vendor, _| holders.contains(*vendor) || friends.contains(vendor));
         state.follow_off_site(&off_site, is_sent);
         let catalog = state.catalog();
         let mut old = BTreeSet::new();
@@ -133,7 +135,9 @@ impl Writer<'_> {
                 continue;
             }
             let is_external = query::vendor_trust(&**rows, vendor)?.owner_assigned
-                || row.as_ref().is_some_and(|row| row.characteristics.is_outbound_only());
+                || row
+                    .as_ref()
+                    .is_some_and(|row| row.characteristics.is_outbound_only());
             copy.role = if is_external { Role::External } else { Role::Own };
             if State::is_complete(copy, &catalog) {
                 copy.behind_since = None;
@@ -231,7 +235,8 @@ impl Writer<'_> {
         let mut leaving = Vec::new();
         for vendor in present.all().filter(|vendor| !chosen.contains(vendor)) {
             let rows = self.metad.stale();
-            let Some(row) = query::vendor(&**rows, vendor)?.filter(|row| row.state != VendorState::Revoked && !row.characteristics.is_off_site())
+            let Some(row) = query::vendor(&**rows, vendor)?
+                .filter(|row| row.state != VendorState::Revoked && !row.characteristics.is_off_site())
             else {
                 continue;
             };
@@ -257,10 +262,9 @@ impl Writer<'_> {
             .chosen()
             .map(|copy| copy.history_start)
             .fold(chain.full.last, u64::min);
-        let expired = state
-            .files
-            .values()
-            .filter(|file| !file.is_growing() && !is_needed_from(&file.row, start) && !state.off_site.needs(file.row.id));
+        let expired = state.files.values().filter(|file| {
+            !file.is_growing() && !is_needed_from(&file.row, start) && !state.off_site.needs(file.row.id)
+        });
         Ok(expired.map(|file| file.row.id).collect())
     }
 }
@@ -296,7 +300,10 @@ fn choose(
             && report.is_present
             && !report.is_traffic_limited;
         let is_leaving = row.state == VendorState::Revoked || plan.drain.is_some() || plan.declared_lost;
-        if is_leaving || row.characteristics.is_off_site() || !(present.contains(&vendor) || can_start && plan.accepts_copies(now)) {
+        if is_leaving
+            || row.characteristics.is_off_site()
+            || !(present.contains(&vendor) || can_start && plan.accepts_copies(now))
+        {
             continue;
         }
         let is_dead = row.state == VendorState::Dead && !plan.in_maintenance(now);

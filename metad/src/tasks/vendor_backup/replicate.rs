@@ -189,7 +189,10 @@ impl Writer<'_> {
                 // A friend may have only the part that the off-site point needs.
                 let point = state.off_site.point.as_ref().map(|point| point.chain.end());
                 let needed = point.filter(|end| end.id == *id).map(|end| end.bytes);
-                let length = [expected].into_iter().chain(needed).find(|length| found >= *length);
+                let length = [expected]
+                    .into_iter()
+                    .chain(needed)
+                    .find(|length| found >= *length);
                 copy.lengths.extend(length.map(|length| (*id, length)));
             }
             copy.names = listed.into_keys().collect();
@@ -202,10 +205,9 @@ impl Writer<'_> {
     /// Returns the file to continue and the length of the holder's copy. Ends the holder's failure if it lacks nothing.
     fn next_missing(&self, vendor: VendorId, transfer: Transfer) -> Option<(BackupFileRow, u64)> {
         let mut state = self.backup.lock();
-        let copy = state
-            .copies
-            .get(&vendor)
-            .filter(|copy| copy.is_reachable() && (copy.role == Role::Friend || state.holders.chosen.contains(&vendor)))?;
+        let copy = state.copies.get(&vendor).filter(|copy| {
+            copy.is_reachable() && (copy.role == Role::Friend || state.holders.chosen.contains(&vendor))
+        })?;
         let is_missing = |file: &&File| {
             let is_history = file.is_growing() || is_needed_from(&file.row, copy.history_start);
             copy.length(file.row.id) < file.length

@@ -188,7 +188,8 @@ impl Writer<'_> {
         }
         tracing::warn!(%vendor, file = %self.name(row), offset, "a vendor's copy of the metadata backup is damaged; repairing it");
         let repair = async {
-            self.send(vendor, self.name(row), offset, expected.clone()).await?;
+            self.send(vendor, self.name(row), offset, expected.clone())
+                .await?;
             self.has_range(vendor, row, offset, expected).await
         };
         let is_repaired = repair.await;

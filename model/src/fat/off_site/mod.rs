@@ -116,7 +116,10 @@ pub enum OffSiteCommand {
     /// See [`PointState::Abandoned`].
     Abandon,
     /// Begins a round at this command's index, instead of any that is running. Does nothing unless [`may_begin`].
-    Begin { date: WallTime, full_index: u64 },
+    Begin {
+        date: WallTime,
+        full_index: u64,
+    },
     /// Ends the round with this point. Does nothing unless it is the round's, and [`is_sent`].
     Finish(Point),
     /// No friend has the metadata of the point.
@@ -166,7 +169,11 @@ impl OffSiteRow {
 
     /// Changes the state of a valid point.
     fn invalidate(&mut self, state: PointState) {
-        if let Some(point) = self.point.as_mut().filter(|point| point.state == PointState::Valid) {
+        if let Some(point) = self
+            .point
+            .as_mut()
+            .filter(|point| point.state == PointState::Valid)
+        {
             point.state = state;
         }
     }
@@ -280,7 +287,11 @@ pub(crate) fn decide(step: &mut Step<'_>, command: &OffSiteCommand) -> Result<Re
     Ok(Reply::Done)
 }
 
-pub(super) fn set_role(step: &mut Step<'_>, vendor: VendorId, is_off_site: bool) -> Result<(), TransitionError> {
+pub(super) fn set_role(
+    step: &mut Step<'_>,
+    vendor: VendorId,
+    is_off_site: bool,
+) -> Result<(), TransitionError> {
     let mut row = vendor::require_admitted(step, vendor)?;
     if row.characteristics.is_off_site() == is_off_site {
         return Ok(());

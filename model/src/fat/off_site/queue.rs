@@ -113,12 +113,19 @@ fn well_placed(rows: &dyn Read, chunk: &StoredChunk) -> Result<Vec<VendorId>, St
 }
 
 /// Updates the entry of a chunk that is about to be written, and withdraws the point if the chunk has lost a copy that it may need.
-pub(crate) fn on_write(step: &mut Step<'_>, place: ChunkLocation, chunk: &StoredChunk) -> Result<(), StoreError> {
+pub(crate) fn on_write(
+    step: &mut Step<'_>,
+    place: ChunkLocation,
+    chunk: &StoredChunk,
+) -> Result<(), StoreError> {
     if step.level < OFF_SITE_LEVEL {
         return Ok(());
     }
     let state = get(step)?;
-    let has_copies = chunk.row.off_site_copies().any(|copy| copy.state != CopyState::Deleting);
+    let has_copies = chunk
+        .row
+        .off_site_copies()
+        .any(|copy| copy.state != CopyState::Deleting);
     if !state.is_enabled() && state.queued == 0 && !has_copies {
         return Ok(());
     }
@@ -166,7 +173,11 @@ pub(crate) fn on_write(step: &mut Step<'_>, place: ChunkLocation, chunk: &Stored
 }
 
 /// Cancels the round if it still waits for the chunk at `place`, which is about to be erased.
-pub(crate) fn on_erase(step: &mut Step<'_>, place: ChunkLocation, chunk: &StoredChunk) -> Result<(), StoreError> {
+pub(crate) fn on_erase(
+    step: &mut Step<'_>,
+    place: ChunkLocation,
+    chunk: &StoredChunk,
+) -> Result<(), StoreError> {
     if let Some(round) = get(step)?.round
         && let Some(entry) = step.row::<OffSiteEntry>(Column::Blobs, &keys::off_site_entry(place))?
         && entry.is_awaited(round.at, chunk)
@@ -177,7 +188,12 @@ pub(crate) fn on_erase(step: &mut Step<'_>, place: ChunkLocation, chunk: &Stored
 }
 
 /// Adds `entry`, whose chunk has `bytes`, to the totals, or subtracts it.
-pub(crate) fn count(state: &mut OffSiteRow, entry: Option<OffSiteEntry>, bytes: u64, change: fn(u64, u64) -> u64) {
+pub(crate) fn count(
+    state: &mut OffSiteRow,
+    entry: Option<OffSiteEntry>,
+    bytes: u64,
+    change: fn(u64, u64) -> u64,
+) {
     let Some(entry) = entry else { return };
     state.queued = change(state.queued, 1);
     if entry != OffSiteEntry::Misplaced {

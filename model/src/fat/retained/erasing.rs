@@ -9,11 +9,11 @@
 
 use super::{DelayRow, ExpiryEntry, RetainedBlob, keys, state, update};
 use crate::cluster_time::ClusterTime;
-use crate::fat::{chunks, off_site};
 use crate::fat::garbage::{self, Referrers};
 use crate::fat::query::{self, DeletionPermit};
 use crate::fat::rows::{ChunkLocation, CopyRow, CopyState};
 use crate::fat::space::SpaceBatch;
+use crate::fat::{chunks, off_site};
 use crate::ids::{AccountId, VendorId};
 use crate::limits::CHUNKS_PER_SCAN_STEP;
 use crate::rejection::ChunkReason;

@@ -216,7 +216,9 @@ fn set_delay(step: &mut Step<'_>, delay_ms: u64) -> Result<(), StoreError> {
 /// Prepares a store that may have no delay for retained data.
 pub(super) fn enable(step: &mut Step<'_>) -> Result<(), StoreError> {
     let index = step.at.index;
-    update(step, |state| state.order_floor = state.order_floor.or(Some(index)))
+    update(step, |state| {
+        state.order_floor = state.order_floor.or(Some(index))
+    })
 }
 
 /// See [`RetainedCommand::Hold`].

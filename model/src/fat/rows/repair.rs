@@ -170,7 +170,7 @@ impl MoveReason {
             Self::Placement => "placement",
             Self::Offload => "relief",
             Self::Balance => "balance",
-Self::OffSite => "off_site",
+            Self::OffSite => "off_site",
         }
     }
 }

@@ -47,7 +47,8 @@ impl LayoutEffects {
         if class.has_layout(FORMAT_LEVEL, chunk) {
             return;
         }
-        let live = chunk.local_copies()
+        let live = chunk
+            .local_copies()
             .filter(|copy| copy.state != CopyState::Deleting);
         self.converted_chunks += 1;
         self.conversion_read_bytes += stored_bytes(chunk.plaintext_bytes);

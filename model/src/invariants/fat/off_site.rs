@@ -23,12 +23,18 @@ pub(super) fn check(rows: &dyn Read, all: &Chunks) -> CheckResult {
     let is_scanned = query::placement_scan(rows)?.is_none();
     for (key, chunk) in all {
         let entry = queued.remove(key);
-        queue::count(&mut counted, entry, chunk.row.plaintext_bytes, u64::saturating_add);
+        queue::count(
+            &mut counted,
+            entry,
+            chunk.row.plaintext_bytes,
+            u64::saturating_add,
+        );
         let is_live = chunk.retained.is_none() && !chunks::is_released(&chunk.row);
         let needs_copy = is_scanned && is_live && state.covers(rows, &chunk.class)?;
-        ensure(!needs_copy || entry.is_some() || chunk.row.has_off_site_copy(), || {
-            format!("{chunk:?} has no off-site copy, and is not queued for one")
-        })?;
+        ensure(
+            !needs_copy || entry.is_some() || chunk.row.has_off_site_copy(),
+            || format!("{chunk:?} has no off-site copy, and is not queued for one"),
+        )?;
     }
     ensure(queued.is_empty() && counted == state, || {
         format!("the off-site queue adds up to {counted:?} and {queued:?}, but its row is {state:?}")

@@ -170,7 +170,8 @@ pub fn fetch(
             }
             let before = output.verified_bytes();
             let attempt_began = Instant::now();
-            let Err(failure) = try_sites(&engine, &session, &block, &mut output, relocations > 0).await else {
+            let Err(failure) = try_sites(&engine, &session, &block, &mut output, relocations > 0).await
+            else {
                 continue;
             };
             if session.has_ended() {

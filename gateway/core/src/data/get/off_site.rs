@@ -18,7 +18,8 @@ pub(super) fn sites(session: &Session, row: &ChunkRow, has_failed: bool) -> &'st
         return &[Site::Local];
     }
     let view = session.view();
-    let is_online = |copy: &CopyRow| copy.state.is_readable() && view.state(copy.vendor) == VendorState::Healthy;
+    let is_online =
+        |copy: &CopyRow| copy.state.is_readable() && view.state(copy.vendor) == VendorState::Healthy;
     if !row.off_site_copies().any(is_online) {
         &[Site::Local]
     } else if row.count_distinct(is_online) < row.needed() {
