@@ -65,6 +65,9 @@ pub struct Class {
     #[serde(deserialize_with = "crate::parse::present")]
     #[cfg_attr(test, schemars(with = "Option<u32>"))]
     pub max_copies_per_owner: Option<Option<u32>>,
+    /// Its chunks get one more copy at a friend. Absent if false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub off_site: bool,
     /// A number that increases with each change of the class.
     pub settings_version: u64,
 }
@@ -111,6 +114,7 @@ impl From<ClassRow> for Class {
             data_shards: row.data_shards,
             parity_shards: Redundancy::of(&row).parity_shards(),
             written_as: None,
+ off_site: false,
             name: row.name,
             copies: row.copies,
             least: row.write_quorum,
@@ -268,6 +272,9 @@ pub struct ClassUpdate {
     /// The maximum number of copies of a chunk on vendors with the same owner.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_copies_per_owner: Option<u32>,
+    /// Whether all old and new chunks get one more copy at a friend. `false` deletes those copies.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub off_site: Option<bool>,
     /// The names of fields to reset to their defaults.
     pub clear: Vec<String>,
 }
@@ -278,7 +285,7 @@ impl ClassUpdate {
         Redundancy::from_settings(self.copies, self.data_shards, self.parity_shards)
     }
 
-    /// Converts the request to the model's changes.
+    /// Converts the request, except `off_site`, to the model's changes.
     ///
     /// Fails if the request changes nothing, or clears a field that it also sets or that has no default.
     pub fn changes(self) -> Result<Vec<ClassChange>, InvalidRequest> {
@@ -327,7 +334,7 @@ impl ClassUpdate {
             }
             changes.push(change);
         }
-        if changes.is_empty() {
+        if changes.is_empty() && self.off_site.is_none() {
             return Err(InvalidRequest(
                 "nothing to update: specify at least one setting of the class".to_owned(),
             ));

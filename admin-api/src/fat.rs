@@ -161,8 +161,8 @@ pub struct FatCopy {
     /// `good`, `bad` (damaged), `erasing` (being deleted), `leaving` (being moved) or `away` (its vendor was
     /// declared lost).
     pub state: String,
-    /// `whole` (the entire chunk), `data` or `parity` (a shard), or `superseded` (left from the layout before a
-    /// conversion, and being deleted).
+    /// `whole` (the entire chunk), `data` or `parity` (a shard), `off_site` (the entire chunk, at a friend), or `superseded` (left
+    /// from the layout before a conversion, and being deleted).
     pub kind: String,
     /// The shard's number, counted from 0 with the data shards first. Absent unless `kind` is `data` or `parity`.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -28,6 +28,7 @@ pub mod iam;
 pub mod imports;
 pub mod members;
 pub mod moves;
+pub mod off_site;
 mod parse;
 pub mod prices;
 pub mod protection;

@@ -137,7 +137,8 @@ impl MoveChange {
     }
 }
 
-fn parse_limit(text: &str) -> Result<Option<NonZeroU64>, InvalidRequest> {
+/// Parses a rate, or `none`.
+pub fn parse_limit(text: &str) -> Result<Option<NonZeroU64>, InvalidRequest> {
     if text == "none" {
         return Ok(None);
     }

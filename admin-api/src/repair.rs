@@ -97,6 +97,9 @@ pub struct RepairOverview {
     /// The backup of the metadata on the store's own vendors. Absent while it is disabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub vendor_backup: Option<crate::vendor_backup::VendorBackup>,
+    /// The off-site copy. Absent in a store that has neither a friend nor an off-site class.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub off_site: Option<crate::off_site::OffSite>,
     /// Copies from earlier epochs that are not in the metadata. Absent if there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quarantined_copies: Option<u64>,
@@ -313,6 +316,7 @@ impl RepairOverview {
             repair_time_left_ms: reply.repair_time_left_ms,
             last_backup: reply.backup.map(timestamp),
             vendor_backup: reply.vendor_backup.map(Into::into),
+ off_site: reply.off_site.map(|status| Some(status).into()),
             quarantined_copies: Some(quarantined.copies).filter(|copies| *copies > 0),
             quarantined_bytes: Some(quarantined.bytes).filter(|bytes| *bytes > 0),
             moves: moves.collect(),

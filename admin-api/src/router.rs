@@ -22,6 +22,7 @@ pub(crate) const FAMILIES: &[(&str, &[Route])] = &[
     ("upgrade", crate::upgrade::ROUTES),
     ("backups", crate::backups::ROUTES),
     ("backups", crate::deletion_delay::ROUTES),
+    ("backups", crate::off_site::ROUTES),
     ("encryption", crate::encryption::ROUTES),
     ("fat", crate::fat::ROUTES),
     ("fat", crate::history::ROUTES),

@@ -58,6 +58,9 @@ pub struct Vendor {
     pub owner_assigned: bool,
     /// Its progress on probation, or null if it is not on probation.
     pub probation: Option<Probation>,
+    /// It holds only the off-site copy. Absent if false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub off_site: bool,
     /// Its region.
     pub region: String,
     /// Its zone.
@@ -197,6 +200,9 @@ pub struct NewInvitation {
     /// Puts the vendor on probation until it has passed this many audits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub probation_audits: Option<u32>,
+    /// Makes the vendor a friend, which holds only the off-site copy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub off_site: bool,
 }
 
 /// An invitation for one vendor.
@@ -270,7 +276,8 @@ impl Vendor {
             plan: plan_label(&plan, row.state, lost_in_ms, reports.now).to_owned(),
             version: report.map_or_else(String::new, |it| it.release.clone()),
             leaving: describe_shutdown(report.and_then(|it| it.leaving.as_ref())),
-            machine: row.characteristics.disk().map(|disk| disk.machine.to_owned()),
+            off_site: row.characteristics.is_off_site(),
+ machine: row.characteristics.disk().map(|disk| disk.machine.to_owned()),
             path: row.characteristics.disk().map(|disk| disk.path.to_owned()),
             rack: row.characteristics.rack_name().to_owned(),
             address: row.characteristics.address,
@@ -329,12 +336,12 @@ fn devices(row: &VendorRow, paths: &[(DeviceId, String)], reported: &[DeviceSpac
 }
 
 impl SpaceByState {
-    /// Returns the total space of the vendors that have not been removed.
+    /// Returns the total space of the vendors that have not been removed, except friends.
     #[must_use]
     pub fn total(vendors: &[(VendorRow, Vec<(String, SpaceRow)>)]) -> Self {
         let admitted = vendors
             .iter()
-            .filter(|(row, _)| row.state != VendorState::Revoked);
+            .filter(|(row, _)| row.state != VendorState::Revoked && !row.characteristics.is_off_site());
         let spaces = admitted.flat_map(|(_, spaces)| spaces);
         spaces.fold(Self::default(), |sum, (_, row)| sum.plus(row))
     }

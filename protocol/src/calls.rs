@@ -154,6 +154,8 @@ calls! {
             GATEWAY | VENDOR | METAD, SMALL_BYTES, 3 s, Never, Leader;
         RECOVERY_PAGE "/v1/recovery-page": RecoveryRequest => RecoveryResponse,
             GATEWAY | METAD, SMALL_BYTES, 20 s, Slow, Leader;
+        OFF_SITE_CHECK "/v1/off-site-check": crate::off_site::CheckRequest => crate::off_site::CheckResponse,
+            GATEWAY | METAD, SMALL_BYTES, 20 s, Slow, Leader;
         /// The leader waits for the vendor's confirmation.
         SCRUB "/v1/scrub": ScrubRequest => ScrubResponse,
             GATEWAY | METAD, SMALL_BYTES, 20 s, Slow, Leader;

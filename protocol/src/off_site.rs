@@ -1,8 +1,10 @@
-//! The status of the off-site copy, as the leader reports it.
+//! The status of the off-site copy, as the leader reports it, and the messages of `ullage admin off-site check`.
 
+use crate::recovery::Preparation;
 use serde::{Deserialize, Serialize};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::off_site::OffSiteRow;
+use ullage_model::fat::off_site::check::{Sample, Totals};
 use ullage_model::ids::VendorId;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,3 +50,32 @@ pub enum OffSiteObstacle {
     #[error("recent transfers failed")]
     Failed,
 }
+
+/// One step of a check. The leader restores the friends' metadata once for all requests that differ only in `next`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CheckRequest {
+    /// Chooses the samples.
+    pub seed: u64,
+    /// The most samples to choose.
+    pub samples: u32,
+    /// The number of the sample to return.
+    pub next: u32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CheckResponse {
+    /// The caller repeats the request.
+    NotReady(Preparation),
+    /// The message says what to do.
+    Failed(String),
+    Checked {
+        /// The time of the restored state.
+        time: WallTime,
+        totals: Totals,
+        /// The number of samples that were chosen.
+        samples: u32,
+        sample: Option<Box<Sample>>,
+    },
+}
+
+ullage_model::codec::versioned!(CheckRequest, CheckResponse);

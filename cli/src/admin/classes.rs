@@ -3,6 +3,7 @@
 use super::class_capacity::capacity_shortfall;
 use super::client::{Client, Raw};
 use super::doctor::fault::Fault;
+use super::off_site::OffSiteFlag;
 use super::print::{Cell, Printer, Table, ToCell as _};
 use super::units::Unit;
 use super::vendors::LIST_WITHOUT_PATHS;
@@ -43,7 +44,7 @@ pub(super) struct ClassRule {
 
 #[derive(Debug, Args)]
 #[command(mut_args(|flag| match flag.get_long() {
-    None | Some("clear") => flag,
+    None | Some("clear" | "off-site") => flag,
     Some(_) => with_shown_default(flag, "unchanged"),
 }))]
 pub(super) struct ClassUpdate {
@@ -51,6 +52,8 @@ pub(super) struct ClassUpdate {
     name: String,
     #[command(flatten)]
     settings: Settings,
+    #[command(flatten)]
+    off_site: OffSiteFlag,
     /// Remove these constraints (comma-separated). Clearing `write-quorum` resets it to its default
     /// [default: none].
     #[arg(
@@ -178,6 +181,7 @@ pub(super) async fn list(client: &Client, out: Printer) -> anyhow::Result<()> {
             ("MAX PER OWNER", |it| it.max_copies_per_owner.cell()),
             ("PIECES", |it| it.pieces.cell()),
             ("CHUNK", |it| units::format_bytes(it.chunk_bytes).cell()),
+            ("OFF-SITE", |it| it.off_site.cell()),
         ],
     );
     out.table(&classes.json, &table)
@@ -245,7 +249,7 @@ pub(super) async fn set(client: &Client, rule: &ClassRule, out: Printer) -> anyh
 /// Lifts the limit of shards per zone in a store whose disks are all in one zone, where it would reject every write.
 async fn default_zones_for_shards(client: &Client) -> anyhow::Result<u32> {
     let mut vendors = client.call(&LIST_WITHOUT_PATHS).await?;
-    vendors.retain(|vendor| vendor.state != "revoked");
+    vendors.retain(|vendor| vendor.state != "revoked" && !vendor.off_site);
     let zones: BTreeSet<_> = vendors.iter().map(|it| (&it.region, &it.zone)).collect();
     if zones.len() > 1 || vendors.iter().all(|vendor| vendor.machine.is_none()) {
         return Ok(0);
@@ -280,10 +284,18 @@ pub(super) async fn update(client: &Client, update: &ClassUpdate, out: Printer) 
         max_latency_ms: constraints.max_latency,
         min_availability: constraints.min_availability,
         max_copies_per_owner: constraints.max_copies_per_owner,
+        off_site: update.off_site.off_site,
         clear: cleared.map(|(_, field)| field.to_owned()).collect(),
     };
     let name = update.name.clone();
     let class = client.call_raw(&UpdateClass { name, body }).await?;
+    if update.off_site.off_site == Some(true) {
+        eprintln!(
+            "Old and new objects of class {} are now sent to the friends. `{}` shows the progress.",
+            class.typed.name,
+            super::suggestion::connect("ullage admin off-site status")
+        );
+    }
     let write_quorum = class.typed.least;
     if let (Some(copies), None) = (settings.copies, settings.write_quorum)
         && write_quorum < majority(copies)
@@ -394,9 +406,10 @@ fn warn_about_inline_objects(constraints: &PlacementConstraints) {
 
 async fn warn_if_unsatisfiable(client: &Client, class: &Class) {
     // The class has already been saved, so a failure of this advisory check is ignored.
-    let Ok(vendors) = client.call(&LIST_WITHOUT_PATHS).await else {
+    let Ok(mut vendors) = client.call(&LIST_WITHOUT_PATHS).await else {
         return;
     };
+    vendors.retain(|vendor| !vendor.off_site);
     if let Some(warning) = unknown_device_class(class, &vendors) {
         eprintln!("Note: {warning}");
     } else if let Some(Fault { problem, remedy }) = capacity_shortfall(class, &vendors) {

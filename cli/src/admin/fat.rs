@@ -233,8 +233,8 @@ fn copies_table(object: &FatObject, names: &Names) -> Table {
 }
 
 fn has_only_whole_copies(object: &FatObject) -> bool {
-    let is_superseded = |copy: &FatCopy| copy.kind == "superseded";
-    let is_whole = |chunk: &FatChunk| chunk.stripe.is_none() && !chunk.copies.iter().any(is_superseded);
+    let is_special = |copy: &FatCopy| matches!(copy.kind.as_str(), "superseded" | "off_site");
+    let is_whole = |chunk: &FatChunk| chunk.stripe.is_none() && !chunk.copies.iter().any(is_special);
     object.chunks.iter().all(is_whole)
 }
 
@@ -246,7 +246,7 @@ fn shards_table(object: &FatObject, names: &Names) -> Table {
     ]);
     for chunk in &object.chunks {
         let mut copies = Vec::from_iter(&chunk.copies);
-        copies.sort_by_key(|copy| (copy.kind == "superseded", copy.shard));
+        copies.sort_by_key(|copy| (copy.kind == "superseded", copy.kind == "off_site", copy.shard));
         for copy in copies {
             table.push(vec![
                 chunk.chunk.cell(),

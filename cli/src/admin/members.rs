@@ -118,6 +118,9 @@ pub(super) struct Invitation {
     /// hold at most one copy of a chunk [default: no probation; 100 audits if the flag has no value].
     #[arg(long, value_name = "AUDITS", num_args = 0..=1, default_missing_value = "100")]
     probation: Option<u32>,
+    /// Invite a friend, who holds only the encrypted off-site copy. No read or write waits for a friend.
+    #[arg(long)]
+    off_site: bool,
 }
 
 /// Parses a token's TTL, which must not be zero.
@@ -214,6 +217,7 @@ pub(super) async fn invite(client: &Client, invitation: &Invitation, out: Printe
         life_ms: Some(u64::try_from(invitation.ttl.as_millis()).unwrap_or(u64::MAX)),
         owner: invitation.owner.clone(),
         probation_audits: invitation.probation,
+ off_site: invitation.off_site,
     };
     let response = client.call_raw(&InviteVendor { body }).await?;
     if out.is_json() {

@@ -30,6 +30,7 @@ mod interrupt;
 mod members;
 mod move_controls;
 mod names;
+mod off_site;
 mod overview;
 mod paths;
 mod print;
@@ -140,6 +141,9 @@ enum Command {
     /// Show or set how long deleted data is kept before it is erased.
     #[command(subcommand)]
     DeletionDelay(deletion_delay::DelayCommand),
+    /// Show, limit and check the off-site copy on friends' disks.
+    #[command(subcommand)]
+    OffSite(off_site::OffSiteCommand),
     /// Manage the disks of nodes that run with --disk.
     #[command(subcommand)]
     Disk(disks::DiskCommand),
@@ -324,6 +328,7 @@ async fn dispatch(client: &Client, global: &Options, command: &Command, out: Pri
         Command::Trace(options) => trace::run(client, options, out).await,
         Command::Checkout(options) => checkout::run(client, options, out).await,
         Command::Release(command) => checkout::status(client, command, out).await,
+        Command::OffSite(command) => off_site::run(client, command, out).await,
         Command::DeletionDelay(command) => deletion_delay::run(client, command, out).await,
         Command::Disk(command) => disks::run(client, command, out).await,
         Command::Vendor(command) => vendors::run(client, command, out).await,

@@ -66,6 +66,7 @@ fn fields(status: &Status) -> Vec<(&'static str, String)> {
     fields.extend(health.protection.iter().flat_map(|protection| protection.lines()));
     let free = |bytes| format!("{} free for large objects", format_bytes(bytes));
     fields.extend(status.usable_bytes.map(|bytes| ("usable space", free(bytes))));
+    fields.extend(health.off_site.iter().flat_map(|off_site| off_site.lines()));
     let hidden = match hidden.len() {
         0 => String::new(),
         number => format!(", with {}", count(number, "more note")),

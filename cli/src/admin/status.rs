@@ -98,15 +98,14 @@ fn paragraphs(status: &Raw<Status>, numbers: Numbers) -> Vec<String> {
     let repair_status = status.typed.upkeep.as_ref();
     let mut tables = Vec::from_iter(repair_status.into_iter().flat_map(activity_tables));
     if let Some(protection) = repair_status.and_then(|it| it.protection.as_ref()) {
-        let mut table = Table::default();
-        for (label, text) in protection.lines() {
-            table.push(vec![label.cell(), text.cell()]);
-        }
-        tables.insert(0, ("Protection", table));
+tables.insert(0, ("Protection", labelled(protection.lines())));
+    }
+    if let Some(off_site) = repair_status.and_then(|it| it.off_site.as_ref()) {
+        tables.push(("Off-site copy", labelled(off_site.lines())));
     }
     let mut rest = status.json.clone();
     take(&mut rest, "vendor_backup");
-    for shown in ["summary", "findings", "protection", "vendors", "moves", "waiting"] {
+    for shown in ["summary", "findings", "protection", "off_site", "vendors", "moves", "waiting"] {
         take(&mut rest, shown);
     }
     for (title, fields) in GROUPS {
@@ -119,11 +118,7 @@ fn paragraphs(status: &Raw<Status>, numbers: Numbers) -> Vec<String> {
         tables.push((title, table));
     }
     if let Some(backup) = repair_status.and_then(|it| it.vendor_backup.as_ref()) {
-        let mut table = Table::default();
-        for (label, text) in backup.lines() {
-            table.push(vec![label.cell(), text.cell()]);
-        }
-        tables.push(("Metadata backup on vendors", table));
+tables.push(("Metadata backup on vendors", labelled(backup.lines())));
     }
     take(&mut rest, "deleted_data");
     if let Some(deleted) = &status.typed.deleted_data {
@@ -138,6 +133,14 @@ fn paragraphs(status: &Raw<Status>, numbers: Numbers) -> Vec<String> {
         .chain(findings::paragraph(&status.typed))
         .chain(tables)
         .collect()
+}
+
+fn labelled(lines: impl IntoIterator<Item = (&'static str, String)>) -> Table {
+    let mut table = Table::default();
+    for (label, text) in lines {
+        table.push(vec![label.cell(), text.cell()]);
+    }
+    table
 }
 
 /// Returns the tables that have rows only while there is activity to report.

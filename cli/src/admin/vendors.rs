@@ -9,6 +9,7 @@ use clap::Subcommand;
 use serde_json::{Value, json};
 use ullage_admin_api::backups::EndQuarantine;
 use ullage_admin_api::fat::{ListLocalCopies, LocalCopy};
+use ullage_admin_api::off_site::{OffSiteRole, SetOffSiteRole};
 use ullage_admin_api::prices::{
     Approval, ApprovePrice, GetPriceApproval, NewPriceApproval, SetPriceApproval,
 };
@@ -80,9 +81,11 @@ pub(super) enum VendorCommand {
         vendor: String,
         /// How long the vendor may be offline before it is declared lost, such as 14h, or `default` for the
         /// cluster's timeout. Chunks on their last copy do not wait for this, so it helps only classes with
-        /// three or more copies.
-        #[arg(long = "lost-after", value_name = "TIME", value_parser = vendor_limits::parse_lost_after)]
-        lost_after_ms: u64,
+        /// three or more copies [default: unchanged].
+        #[arg(long = "lost-after", value_name = "TIME", value_parser = vendor_limits::parse_lost_after, required_unless_present = "off_site")]
+        lost_after_ms: Option<u64>,
+        #[command(flatten)]
+        off_site: super::off_site::OffSiteFlag,
     },
     /// Permanently remove a vendor that will not return. Its chunks are re-replicated to other vendors.
     Remove {
@@ -224,12 +227,19 @@ pub(super) async fn run(client: &Client, command: &VendorCommand, out: Printer) 
         VendorCommand::Set {
             vendor,
             lost_after_ms,
+            off_site,
         } => {
-            let (vendor, body) = (
-                name_or_number(client, vendor).await?,
-                for_duration(*lost_after_ms),
-            );
-            client.call_raw(&SetLostAfter { vendor, body }).await?.json
+            let vendor = name_or_number(client, vendor).await?;
+            let mut facts = serde_json::Value::Null;
+            if let Some(off_site) = off_site.off_site {
+                let body = OffSiteRole { off_site };
+                client.call(&SetOffSiteRole { vendor, body }).await?;
+                facts = serde_json::json!({"vendor": vendor.0, "off_site": off_site});
+            }
+            match lost_after_ms.map(for_duration) {
+                Some(body) => client.call_raw(&SetLostAfter { vendor, body }).await?.json,
+                None => facts,
+            }
         }
         VendorCommand::Remove { vendor, force } => {
             let (vendor, body) = (name_or_number(client, vendor).await?, forced(*force));

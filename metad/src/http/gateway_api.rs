@@ -102,6 +102,9 @@ fn operations(handlers: Handlers) -> Handlers {
         .add(calls::RECOVERY_PAGE, |metad, _, request| async move {
             metad.recovery_page(request).await
         })
+        .add(calls::OFF_SITE_CHECK, |metad, _, request| async move {
+            metad.check_off_site(request).await
+        })
         .add(calls::SCRUB, |metad, _, request| async move {
             metad.request_scrub(request).await
         })

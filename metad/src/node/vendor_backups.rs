@@ -99,14 +99,14 @@ impl Metad {
     }
 
     /// Replays the backup on `holders` up to `until` into a temporary database, whose directory is named after `purpose`.
-    /// Vendors respond only to the leader.
+    /// Without a time, it replays the off-site point. Vendors respond only to the leader.
     ///
     /// # Errors
     /// A message for the operator, if the backup does not cover that time or cannot be read.
     pub async fn replay_vendor_backup(
         &self,
         holders: &[VendorId],
-        until: WallTime,
+        until: Option<WallTime>,
         purpose: &'static str,
         progress: &mut (dyn FnMut(&Replayed) + Send),
     ) -> Result<(Seed, Replayed), RestoreError> {
@@ -127,7 +127,10 @@ impl Metad {
         drop(running);
         let founded = WallTime(query::incarnation(&**self.stale())?.founded);
         let catalog = Catalog::new(exchange, keys, &inventories);
-        let plan = catalog.plan(self.cluster(), founded, until).await?;
+        let plan = match until {
+            Some(until) => catalog.plan(self.cluster(), founded, until).await?,
+            None => catalog.plan_off_site(self.cluster())?.1,
+        };
         self.group.replay_vendor_backup(&plan, purpose, progress).await
     }
 

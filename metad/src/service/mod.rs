@@ -26,6 +26,8 @@ mod ledger_metrics;
 mod lifecycle_metrics;
 mod member_calls;
 mod moves;
+mod off_site_check;
+mod off_site_metrics;
 mod offers;
 mod owner_calls;
 mod prices;
@@ -152,6 +154,7 @@ impl Metad {
             stalls::register(&metad, registry)?;
             traffic_metrics::register(&metad, registry)?;
             vendor_backup_metrics::register(&metad, registry)?;
+            off_site_metrics::register(&metad, registry)?;
             health::register_metric(&metad, registry)?;
             let background_tasks = tasks::run(Arc::clone(&metad), metad.stop.subscribe());
             metad.tasks.spawn("leader tasks", background_tasks);

@@ -8,7 +8,7 @@
 use super::unavailable;
 use crate::backup::format_time;
 use crate::node::Metad;
-use crate::node::scratch::{Scratch, ScratchState};
+use crate::node::scratch::{Scratch, ScratchState, Wanted};
 use crate::raft::Replayed;
 use crate::store::Seed;
 use futures::future::BoxFuture;
@@ -34,7 +34,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 const HOLD_INTERVAL: Duration = Duration::from_secs(10);
 /// Long enough to span an election.
 const HOLD_TTL_MS: u64 = 60_000;
-const NOT_STARTED: Preparation = Preparation::Loading {
+pub(super) const NOT_STARTED: Preparation = Preparation::Loading {
     bytes: 0,
     segments: 0,
 };
@@ -56,10 +56,10 @@ impl Metad {
             if let Some(reason) = self.unrecoverable_time(at)? {
                 return Ok(RecoveryResponse::Failed(reason));
             }
-            let (seed, index) = match self.use_scratch(at) {
-                ScratchState::Requested => return Ok(RecoveryResponse::NotReady(NOT_STARTED)),
+            let (seed, index) = match self.use_scratch(Wanted::At(at)) {
+                ScratchState::Requested | ScratchState::Checked(..) => return Ok(RecoveryResponse::NotReady(NOT_STARTED)),
                 ScratchState::Loading(progress) => return Ok(RecoveryResponse::NotReady(progress)),
-                ScratchState::Failed(result) => return result,
+                ScratchState::Failed(result) => return result.map(RecoveryResponse::Failed),
                 ScratchState::Ready { seed, index } => (seed, index),
             };
             let live = self.reads.linearizable().await?;
@@ -88,7 +88,7 @@ impl Metad {
             };
             let planned = self.run_blocking(work).await?;
             if !matches!(planned, Ok((_, false))) {
-                self.update_scratch(at, |scratch| scratch.is_finished = true);
+                self.update_scratch(Wanted::At(at), |scratch| scratch.is_finished = true);
             }
             match planned {
                 Ok((response, _)) => Ok(response),
@@ -135,11 +135,11 @@ impl Metad {
         )))
     }
 
-    /// Returns the state of the database for `at`, and requests it if the node has no other in use.
-    fn use_scratch(&self, at: WallTime) -> ScratchState {
+    /// Returns the state of the database for `wanted`, and requests it if the node has no other in use.
+    pub(super) fn use_scratch(&self, wanted: Wanted) -> ScratchState {
         let mut slot = self.scratch.lock();
         let state = match slot.as_ref() {
-            Some(scratch) if scratch.at == at => scratch.state.clone(),
+            Some(scratch) if scratch.wanted == wanted => scratch.state.clone(),
             Some(other) if is_active(other) => return ScratchState::Loading(Preparation::Waiting),
             _ => {
                 self.scratch_requested.notify_one();
@@ -147,7 +147,7 @@ impl Metad {
             }
         };
         *slot = (!matches!(state, ScratchState::Failed(_))).then(|| Scratch {
-            at,
+            wanted,
             used: Instant::now(),
             is_finished: false,
             state: state.clone(),
@@ -156,11 +156,11 @@ impl Metad {
     }
 
     /// Does nothing if another request has replaced the one that the background task is working on.
-    fn update_scratch<T>(&self, at: WallTime, update: impl FnOnce(&mut Scratch) -> T) -> Option<T> {
+    pub(super) fn update_scratch<T>(&self, wanted: Wanted, update: impl FnOnce(&mut Scratch) -> T) -> Option<T> {
         self.scratch
             .lock()
             .as_mut()
-            .filter(|scratch| is_taken(scratch, at))
+            .filter(|scratch| is_taken(scratch, wanted))
             .map(update)
     }
 
@@ -180,20 +180,20 @@ impl Metad {
             self.scratch_requested.notified().await;
             let requested = self.scratch.lock().as_mut().map(|scratch| {
                 scratch.state = ScratchState::Loading(NOT_STARTED);
-                scratch.at
+                scratch.wanted
             });
-            let Some(at) = requested else { continue };
+            let Some(wanted) = requested else { continue };
             // This handle outlives the one in the slot, so that a request never waits for the files to be deleted.
             let mut seed = None;
             let load = async {
-                let state = self.load_scratch(at, &mut seed).await;
-                self.update_scratch(at, |scratch| scratch.state = state);
+                let state = self.load_scratch(wanted, &mut seed).await;
+                self.update_scratch(wanted, |scratch| scratch.state = state);
                 std::future::pending::<()>().await;
             };
             tokio::select! {
                 biased;
-                () = self.watch_scratch(at) => {}
-                () = self.hold_expiry(at) => {}
+                () = self.watch_scratch(wanted) => {}
+                () = self.hold_expiry(wanted) => {}
                 () = load => {}
             }
             if let Err(error) = self.run_blocking(move || drop(seed)).await {
@@ -202,11 +202,7 @@ impl Metad {
         }
     }
 
-    async fn load_scratch(&self, at: WallTime, owner: &mut Option<Arc<Seed>>) -> ScratchState {
-        let pin = match self.pin_vendor_backup(at).await {
-            Ok(pin) => pin,
-            Err(error) => return ScratchState::Failed(Err(error)),
-        };
+    async fn load_scratch(&self, wanted: Wanted, owner: &mut Option<Arc<Seed>>) -> ScratchState {
         let has_estimates = self.has_level(RECOVERY_ESTIMATE_LEVEL);
         let mut progress = |done: &Replayed| {
             let bytes = done.full.bytes;
@@ -219,10 +215,21 @@ impl Metad {
                 },
                 None => Preparation::Loading { bytes, segments },
             };
-            self.update_scratch(at, |scratch| scratch.state = ScratchState::Loading(loading));
+            self.update_scratch(wanted, |scratch| scratch.state = ScratchState::Loading(loading));
+        };
+        let at = match wanted {
+            Wanted::At(at) => at,
+            Wanted::OffSite { seed, samples } => {
+                let checked = self.load_off_site(seed, samples, &mut progress).await;
+                return checked.unwrap_or_else(|error| ScratchState::Failed(Err(error)));
+            }
+        };
+        let pin = match self.pin_vendor_backup(at).await {
+            Ok(pin) => pin,
+            Err(error) => return ScratchState::Failed(Err(error)),
         };
         match self
-            .replay_vendor_backup(&pin.holders, at, "recover", &mut progress)
+            .replay_vendor_backup(&pin.holders, Some(at), "recover", &mut progress)
             .await
         {
             Ok((seed, replayed)) => ScratchState::Ready {
@@ -237,19 +244,19 @@ impl Metad {
     }
 
     /// Returns when the database is to be deleted.
-    async fn watch_scratch(&self, at: WallTime) {
-        while let Some(idle) = self.update_scratch(at, |scratch| {
+    async fn watch_scratch(&self, wanted: Wanted) {
+        while let Some(idle) = self.update_scratch(wanted, |scratch| {
             // An operator who has fixed the cause must not get the failure of an interrupted run.
             let has_failed = matches!(scratch.state, ScratchState::Failed(_));
             scratch.used.elapsed() > if has_failed { ACTIVE_TIMEOUT } else { IDLE_TIMEOUT }
         }) {
-            let is_in_use = self.update_scratch(at, |scratch| is_active(scratch)) == Some(true);
+            let is_in_use = self.update_scratch(wanted, |scratch| is_active(scratch)) == Some(true);
             if is_in_use && !self.space().allows_recovery() {
-                self.update_scratch(at, |scratch| scratch.state = failed(NO_SPACE.to_owned()));
+                self.update_scratch(wanted, |scratch| scratch.state = failed(NO_SPACE.to_owned()));
                 return;
             }
             if idle || (!is_in_use && self.space().is_tight()) || self.active_leadership().is_none() {
-                self.scratch.lock().take_if(|scratch| is_taken(scratch, at));
+                self.scratch.lock().take_if(|scratch| is_taken(scratch, wanted));
                 return;
             }
             sleep(POLL_INTERVAL).await;
@@ -257,10 +264,10 @@ impl Metad {
     }
 
     /// Never returns.
-    async fn hold_expiry(&self, at: WallTime) {
+    async fn hold_expiry(&self, wanted: Wanted) {
         let hold = Command::Retained(RetainedCommand::Hold { ttl_ms: HOLD_TTL_MS });
         loop {
-            if self.update_scratch(at, |scratch| is_active(scratch)) != Some(true) {
+            if self.update_scratch(wanted, |scratch| is_active(scratch)) != Some(true) {
                 sleep(POLL_INTERVAL).await;
                 continue;
             }
@@ -276,10 +283,10 @@ fn is_active(scratch: &Scratch) -> bool {
     !scratch.is_finished && scratch.used.elapsed() < ACTIVE_TIMEOUT
 }
 
-fn is_taken(scratch: &Scratch, at: WallTime) -> bool {
-    scratch.at == at && !matches!(scratch.state, ScratchState::Requested)
+fn is_taken(scratch: &Scratch, wanted: Wanted) -> bool {
+    scratch.wanted == wanted && !matches!(scratch.state, ScratchState::Requested)
 }
 
-fn failed(message: String) -> ScratchState {
-    ScratchState::Failed(Ok(RecoveryResponse::Failed(message)))
+pub(super) fn failed(message: String) -> ScratchState {
+    ScratchState::Failed(Ok(message))
 }

@@ -21,6 +21,7 @@ use ullage_protocol::metad::{
     OpenSessionRequest, ProvisionalFat, QueryReply, RenewSessionReply, RenewSessionRequest,
     ReportDamagedRequest, ReserveRequest, ResolveRequest, StatusReply, SubmitReply, SubmitRequest,
 };
+use ullage_protocol::off_site::{CheckRequest, CheckResponse};
 use ullage_protocol::recovery::{RecoveryRequest, RecoveryResponse};
 use ullage_protocol::repair::RepairStatusReply;
 use ullage_protocol::scrub::{ScrubRequest, ScrubResponse};
@@ -77,6 +78,8 @@ pub trait MetadClient: Send + Sync + fmt::Debug {
         fn request_scrub(ScrubRequest) -> ScrubResponse = SCRUB;
         /// Returns the next step of a bucket's recovery.
         fn recovery_page(RecoveryRequest) -> RecoveryResponse = RECOVERY_PAGE;
+        /// Returns the next step of a check of the off-site copy.
+        fn check_off_site(CheckRequest) -> CheckResponse = OFF_SITE_CHECK;
         /// Sends request records, and returns the traces to record for.
         fn report_traces(TraceReport) -> OpenTraces = TRACE_REPORT;
         /// Opens or continues a trace.

@@ -25,6 +25,7 @@ pub mod lifecycle;
 pub mod lock;
 mod move_controls;
 mod multipart;
+pub mod off_site;
 mod operators;
 pub mod outbox;
 mod parts;

@@ -29,6 +29,7 @@ use ullage_protocol::metad::{
     ProvisionalFat, QueryReply, RenewSessionReply, RenewSessionRequest, ReportDamagedRequest, ReserveRequest,
     ResolveRequest, StatusReply, SubmitReply, SubmitRequest,
 };
+use ullage_protocol::off_site::{CheckRequest, CheckResponse};
 use ullage_protocol::recovery::{RecoveryRequest, RecoveryResponse};
 use ullage_protocol::repair::RepairStatusReply;
 use ullage_protocol::routes;
@@ -208,6 +209,10 @@ impl MetadClient for Metad {
 
     fn recovery_page(&self, request: RecoveryRequest) -> MetadFuture<'_, RecoveryResponse> {
         self.service.recovery_page(request)
+    }
+
+    fn check_off_site(&self, request: CheckRequest) -> MetadFuture<'_, CheckResponse> {
+        self.service.check_off_site(request)
     }
 
     fn request_scrub(&self, request: ScrubRequest) -> MetadFuture<'_, ScrubResponse> {

@@ -9,6 +9,7 @@
 //! If a copy that the point may need is lost, the point is *withdrawn*. It never becomes valid again, but the next round includes the
 //! repair. Until then it still retains its data, so that a restore returns as much as possible.
 
+pub mod check;
 pub mod queue;
 
 use crate::cluster_time::{ClusterTime, WallTime};

@@ -12,6 +12,7 @@ use ullage_gateway_core::cluster::session::ClusterView;
 use ullage_model::admin::AdminCommand;
 use ullage_model::admin::class_update::ClassChange;
 use ullage_model::fat::layout::Layout;
+use ullage_model::fat::off_site::OffSiteCommand;
 use ullage_model::fat::placement;
 use ullage_model::fat::rows::{ClassRow, VendorRow, VendorState};
 use ullage_model::levels::{ERASURE_LEVEL, TRUST_LEVEL};
@@ -27,7 +28,9 @@ pub(super) const HANDLERS: &[Handler] = &[
 async fn list(call: &Call, _: ListClasses) -> Result<Vec<Class>> {
     let rows = call.store.classes().await?;
     let view = call.store.view();
+    let off_site = call.store.off_site().await?.classes;
     let class = |row: ClassRow| Class {
+        off_site: off_site.contains(&row.name),
         written_as: narrowed(&row, &view),
         ..row.into()
     };
@@ -80,11 +83,18 @@ async fn set(call: &Call, SetClass { name, body: rule }: SetClass) -> Result<Cla
     }
     let rows = call.store.classes().await?;
     let set = rows.into_iter().find(|known| known.name == row.name);
-    Ok(set.unwrap_or(row).into())
+    with_off_site(call, set.unwrap_or(row)).await
+}
+
+async fn with_off_site(call: &Call, row: ClassRow) -> Result<Class> {
+    Ok(Class {
+        off_site: call.store.off_site().await?.classes.contains(&row.name),
+        ..row.into()
+    })
 }
 
 async fn update(call: &Call, UpdateClass { name, body }: UpdateClass) -> Result<Class> {
-    let redundancy = body.redundancy()?;
+    let (redundancy, off_site) = (body.redundancy()?, body.off_site);
     let mut changes = body.changes()?;
     if let Some(redundancy) = redundancy {
         check_format_level(call, redundancy).await?;
@@ -95,15 +105,20 @@ async fn update(call: &Call, UpdateClass { name, body }: UpdateClass) -> Result<
             changes.push(ClassChange::WriteQuorum(None));
         }
     }
+    if !changes.is_empty() {
     let line = AuditLine::new(|outcome| {
         info!(target: AUDIT, user = call.name, class = name, ?changes, outcome, "class update");
     });
     let command = AdminCommand::UpdateClass(name.clone(), changes.clone());
     let updated = async { Ok(call.store.administer(command).await?) };
     line.during(updated, |error: &AdminError| error.code).await?;
+    }
+    if let Some(is_covered) = off_site {
+        super::off_site::change(call, OffSiteCommand::SetClass(name.clone(), is_covered)).await?;
+    }
     let row = call.store.class(&name).await?;
     let deleted = || AdminError::not_found(format!("class {name} was deleted after this update"));
-    row.map(Class::from).ok_or_else(deleted)
+    with_off_site(call, row.ok_or_else(deleted)?).await
 }
 
 /// Rejects erasure coding in a cluster whose upgrade has not been finalized.

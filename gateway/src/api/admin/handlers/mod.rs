@@ -16,6 +16,7 @@ mod imports;
 mod lost_objects;
 mod members;
 mod moves;
+mod off_site;
 mod objects;
 mod own_objects;
 mod point_in_time;
@@ -63,6 +64,7 @@ const FAMILIES: &[&[Handler]] = &[
     recovery::HANDLERS,
     scrubs::HANDLERS,
     deletion_delay::HANDLERS,
+    off_site::HANDLERS,
     secret::HANDLERS,
     settlement::HANDLERS,
     status::HANDLERS,

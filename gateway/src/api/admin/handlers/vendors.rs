@@ -7,12 +7,16 @@ use futures::StreamExt as _;
 use ullage_admin_api::vendors::{
     Invitation, InviteVendor, ListVendors, RevokeVendor, RevokedVendor, Vendor, VendorReports,
 };
+use ullage_model::fat::off_site::OffSiteCommand;
 use ullage_model::fat::rows::{Terms, VendorState};
 use ullage_model::limits::{INVITE_MS_MAX, VENDORS_MAX_BEFORE_LEVEL_7};
-use ullage_protocol::enrol::INVITE_MS_DEFAULT;
+use ullage_protocol::enrol::{INVITE_MS_DEFAULT, JoinToken};
 
 /// Maximum number of vendors that are queried concurrently for their device paths.
 const CONCURRENT_VENDOR_QUERIES: usize = 32;
+const NOT_OFF_SITE: &str = "This vendor will be used like one more of your own disks. It gets single shards, which are no second copy, reads \
+    and writes wait for its link, and the store tolerates fewer failures while it is off. For a copy that survives the loss of \
+    this server, create an invitation with `--off-site` instead.";
 
 pub(super) const HANDLERS: &[Handler] = &[
     handler!(ListVendors => list),
@@ -67,10 +71,19 @@ async fn invite(call: &Call, InviteVendor { body: new }: InviteVendor) -> Result
         probation_audits: new.probation_audits,
     };
     let reply = Box::pin(call.store.invite_with(ttl_ms, terms.clone())).await?;
+    let view = call.store.view();
+    let mut warnings = invitation::warnings(&reply, view.format_level);
+    // The token is returned only after this, so that no vendor can join without the role.
+    if new.off_site {
+        let digest = JoinToken::digest_of(&reply.token.secret);
+        call.store.change_off_site(OffSiteCommand::Invite(digest)).await?;
+    } else if terms.owner.is_some() && view.vendors.values().any(|it| it.row.characteristics.disk().is_some()) {
+        warnings.push(NOT_OFF_SITE.to_owned());
+    }
     Ok(Invitation {
         token: reply.token.to_text(),
         addresses: invitation::addresses(&reply),
-        warnings: invitation::warnings(&reply, call.store.view().format_level),
+        warnings,
         life_ms: ttl_ms,
         owner: terms.owner,
         probation_audits: terms.probation_audits,
