@@ -9,6 +9,7 @@
 //!   consist of [`daemon`]s that can be started, killed and restarted.
 //! - [`nodes`] runs `ullage node`, and [`disks`] gives each node mounts that can die, hang and be replaced.
 //! - [`single_server`] runs one node with four disks and default settings, which is what clients are tested against.
+//! - [`friend`] runs `ullage vendor join` and `run`, as the owner of an offered disk does.
 //! - [`http1`], [`credentials`] and [`s3`] are the client. It is hand-written so that a test can send
 //!   requests that no library would (half a body, a bad signature, a key named `..`) and so that the load
 //!   generator is cheap.
@@ -36,6 +37,7 @@ pub mod daemon;
 pub mod damage;
 pub mod disks;
 pub mod faults;
+pub mod friend;
 pub mod history;
 pub mod http1;
 pub mod latencies;

@@ -10,7 +10,7 @@ use crate::nodes::{ADMIN_PORT, NODE_PORT, Nodes, S3_PORT};
 use crate::s3::{DEFAULT_REGION, S3};
 use crate::settle;
 use anyhow::ensure;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
 const DISKS: usize = 4;
@@ -86,6 +86,48 @@ impl SingleServer {
         self.daemon_mut().spawn(command)
     }
 
+    /// Kills the process, deletes everything except the secret file, and starts it with empty disks at a new address, without
+    /// waiting for it. `flags`, such as `--restore-from=vendors`, are added to the command line.
+    pub fn replace_at_new_address(&mut self, flags: &[&str]) -> anyhow::Result<()> {
+        let ip = self.nodes.ip(self.ip().octets()[3] + 1);
+        let admin = self.admin();
+        let machine = &mut self.nodes.machines[0];
+        if machine.daemon.is_started() {
+            machine.daemon.kill()?;
+        }
+        std::fs::remove_dir_all(&machine.data)?;
+        for argument in &mut machine.arguments {
+            if let Some(disk) = argument.strip_prefix("--disk=") {
+                std::fs::remove_dir_all(disk)?;
+                std::fs::create_dir(disk)?;
+                // A restore does not use a directory that is not a mount point without this.
+                admin.run(&["disk", "init", disk])?;
+            } else if argument.starts_with("--address=") {
+                *argument = format!("--address={ip}:{NODE_PORT}");
+            }
+        }
+        machine.arguments.extend(flags.iter().copied().map(str::to_owned));
+        machine.ip = ip;
+        machine.daemon.set_health((ip, ADMIN_PORT).into());
+        self.spawn()
+    }
+
+    fn ip(&self) -> Ipv4Addr {
+        self.nodes.machines[0].ip
+    }
+
+    /// Returns the address in `--address`.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        (self.ip(), NODE_PORT).into()
+    }
+
+    /// Returns an IP address that is reserved for this test, for another machine. Each `number` below 100 gives a different one.
+    #[must_use]
+    pub fn spare_ip(&self, number: u8) -> Ipv4Addr {
+        self.nodes.ip(100 + number)
+    }
+
     #[must_use]
     pub fn daemon(&self) -> &Daemon {
         &self.nodes.machines[0].daemon
@@ -114,12 +156,12 @@ impl SingleServer {
 
     #[must_use]
     pub fn s3_address(&self) -> SocketAddr {
-        (self.nodes.ip(1), S3_PORT).into()
+        (self.ip(), S3_PORT).into()
     }
 
     #[must_use]
     pub fn admin_address(&self) -> SocketAddr {
-        (self.nodes.ip(1), ADMIN_PORT).into()
+        (self.ip(), ADMIN_PORT).into()
     }
 
     /// Returns an S3 client with the root credentials and its own connections.
@@ -147,7 +189,7 @@ impl SingleServer {
 
     /// Fetches the metadata service's `/metrics` page. [`Daemon::metrics`] fetches the gateway's.
     pub async fn metad_metrics(&self) -> anyhow::Result<String> {
-        let (status, page) = http_get((self.nodes.ip(1), METAD_ADMIN_PORT).into(), "/metrics").await?;
+        let (status, page) = http_get((self.ip(), METAD_ADMIN_PORT).into(), "/metrics").await?;
         ensure!(
             status == 200,
             "/metrics of the metadata service returned {status}"

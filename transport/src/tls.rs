@@ -77,7 +77,7 @@ pub(crate) fn handshake_failure(error: &std::io::Error) -> String {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
     match cause {
         Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
-            "the server's certificate was not issued by this cluster's CA; check that the cluster secrets are the same, or set `cluster_ca` on a vendor that has missed a rotation of the secret".to_owned()
+            "the server's certificate was not issued by this cluster's CA, so the address may belong to another cluster; check the address and that the cluster secrets are the same, or set `cluster_ca` (--cluster-ca) on a vendor that has missed a rotation of the secret".to_owned()
         }
         _ => format!("TLS handshake failed: {error}"),
     }

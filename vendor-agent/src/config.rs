@@ -141,6 +141,8 @@ settings! {
         pub cluster: Option<ClusterId>,
         /// Set if the vendor is one disk of a node. It then has exactly one device.
         pub disk: Option<Disk>,
+        /// The HOST:PORT at which the owner reaches a metadata node. It replaces the stored addresses and those in the token.
+        pub cluster_address: Option<String>,
     }
 }
 

@@ -511,13 +511,15 @@ impl Heartbeats {
         self.membership
             .services
             .set_revoked(std::mem::take(&mut reply.revoked));
+        let (services, chosen) = (&self.membership.services, self.config.cluster_address.as_deref());
         if let Some(directory) = reply.directory.take() {
             self.peers.set_addresses(&directory.vendors);
-            self.metad.set_addresses(&directory.metad);
-            self.membership.services.set_directory(directory);
+            services.set_directory(directory);
+            self.metad
+                .set_addresses(&services.redirect(services.metad(), chosen));
         }
-        self.peers
-            .set_gateways(std::mem::take(&mut reply.gateways.addresses));
+        let gateways = std::mem::take(&mut reply.gateways.addresses);
+        self.peers.set_gateways(services.redirect(gateways, chosen));
         if reply.scrubs.request > 0 && reply.lost_chunks > 0 {
             self.maintenance.lost_devices.search_all(reply.scrubs.request);
         }

@@ -198,7 +198,7 @@ impl Restoring<'_> {
                 let responded = responses.lock().inventories.len();
                 tracing::warn!(
                     target: LOG_TARGET, responded,
-                    "no vendor has offered a backup that this cluster secret opens; check the secret, and start the vendors with this node's address in their `metad` setting"
+                    "no vendor has offered a backup that this cluster secret opens; check the secret. If this node's address is new, restart each vendor with it: `ullage vendor run DIRECTORY --cluster-address HOST:PORT`, or `ullage vendor-agent` with --metad HOST:PORT"
                 );
             }
             sleep(POLL_INTERVAL).await;

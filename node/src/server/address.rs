@@ -9,7 +9,7 @@ const DEFAULT_PORT: u16 = 9310;
 /// Leaves space for every offset.
 const PORT_MAX: u16 = 65_000;
 
-pub(super) const METAD: u16 = 0;
+pub(crate) const METAD: u16 = 0;
 pub(super) const METAD_HEALTH: u16 = 1;
 pub(super) const VENDOR: u16 = 10;
 pub(super) const VENDOR_HEALTH: u16 = 11;
@@ -19,7 +19,7 @@ pub(super) const VENDOR_PORT: u16 = 20;
 pub(super) const STANDALONE_VENDORS: u16 = 90;
 
 #[derive(Clone, Debug)]
-pub(super) struct NodeAddress {
+pub(crate) struct NodeAddress {
     /// A name or an IP address, without brackets.
     host: String,
     port: u16,
@@ -27,7 +27,7 @@ pub(super) struct NodeAddress {
 
 impl NodeAddress {
     /// Parses `HOST` or `HOST:PORT`. `flag` is used in the error.
-    pub(super) fn parse(flag: &str, text: &str) -> Result<Self, BadConfiguration> {
+    pub(crate) fn parse(flag: &str, text: &str) -> Result<Self, BadConfiguration> {
         let invalid = |reason: &str| BadConfiguration(format!("{flag} {text}: {reason}"));
         let text = address::parse_tls(text.trim()).map_err(|reason| invalid(&reason))?;
         let (host, port) = match text.rsplit_once(':') {
@@ -60,7 +60,7 @@ impl NodeAddress {
     }
 
     /// Returns HOST:PORT of the service at `offset`.
-    pub(super) fn of(&self, offset: u16) -> String {
+    pub(crate) fn of(&self, offset: u16) -> String {
         self.with_port(self.port + offset)
     }
 

@@ -7,7 +7,7 @@
 //! [`Checked::open`] locks and prepares the data directory. [`Node::run`] starts all services at once, because each waits for the others
 //! anyway. A damaged metadata replica does not stop the node: it is rebuilt while the other services keep running.
 
-mod address;
+pub(crate) mod address;
 mod cluster_ca;
 mod disk_setting;
 mod disks;

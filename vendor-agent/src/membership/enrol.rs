@@ -143,13 +143,11 @@ impl EnrolmentState {
         };
         let from_token = token.iter().flat_map(|token| &token.metad);
         let from_stored = stored.iter().flat_map(|stored| &stored.metad);
-        let addresses = config
-            .metad
-            .iter()
-            .chain(from_stored)
-            .chain(from_token)
-            .cloned()
-            .collect();
+        let known = config.metad.iter().chain(from_stored).chain(from_token);
+        let addresses = match &config.cluster_address {
+            Some(chosen) => vec![chosen.clone()],
+            None => known.cloned().collect(),
+        };
         // A restored cluster may not know this vendor's key, so a token from the new CA is still needed.
         let token = token.filter(|token| stored.is_none() || missed.is_none_or(|ca| ca.0 == token.authority));
         let credentials = stored

@@ -29,6 +29,20 @@ impl KnownServices {
         self.metad.lock().clone()
     }
 
+    /// Moves the `advertised` addresses on the host of the only metadata node to the owner's `chosen` address for that node, because
+    /// a server behind a router may advertise its LAN address. The ports keep their distance. One address cannot replace those
+    /// of several metadata nodes, so they remain as advertised.
+    pub(crate) fn redirect(&self, mut advertised: Vec<String>, chosen: Option<&str>) -> Vec<String> {
+        if let (Some(chosen), [metad]) = (chosen, self.metad.lock().as_slice()) {
+            for address in &mut advertised {
+                if let Some(moved) = move_address(address, metad, chosen) {
+                    *address = moved;
+                }
+            }
+        }
+        advertised
+    }
+
     /// Returns the revision of the last directory that was passed to the clients, or 0 before the first.
     pub(crate) fn revision(&self) -> u64 {
         self.revision.load(Ordering::Relaxed)
@@ -40,5 +54,49 @@ impl KnownServices {
 
     pub(crate) fn is_revoked(&self, vendor: VendorId) -> bool {
         self.revoked.lock().contains(&vendor)
+    }
+}
+
+/// Returns `None` if `address` is not on the host of `from`.
+fn move_address(address: &str, from: &str, to: &str) -> Option<String> {
+    let [address, from, to] = [address, from, to].map(|it| it.rsplit_once(':'));
+    let ((host, port), (from_host, from_port), (to_host, to_port)) = (address?, from?, to?);
+    let [port, from_port, to_port] = [port, from_port, to_port].map(|it| it.parse::<u16>().ok());
+    let port = port?.wrapping_sub(from_port?).wrapping_add(to_port?);
+    (host == from_host).then(|| format!("{to_host}:{port}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::KnownServices;
+
+    fn redirect(metad: &[&str], chosen: Option<&str>) -> Vec<String> {
+        let services = KnownServices::default();
+        *services.metad.lock() = metad.iter().map(|it| (*it).to_owned()).collect();
+        let advertised = ["lan:9310", "lan:9330", "lan:443", "other:9330"];
+        services.redirect(advertised.map(str::to_owned).to_vec(), chosen)
+    }
+
+    #[test]
+    fn redirects_only_the_host_of_a_single_metadata_node() {
+        assert_eq!(
+            redirect(&["lan:9310"], Some("home:9310")),
+            ["home:9310", "home:9330", "home:443", "other:9330"]
+        );
+        assert_eq!(
+            redirect(&["lan:9310"], Some("[fd00::1]:10310")),
+            [
+                "[fd00::1]:10310",
+                "[fd00::1]:10330",
+                "[fd00::1]:1443",
+                "other:9330"
+            ]
+        );
+        let unchanged = ["lan:9310", "lan:9330", "lan:443", "other:9330"];
+        assert_eq!(redirect(&["lan:9310"], None), unchanged);
+        assert_eq!(
+            redirect(&["lan:9310", "other:9310"], Some("home:9310")),
+            unchanged
+        );
     }
 }

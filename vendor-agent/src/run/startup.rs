@@ -91,7 +91,9 @@ pub(super) async fn enrol_and_open(
         extended = extending => (extended, None),
     };
     if let Some(enrolled) = new {
-        addresses.extend(enrolled.reply.metad.iter().cloned());
+        if config.cluster_address.is_none() {
+            addresses.extend(enrolled.reply.metad.iter().cloned());
+        }
         data_dir = workers
             .blocking(move || persist_enrolment(data_dir, &enrolled))
             .await??;

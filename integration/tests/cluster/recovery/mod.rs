@@ -6,6 +6,7 @@ mod deletion_delay;
 mod expired_certificates;
 mod histories;
 mod in_place;
+mod new_address;
 mod nodes;
 mod restore;
 mod skipped_objects;

@@ -1,0 +1,93 @@
+//! Runs the vendor of another owner, who offers a disk with `ullage vendor join` and `run`.
+
+use crate::daemon::{Daemon, output_within, ready_deadline, ullage};
+use crate::{faults, settle};
+use anyhow::{Context as _, ensure};
+use serde_json::Value;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::process::Command;
+use tempfile::TempDir;
+
+const LISTEN_PORT: u16 = 19340;
+const HEALTH_PORT: u16 = 19341;
+/// Nothing listens here.
+const CLOSED_PORT: u16 = 19342;
+
+pub struct Friend {
+    // Declared first, so that the process is killed before the directory is deleted.
+    pub daemon: Daemon,
+    /// The DIRECTORY argument of the commands.
+    pub disk: PathBuf,
+    /// The length of the log when the agent was last started.
+    log_start: usize,
+    directory: TempDir,
+}
+
+impl Friend {
+    /// Joins with `name` as the name and zone, and waits until the agent offers its space. As behind NAT, the agent finds that the
+    /// gateways cannot reach it, and becomes outbound-only.
+    pub async fn join(name: &str, ip: Ipv4Addr, token: &str, flags: &[&str]) -> anyhow::Result<Self> {
+        let directory = tempfile::Builder::new().prefix("ullage-friend-").tempdir()?;
+        let health = SocketAddr::from((ip, HEALTH_PORT));
+        let mut friend = Self {
+            daemon: Daemon::new(name.to_owned(), directory.path().join("log"), health),
+            disk: directory.path().join("disk"),
+            log_start: 0,
+            directory,
+        };
+        let mut command = friend.command(&["join", token])?;
+        command.args(["--name", name, "--zone", name]).args(flags).args([
+            format!("--listen={ip}:{LISTEN_PORT}"),
+            format!("--advertise={ip}:{CLOSED_PORT}"),
+            format!("--admin-listen={health}"),
+        ]);
+        friend.daemon.spawn(command)?;
+        friend.wait_for_output("Offering").await?;
+        Ok(friend)
+    }
+
+    /// Returns `ullage vendor ARGUMENTS DIRECTORY`.
+    pub fn command(&self, arguments: &[&str]) -> anyhow::Result<Command> {
+        let mut command = ullage(&[])?;
+        command.arg("vendor").args(arguments).arg(&self.disk);
+        Ok(command)
+    }
+
+    /// Kills the agent if it is running, and starts `ullage vendor run` with `flags`, without waiting for it.
+    pub fn run(&mut self, flags: &[&str]) -> anyhow::Result<()> {
+        if self.daemon.is_started() {
+            self.daemon.kill()?;
+        }
+        self.log_start = self.daemon.log()?.len();
+        self.daemon.spawn(self.command(&[&["run"], flags].concat())?)
+    }
+
+    /// Moves the directory of the stopped agent. The files get new inodes, as on another machine.
+    pub fn move_disk(&mut self, name: &str) -> anyhow::Result<()> {
+        let moved = self.directory.path().join(name);
+        faults::run(Command::new("cp").arg("-a").arg(&self.disk).arg(&moved))?;
+        Ok(std::fs::remove_dir_all(std::mem::replace(&mut self.disk, moved))?)
+    }
+
+    /// Waits until the agent has printed `text` since its last start, and returns that line.
+    pub async fn wait_for_output(&self, text: &str) -> anyhow::Result<String> {
+        settle::until(ready_deadline(), async || {
+            let log = self.daemon.log()?.split_off(self.log_start);
+            let line = log.lines().find(|line| line.contains(text)).map(str::to_owned);
+            line.with_context(|| format!("no {text:?} in:\n{log}"))
+        })
+        .await
+    }
+
+    /// Waits until the output of `ullage vendor status --json` is current and satisfies `predicate`, and returns it.
+    pub async fn wait_for_status(&self, predicate: impl Fn(&Value) -> bool) -> anyhow::Result<Value> {
+        settle::until(settle::deadline(), async || {
+            let output = output_within(&mut self.command(&["status", "--json"])?, ready_deadline())?;
+            let status = serde_json::from_slice(&output.stdout).with_context(|| format!("{output:?}"))?;
+            ensure!(output.status.success() && predicate(&status), "{status:#}");
+            Ok(status)
+        })
+        .await
+    }
+}
