@@ -21,6 +21,7 @@ pub struct Friend {
     pub disk: PathBuf,
     /// The length of the log when the agent was last started.
     log_start: usize,
+    wrapper: Vec<String>,
     directory: TempDir,
 }
 
@@ -28,12 +29,18 @@ impl Friend {
     /// Joins with `name` as the name and zone, and waits until the agent offers its space. As behind NAT, the agent finds that the
     /// gateways cannot reach it, and becomes outbound-only.
     pub async fn join(name: &str, ip: Ipv4Addr, token: &str, flags: &[&str]) -> anyhow::Result<Self> {
+        Self::join_inside(Vec::new(), name, ip, token, flags).await
+    }
+
+    /// As [`Friend::join`], but all commands run inside `wrapper`, such as `ip netns exec`.
+    pub async fn join_inside(wrapper: Vec<String>, name: &str, ip: Ipv4Addr, token: &str, flags: &[&str]) -> anyhow::Result<Self> {
         let directory = tempfile::Builder::new().prefix("ullage-friend-").tempdir()?;
         let health = SocketAddr::from((ip, HEALTH_PORT));
         let mut friend = Self {
             daemon: Daemon::new(name.to_owned(), directory.path().join("log"), health),
             disk: directory.path().join("disk"),
             log_start: 0,
+            wrapper,
             directory,
         };
         let mut command = friend.command(&["join", token])?;
@@ -49,7 +56,7 @@ impl Friend {
 
     /// Returns `ullage vendor ARGUMENTS DIRECTORY`.
     pub fn command(&self, arguments: &[&str]) -> anyhow::Result<Command> {
-        let mut command = ullage(&[])?;
+        let mut command = ullage(&self.wrapper)?;
         command.arg("vendor").args(arguments).arg(&self.disk);
         Ok(command)
     }

@@ -4,6 +4,7 @@
 mod limits;
 mod links;
 mod nat;
+mod off_site;
 mod outbound;
 mod owner;
 mod reads;

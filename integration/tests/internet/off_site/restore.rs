@@ -1,0 +1,188 @@
+//! Only the secret file and the friends are left.
+
+use super::{BUCKET, Home, MIB, NAMES, STANDSTILL, content, now_ms};
+use anyhow::{Context as _, ensure};
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::process::Stdio;
+use ullage_integration::clients::Client;
+use ullage_integration::content::Content;
+use ullage_integration::daemon::ready_deadline;
+use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
+use ullage_integration::s3::S3;
+use ullage_integration::{seed, settle};
+
+const DELETION_DELAY_MS: u64 = 2000;
+
+/// The state of the bucket after each operation, with the time of its acknowledgement.
+struct Journal {
+    seed: u64,
+    states: Vec<(u64, BTreeMap<String, Content>)>,
+}
+
+impl Journal {
+    /// Creates, overwrites or deletes one of a few objects.
+    async fn step(&mut self, s3: &S3) -> anyhow::Result<()> {
+        let number = self.states.len();
+        let mut state = self.states.last().map(|(_, state)| state.clone()).unwrap_or_default();
+        let key = format!("key-{}", number % 7);
+        if number % 5 == 4 {
+            s3.delete(BUCKET, &key).await?;
+            state.remove(&key);
+        } else {
+            let content = Content::new(self.seed, &number.to_string(), [100, 40_000, 300_000][number % 3]);
+            s3.put(BUCKET, &key, Body::Content(content)).await?;
+            state.insert(key, content);
+        }
+        self.states.push((now_ms()?, state));
+        Ok(())
+    }
+
+    /// Checks that the bucket has a state from between the last operation before `from` and the first one after `to`.
+    async fn check(&self, s3: &S3, from: u64, to: u64) -> anyhow::Result<()> {
+        let mut found = BTreeMap::new();
+        for key in s3.list_keys(BUCKET, "").await? {
+            let bytes = s3.get(BUCKET, &key).await?.body.clone();
+            found.insert(key, bytes.to_vec());
+        }
+        let first = self.states.iter().rposition(|(time, _)| *time < from).context("nothing was announced")?;
+        let last = self.states.iter().position(|(time, _)| *time > to).context("there was no backlog")?;
+        let is_found = |state: &BTreeMap<String, Content>| {
+            found == state.iter().map(|(key, content)| (key.clone(), content.to_vec())).collect()
+        };
+        let restored = self.states.iter().rposition(|(_, state)| is_found(state));
+        println!("restored the state after operation {restored:?} of {}", self.states.len());
+        ensure!(restored.is_some_and(|it| (first..=last).contains(&it)), "expected {first} to {last}");
+        Ok(())
+    }
+}
+
+fn write_tree(work: &Path, seed: u64, name: &str) -> anyhow::Result<()> {
+    std::fs::create_dir_all(work.join("tree"))?;
+    let mut bytes = vec![0; 6 * MIB as usize];
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(&seed.to_be_bytes()).update(name.as_bytes()).finalize_xof().fill(&mut bytes);
+    Ok(std::fs::write(work.join("tree/file"), bytes)?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn server_that_is_destroyed_during_a_prune_returns_to_the_announced_time() -> anyhow::Result<()> {
+    const TEST: &str = "server_that_is_destroyed_during_a_prune_returns_to_the_announced_time";
+    let seed = seed::announce(TEST);
+    let Some(mut home) = Home::start("1GiB", &[]).await? else {
+        return Ok(());
+    };
+    let (s3, work) = (home.s3(), tempfile::tempdir()?);
+    let Some(restic) = Client::for_address(TEST, "restic", s3.address(), s3.credentials()) else {
+        return Ok(());
+    };
+    let restic = restic
+        .with_env("RESTIC_REPOSITORY", &format!("s3:http://{}/restic", s3.address()))
+        .with_env("RESTIC_PASSWORD", "cellar");
+    let run = |arguments: &[&str]| restic.run(work.path(), &[&["--no-cache"], arguments].concat());
+    home.admin().run(&["deletion-delay", "set", &format!("{DELETION_DELAY_MS}ms")])?;
+    run(&["init"])?;
+    write_tree(work.path(), seed, "first")?;
+    run(&["backup", "tree"])?;
+
+    // The announced time falls between two operations of a running client.
+    let (mut journal, backed_up) = (Journal { seed, states: Vec::new() }, now_ms()?);
+    journal.step(&s3).await?;
+    let begun = now_ms()?;
+    settle::until(settle::deadline(), async || {
+        journal.step(&s3).await?;
+        ensure!(home.status().await?.safe_until_ms > Some(begun.max(backed_up)));
+        Ok(())
+    })
+    .await?;
+    home.limit(STANDSTILL)?;
+    write_tree(work.path(), seed, "second")?;
+    run(&["backup", "tree"])?;
+    run(&["forget", "--keep-last=1", "--prune"])?;
+    let pruned = now_ms()?;
+    settle::until(settle::deadline(), async || {
+        journal.step(&s3).await?;
+        ensure!(now_ms()? > pruned + 5 * DELETION_DELAY_MS);
+        Ok(())
+    })
+    .await?;
+    write_tree(work.path(), seed, "third")?;
+    run(&["backup", "tree"])?;
+    let mut prune = restic.command(work.path(), &["--no-cache", "forget", "--keep-last=1", "--prune"]);
+    let mut prune = prune.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+    let locked = settle::until(settle::deadline(), async || {
+        ensure!(!s3.list_keys("restic", "locks/").await?.is_empty() || prune.try_wait()?.is_some());
+        Ok(())
+    });
+    locked.await?;
+    let status = home.status().await?;
+    let announced = status.safe_until_ms.context("nothing is announced")?;
+    ensure!(announced < pruned && status.behind_ms > DELETION_DELAY_MS, "{status:#?}");
+    let address = home.destroy_and_restore(&[])?;
+    prune.kill()?;
+    prune.wait()?;
+
+    // Either friend may have the newest metadata, and each has half of the chunks.
+    home.friends[0].run(&["--cluster-address", &address])?;
+    let waiting = home.store.wait_for_log(0, "waiting for all friends").await?;
+    ensure!(waiting.contains(NAMES[1]) && !waiting.contains(NAMES[0]), "{waiting}");
+    let before = home.traffic()?.0;
+    home.friends[1].run(&["--cluster-address", &address])?;
+    home.store.machine(0).daemon.wait_ready(ready_deadline()).await?;
+    let s3 = home.s3();
+    // The time is taken just before the command that fixes the state is proposed.
+    settle::during(Fault::Restore, settle::deadline(), async || journal.check(&s3, announced, announced + 2000).await).await?;
+    run(&["--no-lock", "check", "--read-data"])?;
+    run(&["--no-lock", "restore", "--target=restored", "latest"])?;
+    write_tree(work.path(), seed, "first")?;
+    ensure!(std::fs::read(work.path().join("restored/tree/file"))? == std::fs::read(work.path().join("tree/file"))?);
+
+    println!("{}", home.admin().run(&["status"])?);
+    home.limit("none")?;
+    home.admin().wait_until_replicated(settle::deadline()).await?;
+    home.admin().wait_until_healthy(settle::deadline()).await?;
+    home.wait_until_safe().await?;
+    println!("{}", home.admin().run(&["status"])?);
+    let sent = home.traffic()?.0 - before;
+    ensure!(sent < 3 * MIB, "{sent} bytes were sent to the friends again");
+    home.admin().run(&["off-site", "check", "--samples=2"])?;
+    for friend in &mut home.friends {
+        friend.daemon.kill()?;
+    }
+    run(&["--no-lock", "check", "--read-data"])?;
+    journal.check(&s3, announced, announced + 2000).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_without_a_lost_friend_returns_the_rest_and_reports_the_loss() -> anyhow::Result<()> {
+    let Some(mut home) = Home::start_alone(&[("--vendors-dead-ms", "10s")]).await? else {
+        return Ok(());
+    };
+    home.invite(NAMES[0], "256MiB", &["--off-site"]).await?;
+    home.admin().run(&["class", "update", "STANDARD", "--off-site"])?;
+    home.put("kept", MIB).await?;
+    home.wait_until_safe().await?;
+    // The friend with more space gets the next chunk.
+    home.invite(NAMES[1], "1GiB", &["--off-site"]).await?;
+    home.put("lost", MIB).await?;
+    let status = home.wait_until_safe().await?;
+    ensure!(status.friends[1].stored_bytes > 0, "{status:#?}");
+    // This round's predecessor has then had time to reach both friends.
+    home.put("inline", 100).await?;
+    home.wait_until_safe().await?;
+
+    home.friends[1].daemon.kill()?;
+    let address = home.destroy_and_restore(&["--restore-without-friends"])?;
+    home.friends[0].run(&["--cluster-address", &address])?;
+    home.store.machine(0).daemon.wait_ready(ready_deadline()).await?;
+    let s3 = home.s3();
+    settle::during(Fault::Restore, settle::deadline(), async || s3.check(BUCKET, "kept", content("kept", MIB)).await).await?;
+    println!("{}", home.admin().run(&["status"])?);
+    ensure!(!home.admin().status()?.healthy);
+    home.admin().run(&["vendor", "remove", NAMES[1], "--force"])?;
+    home.store.wait_for_finding(0, "data_lost").await?;
+    let lost = home.admin().run(&["fat", "lost"])?;
+    ensure!(lost.contains("lost") && !lost.contains("kept"), "{lost}");
+    Ok(())
+}
