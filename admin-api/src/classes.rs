@@ -114,7 +114,7 @@ impl From<ClassRow> for Class {
             data_shards: row.data_shards,
             parity_shards: Redundancy::of(&row).parity_shards(),
             written_as: None,
- off_site: false,
+            off_site: false,
             name: row.name,
             copies: row.copies,
             least: row.write_quorum,

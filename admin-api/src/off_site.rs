@@ -132,8 +132,13 @@ pub struct OffSiteCheck {
 impl From<Option<OffSiteStatus>> for OffSite {
     fn from(status: Option<OffSiteStatus>) -> Self {
         let Some(status) = status else {
-            let summary = "none; `ullage admin invite vendor --owner NAME --off-site` invites a friend to hold one".to_owned();
-            return Self { summary, ..Self::default() };
+            let summary =
+                "none; `ullage admin invite vendor --owner NAME --off-site` invites a friend to hold one"
+                    .to_owned();
+            return Self {
+                summary,
+                ..Self::default()
+            };
         };
         let summary = summary(&status);
         let friends = status.friends.into_iter().map(|friend| Friend {
@@ -161,7 +166,8 @@ impl From<Option<OffSiteStatus>> for OffSite {
 
 fn summary(status: &OffSiteStatus) -> String {
     if !status.row.is_enabled() {
-        return "no class is kept off-site yet; run `ullage admin class update STANDARD --off-site`".to_owned();
+        return "no class is kept off-site yet; run `ullage admin class update STANDARD --off-site`"
+            .to_owned();
     }
     let promise = match (status.safe_until, status.row.point.map(|point| point.state)) {
         (Some(time), _) => format!("everything up to {} is off-site", to_the_second(time.0)),
@@ -190,11 +196,17 @@ impl OffSite {
         let online = self.friends.iter().filter(|friend| friend.online).count();
         let holders = self.friends.iter().filter(|friend| friend.stored_bytes > 0);
         let proof = match holders.map(|friend| friend.proved_ms).min() {
-            Some(Some(oldest)) => format!("; each has proved since {} that it holds its part", to_the_second(oldest)),
+            Some(Some(oldest)) => format!(
+                "; each has proved since {} that it holds its part",
+                to_the_second(oldest)
+            ),
             Some(None) => "; not all have had a storage audit yet".to_owned(),
             None => String::new(),
         };
-        lines.push(("friends", format!("{online} of {} online{proof}", self.friends.len())));
+        lines.push((
+            "friends",
+            format!("{online} of {} online{proof}", self.friends.len()),
+        ));
         lines
     }
 }

@@ -316,7 +316,7 @@ impl RepairOverview {
             repair_time_left_ms: reply.repair_time_left_ms,
             last_backup: reply.backup.map(timestamp),
             vendor_backup: reply.vendor_backup.map(Into::into),
- off_site: reply.off_site.map(|status| Some(status).into()),
+            off_site: reply.off_site.map(|status| Some(status).into()),
             quarantined_copies: Some(quarantined.copies).filter(|copies| *copies > 0),
             quarantined_bytes: Some(quarantined.bytes).filter(|bytes| *bytes > 0),
             moves: moves.collect(),

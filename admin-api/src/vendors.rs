@@ -277,7 +277,7 @@ impl Vendor {
             version: report.map_or_else(String::new, |it| it.release.clone()),
             leaving: describe_shutdown(report.and_then(|it| it.leaving.as_ref())),
             off_site: row.characteristics.is_off_site(),
- machine: row.characteristics.disk().map(|disk| disk.machine.to_owned()),
+            machine: row.characteristics.disk().map(|disk| disk.machine.to_owned()),
             path: row.characteristics.disk().map(|disk| disk.path.to_owned()),
             rack: row.characteristics.rack_name().to_owned(),
             address: row.characteristics.address,

@@ -33,7 +33,13 @@ impl Friend {
     }
 
     /// As [`Friend::join`], but all commands run inside `wrapper`, such as `ip netns exec`.
-    pub async fn join_inside(wrapper: Vec<String>, name: &str, ip: Ipv4Addr, token: &str, flags: &[&str]) -> anyhow::Result<Self> {
+    pub async fn join_inside(
+        wrapper: Vec<String>,
+        name: &str,
+        ip: Ipv4Addr,
+        token: &str,
+        flags: &[&str],
+    ) -> anyhow::Result<Self> {
         let directory = tempfile::Builder::new().prefix("ullage-friend-").tempdir()?;
         let health = SocketAddr::from((ip, HEALTH_PORT));
         let mut friend = Self {

@@ -51,6 +51,8 @@ mod messages;
 mod move_controls;
 #[path = "golden/namespace.rs"]
 mod namespace;
+#[path = "golden/off_site.rs"]
+mod off_site;
 #[path = "golden/operators.rs"]
 mod operators;
 #[path = "golden/outbox.rs"]

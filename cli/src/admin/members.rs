@@ -217,7 +217,7 @@ pub(super) async fn invite(client: &Client, invitation: &Invitation, out: Printe
         life_ms: Some(u64::try_from(invitation.ttl.as_millis()).unwrap_or(u64::MAX)),
         owner: invitation.owner.clone(),
         probation_audits: invitation.probation,
- off_site: invitation.off_site,
+        off_site: invitation.off_site,
     };
     let response = client.call_raw(&InviteVendor { body }).await?;
     if out.is_json() {

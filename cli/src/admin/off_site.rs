@@ -10,7 +10,8 @@ use anyhow::{bail, ensure};
 use clap::{Args, Subcommand};
 use std::time::Duration;
 use ullage_admin_api::off_site::{
-    AbandonOffSitePoint, CheckOffSite, GetOffSite, OffSite, OffSiteCheckStep, OffSiteLimit, SetOffSiteLimit, to_the_second,
+    AbandonOffSitePoint, CheckOffSite, GetOffSite, OffSite, OffSiteCheckStep, OffSiteLimit, SetOffSiteLimit,
+    to_the_second,
 };
 use ullage_model::units::{count, format_bytes};
 
@@ -60,7 +61,10 @@ pub(super) async fn run(client: &Client, command: &OffSiteCommand, out: Printer)
         }
         OffSiteCommand::Abandon { yes } => {
             if !yes {
-                ensure!(out.is_interactive(), "{ABANDON_WARNING}\nWhat to do: add --yes to accept that");
+                ensure!(
+                    out.is_interactive(),
+                    "{ABANDON_WARNING}\nWhat to do: add --yes to accept that"
+                );
                 print::confirm(ABANDON_WARNING)?;
             }
             client.call_raw(&AbandonOffSitePoint {}).await?
@@ -73,15 +77,26 @@ pub(super) async fn run(client: &Client, command: &OffSiteCommand, out: Printer)
 }
 
 fn paragraphs(status: &OffSite, out: Printer) -> Vec<String> {
-    let mut paragraphs = vec![suggestion::connect(&format!("Off-site copy: {}.", escape::line(&status.summary)))];
+    let mut paragraphs = vec![suggestion::connect(&format!(
+        "Off-site copy: {}.",
+        escape::line(&status.summary)
+    ))];
     if status.classes.is_empty() && status.friends.is_empty() {
         return paragraphs;
     }
     let mut facts = Table::default();
-    let limit = status.limit_bytes_per_second.map(|rate| format!("{}/s", format_bytes(rate)));
+    let limit = status
+        .limit_bytes_per_second
+        .map(|rate| format!("{}/s", format_bytes(rate)));
     facts.push(vec!["classes".cell(), status.classes.cell()]);
-    facts.push(vec!["rate limit".cell(), limit.unwrap_or_else(|| "none".to_owned()).cell()]);
-    facts.push(vec!["metadata sent".cell(), Cell::bytes(status.metadata_sent_bytes)]);
+    facts.push(vec![
+        "rate limit".cell(),
+        limit.unwrap_or_else(|| "none".to_owned()).cell(),
+    ]);
+    facts.push(vec![
+        "metadata sent".cell(),
+        Cell::bytes(status.metadata_sent_bytes),
+    ]);
     let friends = Table::rows(
         &status.friends,
         &[
@@ -98,7 +113,11 @@ fn paragraphs(status: &OffSite, out: Printer) -> Vec<String> {
 }
 
 async fn check(client: &Client, samples: u32, out: Printer) -> anyhow::Result<()> {
-    let mut body = OffSiteCheckStep { seed: u64::from(rand::random::<u32>()), samples, next: 0 };
+    let mut body = OffSiteCheckStep {
+        seed: u64::from(rand::random::<u32>()),
+        samples,
+        next: 0,
+    };
     let mut progress = Progress::new("Checking the off-site copy", Measure::Time);
     let mut problems = Vec::new();
     let mut last = loop {
@@ -112,7 +131,10 @@ async fn check(client: &Client, samples: u32, out: Printer) -> anyhow::Result<()
             progress.set_position_with_note(0, &format!("{} of metadata read", format_bytes(bytes)));
             tokio::time::sleep(POLL_INTERVAL).await;
         } else {
-            progress.set_position_with_note(0, &format!("{} of {} samples read", body.next, step.typed.samples));
+            progress.set_position_with_note(
+                0,
+                &format!("{} of {} samples read", body.next, step.typed.samples),
+            );
         }
     };
     drop(progress);
@@ -129,7 +151,10 @@ async fn check(client: &Client, samples: u32, out: Printer) -> anyhow::Result<()
             count(check.samples, "sample chunk")
         );
         if check.excluded_objects > 0 {
-            text += &format!("It omits {} in classes that are not kept off-site.\n", count(check.excluded_objects, "object"));
+            text += &format!(
+                "It omits {} in classes that are not kept off-site.\n",
+                count(check.excluded_objects, "object")
+            );
         }
         print::paragraphs(&[text])?;
     }

@@ -98,14 +98,22 @@ fn paragraphs(status: &Raw<Status>, numbers: Numbers) -> Vec<String> {
     let repair_status = status.typed.upkeep.as_ref();
     let mut tables = Vec::from_iter(repair_status.into_iter().flat_map(activity_tables));
     if let Some(protection) = repair_status.and_then(|it| it.protection.as_ref()) {
-tables.insert(0, ("Protection", labelled(protection.lines())));
+        tables.insert(0, ("Protection", labelled(protection.lines())));
     }
     if let Some(off_site) = repair_status.and_then(|it| it.off_site.as_ref()) {
         tables.push(("Off-site copy", labelled(off_site.lines())));
     }
     let mut rest = status.json.clone();
     take(&mut rest, "vendor_backup");
-    for shown in ["summary", "findings", "protection", "off_site", "vendors", "moves", "waiting"] {
+    for shown in [
+        "summary",
+        "findings",
+        "protection",
+        "off_site",
+        "vendors",
+        "moves",
+        "waiting",
+    ] {
         take(&mut rest, shown);
     }
     for (title, fields) in GROUPS {
@@ -118,7 +126,7 @@ tables.insert(0, ("Protection", labelled(protection.lines())));
         tables.push((title, table));
     }
     if let Some(backup) = repair_status.and_then(|it| it.vendor_backup.as_ref()) {
-tables.push(("Metadata backup on vendors", labelled(backup.lines())));
+        tables.push(("Metadata backup on vendors", labelled(backup.lines())));
     }
     take(&mut rest, "deleted_data");
     if let Some(deleted) = &status.typed.deleted_data {

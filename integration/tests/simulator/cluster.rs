@@ -1,6 +1,7 @@
 //! The whole-cluster scenario: three metadata nodes, several vendors, and two gateways with their clients. They
 //! are started and killed like real processes.
 
+mod off_site;
 mod storage_checks;
 
 pub use storage_checks::ListedCopy;
@@ -9,12 +10,13 @@ use crate::driver::{Hosts, Scenario};
 use crate::gateway::{self, GatewayHost};
 use crate::history::History;
 use crate::metad::{self, MetadHost};
-use crate::plan::{GATEWAYS, Host, METADS, Plan};
+use crate::plan::{Defect, GATEWAYS, Host, METADS, Plan, Shape};
 use crate::progress::{Milestone, Progress};
 use crate::register::all_rows;
 use crate::stripes;
 use crate::vendor::{self, VendorHost};
 use anyhow::{Context, ensure};
+use std::cell::RefCell;
 use std::path::Path;
 use std::sync::Arc;
 use turmoil::Sim;
@@ -32,6 +34,7 @@ pub struct ClusterScenario {
     plan: Arc<Plan>,
     /// The vendors that have failed permanently.
     dead: Vec<usize>,
+    pub live_blobs: RefCell<off_site::LiveBlobs>,
 }
 
 impl ClusterScenario {
@@ -53,6 +56,7 @@ impl ClusterScenario {
             progress: progress.clone(),
             plan: Arc::clone(&plan),
             dead: Vec::new(),
+            live_blobs: RefCell::default(),
         }
     }
 
@@ -136,6 +140,13 @@ impl Hosts for ClusterScenario {
     fn check_safety(&self) -> anyhow::Result<()> {
         if self.plan.storage.is_some() {
             self.check_damage_is_contained()?;
+        }
+        if let Some((_, metad)) = self.leading_metad().filter(|_| self.plan.shape == Shape::OffSite) {
+            let (index, state) = metad.applied();
+            let overstates = self.plan.defect == Some(Defect::AnnouncesUnsentData);
+            self.live_blobs
+                .borrow_mut()
+                .check(&state.snapshot(), index, overstates)?;
         }
         match self
             .plan

@@ -5,7 +5,8 @@ use crate::history::History;
 use crate::linearizability::{Action, Condition, Value};
 use crate::metad::count_start;
 use crate::network::SimulatedNetwork;
-use crate::plan::{GATEWAYS, Host, Plan, sub_generator};
+use crate::plan::recovery::REPLACEMENTS;
+use crate::plan::{GATEWAYS, Host, Plan, Shape, sub_generator};
 use crate::progress::{Milestone, Phase, Progress};
 use crate::raft::metad_addresses;
 use crate::time::{HostClock, SeededRandomness};
@@ -15,12 +16,13 @@ use anyhow::Context;
 use parking_lot::Mutex;
 use prometheus::Registry;
 use rand::RngCore;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
-use ullage_gateway::{ClusterConnections, Environment, connect};
+use ullage_gateway::{Environment, connect};
 use ullage_gateway_core::cluster::instance::Instance;
 use ullage_gateway_core::cluster::metad_client::MetadClient;
 use ullage_gateway_core::data::settings::{Bucket, bucket_ref};
@@ -30,11 +32,13 @@ use ullage_gateway_core::kek::Kek;
 use ullage_gateway_core::limits::READ_MEMORY;
 use ullage_gateway_core::metrics::Metrics;
 use ullage_model::admin::AdminCommand;
+use ullage_model::admin::class_update::ClassChange;
+use ullage_model::fat::off_site::OffSiteCommand;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::limits::INLINE_BYTES_MAX;
 use ullage_model::namespace::rows::Versioning;
 use ullage_model::rejection::Rejection;
-use ullage_protocol::enrol::{INVITE_MS_DEFAULT, InviteRequest};
+use ullage_protocol::enrol::{INVITE_MS_DEFAULT, JoinToken};
 use ullage_protocol::metad::VendorInfo;
 use ullage_transport::certificate_authority::ClusterSecret;
 use ullage_transport::cluster_cas::ClusterCas;
@@ -148,9 +152,12 @@ pub async fn run(host: GatewayHost) -> anyhow::Result<()> {
         tokio::time::sleep(POLL_INTERVAL).await;
     };
     if host.number == 0 {
-        prepare(&host, &connected, &store).await?;
+        prepare(&host, &store).await?;
         if host.plan.erasure.is_some() {
             tokio::spawn(follow_wanted_layout(host.clone(), store.clone()));
+        }
+        if host.plan.shape == Shape::OffSite {
+            tokio::spawn(invite_replacements(host.clone(), store.clone()));
         }
         if host.plan.disaster().is_some() {
             tokio::spawn(operator::watch_backup(store.clone(), host.progress.clone()));
@@ -196,7 +203,7 @@ fn client(host: &GatewayHost, store: &Store, random: &mut impl RngCore) -> Clien
         store: store.clone(),
         history: host.history.clone(),
         random: sub_generator(random.next_u64(), number as u64),
-        writes_stripes: host.plan.erasure.is_some(),
+        writes_stripes: host.plan.erasure.is_some() || host.plan.has_off_site_stripes(),
     }
 }
 
@@ -266,26 +273,69 @@ async fn store_canaries(host: &GatewayHost, checker: &Client) {
     host.progress.reach(done);
 }
 
-/// Acts as the operator: invites the vendors, waits for them to join, and creates the bucket.
-async fn prepare(host: &GatewayHost, connected: &ClusterConnections, store: &Store) -> anyhow::Result<()> {
-    for vendor in 0..host.plan.shape.vendors() {
+async fn invite(host: &GatewayHost, store: &Store, vendors: Range<usize>) -> anyhow::Result<()> {
+    for vendor in vendors {
         let path = token_path(&host.scratch, vendor);
         while !path.exists() {
-            let invite = InviteRequest {
-                ttl_ms: INVITE_MS_DEFAULT,
+            let invited = async {
+                let token = store.invite(INVITE_MS_DEFAULT).await?.token;
+                if host.plan.is_friend(vendor) {
+                    store
+                        .change_off_site(OffSiteCommand::Invite(JoinToken::digest_of(&token.secret)))
+                        .await?;
+                }
+                Ok::<_, Error>(token)
             };
-            match connected.metad.invite(invite).await {
-                Ok(reply) => std::fs::write(&path, reply.token.to_text()).context("write the join token")?,
+            match invited.await {
+                Ok(token) => std::fs::write(&path, token.to_text()).context("write the join token")?,
                 Err(error) => host.record_failure("cannot invite a vendor", &error),
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
+    Ok(())
+}
+
+async fn invite_replacements(host: GatewayHost, store: Store) {
+    while !host.progress.reached(Milestone::SiteRestored) {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    invite(&host, &store, REPLACEMENTS)
+        .await
+        .expect("invite the new vendors");
+}
+
+/// Keeps the class off-site if the plan has friends. Returns whether the class now matches the plan.
+async fn configure_off_site(host: &GatewayHost, store: &Store) -> bool {
+    let configured = async {
+        if host.plan.has_off_site_stripes() {
+            let changes = vec![
+                ClassChange::Shards { data: 2, parity: 1 },
+                ClassChange::WriteQuorum(None),
+            ];
+            store
+                .administer(AdminCommand::UpdateClass(CLASS.to_owned(), changes))
+                .await?;
+        }
+        store
+            .change_off_site(OffSiteCommand::SetClass(CLASS.to_owned(), true))
+            .await
+    };
+    host.plan.shape != Shape::OffSite
+        || configured
+            .await
+            .inspect_err(|error| host.record_failure("cannot enable the off-site copy", error))
+            .is_ok()
+}
+
+/// Acts as the operator: invites the vendors, waits for them to join, and creates the bucket.
+async fn prepare(host: &GatewayHost, store: &Store) -> anyhow::Result<()> {
+    invite(host, store, 0..host.plan.first_vendors()).await?;
     while !host.progress.reached(Milestone::Prepared) {
         let healthy = |row: &&Arc<VendorInfo>| row.row.state == VendorState::Healthy;
         let view = store.view();
         let vendors = view.vendors.values().filter(healthy).count();
-        if vendors < host.plan.shape.vendors() {
+        if vendors < host.plan.first_vendors() {
             host.record_failure("vendors are missing", &format!("{vendors} are healthy"));
             if let Err(error) = store.refresh().await {
                 host.record_failure("cannot refresh the cluster view", &error);
@@ -297,6 +347,7 @@ async fn prepare(host: &GatewayHost, connected: &ClusterConnections, store: &Sto
                     if let Some(bucket) = bucket(host, store).await
                         && configure_versioning(host, store, &bucket).await
                         && apply_wanted_layout(host, store).await
+                        && configure_off_site(host, store).await
                     {
                         host.progress.reach(Milestone::Prepared);
                     }

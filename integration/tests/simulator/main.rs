@@ -101,7 +101,7 @@ fn one_seed() {
     let shape = std::env::var(process::SHAPE).ok();
     let shape = shape.as_deref().map_or(Some(Shape::Cluster), Shape::from_name);
     let shape = shape.expect(
-        "ULLAGE_SIM_SHAPE must be cluster, erasure, storage, recovery, one-machine, three-machines or raft",
+        "ULLAGE_SIM_SHAPE must be cluster, erasure, storage, recovery, off-site, one-machine, three-machines or raft",
     );
     let defect = std::env::var(process::DEFECT).ok();
     let defect =
@@ -191,7 +191,7 @@ fn run(plan: &Plan, scratch: &Path, verbose: bool) -> anyhow::Result<String> {
             let scenario = MachinesScenario::new(plan, &progress, &history, scratch);
             Driver::new(plan.clone(), progress, history.clone(), scenario, verbose).run_accidents()?;
         }
-        Shape::Cluster | Shape::Erasure | Shape::Storage | Shape::Recovery => {
+        Shape::Cluster | Shape::Erasure | Shape::Storage | Shape::Recovery | Shape::OffSite => {
             let scenario = ClusterScenario::new(plan, &progress, &history, scratch);
             let mut driver = Driver::new(plan.clone(), progress, history.clone(), scenario, verbose);
             match (plan.storage, plan.disaster()) {
@@ -262,6 +262,21 @@ fn recovery_seeds() {
         ci_or_all(DISASTERS.len() as u64, 12),
         REPLAYED_RECOVERY_SEEDS,
     );
+}
+
+/// Everything that was live at the announced time is off-site, and returns after the loss of all metadata and all other vendors.
+#[test]
+fn off_site_seeds() {
+    assert_seeds_pass(Shape::OffSite, ci_or_all(4, 60), 1);
+}
+
+#[test]
+fn detects_announcement_of_unsent_data() {
+    let result = process::run(Shape::OffSite, 1, Some("announces-unsent-data"), false);
+    let failure = result
+        .expect_err("the defect went unnoticed")
+        .report(Shape::OffSite);
+    assert!(failure.contains("but is not off-site"), "{failure}");
 }
 
 /// After combined accidents, a single server serves every acknowledged write, or stops and names a way back.

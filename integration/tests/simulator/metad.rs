@@ -172,6 +172,7 @@ fn settings(host: &MetadHost) -> MetadFile {
         restore_key_file: None,
         restore_after_rotation: false,
         restore_without_peers: false,
+        restore_without_friends: false,
         lifecycle_day_ms: None,
         initial_deletion_delay_ms: Some(host.plan.deletion_delay_ms()),
         metadata_memory: None,

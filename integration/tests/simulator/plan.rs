@@ -53,6 +53,8 @@ pub enum Shape {
     Storage,
     /// All services, with a disaster that the backup on vendors must undo.
     Recovery,
+    /// All services and two friends, with the loss of everything except the friends.
+    OffSite,
     /// One node with disks, which may grow to three.
     OneMachine,
     /// Three nodes with disks.
@@ -65,6 +67,7 @@ impl Shape {
             Self::Raft | Self::OneMachine | Self::ThreeMachines => 0,
             Self::Cluster | Self::Storage | Self::Recovery => 4,
             Self::Erasure => 7,
+            Self::OffSite => recovery::REPLACEMENTS.end,
         }
     }
 
@@ -75,7 +78,7 @@ impl Shape {
         match self {
             Self::Raft => metads.collect(),
             Self::OneMachine | Self::ThreeMachines => (0..=SPARE).map(Host::Machine).collect(),
-            Self::Cluster | Self::Erasure | Self::Storage | Self::Recovery => {
+            Self::Cluster | Self::Erasure | Self::Storage | Self::Recovery | Self::OffSite => {
                 metads.chain(vendors).chain(gateways).collect()
             }
         }
@@ -89,6 +92,7 @@ impl Shape {
             Self::Erasure => "erasure",
             Self::Storage => "storage",
             Self::Recovery => "recovery",
+            Self::OffSite => "off-site",
             Self::OneMachine => "one-machine",
             Self::ThreeMachines => "three-machines",
         }
@@ -102,6 +106,7 @@ impl Shape {
             "erasure" => Some(Self::Erasure),
             "storage" => Some(Self::Storage),
             "recovery" => Some(Self::Recovery),
+            "off-site" => Some(Self::OffSite),
             "one-machine" => Some(Self::OneMachine),
             "three-machines" => Some(Self::ThreeMachines),
             _ => None,
@@ -168,6 +173,8 @@ pub enum Defect {
     ErasesUnlistedCopies,
     /// A restore from vendors omits writes that the backup has confirmed.
     RestoresOlderState,
+    /// The off-site copy announces the present time, instead of that of its last round.
+    AnnouncesUnsentData,
     /// A node considers only the disk of the most recently founded incarnation.
     TrialDiskWins,
     /// A start does not wait for absent disks, and only a mirror can reveal a rollback.
@@ -189,6 +196,7 @@ impl Defect {
             "forgets-witness" => Some(Self::ForgetsWitness),
             "erases-unlisted-copies" => Some(Self::ErasesUnlistedCopies),
             "restores-older-state" => Some(Self::RestoresOlderState),
+            "announces-unsent-data" => Some(Self::AnnouncesUnsentData),
             "trial-disk-wins" => Some(Self::TrialDiskWins),
             "ignores-late-disks" => Some(Self::IgnoresLateDisks),
             "no-device-stamps" => Some(Self::NoDeviceStamps),

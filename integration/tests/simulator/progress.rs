@@ -36,6 +36,8 @@ pub enum Milestone {
     CanariesRequested,
     /// A gateway has stored the objects that the damage will affect.
     StoredCanaries(usize),
+    /// The metadata has been restored from the off-site copy, so new vendors can join.
+    SiteRestored,
     /// A gateway has written its first object to vendors and read it back.
     Ready(usize),
     /// A gateway has written and read an object after all faults were cleared.

@@ -58,19 +58,34 @@ impl Metad {
                 "there is no complete off-site copy to check; `ullage admin off-site status` shows what it is waiting for".to_owned(),
             ));
         };
-        if let Some(friend) = status.friends.iter().find(|it| !it.is_online && it.stored_bytes > 0) {
+        if let Some(friend) = status
+            .friends
+            .iter()
+            .find(|it| !it.is_online && it.stored_bytes > 0)
+        {
             return Ok(failed(format!(
                 "{} holds part of the off-site copy, but is offline; run the check when it is back",
                 friend.name
             )));
         }
-        let friends = Vec::from_iter(status.friends.iter().filter(|it| it.is_online).map(|it| it.vendor));
-        let (restored, replayed) = match self.replay_vendor_backup(&friends, None, "recover", progress).await {
+        let friends = Vec::from_iter(
+            status
+                .friends
+                .iter()
+                .filter(|it| it.is_online)
+                .map(|it| it.vendor),
+        );
+        let (restored, replayed) = match self
+            .replay_vendor_backup(&friends, None, "recover", progress)
+            .await
+        {
             Ok(replayed) => replayed,
             Err(reason) => {
                 // This also finds and repairs the damage, if that is the cause.
                 leadership.backup.update(|state| state.needs_verification = true);
-                return Ok(failed(format!("cannot restore the metadata from the friends: {reason}")));
+                return Ok(failed(format!(
+                    "cannot restore the metadata from the friends: {reason}"
+                )));
             }
         };
         let index = replayed.header.log_index;
@@ -85,7 +100,11 @@ impl Metad {
             ));
         }
         let announced = status.safe_until.unwrap_or(point.at.date);
-        let time = if index == point.at.index { announced } else { replayed.header.time_ms.max(announced) };
+        let time = if index == point.at.index {
+            announced
+        } else {
+            replayed.header.time_ms.max(announced)
+        };
         Ok(ScratchState::Checked(time, Arc::new(checked)))
     }
 }

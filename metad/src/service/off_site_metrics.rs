@@ -59,7 +59,9 @@ impl OffSiteMetrics {
         }
         self.behind.set(&[], status.behind_ms / 1000);
         self.waiting.set(&[], status.row.waiting_bytes);
-        self.metadata_sent.with_label_values::<&str>(&[]).inc_by(status.metadata_sent_bytes);
+        self.metadata_sent
+            .with_label_values::<&str>(&[])
+            .inc_by(status.metadata_sent_bytes);
         for friend in &status.friends {
             self.stored.set(&[&friend.name], friend.stored_bytes);
             if let Some(time) = friend.proved {

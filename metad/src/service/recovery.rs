@@ -57,7 +57,9 @@ impl Metad {
                 return Ok(RecoveryResponse::Failed(reason));
             }
             let (seed, index) = match self.use_scratch(Wanted::At(at)) {
-                ScratchState::Requested | ScratchState::Checked(..) => return Ok(RecoveryResponse::NotReady(NOT_STARTED)),
+                ScratchState::Requested | ScratchState::Checked(..) => {
+                    return Ok(RecoveryResponse::NotReady(NOT_STARTED));
+                }
                 ScratchState::Loading(progress) => return Ok(RecoveryResponse::NotReady(progress)),
                 ScratchState::Failed(result) => return result.map(RecoveryResponse::Failed),
                 ScratchState::Ready { seed, index } => (seed, index),
@@ -156,7 +158,11 @@ impl Metad {
     }
 
     /// Does nothing if another request has replaced the one that the background task is working on.
-    pub(super) fn update_scratch<T>(&self, wanted: Wanted, update: impl FnOnce(&mut Scratch) -> T) -> Option<T> {
+    pub(super) fn update_scratch<T>(
+        &self,
+        wanted: Wanted,
+        update: impl FnOnce(&mut Scratch) -> T,
+    ) -> Option<T> {
         self.scratch
             .lock()
             .as_mut()

@@ -6,9 +6,8 @@ use ullage_model::admin::AdminCommand;
 use ullage_model::admin::class_update::ClassChange;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::command::{Command, SessionCommand};
-use ullage_model::fat::rows::{
-    ChunkLocation, ClassRow, InviteRow, Probation, Selection, Terms, TrustRow, Verdict,
-};
+use ullage_model::fat::legacy::InviteRow2;
+use ullage_model::fat::rows::{ChunkLocation, ClassRow, Probation, Selection, Terms, TrustRow, Verdict};
 use ullage_model::fat::trust::TrustCommand;
 use ullage_model::fat::what_if::WhatIf;
 use ullage_model::ids::{Digest, VendorId};
@@ -41,7 +40,7 @@ fn terms() -> Terms {
 fn rows() {
     check("sample", &TRUST);
     check("owner-limit", &limited());
-    let invite = InviteRow {
+    let invite = InviteRow2 {
         expires: ClusterTime(86_400_000),
         terms: terms(),
     };

@@ -27,7 +27,8 @@ async fn two_dead_disks_of_four_lose_nothing_up_to_the_announced_time() -> anyho
     home.store.kill(0)?;
     for disk in [first, 3] {
         home.store.disk(0, disk).replace(Medium::MOUNT)?;
-        home.admin().run(&["disk", "init", &home.store.path(0, disk).to_string_lossy()])?;
+        home.admin()
+            .run(&["disk", "init", &home.store.path(0, disk).to_string_lossy()])?;
     }
     home.store.start().await?;
     println!("{dead:?}\n{}", home.admin().run(&["status"])?);
@@ -43,11 +44,16 @@ impl Home {
     async fn expect_withdrawal_and_repair(&self) -> anyhow::Result<()> {
         self.store.wait_for_finding(0, "off_site_damaged").await?;
         let status = self.status().await?;
-        ensure!(status.safe_until_ms.is_none() && !self.admin().status()?.healthy, "{status:?}");
+        ensure!(
+            status.safe_until_ms.is_none() && !self.admin().status()?.healthy,
+            "{status:?}"
+        );
         self.limit("none")?;
         self.wait_until_safe().await?;
         self.admin().wait_until_healthy(settle::deadline()).await?;
-        self.admin().run(&["off-site", "check", "--samples=100"]).map(drop)
+        self.admin()
+            .run(&["off-site", "check", "--samples=100"])
+            .map(drop)
     }
 
     /// Sends one object, and then stops all sending with a chunk that uses up the rate limit's burst.
@@ -61,8 +67,10 @@ impl Home {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn corrupted_deleted_and_rolled_back_copies_withdraw_the_announced_time_until_repaired() -> anyhow::Result<()> {
-    let seed = seed::announce("corrupted_deleted_and_rolled_back_copies_withdraw_the_announced_time_until_repaired");
+async fn corrupted_deleted_and_rolled_back_copies_withdraw_the_announced_time_until_repaired()
+-> anyhow::Result<()> {
+    let seed =
+        seed::announce("corrupted_deleted_and_rolled_back_copies_withdraw_the_announced_time_until_repaired");
     let Some(mut home) = Home::start_alone(&[]).await? else {
         return Ok(());
     };
@@ -75,13 +83,20 @@ async fn corrupted_deleted_and_rolled_back_copies_withdraw_the_announced_time_un
     let segments = layout::segment_files(&disk);
     let mut blocks = Vec::new();
     for segment in &segments {
-        blocks.extend(faults::written_blocks(segment)?.into_iter().map(|block| (segment, block)));
+        blocks.extend(
+            faults::written_blocks(segment)?
+                .into_iter()
+                .map(|block| (segment, block)),
+        );
     }
     let (segment, block) = blocks[blocks.len() / 2];
     faults::flip_bit(segment, block + seed % 4096, 0)?;
     let failed = home.admin().output(&["off-site", "check"])?;
     let message = String::from_utf8_lossy(&failed.stderr);
-    ensure!(!failed.status.success() && message.contains("private-photos/first"), "{failed:?}");
+    ensure!(
+        !failed.status.success() && message.contains("private-photos/first"),
+        "{failed:?}"
+    );
     home.expect_withdrawal_and_repair().await?;
 
     println!("the friend restores an old snapshot of the directory");
@@ -109,7 +124,11 @@ async fn corrupted_deleted_and_rolled_back_copies_withdraw_the_announced_time_un
 fn backup_files(disk: &std::path::Path) -> Vec<std::path::PathBuf> {
     let mut files = Vec::new();
     process::visit_files(disk, &mut |path| {
-        files.extend(path.parent().is_some_and(|it| it.ends_with("backup")).then(|| path.to_owned()));
+        files.extend(
+            path.parent()
+                .is_some_and(|it| it.ends_with("backup"))
+                .then(|| path.to_owned()),
+        );
     });
     files
 }
@@ -127,6 +146,12 @@ async fn check_finds_corrupted_metadata_which_is_then_repaired() -> anyhow::Resu
         faults::corrupt_all_frames(&file, &mut random)?;
     }
     let failed = home.admin().output(&["off-site", "check"])?;
-    ensure!(String::from_utf8_lossy(&failed.stderr).contains("cannot restore the metadata"), "{failed:?}");
-    settle::until(settle::deadline(), async || home.admin().run(&["off-site", "check"]).map(drop)).await
+    ensure!(
+        String::from_utf8_lossy(&failed.stderr).contains("cannot restore the metadata"),
+        "{failed:?}"
+    );
+    settle::until(settle::deadline(), async || {
+        home.admin().run(&["off-site", "check"]).map(drop)
+    })
+    .await
 }

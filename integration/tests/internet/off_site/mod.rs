@@ -53,7 +53,12 @@ impl Home {
         store.start().await?;
         store.admin(0).wait_until_healthy(settle::deadline()).await?;
         store.s3(0).create_bucket(BUCKET).await?;
-        Ok(Some(Self { friends: Vec::new(), hosts: Vec::new(), store, network }))
+        Ok(Some(Self {
+            friends: Vec::new(),
+            hosts: Vec::new(),
+            store,
+            network,
+        }))
     }
 
     /// Also invites two friends that offer `capacity` each, and keeps `STANDARD` there.
@@ -69,7 +74,9 @@ impl Home {
     }
 
     async fn invite(&mut self, name: &str, capacity: &str, flags: &[&str]) -> anyhow::Result<()> {
-        let token = self.admin().run(&[&["invite", "vendor", "--owner", name], flags].concat())?;
+        let token = self
+            .admin()
+            .run(&[&["invite", "vendor", "--owner", name], flags].concat())?;
         let host = self.network.add_behind_router(Some(LINK), true)?;
         let flags = ["--capacity", capacity];
         let friend = Friend::join_inside(host.wrapper(), name, host.ip, token.trim(), &flags).await?;
@@ -88,7 +95,10 @@ impl Home {
     }
 
     async fn put(&self, key: &str, length: u64) -> anyhow::Result<()> {
-        self.s3().put(BUCKET, key, Body::Content(content(key, length))).await.map(drop)
+        self.s3()
+            .put(BUCKET, key, Body::Content(content(key, length)))
+            .await
+            .map(drop)
     }
 
     async fn check(&self, key: &str, length: u64) -> anyhow::Result<()> {

@@ -25,7 +25,11 @@ impl Journal {
     /// Creates, overwrites or deletes one of a few objects.
     async fn step(&mut self, s3: &S3) -> anyhow::Result<()> {
         let number = self.states.len();
-        let mut state = self.states.last().map(|(_, state)| state.clone()).unwrap_or_default();
+        let mut state = self
+            .states
+            .last()
+            .map(|(_, state)| state.clone())
+            .unwrap_or_default();
         let key = format!("key-{}", number % 7);
         if number % 5 == 4 {
             s3.delete(BUCKET, &key).await?;
@@ -46,14 +50,32 @@ impl Journal {
             let bytes = s3.get(BUCKET, &key).await?.body.clone();
             found.insert(key, bytes.to_vec());
         }
-        let first = self.states.iter().rposition(|(time, _)| *time < from).context("nothing was announced")?;
-        let last = self.states.iter().position(|(time, _)| *time > to).context("there was no backlog")?;
+        let first = self
+            .states
+            .iter()
+            .rposition(|(time, _)| *time < from)
+            .context("nothing was announced")?;
+        let last = self
+            .states
+            .iter()
+            .position(|(time, _)| *time > to)
+            .context("there was no backlog")?;
         let is_found = |state: &BTreeMap<String, Content>| {
-            found == state.iter().map(|(key, content)| (key.clone(), content.to_vec())).collect()
+            found
+                == state
+                    .iter()
+                    .map(|(key, content)| (key.clone(), content.to_vec()))
+                    .collect()
         };
         let restored = self.states.iter().rposition(|(_, state)| is_found(state));
-        println!("restored the state after operation {restored:?} of {}", self.states.len());
-        ensure!(restored.is_some_and(|it| (first..=last).contains(&it)), "expected {first} to {last}");
+        println!(
+            "restored the state after operation {restored:?} of {}",
+            self.states.len()
+        );
+        ensure!(
+            restored.is_some_and(|it| (first..=last).contains(&it)),
+            "expected {first} to {last}"
+        );
         Ok(())
     }
 }
@@ -62,7 +84,11 @@ fn write_tree(work: &Path, seed: u64, name: &str) -> anyhow::Result<()> {
     std::fs::create_dir_all(work.join("tree"))?;
     let mut bytes = vec![0; 6 * MIB as usize];
     let mut hasher = blake3::Hasher::new();
-    hasher.update(&seed.to_be_bytes()).update(name.as_bytes()).finalize_xof().fill(&mut bytes);
+    hasher
+        .update(&seed.to_be_bytes())
+        .update(name.as_bytes())
+        .finalize_xof()
+        .fill(&mut bytes);
     Ok(std::fs::write(work.join("tree/file"), bytes)?)
 }
 
@@ -81,13 +107,20 @@ async fn server_that_is_destroyed_during_a_prune_returns_to_the_announced_time()
         .with_env("RESTIC_REPOSITORY", &format!("s3:http://{}/restic", s3.address()))
         .with_env("RESTIC_PASSWORD", "cellar");
     let run = |arguments: &[&str]| restic.run(work.path(), &[&["--no-cache"], arguments].concat());
-    home.admin().run(&["deletion-delay", "set", &format!("{DELETION_DELAY_MS}ms")])?;
+    home.admin()
+        .run(&["deletion-delay", "set", &format!("{DELETION_DELAY_MS}ms")])?;
     run(&["init"])?;
     write_tree(work.path(), seed, "first")?;
     run(&["backup", "tree"])?;
 
     // The announced time falls between two operations of a running client.
-    let (mut journal, backed_up) = (Journal { seed, states: Vec::new() }, now_ms()?);
+    let (mut journal, backed_up) = (
+        Journal {
+            seed,
+            states: Vec::new(),
+        },
+        now_ms()?,
+    );
     journal.step(&s3).await?;
     let begun = now_ms()?;
     settle::until(settle::deadline(), async || {
@@ -118,7 +151,10 @@ async fn server_that_is_destroyed_during_a_prune_returns_to_the_announced_time()
     locked.await?;
     let status = home.status().await?;
     let announced = status.safe_until_ms.context("nothing is announced")?;
-    ensure!(announced < pruned && status.behind_ms > DELETION_DELAY_MS, "{status:#?}");
+    ensure!(
+        announced < pruned && status.behind_ms > DELETION_DELAY_MS,
+        "{status:#?}"
+    );
     let address = home.destroy_and_restore(&[])?;
     prune.kill()?;
     prune.wait()?;
@@ -126,17 +162,26 @@ async fn server_that_is_destroyed_during_a_prune_returns_to_the_announced_time()
     // Either friend may have the newest metadata, and each has half of the chunks.
     home.friends[0].run(&["--cluster-address", &address])?;
     let waiting = home.store.wait_for_log(0, "waiting for all friends").await?;
-    ensure!(waiting.contains(NAMES[1]) && !waiting.contains(NAMES[0]), "{waiting}");
+    ensure!(
+        waiting.contains(NAMES[1]) && !waiting.contains(NAMES[0]),
+        "{waiting}"
+    );
     let before = home.traffic()?.0;
     home.friends[1].run(&["--cluster-address", &address])?;
     home.store.machine(0).daemon.wait_ready(ready_deadline()).await?;
     let s3 = home.s3();
     // The time is taken just before the command that fixes the state is proposed.
-    settle::during(Fault::Restore, settle::deadline(), async || journal.check(&s3, announced, announced + 2000).await).await?;
+    settle::during(Fault::Restore, settle::deadline(), async || {
+        journal.check(&s3, announced, announced + 2000).await
+    })
+    .await?;
     run(&["--no-lock", "check", "--read-data"])?;
     run(&["--no-lock", "restore", "--target=restored", "latest"])?;
     write_tree(work.path(), seed, "first")?;
-    ensure!(std::fs::read(work.path().join("restored/tree/file"))? == std::fs::read(work.path().join("tree/file"))?);
+    ensure!(
+        std::fs::read(work.path().join("restored/tree/file"))?
+            == std::fs::read(work.path().join("tree/file"))?
+    );
 
     println!("{}", home.admin().run(&["status"])?);
     home.limit("none")?;
@@ -177,7 +222,10 @@ async fn restore_without_a_lost_friend_returns_the_rest_and_reports_the_loss() -
     home.friends[0].run(&["--cluster-address", &address])?;
     home.store.machine(0).daemon.wait_ready(ready_deadline()).await?;
     let s3 = home.s3();
-    settle::during(Fault::Restore, settle::deadline(), async || s3.check(BUCKET, "kept", content("kept", MIB)).await).await?;
+    settle::during(Fault::Restore, settle::deadline(), async || {
+        s3.check(BUCKET, "kept", content("kept", MIB)).await
+    })
+    .await?;
     println!("{}", home.admin().run(&["status"])?);
     ensure!(!home.admin().status()?.healthy);
     home.admin().run(&["vendor", "remove", NAMES[1], "--force"])?;

@@ -29,24 +29,50 @@ async fn spreads_old_and_new_data_over_two_small_friends_at_link_speed() -> anyh
     let seconds = started.elapsed().as_secs_f64();
     let status = home.wait_until_safe().await?;
     let sent = (home.traffic()?.0 - before) as f64;
-    let (per_byte, used) = (sent / (2 * OBJECT_BYTES) as f64, sent * 8.0 / seconds / (2 * LINK.to_vendor_bits_per_s) as f64);
-    println!("{per_byte:.3} bytes per byte; {:.0} % of both links for {seconds:.1} s", used * 100.0);
+    let (per_byte, used) = (
+        sent / (2 * OBJECT_BYTES) as f64,
+        sent * 8.0 / seconds / (2 * LINK.to_vendor_bits_per_s) as f64,
+    );
+    println!(
+        "{per_byte:.3} bytes per byte; {:.0} % of both links for {seconds:.1} s",
+        used * 100.0
+    );
     ensure!(per_byte <= 1.1, "{per_byte} bytes per byte");
     // The links are emulated on the same processors as the other tests.
-    ensure!(used >= seed::ci_or_all(0.3, 0.8), "only {used} of the links were used");
-    ensure!(status.friends.iter().all(|it| it.stored_bytes > 0 && it.capacity_bytes < 2 * OBJECT_BYTES), "{status:#?}");
+    ensure!(
+        used >= seed::ci_or_all(0.3, 0.8),
+        "only {used} of the links were used"
+    );
+    ensure!(
+        status
+            .friends
+            .iter()
+            .all(|it| it.stored_bytes > 0 && it.capacity_bytes < 2 * OBJECT_BYTES),
+        "{status:#?}"
+    );
 
     let output = home.admin().run(&["off-site", "check", "--samples=2"])?;
-    ensure!(output.contains("3 objects") && output.contains("2 sample chunks"), "{output}");
+    ensure!(
+        output.contains("3 objects") && output.contains("2 sample chunks"),
+        "{output}"
+    );
     for command in [&["off-site", "status"][..], &["status"]] {
         let output = home.admin().run(command)?;
         println!("{output}");
         ensure!(output.contains("everything up to 20"), "{output}");
     }
     let health = home.admin().health()?;
-    ensure!(health["healthy"] == true && health["protection"]["layout"] == "3+1 shards", "{health}");
+    ensure!(
+        health["healthy"] == true && health["protection"]["layout"] == "3+1 shards",
+        "{health}"
+    );
 
-    let secrets = [BUCKET.into(), KEY.into(), "inline-shopping-list".into(), content(KEY, 64).to_vec()];
+    let secrets = [
+        BUCKET.into(),
+        KEY.into(),
+        "inline-shopping-list".into(),
+        content(KEY, 64).to_vec(),
+    ];
     for friend in &mut home.friends {
         friend.daemon.stop().await?;
         ensure!(!friend.daemon.log()?.contains(KEY));
@@ -57,14 +83,23 @@ async fn spreads_old_and_new_data_over_two_small_friends_at_link_speed() -> anyh
 
 fn check_absent(directory: &Path, secrets: &[Vec<u8>]) -> anyhow::Result<()> {
     let mut files = Vec::new();
-    process::visit_files(directory, &mut |path| files.extend(path.is_file().then(|| path.to_owned())));
-    ensure!(files.iter().any(|path| path.to_string_lossy().contains("backup")), "{files:?}");
+    process::visit_files(directory, &mut |path| {
+        files.extend(path.is_file().then(|| path.to_owned()))
+    });
+    ensure!(
+        files.iter().any(|path| path.to_string_lossy().contains("backup")),
+        "{files:?}"
+    );
     for path in files {
         let mut ranges = process::read_sparse(&path)?;
         ranges.push((0, path.to_string_lossy().as_bytes().to_vec()));
         for secret in secrets {
             let is_found = ranges.iter().any(|(_, bytes)| find(bytes, secret).is_some());
-            ensure!(!is_found, "{path:?} contains {:?}", String::from_utf8_lossy(secret));
+            ensure!(
+                !is_found,
+                "{path:?} contains {:?}",
+                String::from_utf8_lossy(secret)
+            );
         }
     }
     Ok(())
@@ -73,7 +108,11 @@ fn check_absent(directory: &Path, secrets: &[Vec<u8>]) -> anyhow::Result<()> {
 /// Returns how long it takes to write and to read `objects` large ones and ten times as many small ones.
 async fn time_requests(home: &Home, objects: u64) -> anyhow::Result<[Duration; 2]> {
     let lengths = (0..objects).flat_map(|_| [8 * MIB].into_iter().chain([100_000; 10]));
-    let objects = Vec::from_iter(lengths.enumerate().map(|(number, length)| (format!("timed-{number}"), length)));
+    let objects = Vec::from_iter(
+        lengths
+            .enumerate()
+            .map(|(number, length)| (format!("timed-{number}"), length)),
+    );
     let started = Instant::now();
     for (key, length) in &objects {
         home.put(key, *length).await?;
@@ -88,7 +127,8 @@ async fn time_requests(home: &Home, objects: u64) -> anyhow::Result<[Duration; 2
 /// The ratios are only compared with their goal if `ULLAGE_TEST_ALL` is set, because concurrent tests distort them.
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_and_the_local_backup_wait_for_no_friend() -> anyhow::Result<()> {
-    let (Some(alone), Some(mut home)) = (Home::start_alone(&[]).await?, Home::start("2GiB", &[]).await?) else {
+    let (Some(alone), Some(mut home)) = (Home::start_alone(&[]).await?, Home::start("2GiB", &[]).await?)
+    else {
         return Ok(());
     };
     for state in ["on", "frozen", "off"] {
@@ -113,32 +153,54 @@ async fn clients_and_the_local_backup_wait_for_no_friend() -> anyhow::Result<()>
         });
         println!("friends {state}: PUT {put:.2} and GET {get:.2} times as fast as without them");
         ensure!(put.min(get) >= seed::ci_or_all(0.0, 0.9));
-        ensure!(home.traffic()?.1 - before < 4 * MIB, "objects were read from the friends");
-        ensure!(home.status().await?.waiting_bytes > 0, "the writes waited for the friends");
+        ensure!(
+            home.traffic()?.1 - before < 4 * MIB,
+            "objects were read from the friends"
+        );
+        ensure!(
+            home.status().await?.waiting_bytes > 0,
+            "the writes waited for the friends"
+        );
         let backup = wait_for_backup(&home.admin())?;
         let health = home.admin().health()?;
-        ensure!(health["healthy"] == true && health["protection"]["data"]["disks"] == 1, "{health}\n{backup}");
+        ensure!(
+            health["healthy"] == true && health["protection"]["data"]["disks"] == 1,
+            "{health}\n{backup}"
+        );
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn friend_that_outlasts_the_timeout_for_vendors_causes_no_alarm_and_no_second_upload() -> anyhow::Result<()> {
+async fn friend_that_outlasts_the_timeout_for_vendors_causes_no_alarm_and_no_second_upload()
+-> anyhow::Result<()> {
     const LOST_AFTER_S: u64 = 12;
     let lost_after = format!("{LOST_AFTER_S}s");
-    let timeouts = [("--vendors-dead-ms", "10s"), ("--vendors-lost-after-ms", &lost_after), ("--vendors-audits-per-day", "40000")];
+    let timeouts = [
+        ("--vendors-dead-ms", "10s"),
+        ("--vendors-lost-after-ms", &lost_after),
+        ("--vendors-audits-per-day", "40000"),
+    ];
     let Some(mut home) = Home::start("1GiB", &timeouts).await? else {
         return Ok(());
     };
     home.put("old", 12 * MIB).await?;
     home.wait_until_safe().await?;
-    let status = home.wait_for_status(|it| it.friends.iter().all(|it| it.stored_bytes == 0 || it.proved_ms.is_some())).await?;
+    let status = home
+        .wait_for_status(|it| {
+            it.friends
+                .iter()
+                .all(|it| it.stored_bytes == 0 || it.proved_ms.is_some())
+        })
+        .await?;
     let absent = usize::from(status.friends[0].stored_bytes == 0);
     let before = home.traffic()?.0;
     home.friends[absent].daemon.kill()?;
     let killed = Instant::now();
     settle::until(settle::deadline(), async || {
-        ensure!(killed.elapsed().as_secs() > LOST_AFTER_S + 5 && !home.status().await?.friends[absent].online);
+        ensure!(
+            killed.elapsed().as_secs() > LOST_AFTER_S + 5 && !home.status().await?.friends[absent].online
+        );
         Ok(())
     })
     .await?;
@@ -148,7 +210,10 @@ async fn friend_that_outlasts_the_timeout_for_vendors_causes_no_alarm_and_no_sec
     let findings = home.admin().findings()?;
     ensure!(findings.iter().all(|it| it.severity == "info"), "{findings:?}");
     let refused = home.admin().output(&["off-site", "check"])?;
-    ensure!(String::from_utf8_lossy(&refused.stderr).contains("is offline"), "{refused:?}");
+    ensure!(
+        String::from_utf8_lossy(&refused.stderr).contains("is offline"),
+        "{refused:?}"
+    );
 
     home.friends[absent].run(&[])?;
     home.wait_for_status(|it| it.friends[absent].online).await?;
@@ -156,11 +221,22 @@ async fn friend_that_outlasts_the_timeout_for_vendors_causes_no_alarm_and_no_sec
     let sent = home.traffic()?.0 - before;
     ensure!(sent < 3 * MIB, "{sent} bytes were sent again");
 
-    let (_, page) = ullage_integration::http1::http_get((home.network.own_address(), super::NODE_PORT + 1).into(), "/metrics").await?;
+    let (_, page) = ullage_integration::http1::http_get(
+        (home.network.own_address(), super::NODE_PORT + 1).into(),
+        "/metrics",
+    )
+    .await?;
     let stored = metrics::sum(&page, "ullage_metad_off_site_stored_bytes", "");
     ensure!(stored > Some((12 * MIB) as f64), "{stored:?}");
     for name in ["safe_until", "proof"] {
-        ensure!(metrics::sum(&page, &format!("ullage_metad_off_site_{name}_timestamp_seconds"), "").is_some());
+        ensure!(
+            metrics::sum(
+                &page,
+                &format!("ullage_metad_off_site_{name}_timestamp_seconds"),
+                ""
+            )
+            .is_some()
+        );
     }
     Ok(())
 }

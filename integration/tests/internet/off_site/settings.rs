@@ -14,28 +14,49 @@ async fn ordinary_vendor_becomes_a_friend_and_holds_only_covered_classes() -> an
     let admin = home.admin();
     for (flags, is_warned) in [(&[][..], true), (&["--off-site"], false)] {
         let output = admin.output(&[&["invite", "vendor", "--owner=carl"], flags].concat())?;
-        ensure!(String::from_utf8_lossy(&output.stderr).contains("no second copy") == is_warned, "{output:?}");
+        ensure!(
+            String::from_utf8_lossy(&output.stderr).contains("no second copy") == is_warned,
+            "{output:?}"
+        );
     }
     admin.run(&["class", "update", "STANDARD", "--off-site"])?;
     home.store.wait_for_finding(0, "off_site_blocked").await?;
     let refused = admin.output(&["off-site", "check"])?;
-    ensure!(String::from_utf8_lossy(&refused.stderr).contains("no complete off-site copy"), "{refused:?}");
+    ensure!(
+        String::from_utf8_lossy(&refused.stderr).contains("no complete off-site copy"),
+        "{refused:?}"
+    );
 
     home.invite(NAMES[0], "1GiB", &[]).await?;
-    admin.run(&["class", "set", "FILMS", "--data-shards=3", "--parity-shards=1", "--zones=1"])?;
+    admin.run(&[
+        "class",
+        "set",
+        "FILMS",
+        "--data-shards=3",
+        "--parity-shards=1",
+        "--zones=1",
+    ])?;
     home.put("photo", MIB).await?;
     let film = Request::object("PUT", BUCKET, "film").headers(&[("x-amz-storage-class", "FILMS")]);
-    home.s3().send(&film, Body::Content(content("film", 2 * MIB))).await?.expect(200)?;
+    home.s3()
+        .send(&film, Body::Content(content("film", 2 * MIB)))
+        .await?
+        .expect(200)?;
     admin.run(&["vendor", "set", NAMES[0], "--off-site"])?;
     home.wait_until_safe().await?;
-    home.wait_for_status(|it| it.friends[0].stored_bytes < 2 * MIB).await?;
+    home.wait_for_status(|it| it.friends[0].stored_bytes < 2 * MIB)
+        .await?;
     let output = admin.run(&["off-site", "check"])?;
-    ensure!(output.contains(": 1 object (") && output.contains("omits 1 object"), "{output}");
+    ensure!(
+        output.contains(": 1 object (") && output.contains("omits 1 object"),
+        "{output}"
+    );
     let shown = admin.run(&["fat", "show", BUCKET, "photo"])?;
     ensure!(shown.contains("off_site"), "{shown}");
 
     admin.run(&["class", "update", "STANDARD", "--off-site=false"])?;
-    home.wait_for_status(|it| it.friends[0].stored_bytes == 0 && it.safe_until_ms.is_none()).await?;
+    home.wait_for_status(|it| it.friends[0].stored_bytes == 0 && it.safe_until_ms.is_none())
+        .await?;
     admin.wait_until_healthy(settle::deadline()).await?;
     home.check("photo", MIB).await
 }
@@ -55,7 +76,10 @@ async fn full_friend_keeps_the_announced_state_until_the_operator_abandons_it() 
     // One write replaces the object, so no state in between can be announced.
     home.put("a", LENGTH + 4 * MIB).await?;
     let blocked = home.store.wait_for_finding(0, "off_site_blocked").await?;
-    ensure!(blocked.next_step.contains("off-site abandon --yes"), "{blocked:?}");
+    ensure!(
+        blocked.next_step.contains("off-site abandon --yes"),
+        "{blocked:?}"
+    );
     let output = admin.run(&["off-site", "check", "--samples=1"])?;
     ensure!(output.contains("1 object (12"), "{output}");
 

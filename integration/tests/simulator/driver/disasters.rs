@@ -1,15 +1,16 @@
-//! Stages the two disasters that the backup on vendors protects against, while the clients are active.
+//! Stages the disasters that the backup on vendors and the off-site copy protect against, while the clients are active.
 
 use super::{Driver, Scenario};
 use crate::cluster::ClusterScenario;
-use crate::plan::recovery::Disaster;
+use crate::plan::recovery::{Disaster, OWN};
 use crate::plan::{Defect, Event, Fault, Host, METADS};
-use crate::progress::Phase;
+use crate::progress::{Milestone, Phase};
 use crate::traffic::fresh_large_value;
 use crate::traffic::operator::{Job, Objects, PREFIX};
 use crate::{expected, monitor, system_clock};
 use anyhow::{Context, ensure};
 use std::cmp::Reverse;
+use ullage_metad::backup::vendors::{AbsentFriends, FromVendors};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::restore::{self, RestoreOrigin};
 use ullage_model::fat::{query, retained};
@@ -28,6 +29,7 @@ impl Driver<'_, ClusterScenario> {
         let result = self.wait_for_protection().and_then(|()| match disaster {
             Disaster::MetadataLoss { disturbs_restore } => self.lose_metadata(disturbs_restore),
             Disaster::Mistake { full_vendors } => self.undo_mistake(full_vendors),
+            Disaster::SiteLoss => self.lose_site(),
         });
         self.with_state(result)
     }
@@ -63,7 +65,10 @@ impl Driver<'_, ClusterScenario> {
 
         let destroyed = self.history.instant();
         let began = self.sim.elapsed();
-        self.destroy_metadata(until)?;
+        self.destroy_metadata(FromVendors {
+            until,
+            off_site: None,
+        })?;
         self.inject(&Fault::Death(vendor));
         if disturbs_restore {
             self.run_random_faults()?;
@@ -90,6 +95,64 @@ impl Driver<'_, ClusterScenario> {
         self.retry(|scenario| scenario.check_healed())
     }
 
+    fn lose_site(&mut self) -> anyhow::Result<()> {
+        self.store_canaries()?;
+        self.wait_until_off_site()?;
+        let began = self.run_random_faults()?;
+        if self
+            .plan
+            .events
+            .iter()
+            .any(|event| matches!(event.fault, Fault::DeviceLoss(_)))
+        {
+            // The time that was announced before has been withdrawn.
+            self.wait_until_off_site()?;
+        }
+        let announced = self
+            .progress
+            .operator()
+            .announced
+            .context("the announced time is withdrawn without a loss")?;
+        monitor::discard_errors(|error| expected::is_unreachable_chunk(&self.plan, began, error));
+
+        let (destroyed, began) = (self.history.instant(), self.sim.elapsed());
+        self.destroy_metadata(FromVendors {
+            until: None,
+            off_site: Some(AbsentFriends::Await),
+        })?;
+        for fault in OWN.map(Fault::Death) {
+            self.inject(&fault);
+            // This only explains errors, because no more events are injected.
+            self.plan.events.push(Event {
+                at_ms: 0,
+                duration_ms: 0,
+                fault,
+            });
+        }
+        self.run_until("the metadata is restored", |scenario| origin(scenario).is_some())?;
+        self.progress.reach(Milestone::SiteRestored);
+        self.log(&format!(
+            "announced {announced:?}, restored {:?}",
+            origin(&self.scenario)
+        ));
+        self.history
+            .allow_loss(announced.since(wall_time(0)) * 1000, destroyed);
+        self.check_recovery(began)?;
+        self.wait_until_off_site()?;
+        ensure!(
+            self.scenario.live_blobs.borrow().confirmed > 0,
+            "no chunk was checked"
+        );
+        self.retry(|scenario| scenario.check_healed())
+    }
+
+    fn wait_until_off_site(&mut self) -> anyhow::Result<()> {
+        let (progress, now) = (self.progress.clone(), wall_time(self.now()));
+        self.run_until("everything is off-site", |_| {
+            progress.operator().announced > Some(now)
+        })
+    }
+
     fn store_confirmed_canaries(&mut self) -> anyhow::Result<()> {
         self.store_canaries()?;
         let stored = self.now();
@@ -109,11 +172,11 @@ impl Driver<'_, ClusterScenario> {
         })
     }
 
-    fn destroy_metadata(&mut self, until: Option<WallTime>) -> anyhow::Result<()> {
+    fn destroy_metadata(&mut self, from: FromVendors) -> anyhow::Result<()> {
         let hosts: Vec<Host> = (0..METADS).map(Host::Metad).collect();
         self.crash(&hosts);
         for host in &self.scenario.metads {
-            host.wipe_for_restore(until)?;
+            host.wipe_for_restore(from)?;
         }
         self.restart(&hosts);
         self.log("all metadata is destroyed");

@@ -10,7 +10,6 @@ use std::path::Path;
 use std::sync::Arc;
 use ullage_metad::backup::vendors::FromVendors;
 use ullage_metad::store::{DiskCopy, quarantine};
-use ullage_model::cluster_time::WallTime;
 
 const MARKER: &str = "ullage-metad";
 
@@ -48,12 +47,9 @@ impl MetadHost {
         Ok(())
     }
 
-    /// Empties the node, and gives it `--restore-from vendors` for all further starts.
-    pub fn wipe_for_restore(&self, until: Option<WallTime>) -> anyhow::Result<()> {
-        *self.restore_from.lock() = Some(Arc::new(FromVendors {
-            until,
-            off_site: None,
-        }));
+    /// Empties the node, and gives it `--restore-from` for all further starts.
+    pub fn wipe_for_restore(&self, from: FromVendors) -> anyhow::Result<()> {
+        *self.restore_from.lock() = Some(Arc::new(from));
         self.damage(ReplicaDamage::Wiped, &self.disk.copy())
     }
 

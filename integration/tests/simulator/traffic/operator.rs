@@ -38,6 +38,8 @@ pub struct OperatorState {
     pub report: Report,
     /// The status with the latest time so far.
     pub backup: Option<VendorBackupStatus>,
+    /// The time up to which everything is off-site, in the latest status.
+    pub announced: Option<WallTime>,
 }
 
 impl OperatorState {
@@ -53,6 +55,7 @@ pub async fn watch_backup(store: Store, progress: Progress) {
             && let Some(backup) = status.vendor_backup
         {
             let mut state = progress.operator();
+            state.announced = status.off_site.and_then(|it| it.safe_until);
             if backup.time > state.confirmed() {
                 state.backup = Some(backup);
             }

@@ -110,6 +110,7 @@ impl Cluster {
             restore_key_file: None,
             restore_after_rotation: false,
             restore_without_peers: false,
+            restore_without_friends: false,
             lifecycle_day_ms: None,
             initial_deletion_delay_ms: Some(0),
             metadata_memory: None,

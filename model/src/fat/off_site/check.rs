@@ -58,7 +58,9 @@ pub fn run(
 ) -> Result<(Totals, Vec<Sample>), StoreError> {
     let settings = super::get(restored)?;
     // The store may have freed deleted data if a later point has replaced this one meanwhile.
-    let is_replaced = super::get(live)?.valid_point().is_some_and(|point| point.at.index > index);
+    let is_replaced = super::get(live)?
+        .valid_point()
+        .is_some_and(|point| point.at.index > index);
     let (mut totals, mut samples) = (Totals::default(), BTreeMap::new());
     let mut check_extent = |name: &VersionKey, extent: &Extent| {
         let mut verdict = Verdict::Restorable;
@@ -69,16 +71,36 @@ pub fn run(
             }
             match chunks::get(live, place)? {
                 Some(now) if now.row.digest == chunk.row.digest && now.row.has_off_site_copy() => {
-                    let rank = Digest::of(&[&place.blob.to_bytes()[..], &place.index.to_be_bytes(), &seed.to_be_bytes()].concat());
-                    if samples.len() < wanted as usize || samples.last_key_value().is_some_and(|(last, _)| rank < *last) {
+                    let rank = Digest::of(
+                        &[
+                            &place.blob.to_bytes()[..],
+                            &place.index.to_be_bytes(),
+                            &seed.to_be_bytes(),
+                        ]
+                        .concat(),
+                    );
+                    if samples.len() < wanted as usize
+                        || samples.last_key_value().is_some_and(|(last, _)| rank < *last)
+                    {
                         let (object, key) = (object_name(restored, name)?, extent.key.clone());
-                        samples.insert(rank, Sample { object, place, key, row: now.row.off_site_view() });
+                        samples.insert(
+                            rank,
+                            Sample {
+                                object,
+                                place,
+                                key,
+                                row: now.row.off_site_view(),
+                            },
+                        );
                     }
                     if samples.len() > wanted as usize {
                         samples.pop_last();
                     }
                 }
-                now if is_replaced && now.as_ref().is_none_or(|it| it.retained.is_some() || chunks::is_released(&it.row)) => {}
+                now if is_replaced
+                    && now
+                        .as_ref()
+                        .is_none_or(|it| it.retained.is_some() || chunks::is_released(&it.row)) => {}
                 _ => verdict = Verdict::Incomplete,
             }
         }
@@ -122,10 +144,19 @@ fn places(extent: &Extent) -> impl Iterator<Item = ChunkLocation> {
         BlobStorage::Inline => 0..0,
         BlobStorage::Chunks(_) => extent.offset / size..(extent.offset + extent.bytes).div_ceil(size),
     };
-    indexes.filter_map(move |index| Some(ChunkLocation { blob, index: index.try_into().ok()? }))
+    indexes.filter_map(move |index| {
+        Some(ChunkLocation {
+            blob,
+            index: index.try_into().ok()?,
+        })
+    })
 }
 
 fn object_name(rows: &dyn Read, name: &VersionKey) -> Result<String, StoreError> {
     let bucket: Option<BucketRow> = rows.row(Column::Buckets, &keys::bucket(name.bucket))?;
-    Ok(format!("{}/{}", bucket.map(|row| row.name).unwrap_or_default(), name.key))
+    Ok(format!(
+        "{}/{}",
+        bucket.map(|row| row.name).unwrap_or_default(),
+        name.key
+    ))
 }

@@ -26,7 +26,8 @@ impl Store {
     pub fn change_off_site(&self, command: OffSiteCommand) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
             self.require_level(OFF_SITE_LEVEL).await?;
-            self.operate(Command::OffSite(command), "change the off-site copy").await
+            self.operate(Command::OffSite(command), "change the off-site copy")
+                .await
         })
     }
 
@@ -41,13 +42,20 @@ impl Store {
     /// Reads a chunk from its friend, and verifies its digest and that the store's keys open its data key. A damaged copy is reported.
     pub fn read_off_site_sample<'a>(&'a self, sample: &'a Sample) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
-            match self.engine.context.kek.unwrap_data_key(sample.place.blob, &sample.key, None) {
+            match self
+                .engine
+                .context
+                .kek
+                .unwrap_data_key(sample.place.blob, &sample.key, None)
+            {
                 // Only the client has the key of an SSE-C object.
                 Ok(_) | Err(Error::Rejected(Rejection::Encryption(_))) => {}
                 Err(error) => return Err(error),
             }
-            let session = self.engine.keeper.session().await?;
-            read_sealed_chunk(&self.engine, &session, &sample.row).await.map(drop)
+            let session = self.engine.keeper.session();
+            read_sealed_chunk(&self.engine, &session, &sample.row)
+                .await
+                .map(drop)
         })
     }
 }

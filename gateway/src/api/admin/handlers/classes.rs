@@ -106,12 +106,12 @@ async fn update(call: &Call, UpdateClass { name, body }: UpdateClass) -> Result<
         }
     }
     if !changes.is_empty() {
-    let line = AuditLine::new(|outcome| {
-        info!(target: AUDIT, user = call.name, class = name, ?changes, outcome, "class update");
-    });
-    let command = AdminCommand::UpdateClass(name.clone(), changes.clone());
-    let updated = async { Ok(call.store.administer(command).await?) };
-    line.during(updated, |error: &AdminError| error.code).await?;
+        let line = AuditLine::new(|outcome| {
+            info!(target: AUDIT, user = call.name, class = name, ?changes, outcome, "class update");
+        });
+        let command = AdminCommand::UpdateClass(name.clone(), changes.clone());
+        let updated = async { Ok(call.store.administer(command).await?) };
+        line.during(updated, |error: &AdminError| error.code).await?;
     }
     if let Some(is_covered) = off_site {
         super::off_site::change(call, OffSiteCommand::SetClass(name.clone(), is_covered)).await?;

@@ -52,28 +52,49 @@ pub(super) async fn change(call: &Call, command: OffSiteCommand) -> Result<()> {
 
 async fn check(call: &Call, CheckOffSite { body: step }: CheckOffSite) -> Result<OffSiteCheck> {
     if step.samples > SAMPLES_MAX {
-        return Err(AdminError::invalid(format!("a check reads at most {SAMPLES_MAX} samples")));
+        return Err(AdminError::invalid(format!(
+            "a check reads at most {SAMPLES_MAX} samples"
+        )));
     }
-    let request = CheckRequest { seed: step.seed, samples: step.samples, next: step.next };
-    let mut check = OffSiteCheck { next: step.next, ..OffSiteCheck::default() };
+    let request = CheckRequest {
+        seed: step.seed,
+        samples: step.samples,
+        next: step.next,
+    };
+    let mut check = OffSiteCheck {
+        next: step.next,
+        ..OffSiteCheck::default()
+    };
     match call.store.check_off_site(request).await? {
         CheckResponse::Failed(message) => return Err(AdminError::conflict(message)),
         CheckResponse::NotReady(Preparation::Waiting) => check.metadata_bytes = Some(0),
-        CheckResponse::NotReady(Preparation::Loading { bytes, .. } | Preparation::Estimated { bytes, .. }) => {
+        CheckResponse::NotReady(
+            Preparation::Loading { bytes, .. } | Preparation::Estimated { bytes, .. },
+        ) => {
             check.metadata_bytes = Some(bytes);
         }
-        CheckResponse::Checked { time, totals, samples, sample } => {
+        CheckResponse::Checked {
+            time,
+            totals,
+            samples,
+            sample,
+        } => {
             if let Some(sample) = sample {
                 check.next += 1;
                 if let Err(error) = call.store.read_off_site_sample(&sample).await {
-                    check.problems.push(format!("cannot read {} from the friends: {error}", sample.object));
+                    check
+                        .problems
+                        .push(format!("cannot read {} from the friends: {error}", sample.object));
                 }
             }
             (check.samples, check.done, check.time_ms) = (samples, check.next >= samples, time.0);
-            (check.objects, check.bytes, check.excluded_objects) = (totals.objects, totals.bytes, totals.excluded_objects);
+            (check.objects, check.bytes, check.excluded_objects) =
+                (totals.objects, totals.bytes, totals.excluded_objects);
             if let Some(first) = totals.first_incomplete.filter(|_| check.done) {
                 let objects = count(totals.incomplete_objects, "object");
-                check.problems.push(format!("the friends lack chunks of {objects}, such as {first}"));
+                check
+                    .problems
+                    .push(format!("the friends lack chunks of {objects}, such as {first}"));
             }
         }
     }

@@ -77,7 +77,12 @@ async fn invite(call: &Call, InviteVendor { body: new }: InviteVendor) -> Result
     if new.off_site {
         let digest = JoinToken::digest_of(&reply.token.secret);
         call.store.change_off_site(OffSiteCommand::Invite(digest)).await?;
-    } else if terms.owner.is_some() && view.vendors.values().any(|it| it.row.characteristics.disk().is_some()) {
+    } else if terms.owner.is_some()
+        && view
+            .vendors
+            .values()
+            .any(|it| it.row.characteristics.disk().is_some())
+    {
         warnings.push(NOT_OFF_SITE.to_owned());
     }
     Ok(Invitation {
