@@ -9,7 +9,7 @@
 //!   either case.
 //! - `index` to [`IndexBackend::InMemory`], whose [`crate::storage::local_fat::MemoryIndex`] outlives the
 //!   agent. Call its `crash` between a crash and the next start, which replays the devices.
-//! - `devices` to [`crate::storage::device::memory::MemoryDevice`]s, which also outlive the agent. Restart on
+//! - `devices` to `MemoryDevice`s from `vendor-agent/test-utils/`, which also outlive the agent. Restart on
 //!   `MemoryDevice::restarted`, which contains the data that was durable.
 //! - `clock` and `wall` to clocks that read the runtime's time, and `key_seed` to a seeded generator.
 //!

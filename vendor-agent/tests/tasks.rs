@@ -28,9 +28,9 @@ use ullage_model::ids::{DeviceId, LeaseId, VendorId};
 use ullage_protocol::chunk::{ChunkPart, ChunkRejection, HopReport};
 use ullage_protocol::sequence::{Sequence, WaitFor};
 use ullage_vendor_agent::storage::device::Device;
-use ullage_vendor_agent::storage::device::memory::MemoryDevice;
 use ullage_vendor_agent::storage::local_fat::{IndexBackend, MemoryIndex};
 use ullage_vendor_agent::{Environment, Workers};
+use ullage_vendor_agent_test_utils::MemoryDevice;
 
 const FLUSH: Duration = Duration::from_millis(8);
 const PLAINTEXT: u64 = 100_000;

@@ -30,6 +30,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("s3/client", &["protocol", "s3/protocol"]),
     ("metad", &["model", "protocol", "files", "metrics", "settings", "transport"]),
     ("vendor-agent", &["model", "protocol", "files", "metrics", "settings", "transport"]),
+    ("vendor-agent/test-utils", &["model", "protocol", "vendor-agent"]),
     ("gateway/core", &["model", "protocol", "files", "metrics", "transport", "s3/policy", "s3/protocol"]),
     ("gateway", &["model", "protocol", "files", "metrics", "settings", "transport", "admin-api", "s3/select", "s3/policy", "s3/protocol", "s3/client", "s3/translate", "gateway/core"]),
     ("node", &["model", "protocol", "files", "metrics", "settings", "transport", "admin-api", "s3/protocol", "s3/client", "metad", "vendor-agent", "gateway/core", "gateway"]),

@@ -18,9 +18,9 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use ullage_model::ids::DeviceId;
 use ullage_vendor_agent::storage::device::Device;
-use ullage_vendor_agent::storage::device::memory::MemoryDevice;
 use ullage_vendor_agent::storage::local_fat::{IndexBackend, MemoryIndex};
 use ullage_vendor_agent::{Config, RunEnvironment, Workers, run as run_agent};
+use ullage_vendor_agent_test_utils::MemoryDevice;
 
 const PORT: u16 = 9320;
 const DEVICES: u16 = 2;

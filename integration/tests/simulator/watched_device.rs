@@ -12,12 +12,12 @@ use std::sync::Arc;
 use ullage_model::ids::DeviceId;
 use ullage_vendor_agent::DeviceError;
 use ullage_vendor_agent::storage::device::backup_files::BackupFiles;
-use ullage_vendor_agent::storage::device::memory::MemoryDevice;
 use ullage_vendor_agent::storage::device::record::{PieceHeader, Record, RecordBody, finish, frame_crc};
 use ullage_vendor_agent::storage::device::scan::{ScanSummary, ScannedRecord};
 use ullage_vendor_agent::storage::device::{
     Device, DurableBatch, Location, Position, SegmentInfo, Space, Wait, WritePurpose,
 };
+use ullage_vendor_agent_test_utils::MemoryDevice;
 
 type Visitor<'a> = &'a mut dyn FnMut(ScannedRecord) -> Result<(), DeviceError>;
 

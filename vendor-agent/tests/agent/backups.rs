@@ -15,7 +15,7 @@ use ullage_protocol::vendor_backup::{
 };
 use ullage_vendor_agent::backup::read_device;
 use ullage_vendor_agent::storage::device::backup_files::BackupFiles as _;
-use ullage_vendor_agent::storage::device::memory::{Faults, MemoryDevice};
+use ullage_vendor_agent_test_utils::{Faults, MemoryDevice};
 
 const MIB: u64 = 1 << 20;
 const LEADER: BackupLeader = BackupLeader {

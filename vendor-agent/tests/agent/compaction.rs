@@ -13,12 +13,12 @@ use ullage_model::fat::rows::DeviceState;
 use ullage_model::ids::{CopyId, DeviceId};
 use ullage_vendor_agent::DeviceError;
 use ullage_vendor_agent::storage::device::backup_files::BackupFiles;
-use ullage_vendor_agent::storage::device::memory::MemoryDevice;
 use ullage_vendor_agent::storage::device::record::Record;
 use ullage_vendor_agent::storage::device::scan::{ScanSummary, ScannedRecord};
 use ullage_vendor_agent::storage::device::{
     Device, DurableBatch, Location, Position, SegmentInfo, Space, Wait, WritePurpose,
 };
+use ullage_vendor_agent_test_utils::MemoryDevice;
 
 /// A device that delays its response to a write batch that spans two segments. The delay is long enough for
 /// compaction to run while the records are durable but not yet in the index.

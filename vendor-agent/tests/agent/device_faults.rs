@@ -15,13 +15,13 @@ use ullage_model::ids::{CopyId, DeviceId, LeaseId};
 use ullage_protocol::chunk::ChunkRejection;
 use ullage_vendor_agent::DeviceError;
 use ullage_vendor_agent::storage::device::backup_files::BackupFiles;
-use ullage_vendor_agent::storage::device::memory::MemoryDevice;
 use ullage_vendor_agent::storage::device::record::Record;
 use ullage_vendor_agent::storage::device::scan::{ScanSummary, ScannedRecord};
 use ullage_vendor_agent::storage::device::{
     Device, DurableBatch, Location, Position, SegmentInfo, Space, Wait, WritePurpose,
 };
 use ullage_vendor_agent::{Agent, Config};
+use ullage_vendor_agent_test_utils::MemoryDevice;
 
 const MIB: u64 = 1 << 20;
 

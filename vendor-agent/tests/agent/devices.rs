@@ -17,8 +17,8 @@ use ullage_model::ids::{CopyId, DeviceId, LeaseId};
 use ullage_protocol::agent::CommandOutcome;
 use ullage_protocol::chunk::ChunkRejection;
 use ullage_vendor_agent::storage::device::Device;
-use ullage_vendor_agent::storage::device::memory::{Faults, MemoryDevice};
 use ullage_vendor_agent::{AgentError, DeviceConfig};
+use ullage_vendor_agent_test_utils::{Faults, MemoryDevice};
 
 async fn start(
     dir: &Path,

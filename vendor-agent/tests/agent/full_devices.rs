@@ -10,7 +10,7 @@ use ullage_model::ids::{CopyId, DeviceId, LeaseId};
 use ullage_protocol::agent::CommandOutcome;
 use ullage_protocol::chunk::ChunkRejection;
 use ullage_vendor_agent::storage::device::Device;
-use ullage_vendor_agent::storage::device::memory::{Faults, MemoryDevice};
+use ullage_vendor_agent_test_utils::{Faults, MemoryDevice};
 
 fn out_of_space() -> Faults {
     Faults {

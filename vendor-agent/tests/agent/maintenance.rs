@@ -19,8 +19,8 @@ use ullage_protocol::agent::{CommandOutcome, DELETION_CONTEXT, DeletedCopies};
 use ullage_protocol::chunk::{ChunkPart, ChunkRejection, HopReport};
 use ullage_protocol::ed25519::verify_strict;
 use ullage_vendor_agent::storage::device::Device;
-use ullage_vendor_agent::storage::device::memory::{Faults, MemoryDevice};
 use ullage_vendor_agent::{Agent, AgentError};
+use ullage_vendor_agent_test_utils::{Faults, MemoryDevice};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deletions_are_durable_signed_idempotent_and_free_space() {

@@ -15,7 +15,7 @@ use ullage_files_test_utils::{Fault, Snapshot};
 use ullage_model::ids::{DeviceId, VendorId};
 use ullage_protocol::machine::{Drives, PathReport, PathState};
 use ullage_vendor_agent::storage::device::Device;
-use ullage_vendor_agent::storage::device::memory::{Faults, MemoryDevice};
+use ullage_vendor_agent_test_utils::{Faults, MemoryDevice};
 
 const CAPACITY_BYTES: u64 = 16 << 30;
 const SEGMENT_BYTES: u64 = 4 << 20;

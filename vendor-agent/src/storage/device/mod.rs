@@ -20,7 +20,6 @@ pub(crate) mod key_copy;
 pub(crate) mod lock;
 pub(crate) mod marker;
 pub(crate) mod marker_copy;
-pub mod memory;
 pub(crate) mod monitor;
 pub(crate) mod mounts;
 mod owner_space;

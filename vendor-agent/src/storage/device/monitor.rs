@@ -445,7 +445,7 @@ impl RetiredDevice {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::device::memory::MemoryDevice;
+    use crate::storage::device::directory::tests::new_device;
 
     fn ticks_until_hung(state: &mut State) -> Option<u32> {
         (1..=10 * IO_TICKS).find(|_| state.tick())
@@ -467,7 +467,8 @@ mod tests {
 
     #[test]
     fn stuck_read_ends_the_idle_state_and_hangs_the_device_while_other_reads_complete() {
-        let device = Arc::new(MemoryDevice::new(DeviceId(0), 64 << 20, 1 << 20));
+        let temp_dir = tempfile::tempdir().unwrap();
+        let device = Arc::new(new_device(temp_dir.path()));
         let monitor = Monitor::new(device, Workers::Tasks { flush: TICK }).unwrap();
         monitor.state.lock().space = Some(Space::default());
         let reads = Arc::clone(&monitor.state.lock().reads);

@@ -8,13 +8,13 @@ use ullage_model::ids::DeviceId;
 use ullage_protocol::stamp_file::{self, Slot};
 use ullage_protocol::witness::SignedPosition;
 use ullage_vendor_agent::storage::device::backup_files::BackupFiles;
-use ullage_vendor_agent::storage::device::memory::MemoryDevice;
 use ullage_vendor_agent::storage::device::record::Record;
 use ullage_vendor_agent::storage::device::scan::{ScanSummary, ScannedRecord};
 use ullage_vendor_agent::storage::device::{
     Device, DurableBatch, Location, Position, SegmentInfo, Space, Wait, WritePurpose,
 };
 use ullage_vendor_agent::{AgentError, DeviceError};
+use ullage_vendor_agent_test_utils::MemoryDevice;
 
 type Visitor<'a> = &'a mut dyn FnMut(ScannedRecord) -> Result<(), DeviceError>;
 

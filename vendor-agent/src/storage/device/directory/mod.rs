@@ -240,4 +240,4 @@ impl Drop for DirectoryDevice {
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

@@ -11,7 +11,7 @@ use std::os::unix::fs::FileExt as _;
 use std::time::{Duration, Instant};
 use ullage_model::ids::{ChunkId, CopyId, Digest, Epoch, LeaseId, SessionId};
 
-fn new_device(temp_dir: &Path) -> DirectoryDevice {
+pub(in crate::storage::device) fn new_device(temp_dir: &Path) -> DirectoryDevice {
     let marker = DeviceMarker {
         format: data_dir::FORMAT,
         device: DeviceId(0),

@@ -1,12 +1,12 @@
 //! The backup files of the in-memory device. They suffer the injected faults, but leave them armed for the next batch.
 
 use super::{MemoryDevice, State};
-use crate::storage::device::Wait;
-use crate::storage::device::backup_files::{BackupFiles, FileLengths};
 use bytes::Bytes;
 use parking_lot::MutexGuard;
 use std::collections::BTreeMap;
 use ullage_protocol::vendor_backup::{BackupName, BackupRejection};
+use ullage_vendor_agent::storage::device::Wait;
+use ullage_vendor_agent::storage::device::backup_files::{BackupFiles, FileLengths};
 
 #[derive(Clone, Default)]
 pub(super) struct MemoryBackups {

@@ -3,17 +3,19 @@
 
 mod backups;
 
-use super::backup_files::BackupFiles;
-use super::record::{HEADER_BYTES, Record, is_aligned, record_span};
-use super::scan::{PayloadCheck, ScanSummary, ScannedRecord, Source, walk};
-use super::{Device, DurableBatch, Fault, Location, Position, SegmentInfo, Space, Wait, WritePurpose};
-use crate::error::DeviceError;
 use backups::MemoryBackups;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io::IoSliceMut;
 use ullage_model::ids::DeviceId;
 use ullage_model::limits::BLOCK_BYTES;
+use ullage_vendor_agent::DeviceError;
+use ullage_vendor_agent::storage::device::backup_files::BackupFiles;
+use ullage_vendor_agent::storage::device::record::{HEADER_BYTES, Record, is_aligned, record_span};
+use ullage_vendor_agent::storage::device::scan::{PayloadCheck, ScanSummary, ScannedRecord, Source, walk};
+use ullage_vendor_agent::storage::device::{
+    Device, DurableBatch, Fault, Location, OwnerSpace, Position, SegmentInfo, Space, Wait, WritePurpose,
+};
 
 /// The faults to inject.
 #[derive(Clone, Debug, Default)]
@@ -405,7 +407,7 @@ impl Device for MemoryDevice {
             backup_bytes: state.backups.bytes(),
             allocated,
             share: u64::MAX - u64::from(self.id.0),
-            owner: super::OwnerSpace::default(),
+            owner: OwnerSpace::default(),
             fault,
         }
     }
