@@ -42,7 +42,7 @@ impl Unusable {
         Self {
             state: PathState::Removed,
             cause: format!(
-                "the disk was removed from the store. Take it out, or erase and reuse it with `{} --data DIR`",
+                "the disk was removed from the store. Take it out, or erase and reuse it with `{}`",
                 init_command(path)
             ),
         }
