@@ -122,9 +122,7 @@ impl ApiContext {
         match (self.overview().await, self.startup.step()) {
             (Ok(overview), _) => overview.findings,
             (Err(_), Some(step)) => vec![Finding::starting(&step.to_string())],
-            (Err(Error::Unavailable(_) | Error::OutcomeUnknown(_) | Error::SessionLost), None) => {
-                vec![Finding::no_quorum()]
-            }
+            (Err(error), None) if is_outage(&error) => vec![Finding::no_quorum()],
             (Err(error), None) => vec![Finding {
                 cause: format!("the metadata leader does not report the store's health: {error}"),
                 next_step: "Check the logs of the metadata nodes.".to_owned(),
@@ -140,6 +138,14 @@ impl ApiContext {
         let reply = store.repair_status().await?;
         Ok(RepairOverview::new(reply, vendors, &standings, now))
     }
+}
+
+/// Whether a query failed because no metadata leader responds.
+pub(super) fn is_outage(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::Unavailable(_) | Error::OutcomeUnknown(_) | Error::SessionLost
+    )
 }
 
 /// Does not wait for the write, because alerts must continue while the data directory hangs.

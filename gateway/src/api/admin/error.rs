@@ -1,6 +1,6 @@
 //! Errors of the admin API: an HTTP status, a machine-readable code and a human-readable message.
 
-use crate::api::context::ApiContext;
+use crate::api::{context::ApiContext, health::is_outage};
 use http::StatusCode;
 use tracing::error;
 use ullage_admin_api::health::Finding;
@@ -82,13 +82,15 @@ impl AdminError {
 
     /// Converts a failed query of `/v1/status`, whose response reports a missing leader as a finding.
     pub(super) fn from_status_query(error: Error) -> Self {
-        match error {
+        let outage = is_outage(&error).then(|| Box::new(Finding::no_quorum()));
+        let error = match error {
             // A session renewal that times out has an unknown outcome, but a status request changes nothing.
-            Error::Unavailable(reason) | Error::OutcomeUnknown(reason) => Self {
-                outage: Some(Box::new(Finding::no_quorum())),
-                ..Self::from(Error::Unavailable(reason))
-            },
-            other => other.into(),
+            Error::OutcomeUnknown(reason) => Error::Unavailable(reason),
+            other => other,
+        };
+        Self {
+            outage,
+            ..error.into()
         }
     }
 
