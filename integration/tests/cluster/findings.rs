@@ -292,6 +292,43 @@ async fn only_classes_in_use_affect_health_and_planned_work_is_named() -> anyhow
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn write_waits_for_the_last_space_if_a_killed_gateway_has_leased_it() -> anyhow::Result<()> {
+    let small = content("write_waits_for_the_last_space");
+    let mut plan = Plan {
+        gateways: 2,
+        ..plan(1, 2).without_deletion_delay()
+    };
+    for agent in &mut plan.agents {
+        agent.device_capacity = 200 << 20;
+    }
+    let mut cluster = Cluster::start(plan).await?;
+    let (admin, s3) = (cluster.admin(0), cluster.s3(0).retrying(Fault::FullDisk));
+    s3.create_bucket(BUCKET).await?;
+    for number in 0.. {
+        let key = number.to_string();
+        let body = Body::Content(Content::new(1, &key, 4 << 20));
+        if s3
+            .send(&Request::object("PUT", BUCKET, &key), body)
+            .await?
+            .status()
+            == 507
+        {
+            break;
+        }
+    }
+    s3.delete(BUCKET, "0").await?;
+    cluster.settle(0).await?;
+    // There is space for one lease, most of which stays unused.
+    cluster.s3(1).put(BUCKET, "first", Body::Content(small)).await?;
+    cluster.gateways[1].kill()?;
+    admin.wait_until_healthy(TIMEOUT).await?;
+
+    // This client does not retry.
+    cluster.s3(0).put(BUCKET, "second", Body::Content(small)).await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn full_disks_on_a_majority_of_metadata_nodes_stop_writes_but_not_reads() -> anyhow::Result<()> {
     const TEST: &str = "full_disks_on_a_majority_of_metadata_nodes_stop_writes_but_not_reads";
     if let Some(reason) = LoopFileSystem::unavailable(FileSystem::Ext4) {

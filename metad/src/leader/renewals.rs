@@ -4,7 +4,7 @@
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use ullage_model::cluster_time::ClusterTime;
+use ullage_model::cluster_time::{ClusterTime, MonotonicTime};
 use ullage_model::fat::rows::SessionRow;
 use ullage_model::ids::SessionId;
 use ullage_model::limits::SESSION_MS;
@@ -18,6 +18,7 @@ pub(crate) struct Renewals {
 #[derive(Debug, Default)]
 struct Renewal {
     at: ClusterTime,
+    contact: MonotonicTime,
     /// `EndSession` may be in flight, so no further renewal can be confirmed.
     is_expired: bool,
 }
@@ -31,11 +32,18 @@ impl Renewals {
     }
 
     /// Returns false if the session has expired.
-    pub(crate) fn renew(&self, session: SessionId, now: ClusterTime) -> bool {
+    pub(crate) fn renew(&self, session: SessionId, now: ClusterTime, contact: MonotonicTime) -> bool {
         let mut sessions = self.sessions.lock();
         let renewal = sessions.entry(session).or_default();
         renewal.at = renewal.at.max(now);
+        renewal.contact = contact;
         !renewal.is_expired
+    }
+
+    /// Returns when this leader last renewed the session, or the clock's origin if it never has.
+    pub(crate) fn last_contact(&self, session: SessionId) -> MonotonicTime {
+        let sessions = self.sessions.lock();
+        sessions.get(&session).map(|it| it.contact).unwrap_or_default()
     }
 
     /// Returns the time from which the session's TTL counts.

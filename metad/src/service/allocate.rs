@@ -7,7 +7,9 @@
 //! A shortage of space is not reported right away. Space may be tied up in leases that sessions are not
 //! using, so the leader recalls those if that would help, and retries for a short time. A new leader also
 //! retries while healthy vendors have not reported their free space yet. If deleted data occupies the space, the
-//! response is `Unavailable`, which the gateway retries until the space is reclaimed.
+//! response is `Unavailable`, which the gateway retries until the space is reclaimed. The same applies to leases that
+//! are closing, and to those of an unresponsive gateway, which end with its session. Health counts all of that space
+//! as free. A live gateway keeps only the space of its running uploads, so waiting for it could deadlock.
 
 use super::unavailable;
 use crate::access_tokens::TokenScope;
@@ -18,14 +20,15 @@ use std::time::Duration;
 use ullage_model::cluster_time::{ClusterTime, MonotonicTime};
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::choice::{
-    ChosenRows, SpaceRequest, choose_rows, choose_rows_among, recalling_helps, reclaiming_helps,
+    ChosenRows, SpaceRequest, choose_rows, choose_rows_among, closing_helps, recalling_helps,
+    reclaiming_helps,
 };
 use ullage_model::fat::rows::{LeaseRow, LeaseState, LeaseVendorRow, VendorRow, VendorState};
 use ullage_model::fat::shortage::Shortage;
 use ullage_model::fat::{placement, query, reservation, retained};
 use ullage_model::ids::{LeaseId, ReservationId, UserId};
 use ullage_model::levels::REPAIR_LEVEL;
-use ullage_model::limits::LEASE_MS;
+use ullage_model::limits::{LEASE_MS, SESSION_MS};
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::session;
@@ -39,6 +42,8 @@ use ullage_protocol::metad::{
 const RECALL_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// How often the allocation is retried while leases are being recalled.
 const RECALL_POLL: Duration = Duration::from_millis(50);
+/// A gateway renews its session three times per TTL, so after this long it has missed a renewal.
+const RENEWAL_OVERDUE: Duration = Duration::from_millis(SESSION_MS / 2);
 
 /// A request for space, and the reservation that it draws from.
 #[derive(Clone, Copy, Debug)]
@@ -185,10 +190,33 @@ impl Metad {
                             "vendors are still erasing deleted data to free space; try again".to_owned(),
                         )
                     }
+                    None if self.awaits_leases(leadership, space_request.request, &recalled)? => {
+                        MetadError::Unavailable(
+                            "the remaining space is in leases that end soon; try again".to_owned(),
+                        )
+                    }
                     None => self.shortage_error(&shortage),
                 });
             }
         }
+    }
+
+    /// Returns whether `request` can be met once the closing leases, and those of unresponsive gateways, have ended. A gateway
+    /// shows that it is alive by renewing its session after the recall.
+    fn awaits_leases(
+        &self,
+        leadership: &Leadership,
+        request: &AllocateRequest,
+        recalled: &RecallProgress,
+    ) -> Result<bool, MetadError> {
+        let is_ending = |lease: &LeaseRow| {
+            let contact = leadership.renewals.last_contact(lease.session);
+            let is_unresponsive = Some(contact + RECALL_TIMEOUT) < recalled.deadline
+                || self.clock().now().since(contact) > RENEWAL_OVERDUE;
+            lease.state == LeaseState::Closing || is_unresponsive && lease.session != request.session
+        };
+        let load = |vendor| leadership.load_of(vendor);
+        closing_helps(&self.stale().snapshot(), &choice(request), &load, &is_ending).map_err(unavailable)
     }
 
     /// Returns whether erasing deleted data may satisfy `request`, and has retained space reclaimed if so.

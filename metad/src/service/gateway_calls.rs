@@ -124,7 +124,7 @@ impl Metad {
         }
         let now = query::cluster_time(&**self.stale()).map_err(unavailable)?;
         let window_used = acknowledged_below.saturating_sub(row.window_start);
-        if !leadership.renewals.renew(session, now) {
+        if !leadership.renewals.renew(session, now, self.clock().now()) {
             return Err(MetadError::Refused(Rejection::SessionGone));
         }
         let cluster = query::cluster(&**self.stale()).map_err(unavailable)?;

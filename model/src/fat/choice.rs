@@ -15,7 +15,7 @@
 
 use crate::fat::capacity::{VendorSpace, chunk_space, full_chunk_rule, share_space, space_per_copy};
 use crate::fat::placement::{self, ExclusionReason};
-use crate::fat::rows::{ClassRow, DeviceState, SpaceRow, TrustRow, VendorReservation, VendorRow};
+use crate::fat::rows::{ClassRow, DeviceState, LeaseRow, SpaceRow, TrustRow, VendorReservation, VendorRow};
 use crate::fat::shortage::{ExcludedVendors, Shortage};
 use crate::fat::site::Site;
 use crate::fat::trust::{Limit, Limits};
@@ -310,6 +310,37 @@ pub fn recalling_helps(
     Ok(candidates(rows, &class, request, load, view)?.is_ok())
 }
 
+/// Returns whether the request could be met once the leases that satisfy `is_ending` have closed, and deleted data is erased.
+pub fn closing_helps(
+    rows: &dyn Read,
+    request: &SpaceRequest<'_>,
+    load: &dyn Fn(VendorId) -> VendorLoad,
+    is_ending: &dyn Fn(&LeaseRow) -> bool,
+) -> Result<bool, StoreError> {
+    let Some(class) = query::class(rows, request.class)? else {
+        return Ok(false);
+    };
+    let mut kept = Vec::new();
+    for (lease, shares) in query::leases(rows)? {
+        if !is_ending(&lease) || query::lease_origin(rows, lease.lease)?.is_some() {
+            let unconfirmed = shares.into_iter().filter(|(_, share)| !share.confirmed);
+            kept.extend(unconfirmed.map(|(vendor, share)| VendorReservation {
+                vendor,
+                bytes: share.locked.saturating_sub(share.settled),
+                device_class: share.device_class,
+            }));
+        }
+    }
+    Ok(candidates(
+        rows,
+        &class,
+        request,
+        load,
+        SpaceView::AfterRecallAndReclaim(&kept),
+    )?
+    .is_ok())
+}
+
 /// Returns whether the request could be met once all retained copies, and all that are being deleted, are erased.
 pub fn reclaiming_helps(
     rows: &dyn Read,
@@ -330,7 +361,7 @@ pub(super) enum SpaceView<'a> {
     /// The free space of these vendors. Other vendors are ignored.
     FreeAt(&'a [VendorId]),
     /// The space that would be free if all leases were recalled. The listed space is excluded, because it
-    /// would return to reservations.
+    /// would return to reservations or stay leased.
     AfterRecall(&'a [VendorReservation]),
     /// The free space, and the space of the copies that are being deleted.
     AfterReclaim,
@@ -356,10 +387,8 @@ impl SpaceView<'_> {
     /// Returns the space row of one vendor and device class as this view sees it.
     pub(super) fn space(self, vendor: VendorId, device_class: &str, space: SpaceRow) -> SpaceRow {
         let here = |reserved: &[VendorReservation]| {
-            let mut here = reserved.iter();
-            let here =
-                here.find(|reserved| reserved.vendor == vendor && reserved.device_class == device_class);
-            here.map_or(0, |reserved| reserved.bytes)
+            let is_here = |it: &&VendorReservation| it.vendor == vendor && it.device_class == device_class;
+            reserved.iter().filter(is_here).map(|it| it.bytes).sum::<u64>()
         };
         match self {
             Self::Free | Self::FreeAt(_) => space,

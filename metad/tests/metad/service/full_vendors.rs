@@ -114,6 +114,24 @@ async fn write_waits_if_it_needs_both_leased_space_and_that_of_deleted_data() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn write_waits_for_a_closing_lease_only_if_its_space_is_enough() {
+    let data_dir = TempDir::new().unwrap();
+    let store = FullStore::start(&data_dir).await;
+    let FullStore { node, gateway, .. } = &store;
+    // An upload that is too large for the store must not wait for its own lease.
+    let full = node.metad.allocate(gateway.allocate_request(2 * MIB)).await;
+    assert!(matches!(full, Err(MetadError::NoSpace(_))), "{full:?}");
+
+    let command = SessionCommand::ReturnLease { lease: store.lease };
+    assert_eq!(gateway.submit(node, command).await, Ok(Reply::Done));
+    let waiting = node.metad.allocate(gateway.allocate_request(2 * MIB)).await;
+    assert!(matches!(waiting, Err(MetadError::Unavailable(_))), "{waiting:?}");
+    let full = node.metad.allocate(gateway.allocate_request(4 * MIB)).await;
+    assert!(matches!(full, Err(MetadError::NoSpace(_))), "{full:?}");
+    store.node.stop(data_dir.path()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn class_stays_unwritable_until_there_is_space_and_a_short_wait_is_not_reported() {
     let data_dir = TempDir::new().unwrap();
     let store = FullStore::start(&data_dir).await;

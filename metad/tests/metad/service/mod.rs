@@ -330,17 +330,18 @@ async fn recalls_leases_before_reporting_no_space() {
     let greedy = gateway.allocate(&node, GIB - (4 << 20)).await;
     let other = Gateway::open(&node).await;
 
-    // No space is returned, so the request fails after a wait. The next request fails without waiting again.
-    let full = node.metad.allocate(other.allocate_request(64 << 20)).await;
-    assert!(matches!(full, Err(MetadError::NoSpace(_))), "{full:?}");
+    // No space is returned, so the request fails after a wait. The holder may be dead, and its lease would then end soon.
+    let waiting = node.metad.allocate(other.allocate_request(64 << 20)).await;
+    assert!(matches!(waiting, Err(MetadError::Unavailable(_))), "{waiting:?}");
+    // The holder is alive and keeps the space, so the next request fails without waiting again.
+    let renewal = gateway.renew(&node, 0).await.unwrap();
+    assert!(renewal.leases[0].recalled);
     let began = std::time::Instant::now();
     assert!(matches!(
         node.metad.allocate(other.allocate_request(64 << 20)).await,
         Err(MetadError::NoSpace(_))
     ));
     assert!(began.elapsed() < Duration::from_secs(1));
-    let renewal = gateway.renew(&node, 0).await.unwrap();
-    assert!(renewal.leases[0].recalled);
     // In the meantime, a request that fits succeeds, and one that can never succeed is rejected immediately.
     node.metad
         .allocate(other.allocate_request(1 << 20))
