@@ -179,7 +179,7 @@ codes! {
 
     /// A device is missing, unresponsive or read-only.
     DeviceFailed = "device_failed", Warning, unhealthy: true;
-    /// Damaged copies were found on a device, and its urgent scrub has not ended.
+    /// Damaged copies were found on a device, and its urgent scrub has not ended, or a bad sector prevents deletion receipts.
     DeviceDamaged = "device_damaged", Warning, unhealthy: true;
     /// A device has stored data for 30 days without a complete scrub.
     ScrubOverdue = "scrub_overdue", Warning, unhealthy: false;

@@ -6,11 +6,13 @@ use ullage_model::limits::DEVICES_PER_VENDOR;
 
 /// The maximum number of characters that the leader keeps of each text.
 const TEXT_CHARS_MAX: usize = 300;
+/// The cause with which a healthy device reports that it withholds deletion receipts. The leader compares this text.
+pub const WIPE_FAILURE: &str = "a bad sector may hide data that must be erased";
 
 /// What a vendor reports about its faults with each heartbeat.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeviceFaultReport {
-    /// The configured devices that are offline or accept no writes.
+    /// The configured devices that are offline or accept no writes. A healthy device is listed only for [`WIPE_FAILURE`].
     pub devices: Vec<DeviceFault>,
     /// The number of copies on offline or removed devices that have not been reported lost, so that the FAT
     /// still counts them as good. It is at least 1 while the vendor is counting or reporting them.
@@ -21,7 +23,7 @@ pub struct DeviceFaultReport {
     pub index_damage: Option<String>,
 }
 
-/// Why one device is offline or accepts no writes.
+/// The fault of one device.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeviceFault {
     pub device: DeviceId,

@@ -2,12 +2,13 @@
 //! heartbeat adds the path and the cause.
 
 use super::vendors::{device_title, is_of_standalone_store, vendor_finding};
+use crate::leader::disks;
 use crate::leader::leadership::Leadership;
-use ullage_model::fat::query;
 use ullage_model::fat::rows::{DeviceReport, DeviceState, VendorRow, VendorState};
+use ullage_model::fat::{names, query};
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::store::{Read, StoreError};
-use ullage_protocol::device_faults::DeviceFaultReport;
+use ullage_protocol::device_faults::{DeviceFaultReport, WIPE_FAILURE};
 
 /// Returns the number of copies on the offline devices of online vendors that the FAT still counts as good.
 pub(crate) fn offline_copies(leadership: &Leadership, rows: &impl Read) -> Result<u64, StoreError> {
@@ -52,7 +53,7 @@ pub(super) fn check(row: &VendorRow, faults: &DeviceFaultReport, findings: &mut 
             &format!(
                 "Bring the devices back, and take no other {} offline. Repair starts after the agent's \
                  `lost_after_s`, or when a device is removed from its settings.",
-                crate::leader::disks::noun([row], &[])
+                disks::noun([row], &[])
             ),
         );
     }
@@ -74,8 +75,11 @@ pub(super) fn check(row: &VendorRow, faults: &DeviceFaultReport, findings: &mut 
 }
 
 fn failed(row: &VendorRow, device: &DeviceReport, faults: &DeviceFaultReport) -> Option<Finding> {
+    let fault = faults.devices.iter().find(|fault| fault.device == device.device);
     let state = match device.state {
-        DeviceState::Healthy => return None,
+        // Any other fault is one whose state has not been committed yet.
+        DeviceState::Healthy if fault?.cause != WIPE_FAILURE => return None,
+        DeviceState::Healthy => "cannot sign deletion receipts",
         DeviceState::ReadOnly => "accepts no writes",
         DeviceState::Gone => "is missing or unresponsive",
     };
@@ -83,10 +87,20 @@ fn failed(row: &VendorRow, device: &DeviceReport, faults: &DeviceFaultReport) ->
         Some((host, _)) if !row.characteristics.is_outbound_only() => format!(" on {host}"),
         _ => String::new(),
     };
-    let fault = faults.devices.iter().find(|fault| fault.device == device.device);
     let detail = fault.map_or_else(String::new, |fault| {
         format!(" ({}{machine}): {}", fault.path, fault.cause)
     });
+    let subject = Subject::Device(row.vendor, row.name.clone(), device.device);
+    let cause = format!("{} {state}{detail}", device_title(row, device.device));
+    if device.state == DeviceState::Healthy {
+        let (noun, name) = (disks::noun([row], &[]), names::argument(row.vendor, &row.name));
+        let next_step = format!(
+            "Check the disk and the kernel log. To end the waiting checkouts without its receipts, run `ullage admin {noun} drain \
+             {name}`. That drain does not end, so take the {noun} out once `ullage admin {noun} list` shows no data on it. \
+             See docs/runbooks/CopiesDamaged.md."
+        );
+        return Some(Finding::new(Code::DeviceDamaged, subject, cause, next_step));
+    }
     let next_step = if is_of_standalone_store(row) {
         "Check the disk, its mount and the store's log. If the disk is lost, its copies are re-replicated to other \
          devices; to replace it, see docs/runbooks/VendorDead.md."
@@ -94,10 +108,5 @@ fn failed(row: &VendorRow, device: &DeviceReport, faults: &DeviceFaultReport) ->
         "Check the disk, its mount and the agent's log. To replace the device, configure an empty directory at \
          another path and send the agent SIGHUP."
     };
-    Some(Finding::new(
-        Code::DeviceFailed,
-        Subject::Device(row.vendor, row.name.clone(), device.device),
-        format!("{} {state}{detail}", device_title(row, device.device)),
-        next_step,
-    ))
+    Some(Finding::new(Code::DeviceFailed, subject, cause, next_step))
 }

@@ -156,8 +156,8 @@ impl Metad {
         if let Some(theirs) = heartbeat.incarnation.filter(|theirs| *theirs != ours) {
             self.raise_epoch_for_vendor(&leadership, vendor, theirs).await?;
         }
-        let has_missing_device = |device: &DeviceReport| device.state == DeviceState::Gone;
-        let has_missing_device = heartbeat.devices.iter().any(has_missing_device);
+        let is_gone = |device: &DeviceReport| device.state == DeviceState::Gone;
+        let has_device_fault = heartbeat.devices.iter().any(is_gone) || !heartbeat.faults.devices.is_empty();
         let stale = Duration::from_millis(self.config().stale_ms);
         let was_uncompared = leadership
             .is_uncompared(&**self.stale(), &row)
@@ -230,7 +230,7 @@ impl Metad {
         let (mut reply, busy) = self
             .heartbeat_orders(
                 &leadership,
-                (&row, has_missing_device),
+                (&row, has_device_fault),
                 &heartbeat.traffic,
                 (heartbeat.directory, needs_all_peers),
             )
@@ -480,7 +480,7 @@ impl Metad {
     }
 
     /// Returns the orders for `vendor`, and whether more are pending than fit in one reply. `known` is the
-    /// revision of the vendor's directory. `has_missing_device` means that one of its devices is offline.
+    /// revision of the vendor's directory. `has_device_fault` means that one of its devices is offline.
     ///
     /// A deletion order is safe regardless of leader changes:
     /// - It names a copy that was committed as garbage, and garbage is never referenced again. An order that
@@ -497,7 +497,7 @@ impl Metad {
     async fn heartbeat_orders(
         &self,
         leadership: &Leadership,
-        (row, has_missing_device): (&VendorRow, bool),
+        (row, has_device_fault): (&VendorRow, bool),
         traffic: &TrafficReport,
         (known, needs_all_peers): (u64, bool),
     ) -> Result<(HeartbeatReply, bool), MetadError> {
@@ -517,16 +517,16 @@ impl Metad {
             None => Arc::new(HeartbeatState::read(&rows, leadership).map_err(unavailable)?),
         };
         let deletions = leadership
-            .next_deletion_orders(&rows, (vendor, has_missing_device), &common.permit)
+            .next_deletion_orders(&rows, (vendor, has_device_fault), &common.permit)
             .map_err(unavailable)?;
         let (signed, _) =
             query::partition_by_receipt(&rows, vendor, deletions.clone()).map_err(unavailable)?;
         let close = common
             .leases_to_confirm(&rows, vendor, CLOSES_PER_REPLY)
             .map_err(unavailable)?;
-        // Orders that are waiting for a missing device do not justify faster heartbeats.
+        // Orders that are waiting for a faulty device do not justify faster heartbeats.
         let busy =
-            deletions.len() == COPIES_PER_BATCH && !has_missing_device || close.len() == CLOSES_PER_REPLY;
+            deletions.len() == COPIES_PER_BATCH && !has_device_fault || close.len() == CLOSES_PER_REPLY;
         let orders = leadership.moves.orders(vendor);
         let directory = directory_for(
             &rows,
@@ -583,17 +583,17 @@ impl Metad {
 
 impl Leadership {
     /// Returns the first permitted deletion orders for `vendor`. Remembers where the queue starts, so that
-    /// the next scan skips the acknowledged orders. A vendor with a missing device may be unable to complete
+    /// the next scan skips the acknowledged orders. A vendor with a faulty device may be unable to complete
     /// some orders, so it gets all orders in rotation and those do not block the rest.
     fn next_deletion_orders(
         &self,
         rows: &impl Read,
-        (vendor, has_missing_device): (VendorId, bool),
+        (vendor, has_device_fault): (VendorId, bool),
         permit: &DeletionPermit,
     ) -> Result<Vec<DeletionOrderPosition>, StoreError> {
         let soft = &self.soft;
         let known = soft.first_order(vendor);
-        let from = soft.next_order(vendor).filter(|_| has_missing_device).max(known);
+        let from = soft.next_order(vendor).filter(|_| has_device_fault).max(known);
         let deletions = query::deletion_orders_from(rows, vendor, from, permit, COPIES_PER_BATCH)?;
         let is_all = deletions.len() < COPIES_PER_BATCH;
         soft.set_next_order(vendor, deletions.last().copied().filter(|_| !is_all));

@@ -1,12 +1,14 @@
 //! Damaged, lost and recovered copies that the leader has not acknowledged yet. Every heartbeat repeats them
-//! until it has.
+//! until it has. Heartbeats also report the segments whose bad sectors prevent deletion receipts.
 
 use super::scrub_inbox::ScrubInbox;
 use crate::metrics::{DeviceErrorKind, Metrics};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 use ullage_model::fat::damage::DamagedCopy;
 use ullage_model::ids::{CopyId, DeviceId};
 use ullage_model::limits::COPIES_PER_BATCH;
@@ -16,12 +18,16 @@ const DAMAGED_MAX: usize = 1024;
 /// The maximum number of lost copies waiting to be reported. The rest of the report is left for damage that
 /// is detected in other ways.
 pub(crate) const LOST_MAX: usize = DAMAGED_MAX / 2;
+/// The leader repeats a deletion order until it gets the receipt, so an older failure belongs to an order that has ended.
+const WIPE_FAILURE_TTL: Duration = Duration::from_secs(600);
 
 pub(crate) struct Damage {
     /// The value is `true` if the copy is lost.
     damaged: Mutex<BTreeMap<CopyId, bool>>,
     /// Copies that were reported lost and are readable again.
     recovered: Mutex<BTreeSet<CopyId>>,
+    /// The segments whose last wipe failed to read them, and when.
+    pub(super) unwiped: Mutex<BTreeMap<(DeviceId, u64), Instant>>,
     pub(crate) scrubs: ScrubInbox,
     report: Arc<Notify>,
     metrics: Arc<Metrics>,
@@ -32,6 +38,7 @@ impl Damage {
         Self {
             damaged: Mutex::default(),
             recovered: Mutex::default(),
+            unwiped: Mutex::default(),
             scrubs: ScrubInbox::default(),
             report,
             metrics,
@@ -77,6 +84,13 @@ impl Damage {
         self.damaged.lock().remove(&copy);
         self.recovered.lock().insert(copy);
         self.report.notify_one();
+    }
+
+    /// Returns whether an unreadable segment of `device` prevents deletion receipts.
+    pub(super) fn withholds_receipts(&self, device: DeviceId) -> bool {
+        let mut unwiped = self.unwiped.lock();
+        unwiped.retain(|_, at| at.elapsed() < WIPE_FAILURE_TTL);
+        unwiped.keys().any(|(other, _)| *other == device)
     }
 
     /// Stops reporting `copies` as damaged.

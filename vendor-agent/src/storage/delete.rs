@@ -7,6 +7,7 @@ use super::{Storage, wait_control};
 use crate::error::{AgentError, DeviceError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tokio::time::Instant;
 use ullage_model::ids::{CopyId, DeviceId};
 use ullage_model::limits::COPIES_PER_BATCH;
 
@@ -102,7 +103,13 @@ pub(crate) async fn wipe(
         };
         let wiped = copies.clone();
         let wiping = opened.monitor.call(move |device| device.wipe(segment, &wiped));
-        if let Err(error) = wiping.await {
+        let result = wiping.await;
+        let mut unwiped = storage.damage.unwiped.lock();
+        match result {
+            Err(DeviceError::Read { .. }) => unwiped.insert((device, segment), Instant::now()),
+            _ => unwiped.remove(&(device, segment)),
+        };
+        if let Err(error) = result {
             tracing::debug!(%device, segment, %error, "cannot overwrite deleted records yet");
             failed.extend(copies);
         }

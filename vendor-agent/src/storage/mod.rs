@@ -44,7 +44,7 @@ use tokio::sync::{Notify, oneshot};
 use ullage_model::fat::rows::{DeviceReport, DeviceState};
 use ullage_model::ids::{CopyId, DeviceId, LeaseId};
 use ullage_protocol::chunk::ChunkRejection;
-use ullage_protocol::device_faults::{DeviceFault, DeviceFaultReport};
+use ullage_protocol::device_faults::{DeviceFault, DeviceFaultReport, WIPE_FAILURE};
 use ullage_transport::supervisor::Supervisor;
 use worker::Worker;
 use writer::WriteJob;
@@ -136,19 +136,23 @@ impl Storage {
     /// Returns the faults for a heartbeat that reports `devices`. May block.
     pub(crate) fn faults(&self, devices: &[DeviceReport], offline_copies: u64) -> DeviceFaultReport {
         let fault = |report: &DeviceReport| {
+            let cause = match report.state {
+                DeviceState::Healthy if self.damage.withholds_receipts(report.device) => {
+                    WIPE_FAILURE.to_owned()
+                }
+                DeviceState::Healthy => return None,
+                _ => self.devices.fault_cause(report.device)?,
+            };
             let paths = self.data_dir.lock().device_paths();
             let (device, path) = paths.into_iter().find(|(id, _)| *id == report.device)?;
             Some(DeviceFault {
                 device,
                 path: path.display().to_string(),
-                cause: self.devices.fault_cause(device)?,
+                cause,
             })
         };
-        let failed = devices
-            .iter()
-            .filter(|report| report.state != DeviceState::Healthy);
         DeviceFaultReport {
-            devices: failed.filter_map(fault).collect(),
+            devices: devices.iter().filter_map(fault).collect(),
             offline_copies,
             shortage: self.devices.recent_shortage(),
             index_damage: self.fat.damage(),

@@ -5,11 +5,14 @@ use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use ullage_integration::admin_json::Copy;
+use ullage_integration::content::Content;
 use ullage_integration::disks::{BUCKET, DiskStore, Drive, Ledger, Medium};
 use ullage_integration::faults::written_blocks;
+use ullage_integration::http1::Body;
 use ullage_integration::process::{read_sparse, visit_files};
 use ullage_integration::retry::Fault;
 use ullage_integration::{clients, layout, seed, settle, vendor_backup};
+use ullage_model::health::Code;
 
 const DISKS: usize = 4;
 const OBJECT_BYTES: u64 = 1 << 20;
@@ -189,6 +192,71 @@ async fn checkout_erases_a_copy_with_a_bad_sector_and_gets_all_receipts() -> any
     let kept = written_blocks(&segment)?;
     ensure!(!kept.iter().any(|block| payload.contains(block)), "{kept:?}");
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn receipt_that_an_unreadable_header_withholds_is_reported_until_the_disk_is_removed()
+-> anyhow::Result<()> {
+    let Some((mut store, mut ledger)) = start("receipt_withheld_by_unreadable_header").await? else {
+        return Ok(());
+    };
+    for _ in 0..2 {
+        ledger.put(&store.s3(0), OBJECT_BYTES).await?;
+    }
+    let content = Content::new(1, "sold", OBJECT_BYTES);
+    store.s3(0).put(BUCKET, "sold", Body::Content(content)).await?;
+    let before = copies(&store, 0)?;
+    // The open segment has no summary, and cannot get one once a header is unreadable.
+    store.kill(0)?;
+    let segment = open_segment(&store, 0)?;
+    break_sector(&mut store, 0, &segment, pieces(&segment)?[1])?;
+    store.start().await?;
+    wait_for_repair(&store, 0, &before, 1).await?;
+
+    let directory = tempfile::tempdir()?;
+    let file = directory.path().join("object").display().to_string();
+    let admin = store.admin(0);
+    admin.run(&["checkout", &format!("{BUCKET}/sold"), &file])?;
+    let is_done = || {
+        let status: Value = admin.json(&["release", "status", &format!("{file}.receipts.json")])?;
+        anyhow::Ok(status["state"] == "done")
+    };
+    let finding = settle::until(settle::deadline(), async || {
+        let findings = admin.findings()?;
+        let finding = findings.iter().find(|it| it.cause.contains("deletion receipts"));
+        finding.cloned().with_context(|| format!("{findings:?}"))
+    })
+    .await?;
+    println!("{finding:#?}");
+    ensure!(finding.code == Code::DeviceDamaged.name() && !is_done()?);
+    ensure!(finding.next_step.contains("ullage admin disk drain"));
+
+    // The other three disks cannot hold 3+1 shards.
+    admin.run(&[
+        "class",
+        "update",
+        "STANDARD",
+        "--data-shards",
+        "2",
+        "--parity-shards",
+        "1",
+    ])?;
+    admin.wait_until_converted(settle::deadline()).await?;
+    admin.run(&["disk", "drain", &finding.subject.name, "--no-wait"])?;
+    settle::until(settle::deadline(), async || {
+        let row = listed(&store, 0)?;
+        ensure!(row["used"] == 0, "{row}");
+        Ok(())
+    })
+    .await?;
+    store.disk(0, 0).die()?;
+    settle::until(settle::deadline(), async || {
+        ensure!(is_done()?, "the checkout still waits: {:?}", admin.findings()?);
+        Ok(())
+    })
+    .await?;
+    admin.wait_until_healthy(settle::deadline()).await?;
+    ledger.check(&store.s3(0)).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
