@@ -30,3 +30,11 @@ pub mod store;
 mod tasks;
 
 pub use error::Error;
+
+// The test utilities depend on the library, whose types differ from those of its unit tests. So the unit tests compile their own copy.
+#[cfg(test)]
+extern crate self as ullage_metad;
+#[cfg(test)]
+#[path = "../test-utils/src/lib.rs"]
+#[allow(dead_code, unused_imports, reason = "the unit tests inject no faults")]
+mod test_utils;

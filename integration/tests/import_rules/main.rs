@@ -29,6 +29,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("s3/translate", &["model", "s3/policy"]),
     ("s3/client", &["protocol", "s3/protocol"]),
     ("metad", &["model", "protocol", "files", "metrics", "settings", "transport"]),
+    ("metad/test-utils", &["model", "metad"]),
     ("vendor-agent", &["model", "protocol", "files", "metrics", "settings", "transport"]),
     ("vendor-agent/test-utils", &["model", "protocol", "vendor-agent"]),
     ("gateway/core", &["model", "protocol", "files", "metrics", "transport", "s3/policy", "s3/protocol"]),

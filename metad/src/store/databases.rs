@@ -1,9 +1,8 @@
 //! Locates the databases of a data directory before it is opened. They are RocksDB's files, except in a simulation.
 
 use super::log_inspection::InspectedLog;
-use super::memory::{MemoryDisk, MemoryState};
 use super::pointer::read_pointer;
-use super::{Budget, LogDatabase, StateDatabase, States, Steps};
+use super::{Budget, LogDatabase, SimulatedDisk, StateDatabase, States, Steps};
 use crate::error::Error;
 use std::path::Path;
 use std::sync::Arc;
@@ -12,7 +11,7 @@ const INSPECTION_MEMORY_BYTES: usize = 16 << 20;
 const CREATION_MEMORY_BYTES: usize = 64 << 20;
 
 /// Returns the simulated disk of a data directory. The disk must follow the entry `raft-log` when that is moved.
-type FindDisk = dyn Fn(&Path) -> MemoryDisk + Send + Sync;
+type FindDisk = dyn Fn(&Path) -> Arc<dyn SimulatedDisk> + Send + Sync;
 
 #[derive(Clone, Default)]
 pub struct Databases(pub Option<Arc<FindDisk>>);
@@ -23,15 +22,15 @@ impl Databases {
         self.0.is_none()
     }
 
-    pub(super) fn memory_disk(&self, data: &Path) -> Option<MemoryDisk> {
+    pub(super) fn memory_disk(&self, data: &Path) -> Option<Arc<dyn SimulatedDisk>> {
         self.0.as_ref().map(|find| find(data))
     }
 
     /// Opens both databases without changing a file. Returns `None` if either was never created.
     pub(crate) fn inspect(&self, data: &Path) -> Result<Option<(StateDatabase, LogDatabase)>, Error> {
         if let Some(disk) = self.memory_disk(data) {
-            let state = StateDatabase::in_memory(MemoryState::open(&disk), Steps::default());
-            return Ok(Some((state, LogDatabase::in_memory(&disk, Steps::default()))));
+            let state = StateDatabase::in_memory(disk.open_state(), Steps::default());
+            return Ok(Some((state, LogDatabase::in_memory(&*disk, Steps::default()))));
         }
         let budget = Budget::new(INSPECTION_MEMORY_BYTES, INSPECTION_MEMORY_BYTES);
         let root = data.join("state");
@@ -52,8 +51,8 @@ impl Databases {
         rows: &'static [&'static str],
     ) -> Result<(LogDatabase, States), Error> {
         if let Some(disk) = self.memory_disk(data) {
-            let log = LogDatabase::in_memory(&disk, Steps::default());
-            return Ok((log, States::in_memory(&disk, Steps::default(), rows)?));
+            let log = LogDatabase::in_memory(&*disk, Steps::default());
+            return Ok((log, States::in_memory(&*disk, Steps::default(), rows)?));
         }
         let budget = Budget::new(CREATION_MEMORY_BYTES, CREATION_MEMORY_BYTES);
         let log = LogDatabase::open(&data.join("raft-log"), &budget, Steps::default())?;

@@ -24,9 +24,9 @@ use super::marker::{
     Identity, Marker, NO_CLUSTER, check_identity, create_marker, missing_marker_error, read_marker,
     write_marker,
 };
-use super::memory::MemoryDisk;
 use super::options::Budget;
 use super::quarantine;
+use super::simulated::SimulatedDisk;
 use super::state::StateDatabase;
 use super::states::States;
 use super::steps::Steps;
@@ -53,7 +53,7 @@ pub struct DataDirectory {
     /// A random id for the new cluster, in case this node bootstraps one.
     fresh_cluster: u128,
     /// In a simulation, the disk that holds the databases instead of `path`.
-    memory: Option<MemoryDisk>,
+    memory: Option<Arc<dyn SimulatedDisk>>,
     high_water: Arc<HighWater>,
     cluster_data: Option<PathBuf>,
     disks: Option<watch::Receiver<MachineReport>>,
@@ -95,7 +95,7 @@ impl DataDirectory {
     /// # Errors
     /// As [`DataDirectory::open`].
     pub fn open_member_in_memory(
-        disk: &MemoryDisk,
+        disk: &dyn SimulatedDisk,
         group: u64,
         random: &mut dyn FnMut(&mut [u8]),
     ) -> Result<Self, Error> {
@@ -106,7 +106,7 @@ impl DataDirectory {
         }
         let opened = Self::open_member(&path, group, random)?;
         Ok(Self {
-            memory: Some(disk.clone()),
+            memory: Some(disk.share()),
             high_water: Arc::new(HighWater::in_memory(disk)),
             ..opened
         })
@@ -278,7 +278,7 @@ impl DataDirectory {
 
     /// Opens the log database without changing any file.
     pub(crate) fn inspect_log(&self, budget: &Budget) -> Result<InspectedLog, Error> {
-        match &self.memory {
+        match self.memory.as_deref() {
             None => InspectedLog::open(&self.log_path(), budget),
             Some(disk) => Ok(InspectedLog {
                 log: Some(LogDatabase::in_memory(disk, Steps::default())),
@@ -290,7 +290,7 @@ impl DataDirectory {
 
     /// Opens the log database.
     pub fn open_log(&self, budget: &Budget, steps: Steps) -> Result<LogDatabase, Error> {
-        match &self.memory {
+        match self.memory.as_deref() {
             None if self.is_full() => LogDatabase::open_on_full_disk(&self.log_path(), budget, steps),
             None => {
                 let log = LogDatabase::open(&self.log_path(), budget, steps)?;
@@ -310,7 +310,7 @@ impl DataDirectory {
         steps: Steps,
         rows: &'static [&'static str],
     ) -> Result<States, Error> {
-        match &self.memory {
+        match self.memory.as_deref() {
             None if self.is_full() => States::open_with(
                 &self.state_path(),
                 budget,

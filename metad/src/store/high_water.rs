@@ -9,13 +9,14 @@
 //! A second copy may be stored outside the data directory, where it reveals that the whole directory was rolled back. A missing or
 //! invalid copy is ignored and rewritten. The record fits into one sector and is overwritten in place.
 
-use super::memory::MemoryDisk;
+use super::simulated::SimulatedDisk;
 use crate::error::Error;
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Notify;
 use ullage_files::fsync;
@@ -71,7 +72,7 @@ struct State {
 #[derive(Debug)]
 enum Location {
     File(PathBuf, File),
-    Memory(MemoryDisk),
+    Memory(Arc<dyn SimulatedDisk>),
 }
 
 impl Location {
@@ -94,10 +95,10 @@ impl HighWater {
         Ok(opened)
     }
 
-    pub(super) fn in_memory(disk: &MemoryDisk) -> Self {
+    pub(super) fn in_memory(disk: &dyn SimulatedDisk) -> Self {
         Self {
             found: disk.high_water().into_iter().collect(),
-            copies: vec![Location::Memory(disk.clone())],
+            copies: vec![Location::Memory(disk.share())],
             ..Self::default()
         }
     }

@@ -3,11 +3,11 @@
 //!
 //! Votes, truncations and purges are synced before they return. Entries are durable after the next
 //! [`LogDatabase::sync`], and the commit marker becomes durable with any later sync. The backend is either
-//! RocksDB ([`super::log_rocks`]) or memory ([`super::memory`]).
+//! RocksDB ([`super::log_rocks`]) or a [`SimulatedDisk`].
 
 use super::log_rocks::RocksLog;
-use super::memory::{MemoryDisk, MemoryLog};
 use super::options::Budget;
+use super::simulated::SimulatedDisk;
 use super::stalls::Stalls;
 use super::steps::{Step, Steps};
 use crate::error::Error;
@@ -32,7 +32,7 @@ pub struct LogEntry<'a> {
 
 /// One change in a write batch.
 #[derive(Clone, Debug)]
-pub(super) enum LogChange<'a> {
+pub enum LogChange<'a> {
     Entry(LogEntry<'a>),
     /// A marker's name and value.
     Mark(&'a [u8], &'a [u8]),
@@ -40,16 +40,45 @@ pub(super) enum LogChange<'a> {
     Truncate(u64),
 }
 
-#[derive(Debug)]
-enum Backend {
-    Rocks(RocksLog),
-    Memory(MemoryLog),
+/// Stores the entries and markers of a log. [`LogDatabase`] documents the methods of the same names. Only a simulated disk
+/// overrides the provided methods.
+pub trait LogBackend: std::fmt::Debug + Send + Sync {
+    /// Writes a batch atomically. With `sync`, this batch and all earlier ones are durable when it returns.
+    fn write(&self, action: &'static str, changes: &[LogChange<'_>], sync: bool) -> Result<(), Error>;
+
+    fn sync_written(&self, written: u64) -> Result<(), Error>;
+
+    fn reclaim(&self, purged: u64) -> Result<(), Error>;
+
+    fn first(&self) -> Result<Option<u64>, Error>;
+
+    fn last(&self) -> Result<Option<(u64, Bytes)>, Error>;
+
+    fn get(&self, index: u64) -> Result<Option<Bytes>, Error>;
+
+    fn entries(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<(u64, Bytes)>, Error>;
+
+    fn mark(&self, name: &[u8]) -> Result<Option<Bytes>, Error>;
+
+    fn write_stalls(&self) -> Result<Stalls, Error>;
+
+    fn blocks(&self) -> bool {
+        true
+    }
+
+    fn sync_delay(&self) -> Option<Duration> {
+        None
+    }
+
+    fn written(&self) -> u64 {
+        u64::MAX
+    }
 }
 
 /// The log database. The first failed write or sync poisons it, and every later one is rejected.
 #[derive(Debug)]
 pub struct LogDatabase {
-    backend: Backend,
+    backend: Box<dyn LogBackend>,
     steps: Steps,
     failed: OnceLock<String>,
 }
@@ -65,30 +94,30 @@ pub(super) fn log_error(action: &'static str, reason: impl ToString) -> Error {
 
 impl From<RocksLog> for LogDatabase {
     fn from(log: RocksLog) -> Self {
-        Self::with_backend(Backend::Rocks(log), Steps::default())
+        Self::with_backend(Box::new(log), Steps::default())
     }
 }
 
 impl LogDatabase {
     /// Opens or creates the database in `path`.
     pub fn open(path: &Path, budget: &Budget, steps: Steps) -> Result<Self, Error> {
-        let backend = Backend::Rocks(RocksLog::open(path, budget)?);
+        let backend = Box::new(RocksLog::open(path, budget)?);
         Ok(Self::with_backend(backend, steps))
     }
 
     /// Opens the existing database in `path` without using more space; see [`super::log_overflow`].
     pub fn open_on_full_disk(path: &Path, budget: &Budget, steps: Steps) -> Result<Self, Error> {
-        let backend = Backend::Rocks(RocksLog::open_on_full_disk(path, budget)?);
+        let backend = Box::new(RocksLog::open_on_full_disk(path, budget)?);
         Ok(Self::with_backend(backend, steps))
     }
 
     /// Opens the log on a simulated disk.
     #[must_use]
-    pub fn in_memory(disk: &MemoryDisk, steps: Steps) -> Self {
-        Self::with_backend(Backend::Memory(MemoryLog::new(disk)), steps)
+    pub fn in_memory(disk: &dyn SimulatedDisk, steps: Steps) -> Self {
+        Self::with_backend(disk.open_log(), steps)
     }
 
-    fn with_backend(backend: Backend, steps: Steps) -> Self {
+    fn with_backend(backend: Box<dyn LogBackend>, steps: Steps) -> Self {
         Self {
             backend,
             steps,
@@ -122,34 +151,25 @@ impl LogDatabase {
     /// Whether operations on it may block; see [`super::run_blocking`].
     #[must_use]
     pub fn blocks(&self) -> bool {
-        matches!(self.backend, Backend::Rocks(_))
+        self.backend.blocks()
     }
 
     /// Returns the write stalls since the database was opened.
     pub fn write_stalls(&self) -> Result<Stalls, Error> {
-        match &self.backend {
-            Backend::Rocks(log) => log.write_stalls(),
-            Backend::Memory(_) => Ok(Stalls::default()),
-        }
+        self.backend.write_stalls()
     }
 
     /// Returns the duration of a simulated sync, which the caller waits between [`LogDatabase::written`] and
     /// [`LogDatabase::sync_written`]. Returns `None` if the sync itself blocks.
     #[must_use]
     pub fn sync_delay(&self) -> Option<Duration> {
-        match &self.backend {
-            Backend::Rocks(_) => None,
-            Backend::Memory(log) => Some(log.sync_delay()),
-        }
+        self.backend.sync_delay()
     }
 
     /// Returns the current write position, for [`LogDatabase::sync_written`].
     #[must_use]
     pub fn written(&self) -> u64 {
-        match &self.backend {
-            Backend::Rocks(_) => u64::MAX,
-            Backend::Memory(log) => log.written(),
-        }
+        self.backend.written()
     }
 
     /// Makes at least everything up to `written`, a position from [`LogDatabase::written`], durable.
@@ -162,13 +182,7 @@ impl LogDatabase {
             .steps
             .at(Step::LogSync)
             .map_err(|error| log_error("sync", error));
-        self.poison(hook_result.and_then(|()| match &self.backend {
-            Backend::Rocks(log) => log.sync(),
-            Backend::Memory(log) => {
-                log.synced(written);
-                Ok(())
-            }
-        }))
+        self.poison(hook_result.and_then(|()| self.backend.sync_written(written)))
     }
 
     /// Durably stores the vote.
@@ -215,52 +229,37 @@ impl LogDatabase {
     /// Drops the SST files that hold only entries up to `purged`. This only frees space, so a failure does
     /// not poison the log.
     pub fn reclaim(&self, purged: u64) -> Result<(), Error> {
-        match &self.backend {
-            Backend::Rocks(log) => log.reclaim(purged),
-            Backend::Memory(log) => {
-                log.reclaim(purged);
-                Ok(())
-            }
-        }
+        self.backend.reclaim(purged)
     }
 
     /// Returns the stored vote.
     pub fn vote(&self) -> Result<Option<Bytes>, Error> {
-        self.mark(VOTE)
+        self.backend.mark(VOTE)
     }
 
     /// Returns the stored commit marker.
     pub fn committed(&self) -> Result<Option<Bytes>, Error> {
-        self.mark(COMMITTED)
+        self.backend.mark(COMMITTED)
     }
 
     /// Returns the stored purge marker.
     pub fn purged(&self) -> Result<Option<Bytes>, Error> {
-        self.mark(PURGED)
+        self.backend.mark(PURGED)
     }
 
     /// Returns the index of the first stored entry, which may already be purged.
     pub fn first(&self) -> Result<Option<u64>, Error> {
-        match &self.backend {
-            Backend::Rocks(log) => log.first(),
-            Backend::Memory(log) => Ok(log.first()),
-        }
+        self.backend.first()
     }
 
     /// Returns the last entry with its index.
     pub fn last(&self) -> Result<Option<(u64, Bytes)>, Error> {
-        match &self.backend {
-            Backend::Rocks(log) => log.last(),
-            Backend::Memory(log) => Ok(log.last()),
-        }
+        self.backend.last()
     }
 
     /// Returns the entry at `index`. A purged entry may still be found.
     pub fn get(&self, index: u64) -> Result<Option<Bytes>, Error> {
-        match &self.backend {
-            Backend::Rocks(log) => log.get(index),
-            Backend::Memory(log) => Ok(log.get(index)),
-        }
+        self.backend.get(index)
     }
 
     /// Returns the entries of `range` in order. Stops before their total size exceeds `bytes_max`, but
@@ -269,23 +268,13 @@ impl LogDatabase {
         if range.is_empty() {
             return Ok(Vec::new());
         }
-        match &self.backend {
-            Backend::Rocks(log) => log.entries(range, bytes_max),
-            Backend::Memory(log) => Ok(log.entries(range, bytes_max)),
-        }
+        self.backend.entries(range, bytes_max)
     }
 
     /// Returns why the log was poisoned, if it was.
     #[must_use]
     pub fn failure(&self) -> Option<&str> {
         self.failed.get().map(String::as_str)
-    }
-
-    fn mark(&self, name: &[u8]) -> Result<Option<Bytes>, Error> {
-        match &self.backend {
-            Backend::Rocks(log) => log.mark(name),
-            Backend::Memory(log) => Ok(log.mark(name)),
-        }
     }
 
     fn write(
@@ -297,13 +286,7 @@ impl LogDatabase {
     ) -> Result<(), Error> {
         self.check()?;
         let hook_result = self.steps.at(step).map_err(|error| log_error(action, error));
-        let written = hook_result.and_then(|()| match &self.backend {
-            Backend::Rocks(log) => log.write(action, batch, sync),
-            Backend::Memory(log) => {
-                log.write(batch, sync);
-                Ok(())
-            }
-        });
+        let written = hook_result.and_then(|()| self.backend.write(action, batch, sync));
         self.poison(written)
     }
 

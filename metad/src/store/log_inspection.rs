@@ -16,7 +16,7 @@ const TORN_DIRECTORY: &str = "torn-log";
 
 /// How the WAL ends.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Tail {
+pub enum Tail {
     #[default]
     Complete,
     /// The last record is incomplete.

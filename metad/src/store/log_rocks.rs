@@ -1,7 +1,7 @@
 //! The RocksDB backend of the log. Entries are keyed by their big-endian index, and the markers are in a
 //! separate column family.
 
-use super::log::{LogChange, log_error};
+use super::log::{LogBackend, LogChange, log_error};
 use super::log_overflow::{self, Contents, Overflow};
 use super::options::{self, Budget, MARKS_COLUMN};
 use super::stalls::{self, Stalls};
@@ -88,13 +88,15 @@ impl RocksLog {
         self.overflow.as_ref().map(|overflow| overflow.contents())
     }
 
-    /// Writes a batch atomically. With `sync`, this batch and all earlier ones are durable when it returns.
-    pub(super) fn write(
-        &self,
-        action: &'static str,
-        changes: &[LogChange<'_>],
-        sync: bool,
-    ) -> Result<(), Error> {
+    fn marks(&self) -> Result<&ColumnFamily, Error> {
+        self.db
+            .cf_handle(MARKS_COLUMN)
+            .ok_or_else(|| log_error("use", "the column family for markers is missing"))
+    }
+}
+
+impl LogBackend for RocksLog {
+    fn write(&self, action: &'static str, changes: &[LogChange<'_>], sync: bool) -> Result<(), Error> {
         if let Some(overflow) = &self.overflow {
             return overflow
                 .write(changes, sync)
@@ -121,14 +123,14 @@ impl RocksLog {
             .map_err(|error| log_error(action, error))
     }
 
-    pub(super) fn sync(&self) -> Result<(), Error> {
+    fn sync_written(&self, _: u64) -> Result<(), Error> {
         match &self.overflow {
             Some(overflow) => overflow.sync().map_err(|error| log_error("sync", error)),
             None => self.db.flush_wal(true).map_err(|error| log_error("sync", error)),
         }
     }
 
-    pub(super) fn reclaim(&self, purged: u64) -> Result<(), Error> {
+    fn reclaim(&self, purged: u64) -> Result<(), Error> {
         if self.overflow.is_some() {
             return Ok(());
         }
@@ -137,7 +139,7 @@ impl RocksLog {
             .map_err(|error| log_error("reclaim", error))
     }
 
-    pub(super) fn first(&self) -> Result<Option<u64>, Error> {
+    fn first(&self) -> Result<Option<u64>, Error> {
         let entry = self.db.iterator(IteratorMode::Start).next().transpose();
         let entry = entry.map_err(|error| log_error("read", error))?;
         let first = entry.map(|(key, _)| index(&key)).transpose()?;
@@ -149,7 +151,7 @@ impl RocksLog {
         })
     }
 
-    pub(super) fn last(&self) -> Result<Option<(u64, Bytes)>, Error> {
+    fn last(&self) -> Result<Option<(u64, Bytes)>, Error> {
         let mut options = ReadOptions::default();
         if let Some(overflow) = self.overflow() {
             if let Some((index, entry)) = overflow.entries.last_key_value() {
@@ -164,7 +166,7 @@ impl RocksLog {
         Ok(Some((index(&key)?, Bytes::from(value))))
     }
 
-    pub(super) fn get(&self, index: u64) -> Result<Option<Bytes>, Error> {
+    fn get(&self, index: u64) -> Result<Option<Bytes>, Error> {
         if let Some(overflow) = self
             .overflow()
             .filter(|overflow| index >= overflow.first_hidden())
@@ -178,7 +180,7 @@ impl RocksLog {
         Ok(found.map(Bytes::from))
     }
 
-    pub(super) fn entries(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<(u64, Bytes)>, Error> {
+    fn entries(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<(u64, Bytes)>, Error> {
         let overflow = self.overflow();
         let first_hidden = overflow
             .as_ref()
@@ -209,7 +211,7 @@ impl RocksLog {
         Ok(found)
     }
 
-    pub(super) fn mark(&self, name: &[u8]) -> Result<Option<Bytes>, Error> {
+    fn mark(&self, name: &[u8]) -> Result<Option<Bytes>, Error> {
         if let Some(mark) = self
             .overflow()
             .and_then(|overflow| overflow.marks.get(name).cloned())
@@ -223,13 +225,7 @@ impl RocksLog {
         Ok(found.map(Bytes::from))
     }
 
-    pub(super) fn write_stalls(&self) -> Result<Stalls, Error> {
+    fn write_stalls(&self) -> Result<Stalls, Error> {
         stalls::count_stalls(&self.db, [MARKS_COLUMN]).map_err(|error| log_error("inspect", error))
-    }
-
-    fn marks(&self) -> Result<&ColumnFamily, Error> {
-        self.db
-            .cf_handle(MARKS_COLUMN)
-            .ok_or_else(|| log_error("use", "the column family for markers is missing"))
     }
 }

@@ -2,7 +2,7 @@
 //! the state database with its snapshots. This is the only module that uses RocksDB, and it knows nothing
 //! about Raft.
 //!
-//! Each part has two backends: files and RocksDB, or an in-memory equivalent for simulations.
+//! Each part has two backends: files and RocksDB, or a [`SimulatedDisk`].
 
 mod blocking;
 mod bulk_load;
@@ -21,7 +21,6 @@ mod log_inspection;
 mod log_overflow;
 mod log_rocks;
 mod marker;
-mod memory;
 mod options;
 mod pointer;
 pub mod quarantine;
@@ -30,6 +29,7 @@ mod replacement;
 mod salvage;
 mod scan;
 mod seed;
+mod simulated;
 mod stalls;
 mod state;
 mod state_overlay;
@@ -50,15 +50,16 @@ pub(crate) use in_place::before_restore;
 pub use in_place::prepare_restore_in_place;
 pub use incoming::IncomingSnapshot;
 pub(crate) use known_clones::KnownClones;
-pub use log::{LogDatabase, LogEntry};
-pub(crate) use log_inspection::{InspectedLog, Tail};
+pub use log::{LogBackend, LogChange, LogDatabase, LogEntry};
+pub(crate) use log_inspection::InspectedLog;
+pub use log_inspection::Tail;
 pub use marker::{Identity, NO_CLUSTER};
-pub use memory::{DiskBehaviour, DiskCopy, MemoryDisk};
 pub use options::Budget;
 pub(crate) use reclaim::InlineCompaction;
 pub(crate) use replacement::Replacement;
 pub(crate) use salvage::{Salvage, unless_damaged};
 pub use seed::Seed;
+pub use simulated::{Image, SimulatedDisk, SimulatedState};
 pub use stalls::Stalls;
 pub use state::{StateDatabase, StateSnapshot, StateWrite};
 pub use states::{OpenState, SnapshotDirectory, States};

@@ -5,10 +5,9 @@ use super::bulk_load::BulkLoad;
 use super::delta::Delta;
 use super::files::remove_tree;
 use super::incoming::IncomingSnapshot;
-use super::memory::{DiskBehaviour, MemoryDisk, MemoryState};
 use super::options::Budget;
 use super::state::{StateDatabase, StateWrite};
-use super::states::{SnapshotDirectory, States};
+use super::states::{Backend, SnapshotDirectory, States};
 use super::steps::Steps;
 use crate::error::Error;
 use bytes::Bytes;
@@ -30,12 +29,15 @@ pub struct Seed {
 impl States {
     /// Creates an empty seed database.
     pub fn seed(&self, budget: &Budget) -> Result<Seed, Error> {
-        Seed::open(self.root().join(SEED), self.blocks().then_some(budget))
+        match self.backend {
+            Backend::Files(_) => Seed::create(self.root(), budget),
+            Backend::Memory(_) => Seed::open(self.root().join(SEED), &self.backend),
+        }
     }
 
     /// Creates an empty database that shares the memory of the node's own. `purpose` appears in its directory's name.
     pub fn scratch(&self, purpose: &str) -> Result<Seed, Error> {
-        Seed::open(self.scratch_path(purpose), self.budget())
+        Seed::open(self.scratch_path(purpose), &self.backend)
     }
 
     /// Like [`Self::scratch`], but it takes space only for the rows that differ from the node's own state. It is slower, must be
@@ -79,23 +81,26 @@ impl States {
 impl Seed {
     /// Creates an empty database in a subdirectory of `parent`.
     pub fn create(parent: &Path, budget: &Budget) -> Result<Self, Error> {
-        Self::open(parent.join(SEED), Some(budget))
+        Self::open(parent.join(SEED), &Backend::Files(budget.clone()))
     }
 
-    fn open(path: PathBuf, budget: Option<&Budget>) -> Result<Self, Error> {
+    fn open(path: PathBuf, backend: &Backend) -> Result<Self, Error> {
         remove_tree(&path)?;
         let directory = TemporaryDirectory(path);
-        let database = match budget {
-            Some(budget) => StateDatabase::open(&directory.0, budget, Steps::default())?,
-            None => {
-                let disk = MemoryDisk::new(0, DiskBehaviour::default(), directory.0.clone());
-                StateDatabase::in_memory(MemoryState::open(&disk), Steps::default())
-            }
+        let (database, budget) = match backend {
+            Backend::Files(budget) => (
+                StateDatabase::open(&directory.0, budget, Steps::default())?,
+                Some(budget.clone()),
+            ),
+            Backend::Memory(disk) => (
+                StateDatabase::in_memory(disk.create_scratch_state(), Steps::default()),
+                None,
+            ),
         };
         Ok(Self {
             database,
             directory,
-            budget: budget.cloned(),
+            budget,
         })
     }
 

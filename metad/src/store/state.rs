@@ -3,9 +3,9 @@
 //! implement `model`'s `Read`.
 
 use super::delta::Delta;
-use super::memory::{Image, MemoryState};
 use super::options::{self, Budget, RAFT_COLUMN};
 use super::scan::scan;
+use super::simulated::{Image, SimulatedState};
 use super::stalls::{self, Stalls};
 use super::state_overlay::OverlaidState;
 use super::steps::{Step, Steps};
@@ -50,7 +50,7 @@ enum Backend {
     Overlaid(Arc<StateDatabase>, Mutex<Arc<OverlaidState>>),
     /// A scratch state that shares most rows with the node's own.
     Delta(Box<Delta>),
-    Memory(MemoryState),
+    Memory(Box<dyn SimulatedState>),
 }
 
 fn current(state: &Mutex<Arc<OverlaidState>>) -> Arc<OverlaidState> {
@@ -159,7 +159,7 @@ impl StateDatabase {
     }
 
     /// Wraps the state on a simulated disk.
-    pub(super) fn in_memory(state: MemoryState, steps: Steps) -> Self {
+    pub(super) fn in_memory(state: Box<dyn SimulatedState>, steps: Steps) -> Self {
         Self::new(Backend::Memory(state), steps)
     }
 
@@ -216,7 +216,7 @@ impl StateDatabase {
     }
 
     /// Returns the current state if the backend is in memory.
-    pub(super) fn image(&self) -> Option<Arc<Image>> {
+    pub(super) fn image(&self) -> Option<Arc<dyn Image>> {
         match &self.backend {
             Backend::Rocks(_) | Backend::Overlaid(..) | Backend::Delta(_) => None,
             Backend::Memory(state) => Some(state.image()),
@@ -464,7 +464,7 @@ enum View<'a> {
     Overlaid(Arc<OverlaidState>),
     /// It is consistent only because a scratch state is not written while others read it.
     Delta(&'a Delta),
-    Memory(Arc<Image>),
+    Memory(Arc<dyn Image>),
 }
 
 impl StateSnapshot<'_> {

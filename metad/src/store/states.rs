@@ -16,11 +16,11 @@ use super::files::{
     sync_tree,
 };
 use super::incoming::{IncomingSnapshot, read_at};
-use super::memory::{Image, MemoryDisk, MemoryState};
 use super::options::Budget;
 use super::pointer::{
     Pointer, check_targets, first_pointer, read_pointer, remove_unreferenced, write_pointer,
 };
+use super::simulated::{Image, SimulatedDisk};
 use super::state::StateDatabase;
 use super::steps::{Step, Steps};
 use super::verify::{self, Pace};
@@ -84,7 +84,7 @@ pub struct SnapshotDirectory {
     /// The snapshot's Raft rows, in the order given to [`States::open`].
     rows: Vec<Option<Bytes>>,
     /// The snapshot's content, if it is on a simulated disk. The directory is then only used to send it.
-    image: Option<Arc<Image>>,
+    image: Option<Arc<dyn Image>>,
 }
 
 impl SnapshotDirectory {
@@ -137,9 +137,9 @@ impl SnapshotDirectory {
 }
 
 #[derive(Debug)]
-enum Backend {
+pub(super) enum Backend {
     Files(Budget),
-    Memory(MemoryDisk),
+    Memory(Arc<dyn SimulatedDisk>),
 }
 
 /// The file of a simulated snapshot.
@@ -149,7 +149,7 @@ const IMAGE_FILE: &str = "image";
 #[derive(Debug)]
 pub struct States {
     root: PathBuf,
-    backend: Backend,
+    pub(super) backend: Backend,
     steps: Steps,
     rows: &'static [&'static str],
     next: AtomicU64,
@@ -241,20 +241,24 @@ impl States {
     ///
     /// # Errors
     /// Fails if the disk's scratch directory is not writable.
-    pub fn in_memory(disk: &MemoryDisk, steps: Steps, rows: &'static [&'static str]) -> Result<Self, Error> {
+    pub fn in_memory(
+        disk: &dyn SimulatedDisk,
+        steps: Steps,
+        rows: &'static [&'static str],
+    ) -> Result<Self, Error> {
         let root = disk.start()?;
-        let database = StateDatabase::in_memory(MemoryState::open(disk), steps.clone());
+        let database = StateDatabase::in_memory(disk.open_state(), steps.clone());
         let directory = numbered_directory(&root, "db", 1);
         let states = Self {
             root,
-            backend: Backend::Memory(disk.clone()),
+            backend: Backend::Memory(disk.share()),
             steps,
             rows,
             next: AtomicU64::new(2),
             current: RwLock::new(Arc::new(OpenState { database, directory })),
             snapshot: Mutex::new(None),
         };
-        if let Some(image) = MemoryState::snapshot(disk) {
+        if let Some(image) = disk.snapshot() {
             let snapshot = states.materialize(image)?;
             snapshot.directory.obsolete.store(false, Ordering::Release);
             *states.snapshot_guard() = Some(snapshot);
@@ -263,7 +267,7 @@ impl States {
     }
 
     /// Writes `image` to a directory from which it can be sent.
-    pub(super) fn materialize(&self, image: Arc<Image>) -> Result<Arc<SnapshotDirectory>, Error> {
+    pub(super) fn materialize(&self, image: Arc<dyn Image>) -> Result<Arc<SnapshotDirectory>, Error> {
         let directory = numbered_directory(&self.root, "snapshot", self.next_number());
         directory.obsolete.store(true, Ordering::Release);
         fs::create_dir(&directory.path).map_err(Error::io("create", &directory.path))?;
@@ -272,7 +276,7 @@ impl States {
         Ok(Arc::new(self.snapshot_from_image(directory, image)))
     }
 
-    fn snapshot_from_image(&self, directory: NumberedDirectory, image: Arc<Image>) -> SnapshotDirectory {
+    fn snapshot_from_image(&self, directory: NumberedDirectory, image: Arc<dyn Image>) -> SnapshotDirectory {
         let rows = self.rows.iter().map(|name| image.raft_row(name)).collect();
         SnapshotDirectory {
             directory,
@@ -416,10 +420,10 @@ impl States {
         incoming.finish(&directory.path)?;
         let budget = match &self.backend {
             Backend::Files(budget) => budget,
-            Backend::Memory(_) => {
+            Backend::Memory(disk) => {
                 let file = directory.path.join(IMAGE_FILE);
                 let bytes = whole_file::read(&file, whole_file::LARGE).map_err(Error::io("read", &file))?;
-                let image = Arc::new(Image::from_bytes(&bytes)?);
+                let image = disk.decode_image(&bytes)?;
                 return Ok(Arc::new(self.snapshot_from_image(directory, image)));
             }
         };
@@ -441,7 +445,7 @@ impl States {
         let mut current = self.snapshot_guard();
         let budget = match &self.backend {
             Backend::Files(budget) => budget,
-            Backend::Memory(disk) => return self.install_in_memory(disk, &mut current, snapshot),
+            Backend::Memory(disk) => return self.install_in_memory(&**disk, &mut current, snapshot),
         };
         let snapshot = &self.link_into_root(snapshot)?;
         sync_tree(&snapshot.directory.path)?;
@@ -463,14 +467,14 @@ impl States {
 
     fn install_in_memory(
         &self,
-        disk: &MemoryDisk,
+        disk: &dyn SimulatedDisk,
         current: &mut Option<Arc<SnapshotDirectory>>,
         snapshot: &Arc<SnapshotDirectory>,
     ) -> Result<Arc<OpenState>, Error> {
         let image = snapshot.image.as_ref();
         let image = image.ok_or_else(|| Error::damaged(snapshot.path(), "the snapshot is not in memory"))?;
         self.step(Step::InstallSynced, &self.root)?;
-        let database = StateDatabase::in_memory(MemoryState::install(disk, image), self.steps.clone());
+        let database = StateDatabase::in_memory(disk.install(Arc::clone(image)), self.steps.clone());
         self.step(Step::InstallOpened, &self.root)?;
         let directory = numbered_directory(&self.root, "db", self.next_number());
         let new = Arc::new(OpenState { database, directory });
@@ -508,7 +512,7 @@ impl States {
             directory.obsolete.store(false, Ordering::Release);
         }
         if let (Backend::Memory(disk), Some(image)) = (&self.backend, &snapshot.image) {
-            MemoryState::publish(disk, image);
+            disk.publish(Arc::clone(image));
             return Ok(());
         }
         let pointer = Pointer {

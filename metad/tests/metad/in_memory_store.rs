@@ -9,9 +9,9 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use ullage_metad::Error;
 use ullage_metad::store::{
-    Budget, DataDirectory, DiskBehaviour, LogDatabase, LogEntry, MemoryDisk, StateDatabase, StateWrite,
-    States, Steps,
+    Budget, DataDirectory, LogDatabase, LogEntry, StateDatabase, StateWrite, States, Steps,
 };
+use ullage_metad_test_utils::{DiskBehaviour, MemoryDisk};
 use ullage_model::store::{Change, Column, Direction, KeyRange, Read};
 
 const COLUMNS: [Column; 3] = [Column::Live, Column::Inline, Column::System];

@@ -14,7 +14,7 @@ use crate::vendor::VendorHost;
 use crate::{expected, monitor};
 use anyhow::{Context, ensure};
 use std::time::Duration;
-use ullage_metad::store::DiskCopy;
+use ullage_metad_test_utils::DiskCopy;
 
 /// Long enough for the high-water mark to be synced, and for a heartbeat of every vendor.
 const SETTLE_MS: u64 = 2_500;

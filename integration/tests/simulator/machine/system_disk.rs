@@ -9,7 +9,8 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use ullage_metad::store::{Databases, DiskBehaviour, DiskCopy, LogDatabase, MemoryDisk, Steps};
+use ullage_metad::store::{Databases, LogDatabase, Steps};
+use ullage_metad_test_utils::{DiskBehaviour, DiskCopy, MemoryDisk};
 use ullage_model::ids::VendorId;
 use ullage_model::store::Memory;
 use ullage_vendor_agent::storage::local_fat::MemoryIndex;
@@ -71,7 +72,7 @@ impl SystemDisk {
     pub(super) fn databases(&self) -> Databases {
         let disk = self.clone();
         Databases(Some(Arc::new(move |data| {
-            disk.replica_in(data).unwrap_or_else(|| disk.create_replica(data))
+            Arc::new(disk.replica_in(data).unwrap_or_else(|| disk.create_replica(data)))
         })))
     }
 

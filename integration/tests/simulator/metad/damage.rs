@@ -9,7 +9,8 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 use ullage_metad::backup::vendors::FromVendors;
-use ullage_metad::store::{DiskCopy, quarantine};
+use ullage_metad::store::quarantine;
+use ullage_metad_test_utils::DiskCopy;
 
 const MARKER: &str = "ullage-metad";
 

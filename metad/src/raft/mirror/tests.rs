@@ -16,9 +16,8 @@ use crate::raft::log_store::PurgeMark;
 use crate::raft::metrics::Metrics;
 use crate::raft::state_machine::{APPLIED_ROW, MEMBERSHIP_ROW, Position, RAFT_ROWS};
 use crate::raft::types::{CommandBytes, Entry, StoredMembership, encode, encode_entry, log_id};
-use crate::store::{
-    DataDirectory, DiskBehaviour, LogDatabase, LogEntry, MemoryDisk, Pace, StateWrite, States, Steps,
-};
+use crate::store::{DataDirectory, LogDatabase, LogEntry, Pace, StateWrite, States, Steps};
+use crate::test_utils::{DiskBehaviour, MemoryDisk};
 use bytes::Bytes;
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry as _;

@@ -1,11 +1,12 @@
 //! The in-memory backend of the log.
 
 use super::MemoryDisk;
-use crate::store::log::LogChange;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
+use ullage_metad::Error;
+use ullage_metad::store::{LogBackend, LogChange, Stalls};
 
 /// An owned change, which is buffered until it is synced.
 #[derive(Clone, Debug)]
@@ -97,26 +98,27 @@ impl LogDisk {
 
 /// A node's handle to the log on its disk.
 #[derive(Clone, Debug)]
-pub(in crate::store) struct MemoryLog {
+pub(super) struct MemoryLog {
     disk: MemoryDisk,
     generation: u64,
 }
 
 impl MemoryLog {
-    pub(in crate::store) fn new(disk: &MemoryDisk) -> Self {
+    pub(super) fn new(disk: &MemoryDisk) -> Self {
         let generation = disk.lock().log.generation;
         Self {
             disk: disk.clone(),
             generation,
         }
     }
+}
 
-    /// Writes a batch atomically. With `sync`, this batch and all earlier ones are durable when it returns.
-    pub(in crate::store) fn write(&self, batch: &[LogChange<'_>], sync: bool) {
+impl LogBackend for MemoryLog {
+    fn write(&self, _: &'static str, batch: &[LogChange<'_>], sync: bool) -> Result<(), Error> {
         let batch: Vec<BufferedLogChange> = batch.iter().map(BufferedLogChange::of).collect();
         let mut disk = self.disk.lock();
         if disk.log.generation != self.generation {
-            return;
+            return Ok(());
         }
         disk.log.live.apply(&batch);
         disk.log.unsynced.push(batch);
@@ -127,29 +129,35 @@ impl MemoryLog {
                 .saturating_sub(disk.behaviour.unsynced_batches_on_sync);
             disk.log.sync_up_to(all);
         }
+        Ok(())
     }
 
-    /// Returns the duration of the next sync.
-    pub(in crate::store) fn sync_delay(&self) -> Duration {
-        self.disk.sync_delay()
+    fn sync_delay(&self) -> Option<Duration> {
+        Some(self.disk.sync_delay())
     }
 
-    /// Returns the current write position. A sync that starts now makes everything up to it durable.
-    pub(in crate::store) fn written(&self) -> u64 {
+    fn blocks(&self) -> bool {
+        false
+    }
+
+    fn write_stalls(&self) -> Result<Stalls, Error> {
+        Ok(Stalls::default())
+    }
+
+    fn written(&self) -> u64 {
         self.disk.lock().log.written()
     }
 
-    /// Completes a sync that started at position `written`.
-    pub(in crate::store) fn synced(&self, written: u64) {
+    fn sync_written(&self, written: u64) -> Result<(), Error> {
         let mut disk = self.disk.lock();
         if disk.log.generation == self.generation {
             let durable = written.saturating_sub(disk.behaviour.unsynced_batches_on_sync);
             disk.log.sync_up_to(durable);
         }
+        Ok(())
     }
 
-    /// Frees the entries up to `purged`.
-    pub(in crate::store) fn reclaim(&self, purged: u64) {
+    fn reclaim(&self, purged: u64) -> Result<(), Error> {
         let mut disk = self.disk.lock();
         let log = &mut disk.log;
         // As with SST files, entries are only dropped if both they and their purge are durable.
@@ -157,27 +165,28 @@ impl MemoryLog {
             log.live.entries = log.live.entries.split_off(&(purged + 1));
             log.durable.entries = log.durable.entries.split_off(&(purged + 1));
         }
+        Ok(())
     }
 
-    pub(in crate::store) fn mark(&self, name: &[u8]) -> Option<Bytes> {
-        self.disk.lock().log.live.marks.get(name).cloned()
+    fn mark(&self, name: &[u8]) -> Result<Option<Bytes>, Error> {
+        Ok(self.disk.lock().log.live.marks.get(name).cloned())
     }
 
-    pub(in crate::store) fn first(&self) -> Option<u64> {
-        self.disk.lock().log.live.entries.keys().next().copied()
+    fn first(&self) -> Result<Option<u64>, Error> {
+        Ok(self.disk.lock().log.live.entries.keys().next().copied())
     }
 
-    pub(in crate::store) fn last(&self) -> Option<(u64, Bytes)> {
+    fn last(&self) -> Result<Option<(u64, Bytes)>, Error> {
         let disk = self.disk.lock();
-        let (index, entry) = disk.log.live.entries.last_key_value()?;
-        Some((*index, entry.clone()))
+        let last = disk.log.live.entries.last_key_value();
+        Ok(last.map(|(index, entry)| (*index, entry.clone())))
     }
 
-    pub(in crate::store) fn get(&self, index: u64) -> Option<Bytes> {
-        self.disk.lock().log.live.entries.get(&index).cloned()
+    fn get(&self, index: u64) -> Result<Option<Bytes>, Error> {
+        Ok(self.disk.lock().log.live.entries.get(&index).cloned())
     }
 
-    pub(in crate::store) fn entries(&self, range: Range<u64>, bytes_max: usize) -> Vec<(u64, Bytes)> {
+    fn entries(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<(u64, Bytes)>, Error> {
         let disk = self.disk.lock();
         let mut bytes = 0;
         let mut found = Vec::new();
@@ -188,6 +197,6 @@ impl MemoryLog {
             }
             found.push((*index, entry.clone()));
         }
-        found
+        Ok(found)
     }
 }

@@ -1,14 +1,15 @@
 //! The in-memory backend of the state and its snapshots.
 
 use super::MemoryDisk;
-use crate::error::Error;
-use crate::store::StateWrite;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::{Arc, Weak};
+use ullage_metad::Error;
+use ullage_metad::store::{Image, SimulatedState, StateWrite};
 use ullage_model::store::{Change, Column, Direction, KeyRange, Memory, Read, StoreError, Visit};
 
 /// This Raft row stands for a damaged block. Its value is 1 if a checksum covers the block.
@@ -16,7 +17,7 @@ const BAD_BLOCK: &str = "bad block";
 
 /// The state at one instant.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::store) struct Image {
+pub(super) struct MemoryImage {
     rows: Memory,
     raft: BTreeMap<String, Bytes>,
 }
@@ -24,18 +25,10 @@ pub(in crate::store) struct Image {
 /// A serialized row: the column name (`None` for Raft's own rows), the key and the value.
 type SerializedRow = (Option<String>, Vec<u8>, Vec<u8>);
 
-impl Image {
-    /// Returns one of Raft's own rows.
-    pub(in crate::store) fn raft_row(&self, name: &str) -> Option<Bytes> {
-        self.raft.get(name).cloned()
-    }
-
-    /// Fails if a block does not match its checksum. `path` names the image in the error.
-    pub(in crate::store) fn verify(&self, path: &Path) -> Result<(), Error> {
-        match self.raft_row(BAD_BLOCK).as_deref() {
-            Some([1]) => Err(Error::damaged(path, "block checksum mismatch")),
-            _ => Ok(()),
-        }
+impl MemoryImage {
+    pub(super) fn downcast(image: Arc<dyn Image>) -> Arc<Self> {
+        let image: Arc<dyn Any + Send + Sync> = image;
+        image.downcast().expect("the image comes from a MemoryDisk")
     }
 
     fn apply(&mut self, write: &StateWrite) {
@@ -45,25 +38,8 @@ impl Image {
         }
     }
 
-    /// Serializes the whole image.
-    pub(in crate::store) fn to_bytes(&self) -> Result<Vec<u8>, StoreError> {
-        let mut all: Vec<SerializedRow> = Vec::new();
-        for (name, row) in &self.raft {
-            all.push((None, name.as_bytes().to_vec(), row.to_vec()));
-        }
-        for column in Column::ALL {
-            let name = Some(column.name().to_owned());
-            self.rows
-                .scan(column, &KeyRange::all(), Direction::Forward, &mut |key, row| {
-                    all.push((name.clone(), key.to_vec(), row.to_vec()));
-                    ControlFlow::Continue(())
-                })?;
-        }
-        postcard::to_stdvec(&all).map_err(|error| damaged(&error.to_string()))
-    }
-
     /// The inverse of [`Image::to_bytes`].
-    pub(in crate::store) fn from_bytes(bytes: &[u8]) -> Result<Self, StoreError> {
+    pub(super) fn from_bytes(bytes: &[u8]) -> Result<Self, StoreError> {
         let all: Vec<SerializedRow> =
             postcard::from_bytes(bytes).map_err(|error| damaged(&error.to_string()))?;
         let mut image = Self::default();
@@ -85,6 +61,35 @@ impl Image {
     }
 }
 
+impl Image for MemoryImage {
+    fn raft_row(&self, name: &str) -> Option<Bytes> {
+        self.raft.get(name).cloned()
+    }
+
+    fn verify(&self, path: &Path) -> Result<(), Error> {
+        match self.raft_row(BAD_BLOCK).as_deref() {
+            Some([1]) => Err(Error::damaged(path, "block checksum mismatch")),
+            _ => Ok(()),
+        }
+    }
+
+    fn to_bytes(&self) -> Result<Vec<u8>, StoreError> {
+        let mut all: Vec<SerializedRow> = Vec::new();
+        for (name, row) in &self.raft {
+            all.push((None, name.as_bytes().to_vec(), row.to_vec()));
+        }
+        for column in Column::ALL {
+            let name = Some(column.name().to_owned());
+            self.rows
+                .scan(column, &KeyRange::all(), Direction::Forward, &mut |key, row| {
+                    all.push((name.clone(), key.to_vec(), row.to_vec()));
+                    ControlFlow::Continue(())
+                })?;
+        }
+        postcard::to_stdvec(&all).map_err(|error| damaged(&error.to_string()))
+    }
+}
+
 fn damaged(reason: &str) -> StoreError {
     StoreError::Failed {
         column: "a snapshot",
@@ -95,12 +100,12 @@ fn damaged(reason: &str) -> StoreError {
 /// The state on a simulated disk, as a crash would leave it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct StateDisk {
-    flushed: Arc<Image>,
-    snapshot: Option<Arc<Image>>,
+    flushed: Arc<MemoryImage>,
+    snapshot: Option<Arc<MemoryImage>>,
     /// Identifies the current handle. Writes through older handles are ignored.
     handle: u64,
     /// The unflushed state of the last handle.
-    live: Weak<Mutex<Arc<Image>>>,
+    live: Weak<Mutex<Arc<MemoryImage>>>,
 }
 
 impl MemoryDisk {
@@ -145,15 +150,15 @@ impl StateDisk {
 
 /// A node's handle to the state on its disk. A state that was replaced stays readable through its handle.
 #[derive(Debug)]
-pub(in crate::store) struct MemoryState {
+pub(super) struct MemoryState {
     disk: MemoryDisk,
     handle: u64,
-    live: Arc<Mutex<Arc<Image>>>,
+    live: Arc<Mutex<Arc<MemoryImage>>>,
 }
 
 impl MemoryState {
     /// Opens the state as of the last flush.
-    pub(in crate::store) fn open(disk: &MemoryDisk) -> Self {
+    pub(super) fn open(disk: &MemoryDisk) -> Self {
         let mut locked = disk.lock();
         locked.state.handle += 1;
         let live = Arc::new(Mutex::new(Arc::clone(&locked.state.flushed)));
@@ -166,17 +171,17 @@ impl MemoryState {
     }
 
     /// Returns the durable snapshot.
-    pub(in crate::store) fn snapshot(disk: &MemoryDisk) -> Option<Arc<Image>> {
+    pub(super) fn snapshot(disk: &MemoryDisk) -> Option<Arc<MemoryImage>> {
         disk.lock().state.snapshot.clone()
     }
 
     /// Makes `snapshot` the durable snapshot.
-    pub(in crate::store) fn publish(disk: &MemoryDisk, snapshot: &Arc<Image>) {
+    pub(super) fn publish(disk: &MemoryDisk, snapshot: &Arc<MemoryImage>) {
         disk.lock().state.snapshot = Some(Arc::clone(snapshot));
     }
 
     /// Replaces the state and the snapshot in one durable step.
-    pub(in crate::store) fn install(disk: &MemoryDisk, snapshot: &Arc<Image>) -> Self {
+    pub(super) fn install(disk: &MemoryDisk, snapshot: &Arc<MemoryImage>) -> Self {
         {
             let mut disk = disk.lock();
             disk.state.snapshot = Some(Arc::clone(snapshot));
@@ -184,14 +189,14 @@ impl MemoryState {
         }
         Self::open(disk)
     }
+}
 
-    /// Returns the current state.
-    pub(in crate::store) fn image(&self) -> Arc<Image> {
-        Arc::clone(&self.live.lock())
+impl SimulatedState for MemoryState {
+    fn image(&self) -> Arc<dyn Image> {
+        self.live.lock().clone()
     }
 
-    /// Writes a batch atomically. It becomes durable with the next flush.
-    pub(in crate::store) fn write(&self, write: &StateWrite) {
+    fn write(&self, write: &StateWrite) {
         Arc::make_mut(&mut self.live.lock()).apply(write);
         let flushes = {
             let mut disk = self.disk.lock();
@@ -203,8 +208,7 @@ impl MemoryState {
         }
     }
 
-    /// Makes everything written so far durable.
-    pub(in crate::store) fn flush(&self) {
+    fn flush(&self) {
         let mut live = self.live.lock();
         let mut disk = self.disk.lock();
         if disk.state.handle == self.handle {
@@ -217,7 +221,7 @@ impl MemoryState {
     }
 }
 
-impl Read for Image {
+impl Read for MemoryImage {
     fn get(&self, column: Column, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         self.rows.get(column, key)
     }

@@ -11,19 +11,16 @@ mod log;
 mod state;
 
 pub use damage::DiskCopy;
-pub(super) use log::MemoryLog;
-pub(super) use state::{Image, MemoryState};
 
-use super::Tail;
-use super::files::remove_tree;
-use super::high_water::Mark;
-use crate::error::Error;
-use log::LogDisk;
+use log::{LogDisk, MemoryLog};
 use parking_lot::{Mutex, MutexGuard};
-use state::StateDisk;
+use state::{MemoryImage, MemoryState, StateDisk};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use ullage_metad::Error;
+use ullage_metad::store::{Image, LogBackend, Mark, SimulatedDisk, SimulatedState, Tail};
+use ullage_model::store::StoreError;
 
 /// The behaviour of a simulated disk. By default, syncs are instant and nothing is flushed automatically.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -94,48 +91,8 @@ impl MemoryDisk {
         disk.high_water = disk.synced_high_water;
     }
 
-    pub(super) fn tail(&self) -> Tail {
-        self.lock().tail
-    }
-
-    pub(super) fn high_water(&self) -> Option<Mark> {
-        self.lock().high_water
-    }
-
-    pub(super) fn write_high_water(&self, mark: Mark) {
-        self.lock().high_water = Some(mark);
-    }
-
-    pub(super) fn sync_high_water(&self) {
-        let mut disk = self.lock();
-        disk.synced_high_water = disk.high_water;
-    }
-
-    /// Returns the directory for data that must be in real files.
-    pub(super) fn scratch(&self) -> PathBuf {
-        self.lock().scratch.clone()
-    }
-
-    /// Whether a node has opened its databases on this disk.
-    pub(super) fn was_used(&self) -> bool {
-        self.lock().was_used
-    }
-
-    /// Creates a new directory for this run's snapshots in transit.
-    pub(super) fn start(&self) -> Result<PathBuf, Error> {
-        let mut disk = self.lock();
-        if disk.starts > 0 {
-            remove_tree(&disk.scratch.join(format!("start-{}", disk.starts)))?;
-        }
-        disk.starts += 1;
-        disk.was_used = true;
-        let path = disk.scratch.join(format!("start-{}", disk.starts));
-        std::fs::create_dir_all(&path).map_err(Error::io("create", &path))?;
-        Ok(path)
-    }
-
     /// Returns the duration of the next sync.
-    pub(super) fn sync_delay(&self) -> Duration {
+    fn sync_delay(&self) -> Duration {
         let mut disk = self.lock();
         let (min, max) = disk.behaviour.sync_ms;
         let spread = max.saturating_sub(min) + 1;
@@ -144,6 +101,80 @@ impl MemoryDisk {
 
     fn lock(&self) -> MutexGuard<'_, Disk> {
         self.0.lock()
+    }
+}
+
+impl SimulatedDisk for MemoryDisk {
+    fn share(&self) -> Arc<dyn SimulatedDisk> {
+        Arc::new(self.clone())
+    }
+
+    fn open_log(&self) -> Box<dyn LogBackend> {
+        Box::new(MemoryLog::new(self))
+    }
+
+    fn tail(&self) -> Tail {
+        self.lock().tail
+    }
+
+    fn high_water(&self) -> Option<Mark> {
+        self.lock().high_water
+    }
+
+    fn write_high_water(&self, mark: Mark) {
+        self.lock().high_water = Some(mark);
+    }
+
+    fn sync_high_water(&self) {
+        let mut disk = self.lock();
+        disk.synced_high_water = disk.high_water;
+    }
+
+    fn scratch(&self) -> PathBuf {
+        self.lock().scratch.clone()
+    }
+
+    fn was_used(&self) -> bool {
+        self.lock().was_used
+    }
+
+    fn start(&self) -> Result<PathBuf, Error> {
+        let mut disk = self.lock();
+        if disk.starts > 0 {
+            let previous = disk.scratch.join(format!("start-{}", disk.starts));
+            if previous.exists() {
+                std::fs::remove_dir_all(&previous).map_err(Error::io("remove", &previous))?;
+            }
+        }
+        disk.starts += 1;
+        disk.was_used = true;
+        let path = disk.scratch.join(format!("start-{}", disk.starts));
+        std::fs::create_dir_all(&path).map_err(Error::io("create", &path))?;
+        Ok(path)
+    }
+
+    fn open_state(&self) -> Box<dyn SimulatedState> {
+        Box::new(MemoryState::open(self))
+    }
+
+    fn create_scratch_state(&self) -> Box<dyn SimulatedState> {
+        Self::new(0, DiskBehaviour::default(), self.scratch()).open_state()
+    }
+
+    fn snapshot(&self) -> Option<Arc<dyn Image>> {
+        Some(MemoryState::snapshot(self)?)
+    }
+
+    fn publish(&self, snapshot: Arc<dyn Image>) {
+        MemoryState::publish(self, &MemoryImage::downcast(snapshot));
+    }
+
+    fn install(&self, snapshot: Arc<dyn Image>) -> Box<dyn SimulatedState> {
+        Box::new(MemoryState::install(self, &MemoryImage::downcast(snapshot)))
+    }
+
+    fn decode_image(&self, bytes: &[u8]) -> Result<Arc<dyn Image>, StoreError> {
+        Ok(Arc::new(MemoryImage::from_bytes(bytes)?))
     }
 }
 

@@ -6,8 +6,7 @@
 use super::MemoryDisk;
 use super::log::LogImage;
 use super::state::StateDisk;
-use crate::store::Tail;
-use crate::store::high_water::Mark;
+use ullage_metad::store::{Mark, SimulatedDisk, Tail};
 
 /// What was durable on a disk at one moment. The default is an empty disk.
 #[derive(Debug, Default)]
