@@ -53,12 +53,16 @@ mod sha256;
 pub mod sigv4;
 pub mod sse;
 pub mod tagging;
-pub mod testing;
 pub mod time;
 pub mod token;
 pub mod versioning;
 pub mod website;
 pub mod xml;
+
+#[cfg(test)]
+extern crate self as ullage_s3_protocol;
+#[cfg(test)]
+mod testing;
 
 pub use body::{BodyDecoder, BodyPlan, BodyUse, RequiredDigests};
 pub use error::{ErrorCode, Result, S3Error};

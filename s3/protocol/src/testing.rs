@@ -1,15 +1,9 @@
 //! Test requests signed by aws-sigv4, whose canonicalization is independent of this crate's.
 //!
-//! The gateway's unit tests use this module too. It is not behind a Cargo feature, because the gateway would
-//! then be compiled twice: with the feature for tests, and without it for the binary.
+//! The gateway's unit tests compile this file too, so it refers to this crate by name.
 
 #![allow(clippy::unwrap_used)] // A malformed test request should panic.
 
-use crate::error::{ErrorCode, Result};
-use crate::head::{Endpoint, Head};
-use crate::names::check_bucket_name;
-use crate::sigv4::{Authenticated, Credential, Realm, SigningKeys};
-use crate::time::UnixMs;
 use aws_credential_types::Credentials;
 use aws_sigv4::http_request::{
     PayloadChecksumKind, PercentEncodingMode, SignableBody, SignableRequest, SignatureLocation,
@@ -18,6 +12,12 @@ use aws_sigv4::http_request::{
 use aws_sigv4::sign::v4;
 use http::request::Parts;
 use std::time::Duration;
+use ullage_s3_protocol::error::{ErrorCode, Result};
+use ullage_s3_protocol::head::{Endpoint, Head};
+use ullage_s3_protocol::names::check_bucket_name;
+use ullage_s3_protocol::percent;
+use ullage_s3_protocol::sigv4::{Authenticated, Credential, Realm, SigningKeys};
+use ullage_s3_protocol::time::UnixMs;
 
 const ACCESS_KEY: &str = "AKULLAGE";
 const SECRET: &str = "secret/of+the=tests";
@@ -79,7 +79,7 @@ pub fn signed(method: &str, target: &str, headers: &[(&str, &str)], presigned: O
         target.push(if target.contains('?') { '&' } else { '?' });
         target.push_str(name);
         target.push('=');
-        super::percent::encode_into(&mut target, value.as_bytes(), super::percent::Slash::Encode);
+        percent::encode_into(&mut target, value.as_bytes(), percent::Slash::Encode);
     }
     let mut builder = http::Request::builder().method(method).uri(target);
     for (name, value) in &headers {

@@ -1,6 +1,7 @@
 //! Property tests with malicious but correctly signed input: arbitrary request heads and slightly corrupted
 //! XML documents. The S3 layer must never panic, and a parsed document must never be larger than its input.
 
+use super::protocol_testing::signed;
 use super::testing::parse_request;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
@@ -11,7 +12,6 @@ use ullage_s3_protocol::cors::CorsRules;
 use ullage_s3_protocol::percent::{Slash, encode};
 use ullage_s3_protocol::request_xml::{CompleteBody, CreateBucketBody, DeleteObjectsBody};
 use ullage_s3_protocol::tagging::Tags;
-use ullage_s3_protocol::testing::signed;
 use ullage_s3_protocol::versioning::VersioningStatus;
 use ullage_s3_protocol::{BodyUse, Endpoint, ErrorCode, Result, limits};
 

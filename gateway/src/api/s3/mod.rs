@@ -21,6 +21,10 @@ pub use route::route;
 #[cfg(test)]
 mod fuzz_tests;
 #[cfg(test)]
+#[path = "../../../../s3/protocol/src/testing.rs"]
+#[allow(dead_code, reason = "some helpers serve only the tests of the protocol")]
+mod protocol_testing;
+#[cfg(test)]
 mod testing;
 #[cfg(test)]
 mod tests;

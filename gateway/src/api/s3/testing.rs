@@ -1,9 +1,9 @@
 //! Test helpers that run the server's steps from a signed request to a typed request.
 
+use super::protocol_testing::{authenticate, signed};
 use super::request::Request;
 use super::route::route;
 use http::request::Parts;
-use ullage_s3_protocol::testing::{authenticate, signed};
 use ullage_s3_protocol::{Endpoint, Head, Result};
 
 /// Parses, routes and authenticates a request, as the server does.

@@ -1,6 +1,7 @@
 //! Tests of the S3 layer as the server uses it, from a signed request to its response, with aws-sigv4 as the
 //! client.
 
+use super::protocol_testing::{self, now, signed};
 use super::request::Request;
 use super::testing::{parse_request, request};
 use bytes::Bytes;
@@ -15,7 +16,6 @@ use ullage_s3_protocol::request_xml::DeleteObjectsBody;
 use ullage_s3_protocol::requests::read::ReadObject;
 use ullage_s3_protocol::requests::write::PutObject;
 use ullage_s3_protocol::responses::{ObjectInfo, ObjectReadResponse, PutObjectResponse};
-use ullage_s3_protocol::testing::{self, now, signed};
 use ullage_s3_protocol::{Authenticated, BodyDecoder, Endpoint, ErrorCode, Head, RequiredDigests, Result};
 
 fn receive(request: Request, wire: &[u8]) -> Result<(Vec<u8>, BodyDigests)> {
@@ -128,7 +128,7 @@ fn rejects_anonymous_callers_regardless_of_headers() {
         &[][..],
         &[("x-amz-content-sha256", "STREAMING-UNSIGNED-PAYLOAD-TRAILER")],
     ] {
-        let parts = testing::parts("PUT", "/buck/k", headers);
+        let parts = protocol_testing::parts("PUT", "/buck/k", headers);
         let got = parse_request(&parts, &Endpoint::default());
         assert_eq!(
             got.map(|_| ()).map_err(|e| e.code()),
@@ -140,7 +140,7 @@ fn rejects_anonymous_callers_regardless_of_headers() {
 #[test]
 fn only_signed_requests_may_override_response_headers() {
     let overridden = |target: &str| {
-        let parts = testing::parts("GET", target, &[]);
+        let parts = protocol_testing::parts("GET", target, &[]);
         let head = Head::parse(&parts, &Endpoint::default())?;
         let operation = super::route::route(&head)?;
         Request::parse(&head, operation, &Authenticated::anonymous(&head)?).map(drop)
@@ -186,10 +186,10 @@ proptest! {
     ) {
         let headers =
             [("authorization", authorization.as_str()), ("range", &range), ("if-match", &range), ("x-amz-date", &range)];
-        let parts = testing::parts(method, &target, &headers);
+        let parts = protocol_testing::parts(method, &target, &headers);
         let endpoint = Endpoint::default();
         prop_assert!(parse_request(&parts, &endpoint).is_err());
-        let parts = testing::parts(method, &target, &[("range", &range), ("if-match", &range)]);
+        let parts = protocol_testing::parts(method, &target, &[("range", &range), ("if-match", &range)]);
         if let Ok(head) = Head::parse(&parts, &endpoint) {
             let _ = super::route::route(&head);
             let _ = ReadConditions::parse(&head);

@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::api::s3::operations::Support;
+use crate::api::s3::protocol_testing::parts;
 use std::collections::BTreeMap;
 use ullage_s3_protocol::Endpoint;
-use ullage_s3_protocol::testing::parts;
 
 /// The "Actions" in the Amazon S3 API reference, excluding S3 Control, Outposts, Tables, Vectors and the four
 /// deprecated aliases.
