@@ -9,7 +9,6 @@ pub(crate) use single_sign_on::{RoleArn, SingleSignOn};
 use crate::oidc_files::OidcFiles;
 use crate::proxies::TrustedProxies;
 use serde::{Deserialize, Deserializer, de};
-use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use ullage_gateway_core::error::Error;
@@ -391,8 +390,9 @@ impl GatewayConfig {
 }
 
 /// A value that must not appear in logs.
-#[derive(Clone, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Deserialize, derive_more::Debug)]
 #[serde(from = "String")]
+#[debug("Secret(…)")]
 pub struct Secret(Zeroizing<String>);
 
 impl Secret {
@@ -405,12 +405,6 @@ impl Secret {
 impl From<String> for Secret {
     fn from(value: String) -> Self {
         Self(Zeroizing::new(value))
-    }
-}
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Secret(…)")
     }
 }
 

@@ -30,17 +30,11 @@ pub struct TokenScope {
     pub now: ClusterTime,
 }
 
+#[derive(derive_more::Debug)]
+#[debug("AccessTokenSigner {{ issuer: {:?}, .. }}", self.issuer())]
 pub struct AccessTokenSigner {
     key: SigningKey,
     read: Mutex<HashMap<(SessionId, VendorId), (ClusterTime, AccessToken)>>,
-}
-
-impl std::fmt::Debug for AccessTokenSigner {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("AccessTokenSigner")
-            .field("issuer", &self.issuer())
-            .finish_non_exhaustive()
-    }
 }
 
 impl AccessTokenSigner {

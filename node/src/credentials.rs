@@ -13,18 +13,11 @@ pub const DEFAULT_PROFILE: &str = "default";
 const ACCESS_KEY_VARIABLE: &str = "ULLAGE_ROOT_ACCESS_KEY";
 const SECRET_KEY_VARIABLE: &str = "ULLAGE_ROOT_SECRET_KEY";
 
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq, derive_more::Debug)]
 pub struct Credentials {
     pub access_key: String,
+    #[debug(skip)]
     pub secret_key: String,
-}
-
-impl std::fmt::Debug for Credentials {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Credentials")
-            .field("access_key", &self.access_key)
-            .finish_non_exhaustive()
-    }
 }
 
 impl Credentials {

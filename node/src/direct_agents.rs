@@ -6,7 +6,6 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use parking_lot::RwLock;
-use std::fmt;
 use std::sync::Arc;
 use ullage_gateway_core::cluster::agent_client::{
     AgentClient, ChunkStream, PlainStream, ReportStream, StoredStream,
@@ -22,16 +21,11 @@ use ullage_protocol::rebuild::ShardReadRequest;
 use ullage_vendor_agent::{Agent, ChunkParts, HopReports, PeerSender};
 
 /// The agents of this process that are open. Clones share the list.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, derive_more::Debug)]
+#[debug("DirectAgents({})", self.all().len())]
 pub struct DirectAgents {
     agents: Arc<RwLock<Arc<[Arc<Agent>]>>>,
     shared_bytes_max: Option<u64>,
-}
-
-impl fmt::Debug for DirectAgents {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("DirectAgents").field(&self.all().len()).finish()
-    }
 }
 
 impl DirectAgents {

@@ -3,7 +3,6 @@
 use crate::proof_document::is_signed;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use bytes::Bytes;
-use std::fmt;
 use ullage_model::signature::{PublicKey, Signature};
 use zeroize::Zeroizing;
 
@@ -20,7 +19,8 @@ const SMALL_ORDER_POINTS: [&str; 7] = [
 ];
 
 /// A private key. It is erased from memory when dropped, and `Debug` prints only the public key.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("SigningKey({:?})", self.public_key())]
 pub struct SigningKey {
     seed: Zeroizing<[u8; 32]>,
     pair: Ed25519KeyPair,
@@ -56,15 +56,6 @@ impl SigningKey {
 impl PartialEq for SigningKey {
     fn eq(&self, other: &Self) -> bool {
         self.public_key() == other.public_key()
-    }
-}
-
-impl fmt::Debug for SigningKey {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter
-            .debug_tuple("SigningKey")
-            .field(&self.public_key())
-            .finish()
     }
 }
 

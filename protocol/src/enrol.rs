@@ -20,7 +20,8 @@ pub const ENROL_CONTEXT: &[u8] = b"ullage enrol v1\0";
 
 /// The one-time token that the cluster's operator gives to a vendor's operator, as text: see
 /// [`JoinToken::to_text`].
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Debug)]
+#[debug("JoinToken {{ metad: {metad:?}, .. }}")] // Keeps the secrets out of logs.
 pub struct JoinToken {
     /// The SHA-256 fingerprint of the cluster's CA certificate, which the vendor uses as its trust anchor.
     pub authority: [u8; 32],
@@ -31,7 +32,8 @@ pub struct JoinToken {
 }
 
 /// A vendor's request for a certificate.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Debug)]
+#[debug("EnrolRequest {{ register: {register:?}, .. }}")] // Keeps the secrets out of logs.
 pub struct EnrolRequest {
     /// The secret of a join token, or `None` if the vendor's key is already registered.
     pub secret: Option<[u8; 32]>,
@@ -68,7 +70,8 @@ pub struct InviteRequest {
     pub ttl_ms: u64,
 }
 
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Debug)]
+#[debug("InviteReply {{ .. }}")] // Keeps the secrets out of logs.
 pub struct InviteReply {
     /// The token to give to the vendor's operator.
     pub token: JoinToken,
@@ -95,14 +98,16 @@ pub enum VendorPortState {
 
 /// A request for an invitation from a vendor that has the join key. It is valid only on the connection that
 /// carries it.
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize, derive_more::Debug)]
+#[debug("JoinRequest {{ .. }}")] // Keeps the secrets out of logs.
 pub struct JoinRequest {
     /// `ullage_transport::join_key::JoinKey::vendor_proof`.
     pub proof: [u8; 32],
 }
 
 /// An invitation for a vendor that has the join key.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Debug)]
+#[debug("JoinReply {{ .. }}")] // Keeps the secrets out of logs.
 pub struct JoinReply {
     /// The same kind of token that an operator would hand out. It is valid for [`JOIN_MS`].
     pub token: JoinToken,
@@ -165,41 +170,6 @@ impl EnrolRequest {
     #[must_use]
     pub fn signed_bytes(ca_fingerprint: &[u8; 32], tls_key: &[u8]) -> Vec<u8> {
         [ENROL_CONTEXT, ca_fingerprint, tls_key].concat()
-    }
-}
-
-// These implementations keep secrets out of logs.
-impl std::fmt::Debug for JoinToken {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("JoinToken")
-            .field("metad", &self.metad)
-            .finish_non_exhaustive()
-    }
-}
-
-impl std::fmt::Debug for EnrolRequest {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("EnrolRequest")
-            .field("register", &self.register)
-            .finish_non_exhaustive()
-    }
-}
-
-impl std::fmt::Debug for JoinRequest {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("JoinRequest").finish_non_exhaustive()
-    }
-}
-
-impl std::fmt::Debug for JoinReply {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("JoinReply").finish_non_exhaustive()
-    }
-}
-
-impl std::fmt::Debug for InviteReply {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("InviteReply").finish_non_exhaustive()
     }
 }
 

@@ -11,7 +11,6 @@
 
 pub use crate::aes_gcm::KEY_BYTES;
 use crate::aes_gcm::{Key, Library, Nonce};
-use std::fmt;
 use std::sync::Arc;
 use ullage_model::ids::BlobId;
 use ullage_model::limits::{FRAME_BYTES, FRAME_TAG_BYTES};
@@ -64,15 +63,11 @@ pub fn frame_position(index: u32, frame_in_chunk: u64, chunk_bytes: u64, blob_by
 }
 
 /// A blob's data key, ready to encrypt and decrypt its frames.
+#[derive(derive_more::Debug)]
+#[debug("BlobKey({blob})")]
 pub struct BlobKey {
     blob: BlobId,
     key: Key,
-}
-
-impl fmt::Debug for BlobKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "BlobKey({})", self.blob)
-    }
 }
 
 impl BlobKey {

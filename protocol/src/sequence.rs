@@ -3,9 +3,8 @@
 //! It is only advice, and never affects what a receipt promises. It is sent in the HTTP header [`crate::routes::SEQUENCE`],
 //! which older releases neither send nor read.
 
-use std::fmt;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{index},{}", wait_for.name())]
 pub struct Sequence {
     /// The chunk's index among those with the same session and request ID.
     pub index: u32,
@@ -41,12 +40,6 @@ impl Sequence {
             wait_for: WaitFor::Nothing,
             ..self
         }
-    }
-}
-
-impl fmt::Display for Sequence {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{},{}", self.index, self.wait_for.name())
     }
 }
 

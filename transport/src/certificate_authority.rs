@@ -43,7 +43,8 @@ pub(crate) fn unusable(what: &'static str, reason: impl fmt::Display) -> TrustEr
 }
 
 /// The secret that the metadata nodes and gateways of a cluster share: 32 random bytes.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("ClusterSecret {{ .. }}")] // Keeps the secret out of logs.
 pub struct ClusterSecret(Zeroizing<[u8; 32]>);
 
 impl ClusterSecret {
@@ -98,13 +99,6 @@ impl ClusterSecret {
                 "it has more than two secrets; keep only the current one and the new one",
             )),
         }
-    }
-}
-
-// Keeps the secret out of logs.
-impl fmt::Debug for ClusterSecret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ClusterSecret").finish_non_exhaustive()
     }
 }
 

@@ -7,7 +7,6 @@ use crate::certificate_authority::{CertificateAuthority, ClusterSecret, Fingerpr
 use crate::credentials::{Chain, Credentials, TlsKey};
 use crate::identity::Identity;
 use parking_lot::{Mutex, MutexGuard};
-use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -138,27 +137,16 @@ impl From<Arc<CertificateAuthority>> for ClusterCas {
 }
 
 /// The error for a service that was started with the wrong secret.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Display)]
+#[display(
+    "wrong cluster secret: its CA is {configured}, but {witness} uses the CA {expected}. Copy the secret from a working \
+     metadata node or gateway. To change the secret, keep the current one in the file and see \
+     `ullage admin secret --help`"
+)]
 pub struct WrongSecret {
     /// What shows that the secret is wrong, such as "this data directory".
     pub witness: String,
     /// The CA of the witness.
     pub expected: Fingerprint,
     pub configured: Fingerprint,
-}
-
-impl fmt::Display for WrongSecret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            witness,
-            expected,
-            configured,
-        } = self;
-        write!(
-            f,
-            "wrong cluster secret: its CA is {configured}, but {witness} uses the CA {expected}. Copy the secret from a working \
-             metadata node or gateway. To change the secret, keep the current one in the file and see \
-             `ullage admin secret --help`"
-        )
-    }
 }

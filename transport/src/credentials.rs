@@ -65,7 +65,8 @@ impl Chain {
 }
 
 /// An Ed25519 key pair for TLS, for which a certificate can be requested.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("TlsKey {{ public: {:?}, .. }}", hex::encode(public))] // Keeps the private key out of logs.
 pub struct TlsKey {
     pkcs8: Zeroizing<Vec<u8>>,
     public: [u8; 32],
@@ -109,15 +110,6 @@ impl TlsKey {
     #[must_use]
     pub fn spki(&self) -> Vec<u8> {
         [SPKI_PREFIX.as_slice(), &self.public].concat()
-    }
-}
-
-// Keeps the private key out of logs.
-impl fmt::Debug for TlsKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TlsKey")
-            .field("public", &hex::encode(self.public))
-            .finish_non_exhaustive()
     }
 }
 

@@ -12,7 +12,6 @@ use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use prometheus::{Registry, TextEncoder};
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -39,7 +38,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 type HealthCheck = Arc<dyn Fn() -> Result<(), &'static str> + Send + Sync>;
 
 /// A service's health checks and metrics.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Health {{ .. }}")]
 pub struct Health {
     live: HealthCheck,
     ready: HealthCheck,
@@ -95,12 +95,6 @@ impl Health {
                 METRICS,
                 get(move |headers: HeaderMap| scrape(registry, token, headers)),
             )
-    }
-}
-
-impl fmt::Debug for Health {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Health").finish_non_exhaustive()
     }
 }
 

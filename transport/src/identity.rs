@@ -1,7 +1,6 @@
 //! Service identities, as stated in certificates.
 
 use crate::certificate_authority::{TrustError, unusable};
-use std::fmt;
 use std::str::FromStr;
 use ullage_model::ids::VendorId;
 
@@ -9,44 +8,40 @@ pub use ullage_protocol::calls::Callers;
 
 /// The identity of a peer. A certificate carries it as its only subject alternative name, a URI:
 /// `ullage:metad/<16 hex digits>`, `ullage:gateway/<16 hex digits>` or `ullage:vendor/<16 hex digits>`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 pub enum Identity {
     /// A metadata node, identified by the ID that was generated with its data directory.
+    #[display("ullage:metad/{_0:016x}")]
     Metad(u64),
     /// A gateway, identified by a random number chosen per process.
+    #[display("ullage:gateway/{_0:016x}")]
     Gateway(u64),
     /// A registered vendor.
+    #[display("ullage:vendor/{:016x}", _0.0)]
     Vendor(VendorId),
 }
 
 /// The server identity that a client requires.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 pub enum Expect {
     /// Any metadata node of the cluster.
+    #[display("any metadata node")]
     AnyMetad,
     /// Any gateway of the cluster.
+    #[display("any gateway")]
     AnyGateway,
     /// Exactly this service.
     Exactly(Identity),
 }
 
 /// The authenticated origin of a call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 pub enum Peer {
     /// The caller presented no certificate.
+    #[display("a caller without a certificate")]
     Anonymous,
     /// Authenticated by a certificate from this cluster's CA.
     Authenticated(Identity),
-}
-
-impl fmt::Display for Identity {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Metad(node) => write!(f, "ullage:metad/{node:016x}"),
-            Self::Gateway(instance) => write!(f, "ullage:gateway/{instance:016x}"),
-            Self::Vendor(vendor) => write!(f, "ullage:vendor/{:016x}", vendor.0),
-        }
-    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -85,16 +80,6 @@ impl Expect {
     }
 }
 
-impl fmt::Display for Expect {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::AnyMetad => f.write_str("any metadata node"),
-            Self::AnyGateway => f.write_str("any gateway"),
-            Self::Exactly(identity) => identity.fmt(f),
-        }
-    }
-}
-
 impl Peer {
     /// Whether a route for `callers` allows this peer.
     #[must_use]
@@ -113,15 +98,6 @@ impl Peer {
         match self {
             Self::Anonymous => None,
             Self::Authenticated(identity) => Some(*identity),
-        }
-    }
-}
-
-impl fmt::Display for Peer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Anonymous => f.write_str("a caller without a certificate"),
-            Self::Authenticated(identity) => identity.fmt(f),
         }
     }
 }

@@ -8,7 +8,6 @@ use crate::cluster_cas::ClusterCas;
 use crate::secret_file;
 use aws_lc_rs::hmac::{self, HMAC_SHA256};
 use rustls::ConnectionCommon;
-use std::fmt;
 use std::path::Path;
 use zeroize::Zeroizing;
 
@@ -24,7 +23,8 @@ pub type Proof = [u8; 32];
 
 /// A TLS channel binding: keying material that only the two ends of one connection know. It depends on the
 /// whole handshake, including the random values of both ends (RFC 8446, 7.5).
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, derive_more::Debug)]
+#[debug("Binding")] // The binding alone proves nothing, but it is of no use in logs.
 pub struct Binding([u8; 32]);
 
 impl Binding {
@@ -37,14 +37,9 @@ impl Binding {
     }
 }
 
-// The binding alone proves nothing, but it is of no use in logs.
-impl fmt::Debug for Binding {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Binding")
-    }
-}
-
 /// A key that lets its holders become vendors of a cluster: 32 random bytes.
+#[derive(derive_more::Debug)]
+#[debug("JoinKey {{ .. }}")] // Keeps the key out of logs.
 pub struct JoinKey(Zeroizing<[u8; 32]>);
 
 impl JoinKey {
@@ -114,13 +109,6 @@ impl JoinKey {
 
     fn hmac(&self) -> hmac::Key {
         hmac::Key::new(HMAC_SHA256, self.0.as_slice())
-    }
-}
-
-// Keeps the key out of logs.
-impl fmt::Debug for JoinKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("JoinKey").finish_non_exhaustive()
     }
 }
 

@@ -4,12 +4,12 @@ use crate::secret_file;
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::digest::{Digest, SHA256, digest};
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
-use std::fmt;
 use std::path::Path;
 use ullage_model::text;
 
 /// The digest of the token in `metrics_token_file`. The default requires no token.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Default, derive_more::Debug)]
+#[debug("MetricsToken {{ .. }}")]
 pub struct MetricsToken(Option<Digest>);
 
 impl MetricsToken {
@@ -50,11 +50,5 @@ impl MetricsToken {
             .headers_mut()
             .insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         Some(response)
-    }
-}
-
-impl fmt::Debug for MetricsToken {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("MetricsToken").finish_non_exhaustive()
     }
 }

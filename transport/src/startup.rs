@@ -4,7 +4,6 @@
 //! announces each step of its start. A step that is expected to be short expires, so that a start that hangs is not excused for ever.
 
 use parking_lot::Mutex;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -17,15 +16,16 @@ const STEP_TTL: Duration = Duration::from_secs(30);
 pub struct Startup(Arc<Mutex<Option<(Step, Instant)>>>);
 
 /// It is displayed as what the node does.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, derive_more::Display)]
 pub enum Step {
+    #[display("is opening its metadata")]
     Opening,
     /// `absent` names the disks and peers that may have newer metadata.
-    Waiting {
-        absent: String,
-        left: Duration,
-    },
+    #[display("waits at most {} s longer for {absent}", left.as_secs() + 1)]
+    Waiting { absent: String, left: Duration },
+    #[display("is rebuilding its metadata from the mirror")]
     RebuildingFromMirror,
+    #[display("is restoring its metadata from a backup")]
     Restoring,
 }
 
@@ -44,18 +44,5 @@ impl Startup {
         let (step, since) = self.0.lock().clone()?;
         let grows_with_metadata = matches!(step, Step::RebuildingFromMirror | Step::Restoring);
         (grows_with_metadata || since.elapsed() < STEP_TTL).then_some(step)
-    }
-}
-
-impl fmt::Display for Step {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Opening => f.write_str("is opening its metadata"),
-            Self::Waiting { absent, left } => {
-                write!(f, "waits at most {} s longer for {absent}", left.as_secs() + 1)
-            }
-            Self::RebuildingFromMirror => f.write_str("is rebuilding its metadata from the mirror"),
-            Self::Restoring => f.write_str("is restoring its metadata from a backup"),
-        }
     }
 }

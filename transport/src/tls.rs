@@ -19,7 +19,6 @@ use rustls::{
     CertificateError, CipherSuite, ClientConfig, DigitallySignedStruct, DistinguishedName, RootCertStore,
     ServerConfig, SignatureScheme,
 };
-use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -134,12 +133,9 @@ pub(crate) fn server(key: &TlsKey, chains: &[Chain]) -> Result<ServerConfig, Tru
 
 /// Adapts `wall` to rustls's `TimeProvider`.
 pub(crate) fn time_provider(wall: &WallClock) -> Arc<dyn TimeProvider> {
+    #[derive(derive_more::Debug)]
+    #[debug("Wall")]
     struct Wall(WallClock);
-    impl fmt::Debug for Wall {
-        fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("Wall")
-        }
-    }
     impl TimeProvider for Wall {
         fn current_time(&self) -> Option<UnixTime> {
             let since = (self.0)().duration_since(UNIX_EPOCH).ok()?;

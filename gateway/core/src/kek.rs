@@ -17,7 +17,6 @@ use crate::error::Error;
 use bytes::Bytes;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -53,7 +52,8 @@ pub(crate) fn generate_key(random: &dyn Randomness) -> Zeroizing<[u8; KEY_BYTES]
 
 /// A gateway's key-encryption keys. The cluster's current key is used for wrapping, and all of them for
 /// unwrapping. Clones share their state.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Kek({})", self.id())]
 pub struct Kek(Arc<KeyRing>);
 
 struct KeyRing {
@@ -88,12 +88,6 @@ impl FileKey {
             kek: self.id,
             bytes: self.wrapping.seal(purpose, bound_to, plain, random),
         }
-    }
-}
-
-impl fmt::Debug for Kek {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Kek({})", self.id())
     }
 }
 

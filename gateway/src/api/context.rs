@@ -13,7 +13,6 @@ use http::uri::Authority;
 use http::{HeaderMap, StatusCode, header};
 use hyper::body::Incoming;
 use hyper::{Request, Response};
-use std::fmt;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -59,18 +58,11 @@ pub(crate) trait Api: Send + Sync + 'static {
 }
 
 /// The root key pair, which has all permissions.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
 pub struct RootKeys {
     pub access_key: String,
+    #[debug(skip)]
     pub secret_key: Zeroizing<String>,
-}
-
-impl fmt::Debug for RootKeys {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RootKeys")
-            .field("access_key", &self.access_key)
-            .finish_non_exhaustive()
-    }
 }
 
 /// The root keys in use. Clones share them, so the process can replace them while the gateway runs.

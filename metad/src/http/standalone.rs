@@ -28,7 +28,8 @@ const NEEDS_CLUSTER: &str = "not supported by a standalone store: it has a singl
     `--address` that they can reach; see docs/getting-started/cluster.md";
 
 /// Calls the metadata service of a standalone store. The service's databases stay open until all clones are dropped.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("StandaloneCalls {{ .. }}")]
 pub struct StandaloneCalls(Arc<DirectCalls>);
 
 impl StandaloneCalls {
@@ -62,12 +63,6 @@ impl StandaloneCalls {
         };
         let (spec, calls) = (call.spec, Arc::clone(&self.0));
         self.0.start(&spec, async move { calls.run(call).await })
-    }
-}
-
-impl std::fmt::Debug for StandaloneCalls {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("StandaloneCalls").finish_non_exhaustive()
     }
 }
 

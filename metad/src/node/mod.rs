@@ -58,18 +58,14 @@ pub const DEFAULT_CLASS: &str = "STANDARD";
 
 /// The parts that a node needs to enrol vendors: the cluster's CA, and the wall clock that dates
 /// certificates.
+#[derive(derive_more::Debug)]
+#[debug("EnrolmentIssuer {{ .. }}")]
 pub struct EnrolmentIssuer {
     pub ca: Arc<ClusterCas>,
     pub wall: WallClock,
     /// The join key file, which is read whenever a vendor presents a join key. Without it, all join keys are
     /// rejected.
     pub join_key: Option<PathBuf>,
-}
-
-impl std::fmt::Debug for EnrolmentIssuer {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Issuing").finish_non_exhaustive()
-    }
 }
 
 /// A running metadata node.

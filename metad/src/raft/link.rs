@@ -14,7 +14,7 @@ use prometheus::{HistogramVec, IntGauge};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 use std::time::Duration;
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 use ullage_model::codec::Versioned;
 use ullage_transport::api::Route;
 use ullage_transport::client::{CallError, Client, Target};
@@ -147,7 +147,8 @@ impl AddressBook {
 }
 
 /// Sends requests to the other members.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Link {{ me: {me:?}, .. }}")]
 pub(super) struct Link {
     pub(super) client: Client,
     pub(super) me: Arc<LocalNode>,
@@ -166,14 +167,6 @@ pub(super) struct Link {
     pub(super) checksums: Arc<Checksums>,
     pub(super) read_demands: Arc<super::read_demand::ReadDemands>,
     pub(super) verifier: Arc<super::snapshot_sender::Verifier>,
-}
-
-impl fmt::Debug for Link {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Link")
-            .field("me", &self.me)
-            .finish_non_exhaustive()
-    }
 }
 
 impl Link {

@@ -69,14 +69,9 @@ impl RestoreFrom {
 }
 
 /// The backup that a recovered node has written of its own state.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Display)]
+#[display("{}", _0.display())]
 struct RecoveryFile(PathBuf);
-
-impl std::fmt::Display for RecoveryFile {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}", self.0.display())
-    }
-}
 
 impl BackupSource for RecoveryFile {
     fn open(&self) -> Result<Option<Chain>, String> {

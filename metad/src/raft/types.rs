@@ -13,23 +13,13 @@ use openraft::impls::{BasicNode, leader_id_adv};
 use openraft::vote::RaftLeaderId;
 use openraft::{EntryPayload, Membership, RaftTypeConfig};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use std::{fmt, io};
+use std::io;
 
 /// A proposed command. It is encoded once and never changed.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Debug, derive_more::Display)]
+#[debug("{self}")]
+#[display("command of {} bytes", _0.len())]
 pub struct CommandBytes(pub Bytes);
-
-impl fmt::Debug for CommandBytes {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "command of {} bytes", self.0.len())
-    }
-}
-
-impl fmt::Display for CommandBytes {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(self, f)
-    }
-}
 
 /// The encoded reply to a command. Empty for entries that are not commands.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

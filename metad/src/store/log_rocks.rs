@@ -12,6 +12,8 @@ use rocksdb::{ColumnFamily, DB, IteratorMode, ReadOptions, WriteBatch, WriteOpti
 use std::ops::Range;
 use std::path::Path;
 
+#[derive(derive_more::Debug)]
+#[debug("RocksLog({:?})", db.path())]
 pub(super) struct RocksLog {
     db: DB,
     /// Present if `db` is read-only.
@@ -22,12 +24,6 @@ impl Drop for RocksLog {
     /// Closing waits for RocksDB's automatic resume after a full disk, which may not end until it is cancelled.
     fn drop(&mut self) {
         self.db.cancel_all_background_work(true);
-    }
-}
-
-impl std::fmt::Debug for RocksLog {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("RocksLog").field(&self.db.path()).finish()
     }
 }
 

@@ -1,7 +1,6 @@
 //! The points at which a crash or a disk failure matters, so that tests can inject one. In production, each
 //! step is a call to an empty hook.
 
-use std::fmt;
 use std::io;
 use std::sync::Arc;
 
@@ -49,7 +48,8 @@ pub enum Step {
 type Hook = dyn Fn(Step) -> io::Result<()> + Send + Sync;
 
 /// A hook called at each [`Step`].
-#[derive(Clone, Default)]
+#[derive(Clone, Default, derive_more::Debug)]
+#[debug("Steps{}", if _0.is_some() { "(hooked)" } else { "" })]
 pub struct Steps(Option<Arc<Hook>>);
 
 impl Steps {
@@ -61,15 +61,5 @@ impl Steps {
     /// Calls the hook for `step` and returns its result.
     pub fn at(&self, step: Step) -> io::Result<()> {
         self.0.as_ref().map_or(Ok(()), |hook| hook(step))
-    }
-}
-
-impl fmt::Debug for Steps {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.0.is_some() {
-            "Steps(hooked)"
-        } else {
-            "Steps"
-        })
     }
 }

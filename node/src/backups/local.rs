@@ -57,16 +57,11 @@ pub fn has_backups(device: &Path) -> Option<bool> {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, derive_more::Display)]
+#[display("{}", path.display())]
 struct LocalDevice {
     path: PathBuf,
     vendor_name: OnceLock<String>,
-}
-
-impl std::fmt::Display for LocalDevice {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}", self.path.display())
-    }
 }
 
 impl LocalVendor for LocalDevice {

@@ -18,19 +18,12 @@ pub const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// A temporary file that has not grown for this long was left by a process that was killed.
 const ABANDONED_AFTER: Duration = Duration::from_secs(600);
 
-#[derive(Clone)]
+#[derive(Clone, derive_more::Display)]
 pub enum Place {
+    #[display("{}", _0.display())]
     Directory(PathBuf),
+    #[display("s3://{}/{}", _0.name, _0.prefix)]
     Bucket(Arc<Bucket>),
-}
-
-impl std::fmt::Display for Place {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Directory(path) => write!(f, "{}", path.display()),
-            Self::Bucket(bucket) => write!(f, "s3://{}/{}", bucket.name, bucket.prefix),
-        }
-    }
 }
 
 impl Place {

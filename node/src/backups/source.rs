@@ -6,7 +6,6 @@ use super::place::{IDLE_TIMEOUT, Place};
 use crate::{BadConfiguration, format_error_chain};
 use anyhow::{Context as _, anyhow, ensure};
 use futures::StreamExt as _;
-use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::runtime::Handle;
@@ -23,7 +22,8 @@ use ullage_s3_protocol::time::human::parse_time_span;
 const SEGMENTS_AHEAD: usize = 8;
 
 /// A place or a single backup file, and the state to restore from it.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, derive_more::Display)]
+#[display("{}", location.display())]
 pub struct Source {
     pub location: PathBuf,
     pub until: Option<UnixMs>,
@@ -93,12 +93,6 @@ fn is_keyword(location: &Path, keyword: &str) -> bool {
 
 pub fn parse_time(text: &str) -> Result<UnixMs, String> {
     Ok(parse_time_span(text, system_time())?.first)
-}
-
-impl fmt::Display for Source {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.location.display())
-    }
 }
 
 impl BackupSource for Source {

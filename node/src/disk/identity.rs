@@ -27,7 +27,8 @@ pub struct Identity {
     pub is_removed: bool,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
+#[display("{_0:016x}")]
 pub struct DiskId(pub u64);
 
 /// The store and the node that last used a disk. A node that has lost its data directory recognises itself by it.
@@ -52,12 +53,6 @@ impl DiskId {
     /// Returns the end of the name of the disk's vendor, which distinguishes a disk from the one that it replaces.
     pub fn name_suffix(self) -> String {
         format!("@{:04x}", self.0 >> 48)
-    }
-}
-
-impl std::fmt::Display for DiskId {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{:016x}", self.0)
     }
 }
 

@@ -193,16 +193,11 @@ impl ChecksumAlgorithm {
 }
 
 /// A digest and its algorithm. Numeric digests are big-endian, as in S3.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, derive_more::Debug)]
+#[debug("{}:{}", algorithm.as_str(), self.to_base64())]
 pub struct Checksum {
     algorithm: ChecksumAlgorithm,
     bytes: [u8; DIGEST_BYTES_MAX],
-}
-
-impl std::fmt::Debug for Checksum {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}:{}", self.algorithm.as_str(), self.to_base64())
-    }
 }
 
 impl Checksum {

@@ -4,7 +4,6 @@
 use crate::refusal::Refusal;
 use http::StatusCode;
 use std::borrow::Cow;
-use std::fmt;
 
 macro_rules! error_codes {
     ($($(#[$doc:meta])* $name:ident $status:literal $message:literal;)*) => {
@@ -151,7 +150,8 @@ impl ErrorCode {
 }
 
 /// An error that can be sent as an S3 response. Cheap to create and to move.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{}: {message}", self.name())]
 pub struct S3Error {
     code: ErrorCode,
     name: Option<&'static str>,
@@ -333,12 +333,6 @@ impl S3Error {
             .iter()
             .find(|(name, _)| *name == element)
             .map(|(_, value)| value.as_str())
-    }
-}
-
-impl fmt::Display for S3Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.name(), self.message)
     }
 }
 

@@ -3,13 +3,16 @@
 use crate::error::{ErrorCode, S3Error};
 
 /// A single byte range as requested by the client.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 pub enum RangeRequest {
     /// `a-b`, inclusive at both ends.
+    #[display("bytes={_0}-{_1}")]
     Between(u64, u64),
     /// `a-`
+    #[display("bytes={_0}-")]
     From(u64),
     /// `-n`: the last n bytes.
+    #[display("bytes=-{_0}")]
     Last(u64),
 }
 
@@ -56,16 +59,6 @@ impl RangeRequest {
             _ => Err(S3Error::from(ErrorCode::InvalidRange)
                 .with("RangeRequested", self.to_string())
                 .with("ActualObjectSize", object_bytes.to_string())),
-        }
-    }
-}
-
-impl std::fmt::Display for RangeRequest {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Between(first, last) => write!(f, "bytes={first}-{last}"),
-            Self::From(first) => write!(f, "bytes={first}-"),
-            Self::Last(bytes) => write!(f, "bytes=-{bytes}"),
         }
     }
 }

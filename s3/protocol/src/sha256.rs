@@ -3,14 +3,9 @@
 use aws_lc_rs::digest::{self, Context};
 
 /// A streaming SHA-256 hasher.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Sha256Hasher(..)")]
 pub(crate) struct Sha256Hasher(Context);
-
-impl std::fmt::Debug for Sha256Hasher {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Sha256Hasher(..)")
-    }
-}
 
 impl Sha256Hasher {
     pub(crate) fn new() -> Self {

@@ -132,6 +132,8 @@ impl ConnectionUsage {
 }
 
 /// A stream slot that a call occupies on a connection until it is dropped.
+#[derive(derive_more::Debug)]
+#[debug("StreamSlot {{ .. }}")]
 pub(super) struct StreamSlot {
     connection: Arc<Connection>,
     pool: Arc<Pool>,
@@ -188,12 +190,6 @@ impl Drop for StreamSlot {
             state.ended_at = Instant::now();
         }
         self.pool.freed.notify_waiters();
-    }
-}
-
-impl fmt::Debug for StreamSlot {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Hold").finish_non_exhaustive()
     }
 }
 

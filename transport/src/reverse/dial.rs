@@ -15,7 +15,6 @@ use crate::network::{BoxStream, Listener, Network};
 use futures::future::BoxFuture;
 use prometheus::IntGauge;
 use std::collections::BTreeSet;
-use std::fmt;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::panic::resume_unwind;
@@ -61,6 +60,8 @@ pub struct DialerParts {
 
 /// Maintains connections to the gateways until it is dropped. [`crate::server::serve`] serves requests on
 /// them.
+#[derive(derive_more::Debug)]
+#[debug("Dialer {{ .. }}")]
 pub struct Dialer {
     connections: mpsc::Receiver<(BoxStream, SocketAddr)>,
     task: JoinSet<()>,
@@ -77,12 +78,6 @@ impl Dialer {
             new_connections,
         })));
         Self { connections, task }
-    }
-}
-
-impl fmt::Debug for Dialer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Dialer").finish_non_exhaustive()
     }
 }
 

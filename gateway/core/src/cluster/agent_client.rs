@@ -129,10 +129,6 @@ pub trait AgentClient: Send + Sync + fmt::Debug {
 type LookupFuture = BoxFuture<'static, Result<(), crate::error::Error>>;
 
 /// Adds a vendor to the gateway's view, and so to the client's list.
+#[derive(derive_more::Debug)]
+#[debug("VendorLookup")]
 pub struct VendorLookup(pub(super) Box<dyn Fn(VendorId) -> LookupFuture + Send + Sync>);
-
-impl std::fmt::Debug for VendorLookup {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("VendorLookup")
-    }
-}

@@ -8,7 +8,6 @@
 use crate::environment::Randomness;
 use aws_lc_rs::aead::{Aad, LessSafeKey, NONCE_LEN, Nonce};
 use bytes::Bytes;
-use std::fmt;
 use ullage_protocol::aes_gcm::gcm_key;
 use ullage_protocol::frames::{KEY_BYTES, TAG};
 use zeroize::Zeroizing;
@@ -16,14 +15,9 @@ use zeroize::Zeroizing;
 const SALT_BYTES: usize = 24;
 
 /// A key that wraps other keys.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("WrappingKey")]
 pub(super) struct WrappingKey(pub(super) Zeroizing<[u8; KEY_BYTES]>);
-
-impl fmt::Debug for WrappingKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("WrappingKey")
-    }
-}
 
 impl WrappingKey {
     pub(super) fn seal(

@@ -4,7 +4,6 @@ use super::MemoryPermit;
 use crate::limits::{POOLED_BUFFER_BYTES_MIN, POOLED_BYTES};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
-use std::fmt;
 use std::sync::Arc;
 
 /// A pool of idle buffers. A newly allocated buffer of several MiB costs a page fault for every page.
@@ -85,21 +84,12 @@ impl BufferPool {
 
 /// A buffer from the pool. `Bytes::from_owner` makes it cheap to clone, and dropping the last clone returns
 /// it to the pool.
+#[derive(derive_more::Debug)]
+#[debug("PooledBuffer({} of {} bytes)", bytes.len(), bytes.capacity())]
 pub struct PooledBuffer {
     pub bytes: Vec<u8>,
     pool: Arc<BufferPool>,
     _permit: Option<Arc<MemoryPermit>>,
-}
-
-impl fmt::Debug for PooledBuffer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "PooledBuffer({} of {} bytes)",
-            self.bytes.len(),
-            self.bytes.capacity()
-        )
-    }
 }
 
 impl AsRef<[u8]> for PooledBuffer {

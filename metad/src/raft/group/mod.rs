@@ -37,6 +37,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct ReadIndex(pub u64);
 
 /// A running replication group.
+#[derive(derive_more::Debug)]
+#[debug("Group {{ identity: {:?}, .. }}", self.identity())]
 pub struct Group {
     core: Arc<Core>,
     machine: Arc<dyn Machine>,
@@ -59,14 +61,6 @@ pub(super) type OpenGuard = mpsc::Sender<std::convert::Infallible>;
 
 /// Yields `None` once all [`OpenGuard`]s have been dropped.
 type AllClosedReceiver = mpsc::Receiver<std::convert::Infallible>;
-
-impl std::fmt::Debug for Group {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Group")
-            .field("identity", &self.identity())
-            .finish_non_exhaustive()
-    }
-}
 
 /// The replies to a batch of commands, each with its log index.
 pub(crate) type ProposalReplies = BoxStream<'static, Result<(u64, Bytes), Error>>;

@@ -11,19 +11,14 @@ use std::sync::Arc;
 use subtle::ConstantTimeEq;
 
 /// Verifies the chain of chunk signatures of one body.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("ChunkSigner(..)")]
 pub struct ChunkSigner {
     key: SigningKey,
     /// `timestamp \n scope \n`
     context: String,
     previous: String,
     request: Arc<SignedRequest>,
-}
-
-impl std::fmt::Debug for ChunkSigner {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("ChunkSigner(..)")
-    }
 }
 
 impl ChunkSigner {

@@ -14,7 +14,8 @@ use zeroize::Zeroizing;
 pub(super) type SigningKey = Zeroizing<[u8; 32]>;
 
 /// A bounded cache of signing keys, shared by all requests.
-#[derive(Default)]
+#[derive(Default, derive_more::Debug)]
+#[debug("SigningKeys(..)")]
 pub struct SigningKeys {
     generations: Mutex<Generations>,
 }
@@ -30,12 +31,6 @@ struct Entry {
     /// The SHA-256 of the secret, because an access key's secret can change during the day.
     secret_digest: [u8; 32],
     key: SigningKey,
-}
-
-impl std::fmt::Debug for SigningKeys {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("SigningKeys(..)")
-    }
 }
 
 impl SigningKeys {

@@ -1,22 +1,16 @@
 //! The key of an SSE-C request.
 
-use std::fmt;
 use zeroize::Zeroizing;
 
 /// SSE-C keys are AES-256 keys.
 const CUSTOMER_KEY_BYTES: usize = 32;
 
 /// A customer-provided key from a request. Neither the key nor its digest is ever stored or logged.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("CustomerKey")]
 pub struct CustomerKey {
     key: Zeroizing<[u8; CUSTOMER_KEY_BYTES]>,
     md5: [u8; 16],
-}
-
-impl fmt::Debug for CustomerKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("CustomerKey")
-    }
 }
 
 impl CustomerKey {

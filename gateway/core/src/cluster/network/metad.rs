@@ -10,7 +10,6 @@ use crate::limits::MEMBERS_REFRESH_INTERVAL;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use http::HeaderValue;
-use std::fmt;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +36,8 @@ use ullage_transport::ticks;
 /// A call, and the ID of the S3 request that it serves.
 type WithRequestId<T> = (T, Option<u64>);
 
+#[derive(derive_more::Debug)]
+#[debug("NetworkMetad({:?})", nodes.addresses().known())]
 pub struct NetworkMetad {
     nodes: Arc<MetadNodes>,
     /// With one configured address, the gateway learns all members, because that node may be cut off from the leader.
@@ -44,14 +45,6 @@ pub struct NetworkMetad {
     random: Arc<dyn Randomness>,
     commands: Arc<Batches<WithRequestId<Bytes>, SubmitReply>>,
     queries: Arc<Batches<WithRequestId<Query>, Option<QueryReply>>>,
-}
-
-impl fmt::Debug for NetworkMetad {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("NetworkMetad")
-            .field(&self.nodes.addresses().known())
-            .finish()
-    }
 }
 
 impl NetworkMetad {

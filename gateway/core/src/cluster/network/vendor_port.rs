@@ -14,7 +14,6 @@ use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use prometheus::{IntGauge, Registry};
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
@@ -117,16 +116,12 @@ fn disconnect_revoked(
 }
 
 /// A vendor port that is bound but not served yet.
+#[derive(derive_more::Debug)]
+#[debug("VendorPort({listener:?})")]
 pub struct VendorPort {
     listener: Box<dyn Listener>,
     agents: NetworkAgents,
     relay: Arc<Relay>,
-}
-
-impl fmt::Debug for VendorPort {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("VendorPort").field(&self.listener).finish()
-    }
 }
 
 impl VendorPort {

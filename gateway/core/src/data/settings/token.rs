@@ -3,7 +3,6 @@
 //! access key, in URL-safe Base64.
 
 use serde::{Deserialize, Serialize};
-use std::fmt;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::codec::versioned;
 use ullage_model::ids::UserId;
@@ -12,7 +11,8 @@ use ullage_model::namespace::identity::PolicyName;
 const PARENT_CONTEXT: &str = "Ullage 2026 session token: digest of the parent's secret v1";
 
 /// The contents of a session token.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize, derive_more::Debug)]
+#[debug("Token({})", terms.principal)]
 pub struct Token {
     /// The secret access key.
     pub secret: String,
@@ -30,12 +30,6 @@ impl Token {
     #[must_use]
     pub fn is_valid_at(&self, now: WallTime) -> bool {
         now < self.expires && !self.issued.is_far_after(now)
-    }
-}
-
-impl fmt::Debug for Token {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Token({})", self.terms.principal)
     }
 }
 

@@ -1,7 +1,6 @@
 //! The signer of a request, with all applicable policies parsed once.
 
 use super::{BuiltinPolicy, Parent, SessionKind, StoredPolicy, Terms, Token};
-use std::fmt;
 use std::sync::Arc;
 use ullage_model::ids::{AccountId, UserId};
 use ullage_model::namespace::identity::{EntityRow, Kind, PolicyText, Rights};
@@ -12,6 +11,8 @@ use ullage_s3_protocol::time::UnixMs;
 use zeroize::Zeroizing;
 
 /// A user or account root, identified by one of its access keys, or the holder of temporary credentials.
+#[derive(derive_more::Debug)]
+#[debug("User({})", row.user)]
 pub struct User {
     /// The row of the user or role. It contains the name that operators use.
     pub row: UserRow,
@@ -26,12 +27,6 @@ pub struct User {
     policies: Vec<Arc<Policy>>,
     boundary: Option<Arc<Policy>>,
     session: Option<Vec<Arc<Policy>>>,
-}
-
-impl fmt::Debug for User {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "User({})", self.row.user)
-    }
 }
 
 impl User {
