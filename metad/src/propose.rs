@@ -180,27 +180,6 @@ impl Proposer {
         }
     }
 
-    /// Proposes several encoded commands at once, in order, and returns the replies in the same order.
-    pub async fn propose_many(&self, commands: impl IntoIterator<Item = Bytes>) -> Vec<Result<Bytes, Error>> {
-        let commands: Vec<Bytes> = commands.into_iter().collect();
-        let understood = commands.iter().map(|command| self.group.supports(command));
-        let understood: Vec<bool> = understood.collect();
-        let valid = commands.into_iter().zip(&understood).filter(|(_, valid)| **valid);
-        let mut results = self
-            .propose_batch(valid.map(|(command, _)| command).collect())
-            .await
-            .into_iter();
-        let next_result = |valid: &bool| match valid {
-            true => results.next().map(|result| result.map(|(_, reply)| reply)),
-            false => None,
-        };
-        let ordered: Vec<_> = understood.iter().map(next_result).collect();
-        ordered
-            .into_iter()
-            .map(|result| result.unwrap_or(Err(Error::InvalidCommand)))
-            .collect()
-    }
-
     /// Proposes commands that are known to be valid, as one message to Raft's core. Returns the log index and
     /// the encoded reply of each, in order. The commands are also admitted in order: once one exceeds the
     /// limits, none of the following ones is proposed.

@@ -120,12 +120,6 @@ impl<S: Clone + Send + Sync + 'static> Api<S> {
         self
     }
 
-    /// Returns the routes, for the test that checks each of them.
-    #[must_use]
-    pub fn routes(&self) -> &[Route] {
-        &self.routes
-    }
-
     /// Returns the router. It expects the server to attach [`Peer`] to each request as an extension.
     pub fn into_router(self) -> axum::Router {
         self.router

@@ -69,11 +69,6 @@ pub enum CallError<E> {
 }
 
 impl<E> CallError<E> {
-    /// Applies `change` to an application error, and leaves other errors unchanged.
-    pub fn map<F>(self, change: impl FnOnce(E) -> F) -> CallError<F> {
-        self.and_then(|error| CallError::Application(change(error)))
-    }
-
     /// Replaces an application error with the result of `change`, and leaves other errors unchanged.
     pub fn and_then<F>(self, change: impl FnOnce(E) -> CallError<F>) -> CallError<F> {
         match self {

@@ -62,10 +62,6 @@ pub trait LogBackend: std::fmt::Debug + Send + Sync {
 
     fn write_stalls(&self) -> Result<Stalls, Error>;
 
-    fn blocks(&self) -> bool {
-        true
-    }
-
     fn sync_delay(&self) -> Option<Duration> {
         None
     }
@@ -146,12 +142,6 @@ impl LogDatabase {
     /// A failed sync poisons the log.
     pub fn sync(&self) -> Result<(), Error> {
         self.sync_written(self.written())
-    }
-
-    /// Whether operations on it may block; see [`super::run_blocking`].
-    #[must_use]
-    pub fn blocks(&self) -> bool {
-        self.backend.blocks()
     }
 
     /// Returns the write stalls since the database was opened.
@@ -269,12 +259,6 @@ impl LogDatabase {
             return Ok(Vec::new());
         }
         self.backend.entries(range, bytes_max)
-    }
-
-    /// Returns why the log was poisoned, if it was.
-    #[must_use]
-    pub fn failure(&self) -> Option<&str> {
-        self.failed.get().map(String::as_str)
     }
 
     fn write(

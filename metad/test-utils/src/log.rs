@@ -136,10 +136,6 @@ impl LogBackend for MemoryLog {
         Some(self.disk.sync_delay())
     }
 
-    fn blocks(&self) -> bool {
-        false
-    }
-
     fn write_stalls(&self) -> Result<Stalls, Error> {
         Ok(Stalls::default())
     }

@@ -68,7 +68,7 @@ async fn acknowledged_write_is_readable_immediately_and_after_restart() {
     let many = (0..300).map(|serial| put(format!("many/{serial}").as_bytes(), b"x"));
     assert!(
         proposer
-            .propose_many(many)
+            .propose_batch(many.collect())
             .await
             .into_iter()
             .all(|result| result.is_ok())
@@ -105,7 +105,7 @@ async fn restarts_from_snapshot_plus_log() {
         let commands = (written..written + 100).map(|at| put(format!("k{at}").as_bytes(), &[9; 400]));
         assert!(
             proposer
-                .propose_many(commands)
+                .propose_batch(commands.collect())
                 .await
                 .into_iter()
                 .all(|result| result.is_ok())
@@ -166,8 +166,8 @@ async fn rejects_proposals_over_the_limits_before_they_reach_raft() {
 
     hangs.store(true, Ordering::SeqCst);
     let many = (0..12).map(|at| put(format!("k{at}").as_bytes(), b"x"));
-    let results = proposer.propose_many(many).await;
-    let unknown = |result: &&Result<Bytes, Error>| matches!(result, Err(Error::OutcomeUnknown { .. }));
+    let results = proposer.propose_batch(many.collect()).await;
+    let unknown = |result: &&Result<(u64, Bytes), Error>| matches!(result, Err(Error::OutcomeUnknown { .. }));
     assert_eq!(results.iter().filter(unknown).count(), 10);
     assert!(
         results[10..]

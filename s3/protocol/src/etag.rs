@@ -1,7 +1,7 @@
 //! ETags, which are derived from MD5 digests, sent in quotes, and compared as opaque strings.
 
 use crate::error::{ErrorCode, Result, S3Error};
-use crate::md5::{Md5Digest, md5};
+use crate::md5::Md5Digest;
 
 /// An entity tag without its quotes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -12,13 +12,6 @@ impl ETag {
     #[inline]
     pub fn from_md5(digest: &Md5Digest) -> Self {
         Self(hex::encode(digest))
-    }
-
-    /// Returns the ETag of a multipart object: the MD5 of the parts' MD5s, followed by the number of parts.
-    pub fn from_parts<'a>(digests: impl IntoIterator<Item = &'a Md5Digest>) -> Self {
-        let digests: Vec<u8> = digests.into_iter().flatten().copied().collect();
-        let parts = digests.len() / size_of::<Md5Digest>();
-        Self(format!("{}-{parts}", hex::encode(md5(&digests))))
     }
 
     /// Parses an ETag from a client, with or without quotes.
@@ -111,12 +104,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn multipart_etag_is_md5_of_part_md5s_with_part_count() {
-        let parts = [super::super::md5::md5(b"a"), super::super::md5::md5(b"b")];
-        let expected = hex::encode(super::super::md5::md5(&parts.concat()));
-        assert_eq!(ETag::from_parts(&parts).quoted(), format!("\"{expected}-2\""));
-        assert_eq!(ETag::from_md5(&parts[0]).md5(), Some(parts[0]));
-        assert_eq!(ETag::from_parts(&parts).md5(), None);
+    fn only_the_etag_of_a_single_part_is_an_md5() {
+        let digest = crate::md5::md5(b"a");
+        assert_eq!(ETag::from_md5(&digest).md5(), Some(digest));
+        assert_eq!(ETag::parse(&format!("{}-2", hex::encode(digest))).md5(), None);
         assert_eq!(ETag::parse(" \"x\" "), ETag::parse("x"));
     }
 

@@ -164,17 +164,6 @@ impl Flows {
         Some(Permit::new(link, bytes, None))
     }
 
-    /// Returns once [`Load::stalled_for`] has reached `timeout`.
-    pub async fn stalled(&self, vendor: VendorId, direction: Direction, timeout: Duration) {
-        loop {
-            let left = timeout.saturating_sub(self.load(vendor, direction).stalled_for);
-            if left.is_zero() {
-                return;
-            }
-            tokio::time::sleep(left).await;
-        }
-    }
-
     /// The current state of a link.
     #[must_use]
     pub fn load(&self, vendor: VendorId, direction: Direction) -> Load {

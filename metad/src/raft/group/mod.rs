@@ -4,7 +4,6 @@
 mod start;
 
 use super::core::{Core, stopped};
-use super::digest::DigestPoints;
 use super::machine::Machine;
 use super::metrics::Metrics;
 use super::mirror::{MirrorStatus, Mirrors};
@@ -325,12 +324,6 @@ impl Group {
     #[must_use]
     pub fn applied_index(&self) -> u64 {
         u64::try_from(self.core.metrics.applied_index.get()).unwrap_or(0)
-    }
-
-    /// Returns the digests of the applied changes, which replicas compare with each other.
-    #[must_use]
-    pub fn digests(&self) -> &DigestPoints {
-        &self.core.digests
     }
 
     #[must_use]

@@ -276,7 +276,7 @@ fn pipelines_entries_without_waiting_for_earlier_responses() {
         || {
             let before = nodes[leader_index].group.metrics().entries.get();
             let results =
-                nodes[leader_index].run(nodes[leader_index].proposer.propose_many(commands.clone()));
+                nodes[leader_index].run(nodes[leader_index].proposer.propose_batch(commands.clone()));
             assert!(results.iter().all(Result::is_ok));
             assert!(nodes[leader_index].group.metrics().entries.get() - before >= 2000);
             nodes[leader_index].group.metrics().appends_in_flight_most.get() > 1

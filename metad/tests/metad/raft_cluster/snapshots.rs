@@ -29,7 +29,7 @@ fn fill(node: &Node, from: usize, count: usize, bytes: usize) {
         .map(|at| crate::support::put(format!("k{at}").as_bytes(), &value))
         .collect();
     for batch in commands.chunks(200) {
-        let results = node.run(node.proposer.propose_many(batch.to_vec()));
+        let results = node.run(node.proposer.propose_batch(batch.to_vec()));
         assert!(results.iter().all(Result::is_ok), "{results:?}");
     }
 }

@@ -87,8 +87,8 @@ async fn a_trickle_counts_as_a_stall_and_the_minimum_rate_does_not() {
             sleep(SECOND).await;
             permit.progressed(rate);
         }
-        let stalled = flows.stalled(VENDOR, Direction::Read, 5 * SECOND).now_or_never();
-        assert_eq!(stalled.is_some(), is_stalled);
+        let stalled_for = flows.load(VENDOR, Direction::Read).stalled_for;
+        assert_eq!(stalled_for >= 5 * SECOND, is_stalled);
     }
 }
 
