@@ -10,10 +10,10 @@ use std::sync::Arc;
 use ullage_gateway_core::cluster::agent_client::{
     AgentClient, ChunkStream, PlainStream, ReportStream, StoredStream,
 };
-use ullage_gateway_core::cluster::local_fats::{LocalCopies, LocalCopy, LocalFatError, LocalFats};
+use ullage_gateway_core::cluster::local_fats::{LocalCopies, LocalFatError, LocalFats};
 use ullage_model::ids::{CopyId, DeviceId, VendorId};
 use ullage_protocol::chunk::{
-    ChunkHeader, ChunkPart, ChunkRejection, DownloadConfirmation, HopReport, ReadRequest,
+    ChunkHeader, ChunkPart, ChunkRejection, DownloadConfirmation, HopReport, LocalFatCopy, ReadRequest,
 };
 use ullage_protocol::frames::CopyKey;
 use ullage_protocol::proof::{ProveReply, ProveRequest};
@@ -86,12 +86,7 @@ impl LocalFats for DirectAgents {
             let copies = listed
                 .into_iter()
                 .filter(|copy| !copy.erased)
-                .map(|copy| LocalCopy {
-                    copy: copy.copy,
-                    plaintext_bytes: copy.plaintext_bytes,
-                    devices: copy.pieces.iter().map(|piece| piece.device).collect(),
-                    complete: copy.complete,
-                });
+                .map(LocalFatCopy::from);
             Ok(LocalCopies {
                 copies: copies.collect(),
                 next,

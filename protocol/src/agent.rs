@@ -65,7 +65,7 @@ pub struct DeletedCopies {
 pub const DELETION_CONTEXT: &[u8] = b"ullage erased v1\0";
 
 /// An agent's periodic report.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Heartbeat {
     pub vendor: VendorId,
     /// The current state of its devices.
@@ -137,33 +137,7 @@ impl Heartbeat {
         Self {
             vendor,
             devices,
-            in_flight_bytes: 0,
-            outcomes: Vec::new(),
-            damaged: Vec::new(),
-            found: Vec::new(),
-            directory: 0,
-            sent: Vec::new(),
-            offload: None,
-            scrub: ScrubState::default(),
-            release: String::new(),
-            leaving: false,
-            quarantined: QuarantineUsage::default(),
-            incarnation: None,
-            audits: None,
-            disks: DiskReport::default(),
-            scrubs: ScrubReport::default(),
-            traffic: TrafficReport::default(),
-            line: LinkReport::default(),
-            rebuilds: None,
-            compared: None,
-            is_unready: false,
-            faults: DeviceFaultReport::default(),
-            scrub_ages: ScrubAges::default(),
-            witness: WitnessReport::default(),
-            instance: None,
-            backup: BackupReport::default(),
-            move_window: None,
-            is_uncompared: false,
+            ..Self::default()
         }
     }
 }

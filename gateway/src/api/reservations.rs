@@ -2,6 +2,7 @@
 //! resulting provisional FAT.
 
 use std::collections::BTreeMap;
+use ullage_admin_api::reservations::ReservedSpace;
 use ullage_gateway_core::data::store::{ReserveSpaceRequest, Store};
 use ullage_gateway_core::error::Error;
 use ullage_model::cluster_time::ClusterTime;
@@ -19,7 +20,7 @@ const CLUSTER_TIME_LAG_MAX_MS: u64 = 60_000;
 const PREFIX: &str = "reservation-";
 
 /// A reservation and its provisional FAT.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Reservation {
     /// The reservation's name.
     pub(crate) reservation: String,
@@ -42,21 +43,7 @@ pub(crate) struct Reservation {
     /// When the reservation ends or ended.
     pub(crate) until: String,
     /// The space that each vendor has reserved.
-    pub(crate) vendors: Vec<VendorReservation>,
-}
-
-/// One vendor's share of a reservation.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct VendorReservation {
-    /// The vendor's ID.
-    pub(crate) vendor: u64,
-    pub(crate) name: String,
-    /// The class of the devices on which the space is reserved.
-    pub(crate) device_class: String,
-    /// Bytes of disk space reserved for the user.
-    pub(crate) reserved: u64,
-    /// The part of `reserved` that is leased to gateways for the user's writes.
-    pub(crate) leased: u64,
+    pub(crate) vendors: Vec<ReservedSpace>,
 }
 
 impl Reservation {
@@ -85,11 +72,11 @@ impl Reservation {
                 }
             }
         };
-        let mut vendors: BTreeMap<VendorId, VendorReservation> = BTreeMap::new();
+        let mut vendors: BTreeMap<VendorId, ReservedSpace> = BTreeMap::new();
         let leased = state.leased.iter().map(|space| (space, space.bytes));
         let reserved = row.spaces.iter().map(|space| (space, 0));
         for (space, leased) in reserved.chain(leased) {
-            let share = vendors.entry(space.vendor).or_insert_with(|| VendorReservation {
+            let share = vendors.entry(space.vendor).or_insert_with(|| ReservedSpace {
                 vendor: space.vendor.0,
                 name: names.get(&space.vendor).cloned().unwrap_or_default(),
                 device_class: space.device_class.clone(),

@@ -68,7 +68,7 @@ use ullage_gateway::api::context::{Readiness, RootKeys};
 use ullage_gateway::api::limits::RESPONSE_KEEP_ALIVE_INTERVAL;
 use ullage_gateway::config::GatewayConfig;
 use ullage_gateway::http::{Listeners, ServerParts, ServerSettings};
-use ullage_gateway_core::cluster::local_fats::{LocalCopies, LocalCopy, LocalFatError, LocalFats};
+use ullage_gateway_core::cluster::local_fats::{LocalCopies, LocalFatError, LocalFats};
 use ullage_gateway_core::data::store::{Store, StoreParts};
 use ullage_gateway_core::environment::{Clock, SystemClock, SystemRandomness};
 use ullage_gateway_core::kek::Kek;
@@ -77,6 +77,7 @@ use ullage_gateway_core::metrics::Metrics;
 use ullage_model::cluster_time::{MonotonicTime, WallTime};
 use ullage_model::ids::{CopyId, DeviceId, VendorId};
 use ullage_model::limits::INLINE_BYTES_MAX;
+use ullage_protocol::chunk::LocalFatCopy;
 
 const REGION: &str = "us-east-1";
 const ACCESS_KEY: &str = "AKROOT";
@@ -109,7 +110,7 @@ impl LocalFats for InMemoryLocalFats {
             next: copies.last().copied().filter(|_| more),
             copies: copies
                 .into_iter()
-                .map(|copy| LocalCopy {
+                .map(|copy| LocalFatCopy {
                     copy,
                     plaintext_bytes: 0,
                     devices: vec![DeviceId(0), DeviceId(1)],

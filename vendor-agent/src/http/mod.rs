@@ -73,14 +73,7 @@ async fn copies(agent: Arc<Agent>, request: ListCopiesRequest) -> Result<ListCop
     let copies = listed.into_iter().filter(|copy| !copy.erased);
     let devices = agent.device_paths().into_iter();
     Ok(ListCopiesReply {
-        copies: copies
-            .map(|copy| LocalFatCopy {
-                copy: copy.copy,
-                plaintext_bytes: copy.plaintext_bytes,
-                devices: copy.pieces.iter().map(|piece| piece.device).collect(),
-                complete: copy.complete,
-            })
-            .collect(),
+        copies: copies.map(LocalFatCopy::from).collect(),
         next,
         devices: devices
             .map(|(device, path)| (device, path.display().to_string()))

@@ -3,6 +3,7 @@
 use super::local_fat::CopyEntry;
 use serde::{Deserialize, Serialize};
 use ullage_model::ids::{CopyId, DeviceId};
+use ullage_protocol::chunk::LocalFatCopy;
 
 /// A copy in the listing of the local FAT.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +34,17 @@ pub struct LocalPiece {
     pub offset: u32,
     /// The size of its record.
     pub bytes: u32,
+}
+
+impl From<LocalCopy> for LocalFatCopy {
+    fn from(copy: LocalCopy) -> Self {
+        Self {
+            copy: copy.copy,
+            plaintext_bytes: copy.plaintext_bytes,
+            devices: copy.pieces.iter().map(|piece| piece.device).collect(),
+            complete: copy.complete,
+        }
+    }
 }
 
 impl From<CopyEntry> for LocalCopy {

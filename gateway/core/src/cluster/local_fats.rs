@@ -4,24 +4,13 @@
 use futures::future::BoxFuture;
 use std::fmt;
 use ullage_model::ids::{CopyId, DeviceId, VendorId};
-
-/// One copy, as listed in its vendor's local FAT.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LocalCopy {
-    pub copy: CopyId,
-    /// The plaintext length of the chunk.
-    pub plaintext_bytes: u64,
-    /// The device of each piece, in piece order.
-    pub devices: Vec<DeviceId>,
-    /// Whether all pieces are present.
-    pub complete: bool,
-}
+use ullage_protocol::chunk::LocalFatCopy;
 
 /// One page of a vendor's local FAT.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LocalCopies {
     /// Deleted copies are omitted.
-    pub copies: Vec<LocalCopy>,
+    pub copies: Vec<LocalFatCopy>,
     /// The cursor for the next page, if there may be one.
     pub next: Option<CopyId>,
 }

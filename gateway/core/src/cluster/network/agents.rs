@@ -10,7 +10,7 @@ use super::{CHANNEL_CALLS, CHANNEL_READS, CHANNEL_WRITES, probing, put};
 use crate::cluster::agent_client::{
     AgentClient, ChunkStream, PathMeasurement, PlainStream, ReportStream, StoredStream, VendorLookup,
 };
-use crate::cluster::local_fats::{LocalCopies, LocalCopy, LocalFatError, LocalFats};
+use crate::cluster::local_fats::{LocalCopies, LocalFatError, LocalFats};
 use crate::environment::{Clock, Randomness};
 use crate::limits::{CONFIRMATION_TIMEOUT, LOCAL_FAT_TIMEOUT, PROOF_TIMEOUT, REFUSAL_BYTES_MAX};
 use bytes::Bytes;
@@ -319,14 +319,8 @@ impl LocalFats for NetworkAgents {
     ) -> BoxFuture<'_, Result<LocalCopies, LocalFatError>> {
         async move {
             let page = self.list(vendor, after, limit).await?;
-            let copies = page.copies.into_iter().map(|entry| LocalCopy {
-                copy: entry.copy,
-                plaintext_bytes: entry.plaintext_bytes,
-                devices: entry.devices,
-                complete: entry.complete,
-            });
             Ok(LocalCopies {
-                copies: copies.collect(),
+                copies: page.copies,
                 next: page.next,
             })
         }

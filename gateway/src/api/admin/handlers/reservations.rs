@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use tracing::info;
 use ullage_admin_api::reservations::{
     CreateReservation, ExtendReservation, GetReservation, ListReservationLimits, ListReservations,
-    Reservation, ReservationLimit as Limit, ReservedSpace, ReturnReservation, SetReservationLimit,
+    Reservation, ReservationLimit as Limit, ReturnReservation, SetReservationLimit,
 };
 use ullage_gateway_core::data::store::ReserveSpaceRequest;
 use ullage_model::ids::{ReservationId, UserId};
@@ -81,13 +81,6 @@ async fn details(call: &Call, id: ReservationId) -> Result<Reservation> {
 /// Converts a reservation, which the S3 API also returns, and adds the name of its user.
 fn with_owner_name(it: ProvisionalFat, names: &BTreeMap<UserId, String>) -> Reservation {
     let owner = names.get(&UserId(it.user)).map_or(ROOT_NAME, String::as_str);
-    let vendors = it.vendors.into_iter().map(|space| ReservedSpace {
-        vendor: space.vendor,
-        name: space.name,
-        device_class: space.device_class,
-        reserved: space.reserved,
-        leased: space.leased,
-    });
     Reservation {
         owner: owner.to_owned(),
         reservation: it.reservation,
@@ -101,7 +94,7 @@ fn with_owner_name(it: ProvisionalFat, names: &BTreeMap<UserId, String>) -> Rese
         max_price: it.max_price,
         created: it.created,
         until: it.until,
-        vendors: vendors.collect(),
+        vendors: it.vendors,
     }
 }
 
