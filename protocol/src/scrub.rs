@@ -13,7 +13,7 @@ pub const DAMAGED_PER_ORDER: usize = 64;
 pub const SCRUB_DAYS_MAX: u64 = 14;
 
 /// The progress or the result of the scrub of one device.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeviceScrub {
     pub device: DeviceId,
     /// The operator requested it.

@@ -122,11 +122,8 @@ fn begin(
         closed: false,
     };
     let row = ManifestRow {
-        references: 0,
-        extents: 0,
-        parts: 0,
-        bytes: 0,
         building: Some(building),
+        ..ManifestRow::default()
     };
     Ok((manifest, row, building))
 }

@@ -272,7 +272,7 @@ pub struct BlobRow {
 
 /// A list of extents. It can only be appended to, and only while a single version refers to it. It is stored
 /// in pages of up to `limits::EXTENTS_PER_PAGE` extents, one row each.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ManifestRow {
     /// The reference count. 0 while the manifest is under construction.
     pub references: u32,

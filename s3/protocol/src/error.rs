@@ -166,15 +166,7 @@ pub type Result<T> = std::result::Result<T, S3Error>;
 
 impl From<ErrorCode> for S3Error {
     fn from(code: ErrorCode) -> Self {
-        Self {
-            code,
-            name: None,
-            message: Cow::Borrowed(code.default_message()),
-            details: Vec::new(),
-            headers: Vec::new(),
-            cause: None,
-            private_reason: None,
-        }
+        Self::new(code, code.default_message())
     }
 }
 

@@ -156,10 +156,7 @@ impl AppendManifest {
             id: ManifestId(cluster::mint(step, |counters| &mut counters.manifest)?),
             row: ManifestRow {
                 references: 1,
-                extents: 0,
-                parts: 0,
-                bytes: 0,
-                building: None,
+                ..ManifestRow::default()
             },
         })
     }

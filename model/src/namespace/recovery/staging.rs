@@ -97,10 +97,7 @@ pub(super) fn progress(
         Some(manifest) => refcount::referenced_manifest(rows, manifest)?,
         None => ManifestRow {
             references: 1,
-            extents: 0,
-            parts: 0,
-            bytes: 0,
-            building: None,
+            ..ManifestRow::default()
         },
     };
     Ok((manifest, row))

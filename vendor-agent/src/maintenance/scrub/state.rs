@@ -70,13 +70,8 @@ impl Pass {
         Self {
             progress: DeviceScrub {
                 device,
-                requested: false,
-                damage_found: false,
-                offline: false,
-                copies: 0,
-                damaged: 0,
-                bytes: 0,
                 total_bytes,
+                ..DeviceScrub::default()
             },
             next: Cursor::default(),
             started_s,

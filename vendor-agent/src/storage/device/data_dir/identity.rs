@@ -17,7 +17,7 @@ use ullage_files::whole_file;
 use ullage_model::ids::{ClusterId, ClusterIncarnation, Epoch, VendorId};
 use ullage_protocol::ed25519::SigningKey;
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct AgentMarker {
     pub(super) format: u32,
     /// 32 hex digits.
@@ -173,11 +173,7 @@ pub(super) fn load(
         None => {
             let marker = AgentMarker {
                 format: FORMAT,
-                cluster: None,
-                vendor: None,
-                epoch: 0,
-                founded: 0,
-                checksum: None,
+                ..AgentMarker::default()
             };
             write_json(&marker_path, &marker)?;
             marker
