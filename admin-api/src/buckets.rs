@@ -105,6 +105,8 @@ pub struct BucketDetails {
     pub bucket: Bucket,
     /// The bucket policy document, or null if there is none.
     pub policy: Option<Value>,
+    /// The storage class of new objects whose request specifies none.
+    pub storage_class: String,
     /// The users and roles that got a name in the policy after it was saved. They lack its grants until it is saved again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub recreated_principals: Vec<String>,
@@ -121,6 +123,9 @@ pub struct BucketSettingsUpdate {
     /// The new bucket policy document.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub policy: Option<Box<RawValue>>,
+    /// The new default storage class. Existing objects keep their class.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub storage_class: Option<String>,
 }
 
 /// A versioning state that a bucket can be given.

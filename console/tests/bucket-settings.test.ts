@@ -188,3 +188,18 @@ test("CORS rules and the policy take effect", async () => {
     assert.equal(await anonymous(), 403);
   });
 });
+
+test("the default storage class is selected, and applies to new objects", async () => {
+  await createBucket(store, "photos");
+  await createColdClass(store);
+  await visit(store, "#/buckets/photos/settings", async (page) => {
+    for (const name of ["COLD", "STANDARD"]) {
+      await press(page, "Edit default storage class");
+      await page.getByRole("dialog").getByLabel("Class", { exact: true }).selectOption(name);
+      await complete(page, "Save");
+      await see(page, `New objects are stored in ${name}`);
+      await s3(store, "PUT", "/photos/new", { body: "photo" });
+      assert.deepEqual(texts(await s3(store, "GET", "/photos"), "StorageClass"), [name]);
+    }
+  });
+});

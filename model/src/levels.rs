@@ -156,3 +156,5 @@ pub const DEFERRED_QUERIES_LEVEL: u32 = 9;
 pub const ANNOTATIONS_LEVEL: u32 = 9;
 /// Classes can have an off-site copy.
 pub const OFF_SITE_LEVEL: u32 = 9;
+/// Buckets can have a default storage class, and policies can name its actions.
+pub const DEFAULT_CLASS_LEVEL: u32 = 9;

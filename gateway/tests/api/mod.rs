@@ -13,6 +13,7 @@ mod client;
 mod conditions;
 mod console;
 mod copies;
+mod default_class;
 mod encryption;
 mod forms;
 mod health;

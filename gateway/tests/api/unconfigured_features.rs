@@ -13,6 +13,7 @@ const NAMESPACE: &str = "xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"";
 /// or response document.
 const TABLE: &[(&str, &str, &str, u16, &str)] = &[
     ("GET", "?requestPayment", "GetBucketRequestPayment", 200, "<RequestPaymentConfiguration NS><Payer>BucketOwner</Payer></RequestPaymentConfiguration>"),
+    ("GET", "?default-storage-class", "GetBucketDefaultStorageClass", 200, "<DefaultStorageClassConfiguration NS><DefaultStorageClass>STANDARD</DefaultStorageClass></DefaultStorageClassConfiguration>"),
     ("GET", "?accelerate", "GetAccelerateConfiguration", 200, "<AccelerateConfiguration NS></AccelerateConfiguration>"),
     ("GET", "?logging", "GetBucketLogging", 200, "<BucketLoggingStatus NS></BucketLoggingStatus>"),
     ("GET", "?notification", "GetBucketNotification", 200, "<NotificationConfiguration NS></NotificationConfiguration>"),

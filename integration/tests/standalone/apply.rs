@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use ullage_integration::credentials::Credentials;
 use ullage_integration::daemon::{output_within, ready_deadline, ullage};
 use ullage_integration::http1::Body;
-use ullage_integration::s3::S3;
+use ullage_integration::s3::{Request, S3};
 use ullage_integration::standalone::{Options, Standalone};
 
 const DOCUMENT: &str = r#"
@@ -106,6 +106,51 @@ fn changes(output: &Output) -> anyhow::Result<Vec<String>> {
         format!("{kind} {name} {action}: {}", settings.join(" "))
     });
     Ok(lines.collect())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sets_the_default_storage_class_of_a_bucket() -> anyhow::Result<()> {
+    let store = Standalone::start_default().await?;
+    let s3 = store.s3()?;
+    let document =
+        "classes: {SAFE: {copies: 2}}\nbuckets: [{name: photos, storage_class: SAFE}, {name: films}]";
+    assert_eq!(
+        changes(&apply(&store, document, &[])?)?,
+        [
+            "class SAFE made: copies",
+            "bucket photos made: storage_class",
+            "bucket films made: "
+        ]
+    );
+    assert_eq!(changes(&apply(&store, document, &[])?)?, [""; 0]);
+    let class_of_new_object = async |bucket| {
+        s3.put(bucket, "new", Body::Bytes(&vec![7; 200_000]))
+            .await?
+            .expect(200)?;
+        let listing = s3
+            .send(&Request::object("GET", bucket, ""), Body::Bytes(b""))
+            .await?;
+        listing.element("StorageClass").context("the bucket is empty")
+    };
+    assert_eq!(class_of_new_object("photos").await?, "SAFE");
+    assert_eq!(class_of_new_object("films").await?, "STANDARD");
+
+    let unknown = apply(&store, "buckets: [{name: music, storage_class: SAVE}]", &[])?;
+    let stderr = String::from_utf8_lossy(&unknown.stderr);
+    assert!(
+        !unknown.status.success() && stderr.contains("\"SAVE\" does not exist"),
+        "{stderr}"
+    );
+    assert_eq!(s3.put("music", "new", Body::Bytes(b"")).await?.status(), 404);
+
+    assert_eq!(
+        changes(&apply(&store, "buckets: [{name: photos}]", &[])?)?,
+        [""; 0]
+    );
+    let reset = apply(&store, "buckets: [{name: photos, storageClass: STANDARD}]", &[])?;
+    assert_eq!(changes(&reset)?, ["bucket photos changed: storage_class"]);
+    assert_eq!(class_of_new_object("photos").await?, "STANDARD");
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

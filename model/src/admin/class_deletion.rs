@@ -13,10 +13,12 @@ use crate::fat::cluster::STANDARD;
 use crate::fat::rows::{CopyState, LeaseRow, LeaseState, ReservationRow, StoredChunk};
 use crate::fat::{keys, machines, query};
 use crate::ids::{BucketId, ReservationId};
-use crate::levels::ADMIN_LEVEL;
+use crate::levels::{ADMIN_LEVEL, DEFAULT_CLASS_LEVEL};
 use crate::namespace;
 use crate::namespace::lifecycle::{self, BucketLifecycle};
-use crate::namespace::rows::{BucketRow, NullRow, UploadRow, UploadState, VersionEntry};
+use crate::namespace::rows::{
+    BucketDocumentKind, BucketDocumentRow, BucketRow, NullRow, UploadRow, UploadState, VersionEntry,
+};
 use crate::rejection::{AdminProblem, ClassUse, Rejection};
 use crate::reply::Reply;
 use crate::step::{LogPosition, ReadRows, Step, TransitionError, decode_row};
@@ -44,18 +46,21 @@ pub enum Table {
     Versions,
     /// A chunk can keep a class after its version has moved to another one.
     Chunks,
-    /// Scanned last, because leases end without operator action.
+    /// Scanned late, because leases end without operator action.
     Leases,
+    /// The documents of buckets, which include their default classes.
+    Documents,
 }
 
 impl Table {
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 7] = [
         Self::LifecycleRules,
         Self::Reservations,
         Self::Uploads,
         Self::Versions,
         Self::Chunks,
         Self::Leases,
+        Self::Documents,
     ];
 
     fn column_and_prefix(self) -> (Column, &'static [u8]) {
@@ -66,6 +71,7 @@ impl Table {
             Self::Versions => (Column::Versions, b""),
             Self::Chunks => (Column::Chunks, b""),
             Self::Leases => (Column::Leases, b"l"),
+            Self::Documents => (Column::Buckets, b"d"),
         }
     }
 
@@ -119,6 +125,10 @@ impl Table {
                 let row: LeaseRow = decode_row(column, value)?;
                 (row.state == LeaseState::Open).then_some(row.class)
             }
+            Self::Documents if key.last() == Some(&BucketDocumentKind::StorageClass.byte()) => {
+                Some(decode_row::<BucketDocumentRow>(column, value)?.text)
+            }
+            Self::Documents => None,
         };
         Ok(Vec::from_iter(class))
     }
@@ -144,6 +154,11 @@ impl Table {
             }
             Self::Chunks => ClassUse::Chunk,
             Self::Leases => ClassUse::Lease,
+            Self::Documents => {
+                // The bucket's ID precedes the byte for the kind of document.
+                let id = keys::tail(&key[..key.len() - 1]).map_or(0, u64::from_be_bytes);
+                ClassUse::BucketDefault(bucket_name(BucketId(id))?)
+            }
         })
     }
 }
@@ -183,7 +198,7 @@ pub(super) fn advance(step: &mut Step<'_>, name: &str) -> Result<Reply, Transiti
     query::class(step, name)?.ok_or_else(|| Rejection::NoSuchClass(name.to_owned()))?;
     query::defined_class(step, name)?.ok_or_else(|| AdminProblem::BuiltInClass(name.to_owned()))?;
     let (own, mut scans): (Vec<_>, Vec<_>) = scans(step)?.into_iter().partition(|scan| scan.class == name);
-    let paused = find_use(step, name, own.first())?;
+    let paused = find_use(step, step.level, name, own.first())?;
     let more = paused.is_some();
     match paused {
         Some((table, after)) => scans.push(ClassScan {
@@ -209,6 +224,7 @@ pub(super) fn advance(step: &mut Step<'_>, name: &str) -> Result<Reply, Transiti
 /// `None` after the last table.
 fn find_use(
     rows: &dyn Read,
+    level: u32,
     name: &str,
     cursor: Option<&ClassScan>,
 ) -> Result<Option<(Table, Bytes)>, TransitionError> {
@@ -216,6 +232,8 @@ fn find_use(
     for table in Table::ALL {
         let (column, prefix) = table.column_and_prefix();
         let range = match cursor {
+            // Replicas of earlier releases do not read these rows, and all replicas must pause at the same cursor.
+            _ if table == Table::Documents && level < DEFAULT_CLASS_LEVEL => continue,
             Some(cursor) if table < cursor.table => continue,
             Some(cursor) if table == cursor.table => {
                 KeyRange::prefix(prefix).from(Bound::Excluded(cursor.after.clone()))

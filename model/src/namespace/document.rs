@@ -1,14 +1,15 @@
-//! Bucket configuration documents, which the state machine stores but only gateways interpret. A gateway's
-//! decisions are tied to the bucket's settings version, which every change increments.
+//! Bucket configuration documents, which the state machine stores but only gateways interpret. The exception is the
+//! default storage class, which must name an existing class. A gateway's decisions are tied to the bucket's
+//! settings version, which every change increments.
 
-use crate::fat::cluster;
+use crate::fat::{cluster, query};
 use crate::ids::BucketId;
 use crate::limits::BUCKET_DOCUMENT_BYTES_MAX;
 use crate::namespace::identity::{PolicyOwner, name_stamps};
 use crate::namespace::request::{Actor, BucketRef};
 use crate::namespace::rows::{BucketDocumentKind, BucketDocumentRow, BucketRow};
 use crate::namespace::{keys, revalidate};
-use crate::rejection::ObjectReason;
+use crate::rejection::{ObjectReason, Rejection};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
@@ -28,6 +29,9 @@ pub fn set(
     }
     let row = revalidate::check_bucket(step, bucket)?;
     revalidate::check_actor(step, actor)?;
+    if let (BucketDocumentKind::StorageClass, Some(class)) = (kind, document) {
+        query::class(step, class)?.ok_or_else(|| Rejection::NoSuchClass(class.to_owned()))?;
+    }
     // Saving the same policy again extends it to the current holders of its names.
     let owner = PolicyOwner::Bucket(row.bucket);
     let has_new_stamp = match (kind, document) {

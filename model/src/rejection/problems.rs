@@ -247,6 +247,11 @@ pub enum AdminProblem {
         units::count(*.0, "active reservation")
     )]
     UserOwnsReservations(u64),
+    /// The class that was the default of a bucket that is being recovered.
+    #[error(
+        "the bucket's default storage class {0} has been deleted. Create it again with `ullage admin class set`, or recover into a bucket with another name"
+    )]
+    DeletedDefaultClass(String),
 }
 
 /// What prevents the deletion of a class.
@@ -275,4 +280,7 @@ pub enum ClassUse {
         "a lease for it is open. Gateways return a lease two minutes after its last write, so try again then"
     )]
     Lease,
+    /// The bucket's name.
+    #[error("it is the default storage class of bucket {0}. Choose another default for the bucket first")]
+    BucketDefault(String),
 }

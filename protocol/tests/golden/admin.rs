@@ -115,6 +115,14 @@ fn rejections() {
         ),
         ("class-in-chunk", in_use(ClassUse::Chunk)),
         ("class-in-lease", in_use(ClassUse::Lease)),
+        (
+            "class-is-bucket-default",
+            in_use(ClassUse::BucketDefault("cellar".into())),
+        ),
+        (
+            "deleted-default-class",
+            AdminProblem::DeletedDefaultClass("COLD".into()),
+        ),
         ("root-user", AdminProblem::RootUser),
         ("user-owns-buckets", owns_buckets),
         ("user-owns-reservations", AdminProblem::UserOwnsReservations(2)),

@@ -172,6 +172,10 @@ actions! {
     TagResource Bucket;
     UntagResource Bucket;
     ListTagsForResource Bucket;
+
+    // The following actions require format level 9.
+    GetBucketDefaultStorageClass Bucket;
+    PutBucketDefaultStorageClass Bucket;
 }
 
 /// The set of actions that one pattern in a policy matches.
@@ -258,6 +262,11 @@ impl Actions {
     /// Returns whether all of these actions are unknown to releases before format level 6.
     pub(super) fn requires_level_6(&self) -> bool {
         self.s3_bits & (Action::RenameObject.bit() - 1) == 0
+    }
+
+    /// Returns whether all of these actions are unknown to releases before format level 9.
+    pub(super) fn requires_level_9(&self) -> bool {
+        self.includes_s3() && self.s3_bits & (Action::GetBucketDefaultStorageClass.bit() - 1) == 0
     }
 
     /// Returns whether at least one of these actions supports conditions on object tags.

@@ -251,6 +251,12 @@ impl Policy {
         }
     }
 
+    /// Returns whether a bucket or user policy names an action that releases before format level 9 reject.
+    pub fn requires_level_9(&self) -> bool {
+        let mut entries = self.statements.iter().flat_map(|it| &it.actions.entries);
+        entries.any(Actions::requires_level_9)
+    }
+
     /// Returns whether a bucket or user policy names a condition key that releases before format level 7
     /// reject.
     pub fn requires_level_7(&self) -> bool {

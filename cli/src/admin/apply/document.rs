@@ -135,6 +135,9 @@ pub(super) struct Bucket {
     /// Whether versioning is enabled.
     #[serde(default, deserialize_with = "versioning")]
     pub(super) versioning: Option<bool>,
+    /// The class of new objects whose request specifies none.
+    #[serde(alias = "storageClass")]
+    pub(super) storage_class: Option<String>,
     /// The name of an entry in `policies`, or an inline policy document.
     policy: Option<Node>,
     #[serde(default, deserialize_with = "or_empty")]

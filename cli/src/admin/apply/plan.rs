@@ -439,6 +439,12 @@ fn plan_bucket_change(
             false => VersioningUpdate::Suspended,
         });
     }
+    if desired.storage_class.is_some()
+        && desired.storage_class.as_ref() != existing.map(|it| &it.storage_class)
+    {
+        settings.push("storage_class");
+        body.storage_class.clone_from(&desired.storage_class);
+    }
     if let Some(policy) = policy {
         settings.push("policy");
         body.policy = Some(to_raw_value(&policy)?);

@@ -91,6 +91,7 @@ export function CopyDialog({ verb, source, head, onClose }: Props) {
           {!isCopy &&
             "In a versioned bucket, the object is copied and then deleted. Versions that were created while versioning was enabled stay under the old key. "}
           The copy keeps the metadata, tags and class, but not the original's ACL, retention or legal hold.
+          {isCopy && " In another bucket, a STANDARD object gets that bucket's default class."}
         </p>
       )}
       {bucket && protection.data === null && <p class="muted">The destination bucket does not exist.</p>}

@@ -29,7 +29,7 @@ export class DestinationExists extends Error {
 }
 
 export async function copyObject(request: CopyRequest): Promise<void> {
-  const headers = copyHeaders(request.source, request.head);
+  const headers = copyHeaders(request.source, request.head, request.destination.bucket);
   for (const name of [...headers.keys()])
     if (request.defaultEncryption && name.startsWith("x-amz-server-side-encryption")) headers.delete(name);
   headers.set("x-amz-copy-source-if-match", etagOf(request.head));

@@ -33,13 +33,18 @@ export function downloadUrl(object: ObjectName): string {
  * copies by reference, so no data moves and S3's 5 GiB copy limit does not apply.
  */
 export async function restoreVersion(version: ObjectName): Promise<void> {
-  const headers = copyHeaders(version, await headObject(version));
+  const headers = copyHeaders(version, await headObject(version), version.bucket);
   await s3Xml("PUT", { bucket: version.bucket, key: version.key }, { headers });
 }
 
-/** Returns the headers of a copy that keeps the class and encryption in the source's HEAD response. */
-export function copyHeaders({ bucket, key, versionId }: ObjectName, head: Headers): Headers {
+/**
+ * Returns the headers of a copy into the bucket `target` that keeps the class and encryption in the source's HEAD
+ * response. In another bucket, a copy of a STANDARD object gets that bucket's default class.
+ */
+export function copyHeaders({ bucket, key, versionId }: ObjectName, head: Headers, target: string): Headers {
   const headers = new Headers([...head].filter(([name]) => RESTORED_HEADERS.test(name)));
+  if (target === bucket && !headers.has("x-amz-storage-class"))
+    headers.set("x-amz-storage-class", "STANDARD");
   headers.set("x-amz-copy-source", `${bucket}/${encodeURIComponent(key)}${queryString({ versionId })}`);
   return headers;
 }

@@ -20,6 +20,7 @@ import { PUBLIC_ACCESS } from "./PublicAccess";
 import { Quota } from "./Quota";
 import { Rules } from "./Rules";
 import { SettingCards } from "./SettingCard";
+import { STORAGE_CLASS } from "./StorageClass";
 import { WEBSITE } from "./Website";
 
 export function SettingsPage({ bucket }: { bucket: string }) {
@@ -39,6 +40,7 @@ export function SettingsPage({ bucket }: { bucket: string }) {
           <DocumentCard bucket={bucket} kind={PUBLIC_ACCESS} />
           <DocumentCard bucket={bucket} kind={ENCRYPTION} />
         </div>
+        <DocumentCard bucket={bucket} kind={STORAGE_CLASS} />
         <Rules bucket={bucket} kind={LIFECYCLE} />
         <Policy bucket={bucket} />
         <Rules bucket={bucket} kind={CORS} />

@@ -130,6 +130,12 @@ impl Bucket {
             .find_map(|(of, document)| (*of == kind).then_some(document))
     }
 
+    /// Returns the class for writes that specify none, unless that is `STANDARD`.
+    #[must_use]
+    pub fn default_class(&self) -> Option<&str> {
+        Some(&self.document(BucketDocumentKind::StorageClass)?.text)
+    }
+
     /// Returns whether the bucket has a public policy while `RestrictPublicBuckets` is on. The policy then
     /// grants nothing to anonymous callers and other accounts.
     #[must_use]

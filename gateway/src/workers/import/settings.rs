@@ -18,6 +18,7 @@ use ullage_model::namespace::rows::{BucketDocumentKind, CannedAcl, Versioning};
 use ullage_s3_client::text;
 use ullage_s3_protocol::acl::ACL_HEADER;
 use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm};
+use ullage_s3_protocol::convert::DEFAULT_CLASS;
 use ullage_s3_protocol::lifecycle;
 use ullage_s3_protocol::sse::RequestedEncryption;
 use ullage_s3_protocol::xml::Element;
@@ -26,8 +27,9 @@ use ullage_s3_protocol::xml::Element;
 type Setting = (&'static str, &'static str);
 
 const LIFECYCLE: Setting = ("lifecycle", "LifecycleConfiguration");
+const STORAGE_CLASS: Setting = ("default-storage-class", "DefaultStorageClassConfiguration");
 /// Object lock needs versioning, and the public access block may reject the ACL and the policy.
-const SETTINGS: [Setting; 16] = [
+const SETTINGS: [Setting; 17] = [
     ("versioning", "VersioningConfiguration"),
     ("object-lock", "ObjectLockConfiguration"),
     ("acl", acl::ROOT),
@@ -36,6 +38,7 @@ const SETTINGS: [Setting; 16] = [
     ("cors", "CORSConfiguration"),
     ("website", "WebsiteConfiguration"),
     ("encryption", "ServerSideEncryptionConfiguration"),
+    STORAGE_CLASS,
     ("requestPayment", "RequestPaymentConfiguration"),
     ("policy", ""),
     ("publicAccessBlock", "PublicAccessBlockConfiguration"),
@@ -116,6 +119,10 @@ impl Settings<'_> {
         };
         match name {
             "inventory" if text(&document, "InventoryConfiguration").is_none() => Ok(()),
+            // Amazon reports `STANDARD` for a bucket without the setting.
+            "default-storage-class" if text(&document, "DefaultStorageClass") == Some(DEFAULT_CLASS) => {
+                self.apply(name, None).await
+            }
             "notification" | "replication" | "logging" | "inventory" => self.check_replaced(name).await,
             "acl" if policy::replaces_acls(&job.source, bucket).await? => self.apply(name, None).await,
             "acl" => {
@@ -269,6 +276,14 @@ impl Settings<'_> {
         let request = http::Request::builder()
             .uri(format!("/{}?{name}", self.bucket.name))
             .header("host", "localhost");
+        // S3 has no operation to delete the default class.
+        let standard = || {
+            format!(
+                "<{0}><DefaultStorageClass>{DEFAULT_CLASS}</DefaultStorageClass></{0}>",
+                STORAGE_CLASS.1
+            )
+        };
+        let value = value.or_else(|| (name == STORAGE_CLASS.0).then(standard));
         let request = match (name, value) {
             ("acl", value) => request
                 .method(Method::PUT)

@@ -56,6 +56,8 @@ PutBucketReplication                         PUT    {b}?replication             
 DeleteBucketReplication                      DELETE {b}?replication                  -      PutReplicationConfiguration
 GetBucketRequestPayment                      GET    {b}?requestPayment               -      GetBucketRequestPayment
 PutBucketRequestPayment                      PUT    {b}?requestPayment               -      PutBucketRequestPayment
+GetBucketDefaultStorageClass                 GET    {b}?default-storage-class        -      GetBucketDefaultStorageClass
+PutBucketDefaultStorageClass                 PUT    {b}?default-storage-class        -      PutBucketDefaultStorageClass
 GetBucketWebsite                             GET    {b}?website                      -      GetBucketWebsite
 PutBucketWebsite                             PUT    {b}?website                      -      PutBucketWebsite
 DeleteBucketWebsite                          DELETE {b}?website                      -      DeleteBucketWebsite

@@ -6,6 +6,7 @@
 //! does not apply to the operator, and which the account's root user can replace.
 
 use super::PlanError;
+use crate::fat::query;
 use crate::ids::AccountId;
 use crate::namespace::bucket::{self, NewBucket};
 use crate::namespace::grants::{self, BucketGrantsRow};
@@ -14,6 +15,7 @@ use crate::namespace::lock::{self, BucketLock};
 use crate::namespace::request::{Actor, BucketRef};
 use crate::namespace::rows::{BucketDocumentKind, BucketRow, CannedAcl, PublicAccessBlock, Quota};
 use crate::namespace::{document, keys, outbox};
+use crate::rejection::AdminProblem;
 use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 use serde::{Deserialize, Serialize};
@@ -98,6 +100,10 @@ pub(super) fn create(step: &mut Step<'_>, new: &RecoveredBucket) -> Result<Bucke
         step.put(Column::Buckets, keys::bucket_lock(row.bucket), lock);
     }
     for (kind, text) in &new.documents {
+        // Falling back to `STANDARD` could leave new objects with less protection than the owner expects.
+        if *kind == BucketDocumentKind::StorageClass && query::class(step, text)?.is_none() {
+            return Err(AdminProblem::DeletedDefaultClass(text.clone()).into());
+        }
         let bucket = BucketRef {
             bucket: row.bucket,
             settings_version: row.settings_version,

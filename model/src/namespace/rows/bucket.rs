@@ -3,7 +3,7 @@
 use crate::cluster_time::WallTime;
 use crate::codec::versioned;
 use crate::ids::{BucketId, UserId, VersionName};
-use crate::levels::FEATURES_LEVEL;
+use crate::levels::{DEFAULT_CLASS_LEVEL, FEATURES_LEVEL};
 use crate::limits::BUCKET_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
@@ -172,10 +172,12 @@ pub enum BucketDocumentKind {
     Logging,
     /// Requester Pays.
     RequestPayment,
+    /// The name of the class for writes that specify none. The class must exist, and cannot be deleted meanwhile.
+    StorageClass,
 }
 
 impl BucketDocumentKind {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Cors,
         Self::Tagging,
         Self::Policy,
@@ -183,6 +185,7 @@ impl BucketDocumentKind {
         Self::Website,
         Self::Logging,
         Self::RequestPayment,
+        Self::StorageClass,
     ];
 
     /// Returns the format level from which commands and queries may use this kind.
@@ -190,6 +193,7 @@ impl BucketDocumentKind {
     pub const fn level(self) -> u32 {
         match self {
             Self::Cors | Self::Tagging | Self::Policy => 1,
+            Self::StorageClass => DEFAULT_CLASS_LEVEL,
             _ => FEATURES_LEVEL,
         }
     }
@@ -205,6 +209,7 @@ impl BucketDocumentKind {
             Self::Website => 5,
             Self::Logging => 6,
             Self::RequestPayment => 7,
+            Self::StorageClass => 8,
         }
     }
 

@@ -163,6 +163,22 @@ fn keeps_class_used_by_noncurrent_version_or_lifecycle_rule() {
 }
 
 #[test]
+fn keeps_class_while_it_is_the_default_of_a_bucket() {
+    let kind = crate::namespace::rows::BucketDocumentKind::StorageClass;
+    let mut world = with_class(COLD);
+    world.done(world.document(kind, Some(COLD)));
+    assert_in_use(&mut world, ClassUse::BucketDefault("first".to_owned()));
+    world.bucket = world.bucket_named("first").0;
+    world.done(world.document(kind, None));
+    assert_eq!(delete_class(&mut world, COLD), Reply::Progress { more: false });
+    world.bucket = world.bucket_named("first").0;
+    assert_eq!(
+        world.rejected(world.document(kind, Some(COLD))),
+        Rejection::NoSuchClass(COLD.to_owned())
+    );
+}
+
+#[test]
 fn deletes_class_after_its_reservation_upload_and_lease_end() {
     let mut world = with_class(COLD);
     let create_upload = SessionCommand::CreateUpload {

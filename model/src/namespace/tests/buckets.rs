@@ -91,7 +91,10 @@ fn documents_increment_settings_version_and_are_deleted_with_bucket() {
         }
     };
     for (number, kind) in BucketDocumentKind::ALL.into_iter().enumerate() {
-        let text = format!("document {number}");
+        let text = match kind {
+            BucketDocumentKind::StorageClass => "GLACIER".to_owned(),
+            _ => format!("document {number}"),
+        };
         assert_eq!(read(&world, kind), None);
         let delete = world.document(kind, None);
         world.done(delete);

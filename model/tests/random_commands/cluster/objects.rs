@@ -219,11 +219,16 @@ impl Cluster {
     /// Sets or deletes a bucket configuration document, and refreshes the bucket's settings version.
     pub(super) fn document(&mut self, at: usize, kind: u8, bytes: u8) {
         let kinds = BucketDocumentKind::ALL;
+        let kind = kinds[usize::from(kind) % kinds.len()];
+        let text = match kind {
+            BucketDocumentKind::StorageClass => "STANDARD".to_owned(),
+            _ => "d".repeat(bytes.into()),
+        };
         let command = SessionCommand::SetBucketDocument {
             actor: ROOT,
             bucket: self.bucket,
-            kind: kinds[usize::from(kind) % kinds.len()],
-            document: (bytes > 0).then(|| "d".repeat(bytes.into())),
+            kind,
+            document: (bytes > 0).then_some(text),
         };
         self.submit(at, command);
         self.bucket = self.bucket_ref(self.bucket.bucket);

@@ -4,7 +4,7 @@ use crate::api::admin::call::{Call, Handler, handler};
 use crate::api::admin::error::{AdminError, Result};
 use crate::api::audit::{AUDIT, AuditLine};
 use crate::api::limits::ADMIN_PAGE_BUCKETS;
-use crate::api::s3::operations::BucketPolicy;
+use crate::api::s3::operations::{BucketPolicy, default_class};
 use serde_json::Value;
 use std::future::Future;
 use std::sync::Arc;
@@ -18,6 +18,7 @@ use ullage_gateway_core::data::settings::{Bucket as Settings, bucket_ref};
 use ullage_gateway_core::error::Error;
 use ullage_gateway_core::limits::STALE_SETTINGS_RETRIES;
 use ullage_model::ids::AccountId;
+use ullage_model::levels::DEFAULT_CLASS_LEVEL;
 use ullage_model::namespace::rows::{BucketAccess, BucketDocumentKind, BucketRow, Quota};
 use ullage_model::rejection::Rejection;
 use ullage_s3_protocol::S3Error;
@@ -59,6 +60,7 @@ async fn show(call: &Call, name: &str) -> Result<BucketDetails> {
     let settings = call.store.settings_cache().look_up_bucket(name).await?;
     Ok(BucketDetails {
         recreated_principals: settings.recreated_principals.iter().cloned().collect(),
+        storage_class: default_class::of_write(None, &settings).to_owned(),
         bucket: Bucket::new(row, usage),
         policy: policy.map(|text| {
             serde_json::from_str(&ullage_s3_policy::quote_inexact_numbers(&text))
@@ -68,7 +70,12 @@ async fn show(call: &Call, name: &str) -> Result<BucketDetails> {
 }
 
 async fn set(call: &Call, request: SetBucket) -> Result<BucketDetails> {
-    let (name, BucketSettingsUpdate { versioning, policy }) = (request.bucket.as_str(), request.body);
+    let name = request.bucket.as_str();
+    let BucketSettingsUpdate {
+        versioning,
+        policy,
+        storage_class,
+    } = request.body;
     check_bucket_name(name)?;
     let policy = match &policy {
         Some(document) => {
@@ -80,14 +87,32 @@ async fn set(call: &Call, request: SetBucket) -> Result<BucketDetails> {
         }
         None => None,
     };
+    let class_document = match &storage_class {
+        Some(class) => default_class::validate(&call.store, class).await?,
+        None => None,
+    };
+    let supports_class = storage_class.is_some() && call.store.has_level(DEFAULT_CLASS_LEVEL).await?;
+    if class_document.is_some() && !supports_class {
+        return Err(AdminError::invalid(
+            "a bucket cannot have a default storage class until the cluster upgrade is finalized: run `ullage admin upgrade finalize`",
+        ));
+    }
     // The generic audit record for the request lacks these values, because they are in the body.
     let line = AuditLine::new(|outcome| {
         let policy = policy.is_some();
-        info!(target: AUDIT, user = call.name, bucket = name, ?versioning, policy, outcome, "bucket settings change");
+        info!(target: AUDIT, user = call.name, bucket = name, ?versioning, policy, ?storage_class, outcome, "bucket settings change");
     });
     let set = async {
         create_if_missing(call, name).await?;
         let (store, actor) = (&call.store, call.caller.actor);
+        if supports_class {
+            let (kind, document) = (BucketDocumentKind::StorageClass, &class_document);
+            let set = |bucket: Arc<Settings>| async move {
+                let set = store.set_bucket_document(actor, bucket_ref(&bucket), kind, document.clone());
+                Ok(set.await?)
+            };
+            with_current_settings(call, name, set).await?;
+        }
         if let Some(versioning) = versioning {
             let set = |bucket: Arc<Settings>| async move {
                 Ok(store

@@ -15,7 +15,7 @@ use ullage_gateway_core::data::settings::Bucket;
 use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::error::Error;
 use ullage_model::ids::AccountId;
-use ullage_model::levels::{FEATURES_LEVEL, GLOBAL_KEYS_LEVEL};
+use ullage_model::levels::{DEFAULT_CLASS_LEVEL, FEATURES_LEVEL, GLOBAL_KEYS_LEVEL};
 use ullage_model::namespace::identity::{AccountName, Kind};
 use ullage_model::namespace::request::Actor;
 use ullage_model::namespace::rows::BucketDocumentKind;
@@ -158,7 +158,9 @@ impl BucketPolicy {
 /// Rejects with NotImplemented a policy that gateways of the previous release cannot parse, as long as the
 /// cluster may still contain such gateways. Also fails if the metadata service does not respond.
 pub(crate) async fn check_level(store: &Store, policy: &Policy) -> Result<()> {
-    let needed = if policy.requires_level_7() {
+    let needed = if policy.requires_level_9() {
+        DEFAULT_CLASS_LEVEL
+    } else if policy.requires_level_7() {
         GLOBAL_KEYS_LEVEL
     } else if policy.requires_level_6() {
         FEATURES_LEVEL

@@ -5,7 +5,7 @@ use super::copy_source::{CopiedBytes, DigestCache, Source, final_result, is_full
 use super::operation::Support::Partly;
 use super::operation::{Handler, Operation, Work, respond_without_body};
 use super::write::DEFAULT_CHECKSUM;
-use super::{encryption, headers, object_options};
+use super::{default_class, encryption, headers, object_options};
 use crate::api::reservations::RESERVATION_HEADER;
 use crate::api::s3::call::authorize::Caller;
 use crate::api::s3::call::{Call, quota};
@@ -25,9 +25,7 @@ use ullage_model::ids::VersionName;
 use ullage_model::namespace::lifecycle::Subject;
 use ullage_model::namespace::rows::{BucketDocumentKind, Metadata};
 use ullage_s3_policy::Action;
-use ullage_s3_protocol::convert::{
-    DEFAULT_CLASS, algorithm, conditions, etag, object_checksum, row_metadata, time,
-};
+use ullage_s3_protocol::convert::{algorithm, conditions, etag, object_checksum, row_metadata, time};
 use ullage_s3_protocol::metadata::Headers;
 use ullage_s3_protocol::requests::copy::{CopyObject, check_length};
 use ullage_s3_protocol::requests::needs::{RequestDetails, RequiredPermission, VersionActions};
@@ -69,16 +67,12 @@ pub(super) const OPERATIONS: &[Operation] = &[Operation {
 }];
 
 async fn object(call: &Call<'_>, request: &CopyObject) -> Result<Reply> {
-    let class = request
-        .storage_class
-        .clone()
-        .unwrap_or_else(|| DEFAULT_CLASS.to_owned());
     let digest_cache = DigestCache::default();
     let copied = retry_on_change(call, &request.bucket, &request.condition, |caller, target| {
         let attempt = ObjectCopyAttempt {
             call,
             request,
-            class: &class,
+            class: default_class::of_write(request.storage_class.as_deref(), &target).to_owned(),
             digest_cache: &digest_cache,
             sealing: Sealing::default(),
             caller,
@@ -108,7 +102,7 @@ pub(super) fn copy_response(copy: &Etag, checksum: Option<&Checksum>, modified: 
 struct ObjectCopyAttempt<'a> {
     call: &'a Call<'a>,
     request: &'a CopyObject,
-    class: &'a str,
+    class: String,
     digest_cache: &'a DigestCache<Checksum>,
     caller: Caller,
     target: Arc<Bucket>,
@@ -122,9 +116,11 @@ impl ObjectCopyAttempt<'_> {
     async fn copy(
         mut self,
     ) -> std::result::Result<(CopiedObject, Option<VersionName>, Headers), PutError<S3Error>> {
-        // A configured default encryption counts as a change, because copying an object onto itself is how
-        // users apply it to existing objects.
-        if self.request.changes_nothing() && self.target.document(BucketDocumentKind::Encryption).is_none() {
+        // A configured default encryption or class counts as a change, because copying an object onto itself is
+        // how users apply it to existing objects.
+        let has_default = self.target.document(BucketDocumentKind::Encryption).is_some()
+            || self.target.default_class().is_some();
+        if self.request.changes_nothing() && !has_default {
             return Err(PutError::Rejected(S3Error::new(
                 ErrorCode::InvalidRequest,
                 "This copy request is illegal because it is trying to copy an object to itself without changing the \
@@ -310,7 +306,7 @@ impl ObjectCopyAttempt<'_> {
             .unwrap_or(DEFAULT_CHECKSUM);
         self.check_size(version.bytes).await.map_err(PutError::Rejected)?;
         let put = PutRequest {
-            class: self.class.to_owned(),
+            class: self.class.clone(),
             bytes: Some(version.bytes),
             reserved: self
                 .call
@@ -368,7 +364,13 @@ impl Upload for ObjectCopyUpload<'_> {
         let (call, request) = (self.attempt.call, self.attempt.request);
         let (etag, checksum) = self.bytes.digests()?;
         if stale {
-            (self.attempt.caller, self.attempt.target) = call.reauthorize(&request.bucket).await?;
+            let (caller, target) = call.reauthorize(&request.bucket).await?;
+            default_class::require_unchanged(
+                request.storage_class.as_deref(),
+                &self.attempt.target,
+                &target,
+            )?;
+            (self.attempt.caller, self.attempt.target) = (caller, target);
             // The copy's metadata already contains any tags copied from the source.
             self.attempt.authorize_target(&self.metadata)?;
             self.attempt.sealing =

@@ -16,6 +16,7 @@ mod copy;
 mod copy_part;
 mod copy_source;
 mod cors;
+pub(crate) mod default_class;
 mod delete;
 pub(crate) mod delivery;
 pub(crate) mod encryption;
@@ -72,6 +73,7 @@ const FAMILIES: &[&[Operation]] = &[
     copy::OPERATIONS,
     copy_part::OPERATIONS,
     cors::OPERATIONS,
+    default_class::OPERATIONS,
     delete::OPERATIONS,
     encryption::OPERATIONS,
     inventory::OPERATIONS,

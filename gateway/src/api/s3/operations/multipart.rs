@@ -3,7 +3,7 @@
 
 use super::operation::Support::{Partly, Yes};
 use super::operation::{Handler, Operation, Work, respond, respond_without_body};
-use super::{encryption, headers, lifecycle, object_options};
+use super::{default_class, encryption, headers, lifecycle, object_options};
 use crate::api::reservations::RESERVATION_HEADER;
 use crate::api::s3::call::errors::write_error;
 use crate::api::s3::call::{Body, Call};
@@ -24,8 +24,7 @@ use ullage_s3_protocol::completion::{
 };
 use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::convert::{
-    DEFAULT_CLASS, conditions, etag, object_checksum, parse_upload_id, row_algorithm, row_kind, row_metadata,
-    upload_id,
+    conditions, etag, object_checksum, parse_upload_id, row_algorithm, row_kind, row_metadata, upload_id,
 };
 use ullage_s3_protocol::limits::COMPLETE_BODY_MAX;
 use ullage_s3_protocol::request_xml::{CompleteBody, CompletedPart};
@@ -96,10 +95,6 @@ pub(super) const OPERATIONS: &[Operation] = &[
 ];
 
 async fn create(call: &Call<'_>, request: &CreateMultipartUpload) -> Result<Reply> {
-    let class = request
-        .storage_class
-        .clone()
-        .unwrap_or_else(|| DEFAULT_CLASS.to_owned());
     let checksum = request
         .checksum
         .map(|(named, of)| (row_algorithm(named), row_kind(of)));
@@ -109,7 +104,7 @@ async fn create(call: &Call<'_>, request: &CreateMultipartUpload) -> Result<Repl
             actor: caller.actor,
             bucket: bucket_ref(&bucket),
             key: request.key.clone(),
-            class: class.clone(),
+            class: default_class::of_write(request.storage_class.as_deref(), &bucket).to_owned(),
             metadata: row_metadata(request.headers.clone(), request.tags.clone()),
             checksum,
             reservation: reserved.map(|under| under.reserved.0),

@@ -16,14 +16,6 @@ pub(super) const OPERATIONS: &[Operation] = &[
         Get.bucket(&["metadataTable"]),
     ),
     Operation::new("CreateSession", Get.bucket(&["session"])),
-    Operation::new(
-        "GetBucketDefaultStorageClass",
-        Get.bucket(&["default-storage-class"]),
-    ),
-    Operation::new(
-        "PutBucketDefaultStorageClass",
-        Put.bucket(&["default-storage-class"]),
-    ),
     Operation::new("PutBucketAbac", Put.bucket(&["abac"])),
     Operation::new(
         "UpdateBucketMetadataAnnotationTableConfiguration",

@@ -5,7 +5,7 @@
 use super::multipart::open_upload;
 use super::operation::Support::{Partly, Yes};
 use super::operation::{Handler, Operation, Work, respond};
-use super::{append, encryption, headers, object_options};
+use super::{append, default_class, encryption, headers, object_options};
 use crate::api::io::request_body::{ByteSource, DecodedBody, RequestBody};
 use crate::api::reservations::RESERVATION_HEADER;
 use crate::api::s3::call::errors::write_error;
@@ -29,7 +29,7 @@ use ullage_s3_protocol::body::BodyDigests;
 use ullage_s3_protocol::checksum::ChecksumAlgorithm;
 use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::convert::{
-    DEFAULT_CLASS, algorithm, conditions, etag, kind, object_checksum, row_checksum, row_metadata,
+    algorithm, conditions, etag, kind, object_checksum, row_checksum, row_metadata,
 };
 use ullage_s3_protocol::requests::needs::RequiredPermissions;
 use ullage_s3_protocol::requests::write::{OFFSET, PutObject, UploadPart};
@@ -127,10 +127,7 @@ pub(super) async fn store_object<S: ByteSource>(
         quota::check(call, &bucket, &request.key, plan.decoded_length()).await?;
     }
     let put_request = PutRequest {
-        class: request
-            .storage_class
-            .clone()
-            .unwrap_or_else(|| DEFAULT_CLASS.to_owned()),
+        class: default_class::of_write(request.storage_class.as_deref(), &bucket).to_owned(),
         bytes: plan.decoded_length(),
         reserved: call.requested_reservation().await?,
         request_id: call.request_id,
@@ -263,6 +260,7 @@ impl<S: ByteSource> Upload for ObjectUpload<'_, S> {
         let digests = self.body.digests()?;
         if stale {
             let (caller, bucket) = self.call.reauthorize(&self.bucket.name).await?;
+            default_class::require_unchanged(self.request.storage_class.as_deref(), &self.bucket, &bucket)?;
             object_options::apply(
                 &self.request.options,
                 self.call,

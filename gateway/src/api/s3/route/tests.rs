@@ -62,7 +62,7 @@ const SUPPORTED: &str = "ListBuckets CreateBucket HeadBucket DeleteBucket GetBuc
     RenameObject SelectObjectContent UpdateObjectEncryption PutBucketInventoryConfiguration \
     PutBucketMetricsConfiguration PutBucketAnalyticsConfiguration PutBucketIntelligentTieringConfiguration \
     DeleteBucketInventoryConfiguration DeleteBucketMetricsConfiguration DeleteBucketAnalyticsConfiguration \
-    DeleteBucketIntelligentTieringConfiguration";
+    DeleteBucketIntelligentTieringConfiguration GetBucketDefaultStorageClass PutBucketDefaultStorageClass";
 
 /// Ullage's extensions, and the supported S3 Control operations.
 const EXTENSIONS: &str = "CreateReservation GetReservation ListReservations ExtendReservation DeleteReservation ReleaseObject \

@@ -2,6 +2,7 @@
 
 import json
 import os
+from pathlib import Path
 from typing import Any
 
 from commands import admin, assert_problems, assert_warnings, fails, first_pass, run, status
@@ -20,6 +21,11 @@ def grants(acl: Any) -> list[tuple[str, str]]:
     """Returns the grants to others than the owner."""
     others = [it for it in acl["Grants"] if it["Grantee"].get("ID") != acl["Owner"]["ID"]]
     return [(it["Grantee"].get("URI", "user").rpartition("/")[2], it["Permission"]) for it in others]
+
+
+def set_default_class(bucket: str, name: str) -> None:
+    Path("buckets.json").write_text(json.dumps({"buckets": [{"name": bucket, "storage_class": name}]}))
+    admin("apply buckets.json", SOURCE)
 
 
 for line in (
@@ -55,6 +61,8 @@ source.put_bucket_policy(Bucket="strict", Policy=public_policy("strict"))
 source.put_public_access_block(Bucket="strict", PublicAccessBlockConfiguration={"BlockPublicPolicy": True})
 source.put_bucket_request_payment(Bucket="strict", RequestPaymentConfiguration={"Payer": "Requester"})
 source.put_bucket_tagging(Bucket="strict", Tagging=tags(a="1", b="2"))
+set_default_class("strict", "FAST")
+set_default_class("site", "FAST")
 
 create_versioned("partial")
 put_many("partial", ["readable", ".."])
@@ -79,6 +87,7 @@ first_pass("--bucket site,strict,partial")
 UNREADABLE = [("partial/sse-c", "SSE-C"), ("partial/..", "cannot be expressed in a URL")]
 SETTINGS = [("partial", f"`{name}`") for name in ("acl", "notification", "logging", "inventory")]
 assert_problems(*SETTINGS, *UNREADABLE)
+assert_equal(admin("bucket show site")["storage_class"], "FAST")
 assert_warnings(("site/granted", "ACL"), ("site/cold", "COLD"), ("site/kms", "default KMS key"))
 printed = run("import status old").stdout
 assert "SSE-C" in printed and "--warnings" in printed, printed
@@ -86,6 +95,7 @@ assert "SSE-C" in printed and "--warnings" in printed, printed
 source.put_object_acl(Bucket="site", Key="parts", ACL="private")
 fails("import verify old", "7 differences")
 assert_problems(*SETTINGS, *((key, "missing") for key, _ in UNREADABLE), ("site/parts", "ACL"))
+set_default_class("site", "STANDARD")
 assert "SSE-C" in fails("import finish old", "6 problems")
 assert status()["read_only"]
 assert_equal(admin("import finish old --accept-problems")["state"], "finished")
@@ -96,6 +106,7 @@ for bucket in ("site", "strict"):
     assert_same_settings(bucket, "bucket_ownership_controls", "public_access_block", "bucket_request_payment", "bucket_encryption")
 assert_same_settings("site", "bucket_website", "bucket_cors")
 assert_same_settings("strict", "bucket_tagging")
+assert_equal([admin(f"bucket show {bucket}")["storage_class"] for bucket in ("strict", "site")], ["FAST", "STANDARD"])
 assert_same(lambda s3: json.loads(s3.get_bucket_policy(Bucket="strict")["Policy"]))
 assert_same(lambda s3: grants(s3.get_bucket_acl(Bucket="site")))
 assert_same(lambda s3: [grants(s3.get_object_acl(Bucket="site", Key=key)) for key in (*CANNED, "parts")])

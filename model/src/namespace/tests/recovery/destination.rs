@@ -1,8 +1,10 @@
 //! The buckets that may receive recovered objects, and their limits.
 
-use super::super::world::{CHUNK, ROOT, World};
+use super::super::world::{CHUNK, ROOT, World, class};
 use super::{Recovery, command, configure, delete_bucket, world, write};
-use crate::command::SessionCommand;
+use crate::admin::AdminCommand;
+use crate::command::{Command, SessionCommand};
+use crate::fat::rows::ClassRow;
 use crate::namespace::identity::{PolicyOwner, name_stamps};
 use crate::namespace::recovery::{Cursor, PlanError};
 use crate::namespace::rows::{
@@ -93,6 +95,30 @@ fn refuses_a_bucket_that_may_be_more_widely_readable() {
         0,
         "the policy must predate the user"
     );
+}
+
+#[test]
+fn restores_the_default_class_and_refuses_to_lose_it() {
+    let mut world = world();
+    let cold = ClassRow {
+        name: "COLD".to_owned(),
+        ..class()
+    };
+    let define = Command::SetClassBounds((&cold).into());
+    world.run(&define);
+    let kind = BucketDocumentKind::StorageClass;
+    configure(&mut world, |it| it.document(kind, Some("COLD")));
+    world.put("a", 1, 10);
+    let recovery = Recovery::of(&world);
+    delete_bucket(&mut world);
+    world.submit(SessionCommand::Admin(
+        AdminCommand::DeleteClass("COLD".to_owned()).into(),
+    ));
+    let error = format!("{:?}", recovery.page(&mut world, Cursor::default()));
+    assert!(error.contains("DeletedDefaultClass"), "{error}");
+    world.run(&define);
+    assert_eq!(recovery.run(&mut world), "a");
+    assert_eq!(world.bucket_named("first").1, [(kind, "COLD".to_owned())]);
 }
 
 #[test]

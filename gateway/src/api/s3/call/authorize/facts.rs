@@ -8,11 +8,13 @@ use http::Method;
 use ullage_model::retention::Mode;
 use ullage_s3_policy::{Action, ConditionKey, Fact, Facts, eq_ignoring_case};
 use ullage_s3_protocol::acl::{ACL_HEADER, OWNERSHIP_HEADER};
+use ullage_s3_protocol::requests::write::OFFSET;
 use ullage_s3_protocol::sigv4::{Scheme, Version};
 use ullage_s3_protocol::time::UnixMs;
 use ullage_s3_protocol::{ErrorCode, Head, S3Error};
 
 const ENCRYPTION: &str = "x-amz-server-side-encryption";
+const CLASS: &str = "x-amz-storage-class";
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// The parts of a request that policies can see. They include only values that the connection, a trusted
@@ -105,6 +107,24 @@ impl AccessCheck<'_> {
         }
     }
 
+    /// Returns the requested class, or else the bucket's default, so that omitting the header cannot evade a
+    /// condition. An append does not use the default, because the object keeps its class.
+    fn storage_class(&self) -> Fact<'_> {
+        let head = self.request.effective_head;
+        // Other operations ignore the offset, so it must not hide their class.
+        let appends = || {
+            route(head).is_ok_and(|operation| operation.name == "PutObject")
+                && matches!(self.amz(OFFSET), Fact::One(offset) if offset.parse().is_ok_and(|it: u64| it > 0))
+        };
+        let default = self.bucket.and_then(|bucket| bucket.default_class());
+        match self.effective_header(CLASS) {
+            Fact::Absent if self.need.stores_data() && reads_header(head, CLASS) && !appends() => {
+                Fact::of(default)
+            }
+            requested => requested,
+        }
+    }
+
     fn kms_key_names(&self) -> Fact<'_> {
         match self.kms_key {
             _ if !self.need.stores_data() => Fact::Absent,
@@ -153,7 +173,7 @@ impl AccessCheck<'_> {
             ConditionKey::GrantFullControl => {
                 self.effective_header_with(ACL_HEADER, "x-amz-grant-full-control")
             }
-            ConditionKey::StorageClass => self.effective_header("x-amz-storage-class"),
+            ConditionKey::StorageClass => self.storage_class(),
             ConditionKey::ServerSideEncryption => self.effective_header(ENCRYPTION),
             ConditionKey::CustomerAlgorithm => {
                 self.effective_header_with(ENCRYPTION, "x-amz-server-side-encryption-customer-algorithm")
