@@ -178,6 +178,8 @@ export interface BucketDetails {
   recreated_principals?: string[];
   /** Its region. */
   region: string;
+  /** The storage class of new objects whose request specifies none. */
+  storage_class: string;
   /** The number of open multipart uploads. */
   uploads: number;
   /** `off`, `enabled` or `suspended`. */
@@ -206,6 +208,8 @@ export interface BucketQuota {
 export interface BucketSettingsUpdate {
   /** The new bucket policy document. */
   policy?: unknown;
+  /** The new default storage class. Existing objects keep their class. */
+  storage_class?: string | null;
   /** The new versioning state. */
   versioning?: VersioningUpdate | null;
 }

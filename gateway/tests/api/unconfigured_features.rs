@@ -13,7 +13,6 @@ const NAMESPACE: &str = "xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"";
 /// or response document.
 const TABLE: &[(&str, &str, &str, u16, &str)] = &[
     ("GET", "?requestPayment", "GetBucketRequestPayment", 200, "<RequestPaymentConfiguration NS><Payer>BucketOwner</Payer></RequestPaymentConfiguration>"),
-    ("GET", "?default-storage-class", "GetBucketDefaultStorageClass", 200, "<DefaultStorageClassConfiguration NS><DefaultStorageClass>STANDARD</DefaultStorageClass></DefaultStorageClassConfiguration>"),
     ("GET", "?accelerate", "GetAccelerateConfiguration", 200, "<AccelerateConfiguration NS></AccelerateConfiguration>"),
     ("GET", "?logging", "GetBucketLogging", 200, "<BucketLoggingStatus NS></BucketLoggingStatus>"),
     ("GET", "?notification", "GetBucketNotification", 200, "<NotificationConfiguration NS></NotificationConfiguration>"),
@@ -126,7 +125,7 @@ async fn unknown_operation_is_not_mistaken_for_a_plain_write() {
     }
     root(&gateway, "HEAD", "/empty", &[], "").await.expect(200);
     root(&gateway, "HEAD", "/new", &[], "").await.expect(404);
-    let listing = root(&gateway, "GET", "/plain?default-storage-class", &[], "").await;
+    let listing = root(&gateway, "GET", "/plain?abac", &[], "").await;
     listing.expect_error(501, "NotImplemented");
     let express = Client::new(gateway.s3, "s3express", "any", "any secret");
     express

@@ -141,7 +141,10 @@ async fn sets_the_default_storage_class_of_a_bucket() -> anyhow::Result<()> {
         !unknown.status.success() && stderr.contains("\"SAVE\" does not exist"),
         "{stderr}"
     );
-    assert_eq!(s3.put("music", "new", Body::Bytes(b"")).await?.status(), 404);
+    let missing = s3
+        .send(&Request::object("GET", "music", ""), Body::Bytes(b""))
+        .await?;
+    assert_eq!(missing.status(), 404);
 
     assert_eq!(
         changes(&apply(&store, "buckets: [{name: photos}]", &[])?)?,

@@ -247,11 +247,6 @@ pub enum AdminProblem {
         units::count(*.0, "active reservation")
     )]
     UserOwnsReservations(u64),
-    /// The class that was the default of a bucket that is being recovered.
-    #[error(
-        "the bucket's default storage class {0} has been deleted. Create it again with `ullage admin class set`, or recover into a bucket with another name"
-    )]
-    DeletedDefaultClass(String),
 }
 
 /// What prevents the deletion of a class.

@@ -119,10 +119,6 @@ fn rejections() {
             "class-is-bucket-default",
             in_use(ClassUse::BucketDefault("cellar".into())),
         ),
-        (
-            "deleted-default-class",
-            AdminProblem::DeletedDefaultClass("COLD".into()),
-        ),
         ("root-user", AdminProblem::RootUser),
         ("user-owns-buckets", owns_buckets),
         ("user-owns-reservations", AdminProblem::UserOwnsReservations(2)),

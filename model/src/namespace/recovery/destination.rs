@@ -15,7 +15,6 @@ use crate::namespace::lock::{self, BucketLock};
 use crate::namespace::request::{Actor, BucketRef};
 use crate::namespace::rows::{BucketDocumentKind, BucketRow, CannedAcl, PublicAccessBlock, Quota};
 use crate::namespace::{document, keys, outbox};
-use crate::rejection::AdminProblem;
 use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 use serde::{Deserialize, Serialize};
@@ -73,6 +72,10 @@ pub(super) fn describe(
     }
     for kind in kinds {
         let text = document::get(past, source.bucket, kind)?;
+        // Falling back to `STANDARD` could leave new objects with less protection than the owner expects.
+        if let (BucketDocumentKind::StorageClass, Some(class)) = (kind, &text) {
+            query::class(live, class)?.ok_or_else(|| PlanError::DeletedDefaultClass(class.clone()))?;
+        }
         new.documents.extend(text.map(|text| (kind, text)));
     }
     Ok(new)
@@ -100,10 +103,6 @@ pub(super) fn create(step: &mut Step<'_>, new: &RecoveredBucket) -> Result<Bucke
         step.put(Column::Buckets, keys::bucket_lock(row.bucket), lock);
     }
     for (kind, text) in &new.documents {
-        // Falling back to `STANDARD` could leave new objects with less protection than the owner expects.
-        if *kind == BucketDocumentKind::StorageClass && query::class(step, text)?.is_none() {
-            return Err(AdminProblem::DeletedDefaultClass(text.clone()).into());
-        }
         let bucket = BucketRef {
             bucket: row.bucket,
             settings_version: row.settings_version,

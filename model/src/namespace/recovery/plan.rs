@@ -137,6 +137,10 @@ pub enum PlanError {
         "cannot recover into bucket {bucket}: {cause}, so the objects could become more widely readable than they were. Use --to with the name of a new bucket"
     )]
     WiderAccess { bucket: String, cause: &'static str },
+    #[error(
+        "the bucket's default storage class {0} has been deleted. Create it again with `ullage admin class set`, or use --to with the name of a new bucket"
+    )]
+    DeletedDefaultClass(String),
     #[error("cannot write to the destination bucket: {0}")]
     Rejected(Rejection),
     #[error(transparent)]
