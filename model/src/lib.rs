@@ -7,8 +7,7 @@
 //! 2. [`fat`]: vendors, their space, and where each chunk is stored.
 //! 3. [`namespace`]: buckets, objects, uploads and users.
 //! 4. [`admin`] and [`session`]: changes that span both.
-//! 5. [`command`] and [`decide`] for writes, [`query`] for reads, [`typed`] for their response types, and
-//!    [`invariants`].
+//! 5. [`command`] and [`decide`] for writes, [`query`] for reads, and [`typed`] for their response types.
 
 pub mod address;
 pub mod admin;
@@ -24,7 +23,6 @@ pub mod fat;
 pub mod health;
 pub mod health_log;
 pub mod ids;
-pub mod invariants;
 pub mod inventory;
 pub mod levels;
 pub mod limits;
@@ -46,3 +44,10 @@ pub mod text;
 pub mod traffic;
 pub mod typed;
 pub mod units;
+
+// The test utilities depend on the library, whose types differ from those of its unit tests. So the unit tests compile their own copy.
+#[cfg(test)]
+extern crate self as ullage_model;
+#[cfg(test)]
+#[path = "../test-utils/src/invariants/mod.rs"]
+mod invariants;

@@ -16,6 +16,7 @@ use source::{Source, starts_with};
 #[rustfmt::skip]
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("model", &[]),
+    ("model/test-utils", &["model"]),
     ("protocol", &["model"]),
     ("settings", &["model"]),
     ("files", &["model"]),
@@ -134,7 +135,7 @@ fn model_is_layered() {
             &["fat"],
             &["namespace"],
             &["admin", "session"],
-            &["command", "decide", "query", "typed", "invariants"],
+            &["command", "decide", "query", "typed"],
         ],
     );
 }

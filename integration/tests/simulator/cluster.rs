@@ -22,9 +22,9 @@ use std::sync::Arc;
 use turmoil::Sim;
 use ullage_metad::node::Metad;
 use ullage_model::fat::query;
-use ullage_model::invariants;
 use ullage_model::levels::REPAIR_LEVEL;
 use ullage_model::store::Read;
+use ullage_model_test_utils::invariants;
 
 pub struct ClusterScenario {
     pub metads: Vec<MetadHost>,

@@ -61,7 +61,7 @@ pub(crate) fn decide(step: &mut Step<'_>, command: &AdminCommand) -> Result<Repl
     Ok(Reply::Done)
 }
 
-pub(crate) fn check_invariants(rows: &dyn Read) -> Result<(), StoreError> {
+pub fn check_invariants(rows: &dyn Read) -> Result<(), StoreError> {
     prices::check_invariants(rows)?;
     trust::check_invariants(rows)?;
     class_deletion::check_invariants(rows)

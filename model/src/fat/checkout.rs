@@ -141,7 +141,7 @@ fn lookup(rows: &dyn Read, key: &[u8]) -> Result<Option<CheckoutId>, StoreError>
 }
 
 /// Parses the id at the end of a value or key.
-pub(crate) fn parse_id(bytes: &[u8]) -> Result<CheckoutId, StoreError> {
+pub fn parse_id(bytes: &[u8]) -> Result<CheckoutId, StoreError> {
     let id = keys::tail::<16>(bytes).map(|id| CheckoutId(u128::from_be_bytes(id)));
     id.ok_or_else(|| StoreError::Inconsistent("a checkout's id is too short".to_owned()))
 }

@@ -150,7 +150,7 @@ pub(crate) fn is_readable(chunk: &ChunkRow) -> bool {
     chunk.is_readable_from(|copy| copy.state.is_readable())
 }
 
-pub(crate) fn is_released(chunk: &ChunkRow) -> bool {
+pub fn is_released(chunk: &ChunkRow) -> bool {
     chunk.copies.iter().all(|copy| copy.state == CopyState::Deleting)
 }
 

@@ -194,7 +194,7 @@ pub(crate) fn record_vendor_change(
 }
 
 /// Returns the log index of a vendor's newest event.
-pub(crate) fn last_of_vendor(rows: &dyn Read, vendor: VendorId) -> Result<Option<u64>, StoreError> {
+pub fn last_of_vendor(rows: &dyn Read, vendor: VendorId) -> Result<Option<u64>, StoreError> {
     let Some(index) = rows.get(Column::Vendors, &keys::vendor_event(vendor))? else {
         return Ok(None);
     };
@@ -319,7 +319,7 @@ pub fn prune(step: &mut Step<'_>) -> Result<Reply, TransitionError> {
 }
 
 /// Returns the log index in an event's key.
-pub(crate) fn index_of(key: &[u8]) -> Result<u64, StoreError> {
+pub fn index_of(key: &[u8]) -> Result<u64, StoreError> {
     let index = key.get(1..9).and_then(|index| index.try_into().ok());
     let inconsistent = || StoreError::Inconsistent("an event's key is too short".to_owned());
     index.map(u64::from_be_bytes).ok_or_else(inconsistent)

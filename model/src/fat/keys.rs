@@ -242,7 +242,7 @@ pub(crate) fn checked_out_inline(blob: BlobId) -> Bytes {
 }
 
 /// `Column::Blobs`: [`of_checkout`], then `i`. The value is the checkout's key in [`checked_out_inline`].
-pub(crate) fn checkout_inline(id: CheckoutId) -> Bytes {
+pub fn checkout_inline(id: CheckoutId) -> Bytes {
     join(&[&of_checkout(id), b"i"])
 }
 

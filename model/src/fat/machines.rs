@@ -254,7 +254,7 @@ pub(crate) fn refresh(step: &mut Step<'_>) -> Result<(), StoreError> {
     Ok(())
 }
 
-pub(crate) fn check_invariants(rows: &dyn Read) -> Result<(), StoreError> {
+pub fn check_invariants(rows: &dyn Read) -> Result<(), StoreError> {
     let is_scanning = query::vendor_plans(rows)?
         .iter()
         .any(|(_, plan)| plan.scan.is_some());

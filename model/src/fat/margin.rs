@@ -139,7 +139,7 @@ pub(super) fn on_scan_end(step: &mut Step<'_>) -> Result<(), StoreError> {
 }
 
 /// Returns whether a placement scan or a vendor scan is running.
-pub(crate) fn is_scanning(rows: &dyn Read) -> Result<bool, StoreError> {
+pub fn is_scanning(rows: &dyn Read) -> Result<bool, StoreError> {
     Ok(query::placement_scan(rows)?.is_some()
         || query::vendor_plans(rows)?
             .iter()
@@ -177,7 +177,7 @@ pub(super) fn update(step: &mut Step<'_>, chunk: &mut StoredChunk) -> Result<(),
 }
 
 /// Returns the group that consists of `chunk` alone, or `None` if it is retained or being deleted.
-pub(crate) fn evaluate(rows: &dyn Read, stored: &StoredChunk) -> Result<Option<MarginGroup>, StoreError> {
+pub fn evaluate(rows: &dyn Read, stored: &StoredChunk) -> Result<Option<MarginGroup>, StoreError> {
     let chunk = &stored.row;
     if stored.retained.is_some() || chunks::is_released(chunk) {
         return Ok(None);

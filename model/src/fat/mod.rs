@@ -32,7 +32,7 @@
 //! chunk rows. The namespace interacts with the FAT only when space is committed and during garbage
 //! collection.
 //!
-//! [`crate::invariants`] checks that the following hold after every command:
+//! `model/test-utils/` checks that the following hold after every command:
 //! - The leased, used and deleting bytes of each space row equal the sums over unconfirmed leases, chunk rows
 //!   and deletion orders, and its capacity matches the vendor's devices.
 //! - The copies index lists exactly the copies in chunk rows.

@@ -117,7 +117,7 @@ fn infer_class(rows: &dyn Read, classes: &[ClassRow], chunk: &ChunkRow) -> Resul
 }
 
 /// Parses a key of `Column::Chunks`.
-pub(crate) fn parse_chunk_key(key: &[u8]) -> Result<ChunkLocation, StoreError> {
+pub fn parse_chunk_key(key: &[u8]) -> Result<ChunkLocation, StoreError> {
     let number = |range: std::ops::Range<usize>| key.get(range).and_then(|bytes| bytes.try_into().ok());
     match (number(0..8), number(8..16), keys::tail::<4>(key)) {
         (Some(session), Some(counter), Some(index)) if key.len() == 20 => Ok(ChunkLocation {

@@ -271,7 +271,7 @@ fn set_capacities(
 }
 
 /// Returns the capacity of `devices` by device class, excluding devices that are `Gone`.
-pub(crate) fn capacities(devices: &[DeviceReport]) -> BTreeMap<&str, u64> {
+pub fn capacities(devices: &[DeviceReport]) -> BTreeMap<&str, u64> {
     let mut capacities: BTreeMap<&str, u64> = BTreeMap::new();
     for device in devices {
         let capacity = capacities.entry(&device.class).or_default();

@@ -90,7 +90,7 @@ pub fn building_of_session(
 }
 
 /// Parses the blob ID from a key of `Column::Blobs`.
-pub(crate) fn blob_of(key: &[u8]) -> Result<BlobId, StoreError> {
+pub fn blob_of(key: &[u8]) -> Result<BlobId, StoreError> {
     let (Some(session), Some(counter)) = (
         key.get(1..9).and_then(|bytes| bytes.try_into().ok()),
         key.get(9..17).and_then(|bytes| bytes.try_into().ok()),

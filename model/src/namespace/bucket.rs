@@ -223,7 +223,7 @@ pub(crate) fn by_index(rows: &dyn Read, id: &[u8]) -> Result<BucketRow, StoreErr
 }
 
 /// Returns the number of existing buckets that `user` created.
-pub(crate) fn count_by_creator(rows: &dyn Read, user: UserId) -> Result<u64, StoreError> {
+pub fn count_by_creator(rows: &dyn Read, user: UserId) -> Result<u64, StoreError> {
     match rows.get(Column::Buckets, &keys::bucket_count(user))? {
         Some(bytes) => number(&bytes),
         None => Ok(0),

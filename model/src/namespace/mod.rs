@@ -16,7 +16,7 @@
 //! A copied object references the source's manifest, or converts the source's exclusively owned blob into a
 //! shared one. A copied part has its own extents, which reference the source's blobs.
 //!
-//! [`crate::invariants`] checks that the following holds after every command:
+//! `model/test-utils/` checks that the following holds after every command:
 //!
 //! - The newest version of a key is the live one, unless a delete marker is newer.
 //! - At most one version of a key is `null`.

@@ -734,6 +734,6 @@ fn reservation_can_be_used_up_to_the_last_chunk() {
         }
         let end = state(&world, id);
         assert_eq!((end.used_bytes, end.left_bytes), (chunks * CHUNK_BYTES_MIN, 0));
-        ullage_model::invariants::check(&world.rows).unwrap();
+        ullage_model_test_utils::invariants::check(&world.rows).unwrap();
     }
 }

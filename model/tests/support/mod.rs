@@ -23,7 +23,6 @@ use ullage_model::fat::rows::{
 };
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::{BlobId, ChunkId, ClusterId, DeviceId, Digest, LeaseId, SessionId, VendorId};
-use ullage_model::invariants;
 use ullage_model::limits::{CHUNK_BYTES_MIN, COMMAND_BYTES_MAX, LEASE_MS, ROWS_PER_COMMAND};
 use ullage_model::namespace::request::SliceCommand;
 use ullage_model::rejection::Rejection;
@@ -31,6 +30,7 @@ use ullage_model::reply::Reply;
 use ullage_model::signature::PublicKey;
 use ullage_model::step::LogPosition;
 use ullage_model::store::Memory;
+use ullage_model_test_utils::invariants;
 
 /// The device class of vendors created by [`World::vendor`].
 pub const HDD: &str = "hdd";

@@ -39,10 +39,10 @@ use ullage_model::fat::rows::{ClassRow, PlacementConstraints, VendorState};
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::fat::{ledger, query};
 use ullage_model::ids::{CopyId, VendorId};
-use ullage_model::invariants;
 use ullage_model::levels::MOVE_CONTROLS_LEVEL;
 use ullage_model::limits::FRAME_BYTES;
 use ullage_model::reply::Reply;
+use ullage_model_test_utils::invariants;
 use ullage_transport::certificate_authority::ClusterSecret;
 use ullage_transport::cluster_cas::ClusterCas;
 

@@ -28,7 +28,6 @@ use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::{
     BlobId, ChunkId, CopyId, DeviceId, Digest, KekId, LeaseId, SessionId, UserId, VendorId,
 };
-use ullage_model::invariants;
 use ullage_model::limits::{CHUNKS_PER_SLICE, LEASE_MS};
 use ullage_model::namespace::identity::{IdentityCommand, NewKey};
 use ullage_model::namespace::request::{
@@ -40,6 +39,7 @@ use ullage_model::reply::{IdentityReply, Reply};
 use ullage_model::step::ReadRows as _;
 use ullage_model::store::{Change, Column, Direction, KeyRange, Memory, Read};
 use ullage_model::units::disk_space;
+use ullage_model_test_utils::invariants;
 use ullage_protocol::agent::{CommandOutcome, DELETION_CONTEXT, DeletedCopies, Heartbeat, HeartbeatReply};
 use ullage_protocol::audit::AuditResponse;
 use ullage_protocol::chunk::{RECEIPTS_CONTEXT, Receipt, ReceiptList, SignedReceipts};

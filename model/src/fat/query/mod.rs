@@ -73,7 +73,7 @@ pub(crate) fn select<T: Versioned>(
 }
 
 /// Visits the decoded rows of `range` until `visit` breaks or fails.
-pub(crate) fn scan_rows<T: Versioned>(
+pub fn scan_rows<T: Versioned>(
     rows: &dyn Read,
     column: Column,
     range: &KeyRange,

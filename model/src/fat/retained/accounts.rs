@@ -66,7 +66,7 @@ pub(crate) fn forget(step: &mut Step<'_>, key: Bytes) -> Result<(), StoreError> 
 }
 
 /// Returns the account that is charged with the chunks of `blob` that `deletion` has marked.
-pub(crate) fn of_mark(rows: &dyn Read, blob: BlobId, deletion: &Deletion) -> Result<AccountId, StoreError> {
+pub fn of_mark(rows: &dyn Read, blob: BlobId, deletion: &Deletion) -> Result<AccountId, StoreError> {
     match rows.get(Column::Blobs, &keys::blob_account(blob))? {
         // A revived blob may still have marks from before its account was recorded.
         Some(value) if value.get(..8) <= Some(&deletion.index.to_be_bytes()[..]) => {

@@ -9,30 +9,30 @@ use bytes::Bytes;
 /// `Column::System`: the `DelayRow`.
 pub(crate) const STATE: &[u8] = b"deletion-delay";
 /// Prefix of the `RetainedBlob` rows.
-pub(crate) const BLOBS: &[u8] = b"k";
+pub const BLOBS: &[u8] = b"k";
 /// Prefix of the expiry queue.
-pub(crate) const EXPIRY: &[u8] = b"q";
+pub const EXPIRY: &[u8] = b"q";
 /// Prefix of the index of the first account's retained copies. The values are `ChunkLocation`s.
-pub(crate) const COPIES: &[u8] = b"v";
+pub const COPIES: &[u8] = b"v";
 /// Like [`COPIES`], for the other accounts.
-pub(crate) const ACCOUNT_COPIES: &[u8] = b"w";
+pub const ACCOUNT_COPIES: &[u8] = b"w";
 /// Prefix of the bytes that these accounts retain on each vendor.
-pub(crate) const TOTALS: &[u8] = b"y";
+pub const TOTALS: &[u8] = b"y";
 /// Prefix of the accounts of retained blobs. A value is the log index of the deletion, and the account.
-pub(crate) const BLOB_ACCOUNTS: &[u8] = b"ob";
+pub const BLOB_ACCOUNTS: &[u8] = b"ob";
 
 pub(crate) fn blob(blob: BlobId) -> Bytes {
     [BLOBS, &blob.to_bytes()].concat().into()
 }
 
 /// [`EXPIRY`], then the key that the blob had in the garbage queue.
-pub(crate) fn expiry(deletion: &Deletion) -> Bytes {
+pub fn expiry(deletion: &Deletion) -> Bytes {
     [EXPIRY, &keys::garbage_entry(deletion.index, deletion.number)]
         .concat()
         .into()
 }
 
-pub(crate) fn blob_account(blob: BlobId) -> Bytes {
+pub fn blob_account(blob: BlobId) -> Bytes {
     [BLOB_ACCOUNTS, &blob.to_bytes()].concat().into()
 }
 
@@ -67,7 +67,7 @@ pub(crate) fn copies_on(vendor: VendorId, device_class: &str, account: AccountId
 }
 
 /// [`copies_on`], garbage index, chunk.
-pub(crate) fn copy(copy: &CopyRow, account: AccountId, deletion: &Deletion, place: ChunkLocation) -> Bytes {
+pub fn copy(copy: &CopyRow, account: AccountId, deletion: &Deletion, place: ChunkLocation) -> Bytes {
     let start = from_index(
         &copies_on(copy.vendor, &copy.device_class, account),
         deletion.index,

@@ -12,7 +12,7 @@
 
 pub mod accounts;
 pub mod erasing;
-pub(crate) mod keys;
+pub mod keys;
 pub(super) mod marking;
 
 use crate::cluster_time::{ClusterTime, WallTime};
@@ -49,7 +49,7 @@ pub struct DelayRow {
     /// When the metadata was last restored. Earlier deletions count their delay from here.
     pub restored: ClusterTime,
     /// The expiry queue is empty below this garbage index.
-    pub(crate) expired_below: u64,
+    pub expired_below: u64,
     /// The lowest garbage index that a new deletion order of a retained copy can have: see [`erasing`]. `None` until
     /// the store has a delay for the first time.
     order_floor: Option<u64>,
@@ -159,7 +159,7 @@ pub fn blob(rows: &dyn Read, id: BlobId) -> Result<Option<RetainedBlob>, StoreEr
 }
 
 /// Returns the row of the chunk's blob if the chunk is marked, and the blob has not been revived since.
-pub(crate) fn blob_of_chunk(
+pub fn blob_of_chunk(
     rows: &dyn Read,
     place: ChunkLocation,
     chunk: &StoredChunk,

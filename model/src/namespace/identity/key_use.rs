@@ -75,7 +75,7 @@ pub(in crate::namespace) fn delete_key_rows(step: &mut Step<'_>, access_key: &st
     }
 }
 
-pub(crate) fn check_invariants(rows: &dyn Read) -> Result<(), StoreError> {
+pub fn check_invariants(rows: &dyn Read) -> Result<(), StoreError> {
     let prefix = keys::key_use("");
     for (key, used) in rows.rows::<KeyUseRow>(Column::Users, &KeyRange::prefix(&prefix), usize::MAX)? {
         let access_key = String::from_utf8_lossy(&key[prefix.len()..]);

@@ -9,7 +9,7 @@ mod accounts;
 mod change;
 pub(crate) mod creation_dates;
 mod entities;
-pub(crate) mod key_use;
+pub mod key_use;
 pub(super) mod keys;
 pub(super) mod name_stamps;
 mod numbers;

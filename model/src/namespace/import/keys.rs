@@ -9,7 +9,7 @@ pub(crate) const IMPORTS: &[u8] = b"Ms";
 /// `Column::Buckets`: the prefix of [`bucket`].
 pub(super) const BUCKETS: &[u8] = b"Mb";
 /// `Column::Uploads`: the prefix of [`version`].
-pub(crate) const VERSIONS: &[u8] = b"Mv";
+pub const VERSIONS: &[u8] = b"Mv";
 
 pub(super) fn import(import: ImportId) -> Bytes {
     [IMPORTS, &import.0.to_be_bytes()].concat().into()
@@ -40,7 +40,7 @@ pub(super) fn versions_of_key(bucket: BucketId, key: &str) -> Vec<u8> {
     [VERSIONS, &versions(bucket, key)].concat()
 }
 
-pub(crate) fn version(bucket: BucketId, key: &str, lookup_id: VersionId) -> Bytes {
+pub fn version(bucket: BucketId, key: &str, lookup_id: VersionId) -> Bytes {
     let mut bytes = versions_of_key(bucket, key);
     bytes.extend_from_slice(&lookup_id.order.to_be_bytes());
     bytes.extend_from_slice(&lookup_id.random.to_be_bytes());

@@ -12,9 +12,9 @@
 //! delayed write cannot take effect after its successor has compared the two stores.
 
 mod buckets;
-pub(crate) mod index;
+pub mod index;
 mod job;
-pub(crate) mod keys;
+pub mod keys;
 mod report;
 mod rows;
 mod write;

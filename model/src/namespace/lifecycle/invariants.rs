@@ -15,7 +15,7 @@ use std::ops::ControlFlow;
 
 /// Checks that each task has both of its rows and an existing target, and that everything the rules will act
 /// on has a task. Buckets with a walk in progress are exempt.
-pub(crate) fn check(rows: &dyn Read) -> Result<(), StoreError> {
+pub fn check(rows: &dyn Read) -> Result<(), StoreError> {
     let Some(state) = state::read(rows)? else {
         return Ok(());
     };

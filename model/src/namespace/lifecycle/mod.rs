@@ -17,7 +17,7 @@
 
 mod clock;
 mod evaluate;
-pub(crate) mod invariants;
+pub mod invariants;
 mod perform;
 mod planner;
 mod queue;

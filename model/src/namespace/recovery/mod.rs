@@ -12,7 +12,7 @@ mod content;
 mod destination;
 mod placement;
 mod plan;
-pub(crate) mod staging;
+pub mod staging;
 mod write;
 
 pub use destination::RecoveredBucket;

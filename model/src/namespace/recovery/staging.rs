@@ -116,7 +116,7 @@ pub(crate) fn expire(step: &mut Step<'_>, now: ClusterTime) -> Result<(), StoreE
     Ok(())
 }
 
-pub(crate) fn list(rows: &dyn Read, limit: usize) -> Result<Vec<(Bytes, StagedManifest)>, StoreError> {
+pub fn list(rows: &dyn Read, limit: usize) -> Result<Vec<(Bytes, StagedManifest)>, StoreError> {
     rows.rows(Column::System, &KeyRange::prefix(STAGED), limit)
 }
 

@@ -98,7 +98,7 @@ pub(crate) fn respond(rows: &dyn Read, query: &LimitsQuery) -> Result<LimitsResp
     })
 }
 
-pub(crate) fn check_invariants(rows: &dyn Read) -> Result<(), StoreError> {
+pub fn check_invariants(rows: &dyn Read) -> Result<(), StoreError> {
     storage::check_invariants(rows)?;
     rates::check_invariants(rows)?;
     reservations::check_invariants(rows)

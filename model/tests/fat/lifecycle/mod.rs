@@ -15,7 +15,6 @@ use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::ledger::{self, DAY_MS};
 use ullage_model::fat::rows::ClassRow;
 use ullage_model::ids::{KekId, SessionId, UploadRef, VersionName};
-use ullage_model::invariants;
 use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::lifecycle::{
     self, ActionTime, BucketLifecycle, Day, Expiration, Filter, LifecycleCommand, LifecycleStatus,
@@ -29,6 +28,7 @@ use ullage_model::namespace::rows::{
 use ullage_model::namespace::{bucket, keys, version};
 use ullage_model::reply::Reply;
 use ullage_model::store::KeyRange;
+use ullage_model_test_utils::invariants;
 
 const ROOT: Actor = Actor {
     user: ROOT_USER,

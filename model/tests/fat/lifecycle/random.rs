@@ -7,12 +7,12 @@ use ullage_model::cluster_time::WallTime;
 use ullage_model::command::SessionCommand;
 use ullage_model::fat::ledger::DAY_MS;
 use ullage_model::ids::{Digest, VersionId, VersionName};
-use ullage_model::invariants;
 use ullage_model::namespace::lifecycle::{ActionTime, Expiration, Noncurrent, Rule, StepPlanner};
 use ullage_model::namespace::lock::LockChange;
 use ullage_model::namespace::request::{Body, SetObjectTags};
 use ullage_model::namespace::rows::{Metadata, VersionEntry, Versioning};
 use ullage_model::units::stored_bytes;
+use ullage_model_test_utils::invariants;
 
 const KEYS: [&str; 3] = ["a/1", "a/2", "b"];
 

@@ -10,8 +10,8 @@ use ullage_integration::damage::accidents::expectation::Expectation;
 use ullage_integration::damage::accidents::plan::Slots;
 use ullage_metad::backup::Reader;
 use ullage_model::health::{Code, Finding, Subject};
-use ullage_model::invariants;
 use ullage_model::store::Memory;
+use ullage_model_test_utils::invariants;
 
 /// The findings that count as a stop, and how many ms each must last. A node can heal a rollback, and a start waits 35 s for its peers.
 const STOPS: [(Code, u64); 3] = [

@@ -2,12 +2,12 @@
 //! followed back from its latest one.
 
 use super::{CheckResult, Chunks, each, ensure};
-use crate::fat::history::{index_of, last_of_vendor, retained};
-use crate::fat::rows::{ChunkLocation, EventRow, HistorySubject};
-use crate::fat::{keys, query};
-use crate::store::{Column, KeyRange, Read};
 use bytes::Bytes;
 use std::collections::BTreeMap;
+use ullage_model::fat::history::{index_of, last_of_vendor, retained};
+use ullage_model::fat::rows::{ChunkLocation, EventRow, HistorySubject};
+use ullage_model::fat::{keys, query};
+use ullage_model::store::{Column, KeyRange, Read};
 
 pub(super) fn check(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
     let history = retained(rows)?;

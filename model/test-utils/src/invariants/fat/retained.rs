@@ -2,14 +2,14 @@
 //! the index lists exactly the retained copies, which add up to the accounts' totals.
 
 use super::{CheckResult, Chunks, count, each, ensure};
-use crate::fat::retained::{self, ExpiryEntry, RetainedBlob, accounts, keys};
-use crate::fat::rows::{ChunkLocation, CopyState, GarbageEntry};
-use crate::fat::{self, checkout};
-use crate::ids::AccountId;
-use crate::namespace::blob::blob_of;
-use crate::step::ReadRows;
-use crate::store::{Column, KeyRange, Read};
 use std::collections::{BTreeMap, BTreeSet};
+use ullage_model::fat::retained::{self, ExpiryEntry, RetainedBlob, accounts, keys};
+use ullage_model::fat::rows::{ChunkLocation, CopyState, GarbageEntry};
+use ullage_model::fat::{self, checkout};
+use ullage_model::ids::AccountId;
+use ullage_model::namespace::blob::blob_of;
+use ullage_model::step::ReadRows;
+use ullage_model::store::{Column, KeyRange, Read};
 
 pub(super) fn check(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
     check_blobs(rows, chunks)?;

@@ -2,10 +2,10 @@
 //! queue lists exactly the chunks whose layout differs from that of their class.
 
 use super::{CheckResult, Chunks, ensure};
-use crate::fat::rows::{ChunkLocation, ChunkRow, CopyState, Health, StripeShape};
-use crate::fat::{conversion, query};
-use crate::store::Read;
 use std::collections::BTreeSet;
+use ullage_model::fat::rows::{ChunkLocation, ChunkRow, CopyState, Health, StripeShape};
+use ullage_model::fat::{conversion, query};
+use ullage_model::store::Read;
 
 pub(super) fn check(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
     // After a class change, the placement scan updates the queue.

@@ -1,8 +1,8 @@
-//! The invariant of [`crate::fat::margin`]: every live chunk is counted once, under its real margin.
+//! The invariant of [`ullage_model::fat::margin`]: every live chunk is counted once, under its real margin.
 
 use super::{CheckResult, Chunks, ensure};
-use crate::fat::margin;
-use crate::store::Read;
+use ullage_model::fat::margin;
+use ullage_model::store::Read;
 
 pub(super) fn check(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
     let Some(margins) = margin::get(rows)? else {

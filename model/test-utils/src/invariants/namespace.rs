@@ -2,23 +2,23 @@
 //! actual references, totals are exact, and everything that is stored has an owner.
 
 use super::ensure;
-use crate::fat;
-use crate::fat::rows::{CopyState, GarbageEntry, InlineRow, StoredChunk};
-use crate::ids::{BlobId, BucketId, ManifestId, SessionId, UploadId, UserId, VersionName};
-use crate::limits::BUCKET_DOCUMENT_BYTES_MAX;
-use crate::namespace::import;
-use crate::namespace::keys::{self, VersionKey};
-use crate::namespace::recovery::staging;
-use crate::namespace::rows::{
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+use ullage_model::fat;
+use ullage_model::fat::rows::{CopyState, GarbageEntry, InlineRow, StoredChunk};
+use ullage_model::ids::{BlobId, BucketId, ManifestId, SessionId, UploadId, UserId, VersionName};
+use ullage_model::limits::BUCKET_DOCUMENT_BYTES_MAX;
+use ullage_model::namespace::import;
+use ullage_model::namespace::keys::{self, VersionKey};
+use ullage_model::namespace::recovery::staging;
+use ullage_model::namespace::rows::{
     BlobOwner, BlobRow, BlobStorage, BucketDocumentKind, BucketDocumentRow, BucketRow, BucketUsageRow,
     Content, Extent, LiveRow, ManifestPage, ManifestParts, ManifestRow, NullRow, PartRow, UploadRow,
     UploadState, VersionEntry, VersionRow, Versioning,
 };
-use crate::namespace::{blob, bucket, version};
-use crate::step::{ReadRows, decode_row};
-use crate::store::{Column, Direction, KeyRange, Read, StoreError};
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
+use ullage_model::namespace::{blob, bucket, version};
+use ullage_model::step::{ReadRows, decode_row};
+use ullage_model::store::{Column, Direction, KeyRange, Read, StoreError};
 
 /// Checks the whole namespace. It reads every row, so it is for tests and the simulator.
 ///
@@ -225,7 +225,7 @@ impl NamespaceCheck {
             }
             Content::Held(extent, sealed) => {
                 self.in_row_bytes += extent.bytes;
-                let is_whole = sealed.len() as u64 == crate::units::stored_bytes(extent.blob_bytes);
+                let is_whole = sealed.len() as u64 == ullage_model::units::stored_bytes(extent.blob_bytes);
                 ensure(is_whole && extent.bytes == extent.blob_bytes, || {
                     format!(
                         "the inline data of version {} has the wrong length",
@@ -509,7 +509,7 @@ impl NamespaceCheck {
             let plaintext = plaintext.unwrap_or_default();
             bytes += plaintext;
             ensure(
-                sealed.len() as u64 == crate::units::stored_bytes(plaintext),
+                sealed.len() as u64 == ullage_model::units::stored_bytes(plaintext),
                 || format!("inline {blob} has the wrong length"),
             )
         })?;

@@ -4,11 +4,11 @@
 mod fat;
 mod namespace;
 
-use crate::admin;
-use crate::fat::machines;
-use crate::namespace::identity::key_use;
-use crate::namespace::{lifecycle, tenant_limits};
-use crate::store::{Read, StoreError};
+use ullage_model::admin;
+use ullage_model::fat::machines;
+use ullage_model::namespace::identity::key_use;
+use ullage_model::namespace::{lifecycle, tenant_limits};
+use ullage_model::store::{Read, StoreError};
 
 /// Checks the totals in the FAT and the references in the namespace. Reads the whole table.
 ///

@@ -9,25 +9,25 @@ mod retained;
 mod stripes;
 
 use super::ensure;
-use crate::fat::query::{self, scan_rows};
-use crate::fat::rows::{
-    ChunkCounts, ChunkLocation, CopyState, DeletionOrderRow, GarbageEntry, Health, LeaseOriginRow,
-    LeaseState, SpaceRow, StoredChunk, UnhealthyRow, VendorRow, VendorState,
-};
-use crate::fat::{chunks, keys, placement_scan, vendor};
-use crate::ids::{BlobId, CopyId, LeaseId, SessionId, VendorId};
-use crate::limits::{
-    INVITE_MS_MAX, INVITES_MAX, MEMBERS_MAX, RESERVATIONS_KEPT, RESERVATIONS_MAX, SESSION_WINDOW,
-    VENDORS_PER_RESERVATION,
-};
-use crate::namespace;
-use crate::namespace::rows::{BlobOwner, BlobRow, BlobStorage, Content, VersionEntry};
-use crate::session::OutcomeRow;
-use crate::step::ReadRows;
-use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
+use ullage_model::fat::query::{self, scan_rows};
+use ullage_model::fat::rows::{
+    ChunkCounts, ChunkLocation, CopyState, DeletionOrderRow, GarbageEntry, Health, LeaseOriginRow,
+    LeaseState, SpaceRow, StoredChunk, UnhealthyRow, VendorRow, VendorState,
+};
+use ullage_model::fat::{chunks, keys, placement_scan, vendor};
+use ullage_model::ids::{BlobId, CopyId, LeaseId, SessionId, VendorId};
+use ullage_model::limits::{
+    INVITE_MS_MAX, INVITES_MAX, MEMBERS_MAX, RESERVATIONS_KEPT, RESERVATIONS_MAX, SESSION_WINDOW,
+    VENDORS_PER_RESERVATION,
+};
+use ullage_model::namespace;
+use ullage_model::namespace::rows::{BlobOwner, BlobRow, BlobStorage, Content, VersionEntry};
+use ullage_model::session::OutcomeRow;
+use ullage_model::step::ReadRows;
+use ullage_model::store::{Column, Direction, KeyRange, Read, StoreError};
 
 type CheckResult = Result<(), StoreError>;
 type SpaceTotals = BTreeMap<(VendorId, String), SpaceRow>;
@@ -59,7 +59,7 @@ pub(super) fn check(rows: &dyn Read) -> CheckResult {
     check_outcomes(rows)
 }
 
-fn each<T: crate::codec::Versioned>(
+fn each<T: ullage_model::codec::Versioned>(
     rows: &dyn Read,
     column: Column,
     range: &KeyRange,
@@ -336,7 +336,7 @@ fn check_orders(rows: &dyn Read, sums: &mut SpaceTotals, chunks: &Chunks) -> Che
                 .get(&(order.place.blob, order.place.index))
                 .map(|chunk| &chunk.row);
             let bytes = chunk.and_then(|chunk| {
-                let erasing = |copy: &&crate::fat::rows::CopyRow| {
+                let erasing = |copy: &&ullage_model::fat::rows::CopyRow| {
                     copy.vendor == vendor && chunk.copy_id(copy) == name && copy.state == CopyState::Deleting
                 };
                 let copy = chunk.copies.iter().find(erasing)?;
@@ -412,13 +412,13 @@ fn check_owners(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
             .get(&blob)
             .filter(|owned| (owned.first..owned.end).contains(&index));
         let is_retained =
-            crate::fat::retained::blob_of_chunk(rows, ChunkLocation { blob, index }, chunk)?.is_some();
+            ullage_model::fat::retained::blob_of_chunk(rows, ChunkLocation { blob, index }, chunk)?.is_some();
         ensure(
             u8::from(erasing) + u8::from(owned.is_some()) + u8::from(is_retained) == 1,
             || format!("chunk {index} of {blob} must be exactly one of owned, retained and being deleted"),
         )?;
         let is_referenced = owners.get(&blob).is_some_and(|owned| !owned.released);
-        let is_garbage = erasing || crate::fat::retained::blob(rows, blob)?.is_some();
+        let is_garbage = erasing || ullage_model::fat::retained::blob(rows, blob)?.is_some();
         ensure(!(is_garbage && is_referenced), || {
             format!("{blob} is being deleted while it is still referenced")
         })?;

@@ -1,12 +1,12 @@
 //! Invariants of checkout records: the counts are exact, and no related row outlives its checkout.
 
 use super::{CheckResult, each, ensure};
-use crate::fat::rows::{CheckoutId, CheckoutReceiptRow, CheckoutRow, DeletionReceiptRow};
-use crate::fat::{checkout, keys};
-use crate::ids::BlobId;
-use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
+use ullage_model::fat::rows::{CheckoutId, CheckoutReceiptRow, CheckoutRow, DeletionReceiptRow};
+use ullage_model::fat::{checkout, keys};
+use ullage_model::ids::BlobId;
+use ullage_model::store::{Column, Direction, KeyRange, Read, StoreError};
 
 /// Checks all checkout rows. `blobs` contains the blobs that have chunks.
 pub(super) fn check(rows: &dyn Read, blobs: &BTreeSet<BlobId>) -> CheckResult {
@@ -73,7 +73,7 @@ pub(super) fn check(rows: &dyn Read, blobs: &BTreeSet<BlobId>) -> CheckResult {
             "a row belongs to a checkout that no longer exists".to_owned()
         })?;
         if key.get(18) == Some(&b'r') {
-            let row: CheckoutReceiptRow = crate::step::decode_row(Column::Blobs, &id)?;
+            let row: CheckoutReceiptRow = ullage_model::step::decode_row(Column::Blobs, &id)?;
             ensure(row.places.is_sorted() && !row.places.is_empty(), || {
                 "a receipt's list of a checkout's copies is empty or unsorted".to_owned()
             })?;

@@ -1,0 +1,3 @@
+//! Code that only tests and simulations of the model use.
+
+pub mod invariants;
