@@ -375,6 +375,24 @@ tests:
           - {labels: '{alertname="UllageHealthFinding", code="vendor_offline"}', value: 1}
           - {labels: '{alertname="UllageHealthFinding", code="data_under_replicated"}', value: 1}
       - {expr: *firing, eval_time: 35m, exp_samples: []}
+  # A friend that is switched off raises no alert and masks no finding, and its free space does not hide full disks.
+  - interval: 1m
+    input_series:
+      - {series: 'ullage_metad_off_site_stored_bytes{vendor="anna",instance="a"}', values: '5x90'}
+      - {series: 'ullage_metad_vendor_state{vendor="anna",state="dead",instance="a"}', values: '1x90'}
+      - {series: 'ullage_metad_vendor_expected_back{vendor="anna",instance="a"}', values: '1x90'}
+      - {series: 'ullage_health_finding{code="vendor_offline",severity="warning",instance="a"}', values: '0x29 1x60'}
+      - {series: 'ullage_metad_capacity_bytes{vendor="anna",instance="a"}', values: '1000x90'}
+      - {series: 'ullage_metad_room_bytes{vendor="anna",state="free",instance="a"}', values: '995x90'}
+      - {series: 'ullage_metad_capacity_bytes{vendor="disk",instance="a"}', values: '100x90'}
+      - {series: 'ullage_metad_room_bytes{vendor="disk",state="free",instance="a"}', values: '60x90'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 25m, exp_samples: []}
+      - {expr: 'ullage:free_share', eval_time: 25m, exp_samples: [{labels: 'ullage:free_share', value: 0.6}]}
+      - expr: *firing
+        eval_time: 55m
+        exp_samples:
+          - {labels: '{alertname="UllageHealthFinding", severity="warning"}', value: 1}
   # A device is missing.
   - interval: 1m
     input_series:

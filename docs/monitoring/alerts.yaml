@@ -37,15 +37,18 @@ groups:
           )
           /
           sum by (cluster, namespace) (rate(ullage_gateway_requests_total[6h]))
+      # Friends are left out, because their space takes no writes.
       - record: ullage:free_share
         expr: |
           sum by (cluster, namespace) (
             max by (cluster, namespace, vendor, device_class) (ullage_metad_room_bytes{state="free"})
+            unless on (cluster, namespace, vendor) ullage_metad_off_site_stored_bytes
           )
           /
           (
             sum by (cluster, namespace) (
               max by (cluster, namespace, vendor, device_class) (ullage_metad_capacity_bytes)
+              unless on (cluster, namespace, vendor) ullage_metad_off_site_stored_bytes
             ) > 0
           )
   - name: ullage-health
@@ -82,7 +85,10 @@ groups:
           (
             max by (cluster, namespace, code) (ullage_health_finding{code="vendor_offline"})
             <= on (cluster, namespace) group_left ()
-            sum by (cluster, namespace) (max by (cluster, namespace, vendor) (ullage_metad_vendor_expected_back))
+            sum by (cluster, namespace) (
+              max by (cluster, namespace, vendor) (ullage_metad_vendor_expected_back)
+              unless on (cluster, namespace, vendor) ullage_metad_off_site_stored_bytes
+            )
           )
           unless
           (

@@ -11,12 +11,13 @@ import { describeConstraints } from "./rule";
 const COLUMNS: Column<Class>[] = [
   {
     title: "Name",
-    cell: ({ name }) => (
+    cell: ({ name, off_site }) => (
       <>
         <strong>
           <Name value={name} />
         </strong>{" "}
-        {name === "STANDARD" && <Badge tone="info">Default</Badge>}
+        {name === "STANDARD" && <Badge tone="info">Default</Badge>}{" "}
+        {off_site && <Badge tone="good">Off-site</Badge>}
       </>
     ),
   },

@@ -26,6 +26,8 @@ export function conditionOf(vendor: Vendor): Condition {
     return diskConditionOf(vendor.disk);
   if (isDeclaredLost(vendor)) return { label: "Declared lost", tone: "bad" };
   if (plan === "maintenance") return { label: "Maintenance", tone: state === "alive" ? "info" : "warn" };
+  // A friend may be switched off for days. Health reports it if that lasts too long.
+  if (vendor.off_site && state !== "alive") return { label: "Offline", tone: "neutral" };
   if (unreachable) return { label: "Unreachable", tone: state === "dead" ? "bad" : "warn" };
   if (state === "dead") return { label: "Dead", tone: "bad" };
   if (state === "stale") return { label: "Stale", tone: "warn" };

@@ -277,8 +277,9 @@ async fn exported_metrics_are_documented_and_cover_alerts_and_dashboards() -> an
             "docs/reference/metrics.md does not document {undocumented:?}"
         );
         let mut missing = &queried_metrics()? - &names(&all);
-        // Only a store with disks exports this one.
+        // Only a store with disks or friends exports these.
         missing.remove("ullage_disk_info");
+        missing.remove("ullage_metad_off_site_stored_bytes");
         ensure!(missing.is_empty(), "no service exports {missing:?}");
         Ok(())
     })

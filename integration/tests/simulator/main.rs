@@ -273,10 +273,11 @@ fn off_site_seeds() {
 #[test]
 fn detects_announcement_of_unsent_data() {
     let result = process::run(Shape::OffSite, 1, Some("announces-unsent-data"), false);
-    let failure = result
-        .expect_err("the defect went unnoticed")
-        .report(Shape::OffSite);
-    assert!(failure.contains("but is not off-site"), "{failure}");
+    assert!(
+        !result.passed && result.output.contains("but is not off-site"),
+        "{}",
+        result.output
+    );
 }
 
 /// After combined accidents, a single server serves every acknowledged write, or stops and names a way back.

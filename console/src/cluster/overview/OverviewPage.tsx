@@ -14,6 +14,7 @@ import { VendorTable } from "../VendorTable";
 import { compareNames, urgentFirst } from "../vendor";
 import { ContentsCard } from "./ContentsCard";
 import { Health } from "./Health";
+import { OffSiteCard } from "./OffSiteCard";
 import { ProtectionCard } from "./ProtectionCard";
 import { TrafficCard } from "./TrafficCard";
 
@@ -35,6 +36,7 @@ export function OverviewPage() {
         {(cluster) => (
           <>
             {cluster.status.protection && <ProtectionCard protection={cluster.status.protection} />}
+            {cluster.status.off_site && <OffSiteCard offSite={cluster.status.off_site} />}
             <ContentsCard />
             <div class="halves">
               <CapacityCard space={spaceOf(cluster.status)} />

@@ -4,6 +4,7 @@ use super::{BUCKET, Home, LINK, MIB, content};
 use anyhow::ensure;
 use std::path::Path;
 use std::time::{Duration, Instant};
+use ullage_integration::clients::repository;
 use ullage_integration::content::find;
 use ullage_integration::vendor_backup::wait_for_backup;
 use ullage_integration::{metrics, process, seed, settle};
@@ -228,15 +229,11 @@ async fn friend_that_outlasts_the_timeout_for_vendors_causes_no_alarm_and_no_sec
     .await?;
     let stored = metrics::sum(&page, "ullage_metad_off_site_stored_bytes", "");
     ensure!(stored > Some((12 * MIB) as f64), "{stored:?}");
-    for name in ["safe_until", "proof"] {
-        ensure!(
-            metrics::sum(
-                &page,
-                &format!("ullage_metad_off_site_{name}_timestamp_seconds"),
-                ""
-            )
-            .is_some()
-        );
+    let dashboard =
+        std::fs::read_to_string(repository().join("docs/monitoring/dashboards/ullage-off-site.json"))?;
+    let words = dashboard.split(|it: char| !it.is_ascii_lowercase() && it != '_');
+    for name in words.filter(|word| word.starts_with("ullage_metad_")) {
+        ensure!(metrics::sum(&page, name, "").is_some(), "{name} is not exported");
     }
     Ok(())
 }

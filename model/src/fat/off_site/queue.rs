@@ -188,12 +188,7 @@ pub(crate) fn on_erase(
 }
 
 /// Adds `entry`, whose chunk has `bytes`, to the totals, or subtracts it.
-pub(crate) fn count(
-    state: &mut OffSiteRow,
-    entry: Option<OffSiteEntry>,
-    bytes: u64,
-    change: fn(u64, u64) -> u64,
-) {
+pub fn count(state: &mut OffSiteRow, entry: Option<OffSiteEntry>, bytes: u64, change: fn(u64, u64) -> u64) {
     let Some(entry) = entry else { return };
     state.queued = change(state.queued, 1);
     if entry != OffSiteEntry::Misplaced {

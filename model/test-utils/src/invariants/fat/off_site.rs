@@ -1,10 +1,10 @@
 //! Invariants of the off-site copy: the totals match the queue, and a live chunk of a covered class has its copy or is queued.
 
 use super::{CheckResult, Chunks, ensure};
-use crate::fat::off_site::{self, OffSiteRow, Round, queue};
-use crate::fat::{chunks, query};
-use crate::store::Read;
 use std::collections::BTreeMap;
+use ullage_model::fat::off_site::{self, OffSiteRow, Round, queue};
+use ullage_model::fat::{chunks, query};
+use ullage_model::store::Read;
 
 pub(super) fn check(rows: &dyn Read, all: &Chunks) -> CheckResult {
     let state = off_site::get(rows)?;
