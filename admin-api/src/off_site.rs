@@ -43,7 +43,7 @@ pub struct OffSite {
     pub waiting_chunks: u64,
     /// Their size.
     pub waiting_bytes: u64,
-    /// Why chunks are not being sent, or null.
+    /// Why the copy does not advance, or null.
     pub obstacle: Option<String>,
     /// The rate limit for chunks, or null for no limit.
     pub limit_bytes_per_second: Option<u64>,

@@ -32,7 +32,7 @@ pub struct FriendStatus {
     pub proved: Option<WallTime>,
 }
 
-/// Why chunks are not being sent.
+/// Why the copy does not advance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum OffSiteObstacle {
     #[error("no friend is eligible")]
@@ -49,6 +49,8 @@ pub enum OffSiteObstacle {
     Unreadable,
     #[error("recent transfers failed")]
     Failed,
+    #[error("a friend that is offline must first learn of the new friends, or be removed")]
+    Newcomers,
 }
 
 /// One step of a check. The leader restores the friends' metadata once for all requests that differ only in `next`.

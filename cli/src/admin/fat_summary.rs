@@ -48,9 +48,13 @@ impl StoreState {
         })
     }
 
-    /// Returns the number of readable copies of a chunk, or of distinct readable shards.
+    fn online<'a>(&'a self, chunk: &'a FatChunk) -> impl Iterator<Item = &'a FatCopy> {
+        valid_copies(chunk).filter(|copy| !self.offline_vendors.contains(&copy.vendor))
+    }
+
+    /// Returns the number of readable copies of a chunk, or of distinct readable shards. The off-site copy does not count.
     fn readable(&self, chunk: &FatChunk) -> usize {
-        let online = valid_copies(chunk).filter(|copy| !self.offline_vendors.contains(&copy.vendor));
+        let online = self.online(chunk).filter(|copy| copy.kind != "off_site");
         match chunk.stripe {
             Some(_) => BTreeSet::from_iter(online.filter_map(|copy| copy.shard)).len(),
             None => online.count(),
@@ -126,7 +130,8 @@ fn health(object: &FatObject, state: &StoreState) -> String {
     for chunk in &object.chunks {
         let readable = state.readable(chunk);
         let needed = chunk.stripe.as_ref().map_or(1, |it| usize::from(it.data_shards));
-        unreadable += usize::from(readable < needed);
+        unreadable +=
+            usize::from(readable < needed && state.online(chunk).all(|copy| copy.kind != "off_site"));
         degraded += usize::from(state.required(chunk).is_some_and(|required| readable < required));
     }
     match (has_shards(object), unreadable, degraded) {

@@ -198,7 +198,19 @@ export class Cluster implements Target {
     return gateway;
   }
 
-  private async startVendor({ capacity = "1GiB", ...vendor }: VendorOptions): Promise<void> {
+  /** Adds a vendor to a node, and makes it a friend. */
+  async startFriend(name: string): Promise<void> {
+    this.metad = `${this.network.prefix}.1:${PORTS.node}`;
+    this.newHost();
+    await this.startVendor({ name, region: "eu", zone: name }, "join_key");
+    const friend = (await admin(this, "GET", "vendors")).find((it) => it.name === name) ?? assert.fail(name);
+    await admin(this, "PUT", `vendors/${friend.vendor}/off-site`, { body: { off_site: true } });
+  }
+
+  private async startVendor(
+    { capacity = "1GiB", ...vendor }: VendorOptions,
+    joinKey = "join-key",
+  ): Promise<void> {
     const host = this.newHost();
     const disk = join(this.folder, `disk-${this.hosts}`);
     mkdirSync(disk);
@@ -208,7 +220,7 @@ export class Cluster implements Target {
       ...vendor,
       device,
       metad: this.metad,
-      "join-key-file": "join-key",
+      "join-key-file": joinKey,
     });
   }
 

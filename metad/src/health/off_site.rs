@@ -37,8 +37,19 @@ pub(crate) fn status(leadership: &Leadership, rows: &impl Read) -> Result<Option
             name: friend.name,
         });
     }
+    let has_only_newcomers = row.round.is_some()
+        && friends
+            .iter()
+            .all(|it| !it.is_online || row.newcomers.contains_key(&it.vendor));
     let obstacle = match row.friends.is_empty() {
         true => Some(OffSiteObstacle::NoFriend),
+        false
+            if has_only_newcomers
+                && friends.iter().any(|it| it.is_online)
+                && friends.iter().any(|it| !it.is_online) =>
+        {
+            Some(OffSiteObstacle::Newcomers)
+        }
         false => leadership
             .moves
             .lock()
@@ -113,6 +124,7 @@ fn blocked(status: &OffSiteStatus) -> Option<Finding> {
         OffSiteObstacle::Offline
         | OffSiteObstacle::Replacing
         | OffSiteObstacle::Unreadable
+        | OffSiteObstacle::Newcomers
         | OffSiteObstacle::Failed => return None,
     };
     let cause = format!("the off-site copy cannot advance: {obstacle}");
@@ -138,4 +150,28 @@ fn behind(status: &OffSiteStatus) -> Option<Finding> {
         not, raise `ullage admin off-site limit`, or keep fewer buckets off-site.";
     (status.behind_ms >= GRACE_MS)
         .then(|| Finding::new(Code::OffSiteBehind, Subject::Cluster, cause, next_step))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{DAY_MS, OffSiteObstacle, OffSiteStatus, behind, blocked};
+
+    #[test]
+    fn offline_friends_cause_a_finding_only_after_a_weekend() {
+        let status = |behind_ms| OffSiteStatus {
+            row: Default::default(),
+            safe_until: None,
+            behind_ms,
+            obstacle: Some(OffSiteObstacle::Offline),
+            metadata_sent_bytes: 0,
+            friends: Vec::new(),
+        };
+        let weekend = status(DAY_MS * 11 / 4);
+        assert!(blocked(&weekend).is_none() && behind(&weekend).is_none());
+        let cause = behind(&status(4 * DAY_MS)).unwrap().cause;
+        assert!(
+            cause.contains("4 days behind") && cause.contains("offline"),
+            "{cause}"
+        );
+    }
 }

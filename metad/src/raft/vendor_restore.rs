@@ -43,6 +43,8 @@ const DISCOVERY_TIME: Duration = Duration::from_secs(3);
 const WAIT_MIN: Duration = Duration::from_secs(10);
 /// Stands for no deadline.
 const FOREVER: Duration = Duration::from_secs(10 * 365 * 86_400);
+/// How soon a failed replay of the off-site copy is repeated.
+const REPLAY_RETRY_INTERVAL: Duration = Duration::from_secs(20);
 /// How soon a failed inventory is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -161,8 +163,13 @@ impl Restoring<'_> {
                 }
                 Err(reason) => {
                     tracing::warn!(target: LOG_TARGET, reason, "the vendors that have responded so far are not enough; waiting for more");
+                    // A friend's link may have dropped during the replay, and its inventory does not change when it returns.
+                    let retry = self
+                        .vendors
+                        .off_site
+                        .map_or(deadline, |_| deadline.min(Instant::now() + REPLAY_RETRY_INTERVAL));
                     let before = responses.lock().file_count();
-                    while Instant::now() < deadline && responses.lock().file_count() == before {
+                    while Instant::now() < retry && responses.lock().file_count() == before {
                         sleep(POLL_INTERVAL).await;
                     }
                     continue;
@@ -238,7 +245,16 @@ impl Restoring<'_> {
         let mut logged = Instant::now();
         while Instant::now() < deadline + INVENTORY_TIMEOUT + POLL_INTERVAL {
             let left = deadline.saturating_duration_since(Instant::now());
-            missing.retain(|vendor| !left.is_zero() && !responses.lock().inventories.contains_key(vendor));
+            // A friend whose inventory has failed may still have the newest point.
+            let has_responded = |it: &Inventory| it.failure.is_none() || self.vendors.off_site.is_none();
+            missing.retain(|vendor| {
+                !left.is_zero()
+                    && !responses
+                        .lock()
+                        .inventories
+                        .get(vendor)
+                        .is_some_and(has_responded)
+            });
             let awaited = Vec::from_iter(missing.union(&responses.lock().pending).copied());
             if awaited.is_empty() {
                 return;

@@ -29,6 +29,7 @@ fn rows() {
     let row = OffSiteRow {
         classes: ["STANDARD".to_owned()].into(),
         friends: [VendorId(9)].into(),
+        newcomers: [(VendorId(9), 800)].into(),
         limit: NonZeroU64::new(1_000_000),
         has_converted_vendors: true,
         queued: 3,
@@ -73,6 +74,7 @@ fn commands() {
         ),
         ("finish", OffSiteCommand::Finish(POINT)),
         ("withdraw", OffSiteCommand::Withdraw),
+        ("introduce", OffSiteCommand::Introduce(VendorId(9))),
     ] {
         check(&format!("off-site-{name}"), &Command::OffSite(command));
     }

@@ -38,7 +38,8 @@ export function placementOf(chunks: FatChunk[], requiredCopies: number, alive: S
     const cell = cellOf(index, chunks.length);
     // Two copies of the same shard count once.
     const readable = new Map<number, ChunkStatus>();
-    for (const [position, { vendor, state, shard }] of liveCopies(chunk).entries()) {
+    let isOffSite = false;
+    for (const [position, { vendor, state, shard, kind }] of liveCopies(chunk).entries()) {
       const status = alive.has(vendor) && (state === "good" || state === "leaving") ? state : "unreadable";
       const stored = placement.byVendor.get(vendor) ?? {
         copies: 0,
@@ -51,9 +52,12 @@ export function placementOf(chunks: FatChunk[], requiredCopies: number, alive: S
       if (shard != null) stored.shards++;
       keepWorst(stored.cells, cell, status);
       if (status === "unreadable") stored.unreadable++;
+      else if (kind === "off_site") isOffSite = true;
       else if (readable.get(shard ?? position) !== "leaving") readable.set(shard ?? position, status);
     }
-    const status = statusOfChunk(chunk, [...readable.values()], requiredCopies);
+    const local = statusOfChunk(chunk, [...readable.values()], requiredCopies);
+    // The off-site copy keeps a chunk readable, but replaces none of its copies.
+    const status = local === "unreadable" && isOffSite ? "degraded" : local;
     placement.counts[status]++;
     keepWorst(placement.cells, cell, status);
   }

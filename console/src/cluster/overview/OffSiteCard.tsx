@@ -7,7 +7,7 @@ import { Badge, Card, KeyValueList, Name, Table } from "../../ui";
 export function OffSiteCard({ offSite }: { offSite: OffSite }) {
   const { classes, safe_until_ms, waiting_bytes, obstacle, limit_bytes_per_second, friends } = offSite;
   return (
-    <Card title="Off-site copy" description={obstacle && `Nothing is being sent, because ${obstacle}.`}>
+    <Card title="Off-site copy" description={obstacle && `The copy is not advancing, because ${obstacle}.`}>
       <p class="muted">
         {safe_until_ms === null ? (
           `${capitalize(offSite.summary.replaceAll("`", ""))}.`
@@ -33,10 +33,18 @@ export function OffSiteCard({ offSite }: { offSite: OffSite }) {
             { title: "Friend", cell: (it) => <Name value={it.name} /> },
             {
               title: "Status",
-              cell: (it) => <Badge tone={it.online ? "good" : "neutral"}>{it.online ? "Online" : "Offline"}</Badge>,
+              cell: (it) => (
+                <Badge tone={it.online ? "good" : "neutral"}>{it.online ? "Online" : "Offline"}</Badge>
+              ),
             },
-            { title: "Stored", cell: (it) => `${formatBytes(it.stored_bytes)} of ${formatBytes(it.capacity_bytes)}` },
-            { title: "Last proof", cell: (it) => (it.proved_ms === null ? "No audit yet" : formatDate(it.proved_ms)) },
+            {
+              title: "Stored",
+              cell: (it) => `${formatBytes(it.stored_bytes)} of ${formatBytes(it.capacity_bytes)}`,
+            },
+            {
+              title: "Last proof",
+              cell: (it) => (it.proved_ms === null ? "No audit yet" : formatDate(it.proved_ms)),
+            },
           ]}
         />
       )}

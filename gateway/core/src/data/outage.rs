@@ -80,7 +80,7 @@ fn usable_vendor(engine: &Engine) -> Option<VendorId> {
             .unwrap_or(if_unchecked)
     };
     let mut rows = view.vendors.values().map(|info| &info.row);
-    rows.find(|row| row.state != VendorState::Revoked && is_usable(row))
+    rows.find(|row| row.state != VendorState::Revoked && !row.characteristics.is_off_site() && is_usable(row))
         .map(|row| row.vendor)
 }
 

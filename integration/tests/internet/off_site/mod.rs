@@ -24,12 +24,16 @@ const MIB: u64 = 1 << 20;
 const LINK: EmulatedLink = EmulatedLink::mbit(10, 10, 30);
 const DISKS: usize = 4;
 const NAMES: [&str; 2] = ["anna", "ben"];
+/// The least that a vendor can offer. It leaves at most 64 MiB for data.
+const SMALL: &str = "192MiB";
 /// A rate limit under which nothing more is sent during a test.
 const STANDSTILL: &str = "1B/s";
 
 struct Home {
     friends: Vec<Friend>,
     hosts: Vec<Host>,
+    /// The link of the next friend.
+    link: EmulatedLink,
     store: DiskStore,
     // Declared last, because the processes use its namespaces.
     network: Network,
@@ -56,6 +60,7 @@ impl Home {
         Ok(Some(Self {
             friends: Vec::new(),
             hosts: Vec::new(),
+            link: LINK,
             store,
             network,
         }))
@@ -77,7 +82,7 @@ impl Home {
         let token = self
             .admin()
             .run(&[&["invite", "vendor", "--owner", name], flags].concat())?;
-        let host = self.network.add_behind_router(Some(LINK), true)?;
+        let host = self.network.add_behind_router(Some(self.link), true)?;
         let flags = ["--capacity", capacity];
         let friend = Friend::join_inside(host.wrapper(), name, host.ip, token.trim(), &flags).await?;
         friend.wait_for_output("outbound-only").await?;

@@ -234,3 +234,42 @@ async fn restore_without_a_lost_friend_returns_the_rest_and_reports_the_loss() -
     ensure!(lost.contains("lost") && !lost.contains("kept"), "{lost}");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_announced_that_a_restore_from_a_stale_friend_would_miss() -> anyhow::Result<()> {
+    let Some(mut home) = Home::start_alone(&[]).await? else {
+        return Ok(());
+    };
+    home.invite(NAMES[0], "1GiB", &["--off-site"]).await?;
+    home.admin().run(&["class", "update", "STANDARD", "--off-site"])?;
+    home.wait_until_safe().await?;
+    home.friends[0].daemon.kill()?;
+    home.wait_for_status(|it| !it.friends[0].online).await?;
+    let invited = now_ms()?;
+    home.invite(NAMES[1], "1GiB", &["--off-site"]).await?;
+    home.put("new", 100_000).await?;
+    let is_waiting = |obstacle: &String| obstacle.contains("must first learn of the new friends");
+    let status = home
+        .wait_for_status(|it| it.waiting_chunks == 0 && it.obstacle.as_ref().is_some_and(is_waiting))
+        .await?;
+    ensure!(status.safe_until_ms < Some(invited + 2000), "{status:#?}");
+
+    // Once the first friend knows the second, it may be stale again.
+    home.friends[0].run(&[])?;
+    home.wait_until_safe().await?;
+    home.put("newer", 100).await?;
+    home.wait_until_safe().await?;
+    home.friends[0].daemon.kill()?;
+    home.wait_for_status(|it| !it.friends[0].online).await?;
+    home.put("newest", 100_000).await?;
+    home.wait_until_safe().await?;
+    let address = home.destroy_and_restore(&[])?;
+    home.friends[0].run(&["--cluster-address", &address])?;
+    home.store.wait_for_log(0, "waiting for all friends").await?;
+    home.friends[1].run(&["--cluster-address", &address])?;
+    home.store.machine(0).daemon.wait_ready(ready_deadline()).await?;
+    settle::during(Fault::Restore, settle::deadline(), async || {
+        home.check("newest", 100_000).await
+    })
+    .await
+}

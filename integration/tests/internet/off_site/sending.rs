@@ -13,14 +13,14 @@ const KEY: &str = "holiday-in-lisbon";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn spreads_old_and_new_data_over_two_small_friends_at_link_speed() -> anyhow::Result<()> {
-    const OBJECT_BYTES: u64 = 32 * MIB;
+    const OBJECT_BYTES: u64 = 36 * MIB;
     let Some(mut home) = Home::start_alone(&[]).await? else {
         return Ok(());
     };
     home.put(KEY, OBJECT_BYTES).await?;
     home.put("inline-shopping-list", 300).await?;
     for name in super::NAMES {
-        home.invite(name, "56MiB", &["--off-site"]).await?;
+        home.invite(name, super::SMALL, &["--off-site"]).await?;
     }
     let (before, started) = (home.traffic()?.0, Instant::now());
     home.admin().run(&["class", "update", "STANDARD", "--off-site"])?;

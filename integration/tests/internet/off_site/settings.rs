@@ -1,10 +1,10 @@
 //! Inviting friends, choosing what they hold, and running out of space.
 
-use super::{BUCKET, Home, MIB, NAMES, content};
+use super::{BUCKET, Home, MIB, NAMES, SMALL, content};
 use anyhow::ensure;
+use ullage_integration::cluster::EmulatedLink;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::Request;
-use ullage_integration::settle;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ordinary_vendor_becomes_a_friend_and_holds_only_covered_classes() -> anyhow::Result<()> {
@@ -51,8 +51,20 @@ async fn ordinary_vendor_becomes_a_friend_and_holds_only_covered_classes() -> an
         output.contains(": 1 object (") && output.contains("omits 1 object"),
         "{output}"
     );
-    let shown = admin.run(&["fat", "show", BUCKET, "photo"])?;
+    let photo = format!("{BUCKET}/photo");
+    let shown = admin.run(&["fat", "show", &photo])?;
     ensure!(shown.contains("off_site"), "{shown}");
+    // A storage proof covers only the local copies, so it needs no friend.
+    home.friends[0].daemon.freeze()?;
+    let proof = home
+        .store
+        .nodes
+        .directory()
+        .join("proof.json")
+        .to_string_lossy()
+        .into_owned();
+    admin.run(&["proof", &photo, "--out", &proof])?;
+    home.friends[0].daemon.resume()?;
 
     admin.run(&["class", "update", "STANDARD", "--off-site=false"])?;
     home.wait_for_status(|it| it.friends[0].stored_bytes == 0 && it.safe_until_ms.is_none())
@@ -63,11 +75,12 @@ async fn ordinary_vendor_becomes_a_friend_and_holds_only_covered_classes() -> an
 
 #[tokio::test(flavor = "multi_thread")]
 async fn full_friend_keeps_the_announced_state_until_the_operator_abandons_it() -> anyhow::Result<()> {
-    const LENGTH: u64 = 12 * MIB;
+    const LENGTH: u64 = 32 * MIB;
     let Some(mut home) = Home::start_alone(&[]).await? else {
         return Ok(());
     };
-    home.invite(NAMES[0], "24MiB", &["--off-site"]).await?;
+    home.link = EmulatedLink::mbit(200, 200, 5);
+    home.invite(NAMES[0], SMALL, &["--off-site"]).await?;
     let admin = home.admin();
     admin.run(&["class", "update", "STANDARD", "--off-site"])?;
     admin.run(&["deletion-delay", "set", "0"])?;
@@ -81,12 +94,12 @@ async fn full_friend_keeps_the_announced_state_until_the_operator_abandons_it() 
         "{blocked:?}"
     );
     let output = admin.run(&["off-site", "check", "--samples=1"])?;
-    ensure!(output.contains("1 object (12"), "{output}");
+    ensure!(output.contains("1 object (32"), "{output}");
 
     ensure!(!admin.output(&["off-site", "abandon"])?.status.success());
     admin.run(&["off-site", "abandon", "--yes"])?;
     home.wait_until_safe().await?;
     let output = admin.run(&["off-site", "check", "--samples=1"])?;
-    ensure!(output.contains("1 object (16"), "{output}");
+    ensure!(output.contains("1 object (36"), "{output}");
     Ok(())
 }

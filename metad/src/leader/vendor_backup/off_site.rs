@@ -2,7 +2,7 @@
 
 use super::{Catalog, FileChain, HolderCopy, State};
 use ullage_model::cluster_time::WallTime;
-use ullage_model::fat::off_site::{Moment, OffSiteRow};
+use ullage_model::fat::off_site::{Moment, OffSiteRow, PointState};
 
 #[derive(Debug, Default)]
 pub(crate) struct OffSiteFiles {
@@ -72,13 +72,16 @@ impl State {
         };
         let files = &mut self.off_site;
         (files.is_enabled, files.is_sent) = (row.is_enabled(), is_sent);
-        files.point = row.point.and_then(|point| {
-            let mut target = target(point.at)?;
-            if let Some(last) = target.chain.logs.last_mut() {
-                last.bytes = point.last_file_bytes;
-            }
-            Some(target)
-        });
+        files.point = row
+            .point
+            .filter(|point| point.state != PointState::Abandoned)
+            .and_then(|point| {
+                let mut target = target(point.at)?;
+                if let Some(last) = target.chain.logs.last_mut() {
+                    last.bytes = point.last_file_bytes;
+                }
+                Some(target)
+            });
         // A complete chain is not read again, because a friend could never catch up with a growing file.
         let at = row.round.map(|round| round.at);
         files

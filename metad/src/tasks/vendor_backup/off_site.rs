@@ -1,7 +1,8 @@
 //! Begins and ends the rounds of the [off-site copy](ullage_model::fat::off_site), and tells the friends what they can restore.
 //!
 //! A restore has no FAT in which it could look up the point. Each friend therefore gets a *point file*, whose authenticated name has
-//! the point's index and time, once it has the metadata up to that index. A round ends when the first friend has stored that file.
+//! the point's index and time, once it has the metadata up to that index. A round ends when the first friend has stored that file,
+//! provided that all others know of that friend: a restore that begins with a stale friend then still waits for it.
 
 use super::{WriteError, Writer, key_set};
 use crate::backup::vendors::FileSealer;
@@ -29,7 +30,13 @@ impl Writer<'_> {
         let command = {
             let state = self.backup.lock();
             let chain = state.current_chain().filter(|chain| chain.has_keys(keys));
-            if let Some(point) = finished_round(&state) {
+            if let Some((friend, _)) = row
+                .newcomers
+                .iter()
+                .find(|(friend, since)| is_known(&state, **friend, **since))
+            {
+                OffSiteCommand::Introduce(*friend)
+            } else if let Some(point) = finished_round(&state, &row) {
                 OffSiteCommand::Finish(point)
             } else if row
                 .valid_point()
@@ -96,7 +103,13 @@ impl Writer<'_> {
                 is_current && self.is_superseded(name, friend.is_out_of_space)
             }
             _ if has_point && !is_current && !friend.is_out_of_space => false,
-            BackupKind::Point => !files.is_enabled || !is_current || friend.point != Some(**name),
+            BackupKind::Point => match friend.point.filter(|_| is_current) {
+                Some(current) => !files.is_enabled || current != **name,
+                // A friend that is full cannot store the replacement of a file that may be intact.
+                None => !files
+                    .targets()
+                    .any(|target| target.at.index == name.first_index && target.is_on(friend)),
+            },
             BackupKind::Full | BackupKind::Log => !files.needs(name.id),
         };
         // Point files sort last, and must go before the files that they stand for.
@@ -112,9 +125,24 @@ fn names(friend: &HolderCopy, target: &Target) -> bool {
             .is_some_and(|name| name.first_index == target.at.index)
 }
 
-fn finished_round(state: &State) -> Option<Point> {
+/// Whether no other friend names a state from before `newcomer` became a friend, at log index `since`.
+fn is_known(state: &State, newcomer: VendorId, since: u64) -> bool {
+    let knows = |friend: &HolderCopy| {
+        let has_none =
+            || friend.is_reachable() && friend.names.iter().all(|name| name.kind != BackupKind::Point);
+        friend.point.is_some_and(|name| name.first_index > since) || has_none()
+    };
+    state.friends().any(|(vendor, _)| vendor == newcomer)
+        && state
+            .friends()
+            .all(|(vendor, friend)| vendor == newcomer || knows(friend))
+}
+
+fn finished_round(state: &State, row: &OffSiteRow) -> Option<Point> {
     let round = state.off_site.round.as_ref().filter(|_| state.off_site.is_sent)?;
-    let (holder, _) = state.friends().find(|(_, friend)| names(friend, round))?;
+    let (holder, _) = state
+        .friends()
+        .find(|(vendor, friend)| names(friend, round) && !row.newcomers.contains_key(vendor))?;
     Some(Point {
         at: round.at,
         last_file_bytes: round.chain.end().bytes,

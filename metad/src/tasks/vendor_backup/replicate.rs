@@ -90,8 +90,10 @@ impl Writer<'_> {
     ) -> Result<bool, WriteError> {
         if transfer == Transfer::Background {
             self.list_if_changed(vendor).await?;
-            self.send_point(vendor).await?;
+            // If the point file does not fit, the cleanup makes space for the next attempt.
+            let sent = self.send_point(vendor).await;
             self.clean_holder(vendor).await?;
+            sent?;
         }
         let Some((row, mut offset)) = self.next_missing(vendor, transfer) else {
             return Ok(false);

@@ -62,12 +62,17 @@ pub fn run(
         .valid_point()
         .is_some_and(|point| point.at.index > index);
     let (mut totals, mut samples) = (Totals::default(), BTreeMap::new());
-    let mut check_extent = |name: &VersionKey, extent: &Extent| {
+    let mut check_extent = |name: &VersionKey, class: &str, extent: &Extent| {
         let mut verdict = Verdict::Restorable;
         for place in places(extent) {
             let chunk = chunks::require(restored, place)?;
             if !settings.covers(restored, &chunk.class)? {
-                return Ok(Verdict::Excluded);
+                // A chunk that objects of two classes share has only one of them.
+                return Ok(if settings.covers(restored, class)? {
+                    Verdict::Incomplete
+                } else {
+                    Verdict::Excluded
+                });
             }
             match chunks::get(live, place)? {
                 Some(now) if now.row.digest == chunk.row.digest && now.row.has_off_site_copy() => {
@@ -112,10 +117,10 @@ pub fn run(
         };
         let mut verdict = Verdict::Restorable;
         if let Some(extent) = object.content.extent() {
-            verdict = check_extent(&name, extent)?;
+            verdict = check_extent(&name, &object.class, extent)?;
         } else if let Content::Manifest(manifest) = object.content {
             locate::manifest_extents(restored, manifest, 0, |_, extent| {
-                verdict = verdict.max(check_extent(&name, extent)?);
+                verdict = verdict.max(check_extent(&name, &object.class, extent)?);
                 Ok(ControlFlow::Continue(()))
             })?;
         }

@@ -27,7 +27,7 @@ use crate::step::{LogPosition, ReadRows, Step, TransitionError};
 use crate::store::{Change, Column, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
 
 /// The name of [`lease_rule`]. No class can have it, because it contains a space.
@@ -42,6 +42,9 @@ pub struct OffSiteRow {
     pub classes: BTreeSet<String>,
     /// The friends that have not been removed. Their own rows have the role too, for the placement rules.
     pub friends: BTreeSet<VendorId>,
+    /// The friends that another friend's metadata may not list yet, each with the log index at which it became one. A restore waits
+    /// only for the friends that it knows of, so a round must not end at a newcomer alone.
+    pub newcomers: BTreeMap<VendorId, u64>,
     /// Bytes per second; `None` means unlimited.
     pub limit: Option<NonZeroU64>,
     /// A vendor became a friend while it had or expected ordinary copies. Other stores need not check their copies for that.
@@ -90,7 +93,7 @@ pub enum PointState {
     Valid,
     /// A friend has lost something that it may need.
     Withdrawn,
-    /// It lacks a class that was covered later, or belongs to the incarnation before a restore.
+    /// The covered classes have changed since, or it belongs to the incarnation before a restore.
     Outdated,
     /// The operator has released its deleted data, to make space at the friends.
     Abandoned,
@@ -125,13 +128,18 @@ pub enum OffSiteCommand {
     Finish(Point),
     /// No friend has the metadata of the point.
     Withdraw,
+    /// The metadata at every other friend lists this newcomer.
+    Introduce(VendorId),
 }
 
 impl OffSiteCommand {
     /// Whether the leader proposes it to record its progress, as opposed to the operator.
     #[must_use]
     pub fn is_progress(&self) -> bool {
-        matches!(self, Self::Begin { .. } | Self::Finish(_) | Self::Withdraw)
+        matches!(
+            self,
+            Self::Begin { .. } | Self::Finish(_) | Self::Withdraw | Self::Introduce(_)
+        )
     }
 }
 
@@ -166,6 +174,11 @@ impl OffSiteRow {
             || self.classes.contains(STANDARD)
                 && BUILT_IN.contains(&class)
                 && query::defined_class(rows, class)?.is_none())
+    }
+
+    fn remove_friend(&mut self, vendor: VendorId) {
+        self.friends.remove(&vendor);
+        self.newcomers.remove(&vendor);
     }
 
     /// Changes the state of a valid point.
@@ -284,6 +297,7 @@ pub(crate) fn decide(step: &mut Step<'_>, command: &OffSiteCommand) -> Result<Re
         })?,
         OffSiteCommand::Begin { .. } | OffSiteCommand::Finish(_) => {}
         OffSiteCommand::Withdraw => withdraw(step)?,
+        OffSiteCommand::Introduce(friend) => update(step, |row| row.newcomers.retain(|it, _| it != friend))?,
     }
     Ok(Reply::Done)
 }
@@ -304,10 +318,13 @@ pub(super) fn set_role(
     step.put(Column::Vendors, keys::vendor(vendor), &row);
     machines::refresh(step)?;
     plan::reevaluate_copies(step, vendor)?;
-    let spaces = query::spaces(step, vendor)?;
+    let (spaces, index) = (query::spaces(step, vendor)?, step.at.index);
     Ok(update(step, |row| {
-        row.friends.remove(&vendor);
-        row.friends.extend(is_off_site.then_some(vendor));
+        row.remove_friend(vendor);
+        if is_off_site {
+            row.friends.insert(vendor);
+            row.newcomers.insert(vendor, index);
+        }
         row.has_converted_vendors |= spaces.iter().any(|(_, space)| space.stored() + space.leased > 0);
         // A restore waits only for the friends that the restored state knows.
         row.round = None;
@@ -346,17 +363,21 @@ pub(super) fn on_class_defined(step: &mut Step<'_>, name: &str) -> Result<(), St
     Ok(())
 }
 
-/// Stops covering a class. Without any, there is no point to keep.
+/// Stops covering a class, whose copies the point needs. Without any class, there is no point to keep.
 pub(crate) fn forget_class(step: &mut Step<'_>, name: &str) -> Result<(), StoreError> {
     update(step, |row| {
-        if row.classes.remove(name) && !row.is_enabled() {
-            (row.round, row.point, row.behind_since) = (None, None, None);
+        if row.classes.remove(name) {
+            row.round = None;
+            row.invalidate(PointState::Outdated);
+        }
+        if !row.is_enabled() {
+            (row.point, row.behind_since) = (None, None);
         }
     })
 }
 
 pub(super) fn on_vendor_revoked(step: &mut Step<'_>, vendor: VendorId) -> Result<(), StoreError> {
-    update(step, |row| row.friends.retain(|friend| *friend != vendor))
+    update(step, |row| row.remove_friend(vendor))
 }
 
 pub(super) fn withdraw(step: &mut Step<'_>) -> Result<(), StoreError> {

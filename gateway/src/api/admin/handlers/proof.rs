@@ -139,7 +139,11 @@ fn span_of(span: LocatedSpan, key_digest: String, read: &mut BTreeMap<VendorId, 
             proof_span.chunk_length = row.plaintext_bytes;
             proof_span.digest = digest_to_hex(&row.digest);
             proof_span.stripe = row.stripe.as_deref().map(Stripe::of);
-            for copy in row.copies.iter().filter(|copy| copy.state != CopyState::Deleting) {
+            // A friend is slow or offline too often, and the proof's format has no place for its copy.
+            for copy in row
+                .local_copies()
+                .filter(|copy| copy.state != CopyState::Deleting)
+            {
                 let (name, contents) = (row.copy_id(copy), row.contents(copy));
                 proof_span.copies.push(Copy {
                     vendor: copy.vendor.0,
