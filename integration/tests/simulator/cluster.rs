@@ -21,6 +21,7 @@ use std::path::Path;
 use std::sync::Arc;
 use turmoil::Sim;
 use ullage_metad::node::Metad;
+use ullage_metad::raft::applied_position;
 use ullage_model::fat::query;
 use ullage_model::levels::REPAIR_LEVEL;
 use ullage_model::store::Read;
@@ -142,11 +143,11 @@ impl Hosts for ClusterScenario {
             self.check_damage_is_contained()?;
         }
         if let Some((_, metad)) = self.leading_metad().filter(|_| self.plan.shape == Shape::OffSite) {
-            let (index, state) = metad.applied();
+            let state = metad.rows();
+            let rows = state.snapshot();
+            let index = applied_position(&rows)?.index;
             let overstates = self.plan.defect == Some(Defect::AnnouncesUnsentData);
-            self.live_blobs
-                .borrow_mut()
-                .check(&state.snapshot(), index, overstates)?;
+            self.live_blobs.borrow_mut().check(&rows, index, overstates)?;
         }
         match self
             .plan

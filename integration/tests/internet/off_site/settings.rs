@@ -5,6 +5,7 @@ use anyhow::ensure;
 use ullage_integration::cluster::EmulatedLink;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::Request;
+use ullage_integration::{daemon, faults, settle};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ordinary_vendor_becomes_a_friend_and_holds_only_covered_classes() -> anyhow::Result<()> {
@@ -56,14 +57,10 @@ async fn ordinary_vendor_becomes_a_friend_and_holds_only_covered_classes() -> an
     ensure!(shown.contains("off_site"), "{shown}");
     // A storage proof covers only the local copies, so it needs no friend.
     home.friends[0].daemon.freeze()?;
-    let proof = home
-        .store
-        .nodes
-        .directory()
-        .join("proof.json")
-        .to_string_lossy()
-        .into_owned();
-    admin.run(&["proof", &photo, "--out", &proof])?;
+    let [proof, file] = ["proof.json", "photo"].map(|name| home.store.nodes.directory().join(name));
+    std::fs::write(&proof, admin.run(&["fat", "proof", &photo])?)?;
+    content("photo", MIB).write_file(&file)?;
+    faults::run(daemon::ullage(&[])?.arg("verify").arg(proof).arg(file))?;
     home.friends[0].daemon.resume()?;
 
     admin.run(&["class", "update", "STANDARD", "--off-site=false"])?;

@@ -99,14 +99,16 @@ impl Driver<'_, ClusterScenario> {
         self.store_canaries()?;
         self.wait_until_off_site()?;
         let began = self.run_random_faults()?;
-        if self
-            .plan
-            .events
-            .iter()
-            .any(|event| matches!(event.fault, Fault::DeviceLoss(_)))
+        // A lost device withdraws the announced time. Half of the other runs restore a time from before or during the faults.
+        if self.plan.seed % 4 >= 2
+            || self
+                .plan
+                .events
+                .iter()
+                .any(|event| matches!(event.fault, Fault::DeviceLoss(_)))
         {
-            // The time that was announced before has been withdrawn.
             self.wait_until_off_site()?;
+            self.run_for(self.plan.seed.wrapping_mul(1_700) % 15_000)?;
         }
         let announced = self
             .progress

@@ -60,6 +60,8 @@ impl Plan {
     /// Puts the friends behind NAT and slow links, and may take a device from one of them.
     fn add_friends(&mut self) {
         let mut random = sub_generator(self.seed, 9);
+        // With versions, the clients would outrun the links for ever. A log of a few KiB is purged before any round is backed up.
+        (self.versioned, self.log_bytes.1) = (false, self.log_bytes.1.max(4 << 20));
         self.connectivity.fill(Default::default());
         for friend in FRIENDS {
             self.connectivity[friend].outbound_only = true;
