@@ -82,7 +82,7 @@ impl Journal {
 
 fn write_tree(work: &Path, seed: u64, name: &str) -> anyhow::Result<()> {
     std::fs::create_dir_all(work.join("tree"))?;
-    let mut bytes = vec![0; 6 * MIB as usize];
+    let mut bytes = vec![0; 6 << 20];
     let mut hasher = blake3::Hasher::new();
     hasher
         .update(&seed.to_be_bytes())

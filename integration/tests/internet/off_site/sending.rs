@@ -4,6 +4,7 @@ use super::{BUCKET, Home, LINK, MIB, content};
 use anyhow::ensure;
 use std::path::Path;
 use std::time::{Duration, Instant};
+use ullage_admin_api::vendors::ListVendors;
 use ullage_integration::clients::repository;
 use ullage_integration::content::find;
 use ullage_integration::vendor_backup::wait_for_backup;
@@ -216,8 +217,31 @@ async fn friend_that_outlasts_the_timeout_for_vendors_causes_no_alarm_and_no_sec
         "{refused:?}"
     );
 
+    let vendors = home
+        .admin()
+        .call(&ListVendors {
+            device_paths: Some(false),
+        })
+        .await?;
+    let mut friends = vendors.iter().filter(|it| it.off_site);
+    ensure!(
+        friends.all(|it| it.lost_after_ms == Some(14 * 86_400_000)),
+        "{vendors:#?}"
+    );
+
+    // Neither carrying the disk elsewhere nor a new local layout changes the copy.
+    home.friends[absent].move_disk("carried")?;
     home.friends[absent].run(&[])?;
     home.wait_for_status(|it| it.friends[absent].online).await?;
+    home.admin().run(&[
+        "class",
+        "update",
+        "STANDARD",
+        "--data-shards=2",
+        "--parity-shards=2",
+    ])?;
+    home.admin().wait_until_converted(settle::deadline()).await?;
+    home.wait_until_safe().await?;
     home.admin().run(&["off-site", "check", "--samples=1"])?;
     let sent = home.traffic()?.0 - before;
     ensure!(sent < 3 * MIB, "{sent} bytes were sent again");

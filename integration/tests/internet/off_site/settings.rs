@@ -4,7 +4,6 @@ use super::{BUCKET, Home, MIB, NAMES, SMALL, content};
 use anyhow::ensure;
 use ullage_integration::cluster::EmulatedLink;
 use ullage_integration::http1::Body;
-use ullage_integration::s3::Request;
 use ullage_integration::{daemon, faults, settle};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -38,11 +37,12 @@ async fn ordinary_vendor_becomes_a_friend_and_holds_only_covered_classes() -> an
         "--zones=1",
     ])?;
     home.put("photo", MIB).await?;
-    let film = Request::object("PUT", BUCKET, "film").headers(&[("x-amz-storage-class", "FILMS")]);
+    let document = home.store.nodes.directory().join("films.yaml");
+    std::fs::write(&document, "buckets: [{name: films, storage_class: FILMS}]")?;
+    admin.run(&["apply", &document.to_string_lossy()])?;
     home.s3()
-        .send(&film, Body::Content(content("film", 2 * MIB)))
-        .await?
-        .expect(200)?;
+        .put("films", "film", Body::Content(content("film", 2 * MIB)))
+        .await?;
     admin.run(&["vendor", "set", NAMES[0], "--off-site"])?;
     home.wait_until_safe().await?;
     home.wait_for_status(|it| it.friends[0].stored_bytes < 2 * MIB)
@@ -98,5 +98,37 @@ async fn full_friend_keeps_the_announced_state_until_the_operator_abandons_it() 
     home.wait_until_safe().await?;
     let output = admin.run(&["off-site", "check", "--samples=1"])?;
     ensure!(output.contains("1 object (36"), "{output}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn drained_friend_hands_over_its_part_and_a_lost_one_is_replaced() -> anyhow::Result<()> {
+    let Some(mut home) = Home::start_alone(&[]).await? else {
+        return Ok(());
+    };
+    let admin = home.admin();
+    home.invite(NAMES[0], "1GiB", &["--off-site"]).await?;
+    admin.run(&["class", "update", "STANDARD", "--off-site"])?;
+    home.put("photo", MIB).await?;
+    home.wait_until_safe().await?;
+    home.invite(NAMES[1], "1GiB", &["--off-site"]).await?;
+    admin.run(&["vendor", "drain", NAMES[0]])?;
+    home.wait_for_status(|it| it.friends[0].stored_bytes == 0 && it.friends[1].stored_bytes > MIB)
+        .await?;
+    home.wait_until_safe().await?;
+    settle::until(settle::deadline(), async || {
+        admin.run(&["vendor", "remove", NAMES[0]])
+    })
+    .await?;
+    admin.run(&["off-site", "check"])?;
+
+    home.friends[1].daemon.kill()?;
+    admin.run(&["vendor", "remove", NAMES[1], "--force"])?;
+    let status = home.status().await?;
+    ensure!(status.safe_until_ms.is_none(), "{status:#?}");
+    home.invite("carl", "1GiB", &["--off-site"]).await?;
+    home.wait_until_safe().await?;
+    let output = admin.run(&["off-site", "check"])?;
+    ensure!(output.contains("1 sample chunk"), "{output}");
     Ok(())
 }

@@ -242,6 +242,9 @@ impl MovePlanner {
     }
 }
 
+/// What a friend must satisfy, and the obstacle if none does.
+type Condition<'a> = (&'a dyn Fn(&VendorView) -> bool, OffSiteObstacle);
+
 /// Returns the friends that could take `chunk`, starting with the one that has the most space.
 fn friends_for(
     inputs: &PlannerInputs<'_, impl Read>,
@@ -259,7 +262,7 @@ fn friends_for(
             .filter_map(|friend| inputs.vendors.get(*friend)),
     );
     let has_copy = |view: &VendorView| chunk.row.copies.iter().any(|copy| copy.vendor == view.row.vendor);
-    let conditions: [(&dyn Fn(&VendorView) -> bool, OffSiteObstacle); 5] = [
+    let conditions: [Condition<'_>; 5] = [
         (
             &|view| placement::check_price_and_region(&rule, &view.row).is_ok() && view.plan.drain.is_none(),
             OffSiteObstacle::NoFriend,
