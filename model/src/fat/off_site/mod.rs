@@ -377,7 +377,16 @@ pub(crate) fn forget_class(step: &mut Step<'_>, name: &str) -> Result<(), StoreE
 }
 
 pub(super) fn on_vendor_revoked(step: &mut Step<'_>, vendor: VendorId) -> Result<(), StoreError> {
-    update(step, |row| row.remove_friend(vendor))
+    let has_data = query::spaces(step, vendor)?
+        .iter()
+        .any(|(_, space)| space.used > 0);
+    update(step, |row| {
+        // The scan that finds the lost copies takes a while.
+        if has_data && row.friends.contains(&vendor) {
+            row.invalidate(PointState::Withdrawn);
+        }
+        row.remove_friend(vendor);
+    })
 }
 
 pub(super) fn withdraw(step: &mut Step<'_>) -> Result<(), StoreError> {
