@@ -286,6 +286,8 @@ export interface Class {
   min_availability: number | null;
   /** The name that S3 clients specify as the storage class. */
   name: string;
+  /** Its chunks get one more copy at a friend. Absent if false. */
+  off_site?: boolean;
   /** The number of parity shards. Absent for a replicated class. */
   parity_shards?: number | null;
   /** The minimum number of pieces into which a vendor splits a chunk. */
@@ -352,6 +354,8 @@ export interface ClassUpdate {
   max_price?: number | null;
   /** The minimum recent availability of a vendor, from 0 to 1. */
   min_availability?: Share | null;
+  /** Whether all old and new chunks get one more copy at a friend. `false` deletes those copies. */
+  off_site?: boolean | null;
   /** The number of parity shards of an erasure-coded class, at least 1. Requires `data_shards`. */
   parity_shards?: number | null;
   /** The minimum number of pieces into which a vendor splits a chunk. */
@@ -682,7 +686,7 @@ export interface FatChunk {
 export interface FatCopy {
   /** The class of the devices that store it. */
   device_class: string;
-  /** `whole` (the entire chunk), `data` or `parity` (a shard), or `superseded` (left from the layout before a conversion, and being deleted). */
+  /** `whole` (the entire chunk), `data` or `parity` (a shard), `off_site` (the entire chunk, at a friend), or `superseded` (left from the layout before a conversion, and being deleted). */
   kind: string;
   /** The ID of the lease under which it was written. */
   lease: Id;
@@ -782,6 +786,22 @@ export interface FindingSubject {
   name: string;
   /** The vendor's ID, for a vendor or a device. */
   vendor?: Id | null;
+}
+
+/** A vendor that holds part of the off-site copy. */
+export interface Friend {
+  /** The space that it offers. */
+  capacity_bytes: number;
+  /** The vendor's name. */
+  name: string;
+  /** Whether it is online. */
+  online: boolean;
+  /** When it last passed a storage audit, or null if it has not had one. */
+  proved_ms: number | null;
+  /** The space that its chunks occupy, including deleted ones that it still holds. */
+  stored_bytes: number;
+  /** The vendor's ID. */
+  vendor: Id;
 }
 
 /** A gateway's readiness for a rotation. */
@@ -1225,6 +1245,8 @@ export interface NewImport {
 export interface NewInvitation {
   /** The token's TTL in milliseconds. */
   life_ms?: Quantity | null;
+  /** Makes the vendor a friend, which holds only the off-site copy. */
+  off_site?: boolean;
   /** The owner to assign to the vendor. */
   owner?: string | null;
   /** Puts the vendor on probation until it has passed this many audits. */
@@ -1365,6 +1387,74 @@ export interface ObjectPage {
   next?: string | null;
   /** The versions on this page. */
   objects: ListedObject[];
+}
+
+/** The status of the off-site copy. Times are in milliseconds since 1970. */
+export interface OffSite {
+  /** For how long changes have been waiting, in milliseconds. */
+  behind_ms: number;
+  /** The storage classes that are kept off-site. */
+  classes: string[];
+  /** The vendors that hold the copy. */
+  friends: Friend[];
+  /** The rate limit for chunks, or null for no limit. */
+  limit_bytes_per_second: number | null;
+  /** The bytes of metadata that the current leader has sent to friends. They include objects that are stored inline. */
+  metadata_sent_bytes: number;
+  /** Why the copy does not advance, or null. */
+  obstacle: string | null;
+  /** The announced time: the friends can restore the state of this time. Null while there is no complete copy. */
+  safe_until_ms: number | null;
+  /** The status in one sentence. */
+  summary: string;
+  /** Their size. */
+  waiting_bytes: number;
+  /** The chunks that have yet to be sent. */
+  waiting_chunks: number;
+}
+
+/** The progress or result of a check. Each version of an object counts. */
+export interface OffSiteCheck {
+  /** Their size. */
+  bytes: number;
+  /** Whether the check has ended. */
+  done: boolean;
+  /** The objects that a restore would not return, because their class is not kept off-site. */
+  excluded_objects: number;
+  /** The bytes of the full metadata backup that have been read. Present only while the metadata is being restored. */
+  metadata_bytes?: number | null;
+  /** The number of samples that have been read. */
+  next: number;
+  /** The objects that a restore would return. */
+  objects: number;
+  /** What this step has found to be wrong. The check has passed only if no step returned a problem. */
+  problems: string[];
+  /** The number of samples that the check reads. */
+  samples: number;
+  /** The time of the restored state, in milliseconds since 1970. */
+  time_ms: number;
+}
+
+/** One step of a check. */
+export interface OffSiteCheckStep {
+  /** 0 at first, and then the value from the last response. */
+  next: number;
+  /** The most chunks to read, up to 10,000. */
+  samples: number;
+  /** A random number that identifies the check, and chooses its samples. */
+  seed: number;
+}
+
+/** A new rate limit. */
+export interface OffSiteLimit {
+  /** A rate such as `8Mbit/s`, or `none`. */
+  limit: string;
+}
+
+/** A vendor's role. */
+export interface OffSiteRole {
+  /** Whether the vendor holds only the off-site copy. */
+  off_site: boolean;
 }
 
 /** A gateway or vendor that runs an older release, or whose release is unknown. */
@@ -1552,6 +1642,8 @@ export interface RepairOverview {
   leaving?: string[];
   /** The moves since the current leader was elected, by reason. */
   moves: MoveTotals[];
+  /** The off-site copy. Absent in a store that has neither a friend nor an off-site class. */
+  off_site?: OffSite | null;
   /** The age of the oldest under-replicated chunk, in milliseconds. */
   oldest_ms: number | null;
   /** The usable space and the failures that the store survives. Absent in a store without `--disk`. */
@@ -1955,6 +2047,8 @@ export interface Status {
   moves?: MoveTotals[];
   /** The ID of the metadata node that responded. */
   node: string;
+  /** The off-site copy. Absent in a store that has neither a friend nor an off-site class. */
+  off_site?: OffSite | null;
   /** The age of the oldest under-replicated chunk, in milliseconds. */
   oldest_ms?: number | null;
   /** The notification and replication queues. Absent if there are no targets. */
@@ -2138,6 +2232,8 @@ export interface Vendor {
   machine?: string | null;
   /** The vendor's name. */
   name: string;
+  /** It holds only the off-site copy. Absent if false. */
+  off_site?: boolean;
   /** Its owner. */
   owner: string;
   /** Whether the operator assigned `owner`. Otherwise it is the vendor's own claim, which placement ignores. */
@@ -2717,6 +2813,24 @@ export interface Routes {
   "DELETE /v1/metad/{node}": {
     response: Members;
   };
+  /** Returns up to what time everything is off-site, what is waiting, and the friends */
+  "GET /v1/off-site": {
+    response: OffSite;
+  };
+  /** Gives up the announced time, so that the friends can delete the data that only it needs */
+  "POST /v1/off-site/abandon": {
+    response: OffSite;
+  };
+  /** Runs one step of a check that the off-site copy restores */
+  "POST /v1/off-site/check": {
+    body: OffSiteCheckStep;
+    response: OffSiteCheck;
+  };
+  /** Limits the rate at which chunks are sent to friends */
+  "PUT /v1/off-site/limit": {
+    body: OffSiteLimit;
+    response: OffSite;
+  };
   /** Returns the OpenAPI document of this gateway's release */
   "GET /v1/openapi.json": {
     response: unknown;
@@ -2947,6 +3061,11 @@ export interface Routes {
   "POST /v1/vendors/{vendor}/maintenance": {
     body?: VendorPlanOptions;
     response: VendorPlanStatus;
+  };
+  /** Makes a vendor a friend, or an ordinary vendor again */
+  "PUT /v1/vendors/{vendor}/off-site": {
+    body: OffSiteRole;
+    response: OffSite;
   };
   /** Assigns a vendor's owner, or withdraws the assignment */
   "POST /v1/vendors/{vendor}/owner": {
