@@ -64,6 +64,8 @@ pub struct Friend {
     pub name: String,
     /// Whether it is online.
     pub online: bool,
+    /// Whether its part is being moved to other friends.
+    pub draining: bool,
     /// The space that its chunks occupy, including deleted ones that it still holds.
     pub stored_bytes: u64,
     /// The space that it offers.
@@ -145,6 +147,7 @@ impl From<Option<OffSiteStatus>> for OffSite {
             vendor: friend.vendor.0,
             name: friend.name,
             online: friend.is_online,
+            draining: friend.is_draining,
             stored_bytes: friend.stored_bytes,
             capacity_bytes: friend.capacity_bytes,
             proved_ms: friend.proved.map(|time| time.0),
@@ -171,15 +174,16 @@ fn summary(status: &OffSiteStatus) -> String {
     }
     let promise = match (status.safe_until, status.row.point.map(|point| point.state)) {
         (Some(time), _) => format!("everything up to {} is off-site", to_the_second(time.0)),
-        (None, Some(PointState::Withdrawn)) => "the copy is damaged, and is being repaired".to_owned(),
+        (None, Some(PointState::Withdrawn)) => "the copy is damaged".to_owned(),
         (None, _) => "the copy is not complete yet".to_owned(),
     };
     let waiting = match status.row.waiting_bytes {
-        0 => "no data".to_owned(),
-        bytes => format_bytes(bytes),
+        0 if status.safe_until.is_none() => String::new(),
+        0 => "; no data is waiting".to_owned(),
+        bytes => format!("; {} is waiting", format_bytes(bytes)),
     };
     let obstacle = status.obstacle.map(|obstacle| format!("; {obstacle}"));
-    format!("{promise}; {waiting} is waiting{}", obstacle.unwrap_or_default())
+    format!("{promise}{waiting}{}", obstacle.unwrap_or_default())
 }
 
 /// Formats a time like `2015-10-21T07:28:00Z`.
@@ -197,7 +201,7 @@ impl OffSite {
         let holders = self.friends.iter().filter(|friend| friend.stored_bytes > 0);
         let proof = match holders.map(|friend| friend.proved_ms).min() {
             Some(Some(oldest)) => format!(
-                "; each has proved since {} that it holds its part",
+                "; all have passed a storage audit, the oldest at {}",
                 to_the_second(oldest)
             ),
             Some(None) => "; not all have had a storage audit yet".to_owned(),

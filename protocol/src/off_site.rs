@@ -25,6 +25,7 @@ pub struct FriendStatus {
     pub vendor: VendorId,
     pub name: String,
     pub is_online: bool,
+    pub is_draining: bool,
     /// Including deleted data that it still holds.
     pub stored_bytes: u64,
     pub capacity_bytes: u64,
@@ -35,7 +36,7 @@ pub struct FriendStatus {
 /// Why the copy does not advance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum OffSiteObstacle {
-    #[error("no friend is eligible")]
+    #[error("no friend can take the data")]
     NoFriend,
     #[error("the friends are full")]
     NoSpace,
@@ -45,7 +46,7 @@ pub enum OffSiteObstacle {
     OldRelease,
     #[error("a friend must first delete its damaged copies, or give up its ordinary ones")]
     Replacing,
-    #[error("some chunks cannot be read from the local disks")]
+    #[error("some chunks are lost, or their disks are offline")]
     Unreadable,
     #[error("recent transfers failed")]
     Failed,

@@ -225,14 +225,22 @@ pub(super) async fn invite(client: &Client, invitation: &Invitation, out: Printe
     }
     let token = response.typed.token;
     ensure!(!token.is_empty(), "the gateway's response contains no token");
-    eprintln!(
-        "This token admits one vendor and can be used once. Save it on the vendor in a file that only \
+    if invitation.off_site {
+        eprintln!(
+            "Send your friend this command, which works once. The friend replaces DIRECTORY, and keeps it running:\n"
+        );
+        eprintln!("    ullage vendor join {token} DIRECTORY\n\nThe token alone, for a script:\n");
+        println!("{token}");
+    } else {
+        eprintln!(
+            "This token admits one vendor and can be used once. Save it on the vendor in a file that only \
          the agent can read,\nand set `join_token_file` in the agent's settings (or --join-token-file) \
          to that file.\n"
-    );
-    println!("{token}");
-    eprintln!("\nOr send this command to the owner of the disk, who then needs no settings file:\n");
-    eprintln!("    ullage vendor join {token} DIRECTORY");
+        );
+        println!("{token}");
+        eprintln!("\nOr send this command to the owner of the disk, who then needs no settings file:\n");
+        eprintln!("    ullage vendor join {token} DIRECTORY");
+    }
     if !response.typed.addresses.is_empty() {
         let addresses = response.typed.addresses.join(", ");
         eprintln!("\nYour firewall must allow TCP connections from the vendor to {addresses}.");

@@ -101,7 +101,14 @@ fn paragraphs(status: &OffSite, out: Printer) -> Vec<String> {
         &status.friends,
         &[
             ("FRIEND", |it| it.name.cell()),
-            ("STATE", |it| if it.online { "online" } else { "offline" }.cell()),
+            ("STATE", |it| {
+                match (it.online, it.draining) {
+                    (false, _) => "offline",
+                    (true, true) => "draining",
+                    (true, false) => "online",
+                }
+                .cell()
+            }),
             ("STORED", |it| Cell::bytes(it.stored_bytes)),
             ("CAPACITY", |it| Cell::bytes(it.capacity_bytes)),
             ("LAST PROOF", |it| it.proved_ms.map(to_the_second).cell()),

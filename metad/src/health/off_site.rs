@@ -31,6 +31,7 @@ pub(crate) fn status(leadership: &Leadership, rows: &impl Read) -> Result<Option
         friends.push(FriendStatus {
             vendor: friend.vendor,
             is_online: friend.state == VendorState::Healthy,
+            is_draining: query::vendor_plan(rows, friend.vendor)?.drain.is_some(),
             stored_bytes: spaces.iter().map(|(_, space)| space.stored()).sum(),
             capacity_bytes: spaces.iter().map(|(_, space)| space.capacity).sum(),
             proved: off_site::last_proof(rows, friend.vendor)?,
@@ -103,8 +104,8 @@ fn withdrawn(status: &OffSiteStatus) -> Option<Finding> {
         Code::OffSiteDamaged,
         Subject::Cluster,
         "a friend has lost part of the off-site copy, so it can no longer restore everything",
-        "The missing data is sent again automatically. Keep the friends online, and have them check their disks. \
-         `ullage admin off-site status` shows the progress.",
+        "Whatever your own disks still have is sent again automatically, and `ullage admin off-site status` shows the progress. Keep \
+         the friends online, and have them check their disks. If objects are lost here too, the copy is complete once they are deleted.",
     ))
 }
 

@@ -162,6 +162,10 @@ pub(super) async fn prepare(
                 "ignoring restore_until: this node already has data. To return to that time, stop all metadata nodes and add \
                  --restore-in-place. If the restore is done, remove the restore settings"
             ),
+            None if from.source.vendors().is_some_and(|it| it.off_site.is_some()) => tracing::warn!(
+                "ignoring --restore-from off-site: this node already has a store. If the restore is done, remove the flag. If you \
+                 still want to restore, start the node with a new data directory and empty disks"
+            ),
             None => tracing::info!(
                 backup = %from.source,
                 "ignoring restore_from: this node already has data"

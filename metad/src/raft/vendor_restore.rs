@@ -496,10 +496,13 @@ impl Restoring<'_> {
             newest_seen: Some((founded, if plan.steps.is_cut { u64::MAX } else { index })),
             ..RestoreOrigin::default()
         };
-        let is_off_site = self.vendors.off_site.is_some();
+        let friends = self
+            .vendors
+            .off_site
+            .map(|_| BTreeSet::from_iter(catalog.complete.iter().copied()));
         run_blocking(self.states.blocks(), move || {
-            if is_off_site {
-                let changes = off_site::declare_site_lost(seed.rows(), replayed.header.log_index)?;
+            if let Some(present) = friends {
+                let changes = off_site::declare_site_lost(seed.rows(), replayed.header.log_index, &present)?;
                 backup_log::write(seed.rows(), changes)?;
             }
             restore::finish(&from, seed, &replayed, origin, newest_founded)

@@ -6,7 +6,8 @@
 //! a move or a backup is waiting, and while a vendor reports a device below `keep_free`. Only that vendor's
 //! copies are erased, so a small or dishonest vendor cannot shorten the history that others keep.
 //!
-//! A drain moves retained copies after all others. If it makes no progress with them, they are erased instead.
+//! A drain moves retained copies after all others. If it makes no progress with them, they are erased instead. The same holds
+//! for the rebuild of a replaced disk, which could otherwise not end until the delay has passed.
 
 use super::{Task, TaskAction, TaskContext};
 use crate::error::Error;
@@ -16,9 +17,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::command::Command;
-use ullage_model::fat::query;
 use ullage_model::fat::retained::{self, RetainedCommand, accounts, erasing};
-use ullage_model::fat::rows::{DeviceState, SpaceRow, VendorRow, VendorState};
+use ullage_model::fat::rows::{DeviceState, SpaceRow, VendorPlan, VendorRow, VendorState};
+use ullage_model::fat::{query, replacement};
 use ullage_model::ids::{AccountId, VendorId};
 use ullage_model::store::Read;
 
@@ -153,7 +154,7 @@ impl SpaceReclaimer {
             }
             let mut is_emptied = row.state == VendorState::Revoked;
             if spaces.iter().all(|(_, space)| space.used == 0)
-                && query::vendor_plan(rows, vendor)?.drain.is_some()
+                && is_being_emptied(rows, vendor, &query::vendor_plan(rows, vendor)?)?
             {
                 let unchanged = drains.get(&vendor).filter(|(bytes, _)| *bytes == retained);
                 let since = unchanged.map_or(now, |(_, since)| *since);
@@ -228,7 +229,8 @@ fn candidates(
     };
     let mut found = Vec::new();
     for view in &roster.vendors.all {
-        let is_leaving = view.plan.drain.is_some() || view.row.state == VendorState::Revoked;
+        let is_leaving =
+            is_being_emptied(rows, view.row.vendor, &view.plan)? || view.row.state == VendorState::Revoked;
         let needs_space = |(device_class, space): &(String, SpaceRow)| {
             space.retained > 0 && (is_leaving || shortfall(&view.row, device_class, space) > 0)
         };
@@ -237,6 +239,10 @@ fn candidates(
         }
     }
     Ok(found)
+}
+
+fn is_being_emptied(rows: &impl Read, vendor: VendorId, plan: &VendorPlan) -> Result<bool, Error> {
+    Ok(plan.drain.is_some() || plan.declared_lost && replacement::is_marked(rows, vendor)?)
 }
 
 /// Returns how much of the headroom will still be missing when the pending deletions are done.

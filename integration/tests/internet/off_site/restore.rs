@@ -227,12 +227,21 @@ async fn restore_without_a_lost_friend_returns_the_rest_and_reports_the_loss() -
     })
     .await?;
     println!("{}", home.admin().run(&["status"])?);
-    ensure!(!home.admin().status()?.healthy);
-    home.admin().run(&["vendor", "remove", NAMES[1], "--force"])?;
     home.store.wait_for_finding(0, "data_lost").await?;
+    ensure!(home.status().await?.safe_until_ms.is_none());
     let lost = home.admin().run(&["fat", "lost"])?;
     ensure!(lost.contains("lost") && !lost.contains("kept"), "{lost}");
-    Ok(())
+
+    // The deleted objects stay on the lost disks for a day, which must not keep the restore from ending.
+    home.admin().run(&["vendor", "remove", NAMES[1], "--force"])?;
+    home.admin().run(&["fat", "delete-lost", "--yes", "--force"])?;
+    settle::until(settle::deadline(), async || {
+        home.admin().run(&["vendor", "delete-quarantined", "--yes"])
+    })
+    .await?;
+    home.admin().wait_until_healthy(settle::deadline()).await?;
+    home.store.wait_for_no_finding(0, "disk_draining").await?;
+    home.wait_until_safe().await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]

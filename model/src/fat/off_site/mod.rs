@@ -408,9 +408,13 @@ pub(super) fn on_restore(step: &mut Step<'_>) -> Result<(), StoreError> {
     })
 }
 
-/// Returns the changes that declare all vendors except the friends lost, in a state that was restored from the off-site copy.
+/// Returns the changes that declare all vendors except the friends that are `present` lost, in a state that was restored from the off-site copy.
 /// Reads then go to the friends at once. A vendor that has survived counts again as soon as it returns.
-pub fn declare_site_lost(rows: &dyn Read, index: u64) -> Result<Vec<Change>, StoreError> {
+pub fn declare_site_lost(
+    rows: &dyn Read,
+    index: u64,
+    present: &BTreeSet<VendorId>,
+) -> Result<Vec<Change>, StoreError> {
     let at = LogPosition {
         index,
         cluster_time: query::cluster_time(rows)?,
@@ -418,7 +422,7 @@ pub fn declare_site_lost(rows: &dyn Read, index: u64) -> Result<Vec<Change>, Sto
     let mut step = Step::new(rows, at, super::member::supported_level(rows)?);
     for row in query::vendor_rows(rows)? {
         if row.state != VendorState::Revoked
-            && !row.characteristics.is_off_site()
+            && !(row.characteristics.is_off_site() && present.contains(&row.vendor))
             && let Err(error) = plan::declare_lost_now(&mut step, row.vendor)
         {
             return Err(match error {

@@ -65,7 +65,7 @@ async fn check_losses_are_final(call: &Call, is_forced: bool) -> Result<()> {
     }
     match find(&MAY_RETURN) {
         Some(finding) if !is_forced => Err(AdminError::conflict(format!(
-            "lost objects may become readable again: {}. Bring it back or remove it. `--force` deletes the objects anyway",
+            "lost objects may become readable again: {}. Bring it back if you can. If it is gone for good, add `--force`",
             finding.cause
         ))),
         _ => Ok(()),
