@@ -483,10 +483,11 @@ fn detects_a_rolled_back_first_server_that_stops_the_intact_majority() {
             && plan.stray.is_none()
     });
     let has_stopped = |machine| output.contains(&format!("{}: {STOPPED_AS_LEADER}", Host::Machine(machine)));
+    // Whether a client reads from the stale server first depends on the timing.
+    let is_detected =
+        output.contains("an intact store has stopped") || output.contains("is not linearizable");
     assert!(
-        output.contains("an intact store has stopped")
-            && has_stopped(0)
-            && (has_stopped(1) || has_stopped(2)),
+        is_detected && has_stopped(0) && (has_stopped(1) || has_stopped(2)),
         "{output}"
     );
 }
