@@ -234,11 +234,13 @@ async fn restore_without_a_lost_friend_returns_the_rest_and_reports_the_loss() -
 
     // The deleted objects stay on the lost disks for a day, which must not keep the restore from ending.
     home.admin().run(&["vendor", "remove", NAMES[1], "--force"])?;
-    home.admin().run(&["fat", "delete-lost", "--yes", "--force"])?;
-    settle::until(settle::deadline(), async || {
-        home.admin().run(&["vendor", "delete-quarantined", "--yes"])
-    })
-    .await?;
+    // Both commands are refused while the chunks are being counted.
+    for command in [
+        &["fat", "delete-lost", "--yes", "--force"][..],
+        &["vendor", "delete-quarantined", "--yes"],
+    ] {
+        settle::until(settle::deadline(), async || home.admin().run(command)).await?;
+    }
     home.admin().wait_until_healthy(settle::deadline()).await?;
     home.store.wait_for_no_finding(0, "disk_draining").await?;
     home.wait_until_safe().await.map(drop)
