@@ -381,7 +381,7 @@ tests:
       - {series: 'ullage_metad_off_site_stored_bytes{vendor="anna",instance="a"}', values: '5x90'}
       - {series: 'ullage_metad_vendor_state{vendor="anna",state="dead",instance="a"}', values: '1x90'}
       - {series: 'ullage_metad_vendor_expected_back{vendor="anna",instance="a"}', values: '1x90'}
-      - {series: 'ullage_health_finding{code="vendor_offline",severity="warning",instance="a"}', values: '0x29 1x60'}
+      - {series: 'ullage_health_finding{code="vendor_offline",severity="warning",instance="a"}', values: '0x29 1x30 0x30'}
       - {series: 'ullage_metad_capacity_bytes{vendor="anna",instance="a"}', values: '1000x90'}
       - {series: 'ullage_metad_room_bytes{vendor="anna",state="free",instance="a"}', values: '995x90'}
       - {series: 'ullage_metad_capacity_bytes{vendor="disk",instance="a"}', values: '100x90'}
@@ -393,6 +393,7 @@ tests:
         eval_time: 55m
         exp_samples:
           - {labels: '{alertname="UllageHealthFinding", severity="warning"}', value: 1}
+      - {expr: *firing, eval_time: 75m, exp_samples: []}
   # A device is missing.
   - interval: 1m
     input_series:
