@@ -73,7 +73,8 @@ fn commands_in(page: &str) -> Vec<String> {
     for (index, part) in page.split("```").enumerate() {
         if index % 2 == 1 {
             commands.extend(
-                part.lines()
+                part.replace("\\\n", " ")
+                    .lines()
                     .map(|line| line.trim_start().trim_start_matches("$ ").to_owned()),
             );
             continue;
@@ -89,7 +90,7 @@ fn commands_in(page: &str) -> Vec<String> {
     let without_shell_syntax = |command: &String| {
         let command = join_quoted_words(command);
         let words = command.split_whitespace();
-        let words = words.take_while(|word| !["#", "|", ">", "&&"].contains(word));
+        let words = words.take_while(|word| !["#", "|", ">", "&&", "<<'EOF'"].contains(word));
         let words = words.map(|word| {
             word.trim_matches(['[', ']', '\'', '"', '…'])
                 .trim_end_matches("...")
