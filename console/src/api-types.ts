@@ -792,6 +792,8 @@ export interface FindingSubject {
 export interface Friend {
   /** The space that it offers. */
   capacity_bytes: number;
+  /** Whether its part is being moved to other friends. */
+  draining: boolean;
   /** The vendor's name. */
   name: string;
   /** Whether it is online. */

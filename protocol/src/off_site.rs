@@ -4,8 +4,8 @@ use crate::recovery::Preparation;
 use serde::{Deserialize, Serialize};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::off_site::OffSiteRow;
-use ullage_model::fat::off_site::check::{Sample, Totals};
 use ullage_model::ids::VendorId;
+use ullage_model::namespace::off_site_check::{Sample, Totals};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OffSiteStatus {

@@ -69,7 +69,7 @@ pub(super) const LAYOUTS: &[Layout] = &[
     },
     Layout {
         commands: &["ullage vendor join", "ullage vendor run"],
-        common: "capacity keep-free name upload-rate download-rate monthly-traffic",
+        common: "capacity keep-free name upload-rate download-rate monthly-traffic cluster-address",
         groups: &[SERVICE, VENDOR],
     },
     Layout {
@@ -84,7 +84,7 @@ pub(super) const LAYOUTS: &[Layout] = &[
     },
     Layout {
         commands: &["ullage admin class set", "ullage admin class update"],
-        common: "copies data-shards parity-shards write-quorum zones device-class clear",
+        common: "copies data-shards parity-shards write-quorum zones device-class off-site clear",
         groups: &[CLASS],
     },
     Layout {

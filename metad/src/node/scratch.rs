@@ -4,7 +4,7 @@ use crate::store::Seed;
 use std::sync::Arc;
 use tokio::time::Instant;
 use ullage_model::cluster_time::WallTime;
-use ullage_model::fat::off_site::check::{Sample, Totals};
+use ullage_model::namespace::off_site_check::{Sample, Totals};
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::recovery::Preparation;
 

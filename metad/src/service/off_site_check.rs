@@ -9,7 +9,7 @@ use crate::node::scratch::{ScratchState, Wanted};
 use crate::raft::Replayed;
 use futures::future::BoxFuture;
 use std::sync::Arc;
-use ullage_model::fat::off_site::check::{self, SAMPLES_MAX};
+use ullage_model::namespace::off_site_check::{self, SAMPLES_MAX};
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::off_site::{CheckRequest, CheckResponse};
 
@@ -90,7 +90,7 @@ impl Metad {
         };
         let index = replayed.header.log_index;
         let live = self.reads.linearizable().await?;
-        let work = move || check::run((restored.rows(), index), &live.snapshot(), seed, samples);
+        let work = move || off_site_check::run((restored.rows(), index), &live.snapshot(), seed, samples);
         let checked = self.run_blocking(work).await?.map_err(unavailable)?;
         if index < point.at.index {
             leadership.backup.update(|state| state.needs_verification = true);

@@ -20,7 +20,9 @@ use crate::fat::rows::{
 use crate::fat::site::Site;
 use crate::fat::space::{Holder, SpaceBatch};
 use crate::fat::trust::Limits;
-use crate::fat::{conversion, history, keys, machines, off_site, placement, query, retained, stripes};
+use crate::fat::{
+    conversion, history, keys, machines, off_site, off_site_queue, placement, query, retained, stripes,
+};
 use crate::ids::VendorId;
 use crate::levels::REPAIR_LEVEL;
 use crate::planted::{Defect, is_planted};
@@ -82,7 +84,7 @@ pub(crate) fn write(
         conversion::update_queue(step, place, chunk.unconverted, is_unconverted)?;
         chunk.unconverted = is_unconverted;
         super::margin::update(step, &mut chunk)?;
-        off_site::queue::on_write(step, place, &chunk)?;
+        off_site_queue::on_write(step, place, &chunk)?;
     }
     step.put(Column::Chunks, keys::chunk(place.blob, place.index), &chunk);
     Ok(())
@@ -377,7 +379,7 @@ pub(crate) fn trim_surplus(
     mut chunk: StoredChunk,
     instead_of: Option<VendorId>,
 ) -> Result<(), StoreError> {
-    let mut vendors = off_site::queue::surplus(step, &chunk, instead_of)?;
+    let mut vendors = off_site_queue::surplus(step, &chunk, instead_of)?;
     if let Some(class) = query::class(step, &chunk.class)? {
         vendors.extend(surplus(step, &class, &chunk.row, instead_of)?.unwrap_or_default());
     }

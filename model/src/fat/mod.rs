@@ -75,6 +75,7 @@ pub mod move_controls;
 pub mod moves;
 pub mod names;
 pub mod off_site;
+pub mod off_site_queue;
 pub mod offline;
 pub mod placement;
 pub mod placement_scan;

@@ -55,6 +55,7 @@ pub mod locate;
 pub mod lock;
 pub mod lookup;
 pub mod objects;
+pub mod off_site_check;
 pub mod outbox;
 pub mod parts;
 pub mod query;

@@ -4,11 +4,11 @@ use crate::check;
 use std::num::NonZeroU64;
 use ullage_model::cluster_time::{ClusterTime, WallTime};
 use ullage_model::command::Command;
-use ullage_model::fat::off_site::check::Totals;
-use ullage_model::fat::off_site::queue::OffSiteEntry;
 use ullage_model::fat::off_site::{Moment, OffSiteCommand, OffSiteRow, Point, PointState, ProofRow, Round};
+use ullage_model::fat::off_site_queue::OffSiteEntry;
 use ullage_model::fat::rows::{InviteRow, Terms};
 use ullage_model::ids::{Digest, VendorId};
+use ullage_model::namespace::off_site_check::Totals;
 use ullage_protocol::off_site::{CheckRequest, CheckResponse};
 
 const DATE: WallTime = WallTime(1_800_000_000_000);

@@ -8,7 +8,7 @@ use crate::fat::rows::{
     ChunkCounts, ChunkLocation, CopyRow, CopyState, Health, MoveRecord, PlacementScanRow, Selection,
     UnhealthyRow, VendorPlan,
 };
-use crate::fat::{adopt, chunks, keys, off_site, placement_scan, salvage};
+use crate::fat::{adopt, chunks, keys, off_site_queue, placement_scan, salvage};
 use crate::ids::{ChunkId, CopyId, Digest, Epoch, VendorId};
 use crate::levels::ERASURE_LEVEL;
 use crate::limits::{COPIES_PER_BATCH, LIST_SCAN_ROWS_MAX, LOCATE_PAGE_CHUNKS};
@@ -202,7 +202,7 @@ fn without_off_site_copy(
     limit: usize,
 ) -> Result<(Vec<UnderReplicatedChunk>, Option<UnderReplicatedCursor>), StoreError> {
     let mut found = Vec::new();
-    for (place, _) in off_site::queue::page(rows, after.map(|after| after.place), limit)? {
+    for (place, _) in off_site_queue::page(rows, after.map(|after| after.place), limit)? {
         let chunk = chunks::require(rows, place)?.row.off_site_contents().chunk;
         found.push(UnderReplicatedChunk { place, chunk });
     }

@@ -13,7 +13,7 @@ use crate::fat::garbage::{self, Referrers};
 use crate::fat::query::{self, DeletionPermit};
 use crate::fat::rows::{ChunkLocation, CopyRow, CopyState};
 use crate::fat::space::SpaceBatch;
-use crate::fat::{chunks, off_site};
+use crate::fat::{chunks, off_site, off_site_queue};
 use crate::ids::{AccountId, VendorId};
 use crate::limits::CHUNKS_PER_SCAN_STEP;
 use crate::rejection::ChunkReason;
@@ -227,7 +227,7 @@ fn erase(
         }
         return Ok(chunks::put(step, place, chunk)?);
     }
-    off_site::queue::on_erase(step, place, &chunk)?;
+    off_site_queue::on_erase(step, place, &chunk)?;
     step.put(
         Column::Blobs,
         keys::blob(place.blob),

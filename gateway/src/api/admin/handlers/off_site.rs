@@ -9,7 +9,7 @@ use ullage_admin_api::off_site::{
     AbandonOffSitePoint, CheckOffSite, GetOffSite, OffSite, OffSiteCheck, SetOffSiteLimit, SetOffSiteRole,
 };
 use ullage_model::fat::off_site::OffSiteCommand;
-use ullage_model::fat::off_site::check::SAMPLES_MAX;
+use ullage_model::namespace::off_site_check::SAMPLES_MAX;
 use ullage_model::units::count;
 use ullage_protocol::off_site::{CheckRequest, CheckResponse};
 use ullage_protocol::recovery::Preparation;

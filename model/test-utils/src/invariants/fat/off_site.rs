@@ -2,7 +2,8 @@
 
 use super::{CheckResult, Chunks, ensure};
 use std::collections::BTreeMap;
-use ullage_model::fat::off_site::{self, OffSiteRow, Round, queue};
+use ullage_model::fat::off_site::{self, OffSiteRow, Round};
+use ullage_model::fat::off_site_queue as queue;
 use ullage_model::fat::{chunks, query};
 use ullage_model::store::Read;
 

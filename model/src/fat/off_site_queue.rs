@@ -4,8 +4,8 @@
 //! was live when the running round began. If such a chunk can no longer be read, the round is cancelled, and the next one does not
 //! need it. A client therefore never waits for space that only the round would keep.
 
-use super::{Moment, OffSiteRow, get, rule_for, update};
 use crate::codec::versioned;
+use crate::fat::off_site::{Moment, OffSiteRow, get, lease_rule, rule_for, update, withdraw};
 use crate::fat::rows::{ChunkLocation, CopyRow, CopyState, StoredChunk, VendorRow};
 use crate::fat::{chunks, keys, placement, placement_scan, query};
 use crate::ids::VendorId;
@@ -93,7 +93,7 @@ pub fn surplus(
 
 /// A copy that is damaged because its device is missing may return with it.
 fn is_replaceable(rows: &dyn Read, copy: &CopyRow) -> Result<bool, StoreError> {
-    let has_device = |row: VendorRow| placement::has_devices_for(&super::lease_rule(), &row);
+    let has_device = |row: VendorRow| placement::has_devices_for(&lease_rule(), &row);
     Ok(copy.state == CopyState::Damaged && query::vendor(rows, copy.vendor)?.is_some_and(has_device))
 }
 
@@ -143,7 +143,7 @@ pub(crate) fn on_write(
         } else if has_copies {
             entry = Some(OffSiteEntry::Missing { since: 0 });
             if state.point.is_some_and(|point| was_live(chunk, point.at)) {
-                super::withdraw(step)?;
+                withdraw(step)?;
             }
         }
     } else if has_copies {

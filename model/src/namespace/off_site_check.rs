@@ -3,8 +3,8 @@
 //! The restored state does not list the copies that were sent after its point. A real restore finds them by digest when the friends
 //! offer them, and the check finds them in the live FAT.
 
-use crate::fat::chunks;
 use crate::fat::rows::{ChunkLocation, ChunkRow};
+use crate::fat::{chunks, off_site};
 use crate::ids::Digest;
 use crate::namespace::keys::{self, VersionKey};
 use crate::namespace::rows::{BlobStorage, BucketRow, Content, Extent, VersionEntry, WrappedKey};
@@ -56,9 +56,9 @@ pub fn run(
     seed: u64,
     wanted: u32,
 ) -> Result<(Totals, Vec<Sample>), StoreError> {
-    let settings = super::get(restored)?;
+    let settings = off_site::get(restored)?;
     // The store may have freed deleted data if a later point has replaced this one meanwhile.
-    let is_replaced = super::get(live)?
+    let is_replaced = off_site::get(live)?
         .valid_point()
         .is_some_and(|point| point.at.index > index);
     let (mut totals, mut samples) = (Totals::default(), BTreeMap::new());

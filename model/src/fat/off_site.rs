@@ -1,16 +1,13 @@
 //! The off-site copy: one more whole copy of each chunk of the *covered* classes, on vendors that hold nothing else (*friends*).
 //! docs/internals/decisions/off-site.md has the reasons.
 //!
-//! Writes never wait for it. A chunk that lacks the copy enters the [`queue`], and the leader sends it later. Since the metadata
+//! Writes never wait for it. A chunk that lacks the copy enters the [queue](super::off_site_queue), and the leader sends it later. Since the metadata
 //! is always ahead of these copies, the promise to the operator advances in *rounds*. A round fixes a log index, and ends when every
 //! chunk that was live at that index, and the metadata up to it, is at the friends. The index then becomes the *point*, which a
 //! restore returns to. Data that was deleted after the point is retained until a later round has ended.
 //!
 //! If a copy that the point may need is lost, the point is *withdrawn*. It never becomes valid again, but the next round includes the
 //! repair. Until then it still retains its data, so that a restore returns as much as possible.
-
-pub mod check;
-pub mod queue;
 
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::codec::versioned;
@@ -434,7 +431,7 @@ pub fn declare_site_lost(
     Ok(step.into_changes())
 }
 
-fn update(step: &mut Step<'_>, change: impl FnOnce(&mut OffSiteRow)) -> Result<(), StoreError> {
+pub(super) fn update(step: &mut Step<'_>, change: impl FnOnce(&mut OffSiteRow)) -> Result<(), StoreError> {
     let before = get(step)?;
     let mut row = before.clone();
     change(&mut row);
