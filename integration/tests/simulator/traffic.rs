@@ -45,7 +45,7 @@ const STRIPE_BYTES_MIN: u64 = 128 << 10;
 pub const CANARY_BYTES: u64 = 65_000;
 const FIRST_CANARY: Value = 1 << 40;
 /// How long a client waits for a response.
-const TIMEOUT: Duration = Duration::from_secs(25);
+pub const TIMEOUT: Duration = Duration::from_secs(25);
 /// The user that all clients act as.
 pub const ROOT: Actor = Actor {
     user: ROOT_USER,

@@ -8,7 +8,7 @@
 //!
 //! Digests cover only closed leases, because new copies can arrive under an open lease at any time. For open
 //! leases, the vendor only checks that the copies in the FAT exist. The comparison stops while a device is
-//! offline, because its copies are not known to be lost.
+//! offline, because its copies are not known to be lost. The copies on the other devices are still offered then.
 
 use super::offering::{OFFER_BATCH, Offers};
 use super::quarantine::{Quarantine, QuarantineTotals};
@@ -187,6 +187,10 @@ impl Comparer {
         findings.totals.epoch = self.membership.incarnation().epoch;
         findings.totals.searched = *self.quarantine.search.borrow();
         if !self.compare_all(&mut summary, Some(&mut findings)).await? {
+            if self.is_awaited() && self.membership.is_ready() {
+                findings.complete = self.earlier_copies_on_present_devices().await?;
+                self.offer_complete(&mut findings).await;
+            }
             return Ok(None);
         }
         self.offer_complete(&mut findings).await;
@@ -267,6 +271,30 @@ impl Comparer {
             Err(error) => {
                 findings.totals.searched = None;
                 tracing::warn!(%error, "cannot offer quarantined copies");
+            }
+        }
+    }
+
+    /// Returns the complete copies from before a restore, whether or not the FAT lists them. They may be the only ones of their chunks,
+    /// which must not stay unreadable because another device of this vendor is gone.
+    async fn earlier_copies_on_present_devices(&self) -> Result<BTreeSet<CopyId>, AgentError> {
+        let gone = self.storage.gone_devices().await?;
+        let is_usable = |entry: &&CopyEntry| {
+            self.quarantine.applies_to(entry.copy)
+                && entry.is_complete()
+                && entry.tombstones.is_empty()
+                && entry
+                    .pieces
+                    .iter()
+                    .all(|(_, piece)| !gone.contains(&piece.device))
+        };
+        let (mut found, mut after) = (BTreeSet::new(), None);
+        loop {
+            let page = self.storage.list(after, PAGE).await?;
+            found.extend(page.iter().filter(is_usable).map(|entry| entry.copy));
+            after = page.last().filter(|_| page.len() == PAGE).map(|entry| entry.copy);
+            if after.is_none() {
+                return Ok(found);
             }
         }
     }

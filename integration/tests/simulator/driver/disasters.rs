@@ -5,8 +5,8 @@ use crate::cluster::ClusterScenario;
 use crate::plan::recovery::{Disaster, OWN};
 use crate::plan::{Defect, Event, Fault, Host, METADS};
 use crate::progress::{Milestone, Phase};
-use crate::traffic::fresh_large_value;
 use crate::traffic::operator::{Job, Objects, PREFIX};
+use crate::traffic::{TIMEOUT, fresh_large_value};
 use crate::{expected, monitor, system_clock};
 use anyhow::{Context, ensure};
 use std::cmp::Reverse;
@@ -137,6 +137,8 @@ impl Driver<'_, ClusterScenario> {
             "announced {announced:?}, restored {:?}",
             origin(&self.scenario)
         ));
+        // A read that began before the loss enters the history only when it ends.
+        self.run_for(u64::try_from(TIMEOUT.as_millis())?)?;
         self.history
             .allow_loss(announced.since(wall_time(0)) * 1000, destroyed);
         self.check_recovery(began)?;
