@@ -99,14 +99,13 @@ impl Driver<'_, ClusterScenario> {
         self.store_canaries()?;
         self.wait_until_off_site()?;
         let began = self.run_random_faults()?;
+        let has_lost_device = self
+            .plan
+            .events
+            .iter()
+            .any(|event| matches!(event.fault, Fault::DeviceLoss(_)));
         // A lost device withdraws the announced time. Half of the other runs restore a time from before or during the faults.
-        if self.plan.seed % 4 >= 2
-            || self
-                .plan
-                .events
-                .iter()
-                .any(|event| matches!(event.fault, Fault::DeviceLoss(_)))
-        {
+        if self.plan.seed % 4 >= 2 || has_lost_device {
             self.wait_until_off_site()?;
             self.run_for(self.plan.seed.wrapping_mul(1_700) % 15_000)?;
         }
@@ -142,7 +141,10 @@ impl Driver<'_, ClusterScenario> {
         self.history
             .allow_loss(announced.since(wall_time(0)) * 1000, destroyed);
         self.check_recovery(began)?;
-        self.wait_until_off_site()?;
+        // A missing device can keep the restore's check open until the operator acts, and nothing is sent before that ends.
+        if !has_lost_device {
+            self.wait_until_off_site()?;
+        }
         ensure!(
             self.scenario.live_blobs.borrow().confirmed > 0,
             "no chunk was checked"
