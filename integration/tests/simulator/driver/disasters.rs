@@ -13,7 +13,7 @@ use std::cmp::Reverse;
 use ullage_metad::backup::vendors::{AbsentFriends, FromVendors};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::restore::{self, RestoreOrigin};
-use ullage_model::fat::{query, retained};
+use ullage_model::fat::{off_site, query, retained};
 
 /// The number of objects that a mistake affects.
 const OBJECTS: usize = 20;
@@ -141,14 +141,21 @@ impl Driver<'_, ClusterScenario> {
         self.history
             .allow_loss(announced.since(wall_time(0)) * 1000, destroyed);
         self.check_recovery(began)?;
-        // A missing device can keep the restore's check open until the operator acts, and nothing is sent before that ends.
-        if !has_lost_device {
-            self.wait_until_off_site()?;
-        }
         ensure!(
             self.scenario.live_blobs.borrow().confirmed > 0,
             "no chunk was checked"
         );
+        let (_, leader) = self.scenario.leading_metad().context("there is no leader")?;
+        // A missing device can keep the restore's check open until the operator acts. Nothing may be announced meanwhile.
+        if has_lost_device && restore::needs_check(&**leader.rows())? {
+            let point = off_site::get(&**leader.rows())?.valid_point();
+            ensure!(
+                point.is_none(),
+                "{point:?} is announced before the check has ended"
+            );
+            return Ok(());
+        }
+        self.wait_until_off_site()?;
         self.retry(|scenario| scenario.check_healed())
     }
 
