@@ -86,7 +86,7 @@ test("a user who may list only one folder opens it by name, and sees which actio
       await follow(page, "homes");
       await see(page, "Access denied");
       await follow(page, "Settings");
-      await see(page, /You do not have permission to view these settings: ([^,]+, ){9}Website/);
+      await see(page, /You do not have permission to view these settings: ([^,]+, ){10}Website/);
       assert.deepEqual(await page.locator("main h2").allTextContents(), ["Empty or delete"]);
       await checkAppearance(page, "settings-denied");
     },
