@@ -174,6 +174,15 @@ impl History {
         }
     }
 
+    /// Requires a restore to have undone the operations that were invoked after `restored` and completed before `destroyed`.
+    pub fn expect_loss(&self, restored: u64, destroyed: u64) {
+        for operation in self.record().keys.values_mut().flatten() {
+            if operation.invoked > restored && operation.completed < destroyed {
+                operation.action = Action::NoOp;
+            }
+        }
+    }
+
     /// Discards the reads and failed preconditions that have completed since `instant`.
     pub fn discard_reads_since(&self, instant: u64) {
         for operation in self.record().keys.values_mut().flatten() {

@@ -138,6 +138,9 @@ impl Driver<'_, ClusterScenario> {
         ));
         // A read that began before the loss enters the history only when it ends.
         self.run_for(u64::try_from(TIMEOUT.as_millis())?)?;
+        let restored = origin(&self.scenario).map_or(wall_time(self.now()), |origin| origin.time);
+        self.history
+            .expect_loss((restored.since(wall_time(0)) + LAG_MS_MAX) * 1000, destroyed);
         self.history
             .allow_loss(announced.since(wall_time(0)) * 1000, destroyed);
         self.check_recovery(began)?;
