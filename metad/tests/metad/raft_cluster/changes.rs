@@ -4,7 +4,7 @@ use super::node::{Node, TIMEOUT, World, eventually, free_address, leader};
 use crate::loopback::addresses;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use ullage_metad::Error;
 use ullage_metad::store::{Step, Steps};
 use ullage_protocol::members::{MembersReply, MembersRequest};
@@ -103,20 +103,21 @@ fn removed_leader_steps_down_and_the_others_continue() {
 #[test]
 fn next_leader_completes_an_interrupted_membership_change() {
     let world = World::default();
-    let slow = Arc::new(AtomicBool::new(false));
-    let hook = Arc::clone(&slow);
-    let steps = Steps::hooked(move |step| {
-        if step == Step::LogSync && hook.load(Ordering::SeqCst) {
-            std::thread::sleep(Duration::from_millis(300));
-        }
-        Ok(())
-    });
+    let held: Vec<Arc<AtomicBool>> = (0..3).map(|_| Arc::default()).collect();
+    let hold_syncs = |is_held: Arc<AtomicBool>| {
+        Steps::hooked(move |step| {
+            let deadline = Instant::now() + TIMEOUT;
+            while step == Step::LogSync && is_held.load(Ordering::SeqCst) && Instant::now() < deadline {
+                std::thread::sleep(Duration::from_millis(10));
+            }
+            Ok(())
+        })
+    };
     let peers = addresses(3);
     let mut nodes: Vec<Node> = (0..3)
         .map(|number| {
-            world
-                .try_start(number, &peers[number], &peers, steps.clone())
-                .unwrap()
+            let steps = hold_syncs(Arc::clone(&held[number]));
+            world.try_start(number, &peers[number], &peers, steps).unwrap()
         })
         .collect();
     for node in &nodes {
@@ -124,23 +125,36 @@ fn next_leader_completes_an_interrupted_membership_change() {
     }
     let newcomer = world.start(3, &free_address(), &peers);
     newcomer.ready();
+    eventually("all nodes know three voters and one learner", || {
+        nodes.iter().all(|node| {
+            let members = node.group.members();
+            !members.joint && voters(&members).len() == 3 && members.members.len() == 4
+        })
+    });
     let leader_index = leader(&nodes);
     nodes[leader_index].put_with_retry("before", "x");
     let removed = nodes[(leader_index + 1) % 3].id();
-    // Slow syncs prevent the change from being committed before the leader is killed.
-    slow.store(true, Ordering::SeqCst);
+    // While neither follower syncs, the old configuration has no majority to commit the change.
+    let followers = [1, 2].map(|offset| (leader_index + offset) % 3);
+    for index in followers {
+        held[index].store(true, Ordering::SeqCst);
+    }
     let group = Arc::clone(&nodes[leader_index].group);
     let request = MembersRequest::Add {
         address: newcomer.address.clone(),
         replaces: Some(removed),
     };
-    drop(nodes[leader_index].spawn(async move { group.change_members(request, TIMEOUT).await }));
-    let follower = &nodes[(leader_index + 2) % 3];
+    let mut change = nodes[leader_index].spawn(async move { group.change_members(request, TIMEOUT).await });
     eventually("a follower has the joint configuration", || {
-        follower.group.members().joint
+        if change.is_finished() {
+            panic!("the change has ended: {:?}", nodes[leader_index].run(&mut change));
+        }
+        followers.iter().any(|index| nodes[*index].group.members().joint)
     });
     nodes.remove(leader_index).kill();
-    slow.store(false, Ordering::SeqCst);
+    for index in followers {
+        held[index].store(false, Ordering::SeqCst);
+    }
     nodes.push(newcomer);
     // The node that is being removed must keep running. Without it, the old configuration has no majority to
     // complete the change.
