@@ -36,7 +36,7 @@ pub struct OperatorState {
     pub read: Objects,
     /// Of the last recovery that ran to its end.
     pub report: Report,
-    /// The status with the latest time so far.
+    /// The status with the latest time so far that several holders have.
     pub backup: Option<VendorBackupStatus>,
     /// The time up to which everything is off-site, in the latest status.
     pub announced: Option<WallTime>,
@@ -56,7 +56,9 @@ pub async fn watch_backup(store: Store, progress: Progress) {
         {
             let mut state = progress.operator();
             state.announced = status.off_site.and_then(|it| it.safe_until);
-            if backup.time > state.confirmed() {
+            // While only one holder works, the backup advances on it alone, and does not survive that holder's loss.
+            let holders = backup.holders.iter().filter(|holder| holder.is_current).count();
+            if holders > 1 && backup.time > state.confirmed() {
                 state.backup = Some(backup);
             }
         }
