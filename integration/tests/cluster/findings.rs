@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
-use ullage_integration::admin_json::{Admin, Finding};
+use ullage_integration::admin_json::{Admin, Finding, Reservation};
 use ullage_integration::clients::skip;
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
@@ -326,6 +326,56 @@ async fn write_waits_for_the_last_space_if_a_killed_gateway_has_leased_it() -> a
     // This client does not retry.
     cluster.s3(0).put(BUCKET, "second", Body::Content(small)).await?;
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reservation_waits_for_the_space_that_a_killed_gateway_has_leased() -> anyhow::Result<()> {
+    let small = content("reservation_waits_for_the_space");
+    let mut plan = Plan {
+        gateways: 2,
+        ..plan(1, 2).without_deletion_delay()
+    };
+    for agent in &mut plan.agents {
+        (agent.devices, agent.device_capacity) = (1, 400 << 20);
+    }
+    let mut cluster = Cluster::start(plan).await?;
+    let admin = cluster.admin(0);
+    cluster.s3(0).create_bucket(BUCKET).await?;
+    let reserve = |mib: u64| {
+        admin.output(&[
+            "--json",
+            "reserve",
+            "create",
+            "--size",
+            &format!("{mib}MiB"),
+            "--for",
+            "1h",
+        ])
+    };
+    // This finds nearly the largest reservation that fits.
+    let mut size_mib = 400;
+    let largest = loop {
+        let output = reserve(size_mib)?;
+        if output.status.success() {
+            break serde_json::from_slice::<Reservation>(&output.stdout)?;
+        }
+        size_mib = size_mib.checked_sub(8).context("no reservation fits")?;
+    };
+    admin.run(&["reserve", "return", &largest.reservation])?;
+    cluster.s3(1).put(BUCKET, "first", Body::Content(small)).await?;
+    cluster.gateways[1].kill()?;
+    admin.wait_until_healthy(TIMEOUT).await?;
+
+    let mut waits = 0;
+    loop {
+        let output = reserve(size_mib - 8)?;
+        let error = String::from_utf8_lossy(&output.stderr);
+        if output.status.success() {
+            return Ok(());
+        }
+        waits += 1;
+        ensure!(waits < 10 && error.contains("leases that end soon"), "{error}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

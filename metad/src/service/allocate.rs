@@ -26,7 +26,7 @@ use ullage_model::fat::choice::{
 use ullage_model::fat::rows::{LeaseRow, LeaseState, LeaseVendorRow, VendorRow, VendorState};
 use ullage_model::fat::shortage::Shortage;
 use ullage_model::fat::{placement, query, reservation, retained};
-use ullage_model::ids::{LeaseId, ReservationId, UserId};
+use ullage_model::ids::{LeaseId, ReservationId, SessionId, UserId};
 use ullage_model::levels::REPAIR_LEVEL;
 use ullage_model::limits::{LEASE_MS, SESSION_MS};
 use ullage_model::rejection::Rejection;
@@ -44,6 +44,8 @@ const RECALL_TIMEOUT: Duration = Duration::from_millis(2_500);
 const RECALL_POLL: Duration = Duration::from_millis(50);
 /// A gateway renews its session three times per TTL, so after this long it has missed a renewal.
 const RENEWAL_OVERDUE: Duration = Duration::from_millis(SESSION_MS / 2);
+pub(super) const LEASES_END_SOON: &str = "the remaining space is in leases that end soon; try again";
+pub(super) const STILL_ERASING: &str = "vendors are still erasing deleted data to free space; try again";
 
 /// A request for space, and the reservation that it draws from.
 #[derive(Clone, Copy, Debug)]
@@ -186,14 +188,10 @@ impl Metad {
                         .reclaim_for(leadership, space_request.request, &shortage)
                         .map_err(unavailable)? =>
                     {
-                        MetadError::Unavailable(
-                            "vendors are still erasing deleted data to free space; try again".to_owned(),
-                        )
+                        MetadError::Unavailable(STILL_ERASING.to_owned())
                     }
                     None if self.awaits_leases(leadership, space_request.request, &recalled)? => {
-                        MetadError::Unavailable(
-                            "the remaining space is in leases that end soon; try again".to_owned(),
-                        )
+                        MetadError::Unavailable(LEASES_END_SOON.to_owned())
                     }
                     None => self.shortage_error(&shortage),
                 });
@@ -201,22 +199,31 @@ impl Metad {
         }
     }
 
-    /// Returns whether `request` can be met once the closing leases, and those of unresponsive gateways, have ended. A gateway
-    /// shows that it is alive by renewing its session after the recall.
+    /// Returns whether `request` can be met once the leases that are ending have ended.
     fn awaits_leases(
         &self,
         leadership: &Leadership,
         request: &AllocateRequest,
         recalled: &RecallProgress,
     ) -> Result<bool, MetadError> {
-        let is_ending = |lease: &LeaseRow| {
-            let contact = leadership.renewals.last_contact(lease.session);
-            let is_unresponsive = Some(contact + RECALL_TIMEOUT) < recalled.deadline
-                || self.clock().now().since(contact) > RENEWAL_OVERDUE;
-            lease.state == LeaseState::Closing || is_unresponsive && lease.session != request.session
-        };
+        let is_ending = |lease: &LeaseRow| self.is_ending(leadership, lease, request.session, recalled);
         let load = |vendor| leadership.load_of(vendor);
         closing_helps(&self.stale().snapshot(), &choice(request), &load, &is_ending).map_err(unavailable)
+    }
+
+    /// Returns whether `lease` is closing, or belongs to an unresponsive gateway other than the `caller`. A gateway shows that it is
+    /// alive by renewing its session after the recall.
+    pub(super) fn is_ending(
+        &self,
+        leadership: &Leadership,
+        lease: &LeaseRow,
+        caller: SessionId,
+        recalled: &RecallProgress,
+    ) -> bool {
+        let contact = leadership.renewals.last_contact(lease.session);
+        let is_unresponsive = Some(contact + RECALL_TIMEOUT) < recalled.deadline
+            || self.clock().now().since(contact) > RENEWAL_OVERDUE;
+        lease.state == LeaseState::Closing || is_unresponsive && lease.session != caller
     }
 
     /// Returns whether erasing deleted data may satisfy `request`, and has retained space reclaimed if so.

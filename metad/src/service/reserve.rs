@@ -7,7 +7,7 @@
 //! space may be held by leases that will be returned, so a retry can succeed. Its vendors may be offline or
 //! short of space. Otherwise the reservation is used up.
 
-use super::allocate::{RecallProgress, choice};
+use super::allocate::{LEASES_END_SOON, RecallProgress, STILL_ERASING, choice};
 use super::unavailable;
 use crate::leader::leadership::Leadership;
 use crate::node::Metad;
@@ -32,7 +32,7 @@ impl Metad {
     ///
     /// # Errors
     /// [`MetadError::NoSpace`] if the vendors that the class allows still lack the space after leases were
-    /// recalled. `Unavailable` if the copies that they are erasing may free enough.
+    /// recalled. `Unavailable` if the copies that they are erasing, or the leases that are ending, may free enough.
     pub async fn reserve(&self, request: ReserveRequest) -> Result<SubmitReply, MetadError> {
         self.admit_data()?;
         let leadership = self.leading().await?;
@@ -48,14 +48,31 @@ impl Metad {
                 .wait_for_space(&leadership, &mut recalled, recallable)
                 .await?
             {
-                return Err(match self.may_fit_after_erasing(&leadership, &request.new)? {
-                    true => MetadError::Unavailable(
-                        "vendors are still erasing deleted data to free space; try again".to_owned(),
-                    ),
-                    false => short,
+                return Err(if self.may_fit_after_erasing(&leadership, &request.new)? {
+                    MetadError::Unavailable(STILL_ERASING.to_owned())
+                } else if self.may_fit_after_leases_end(&leadership, &request, &recalled)? {
+                    MetadError::Unavailable(LEASES_END_SOON.to_owned())
+                } else {
+                    short
                 });
             }
         }
+    }
+
+    /// This estimate is optimistic, but only until those leases have ended.
+    fn may_fit_after_leases_end(
+        &self,
+        leadership: &Leadership,
+        request: &ReserveRequest,
+        recalled: &RecallProgress,
+    ) -> Result<bool, MetadError> {
+        let state = self.stale();
+        let rows = state.snapshot();
+        let mut leases = query::leases(&rows).map_err(unavailable)?.into_iter();
+        Ok(
+            leases.any(|(lease, _)| self.is_ending(leadership, &lease, request.session, recalled))
+                && choose(&rows, leadership, &request.new, true)?.2.shortfall == 0,
+        )
     }
 
     /// Retained space counts as free, except while it is being erased. This estimate is optimistic, but only until the vendors
