@@ -3,7 +3,7 @@
 use super::Inputs;
 use crate::backup::format_time;
 use ullage_model::cluster_time::WallTime;
-use ullage_model::fat::restore;
+use ullage_model::fat::{off_site, query, restore};
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::store::{Read, StoreError};
 
@@ -17,9 +17,12 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         format_time(restored.origin.time),
         newer.name,
     );
+    let is_off_site = off_site::get(inputs.rows)?.restored_index == Some(restored.origin.index)
+        && query::vendor(inputs.rows, newer.vendor)?.is_some_and(|row| row.characteristics.is_off_site());
+    let source = if is_off_site { "off-site" } else { "vendors" };
     let next_step = format!(
         "To get the later writes back, and lose the ones since the restore, stop all metadata nodes and start them with \
-         `--restore-in-place --restore-from vendors --restore-until {}`. \
+         `--restore-in-place --restore-from {source} --restore-until {}`. \
          To keep the current state, run `ullage admin vendor delete-quarantined --yes`.",
         format_time(WallTime(restored.founded).minus(1))
     );

@@ -129,7 +129,7 @@ impl Metad {
         let catalog = Catalog::new(exchange, keys, &inventories);
         let plan = match until {
             Some(until) => catalog.plan(self.cluster(), founded, until).await?,
-            None => catalog.plan_off_site(self.cluster())?.1,
+            None => catalog.plan_off_site(self.cluster(), WallTime::MAX)?.1,
         };
         self.group.replay_vendor_backup(&plan, purpose, progress).await
     }

@@ -359,7 +359,7 @@ impl Restoring<'_> {
     async fn is_confirmed(&self, catalog: &Catalog, candidate: &Candidate) -> Result<bool, RestoreError> {
         let reached = &candidate.replayed.header;
         if self.vendors.off_site.is_some() {
-            let (founded, plan) = catalog.plan_off_site(catalog.cluster()?)?;
+            let (founded, plan) = catalog.plan_off_site(catalog.cluster()?, self.until())?;
             return Ok((founded, plan.steps.last_index()) == (reached.founded_ms, reached.log_index));
         }
         let (cluster, founded) = self.choose(catalog).await?;
@@ -374,7 +374,7 @@ impl Restoring<'_> {
     async fn replay(&self, catalog: &Catalog) -> Result<Candidate, RestoreError> {
         let cluster = catalog.cluster()?;
         let plan = match self.vendors.off_site {
-            Some(_) => catalog.plan_off_site(cluster)?.1,
+            Some(_) => catalog.plan_off_site(cluster, self.until())?.1,
             None => {
                 catalog
                     .plan(cluster, self.choose(catalog).await?.1, self.until())
@@ -490,10 +490,12 @@ impl Restoring<'_> {
             );
         }
         let (founded, index) = positions.into_iter().fold(reached, Ord::max);
+        // A removed friend may have been taken for the only one, so an off-site restore must notice a vendor that knows more.
+        let is_deliberate = plan.steps.is_cut && self.vendors.off_site.is_none();
         let origin = RestoreOrigin {
             unasked,
             // The highest index records that everything later was left out on purpose.
-            newest_seen: Some((founded, if plan.steps.is_cut { u64::MAX } else { index })),
+            newest_seen: Some((founded, if is_deliberate { u64::MAX } else { index })),
             ..RestoreOrigin::default()
         };
         let friends = self

@@ -379,7 +379,7 @@ pub(crate) fn trim_surplus(
     mut chunk: StoredChunk,
     instead_of: Option<VendorId>,
 ) -> Result<(), StoreError> {
-    let mut vendors = off_site_queue::surplus(step, &chunk, instead_of)?;
+    let mut vendors = off_site_queue::surplus(step, place, &chunk, instead_of)?;
     if let Some(class) = query::class(step, &chunk.class)? {
         vendors.extend(surplus(step, &class, &chunk.row, instead_of)?.unwrap_or_default());
     }

@@ -402,6 +402,13 @@ pub fn off_site_entry(place: ChunkLocation) -> Bytes {
     [OFF_SITE_QUEUE, &chunk(place.blob, place.index)].concat().into()
 }
 
+/// `Column::Blobs`: `W`, the chunk's key, and then a class that could not take over the shared chunk. Without a class, it is the prefix
+/// of all such rows.
+#[must_use]
+pub fn wanted_class(place: ChunkLocation, class: &str) -> Bytes {
+    join(&[b"W", &chunk(place.blob, place.index), class.as_bytes()])
+}
+
 /// `Column::Vendors`: `O`, then the id of a friend that has passed an audit.
 #[must_use]
 pub fn off_site_proof(vendor: VendorId) -> Bytes {

@@ -13,7 +13,7 @@ use crate::cluster_time::{ClusterTime, WallTime};
 use crate::codec::versioned;
 use crate::fat::class::BUILT_IN;
 use crate::fat::cluster::STANDARD;
-use crate::fat::rows::{ClassRow, InviteRow, PlacementConstraints, StoredChunk, VendorState};
+use crate::fat::rows::{ChunkLocation, ClassRow, InviteRow, PlacementConstraints, StoredChunk, VendorState};
 use crate::fat::{keys, ledger, machines, placement_scan, plan, query, retained, vendor, vendor_backup};
 use crate::ids::{Digest, VendorId};
 use crate::levels::OFF_SITE_LEVEL;
@@ -21,7 +21,7 @@ use crate::limits::CHUNK_BYTES_MAX;
 use crate::rejection::{Rejection, VendorReason, check_level};
 use crate::reply::Reply;
 use crate::step::{LogPosition, ReadRows, Step, TransitionError};
-use crate::store::{Change, Column, Read, StoreError};
+use crate::store::{Change, Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,6 +55,10 @@ pub struct OffSiteRow {
     pub behind_since: Option<ClusterTime>,
     pub round: Option<Round>,
     pub point: Option<Point>,
+    /// The number of [`keys::wanted_class`] rows. Most stores have none, and need not look for them.
+    pub wanted_classes: u64,
+    /// The log index of the point that the last restore from the friends returned to.
+    pub restored_index: Option<u64>,
 }
 
 /// The state of the store at one log index.
@@ -173,6 +177,39 @@ impl OffSiteRow {
                 && query::defined_class(rows, class)?.is_none())
     }
 
+    /// Whether the chunk at `place` gets an off-site copy. A chunk has one `class`, but the objects that share it may be in others.
+    pub fn covers_chunk(
+        &self,
+        rows: &dyn Read,
+        place: ChunkLocation,
+        class: &str,
+    ) -> Result<bool, StoreError> {
+        let mut is_covered = self.covers(rows, class)?;
+        for class in self.classes_wanted_for(rows, place)? {
+            is_covered |= self.covers(rows, &class)?;
+        }
+        Ok(is_covered)
+    }
+
+    pub(super) fn classes_wanted_for(
+        &self,
+        rows: &dyn Read,
+        place: ChunkLocation,
+    ) -> Result<Vec<String>, StoreError> {
+        if self.wanted_classes == 0 {
+            return Ok(Vec::new());
+        }
+        let prefix = keys::wanted_class(place, "");
+        let found = rows.row_keys(
+            Column::Blobs,
+            &KeyRange::prefix(&prefix),
+            Direction::Forward,
+            usize::MAX,
+        )?;
+        let class = |key: &Bytes| String::from_utf8_lossy(&key[prefix.len()..]).into_owned();
+        Ok(found.iter().map(class).collect())
+    }
+
     fn remove_friend(&mut self, vendor: VendorId) {
         self.friends.remove(&vendor);
         self.newcomers.remove(&vendor);
@@ -227,11 +264,13 @@ pub fn rule_for(class: &ClassRow) -> ClassRow {
     rule
 }
 
-/// Whether every live chunk that lacks its off-site copy is queued. A class change and a recovery reach their chunks only later.
+/// Whether every live chunk that lacks its off-site copy is queued. A class change and a recovery reach their chunks only later, and
+/// until the check after a restore has ended, the FAT may list copies that the friends no longer have.
 pub fn may_begin(rows: &dyn Read) -> Result<bool, StoreError> {
     Ok(get(rows)?.is_enabled()
         && query::placement_scan(rows)?.is_none()
-        && query::revived_entries(rows, 1)?.is_empty())
+        && query::revived_entries(rows, 1)?.is_empty()
+        && !super::restore::needs_check(rows)?)
 }
 
 /// Whether a round is running, and all its chunks are at friends that can be trusted to have them.
@@ -417,6 +456,7 @@ pub fn declare_site_lost(
         cluster_time: query::cluster_time(rows)?,
     };
     let mut step = Step::new(rows, at, super::member::supported_level(rows)?);
+    update(&mut step, |row| row.restored_index = Some(index))?;
     for row in query::vendor_rows(rows)? {
         if row.state != VendorState::Revoked
             && !(row.characteristics.is_off_site() && present.contains(&row.vendor))

@@ -12,6 +12,7 @@ use crate::ids::VendorId;
 use crate::levels::OFF_SITE_LEVEL;
 use crate::step::{ReadRows, Step};
 use crate::store::{Column, KeyRange, Read, StoreError};
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::ops::Bound;
 
@@ -67,6 +68,7 @@ pub fn page(
 /// well-placed copy. That one is not on `instead_of` if there is a choice. A damaged copy goes once its friend can take a new one.
 pub fn surplus(
     rows: &dyn Read,
+    place: ChunkLocation,
     chunk: &StoredChunk,
     instead_of: Option<VendorId>,
 ) -> Result<Vec<VendorId>, StoreError> {
@@ -74,7 +76,7 @@ pub fn surplus(
     if copies.is_empty() {
         return Ok(Vec::new());
     }
-    let is_covered = get(rows)?.covers(rows, &chunk.class)?;
+    let is_covered = get(rows)?.covers_chunk(rows, place, &chunk.class)?;
     let placed = well_placed(rows, chunk)?;
     let kept = placed.iter().max_by_key(|vendor| Some(**vendor) != instead_of);
     let is_local = chunk.row.is_locally_readable();
@@ -122,6 +124,14 @@ pub(crate) fn on_write(
         return Ok(());
     }
     let state = get(step)?;
+    for class in state.classes_wanted_for(step, place)? {
+        if class == chunk.class || chunks::is_released(&chunk.row) {
+            step.delete(Column::Blobs, keys::wanted_class(place, &class));
+            update(step, |state| {
+                state.wanted_classes = state.wanted_classes.saturating_sub(1)
+            })?;
+        }
+    }
     let has_copies = chunk
         .row
         .off_site_copies()
@@ -132,7 +142,7 @@ pub(crate) fn on_write(
     let key = keys::off_site_entry(place);
     let before: Option<OffSiteEntry> = step.row(Column::Blobs, &key)?;
     let mut entry = None;
-    if !chunks::is_released(&chunk.row) && state.covers(step, &chunk.class)? {
+    if !chunks::is_released(&chunk.row) && state.covers_chunk(step, place, &chunk.class)? {
         entry = Some(OffSiteEntry::Missing { since: step.at.index });
         if chunk.row.has_off_site_copy() {
             entry = well_placed(step, chunk)?
@@ -170,6 +180,22 @@ pub(crate) fn on_write(
         }
         state.round.take_if(|_| cancels_round);
     })
+}
+
+/// Records that an object in `class` shares `chunk`, which has to stay in its own class. It is kept off-site if either class is.
+pub(crate) fn want_class(
+    step: &mut Step<'_>,
+    place: ChunkLocation,
+    chunk: &StoredChunk,
+    class: &str,
+) -> Result<(), StoreError> {
+    let key = keys::wanted_class(place, class);
+    if step.level < OFF_SITE_LEVEL || step.get(Column::Blobs, &key)?.is_some() {
+        return Ok(());
+    }
+    step.put_bytes(Column::Blobs, key, Bytes::new());
+    update(step, |state| state.wanted_classes += 1)?;
+    on_write(step, place, chunk)
 }
 
 /// Cancels the round if it still waits for the chunk at `place`, which is about to be erased.

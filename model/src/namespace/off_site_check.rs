@@ -66,8 +66,8 @@ pub fn run(
         let mut verdict = Verdict::Restorable;
         for place in places(extent) {
             let chunk = chunks::require(restored, place)?;
-            if !settings.covers(restored, &chunk.class)? {
-                // A chunk that objects of two classes share has only one of them.
+            if !settings.covers_chunk(restored, place, &chunk.class)? {
+                // The lifecycle transition of a large object takes several commands.
                 return Ok(if settings.covers(restored, class)? {
                     Verdict::Incomplete
                 } else {

@@ -45,19 +45,19 @@ pub fn from_settings(settings: &MetadFile) -> Result<Option<Arc<dyn BackupSource
         Some(location)
             if is_keyword(&location, FromVendors::OFF_SITE_NAME) || is_keyword(&location, "offsite") =>
         {
-            match until {
-                None => Ok(Some(Arc::new(FromVendors {
-                    until: None,
-                    off_site: Some(match settings.restore_without_friends {
-                        true => AbsentFriends::Ignore,
-                        false => AbsentFriends::Await,
-                    }),
-                }))),
-                Some(_) => Err(BadConfiguration(
+            if until.is_some() && !settings.restore_in_place {
+                return Err(BadConfiguration(
                     "the off-site copy has only the state of its announced time; remove restore_until"
                         .to_owned(),
-                )),
+                ));
             }
+            Ok(Some(Arc::new(FromVendors {
+                until: until.map(|until| WallTime(until.0)),
+                off_site: Some(match settings.restore_without_friends {
+                    true => AbsentFriends::Ignore,
+                    false => AbsentFriends::Await,
+                }),
+            })))
         }
         Some(location) => Ok(Some(Arc::new(Source {
             location,

@@ -42,6 +42,8 @@ fn rows() {
             waiting_chunks: 1,
         }),
         point: Some(POINT),
+        wanted_classes: 4,
+        restored_index: Some(600),
     };
     check("sample", &row);
     check("sample", &ProofRow { date: DATE });

@@ -284,3 +284,43 @@ async fn nothing_is_announced_that_a_restore_from_a_stale_friend_would_miss() ->
     })
     .await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_from_a_removed_friend_is_reported_and_can_be_repeated() -> anyhow::Result<()> {
+    let Some(mut home) = Home::start_alone(&[]).await? else {
+        return Ok(());
+    };
+    home.invite(NAMES[0], "1GiB", &["--off-site"]).await?;
+    home.admin().run(&["class", "update", "STANDARD", "--off-site"])?;
+    home.put("old", 100_000).await?;
+    home.wait_until_safe().await?;
+    home.friends[0].daemon.kill()?;
+    home.admin().run(&["vendor", "remove", NAMES[0], "--force"])?;
+    home.invite(NAMES[1], "1GiB", &["--off-site"]).await?;
+    home.put("new", 100_000).await?;
+    home.wait_until_safe().await?;
+
+    let address = home.destroy_and_restore(&[])?;
+    home.friends[0].run(&["--cluster-address", &address])?;
+    home.store.machine(0).daemon.wait_ready(ready_deadline()).await?;
+    home.friends[1].daemon.kill()?;
+    home.friends[1].run(&["--cluster-address", &address])?;
+    let finding = home.store.wait_for_finding(0, "restore_missed_backup").await?;
+    let flags = finding
+        .next_step
+        .split('`')
+        .nth(1)
+        .context("there is no advice")?;
+    home.store.stop(0).await?;
+    home.store.remove_flag(0, "--restore-from");
+    let arguments = &mut home.store.machine(0).arguments;
+    arguments.extend(flags.split(' ').map(str::to_owned));
+    home.store.start_machine(0).await?;
+    settle::during(Fault::Restore, settle::deadline(), async || {
+        home.check("new", 100_000).await?;
+        home.check("old", 100_000).await
+    })
+    .await?;
+    ensure!(home.admin().status()?.finding("restore_missed_backup").is_none());
+    Ok(())
+}

@@ -4,6 +4,7 @@ use super::{BUCKET, Home, MIB, NAMES, SMALL, content};
 use anyhow::ensure;
 use ullage_integration::cluster::EmulatedLink;
 use ullage_integration::http1::Body;
+use ullage_integration::s3::{Request, content_md5};
 use ullage_integration::{daemon, faults, settle};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -68,6 +69,38 @@ async fn ordinary_vendor_becomes_a_friend_and_holds_only_covered_classes() -> an
         .await?;
     admin.wait_until_healthy(settle::deadline()).await?;
     home.check("photo", MIB).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn object_that_enters_a_covered_class_is_sent_although_a_copy_shares_its_data() -> anyhow::Result<()> {
+    let Some(mut home) = Home::start_alone(&[]).await? else {
+        return Ok(());
+    };
+    let (admin, s3) = (home.admin(), home.s3());
+    home.invite(NAMES[0], "1GiB", &["--off-site"]).await?;
+    // This class survives fewer losses than STANDARD, so it cannot take over a shared chunk.
+    admin.run(&["class", "set", "GLACIER", "--copies=1"])?;
+    admin.run(&["class", "update", "GLACIER", "--off-site"])?;
+    home.put("moved", MIB).await?;
+    let source = format!("{BUCKET}/moved");
+    let headers = [("x-amz-copy-source", source.as_str())];
+    let copy = Request::object("PUT", BUCKET, "kept").headers(&headers);
+    s3.send(&copy, Body::Empty).await?.expect(200)?;
+
+    let rules = b"<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter><Prefix>moved</Prefix></Filter><Transition>\
+        <Date>2020-01-01T00:00:00Z</Date><StorageClass>GLACIER</StorageClass></Transition></Rule></LifecycleConfiguration>";
+    let md5 = content_md5(rules);
+    let (query, headers) = ([("lifecycle", "")], [("content-md5", md5.as_str())]);
+    let request = Request::object("PUT", BUCKET, "").query(&query).headers(&headers);
+    s3.send(&request, Body::Bytes(rules)).await?.expect(200)?;
+    home.wait_for_status(|it| it.friends[0].stored_bytes > MIB)
+        .await?;
+    home.wait_until_safe().await?;
+    admin.run(&["off-site", "check"])?;
+
+    admin.run(&["class", "update", "GLACIER", "--off-site=false"])?;
+    home.wait_for_status(|it| it.friends[0].stored_bytes == 0).await?;
+    home.check("kept", MIB).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -227,8 +227,12 @@ impl Catalog {
         })
     }
 
-    /// Plans the restore of the newest off-site point of `cluster`, and returns its incarnation.
-    pub(crate) fn plan_off_site(&self, cluster: ClusterId) -> Result<(WallTime, VendorPlan), RestoreError> {
+    /// Plans the restore of the newest off-site point of `cluster` up to `until`, and returns its incarnation.
+    pub(crate) fn plan_off_site(
+        &self,
+        cluster: ClusterId,
+        until: WallTime,
+    ) -> Result<(WallTime, VendorPlan), RestoreError> {
         let points = self
             .files
             .values()
@@ -236,7 +240,7 @@ impl Catalog {
             .map(CatalogFile::name);
         // The order of names is that of their incarnations and indexes.
         let point = points
-            .filter(|name| name.kind == BackupKind::Point && name.cluster == cluster)
+            .filter(|name| name.kind == BackupKind::Point && name.cluster == cluster && name.time <= until)
             .max()
             .ok_or(RestoreError::NoOffSitePoint)?;
         let founded = WallTime(point.founded);

@@ -130,7 +130,7 @@ impl MovePlanner {
                 // Writing the row also drops the entry of a deleted chunk that only a cancelled round needed.
                 let is_needless = chunk.retained.is_some()
                     && !self.off_site.round.is_some_and(|at| entry.is_awaited(at, &chunk));
-                if is_needless || !queue::surplus(inputs.rows, &chunk, None)?.is_empty() {
+                if is_needless || !queue::surplus(inputs.rows, place, &chunk, None)?.is_empty() {
                     with_surplus.push(place);
                 } else {
                     match self.send_off_site(inputs, inner, (place, &chunk), None)? {

@@ -11,7 +11,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 use ullage_model::command::Command;
 use ullage_model::fat::off_site::{self, OffSiteCommand, OffSiteRow, Point, PointState};
-use ullage_model::fat::restore;
 use ullage_model::ids::{Digest, VendorId};
 use ullage_protocol::vendor_backup::{BackupKind, BackupName};
 
@@ -25,10 +24,8 @@ impl Writer<'_> {
         if !row.is_enabled() {
             return Ok(());
         }
-        // Until the check after a restore has ended, the FAT may list copies that the friends no longer have.
         let may_begin = began.is_none_or(|at| at.elapsed() >= ROUND_INTERVAL)
-            && off_site::may_begin(&**self.metad.stale())?
-            && !restore::needs_check(&**self.metad.stale())?;
+            && off_site::may_begin(&**self.metad.stale())?;
         let keys = key_set(&self.metad.backup_keys());
         let command = {
             let state = self.backup.lock();

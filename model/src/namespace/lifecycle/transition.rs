@@ -5,7 +5,7 @@
 //! A chunk has only one class, but objects created by a server-side copy share their chunks with the source.
 //! A shared chunk therefore changes class only if no version loses a guarantee: either the new class is at
 //! least as strict as the old one, or all versions that refer to the chunk are moving to that class.
-//! Otherwise the chunk is skipped and retried later with exponential backoff.
+//! Otherwise the chunk is skipped and retried later with exponential backoff. It gets an off-site copy meanwhile if the new class has one.
 //!
 //! A large version takes several commands: when the budget is spent, the move is queued again with the offset
 //! that it has reached.
@@ -17,7 +17,7 @@ use super::state;
 use crate::fat::rows::{ChunkLocation, ClassRow};
 use crate::fat::space::SpaceBatch;
 use crate::fat::tolerance::Tolerance;
-use crate::fat::{chunks, off_site, placement, query};
+use crate::fat::{chunks, off_site, off_site_queue, placement, query};
 use crate::ids::{BlobId, BucketId};
 use crate::namespace::rows::{BlobRow, BlobStorage, Content, Extent, ManifestRow, VersionEntry, VersionRow};
 use crate::namespace::{copy, keys, locate, version};
@@ -206,6 +206,8 @@ fn change_chunk_class(
         let mut space_changes = SpaceBatch::default();
         chunks::trim_surplus(step, &mut space_changes, place, chunk, None)?;
         space_changes.write(step);
+    } else {
+        off_site_queue::want_class(step, place, &chunk, &class.name)?;
     }
     Ok(is_allowed)
 }

@@ -4,8 +4,10 @@ use super::{CheckResult, Chunks, ensure};
 use std::collections::BTreeMap;
 use ullage_model::fat::off_site::{self, OffSiteRow, Round};
 use ullage_model::fat::off_site_queue as queue;
+use ullage_model::fat::rows::ChunkLocation;
 use ullage_model::fat::{chunks, query};
-use ullage_model::store::Read;
+use ullage_model::step::ReadRows as _;
+use ullage_model::store::{Column, Direction, KeyRange, Read};
 
 pub(super) fn check(rows: &dyn Read, all: &Chunks) -> CheckResult {
     let state = off_site::get(rows)?;
@@ -13,6 +15,14 @@ pub(super) fn check(rows: &dyn Read, all: &Chunks) -> CheckResult {
         queued: 0,
         waiting_chunks: 0,
         waiting_bytes: 0,
+        wanted_classes: rows
+            .row_keys(
+                Column::Blobs,
+                &KeyRange::prefix(b"W"),
+                Direction::Forward,
+                usize::MAX,
+            )?
+            .len() as u64,
         round: state.round.map(|round| Round {
             waiting_chunks: 0,
             ..round
@@ -31,7 +41,9 @@ pub(super) fn check(rows: &dyn Read, all: &Chunks) -> CheckResult {
             u64::saturating_add,
         );
         let is_live = chunk.retained.is_none() && !chunks::is_released(&chunk.row);
-        let needs_copy = is_scanned && is_live && state.covers(rows, &chunk.class)?;
+        let (blob, index) = *key;
+        let needs_copy =
+            is_scanned && is_live && state.covers_chunk(rows, ChunkLocation { blob, index }, &chunk.class)?;
         ensure(
             !needs_copy || entry.is_some() || chunk.row.has_off_site_copy(),
             || format!("{chunk:?} has no off-site copy, and is not queued for one"),
