@@ -5,7 +5,8 @@
 //! one such read. The delayed reads do not wait for each other, as on network storage.
 
 use crate::compare::Comparison;
-use crate::peers::stores::{Mirror, start_six_disks, target};
+use crate::peers::rows::Setup;
+use crate::peers::stores::{Mirror, start_recommended, target};
 use crate::report::{format_rate, format_time};
 use crate::run::PreparedWorkload;
 use crate::spinning::idle::CpuTime;
@@ -54,7 +55,7 @@ pub struct Options {
 pub fn run(options: &Options) -> anyhow::Result<()> {
     crate::peers::use_directory(&options.directory)?;
     let runtime = crate::runtime(1)?;
-    let mut disks = runtime.block_on(start_six_disks(Mirror::On, &binary()?, &[]))?;
+    let mut disks = runtime.block_on(start_recommended(Setup::SixDisks, Mirror::On, &binary()?))?;
     let nodes = &mut disks.nodes;
     let mut standalone = runtime.block_on(Standalone::start(standalone::Options::single()))?;
     let pids = [nodes.machines[0].daemon.pid()?, standalone.pid()?];

@@ -60,6 +60,11 @@ impl PreparedWorkload {
         &self.spec
     }
 
+    /// Measures the CPU time of these processes from now on.
+    pub fn set_pids(&mut self, pids: &[u32]) {
+        pids.clone_into(&mut self.target.pids);
+    }
+
     /// Returns the key of an object that was uploaded beforehand.
     #[must_use]
     pub fn first_key(&self) -> String {

@@ -1,16 +1,16 @@
-//! Draws Ullage's ratio to the fastest other store as a bar chart. The axis is logarithmic, so that being half as fast and being twice
+//! Draws Ullage's ratio to MinIO on the recommended layouts as a bar chart. The axis is logarithmic, so that being half as fast and being twice
 //! as fast give bars of the same length.
 
 use super::results::Results;
 
 /// The horizontal position of the ratio 1, in pixels.
-const PARITY_X: f64 = 340.0;
-const PIXELS_PER_DOUBLING: f64 = 90.0;
+const PARITY_X: f64 = 320.0;
+const PIXELS_PER_DOUBLING: f64 = 80.0;
 const ROW_HEIGHT: u32 = 17;
 const TOP: u32 = 52;
 
 fn x(ratio: f64) -> f64 {
-    (PARITY_X + PIXELS_PER_DOUBLING * ratio.clamp(0.35, 12.0).log2()).round()
+    (PARITY_X + PIXELS_PER_DOUBLING * ratio.clamp(0.35, 32.0).log2()).round()
 }
 
 fn text(x: f64, y: u32, attributes: &str, content: &str) -> String {
@@ -20,11 +20,12 @@ fn text(x: f64, y: u32, attributes: &str, content: &str) -> String {
 
 pub(super) fn svg(results: &Results) -> String {
     let (mut bars, mut y) = (String::new(), TOP);
-    for rows in results.rows.chunk_by(|a, b| a.setup == b.setup) {
+    let setups = results.rows.chunk_by(|a, b| a.setup == b.setup);
+    for rows in setups.filter(|rows| rows[0].setup.is_recommended()) {
         y += ROW_HEIGHT + 6;
         bars += &text(12.0, y, " font-weight='bold'", rows[0].setup.title());
         for row in rows {
-            let Some((peer, ratio)) = row.fastest_peer() else {
+            let Some((_, ratio)) = row.fastest_peer() else {
                 continue;
             };
             y += ROW_HEIGHT;
@@ -36,7 +37,7 @@ pub(super) fn svg(results: &Results) -> String {
                 y - 10,
                 right - left
             );
-            bars += &text(right + 6.0, y, "", &format!("{ratio:.2} × {}", peer.name));
+            bars += &text(right + 6.0, y, "", &format!("{ratio:.2} ×"));
         }
     }
     let mut svg = format!(
@@ -48,9 +49,9 @@ pub(super) fn svg(results: &Results) -> String {
         12.0,
         22,
         " font-size='15'",
-        "Ullage's throughput relative to the fastest of MinIO, SeaweedFS and Garage",
+        "Ullage's throughput with default settings, relative to MinIO with the same parity",
     );
-    for ratio in [0.5, 1.0, 2.0, 4.0, 8.0] {
+    for ratio in [0.5, 1.0, 2.0, 4.0, 8.0, 16.0, 32.0] {
         svg += &format!("<path d='M{} {TOP}V{}' stroke='#ddd'/>\n", x(ratio), y + 6);
         svg += &text(x(ratio), TOP - 5, " text-anchor='middle'", &format!("{ratio} ×"));
     }

@@ -1,7 +1,8 @@
 //! `bench mirror`: compares one machine with and without its metadata mirror. An object of 4 KiB is stored in the metadata, so each
 //! such PUT is one commit and nothing else.
 
-use super::stores::{Mirror, six_disks};
+use super::rows::Setup;
+use super::stores::{Mirror, recommended};
 use crate::compare::Comparison;
 use crate::workload::{Spec, Workload};
 use anyhow::Context as _;
@@ -32,8 +33,8 @@ pub fn measure(options: &Options) -> anyhow::Result<Vec<Comparison>> {
     super::use_directory(&options.directory)?;
     let runtime = tokio::runtime::Runtime::new().context("cannot start the Tokio runtime")?;
     let binary = ullage_integration::daemon::binary()?;
-    let mut on = runtime.block_on(six_disks(Mirror::On, &binary))?;
-    let mut off = runtime.block_on(six_disks(Mirror::Off, &binary))?;
+    let mut on = runtime.block_on(recommended(Setup::SixDisks, Mirror::On, &binary))?;
+    let mut off = runtime.block_on(recommended(Setup::SixDisks, Mirror::Off, &binary))?;
     "two mirrors".clone_into(&mut on.target.label);
     "no mirror".clone_into(&mut off.target.label);
     let compare = |(name, size, connections)| {

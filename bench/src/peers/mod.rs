@@ -12,7 +12,7 @@ mod encryption;
 pub mod import;
 pub mod mirror;
 mod results;
-mod rows;
+pub mod rows;
 pub mod stores;
 
 use crate::run::PreparedWorkload;
@@ -29,6 +29,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use stores::{Product, Store};
+use tokio::runtime::Runtime;
 use ullage_integration::process::visit_files;
 
 #[derive(clap::Args)]
@@ -46,7 +47,7 @@ pub struct Options {
     #[arg(
         long,
         value_delimiter = ',',
-        default_value = "single,one-client,six-disks,replicated,remote,erasure,single-encrypted,erasure-encrypted"
+        default_value = "six-disks,three-nodes,single,one-client,replicated,remote,erasure,single-encrypted,erasure-encrypted"
     )]
     setups: Vec<Setup>,
     /// The stores to measure.
@@ -90,7 +91,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         "with --stores, the other stores' figures in --results would be lost; choose a new file"
     );
     use_directory(&options.directory)?;
-    let runtime = tokio::runtime::Runtime::new().context("cannot start the Tokio runtime")?;
+    let runtime = Runtime::new().context("cannot start the Tokio runtime")?;
     let mut results = match &options.results {
         Some(file) if file.exists() => Results::read(file)?,
         _ => Results::default(),
@@ -119,6 +120,9 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
                 store: runtime.block_on(stores::baseline(setup, binary))?,
                 objects: BTreeMap::new(),
             });
+        }
+        for subject in &mut subjects {
+            subject.age(&runtime, &rows)?;
         }
         for subject in &subjects {
             runtime.block_on(subject.store.wait_until_idle())?;
@@ -175,7 +179,7 @@ fn measure(
             let summary = subjects[at].run(options, row).and_then(without_errors);
             let summary = summary.with_context(|| format!("{} failed on {}", row.name(), stores[at].name))?;
             subjects[at].store.check_running()?;
-            stores[at].record(&summary, row.is_in_bytes());
+            stores[at].record(&summary, row);
         }
     }
     Ok(RowResult {
@@ -207,24 +211,29 @@ struct Subject {
 }
 
 impl Subject {
-    /// Uploads the objects that `row` reads, unless an earlier row has. Reading them back verifies them and warms the caches.
+    /// Uploads the small objects that `rows` read, and restarts Ullage. It then reads their metadata from its tables, as an aged store
+    /// does, and not from the memtable.
+    fn age(&mut self, runtime: &Runtime, rows: &[Row]) -> anyhow::Result<()> {
+        let is_small = |row: &&Row| row.workload.needs_objects() && !row.is_in_bytes();
+        let small = Vec::from_iter(rows.iter().filter(is_small));
+        for row in &small {
+            self.prepare(row)?;
+        }
+        if !small.is_empty() && runtime.block_on(self.store.restart())? {
+            for objects in self.objects.values_mut() {
+                objects.set_pids(&self.store.target.pids);
+                read_all(objects)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Uploads the objects that `row` reads, unless an earlier row has.
     fn prepare(&mut self, row: &Row) -> anyhow::Result<()> {
         if let Entry::Vacant(entry) = self.objects.entry(row.size) {
-            let spec = row.spec(0);
-            let objects = entry.insert(PreparedWorkload::new(&self.store.target, &spec, "peers")?);
+            let objects = entry.insert(PreparedWorkload::new(&self.store.target, &row.spec(0), "peers")?);
             if row.workload.needs_objects() {
-                let limit = Limit {
-                    operations: spec.keys,
-                    time: Duration::from_secs(600),
-                };
-                let read_all = Spec {
-                    workload: Workload::Get,
-                    in_order: true,
-                    verify: true,
-                    limit,
-                    ..spec
-                };
-                without_errors(objects.run_as(read_all)?)?;
+                read_all(objects)?;
             }
         }
         Ok(())
@@ -244,6 +253,23 @@ impl Subject {
         }
         objects.run_as(row.spec(options.seconds))
     }
+}
+
+/// Verifies the objects, and warms the caches.
+fn read_all(objects: &mut PreparedWorkload) -> anyhow::Result<()> {
+    let spec = objects.spec().clone();
+    let limit = Limit {
+        operations: spec.keys,
+        time: Duration::from_secs(600),
+    };
+    let read_all = Spec {
+        workload: Workload::Get,
+        in_order: true,
+        verify: true,
+        limit,
+        ..spec
+    };
+    without_errors(objects.run_as(read_all)?).map(drop)
 }
 
 /// Drops the store's files from the page cache. Its own caches, and those of a hypervisor, stay warm.

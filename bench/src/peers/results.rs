@@ -1,9 +1,10 @@
 //! The results of `bench peers`, as JSON and as Markdown tables.
 
-use super::rows::Setup;
+use super::rows::{Row, Setup};
 use super::stores::Product;
 use crate::report::{format_rate, format_time};
 use crate::stats::{Summary, median};
+use crate::workload::Workload;
 use anyhow::Context as _;
 use clap::ValueEnum as _;
 use serde::{Deserialize, Serialize};
@@ -37,11 +38,17 @@ pub(super) struct StoreResult {
     pub(super) name: String,
     pub(super) rates: Vec<f64>,
     pub(super) cpu_us_per_request: Vec<f64>,
+    /// Only for a mix of reads and writes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) p99_us: Vec<f64>,
 }
 
 impl StoreResult {
-    pub(super) fn record(&mut self, summary: &Summary, in_bytes: bool) {
-        let rate = if in_bytes {
+    pub(super) fn record(&mut self, summary: &Summary, row: &Row) {
+        if row.workload == Workload::Mixed {
+            self.p99_us.push((summary.p99_seconds * 1e6).round());
+        }
+        let rate = if row.is_in_bytes() {
             summary.bytes_per_second
         } else {
             summary.operations_per_second
@@ -52,6 +59,14 @@ impl StoreResult {
                 .server_seconds_per_operation
                 .map(|seconds| (seconds * 1e6).round()),
         );
+    }
+
+    fn describe(&self, in_bytes: bool) -> String {
+        let rate = format_rate(median(&self.rates), in_bytes);
+        match self.p99_us.is_empty() {
+            true => rate,
+            false => format!("{rate}, p99 {}", format_time(median(&self.p99_us) / 1e6)),
+        }
     }
 
     /// Returns this store's rate divided by the other's in each round, in ascending order.
@@ -97,7 +112,7 @@ impl RowResult {
     }
 
     pub(super) fn table_row(&self) -> String {
-        let rate = |product: &Product| Some(format_rate(median(&self.store(*product)?.rates), self.in_bytes));
+        let rate = |product: &Product| Some(self.store(*product)?.describe(self.in_bytes));
         let mut cells: Vec<Option<String>> = Product::value_variants().iter().map(rate).collect();
         let (ullage, fastest) = (self.store(Product::Ullage), self.fastest_peer());
         let peer = fastest.map(|(peer, _)| peer);

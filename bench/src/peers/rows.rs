@@ -1,6 +1,6 @@
 //! The setups that are compared, and the workloads of each.
 
-use crate::workload::Workload::{self, Get, Head, List, Put, Range};
+use crate::workload::Workload::{self, Get, Head, List, Mixed, Put, Range};
 use crate::workload::{Spec, format_size};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -12,12 +12,14 @@ const GIB: u64 = 1 << 30;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Setup {
-    /// One node with one copy.
+    /// One node with six disks and default settings, which give four data and two parity shards.
+    SixDisks,
+    /// Three nodes with four disks each and default settings, which give eight data and four parity shards.
+    ThreeNodes,
+    /// A standalone store with one copy.
     Single,
     /// The same, with one client and an object of 1 GiB.
     OneClient,
-    /// One machine with six disks, and four data and two parity shards.
-    SixDisks,
     /// Three nodes with three copies.
     Replicated,
     /// The same, through a gateway that stores nothing.
@@ -53,6 +55,7 @@ impl Row {
         match (self.workload, self.method) {
             (Head, _) => verb,
             (List, _) => "List 1,000 keys".to_owned(),
+            (Mixed, _) => format!("70 % GET, 30 % PUT, {size}"),
             (Range, _) => "GET a range of 64 KiB".to_owned(),
             (_, Method::Cold) => format!("{verb} {size}, cold"),
             (_, Method::AwsCli) => format!("{verb} {size}, aws s3 cp"),
@@ -80,13 +83,14 @@ impl Row {
 impl Setup {
     pub fn title(self) -> &'static str {
         match self {
-            Self::Single => "One node",
-            Self::OneClient => "One node, one client",
-            Self::SixDisks => "One machine, six disks",
+            Self::SixDisks => "One node with six disks, 4+2",
+            Self::ThreeNodes => "Three nodes with four disks each, 8+4",
+            Self::Single => "A standalone store with one copy",
+            Self::OneClient => "A standalone store, one client",
             Self::Replicated => "Three nodes, three copies",
             Self::Remote => "Three copies, through a gateway that stores nothing",
             Self::Erasure => "Six nodes, erasure coding 4+2",
-            Self::SingleEncrypted => "One node, MinIO with SSE-S3",
+            Self::SingleEncrypted => "A standalone store, MinIO with SSE-S3",
             Self::ErasureEncrypted => "Six nodes, 4+2, HTTPS, MinIO with SSE-S3",
         }
     }
@@ -94,13 +98,28 @@ impl Setup {
     pub fn nodes(self) -> u8 {
         match self {
             Self::Single | Self::SingleEncrypted | Self::OneClient | Self::SixDisks => 1,
-            Self::Replicated | Self::Remote => 3,
+            Self::ThreeNodes | Self::Replicated | Self::Remote => 3,
             Self::Erasure | Self::ErasureEncrypted => 6,
         }
     }
 
+    /// Returns the number of disks on all nodes together.
     pub fn disks(self) -> u8 {
-        if self == Self::SixDisks { 6 } else { self.nodes() }
+        match self {
+            Self::SixDisks => 6,
+            Self::ThreeNodes => 12,
+            _ => self.nodes(),
+        }
+    }
+
+    /// Returns the number of parity shards, for the setups that use erasure coding.
+    pub fn parity(self) -> u8 {
+        self.disks() / 3
+    }
+
+    /// Whether this is `ullage node --disk` with default settings.
+    pub fn is_recommended(self) -> bool {
+        matches!(self, Self::SixDisks | Self::ThreeNodes)
     }
 
     pub fn encrypts_peer(self) -> bool {
@@ -142,13 +161,26 @@ impl Setup {
                 warm(Put, GIB, 1),
                 row(Method::AwsCli, Put, GIB, 10),
             ],
-            Self::SixDisks => vec![
+            Self::SixDisks | Self::ThreeNodes => vec![
+                warm(Head, 4 * KIB, 64),
+                warm(List, 4 * KIB, 1),
+                warm(Get, 4 * KIB, 1),
+                warm(Get, 4 * KIB, 64),
                 warm(Get, 128 * KIB, 32),
                 warm(Get, MIB, 16),
                 warm(Get, 16 * MIB, 8),
+                warm(Range, 16 * MIB, 16),
+                cold(16 * MIB, 8),
+                warm(Get, GIB, 1),
+                row(Method::AwsCli, Get, GIB, 10),
+                warm(Put, 4 * KIB, 1),
+                warm(Put, 4 * KIB, 64),
                 warm(Put, 128 * KIB, 32),
                 warm(Put, MIB, 16),
                 warm(Put, 16 * MIB, 8),
+                warm(Put, GIB, 1),
+                row(Method::AwsCli, Put, GIB, 10),
+                warm(Mixed, 128 * KIB, 32),
             ],
             Self::Replicated => vec![
                 warm(Get, 4 * KIB, 64),

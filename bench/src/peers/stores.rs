@@ -1,5 +1,5 @@
 //! Starts the stores of a setup. The other stores keep their defaults, except that they listen only on loopback and neither check
-//! for updates nor send telemetry. Ullage has no deletion delay, so that a round's objects leave the disk as they do in the others.
+//! for updates nor send telemetry. On the recommended layouts, Ullage keeps its defaults too. Elsewhere it has no deletion delay.
 
 use super::encryption::{Certificate, check_minio_files};
 use super::rows::Setup;
@@ -10,13 +10,15 @@ use crate::workload::{Spec, Workload};
 use anyhow::{Context as _, ensure};
 use std::any::Any;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 use tempfile::TempDir;
+use ullage_integration::admin_json::Admin;
 use ullage_integration::credentials::Credentials;
 use ullage_integration::daemon::{Daemon, NO_DELETION_DELAY, binary, ready_deadline};
 use ullage_integration::disks::{DiskStore, Medium};
+use ullage_integration::http1::Body;
 use ullage_integration::nodes::Nodes;
 use ullage_integration::process::{processor_times, visit_files};
 use ullage_integration::retry::Fault;
@@ -26,6 +28,8 @@ use ullage_integration::standalone::{Options, Standalone};
 
 /// A name and 32 bytes in Base64. The key protects only generated data.
 const MINIO_KMS_KEY: &str = "bench:AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=";
+/// Ullage scrubs its metadata ten seconds after it has started.
+const STARTUP_CHECKS_END: Duration = Duration::from_secs(12);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Product {
@@ -38,10 +42,27 @@ pub enum Product {
 /// A running store. Dropping it kills the processes and deletes their files.
 pub struct Store {
     pub target: Target,
-    _processes: Box<dyn Any>,
+    processes: Box<dyn Any>,
 }
 
 impl Store {
+    /// Restarts the store if it is Ullage, and returns whether it is.
+    pub async fn restart(&mut self) -> anyhow::Result<bool> {
+        if let Some((store, _)) = self.processes.downcast_mut::<(Standalone, TempDir)>() {
+            store.stop().await?;
+            store.restart().await?;
+            self.target.pids = vec![store.pid()?];
+        } else if let Some(store) = self.processes.downcast_mut::<DiskStore>() {
+            self.target.pids = restart(&mut store.nodes).await?;
+        } else if let Some(nodes) = self.processes.downcast_mut::<Nodes>() {
+            self.target.pids = restart(nodes).await?;
+        } else {
+            return Ok(false);
+        }
+        tokio::time::sleep(STARTUP_CHECKS_END).await;
+        Ok(true)
+    }
+
     /// Fails if a process has exited, because a cluster would then continue with less work.
     pub fn check_running(&self) -> anyhow::Result<()> {
         for pid in &self.target.pids {
@@ -73,6 +94,21 @@ impl Store {
     }
 }
 
+/// Returns the new process IDs.
+async fn restart(nodes: &mut Nodes) -> anyhow::Result<Vec<u32>> {
+    let vendors = nodes.admin(0).vendors()?.len();
+    for index in (0..nodes.machines.len()).rev() {
+        nodes.machines[index].daemon.stop().await?;
+        nodes.start_until_joined(vendors).await?;
+        nodes.admin(0).wait_until_healthy(settle::deadline()).await?;
+    }
+    pids(nodes)
+}
+
+fn pids(nodes: &Nodes) -> anyhow::Result<Vec<u32>> {
+    nodes.machines.iter().map(|it| it.daemon.pid()).collect()
+}
+
 impl Product {
     pub fn name(self) -> &'static str {
         match self {
@@ -90,7 +126,11 @@ impl Product {
             (Self::Minio, Setup::Replicated | Setup::Remote)
                 | (
                     Self::Seaweedfs | Self::Garage,
-                    Setup::SixDisks | Setup::Erasure | Setup::SingleEncrypted | Setup::ErasureEncrypted
+                    Setup::SixDisks
+                        | Setup::ThreeNodes
+                        | Setup::Erasure
+                        | Setup::SingleEncrypted
+                        | Setup::ErasureEncrypted
                 )
         )
     }
@@ -107,18 +147,10 @@ impl Product {
 
     async fn start_in(self, parent: &Path, setup: Setup, programs: &Path) -> anyhow::Result<Store> {
         let nodes = setup.nodes();
-        let program = |name: &str| {
-            let path = std::path::absolute(programs.join(name))?;
-            ensure!(
-                path.is_file(),
-                "{} does not exist; `make bench-peers` installs it",
-                path.display()
-            );
-            Ok(path)
-        };
+        let program = |name: &str| program(programs, name);
         let mut store = match self {
             Self::Ullage => Box::pin(ullage(&binary()?, parent, setup)).await?,
-            Self::Minio => minio(&program("minio")?, parent, setup).await?,
+            Self::Minio => minio(&program("minio")?, parent, setup, &[]).await?,
             Self::Seaweedfs => seaweedfs(&program("weed")?, parent, nodes, setup == Setup::Remote)?,
             Self::Garage => {
                 let layout = Layout {
@@ -129,7 +161,7 @@ impl Product {
                 let garage = Garage::start(&program("garage")?, parent, layout)?;
                 Store {
                     target: garage.target(),
-                    _processes: Box::new(garage),
+                    processes: Box::new(garage),
                 }
             }
         };
@@ -159,7 +191,7 @@ impl Product {
                 "only {volumes} volumes exist"
             );
             ensure!(
-                self != Self::Minio || drives == setup.disks(),
+                self != Self::Minio || store.target.data.is_none() || drives == setup.disks(),
                 "only {drives} drives are online"
             );
             Ok(())
@@ -172,6 +204,45 @@ impl Product {
         }
         Ok(store)
     }
+}
+
+fn program(programs: &Path, name: &str) -> anyhow::Result<PathBuf> {
+    let path = std::path::absolute(programs.join(name))?;
+    ensure!(
+        path.is_file(),
+        "{} does not exist; `make bench-peers` installs it",
+        path.display()
+    );
+    Ok(path)
+}
+
+/// Starts MinIO with its drives in `disks`.
+pub async fn minio_on(programs: &Path, setup: Setup, disks: &[PathBuf]) -> anyhow::Result<Store> {
+    let mut store = minio(
+        &program(programs, "minio")?,
+        &tempfile::env::temp_dir(),
+        setup,
+        disks,
+    )
+    .await?;
+    store.target.data = None;
+    let store = Box::pin(Product::Minio.wait_for_first_object(store, setup)).await?;
+    // A node stores objects before all drives of the others are online.
+    let s3 = store.target.s3();
+    settle::during(Fault::Restart, ready_deadline(), async || {
+        s3.put(&store.target.bucket, "probe", Body::Bytes(b"probe"))
+            .await?;
+        let mut drives = 0;
+        for disk in disks {
+            visit_files(disk, &mut |path| {
+                drives += usize::from(path.ends_with("probe/xl.meta"))
+            });
+        }
+        ensure!(drives == disks.len(), "only {drives} drives are online");
+        Ok(())
+    })
+    .await?;
+    Ok(store)
 }
 
 pub fn target(s3: &S3, pids: Vec<u32>, data: &Path) -> Target {
@@ -197,7 +268,7 @@ pub(super) async fn baseline(setup: Setup, binary: &Path) -> anyhow::Result<Stor
 
 async fn ullage(binary: &Path, parent: &Path, setup: Setup) -> anyhow::Result<Store> {
     match setup {
-        Setup::SixDisks => six_disks(Mirror::On, binary).await,
+        _ if setup.is_recommended() => recommended(setup, Mirror::On, binary).await,
         _ if setup.nodes() == 1 => standalone(binary, parent).await,
         _ => cluster(binary, setup).await,
     }
@@ -214,7 +285,7 @@ async fn standalone(binary: &Path, parent: &Path) -> anyhow::Result<Store> {
     let store = Standalone::start(options).await?;
     Ok(Store {
         target: target(&store.s3()?, vec![store.pid()?], store.data()),
-        _processes: Box::new((store, directory)),
+        processes: Box::new((store, directory)),
     })
 }
 
@@ -228,7 +299,7 @@ pub async fn standalone_with_device_in(parent: &Path) -> anyhow::Result<Store> {
     store.restart().await?;
     let store = Store {
         target: target(&store.s3()?, vec![store.pid()?], store.data()),
-        _processes: Box::new(store),
+        processes: Box::new(store),
     };
     Box::pin(Product::Ullage.wait_for_first_object(store, Setup::Single)).await
 }
@@ -240,36 +311,46 @@ pub enum Mirror {
     Off,
 }
 
-pub(super) async fn six_disks(mirror: Mirror, binary: &Path) -> anyhow::Result<Store> {
-    let mut store = start_six_disks(mirror, binary, &[NO_DELETION_DELAY]).await?;
-    let pid = store.machine(0).daemon.pid()?;
+pub(super) async fn recommended(setup: Setup, mirror: Mirror, binary: &Path) -> anyhow::Result<Store> {
+    let store = start_recommended(setup, mirror, binary).await?;
     Ok(Store {
-        target: target(&store.s3(0), vec![pid], store.nodes.directory()),
-        _processes: Box::new(store),
+        target: target(&store.s3(0), pids(&store.nodes)?, store.nodes.directory()),
+        processes: Box::new(store),
     })
 }
 
 /// The disks are directories on one file system, like MinIO's drives.
-pub async fn start_six_disks(mirror: Mirror, binary: &Path, flags: &[&str]) -> anyhow::Result<DiskStore> {
-    let mut store = DiskStore::plan(1, &[Medium::Directory; 6])?.context("cannot create the disks")?;
-    store.set_flag(0, "--metadata-mirror", mirror == Mirror::On);
-    store
-        .machine(0)
-        .arguments
-        .extend(flags.iter().copied().map(str::to_owned));
-    binary.clone_into(&mut store.machine(0).binary);
+pub async fn start_recommended(setup: Setup, mirror: Mirror, binary: &Path) -> anyhow::Result<DiskStore> {
+    let media = vec![Medium::Directory; (setup.disks() / setup.nodes()).into()];
+    let mut store = DiskStore::plan(setup.nodes().into(), &media)?.context("cannot create the disks")?;
+    if mirror == Mirror::Off {
+        store.set_flag_on_all("--metadata-mirror", false);
+    }
+    for machine in &mut store.nodes.machines {
+        binary.clone_into(&mut machine.binary);
+    }
     store.start().await?;
+    wait_for_layout(&store.admin(0), setup, mirror).await?;
+    Ok(store)
+}
+
+/// Waits until the nodes have chosen the layout of `setup`, and a single one has its metadata mirrors.
+pub async fn wait_for_layout(admin: &Admin, setup: Setup, mirror: Mirror) -> anyhow::Result<()> {
+    let layout = format!("{}+{} shards", setup.disks() - setup.parity(), setup.parity());
+    let expected = if mirror == Mirror::On && setup.nodes() == 1 {
+        2
+    } else {
+        0
+    };
     settle::until(ready_deadline(), async || {
-        let protection = &store.admin(0).health()?["protection"];
-        ensure!(protection["written_as"] == "4+2 shards", "{protection}");
-        let disks: Vec<serde_json::Value> = store.admin(0).get("/v1/disks")?;
+        let protection = &admin.health()?["protection"];
+        ensure!(protection["written_as"] == layout, "{protection}");
+        let disks: Vec<serde_json::Value> = admin.get("/v1/disks")?;
         let mirrors = disks.iter().filter(|it| it["metadata_mirror"] == true).count();
-        let expected = if mirror == Mirror::On { 2 } else { 0 };
         ensure!(mirrors == expected, "the metadata has {mirrors} mirrors");
         Ok(())
     })
-    .await?;
-    Ok(store)
+    .await
 }
 
 async fn cluster(binary: &Path, setup: Setup) -> anyhow::Result<Store> {
@@ -299,14 +380,13 @@ async fn cluster(binary: &Path, setup: Setup) -> anyhow::Result<Store> {
     nodes
         .admin(0)
         .run(&[&["class", "set", "STANDARD"], class].concat())?;
-    let pids: anyhow::Result<Vec<u32>> = nodes.machines.iter().map(|it| it.daemon.pid()).collect();
     let s3 = nodes.s3(nodes.machines.len() - 1);
     Ok(Store {
         target: Target {
             tls: certificate.map(|it| it.trusted),
-            ..target(&s3, pids?, nodes.directory())
+            ..target(&s3, pids(&nodes)?, nodes.directory())
         },
-        _processes: Box::new(nodes),
+        processes: Box::new(nodes),
     })
 }
 
@@ -353,34 +433,35 @@ impl Processes {
         let pids: anyhow::Result<Vec<u32>> = self.daemons.iter().map(Daemon::pid).collect();
         Ok(Store {
             target: target(&self.s3, pids?, self.directory.path()),
-            _processes: Box::new(self),
+            processes: Box::new(self),
         })
     }
 }
 
-/// The disks either all belong to one node, or each to its own.
-async fn minio(program: &Path, parent: &Path, setup: Setup) -> anyhow::Result<Store> {
+/// Without `paths`, the drives are in MinIO's own directory.
+async fn minio(program: &Path, parent: &Path, setup: Setup, paths: &[PathBuf]) -> anyhow::Result<Store> {
     let nodes = setup.nodes();
     let disks = setup.disks();
     let ports = crate::commits::etcd::free_ports(nodes.into())?;
     let mut processes = Processes::new(parent, (Ipv4Addr::LOCALHOST, ports[0]).into())?;
-    let directory = processes.directory.path().display().to_string();
+    let directory = processes.directory.path().to_owned();
     ensure!(
-        nodes == 1 || !directory.contains(' '),
-        "a MinIO cluster needs a --directory without spaces"
+        !directory.to_string_lossy().contains(' '),
+        "MinIO needs a --directory without spaces"
     );
     let certificate = certificate(setup, &processes.directory.path().join(".minio/certs"))?;
     let scheme = if certificate.is_some() { "https" } else { "http" };
     // In a container, MinIO rejects drives at 127.0.0.1. Linux connects 0.0.0.0 to the same address.
-    let drives: Vec<String> = ports
-        .iter()
-        .map(|port| format!("{scheme}://0.0.0.0:{port}{directory}/{port}"))
-        .collect();
-    let drives = match (nodes, disks) {
-        (1, 1) => "drive".to_owned(),
-        (1, _) => format!("drive{{1...{disks}}}"),
-        _ => drives.join(" "),
+    let drive = |index: usize| {
+        let parent = paths.get(index).unwrap_or(&directory);
+        let (path, port) = (parent.join(format!("drive{index}")), ports[index % ports.len()]);
+        match nodes {
+            1 => path.display().to_string(),
+            _ => format!("{scheme}://0.0.0.0:{port}{}", path.display()),
+        }
     };
+    let drives = Vec::from_iter((0..disks.into()).map(drive)).join(" ");
+    let parity = format!("EC:{}", setup.parity());
     let Credentials {
         access_key,
         secret_key,
@@ -393,7 +474,10 @@ async fn minio(program: &Path, parent: &Path, setup: Setup) -> anyhow::Result<St
     ];
     if disks > 1 {
         // Without the second variable, erasure coding rejects drives on the root file system.
-        variables.extend([("MINIO_STORAGE_CLASS_STANDARD", "EC:2"), ("MINIO_CI_CD", "on")]);
+        variables.extend([
+            ("MINIO_STORAGE_CLASS_STANDARD", parity.as_str()),
+            ("MINIO_CI_CD", "on"),
+        ]);
     }
     if setup.encrypts_peer() {
         variables.push(("MINIO_KMS_SECRET_KEY", MINIO_KMS_KEY));

@@ -2,7 +2,7 @@
 //! `--idle-seconds`, or overstate it if it falls into that time.
 
 use super::objects::Objects;
-use super::subjects::{Machines, Metadata, SingleNode, total_counts};
+use super::subjects::{Metadata, SingleNode, spacious_disks, start_nodes, total_counts};
 use super::{MIB, Options, Product, describe, mib, report};
 use crate::modelled_disk::ModelledDisk;
 use std::collections::BTreeMap;
@@ -47,8 +47,8 @@ async fn watch_store(options: &Options, product: Product) -> anyhow::Result<()> 
 
 /// One node has three disks, two of which also hold the metadata mirror. Its data directory is not on a modelled disk.
 pub async fn data_disks(options: &Options) -> anyhow::Result<()> {
-    let mut store = Machines::start(options, 1, 3).await?;
-    let Machines { nodes, disks } = &mut store;
+    let disks = &spacious_disks(options, 3)?;
+    let mut nodes = start_nodes(1, disks).await?;
     Objects::new(nodes.s3(0), MIB, 16 * MIB).load().await?;
     sleep(options.settle_time()).await;
     // On a large disk, the data that an audit reads would not be cached.

@@ -5,6 +5,7 @@
 
 mod churn;
 pub mod idle;
+mod layouts;
 mod metadata;
 mod objects;
 mod repair;
@@ -14,6 +15,7 @@ mod subjects;
 mod transfers;
 
 use crate::modelled_disk::{self, stop_signal};
+use crate::peers::rows::Setup;
 use crate::peers::stores::Product;
 use anyhow::{anyhow, ensure};
 use clap::ValueEnum as _;
@@ -36,7 +38,7 @@ pub struct Options {
     /// The rows to measure [default: all rows].
     #[arg(long, value_delimiter = ',')]
     rows: Vec<Row>,
-    /// The stores for the rows get, put and idle [default: Ullage, with MinIO for get and put, and Garage for idle].
+    /// The stores for the rows six-disks, three-nodes, get and idle [default: Ullage, with Garage for idle and otherwise MinIO].
     #[arg(long, value_delimiter = ',')]
     stores: Vec<Product>,
     /// Directory with the programs minio, weed and garage.
@@ -68,7 +70,13 @@ impl Options {
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 enum Row {
-    /// Flushes per PUT of 16 MiB, and seeks per cold GET of those objects.
+    /// Large PUTs, occasional small PUTs and cold GETs on one node with six disks.
+    SixDisks,
+    /// The same on three nodes with four disks each.
+    ThreeNodes,
+    /// Conversion from 4+2 to 3+2 on one node with six disks.
+    Convert,
+    /// Flushes per PUT of 16 MiB on a single disk, and seeks per cold GET of those objects.
     #[value(alias = "put")]
     Get,
     /// The same, with Ullage's metadata on the modelled disk too.
@@ -159,9 +167,12 @@ fn run_rows(options: &Options, rows: &[Row]) -> anyhow::Result<Option<Vec<String
 
 fn measure(options: &Options, row: Row) -> futures::future::LocalBoxFuture<'_, anyhow::Result<()>> {
     match row {
+        Row::SixDisks => layouts::measure(options, Setup::SixDisks).boxed_local(),
+        Row::ThreeNodes => layouts::measure(options, Setup::ThreeNodes).boxed_local(),
+        Row::Convert => layouts::convert(options).boxed_local(),
         Row::Get => transfers::measure(options).boxed_local(),
         Row::OneDisk => transfers::with_metadata(options).boxed_local(),
-        Row::SmallGet => transfers::small_gets(options).boxed_local(),
+        Row::SmallGet => layouts::small_gets(options).boxed_local(),
         Row::RepairLarge => repair::large(options).boxed_local(),
         Row::RepairSmall => repair::small(options).boxed_local(),
         Row::RepairErasure => repair::erasure(options).boxed_local(),

@@ -3,11 +3,21 @@
 use super::objects::BUCKET;
 use super::{GIB, Options};
 use crate::modelled_disk::{Counts, ModelledDisk};
-use crate::peers::stores::{Product, Store, standalone_with_device_in};
+use crate::peers::rows::Setup;
+use crate::peers::stores::{Mirror, Product, Store, minio_on, standalone_with_device_in, wait_for_layout};
+use anyhow::ensure;
+use std::any::Any;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
+use ullage_integration::admin_json::Admin;
 use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan};
 use ullage_integration::nodes::Nodes;
+use ullage_integration::s3::S3;
 use ullage_integration::settle;
+use ullage_integration::vendor_backup::wait_for_backup;
+
+/// Ullage's disks record the last position of the metadata and its backup within this time after a write.
+const LAST_STAMPS_AFTER: Duration = Duration::from_secs(12);
 
 /// Where Ullage keeps its metadata and its vendor's index. The other stores always keep everything on the modelled disk.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -34,30 +44,78 @@ impl SingleNode {
     }
 }
 
-/// Nodes with default settings and several `--disk` each. Their `--data` is not on these disks.
+/// One of the recommended layouts, with default settings. Ullage's `--data` is not on the disks.
 pub struct Machines {
-    pub nodes: Nodes,
+    pub s3: S3,
+    /// `None` for MinIO.
+    pub admin: Option<Admin>,
+    _processes: Box<dyn Any>,
     pub disks: Vec<ModelledDisk>,
 }
 
 impl Machines {
-    pub async fn start(options: &Options, machines: usize, disks_each: usize) -> anyhow::Result<Self> {
-        let disks = spacious_disks(options, machines * disks_each)?;
-        let mut nodes = Nodes::plan(machines, None)?;
-        for (machine, disks) in nodes.machines.iter_mut().zip(disks.chunks(disks_each)) {
-            let arguments = &mut machine.arguments;
-            arguments.retain(|it| machines > 1 || !it.starts_with("--peers="));
-            arguments.extend(
-                disks
-                    .iter()
-                    .map(|disk| format!("--disk={}", disk.path().display())),
-            );
+    pub async fn start(options: &Options, product: Product, setup: Setup) -> anyhow::Result<Self> {
+        let disks = spacious_disks(options, setup.disks().into())?;
+        if product == Product::Minio {
+            let paths = Vec::from_iter(disks.iter().map(ModelledDisk::path));
+            let store = minio_on(&options.programs, setup, &paths).await?;
+            return Ok(Self {
+                s3: store.target.s3(),
+                admin: None,
+                _processes: Box::new(store),
+                disks,
+            });
         }
-        nodes.start_until_joined(disks.len()).await?;
-        nodes.admin(0).wait_until_healthy(settle::deadline()).await?;
-        nodes.s3(0).create_bucket(BUCKET).await?;
-        Ok(Self { nodes, disks })
+        ensure!(
+            product == Product::Ullage,
+            "{} cannot run these layouts",
+            product.name()
+        );
+        let nodes = start_nodes(setup.nodes().into(), &disks).await?;
+        let (s3, admin) = (nodes.s3(0), nodes.admin(0));
+        wait_for_layout(&admin, setup, Mirror::On).await?;
+        Ok(Self {
+            s3,
+            admin: Some(admin),
+            _processes: Box::new(nodes),
+            disks,
+        })
     }
+
+    /// Returns what the disks did during `work`, which begins with empty caches and no background work left.
+    pub async fn count(&self, work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<Counts> {
+        if let Some(admin) = &self.admin {
+            admin.wait_until_replicated(settle::deadline()).await?;
+            wait_for_backup(admin)?;
+            tokio::time::sleep(LAST_STAMPS_AFTER).await;
+        }
+        self.disks.iter().try_for_each(ModelledDisk::evict)?;
+        let before = total_counts(&self.disks)?;
+        work.await?;
+        Ok(total_counts(&self.disks)?.since(before))
+    }
+}
+
+/// Starts nodes with default settings, which get equal parts of `disks`.
+pub async fn start_nodes(machines: usize, disks: &[ModelledDisk]) -> anyhow::Result<Nodes> {
+    let mut nodes = Nodes::plan(machines, None)?;
+    for (machine, disks) in nodes
+        .machines
+        .iter_mut()
+        .zip(disks.chunks(disks.len() / machines))
+    {
+        let arguments = &mut machine.arguments;
+        arguments.retain(|it| machines > 1 || !it.starts_with("--peers="));
+        arguments.extend(
+            disks
+                .iter()
+                .map(|disk| format!("--disk={}", disk.path().display())),
+        );
+    }
+    nodes.start_until_joined(disks.len()).await?;
+    nodes.admin(0).wait_until_healthy(settle::deadline()).await?;
+    nodes.s3(0).create_bucket(BUCKET).await?;
+    Ok(nodes)
 }
 
 /// A cluster in which each vendor has one disk as its device. The metadata and the vendors' indexes are not on these disks.

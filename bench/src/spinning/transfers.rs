@@ -1,12 +1,9 @@
-//! Large PUTs, and cold GETs of large and small objects. The counts include the file system's journal.
+//! Large PUTs and cold GETs on a single disk. The counts include the file system's journal.
 
 use super::objects::Objects;
-use super::subjects::{Machines, Metadata, SingleNode, total_counts};
-use super::{KIB, MIB, Options, Product, describe, mib, report};
-use crate::modelled_disk::ModelledDisk;
+use super::subjects::{Metadata, SingleNode};
+use super::{MIB, Options, Product, describe, mib, report};
 use std::time::Instant;
-use ullage_integration::settle;
-use ullage_integration::vendor_backup::wait_for_backup;
 
 pub async fn measure(options: &Options) -> anyhow::Result<()> {
     for product in options.stores_or_ullage_and(Product::Minio) {
@@ -19,39 +16,6 @@ pub async fn measure(options: &Options) -> anyhow::Result<()> {
 pub async fn with_metadata(options: &Options) -> anyhow::Result<()> {
     put_and_get(options, Product::Ullage, Metadata::OnDisk, 1, &[1]).await?;
     put_and_get(options, Product::Ullage, Metadata::OnDisk, 8, &[1, 8]).await
-}
-
-/// Reads a sample of the objects, so that few of them lie in what an earlier GET has read ahead.
-pub async fn small_gets(options: &Options) -> anyhow::Result<()> {
-    const READ_ONE_IN: usize = 8;
-    for (machines, disks_each) in [(1, 6), (3, 4)] {
-        let store = Machines::start(options, machines, disks_each).await?;
-        for object_kib in [64, 256] {
-            let objects = Objects::new(store.nodes.s3(0), object_kib * KIB, options.size / 2);
-            objects.load().await?;
-            store
-                .nodes
-                .admin(0)
-                .wait_until_replicated(settle::deadline())
-                .await?;
-            // The last writes of the metadata's backup would count as seeks of the GETs.
-            wait_for_backup(&store.nodes.admin(0))?;
-            store.disks.iter().try_for_each(ModelledDisk::evict)?;
-            let sample: Vec<u64> = objects.shuffled().into_iter().step_by(READ_ONE_IN).collect();
-            let before = total_counts(&store.disks)?;
-            for &index in &sample {
-                objects.get(index).await?;
-            }
-            let counts = total_counts(&store.disks)?.since(before);
-            report(
-                &format!("seeks per cold {object_kib} KiB GET, {machines} × {disks_each} disks"),
-                Product::Ullage,
-                counts.seeks as f64 / sample.len() as f64,
-                &format!("{} GETs; {}", sample.len(), describe(counts)),
-            );
-        }
-    }
-    Ok(())
 }
 
 async fn put_and_get(
