@@ -34,6 +34,16 @@ impl Library {
     }
 }
 
+/// Whether the processor has instructions for AES-GCM. Without them, as on a Raspberry Pi 4, ChaCha20 is several times faster.
+#[must_use]
+pub fn is_accelerated() -> bool {
+    cfg_select! {
+        target_arch = "x86_64" => is_x86_feature_detected!("aes") && is_x86_feature_detected!("pclmulqdq"),
+        target_arch = "aarch64" => std::arch::is_aarch64_feature_detected!("aes"),
+        _ => false,
+    }
+}
+
 pub(crate) enum Key {
     AwsLc(aws_lc::LessSafeKey),
     Ring(Box<ring::LessSafeKey>),
@@ -65,6 +75,24 @@ impl Key {
                 tag.ok()?.as_ref().try_into().ok()
             }
         }
+    }
+
+    /// Like [`Key::seal`], but encrypts `plain` into `sealed`, which must have the same length.
+    pub(crate) fn seal_into(
+        &self,
+        nonce: Nonce,
+        associated: &[u8],
+        plain: &[u8],
+        sealed: &mut [u8],
+    ) -> Option<Tag> {
+        let Self::AwsLc(key) = self else {
+            sealed.copy_from_slice(plain);
+            return self.seal(nonce, associated, sealed);
+        };
+        let (nonce, mut tag) = (aws_lc::Nonce::assume_unique_for_key(nonce), Tag::default());
+        key.seal_out_of_place_scatter(nonce, aws_lc::Aad::from(associated), plain, sealed, &[], &mut tag)
+            .ok()?;
+        Some(tag)
     }
 
     /// Like [`Key::open`], but decrypts `sealed` into `plain`, which must have the same length.
@@ -128,7 +156,12 @@ mod tests {
                 let plain: Vec<u8> = (0..=250).cycle().take(length).collect();
                 let mut sealed = plain.clone();
                 let tag = sealer.seal([1; 12], b"position", &mut sealed).unwrap();
-                let mut opened = sealed.clone();
+                let mut opened = vec![0; length];
+                assert_eq!(
+                    sealer.seal_into([1; 12], b"position", &plain, &mut opened),
+                    Some(tag)
+                );
+                assert_eq!(opened, sealed);
                 assert!(opener.open([1; 12], b"position", &mut opened, &tag));
                 assert_eq!(opened, plain);
                 assert!(!opener.open([1; 12], b"elsewhere", &mut sealed.clone(), &tag));

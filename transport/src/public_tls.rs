@@ -3,7 +3,7 @@
 
 use crate::network::BoxStream;
 use crate::secret_file;
-use crate::tls::provider_with_ciphers_of;
+use crate::tls;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use rustls::ServerConfig;
@@ -16,7 +16,6 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tokio_rustls::TlsAcceptor;
 use ullage_files::whole_file;
-use ullage_protocol::aes_gcm::Library;
 use zeroize::Zeroizing;
 
 /// Markers of a password-protected key, in the two formats that OpenSSL writes.
@@ -207,20 +206,20 @@ fn load_certificate(files: &PemFiles, contents: &PemReadResult) -> Result<Active
         pem::Error::NoItemsFound => key_error(&"the file contains no private key in PEM format"),
         error => key_error(&describe_pem_error(&error)),
     })?;
-    let mut config =
-        ServerConfig::builder_with_provider(Arc::new(provider_with_ciphers_of(Library::fastest())))
-            .with_safe_default_protocol_versions()
-            .map_err(|error| chain_error(&error))?
-            .with_no_client_auth()
-            .with_single_cert(chain, key)
-            .map_err(|error| match error {
-                rustls::Error::InconsistentKeys(_) => key_error(&format!(
-                    "this is not the key of the first certificate in {}",
-                    files.certificate.display()
-                )),
-                error => key_error(&error),
-            })?;
+    let mut config = ServerConfig::builder_with_provider(tls::provider())
+        .with_safe_default_protocol_versions()
+        .map_err(|error| chain_error(&error))?
+        .with_no_client_auth()
+        .with_single_cert(chain, key)
+        .map_err(|error| match error {
+            rustls::Error::InconsistentKeys(_) => key_error(&format!(
+                "this is not the key of the first certificate in {}",
+                files.certificate.display()
+            )),
+            error => key_error(&error),
+        })?;
     config.alpn_protocols = vec![HTTP_1.to_vec()];
+    config.ignore_client_order = tls::prefers_chacha(config.crypto_provider());
     Ok(ActiveCertificate {
         config: Arc::new(config),
         expires,

@@ -23,7 +23,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 use ullage_model::ids::VendorId;
-use ullage_protocol::aes_gcm::Library;
+use ullage_protocol::aes_gcm::{self, Library};
 use ullage_protocol::cluster_ca::CAS_MAX;
 
 /// The limit on encrypted bytes buffered per connection. It fits the largest HTTP/2 frame, so that the frame
@@ -35,18 +35,28 @@ const H2: &[u8] = b"h2";
 /// Follows a vendor's ID in a server name.
 const VENDOR_DOMAIN: &str = ".vendor.ullage.internal";
 
-/// Returns the provider for connections between services. AES-128 is preferred because it is the fastest, and chunks are already
-/// encrypted.
-fn provider() -> Arc<CryptoProvider> {
+pub(crate) fn provider() -> Arc<CryptoProvider> {
+    provider_for(aes_gcm::is_accelerated())
+}
+
+/// AES-128 is preferred because it is the fastest, and chunks are already encrypted. Without instructions for it, ChaCha20 is faster.
+fn provider_for(has_fast_aes: bool) -> Arc<CryptoProvider> {
     let mut provider = provider_with_ciphers_of(Library::fastest());
-    provider
-        .cipher_suites
-        .sort_by_key(|it| it.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
+    let preferred = match has_fast_aes {
+        true => CipherSuite::TLS13_AES_128_GCM_SHA256,
+        false => CipherSuite::TLS13_CHACHA20_POLY1305_SHA256,
+    };
+    provider.cipher_suites.sort_by_key(|it| it.suite() != preferred);
     Arc::new(provider)
 }
 
+/// Whether a server insists on its own order of ciphers. Either side that is slow at AES thus gets ChaCha20.
+pub(crate) fn prefers_chacha(provider: &CryptoProvider) -> bool {
+    provider.cipher_suites.first().map(|it| it.suite()) == Some(CipherSuite::TLS13_CHACHA20_POLY1305_SHA256)
+}
+
 /// Key exchange, signatures and randomness always come from AWS-LC, because ring has no post-quantum key exchange.
-pub(crate) fn provider_with_ciphers_of(library: Library) -> CryptoProvider {
+fn provider_with_ciphers_of(library: Library) -> CryptoProvider {
     let mut provider = aws_lc_rs::default_provider();
     if library == Library::Ring {
         // A TLS 1.2 suite also limits the signature schemes, of which ring has fewer.
@@ -128,6 +138,7 @@ pub(crate) fn server(key: &TlsKey, chains: &[Chain]) -> Result<ServerConfig, Tru
     config.alpn_protocols = vec![H2.to_vec()];
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
+    config.ignore_client_order = prefers_chacha(config.crypto_provider());
     Ok(config)
 }
 
@@ -388,6 +399,13 @@ mod tests {
             peer_identity(stream.get_ref().1.peer_certificates()).map_err(|error| error.to_string())
         };
         tokio::join!(connecting, accepting).1
+    }
+
+    #[test]
+    fn processor_without_aes_instructions_insists_on_chacha() {
+        let [slow, fast] = [false, true].map(super::provider_for);
+        assert!(super::prefers_chacha(&slow) && !super::prefers_chacha(&fast));
+        assert_eq!(slow.cipher_suites.len(), fast.cipher_suites.len());
     }
 
     #[test]
