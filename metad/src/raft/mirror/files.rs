@@ -16,8 +16,8 @@ const RESERVE: &str = "reserve";
 const ZEROS_BYTES: usize = 128 * 1024;
 /// A full backup is synced in steps, so that it never delays the syncs of a log for long.
 const FULL_SYNC_BYTES: u64 = 8 * 1024 * 1024;
-/// The mark can be this far behind after a power cut.
-const MARK_SYNC_INTERVAL: Duration = Duration::from_secs(1);
+/// The mark can be this far behind after a power cut, like the stamps on the disks.
+const MARK_SYNC_INTERVAL: Duration = Duration::from_secs(4);
 
 pub(super) struct Files {
     vfs: Vfs,

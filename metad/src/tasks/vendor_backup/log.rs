@@ -13,6 +13,8 @@ use ullage_model::fat::vendor_backup::{BackupFileRow, IdleLog, VendorBackupChang
 
 /// Leaves time for an election within the promised lag of 10 seconds.
 const READ_INTERVAL: Duration = Duration::from_secs(2);
+/// A node with mirrors is the only voter, so it needs no time for an election. Each segment costs every holder a sync.
+const MIRRORED_READ_INTERVAL: Duration = Duration::from_secs(6);
 /// A new holder copies the open file before it can store new segments.
 const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// Beyond these two limits, the entries wait in the Raft log instead of in memory.
@@ -134,7 +136,13 @@ impl Writer<'_> {
     }
 
     async fn read_log(&self, cursor: &mut LogCursor) -> Result<(), WriteError> {
-        let next_read = Instant::now() + READ_INTERVAL;
+        let is_mirrored = !self.metad.group.mirror_status().current.is_empty();
+        let next_read = Instant::now()
+            + if is_mirrored {
+                MIRRORED_READ_INTERVAL
+            } else {
+                READ_INTERVAL
+            };
         let started = self.metad.clock().wall();
         let scanned = cursor.position.map(|position| position.scanned);
         let Some(segment) = self.metad.log_segment(scanned).await? else {

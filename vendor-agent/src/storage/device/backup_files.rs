@@ -19,6 +19,7 @@ use ullage_protocol::vendor_backup::{BackupName, BackupRejection};
 
 const DIRECTORY: &str = "backup";
 const MARKS: &str = "marks";
+const SECTOR_BYTES: usize = 512;
 
 /// The length of each file.
 pub type FileLengths = BTreeMap<BackupName, u64>;
@@ -192,12 +193,27 @@ impl BackupFiles for BackupDirectory {
     }
 
     fn write_marks(&self, encoded: &[u8]) -> Result<(), BackupRejection> {
+        // If this fails, for example at a bad sector, the file is replaced.
+        if overwrite_sector(&self.0.join(MARKS), encoded).is_ok_and(|is_written| is_written) {
+            return Ok(());
+        }
         if !self.0.is_dir() {
             self.create_directory()
                 .map_err(|error| rejection("create", &self.0, &error))?;
         }
         replace(&self.0.join(MARKS), encoded).map_err(|error| BackupRejection::Device(error.to_string()))
     }
+}
+
+/// Overwrites a file of the same length that fits into one sector, which a drive writes atomically. That needs one flush, where
+/// replacing the file needs four. Returns false for any other file.
+fn overwrite_sector(path: &Path, content: &[u8]) -> io::Result<bool> {
+    let file = File::options().write(true).open(path)?;
+    if content.len() > SECTOR_BYTES || file.metadata()?.len() != content.len() as u64 {
+        return Ok(false);
+    }
+    file.write_all_at(content, 0)?;
+    file.sync_data().map(|()| true)
 }
 
 fn rejection(action: &str, path: &Path, error: &io::Error) -> BackupRejection {
