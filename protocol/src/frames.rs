@@ -101,6 +101,22 @@ impl BlobKey {
             .ok_or(invalid_length)
     }
 
+    /// Like [`BlobKey::seal`], but encrypts `plain` into `sealed`, which saves a copy.
+    ///
+    /// # Errors
+    /// As [`BlobKey::seal`].
+    pub fn seal_into(
+        &self,
+        position: FramePosition,
+        plain: &[u8; FRAME],
+        sealed: &mut [u8],
+    ) -> Result<[u8; TAG], CryptError> {
+        let (blob, frame) = (self.blob, position.index);
+        self.key
+            .seal_into(nonce(frame), &self.associated_data(position), plain, sealed)
+            .ok_or(CryptError::Length { blob, frame })
+    }
+
     /// Decrypts `stored`, a frame with its tag, and appends the plaintext to `plain`.
     ///
     /// # Errors

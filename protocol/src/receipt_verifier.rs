@@ -58,6 +58,11 @@ impl VerifiedBatch {
         if !verify_strict(key, &message, &signed.signature) {
             return Err(ReceiptFault::Signature);
         }
+        Self::from_own_process(signed)
+    }
+
+    /// Decodes a batch that has not left this process, without checking its signature.
+    pub fn from_own_process(signed: &SignedReceipts) -> Result<Self, ReceiptFault> {
         let mut list: ReceiptList =
             codec::decode(&signed.body).map_err(|error| ReceiptFault::Layout(error.to_string()))?;
         list.receipts.sort_by_key(|receipt| receipt.copy);

@@ -3,7 +3,7 @@
 use crate::backup::Backups;
 use crate::config::{Config, DeviceConfig};
 use crate::config_checks::check_config;
-use crate::data_path::ingest::DigestCheck;
+use crate::data_path::ingest::Sender;
 use crate::data_path::read::PlainBytes;
 use crate::data_path::{DataPath, SharedMemory};
 use crate::environment::{ChunkParts, Environment, HopReports};
@@ -274,19 +274,13 @@ impl Agent {
     /// available, and the work continues if the caller drops it. The caller is in this process, so it gets no
     /// progress reports.
     pub async fn put_chunk(&self, header: ChunkHeader, parts: ChunkParts) -> HopReports {
-        self.data_path
-            .ingest
-            .put_chunk(header, parts, DigestCheck::Verify)
+        self.data_path.ingest.put_chunk(header, parts, Sender::Other)
     }
 
     /// As [`Agent::put_chunk`], for the gateway of this process, which has computed the digest from the buffer that it passes.
-    /// A disk of a node does not hash that buffer again.
+    /// The buffer is not hashed again, and the receipt need not be signed.
     pub fn put_local_chunk(&self, header: ChunkHeader, parts: ChunkParts) -> HopReports {
-        let check = match self.config.disk {
-            Some(_) => DigestCheck::Skip,
-            None => DigestCheck::Verify,
-        };
-        self.data_path.ingest.put_chunk(header, parts, check)
+        self.data_path.ingest.put_chunk(header, parts, Sender::OwnGateway)
     }
 
     /// Streams the stored bytes of a copy, several frames at a time, without the vendor's own checksums.

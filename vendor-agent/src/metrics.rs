@@ -47,7 +47,7 @@ metrics! {
         /// Records per group commit.
         #[metric("ullage_agent_group_records", buckets = doubling::<11>(1.0))]
         pub group_records: Histogram,
-        /// Receipts signed.
+        /// Receipts issued. Those for a gateway in the same process get no signature.
         #[metric("ullage_agent_receipts_signed_total")]
         pub receipts_signed: IntCounter,
         /// Signatures created; each covers a list of receipts.

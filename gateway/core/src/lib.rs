@@ -15,4 +15,5 @@ pub mod memory;
 pub mod metrics;
 pub mod pace;
 pub mod request_times;
+pub mod spare_cores;
 pub mod tenant;

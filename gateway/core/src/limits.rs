@@ -13,7 +13,7 @@ pub const READ_MEMORY: u64 = 128 * 1024 * 1024 - DECODE_MEMORY;
 /// The memory for decoding shards while [`READ_MEMORY`] is used up. Without it, the reads that hold that memory
 /// would wait for each other.
 pub const DECODE_MEMORY: u64 = 8 * 1024 * 1024;
-/// The maximum total size of the chunk buffers that are kept for reuse, in bytes.
+/// The total size of the chunk buffers that may be kept for reuse, unless half of the upload memory is more.
 pub const POOLED_BYTES: usize = 32 * 1024 * 1024;
 /// Smaller buffers are not worth pooling.
 pub const POOLED_BUFFER_BYTES_MIN: usize = 256 * 1024;
@@ -37,9 +37,11 @@ pub const THROTTLE_BYTES_PER_S_MIN: u64 = 64 * 1024;
 /// The maximum number of chunks of one body in flight. Every upload has memory for one, and borrows it for
 /// the others.
 pub const CHUNKS_IN_FLIGHT: usize = 4;
-/// The number of consecutive chunks that a slow disk may sync together. While memory is plentiful, this many more
-/// may be in flight, so that the client keeps sending during that sync.
-pub const CHUNKS_PER_SYNC: usize = 4;
+/// A slow disk may sync this much of one upload together. The consecutive chunks that give it so much form a *run*. While memory is
+/// plentiful, two runs may be in flight, so that the client keeps sending during that sync.
+pub const SYNC_BYTES: u64 = 16 * 1024 * 1024;
+/// The limit on the plaintext of a run, which wide stripes reach first.
+pub const RUN_BYTES: u64 = 64 * 1024 * 1024;
 /// A vendor on the local network is pinged this often while a write waits for it.
 pub const WRITE_PING_INTERVAL: Duration = Duration::from_millis(250);
 /// If the ping gets no response for this long, the copy is also sent to a spare vendor.

@@ -18,6 +18,14 @@ use ullage_model::ids::VendorId;
 use ullage_model::rejection::Rejection;
 
 #[tokio::test(start_paused = true)]
+async fn vendors_in_other_processes_must_sign_their_receipts() {
+    let harness = Harness::new(Setup::default()).await;
+    harness.agents.set_write_faults(100, &[Fault::NoSignature]);
+    let error = harness.put("key", &harness.body(CHUNK)).await.unwrap_err();
+    assert!(error.to_string().contains("signature"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn write_recovers_from_every_vendor_fault_within_same_request() {
     for fault in WRITE_FAULTS {
         let harness = Harness::new(Setup::default()).await;

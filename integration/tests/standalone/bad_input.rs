@@ -563,3 +563,29 @@ async fn flood_of_bad_requests_uses_bounded_memory() -> anyhow::Result<()> {
     drop(connections);
     server.assert_unchanged().await
 }
+
+/// A lone upload is hashed on another core, one read behind the encryption.
+#[tokio::test(flavor = "multi_thread")]
+async fn checks_the_signed_hash_of_a_large_body() -> anyhow::Result<()> {
+    let server = TestServer::start().await?;
+    let mut body = ullage_integration::content::Content::new(1, "large", (24 << 20) + 1).to_vec();
+    let payload_hash = ullage_s3_client::signing::sha256_hex(&body);
+    let request = |key| {
+        let mut request = Request::object("PUT", BUCKET, key);
+        request.payload_hash = &payload_hash;
+        request
+    };
+    let stored = server.s3.send(&request("large"), Body::Bytes(&body)).await?;
+    stored.expect(200)?;
+    assert!(server.s3.get(BUCKET, "large").await?.body == body);
+    server.s3.delete(BUCKET, "large").await?;
+    for at in [0, body.len() / 2, body.len() - 1] {
+        body[at] ^= 1;
+        let code = "XAmzContentSHA256Mismatch";
+        server
+            .check_signed("a flipped bit", &request("kept"), &body, 400, code)
+            .await?;
+        body[at] ^= 1;
+    }
+    server.assert_unchanged().await
+}

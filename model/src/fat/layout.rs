@@ -40,8 +40,8 @@ const CANDIDATES: [(u32, u32); 14] = [
     (8, 4),
 ];
 const DISKS_PER_PARITY_SHARD: usize = 3;
-/// Each shard costs a seek, so the chunks of wide stripes grow until their shards have this size.
-const SHARD_BYTES_MIN: u64 = 1 << 20;
+/// Each shard costs a request and a seek, so the chunks of stripes grow until their shards have this size.
+const SHARD_BYTES_MIN: u64 = 2 << 20;
 
 /// The shards of a full chunk. One data shard means whole copies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -25,6 +25,8 @@ const WAIT_FACTOR: u32 = 8;
 const WAIT_MAX: Duration = Duration::from_millis(750);
 /// How long a batch waits for announced copies while none arrives: about one turn of a source.
 const BURST_GAP: Duration = Duration::from_millis(250);
+/// How long a spinning disk waits for copies that nothing has announced, such as those of a conversion. A sync takes longer.
+const SHORT_GAP: Duration = Duration::from_millis(25);
 /// After this time a batch is written without a turn. A stuck read may hold it, and the watchdog times only writes.
 const TURN_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -174,6 +176,9 @@ impl MoveWriter {
             let mut wait = Duration::ZERO;
             if arrivals.count.load(Ordering::SeqCst) > 0 {
                 wait = arrival_wait;
+            }
+            if is_spinning {
+                wait = wait.max(started_at.elapsed() + SHORT_GAP);
             }
             if is_spinning && queued < arrivals.announced_bytes.load(Ordering::SeqCst) / 2 {
                 wait = wait.max(started_at.elapsed() + BURST_GAP);

@@ -3,6 +3,7 @@
 
 use crate::error::DeviceError;
 use crate::metrics::Metrics;
+use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,6 +41,8 @@ pub struct PieceFailure {
 pub struct PendingReceipt {
     /// The session whose list will include the receipt.
     pub session: SessionId,
+    /// False for the gateway in this process. A list of only such receipts has an empty signature.
+    pub needs_signature: bool,
     pub receipt: Receipt,
     /// Receives the signed list.
     pub done: oneshot::Sender<CopyWriteOutcome>,
@@ -119,19 +122,23 @@ impl Signer {
     }
 
     fn sign(&self, cluster: ClusterId, vendor: VendorId, session: SessionId, pending: Vec<PendingReceipt>) {
+        let needs_signature = pending.iter().any(|it| it.needs_signature);
         let (receipts, senders): (Vec<Receipt>, Vec<_>) = pending
             .into_iter()
             .map(|pending| (pending.receipt, pending.done))
             .unzip();
         self.metrics.receipts_signed.inc_by(receipts.len() as u64);
-        self.metrics.signatures.inc();
+        self.metrics.signatures.inc_by(needs_signature.into());
         let body = codec::encode(&ReceiptList {
             cluster,
             vendor,
             session,
             receipts,
         });
-        let signature = self.signature(RECEIPTS_CONTEXT, &body);
+        let signature = match needs_signature {
+            true => self.signature(RECEIPTS_CONTEXT, &body),
+            false => Signature(Bytes::new()),
+        };
         let signed = SignedReceipts { body, signature };
         for done in senders {
             // An upload that was dropped in the meantime needs no receipt. Its copy is evaluated when its

@@ -146,6 +146,13 @@ impl ClusterView {
             .map_or(VendorState::Dead, |info| info.row.state)
     }
 
+    /// Whether a vendor is known to be a disk of a node.
+    #[must_use]
+    pub fn is_disk(&self, vendor: VendorId) -> bool {
+        let info = self.vendors.get(&vendor);
+        info.is_some_and(|info| info.row.characteristics.disk().is_some())
+    }
+
     /// Returns the verdict of the placement rule of `class` on each vendor.
     #[must_use]
     pub fn verdicts(&self, class: &ClassRow) -> Option<&ClassVerdicts> {

@@ -1,6 +1,5 @@
-//! Splits plaintext into chunks and encrypts it frame by frame into one buffer per chunk. This is the only
-//! time that a fast client's body is copied in memory. The module is pure apart from its buffers, and does not know where
-//! chunks are sent.
+//! Splits plaintext into chunks and encrypts it frame by frame into one buffer per chunk. Only a frame that
+//! arrives in several parts is copied first. The module is pure apart from its buffers, and does not know where chunks are sent.
 
 use crate::memory::PooledBuffer;
 use bytes::{Buf, Bytes};
@@ -38,7 +37,9 @@ pub struct Chunker {
 
 #[derive(Debug)]
 struct PartialChunk {
+    /// Beyond `written`, it may hold another request's data.
     buffer: PooledBuffer,
+    written: usize,
     /// The offset in the buffer of the frame that is being filled, which is still plaintext.
     frame_start: usize,
     plaintext_bytes: u64,
@@ -71,17 +72,18 @@ impl Chunker {
     }
 
     /// Supplies the buffer for the next chunk, or moves the current chunk into it.
-    pub fn fill(&mut self, mut buffer: PooledBuffer) {
-        if let Some(filling) = &mut self.filling {
-            buffer.bytes.extend_from_slice(&filling.buffer.bytes);
-            filling.buffer = buffer;
-            return;
-        }
-        self.filling = Some(PartialChunk {
+    pub fn fill(&mut self, buffer: PooledBuffer) {
+        let mut filling = PartialChunk {
             buffer,
+            written: 0,
             frame_start: 0,
             plaintext_bytes: 0,
-        });
+        };
+        if let Some(old) = &self.filling {
+            filling.append(&old.buffer.bytes[..old.written]);
+            (filling.frame_start, filling.plaintext_bytes) = (old.frame_start, old.plaintext_bytes);
+        }
+        self.filling = Some(filling);
     }
 
     /// Consumes `data`. If a chunk is full and more bytes follow, returns that chunk and leaves the remaining
@@ -102,16 +104,26 @@ impl Chunker {
             if filling.plaintext_bytes == self.chunk_bytes {
                 return self.seal_chunk(false).map(Some);
             }
-            let in_frame = filling.buffer.bytes.len() - filling.frame_start;
+            let in_frame = filling.written - filling.frame_start;
+            let position = FramePosition {
+                index: self.frame,
+                last: false,
+            };
             if in_frame == FRAME {
-                filling.seal_frame(
-                    &self.key,
-                    FramePosition {
-                        index: self.frame,
-                        last: false,
-                    },
-                )?;
+                filling.seal_frame(&self.key, position)?;
                 self.frame += 1;
+                continue;
+            }
+            if in_frame == 0
+                && filling.plaintext_bytes + (FRAME as u64) < self.chunk_bytes
+                && let Some((frame, [_, ..])) = data.split_first_chunk::<FRAME>()
+            {
+                let tag = self.key.seal_into(position, frame, filling.grow(FRAME))?;
+                filling.end_frame(&tag);
+                filling.plaintext_bytes += FRAME as u64;
+                self.total += FRAME as u64;
+                self.frame += 1;
+                data.advance(FRAME);
                 continue;
             }
             let frame_left = (FRAME - in_frame) as u64;
@@ -121,7 +133,7 @@ impl Chunker {
             // The length fits: it is limited by the frame size, which is below 2^32, and by the length of a
             // slice in memory.
             let part = data.split_to(usize::try_from(taken).unwrap_or(usize::MAX));
-            filling.buffer.bytes.extend_from_slice(&part);
+            filling.append(&part);
             filling.plaintext_bytes += taken;
             self.total += taken;
         }
@@ -152,6 +164,7 @@ impl Chunker {
             },
         )?;
         self.frame += 1;
+        filling.buffer.bytes.truncate(filling.written);
         let chunk = SealedChunk {
             index: self.index,
             plaintext_bytes: filling.plaintext_bytes,
@@ -164,10 +177,28 @@ impl Chunker {
 
 impl PartialChunk {
     fn seal_frame(&mut self, key: &BlobKey, name: FramePosition) -> Result<(), CryptError> {
-        let tag = key.seal(name, &mut self.buffer.bytes[self.frame_start..])?;
-        self.buffer.bytes.extend_from_slice(&tag);
-        self.frame_start = self.buffer.bytes.len();
+        let tag = key.seal(name, &mut self.buffer.bytes[self.frame_start..self.written])?;
+        self.end_frame(&tag);
         Ok(())
+    }
+
+    fn end_frame(&mut self, tag: &[u8]) {
+        self.append(tag);
+        self.frame_start = self.written;
+    }
+
+    fn append(&mut self, bytes: &[u8]) {
+        self.grow(bytes.len()).copy_from_slice(bytes);
+    }
+
+    /// Returns the next `bytes` of the buffer, which the caller must overwrite.
+    fn grow(&mut self, bytes: usize) -> &mut [u8] {
+        let start = self.written;
+        self.written += bytes;
+        if self.buffer.bytes.len() < self.written {
+            self.buffer.bytes.resize(self.written, 0);
+        }
+        &mut self.buffer.bytes[start..self.written]
     }
 }
 
@@ -196,7 +227,9 @@ mod tests {
             let mut part = Bytes::copy_from_slice(part);
             while !part.is_empty() {
                 if chunker.filling.is_none() {
-                    chunker.fill(pool.take(1024, None));
+                    let mut used = pool.take(1024, None);
+                    used.bytes.resize(2 * FRAME + 5, 0xee);
+                    chunker.fill(used);
                 }
                 chunks.extend(chunker.push(&mut part).unwrap());
             }

@@ -10,10 +10,14 @@ use crate::data::chunker::SealedChunk;
 use crate::data::engine::Engine;
 use crate::data::get::salvage::read_offered_chunk;
 use crate::data::get::sealed::read_sealed_chunk;
-use crate::data::put::plan::Plan;
+use crate::data::put::plan::{Plan, run_bytes};
 use crate::data::put::send::complete::{check_complete, send_complete};
+use crate::data::put::validate::ValidatedChunk;
 use crate::error::Error;
-use futures::StreamExt as _;
+use crate::memory::MemoryPermit;
+use futures::future::join_all;
+use futures::{StreamExt as _, stream};
+use std::collections::VecDeque;
 use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +38,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const FAILED_PAGE_DELAY: Duration = Duration::from_millis(100);
 const CLAIM_INTERVAL: Duration = Duration::from_millis(CONVERSION_CLAIM_MS / 6);
 const CHUNKS_IN_FLIGHT: usize = 4;
-/// No further chunk of a page is started after this long, so that a pause or a new limit takes effect soon.
+/// No further run of a page is started after this long, so that a pause or a new limit takes effect soon.
 const PAGE_TIME: Duration = Duration::from_secs(2);
 
 /// Converts queued chunks until the future is dropped.
@@ -141,30 +145,41 @@ impl Converter<'_> {
     /// Converts chunks from the front of `page`, and returns whether any succeeded.
     async fn convert_page(&mut self, session: &Arc<Session>, page: ConversionPage) -> bool {
         let (engine, started) = (self.engine, Instant::now());
-        let mut allowance = page.control.limit.map_or(u64::MAX, NonZeroU64::get);
-        let chunks = page.chunks.into_iter().take_while(move |chunk| {
-            let is_allowed = allowance > 0 && started.elapsed() < PAGE_TIME;
-            allowance = allowance.saturating_sub(chunk.row.plaintext_bytes);
-            is_allowed
-        });
         let attempts = self.attempts.get_or_insert_with(|| {
             let mut bytes = [0; 4];
             engine.context.random.fill(&mut bytes);
             u32::from_be_bytes(bytes)
         });
-        let attempt = |chunk: QueuedChunk| {
-            *attempts = attempts.wrapping_add(1);
-            let attempt = *attempts;
-            async move {
-                let outcome = convert(engine, session, &chunk, attempt).await;
-                (chunk.place, chunk.row.plaintext_bytes, outcome)
+        // Disks gain from long runs, and links from chunks that overlap.
+        let view = session.view();
+        let is_on_disks = page.chunks.iter().all(|QueuedChunk { row, .. }| {
+            row.is_locally_readable() && row.local_copies().all(|copy| view.is_disk(copy.vendor))
+        });
+        let mut allowance = page.control.limit.map_or(u64::MAX, NonZeroU64::get);
+        let mut chunks = page.chunks.into_iter();
+        let runs = std::iter::from_fn(move || {
+            let (mut run, mut bytes) = (VecDeque::new(), 0);
+            while allowance > 0
+                && let Some(chunk) = chunks.next()
+            {
+                bytes += chunk.row.plaintext_bytes;
+                allowance = allowance.saturating_sub(chunk.row.plaintext_bytes);
+                let class = view.classes.get(&chunk.class).filter(|_| is_on_disks);
+                *attempts = attempts.wrapping_add(1);
+                run.push_back((chunk, *attempts));
+                if class.is_none_or(|class| bytes >= run_bytes(class)) {
+                    break;
+                }
             }
-        };
-        let mut outcomes = futures::stream::iter(chunks)
-            .map(attempt)
-            .buffer_unordered(CHUNKS_IN_FLIGHT);
+            (!run.is_empty() && started.elapsed() < PAGE_TIME).then_some(run)
+        });
+        let mut outcomes = stream::iter(runs)
+            .map(|run| convert_run(engine, session, run))
+            .buffer_unordered(if is_on_disks { 1 } else { CHUNKS_IN_FLIGHT })
+            .flat_map(stream::iter);
         let (metrics, mut has_converted) = (&engine.context.metrics, false);
-        while let Some((place, bytes, outcome)) = outcomes.next().await {
+        while let Some((QueuedChunk { place, row, .. }, outcome)) = outcomes.next().await {
+            let bytes = row.plaintext_bytes;
             self.after = self.after.max(Some(place));
             match outcome {
                 Ok(()) => {
@@ -186,12 +201,49 @@ impl Converter<'_> {
     }
 }
 
-async fn convert(
+/// Converts chunks, each with the number of its attempt. As many as the memory allows are first all read, then written, and then
+/// committed, so that a disk neither seeks in between nor syncs each one.
+async fn convert_run(
+    engine: &Engine,
+    session: &Arc<Session>,
+    mut run: VecDeque<(QueuedChunk, u32)>,
+) -> Vec<(QueuedChunk, Result<(), Error>)> {
+    // Decoding may need as much memory again.
+    let memory = |chunk: &QueuedChunk| 2 * chunk.row.plaintext_bytes;
+    let mut outcomes = Vec::new();
+    while let Some(first) = run.pop_front() {
+        let mut batch = vec![(engine.upload_memory.admit(memory(&first.0)).await, first)];
+        while let Some(permit) = run
+            .front()
+            .and_then(|(next, _)| engine.upload_memory.try_borrow(memory(next)))
+        {
+            batch.extend(run.pop_front().map(|next| (Ok(permit), next)));
+        }
+        let (mut reads, mut writes, mut commits) = (Vec::new(), Vec::new(), Vec::new());
+        for (permit, (chunk, attempt)) in batch {
+            reads.push(async move { (read(engine, session, &chunk, permit).await, chunk, attempt) });
+        }
+        for (read, chunk, attempt) in join_all(reads).await {
+            writes.push(async move { (store(engine, &chunk, read, attempt).await, chunk) });
+        }
+        for (stored, chunk) in join_all(writes).await {
+            commits.push(async move {
+                let outcome = commit(&chunk, stored).await;
+                (chunk, outcome)
+            });
+        }
+        outcomes.extend(join_all(commits).await);
+    }
+    outcomes
+}
+
+/// Reads a chunk, if its class can store it.
+async fn read(
     engine: &Engine,
     session: &Arc<Session>,
     chunk: &QueuedChunk,
-    attempt: u32,
-) -> Result<(), Error> {
+    permit: Result<MemoryPermit, Error>,
+) -> Result<(Plan, SealedChunk), Error> {
     let (place, class, row) = (chunk.place, chunk.class.as_str(), &chunk.row);
     let offered = salvage::offered_layouts(row, &chunk.salvage);
     let rule = |session: &Session| session.view().classes.get(class).cloned();
@@ -201,13 +253,7 @@ async fn convert(
     }
     let rule = rule(session).ok_or_else(|| Rejection::NoSuchClass(class.to_owned()))?;
     let shape = rule.stripe_shape_at(session.view().format_level, row.plaintext_bytes);
-    let plan = Plan::for_conversion(
-        engine,
-        Arc::clone(session),
-        rule,
-        (place.blob, row.plaintext_bytes),
-    )
-    .await?;
+    let plan = Plan::for_conversion(Arc::clone(session), rule, (place, row.plaintext_bytes), permit?);
     check_complete(engine, &plan, shape).await?;
     let sealed = SealedChunk {
         index: place.index,
@@ -218,16 +264,35 @@ async fn convert(
             read_offered_chunk(engine, session, row, &offered).await?
         },
     };
+    Ok((plan, sealed))
+}
+
+async fn store(
+    engine: &Engine,
+    chunk: &QueuedChunk,
+    read: Result<(Plan, SealedChunk), Error>,
+    attempt: u32,
+) -> Result<(Plan, ValidatedChunk), Error> {
+    let (plan, sealed) = read?;
+    let (row, session) = (&chunk.row, &plan.session);
+    let shape = plan
+        .class
+        .stripe_shape_at(session.view().format_level, row.plaintext_bytes);
     let id = salvage::converted_id(&row.digest, shape, attempt);
     let stored = send_complete(engine, &plan, &sealed, shape, id).await?;
+    Ok((plan, stored))
+}
+
+async fn commit(chunk: &QueuedChunk, stored: Result<(Plan, ValidatedChunk), Error>) -> Result<(), Error> {
+    let (plan, stored) = stored?;
     let command = ConversionCommand::Recode(Recode {
-        place,
-        from: row.chunk,
+        place: chunk.place,
+        from: chunk.row.chunk,
         class: (plan.class.name.clone(), plan.class.settings_version),
         chunk: stored.row().clone(),
         note: stored.note().clone(),
     });
-    session
+    plan.session
         .submit(SessionCommand::Conversion(Box::new(command)))
         .await?;
     stored.committed();

@@ -143,20 +143,18 @@ impl Store {
                 supervisor: Supervisor::default(),
             });
             let keeper = SessionKeeper::open(Arc::clone(&context), parts.name).await?;
+            let pipelined_bytes = ullage_transport::resources::buffer_bytes(UPLOAD_MEMORY_DEFAULT);
             let engine = Arc::new(Engine {
                 settings: SettingsCache::new(Arc::clone(&context), Arc::clone(&keeper)),
                 upload_memory: Budget::new(parts.upload_memory, "the gateway's upload memory is exhausted")
                     .with_timeout(UPLOAD_ADMISSION_TIMEOUT),
-                pipelined_memory: Budget::new(
-                    ullage_transport::resources::buffer_bytes(UPLOAD_MEMORY_DEFAULT),
-                    "too many chunks are in flight",
-                ),
+                pipelined_memory: Budget::new(pipelined_bytes, "too many chunks are in flight"),
                 read_memory: Budget::new(parts.read_memory, "the gateway's read memory is exhausted"),
                 decode_memory: Budget::new(DECODE_MEMORY, "the gateway's decoding memory is exhausted"),
                 extent_memory: Budget::new(EXTENT_MEMORY, "the gateway's memory for extents is exhausted"),
                 hedge_budget: HedgeBudget::default(),
                 windows: Arc::default(),
-                pool: Arc::new(BufferPool::default()),
+                pool: Arc::new(BufferPool::new(pipelined_bytes.min(parts.upload_memory))),
                 verified: VerifiedBatches::default(),
                 reachability: Reachability::default(),
                 last_search: LastSearch::default(),

@@ -7,9 +7,16 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 /// A pool of idle buffers. A newly allocated buffer of several MiB costs a page fault for every page.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct BufferPool {
     idle: Mutex<IdleBuffers>,
+    idle_bytes_max: usize,
+}
+
+impl Default for BufferPool {
+    fn default() -> Self {
+        Self::new(0)
+    }
 }
 
 #[derive(Debug, Default)]
@@ -20,6 +27,16 @@ struct IdleBuffers {
 }
 
 impl BufferPool {
+    /// Creates the pool for a gateway whose uploads in flight may fill `upload_bytes`.
+    #[must_use]
+    pub fn new(upload_bytes: u64) -> Self {
+        Self {
+            idle: Mutex::default(),
+            idle_bytes_max: usize::try_from(upload_bytes / 2)
+                .map_or(POOLED_BYTES, |half| half.max(POOLED_BYTES)),
+        }
+    }
+
     /// Returns an empty buffer for `capacity` bytes, which goes back to the pool on drop. It holds
     /// `permit` for as long as the buffer or any `Bytes` created from it exists.
     #[must_use]
@@ -71,7 +88,7 @@ impl BufferPool {
         idle.buffers.push_back(buffer);
         // Evict the oldest, or buffers of a size that is no longer requested would occupy the pool.
         let mut evicted = Vec::new();
-        while idle.bytes > POOLED_BYTES
+        while idle.bytes > self.idle_bytes_max
             && let Some(oldest) = idle.buffers.pop_front()
         {
             idle.bytes -= oldest.capacity();

@@ -10,6 +10,7 @@ use crate::api::{connection_shares, trace};
 use crate::background_md5::BackgroundMd5;
 use crate::s3_errors::{log_overload, s3_error};
 use bytes::{Bytes, BytesMut};
+use futures::future::BoxFuture;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Response, header};
 use http_body::Body as _;
@@ -23,6 +24,7 @@ use ullage_gateway_core::error::Error;
 use ullage_gateway_core::limits::BODY_LAG_MAX;
 use ullage_gateway_core::memory::{Budget, MemoryPermit};
 use ullage_gateway_core::pace::Pace;
+use ullage_gateway_core::spare_cores;
 use ullage_s3_protocol::body::BodyDigests;
 use ullage_s3_protocol::md5::Backlog;
 use ullage_s3_protocol::refusal::Refusal;
@@ -299,11 +301,17 @@ impl ByteSource for RequestBody {
     }
 }
 
+/// Returns the decoder, and the slices of the read that it was given.
+type Decoding = BoxFuture<'static, Result<(BodyDecoder, Vec<Bytes>)>>;
+
 /// The bytes of an object or a part. They are decoded as they arrive and verified after the last one.
-#[derive(Debug)]
+#[derive(derive_more::Debug)]
 pub(crate) struct DecodedBody<'a, S> {
     source: &'a mut S,
     decoder: Option<BodyDecoder>,
+    /// Has the decoder while it hashes the latest read of a signed body. The request encrypts the read before it meanwhile.
+    #[debug(skip)]
+    decoding: Option<Decoding>,
     /// The slices from one read, in reverse order.
     decoded: Vec<Bytes>,
     ended: bool,
@@ -318,6 +326,7 @@ impl<'a, S: ByteSource> DecodedBody<'a, S> {
         Self {
             source,
             decoder: Some(BodyDecoder::new(plan, wanted)),
+            decoding: None,
             decoded: Vec::new(),
             ended: false,
             md5: BackgroundMd5::default(),
@@ -340,18 +349,31 @@ impl<'a, S: ByteSource> DecodedBody<'a, S> {
                 return Ok(None);
             }
             self.submit_backlog().await?;
-            match (self.source.read().await?, &mut self.decoder) {
-                (Some(data), Some(decoder)) => {
-                    decoder.push(data, &mut self.decoded)?;
-                    self.decoded.reverse();
-                    self.backlog = decoder.md5_backlog();
+            let data = self.source.read().await?;
+            if let Some(decoding) = self.decoding.take() {
+                let (decoder, decoded) = decoding.await?;
+                (self.backlog, self.decoded) = (decoder.md5_backlog(), decoded);
+                self.decoder = Some(decoder);
+            }
+            let mut decoder = self.decoder.take().ok_or(ErrorCode::IncompleteBody)?;
+            match data {
+                Some(data) if decoder.is_signed() && spare_cores::should_take(data.len()) => {
+                    self.decoding = Some(spare_cores::start(move || {
+                        let mut decoded = Vec::new();
+                        decoder.push(data, &mut decoded)?;
+                        Ok((decoder, decoded))
+                    }));
                 }
-                (None, Some(decoder)) => {
-                    decoder.check_length()?;
+                Some(data) => {
+                    decoder.push(data, &mut self.decoded)?;
+                    self.backlog = self.decoder.insert(decoder).md5_backlog();
+                }
+                None => {
+                    self.decoder.insert(decoder).check_length()?;
                     self.ended = true;
                 }
-                (_, None) => return Err(ErrorCode::IncompleteBody.into()),
             }
+            self.decoded.reverse();
         }
     }
 

@@ -41,6 +41,8 @@ pub enum Fault {
     WrongDigest,
     /// The receipt is signed with the wrong key.
     WrongSignature,
+    /// The receipt has no signature, like one for the vendor's own process.
+    NoSignature,
     /// The vendor accepts the chunk and never responds.
     Unresponsive,
     /// The report stream ends prematurely.
@@ -63,9 +65,10 @@ pub enum Fault {
     AltersReports,
 }
 
-pub const WRITE_FAULTS: [Fault; 12] = [
+pub const WRITE_FAULTS: [Fault; 13] = [
     Fault::WrongDigest,
     Fault::WrongSignature,
+    Fault::NoSignature,
     Fault::Unresponsive,
     Fault::TruncatedReports,
     Fault::Overloaded,
@@ -373,7 +376,11 @@ impl Agents {
         } else {
             &agent.key
         };
-        Ok(sign(key, vendor, header.owner, receipt))
+        let mut signed = sign(key, vendor, header.owner, receipt);
+        if fault == Some(Fault::NoSignature) {
+            signed.signature.0.clear();
+        }
+        Ok(signed)
     }
 
     fn read_frames(&self, vendor: VendorId, request: &ReadRequest) -> Result<Bytes, ChunkRejection> {

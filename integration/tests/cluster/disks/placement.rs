@@ -1,8 +1,10 @@
 //! Where copies and shards are stored on machines with several disks, and which machines may stop.
 
+use crate::nodes::agent_metric;
 use anyhow::ensure;
 use rustix::process::Signal;
 use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
 use ullage_integration::disks::{BUCKET, DiskStore, Ledger, Medium};
 use ullage_integration::retry::Fault;
 use ullage_integration::{seed, settle};
@@ -44,6 +46,36 @@ fn layout(store: &DiskStore, key: &str) -> anyhow::Result<Vec<usize>> {
         .iter()
         .map(|it| count(it.daemon.name()))
         .collect())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn consecutive_chunks_put_each_shard_on_the_same_disk_and_get_unsigned_receipts() -> anyhow::Result<()>
+{
+    let Some(mut store) = DiskStore::plan(1, &[Medium::Directory; 5])? else {
+        return Ok(());
+    };
+    let mut ledger = start(&mut store, "consecutive_chunks_put_each_shard_on_the_same_disk").await?;
+    run(
+        &store,
+        "class set STANDARD --data-shards 2 --parity-shards 1 --chunk 1MiB",
+    )?;
+    let (mut changes, mut disks) = (0, BTreeSet::new());
+    for _ in 0..8 {
+        let key = ledger.put(&store.s3(0), 4 * LARGE).await?;
+        let chunks = store.admin(0).fat_show(BUCKET, &key)?.chunks.into_iter();
+        let holders =
+            chunks.map(|chunk| BTreeMap::from_iter(chunk.copies.into_iter().map(|it| (it.shard, it.vendor))));
+        let holders = Vec::from_iter(holders);
+        changes += holders.windows(2).filter(|pair| pair[0] != pair[1]).count();
+        disks.extend(holders.into_iter().flat_map(BTreeMap::into_values));
+    }
+    // A run changes its disks as their free space does. Independent choices would differ in 59 of 60 pairs.
+    ensure!(changes <= 16, "{changes} of 24 pairs of chunks differ");
+    ensure!(disks.len() > 3, "all objects are on {disks:?}");
+    let metric = async |name| agent_metric(&store.nodes, 0, name, "").await;
+    ensure!(metric("ullage_agent_chunks_stored_total").await? >= 96.0);
+    ensure!(metric("ullage_agent_signatures_total").await? == 0.0);
+    ledger.check(&store.s3(0)).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -155,6 +155,10 @@ impl ChunkedDecoder {
         Ok(self.trailer)
     }
 
+    pub(super) fn is_signed(&self) -> bool {
+        self.signing.is_some()
+    }
+
     fn awaits_signature(&self) -> bool {
         self.signing.is_some() && self.has_trailer && !self.trailer_verified
     }

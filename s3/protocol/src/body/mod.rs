@@ -289,6 +289,11 @@ impl BodyDecoder {
         pushed
     }
 
+    /// Whether [`BodyDecoder::push`] computes SHA-256 for a signature, which takes as long as all other work on an upload.
+    pub fn is_signed(&self) -> bool {
+        self.content_sha256.is_some() || self.chunked.as_ref().is_some_and(ChunkedDecoder::is_signed)
+    }
+
     /// Returns the input that is due to be hashed with MD5, which the caller may leave to another thread.
     pub fn md5_backlog(&self) -> Option<Backlog> {
         self.digests.md5_backlog()

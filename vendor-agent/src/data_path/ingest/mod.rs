@@ -33,12 +33,12 @@ use ullage_protocol::chunk::{
 };
 use ullage_protocol::sequence::Sequence;
 
-/// Whether the agent computes a chunk's digest to compare it with the sender's.
+/// Who has sent a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DigestCheck {
-    Verify,
-    /// The sender is in this process, and has just computed the digest from the same buffer.
-    Skip,
+pub(crate) enum Sender {
+    /// The gateway in this process has just computed the digest from the same buffer, and needs no signature on the receipt.
+    OwnGateway,
+    Other,
 }
 
 /// A chunk that has passed admission: its copy ID, lease space and memory are reserved.
@@ -50,7 +50,7 @@ struct AdmittedChunk {
     device_class: String,
     /// The number of pieces that it will be split into.
     pieces: u32,
-    digest_check: DigestCheck,
+    sender: Sender,
     admission: Admission,
     /// Shared with the task that forwards the chunk.
     memory: Arc<MemoryPermit>,
@@ -124,13 +124,13 @@ impl Ingest {
         self: &Arc<Self>,
         header: ChunkHeader,
         parts: ChunkParts,
-        digest_check: DigestCheck,
+        sender: Sender,
     ) -> HopReports {
         let ingest = Arc::clone(self);
         let pending = async move {
             match ingest.begin_chunk(header).await {
                 Ok(mut pending) => {
-                    pending.admitted.digest_check = digest_check;
+                    pending.admitted.sender = sender;
                     pending.receive(parts, true)
                 }
                 Err(refusal) => {
@@ -284,7 +284,7 @@ impl Ingest {
             copy,
             device_class,
             pieces,
-            digest_check: DigestCheck::Verify,
+            sender: Sender::Other,
             admission,
             memory,
             header,
@@ -346,6 +346,7 @@ impl Ingest {
         let (done, signed) = oneshot::channel();
         self.storage.signer.push(PendingReceipt {
             session: admitted.header.owner,
+            needs_signature: true,
             receipt,
             done,
         });

@@ -6,7 +6,7 @@
 
 use super::forward::NextHopSender;
 use super::reports::Reports;
-use super::{AdmittedChunk, DigestCheck, Ingest};
+use super::{AdmittedChunk, Ingest, Sender};
 use crate::environment::ChunkParts;
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -82,7 +82,7 @@ async fn receive_parts(
     reports: &Reports,
 ) -> Result<ReceivedChunk, ChunkRejection> {
     let expected = units::stored_bytes(admitted.header.plaintext_bytes);
-    let mut hasher = (admitted.digest_check == DigestCheck::Verify).then(blake3::Hasher::new);
+    let mut hasher = (admitted.sender == Sender::Other).then(blake3::Hasher::new);
     let mut received = Vec::new();
     let mut length = 0u64;
     let mut reported_at = Instant::now();

@@ -1,8 +1,8 @@
 //! Writes the pieces of a copy, to different devices if there are enough. A piece that fails is retried on
 //! another device. When the last piece is durable and in the local FAT, the receipt is passed to the signer.
 
-use super::AdmittedChunk;
 use super::rechunk::Piece;
+use super::{AdmittedChunk, Sender};
 use crate::error::DeviceError;
 use crate::storage::device::Location;
 use crate::storage::signer::{CopyWriteOutcome, PendingReceipt, PieceFailure, Signer};
@@ -20,6 +20,7 @@ use ullage_protocol::chunk::{ChunkRejection, PieceReceipt, Receipt, SignedReceip
 struct CopyWrite {
     signer: Arc<Signer>,
     session: SessionId,
+    sender: Sender,
     state: Mutex<State>,
 }
 
@@ -50,6 +51,7 @@ impl CopyWrite {
         if state.failures.is_empty() {
             self.signer.push(PendingReceipt {
                 session: self.session,
+                needs_signature: self.sender == Sender::Other,
                 receipt: state.receipt.clone(),
                 done,
             });
@@ -98,6 +100,7 @@ pub(super) async fn write(
         let copy_write = Arc::new(CopyWrite {
             signer: Arc::clone(&storage.signer),
             session: admitted.header.owner,
+            sender: admitted.sender,
             state: Mutex::new(state),
         });
         let chunk = admitted.header.sequence.map(|sequence| UploadChunk {

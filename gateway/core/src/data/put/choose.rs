@@ -13,6 +13,7 @@ use crate::data::put::select::{Candidates, CopiesNeeded, Leases, select};
 use crate::data::put::snapshot::{MORE_VENDORS_RETRY_AFTER, Snapshot};
 use crate::error::Error;
 use crate::limits::SPACE_WAIT_TIMEOUT;
+use std::cmp::Reverse;
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::machines::has_disks;
 use ullage_model::fat::placement;
@@ -61,7 +62,14 @@ pub async fn place_chunk(
             .context
             .paths
             .sort_by_hops(&mut placements, |placement| placement.vendor);
-        placements.sort_by_key(|placement| std::cmp::Reverse(placement.score));
+        // The first vendors get the data shards. The disks of a run keep their order, unless one is much worse than the others. This
+        // node's own come first, because it reads those without TLS.
+        let best = placements.iter().map(|it| it.score).max().unwrap_or(0);
+        let is_run = keeps_runs(plan, placements.iter().map(|it| &it.vendor));
+        placements.sort_by_cached_key(|it| match is_run && it.score > best / 2 {
+            true => Reverse((best, engine.context.agents.is_local(it.vendor))),
+            false => Reverse((it.score, false)),
+        });
         let Some(lease) = placements.first().map(|placement| placement.lease) else {
             break;
         };
@@ -78,6 +86,12 @@ pub async fn place_chunk(
         "leases of class {} repeatedly ended before they could be used",
         plan.class.name
     )))
+}
+
+/// Whether the chunks of a run put each shard on the same one of these vendors. Whole copies and vendors on other links are
+/// spread instead, because one disk or link would limit the transfer.
+pub(super) fn keeps_runs<'a>(plan: &Plan, mut vendors: impl Iterator<Item = &'a VendorId>) -> bool {
+    plan.class.is_stripe() && vendors.all(|vendor| plan.session.view().is_disk(*vendor))
 }
 
 /// Returns how many shards of one chunk the vendors that are online could hold, up to those of the class. If they
@@ -259,12 +273,16 @@ fn try_place(
         .collect();
     let mut ranking = context.paths.rank(&states, Direction::Write, now.local);
     ranking.remove_local_advantage(|vendor| context.agents.is_local(vendor));
+    let is_run = keeps_runs(plan, with_space.iter().map(|(vendor, _)| vendor));
     let candidates = Candidates {
         readiness: LoadWeights::of(&context.flows, &ranking, space),
         with_space,
         ranking,
     };
-    let random = |_: VendorId| context.random.number();
+    let random = |vendor: VendorId| match is_run {
+        true => plan.run_sample(vendor),
+        false => context.random.number(),
+    };
     let chosen = select(&snapshot, &plan.class, &candidates, needed, leases, random)?;
     let mut placements = Vec::with_capacity(chosen.len());
     for (vendor, score) in chosen {

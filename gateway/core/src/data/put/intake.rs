@@ -161,7 +161,7 @@ impl<'a> Intake<'a> {
     fn set_buffer(&mut self, bytes: u64) {
         let permit = Some(Arc::clone(&self.permit));
         self.chunker
-            .fill(self.engine.pool.take(Plan::capacity(bytes), permit));
+            .fill(self.engine.pool.take_dirty(Plan::capacity(bytes), permit));
         self.buffer_bytes = bytes;
     }
 

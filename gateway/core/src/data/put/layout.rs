@@ -12,7 +12,8 @@ use super::{machines, zones};
 use crate::data::chunker::SealedChunk;
 use crate::data::engine::Engine;
 use crate::error::Error;
-use crate::memory::MemoryPermit;
+use crate::memory::PooledBuffer;
+use crate::spare_cores;
 use bytes::Bytes;
 use std::sync::Arc;
 use ullage_model::fat::placement;
@@ -35,32 +36,42 @@ pub(super) struct EncodedChunk {
 impl EncodedChunk {
     /// Computes the shards of `shape`, if any. If their parity needs more memory than the plan has reserved and
     /// none is free, the chunk is stored as whole copies instead.
-    pub(super) fn new(
+    pub(super) async fn new(
         engine: &Engine,
         plan: &Plan,
         chunk: &SealedChunk,
         shape: Option<StripeShape>,
     ) -> Result<Self, Error> {
-        let mut encoded = Self {
-            plaintext_bytes: chunk.plaintext_bytes,
-            digest: chunk.digest(),
-            stored: chunk.stored.clone(),
-            stripe: None,
-            shards: Vec::new(),
-        };
-        let Some(shape) = shape else {
-            return Ok(encoded);
-        };
-        let unreserved = parity_bytes(Some(shape)).saturating_sub(plan.parity_bytes);
-        if let Some(memory) = engine.upload_memory.try_reserve(unreserved) {
-            encoded.shards = shards(engine, chunk, shape, memory)?;
-            encoded.stripe = Some(Box::new(Stripe {
+        let parity = shape.and_then(|shape| {
+            let unreserved = parity_bytes(Some(shape)).saturating_sub(plan.parity_bytes);
+            let memory = Arc::new(engine.upload_memory.try_reserve(unreserved)?);
+            let total = shape.stored_range(chunk.plaintext_bytes, 0).len() * usize::from(shape.parity_shards);
+            Some((shape, engine.pool.take_dirty(total, Some(memory))))
+        });
+        let chunk = chunk.clone();
+        match spare_cores::should_take(chunk.stored.len()) {
+            true => spare_cores::start(move || Self::encode(chunk, parity)).await,
+            false => Self::encode(chunk, parity),
+        }
+    }
+
+    fn encode(chunk: SealedChunk, parity: Option<(StripeShape, PooledBuffer)>) -> Result<Self, Error> {
+        let (mut stripe, mut shards) = (None, Vec::new());
+        if let Some((shape, buffer)) = parity {
+            shards = cut_shards(&chunk, shape, buffer)?;
+            stripe = Some(Box::new(Stripe {
                 code: ErasureCode::CauchyGf256,
                 shape,
-                digests: encoded.shards.iter().map(|shard| Digest::of(shard)).collect(),
+                digests: shards.iter().map(|shard| Digest::of(shard)).collect(),
             }));
         }
-        Ok(encoded)
+        Ok(Self {
+            plaintext_bytes: chunk.plaintext_bytes,
+            digest: chunk.digest(),
+            stored: chunk.stored,
+            stripe,
+            shards,
+        })
     }
 
     pub(super) fn shape(&self) -> Option<StripeShape> {
@@ -91,12 +102,11 @@ impl EncodedChunk {
     }
 }
 
-/// Returns all shards of `chunk`. The data shards share its buffer.
-fn shards(
-    engine: &Engine,
+/// Returns all shards of `chunk`. The data shards share its buffer, and the parity overwrites `buffer`.
+fn cut_shards(
     chunk: &SealedChunk,
     shape: StripeShape,
-    memory: MemoryPermit,
+    mut buffer: PooledBuffer,
 ) -> Result<Vec<Bytes>, Error> {
     let data_shard = |shard| {
         chunk
@@ -106,7 +116,6 @@ fn shards(
     let mut shards: Vec<Bytes> = (0..shape.data_shards).map(data_shard).collect();
     let length = shape.stored_range(chunk.plaintext_bytes, 0).len();
     let total = length * usize::from(shape.parity_shards);
-    let mut buffer = engine.pool.take(total, Some(Arc::new(memory)));
     buffer.bytes.resize(total, 0);
     let data: Vec<&[u8]> = shards.iter().map(|shard| &shard[..]).collect();
     let mut parity: Vec<&mut [u8]> = buffer.bytes.chunks_mut(length).collect();

@@ -32,7 +32,7 @@ use crate::data::chunker::SealedChunk;
 use crate::data::engine::Engine;
 use crate::error::Error;
 use crate::kek::ObjectKey;
-use crate::limits::{CHUNKS_IN_FLIGHT, CHUNKS_PER_SYNC, SLICE_AGE_MAX, STALE_SETTINGS_RETRIES};
+use crate::limits::{CHUNKS_IN_FLIGHT, SLICE_AGE_MAX, STALE_SETTINGS_RETRIES};
 use crate::memory::MemoryPermit;
 use abandon::AbandonOnDrop;
 use bytes::Bytes;
@@ -47,7 +47,7 @@ use std::future::Future;
 use tokio::time::Instant;
 use ullage_model::limits::CHUNKS_PER_SLICE;
 use ullage_model::rejection::Rejection;
-use ullage_protocol::sequence::{Sequence, WaitFor};
+use ullage_protocol::sequence::WaitFor;
 use validate::ValidatedChunk;
 
 /// The caller's side of a PUT. It supplies the body, and decides how the body is finalized.
@@ -256,7 +256,7 @@ impl<'a> MultiChunkUpload<'a> {
         if let Some(memory) = self.try_borrow(plan, self.in_flight.len() + 1) {
             // Vendors must not delay memory that other uploads need.
             let may_wait = !self.engine.upload_memory.is_scarce()
-                && !(chunk.index as usize + 1).is_multiple_of(CHUNKS_PER_SYNC);
+                && !(chunk.index + 1).is_multiple_of(plan.chunks_per_run());
             let wait_for = if may_wait { WaitFor::Next } else { WaitFor::Earlier };
             self.start(plan, chunk, wait_for);
             return Ok(Some(memory));
@@ -279,7 +279,7 @@ impl<'a> MultiChunkUpload<'a> {
         let engine = self.engine;
         let index = chunk.index;
         let mut plan = plan.clone();
-        plan.sequence = (plan.request_id != 0).then_some(Sequence { index, wait_for });
+        (plan.index, plan.wait_for) = (index, (plan.request_id != 0).then_some(wait_for));
         self.in_flight.push(Box::pin(async move {
             (index, send::send(engine, &plan, &chunk).await)
         }));
@@ -301,7 +301,9 @@ impl<'a> MultiChunkUpload<'a> {
         let memory = match self.engine.context.metrics.transfers_queued.get() > 0 {
             true if in_flight < CHUNKS_IN_FLIGHT => budget.try_borrow(bytes),
             false if in_flight < CHUNKS_IN_FLIGHT => budget.try_reserve(bytes),
-            false if in_flight < CHUNKS_IN_FLIGHT + CHUNKS_PER_SYNC => budget.try_borrow(bytes),
+            false if in_flight < 2 * CHUNKS_IN_FLIGHT.max(plan.chunks_per_run() as usize) => {
+                budget.try_borrow(bytes)
+            }
             _ => None,
         }?;
         self.pipelined.push(pipelined);

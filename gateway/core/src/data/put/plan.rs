@@ -8,15 +8,17 @@ use crate::data::engine::Engine;
 use crate::data::put::layout::parity_bytes;
 use crate::error::Error;
 use crate::kek::ObjectKey;
+use crate::limits::{RUN_BYTES, SYNC_BYTES};
 use crate::memory::MemoryPermit;
+use crate::spare_cores::RunningUpload;
 use bytes::Bytes;
 use std::sync::Arc;
-use ullage_model::fat::rows::ClassRow;
-use ullage_model::ids::{BlobId, KekId};
+use ullage_model::fat::rows::{ChunkLocation, ClassRow};
+use ullage_model::ids::{BlobId, Digest, KekId, VendorId};
 use ullage_model::namespace::rows::WrappedKey;
 use ullage_model::rejection::{Rejection, ReservationProblem};
 use ullage_model::units::stored_bytes;
-use ullage_protocol::sequence::Sequence;
+use ullage_protocol::sequence::WaitFor;
 
 /// The parameters of a write that are known before its first byte.
 #[derive(Clone, Debug)]
@@ -59,13 +61,16 @@ pub struct Plan {
     /// The largest plaintext size that is stored inline; 0 disables inlining.
     pub inline_bytes: u64,
     pub request_id: u64,
-    /// The position of the chunk that is being sent, if the body has several.
-    pub sequence: Option<Sequence>,
+    /// The index of the chunk that is being sent.
+    pub index: u32,
+    /// What that chunk may wait for, if the body has several.
+    pub wait_for: Option<WaitFor>,
     /// The declared plaintext size.
     pub announced: Option<u64>,
     /// The part of each chunk's memory that is reserved for its parity.
     pub parity_bytes: u64,
     permit: Arc<MemoryPermit>,
+    _upload: Arc<RunningUpload>,
 }
 
 impl Plan {
@@ -109,48 +114,48 @@ impl Plan {
             key,
             inline_bytes,
             request_id: request.request_id,
-            sequence: None,
+            index: 0,
+            wait_for: None,
             announced: request.bytes,
             parity_bytes,
             permit,
+            _upload: Arc::new(RunningUpload::begin()),
             session,
         };
         let chunker = Chunker::new(blob_key, plan.class.chunk_bytes);
         Ok((plan, chunker))
     }
 
-    /// Plans storing an existing chunk of `blob` in the layout of `class`. The chunk is already encrypted, so the
-    /// plan has no key. Its memory also covers reading the chunk, which may need as much again for decoding.
-    ///
-    /// # Errors
-    /// If no memory is available.
-    pub async fn for_conversion(
-        engine: &Engine,
+    /// Plans storing the existing chunk at `place` in the layout of `class`. The chunk is already encrypted, so the
+    /// plan has no key. Parity beyond the size of the chunk needs memory besides `permit`.
+    pub fn for_conversion(
         session: Arc<Session>,
         class: Arc<ClassRow>,
-        (blob, plaintext_bytes): (BlobId, u64),
-    ) -> Result<Self, Error> {
-        let parity_bytes = parity_bytes(class.stripe_shape_at(session.view().format_level, plaintext_bytes));
+        (place, plaintext_bytes): (ChunkLocation, u64),
+        permit: MemoryPermit,
+    ) -> Self {
+        let shape = class.stripe_shape_at(session.view().format_level, plaintext_bytes);
         let no_key = WrappedKey {
             kek: KekId(0),
             bytes: Bytes::new(),
         };
-        let needed = plaintext_bytes + parity_bytes.max(plaintext_bytes);
-        Ok(Self {
-            permit: Arc::new(engine.upload_memory.admit(needed).await?),
+        Self {
+            permit: Arc::new(permit),
+            _upload: Arc::new(RunningUpload::begin()),
             lease_pool: Arc::clone(&session.lease_pool),
             may_fall_back: false,
             class,
-            blob,
+            blob: place.blob,
             key: no_key.clone(),
             data_key: no_key,
             inline_bytes: 0,
             request_id: 0,
-            sequence: None,
+            index: place.index,
+            wait_for: None,
             announced: None,
-            parity_bytes,
+            parity_bytes: parity_bytes(shape).min(plaintext_bytes),
             session,
-        })
+        }
     }
 
     /// Returns the same plan under `rule`, which is that of its class for one layout.
@@ -198,6 +203,23 @@ impl Plan {
         })
     }
 
+    /// Returns how many consecutive chunks form a run, which each of its disks can write with one sync and read with one seek.
+    pub(super) fn chunks_per_run(&self) -> u32 {
+        u32::try_from(run_bytes(&self.class) / self.class.chunk_bytes).map_or(1, |chunks| chunks.max(1))
+    }
+
+    /// Returns a random number for `vendor` that is the same for all chunks of a run.
+    pub(super) fn run_sample(&self, vendor: VendorId) -> u64 {
+        let run = self.index / self.chunks_per_run();
+        let parts = [
+            &self.blob.to_bytes()[..],
+            &run.to_be_bytes(),
+            &vendor.0.to_be_bytes(),
+        ];
+        let digest = Digest::of(&parts.concat());
+        u64::from_be_bytes(std::array::from_fn(|at| digest.0[at]))
+    }
+
     /// Returns the maximum plaintext size of the next chunk, after `sent` bytes of the body.
     #[must_use]
     pub fn next_chunk_bytes(&self, chunk_bytes: u64, sent: u64) -> u64 {
@@ -232,4 +254,9 @@ impl Plan {
     pub(super) fn take_permit(&self) -> Arc<MemoryPermit> {
         Arc::new(self.permit.split_shared(u64::MAX))
     }
+}
+
+/// Returns the plaintext bytes of a run of chunks in `class`.
+pub(crate) fn run_bytes(class: &ClassRow) -> u64 {
+    RUN_BYTES.min(SYNC_BYTES * u64::from(class.data_shards.unwrap_or(1)))
 }

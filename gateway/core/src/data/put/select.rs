@@ -69,14 +69,9 @@ pub(super) fn select(
 ) -> Option<Vec<(VendorId, u16)>> {
     let (view, ranking, with_space) = (&*snapshot.view, &candidates.ranking, &candidates.with_space);
     let mut order = order(ranking, with_space, &candidates.readiness, &mut random);
-    let is_disk = |vendor: &VendorId| {
-        view.vendors
-            .get(vendor)
-            .is_some_and(|info| info.row.characteristics.disk().is_some())
-    };
     if snapshot.is_reserved {
         most_urgent_first(rule, view, &mut order, with_space);
-    } else if with_space.iter().all(|(vendor, _)| is_disk(vendor)) {
+    } else if with_space.iter().all(|(vendor, _)| view.is_disk(*vendor)) {
         proportional::reorder(&mut order, ranking, with_space, needed.copies, random);
     }
     let needed = CopiesNeeded {

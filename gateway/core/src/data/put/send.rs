@@ -28,7 +28,7 @@ use crate::cluster::paths::{Direction, Ranking, TransferSample};
 use crate::data::chunker::SealedChunk;
 use crate::data::engine::Engine;
 use crate::data::put::chain;
-use crate::data::put::choose::{PlacedChunk, place, place_chunk};
+use crate::data::put::choose::{PlacedChunk, keeps_runs, place, place_chunk};
 use crate::data::put::grace::{Grace, is_quorum};
 use crate::data::put::layout::{self, EncodedChunk};
 use crate::data::put::plan::Plan;
@@ -51,7 +51,7 @@ use ullage_model::ids::{ChunkId, CopyId, VendorId};
 use ullage_model::rejection::{Rejection, ReservationProblem};
 use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, Hop, HopReport, SignedReceipts};
 use ullage_protocol::receipt_verifier::{ReceiptFault, SentCopy};
-use ullage_protocol::sequence::Sequence;
+use ullage_protocol::sequence::{Sequence, WaitFor};
 
 /// How long a failed write waits to learn whether its class has changed.
 const CLASS_REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -97,7 +97,7 @@ async fn send_as_planned(engine: &Engine, plan: &Plan, chunk: &SealedChunk) -> R
     let mut vendors_max = u32::MAX;
     loop {
         let shape = layout::available_shape(engine, plan, chunk.plaintext_bytes, vendors_max).await?;
-        let encoded = EncodedChunk::new(engine, plan, chunk, shape)?;
+        let encoded = EncodedChunk::new(engine, plan, chunk, shape).await?;
         let adapted = match plan.class.rule_for(encoded.shape()) {
             Cow::Borrowed(_) => None,
             Cow::Owned(rule) => Some(plan.with_rule(rule)),
@@ -347,7 +347,7 @@ impl<'a> ChunkSender<'a> {
         self.pending.retain(|it| {
             let vendor = it.placement.vendor;
             // A layout promises to survive any M disks from the acknowledgement on, so a slow disk is waited for.
-            if view.vendors.get(&vendor).is_some_and(|info| info.row.characteristics.disk().is_some()) {
+            if view.is_disk(vendor) {
                 return true;
             }
             let transfer = transfers.iter().find(|transfer| transfer.number == it.transfer);
@@ -458,13 +458,12 @@ impl<'a> ChunkSender<'a> {
             route
                 .iter()
                 .take_while(|hop| engine.context.agents.is_local(hop.vendor))
-                .filter_map(|hop| view.vendors.get(&hop.vendor))
-                .any(|info| info.row.characteristics.disk().is_some())
+                .any(|hop| view.is_disk(hop.vendor))
         });
         let contents = self.row.contents_of(shard);
         // A vendor may wait for the upload's other chunks only if they will reach it, and soon.
-        let may_wait =
-            |_: &Sequence| self.ranking.chosen.len() <= self.copies && transfer.has_headroom(&permit);
+        let may_wait = (self.ranking.chosen.len() <= self.copies || keeps_runs(plan, self.tried.iter()))
+            && transfer.has_headroom(&permit);
         let header = ChunkHeader {
             owner: self.plan.session.id,
             chunk: contents.chunk,
@@ -472,10 +471,10 @@ impl<'a> ChunkSender<'a> {
             pieces: self.plan.class.pieces,
             plaintext_bytes: contents.plaintext_bytes,
             request_id: self.plan.request_id,
-            sequence: plan
-                .sequence
-                .filter(may_wait)
-                .or(plan.sequence.map(Sequence::without_waiting)),
+            sequence: plan.wait_for.map(|wait_for| Sequence {
+                index: plan.index,
+                wait_for: if may_wait { wait_for } else { WaitFor::Nothing },
+            }),
         };
         self.events
             .push(transfer.send(permit, header, payload, contents.digest));
@@ -484,7 +483,7 @@ impl<'a> ChunkSender<'a> {
     fn handle_event(&mut self, event: Event) {
         match event {
             Event::Report(transfer, report) => match report {
-                HopReport::Stored { vendor, receipts } => self.handle_receipt(vendor, &receipts),
+                HopReport::Stored { vendor, receipts } => self.handle_receipt(transfer, vendor, &receipts),
                 HopReport::Failed {
                     vendor,
                     from,
@@ -509,7 +508,7 @@ impl<'a> ChunkSender<'a> {
         }
     }
 
-    fn handle_receipt(&mut self, vendor: VendorId, receipts: &SignedReceipts) {
+    fn handle_receipt(&mut self, transfer: usize, vendor: VendorId, receipts: &SignedReceipts) {
         self.cancel_spare_of(vendor);
         // Ignore a receipt from a vendor whose copy was already aborted, or that was never sent one.
         let Some(at) = self.position(vendor) else { return };
@@ -533,7 +532,12 @@ impl<'a> ChunkSender<'a> {
             plaintext_bytes: contents.plaintext_bytes,
             pieces: self.plan.class.pieces,
         };
-        match validate(&self.engine.verified, receipts, &sent) {
+        // A report that came through another vendor proves nothing, even if it names a local one.
+        let in_process = self
+            .transfers
+            .iter()
+            .any(|it| it.number == transfer && it.calls_in_process(vendor));
+        match validate(&self.engine.verified, receipts, &sent, in_process) {
             Ok(receipt) => {
                 self.stored(vendor, &pending);
                 self.update_transfer(pending.transfer, |transfer| transfer.stored(vendor));

@@ -99,6 +99,8 @@ pub(super) struct WriteTransfer {
     hops: Vec<Hop>,
     bytes: u64,
     broken_link_reported: bool,
+    /// The first vendor runs in this process.
+    is_local: bool,
     /// When it left the queue.
     sent_at: Option<MonotonicTime>,
     /// Held until the first hop has an outcome.
@@ -152,6 +154,7 @@ impl WriteTransfer {
             hops: route.iter().map(hop).collect(),
             bytes,
             broken_link_reported: false,
+            is_local: false,
             sent_at: None,
             permit: None,
             moved_at: MonotonicTime::ORIGIN,
@@ -209,7 +212,10 @@ impl WriteTransfer {
         let (now, number) = (self.now(), self.number);
         (self.sent_at, self.moved_at, self.permit) = (Some(now), now, Some(permit));
         let parts = parts(&self.context, payload, digest, &self.accepted_at);
+        self.is_local = self.context.agents.is_local(self.first);
         let response = self.context.agents.put_chunk(self.first, header, parts);
+        // The vendor may have become active in between.
+        self.is_local |= self.context.agents.is_local(self.first);
         self.abortable(
             response
                 .map(move |response| events(number, response))
@@ -393,6 +399,11 @@ impl WriteTransfer {
     /// Whether `vendor` gets the chunk from another hop, not from the gateway itself.
     pub(super) fn is_relayed(&self, vendor: VendorId) -> bool {
         self.first != vendor
+    }
+
+    /// Whether `vendor` was called directly in this process.
+    pub(super) fn calls_in_process(&self, vendor: VendorId) -> bool {
+        self.is_local && self.first == vendor
     }
 
     /// Records that a hop has stored its copy.

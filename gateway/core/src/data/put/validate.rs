@@ -104,14 +104,19 @@ impl ValidReceipt {
     }
 }
 
-/// Checks the receipt in `signed` against what was sent.
+/// Checks the receipt in `signed` against what was sent. If the vendor was called `in_process`, the receipt needs no signature.
 pub fn validate(
     verified: &VerifiedBatches,
     signed: &SignedReceipts,
     sent: &SentCopy<'_>,
+    in_process: bool,
 ) -> Result<ValidReceipt, ReceiptFault> {
-    let batch = verified.get(sent.vendor, sent.public_key, signed)?;
-    let pieces = batch.compare(sent)?;
+    let pieces = match in_process {
+        true => VerifiedBatch::from_own_process(signed)?.compare(sent)?,
+        false => verified
+            .get(sent.vendor, sent.public_key, signed)?
+            .compare(sent)?,
+    };
     Ok(ValidReceipt { pieces })
 }
 

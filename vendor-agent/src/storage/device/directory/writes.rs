@@ -38,6 +38,13 @@ impl DirectoryDevice {
     ) -> Result<DurableBatch, DeviceError> {
         let mut locations = Vec::with_capacity(records.len());
         let mut batch: Option<Batch> = None;
+        let mut listed = 0;
+        let mut list_durable = |locations: &[Location]| {
+            for (location, record) in locations.iter().zip(records).skip(listed) {
+                self.table.lock().add_recent(*location, record);
+            }
+            listed = locations.len();
+        };
         let mut at = slot.as_ref().map_or(0, |active| {
             self.append_offset(active.segment, &active.output.file, active.at)
         });
@@ -58,6 +65,8 @@ impl DirectoryDevice {
                 // Allocate the next segment first, so that the current one stays usable if there is no space.
                 let next = self.prepare_segment(purpose, record_bytes)?;
                 self.roll(slot, batch.take(), at, next)?;
+                // Otherwise the summary of the full segment could be written from a scan, which seeks for every record.
+                list_durable(&locations);
                 at = 0;
             }
             let Some(active) = slot.as_ref() else { continue };
@@ -85,9 +94,7 @@ impl DirectoryDevice {
         if !self.file_system.preallocates {
             self.table.lock().set_active(active.segment, at);
         }
-        for (location, record) in locations.iter().zip(records) {
-            self.table.lock().add_recent(*location, record);
-        }
+        list_durable(&locations);
         Ok(DurableBatch {
             locations,
             end: Position {

@@ -24,7 +24,7 @@ pub async fn send_complete(
 ) -> Result<ValidatedChunk, Error> {
     let mut rule = plan.class.rule_for(shape).into_owned();
     rule.write_quorum = rule.copies;
-    let encoded = EncodedChunk::new(engine, plan, chunk, shape)?;
+    let encoded = EncodedChunk::new(engine, plan, chunk, shape).await?;
     let plan = plan.with_rule(rule);
     let placed = place_chunk(engine, &plan, encoded.copy_plaintext_bytes(), 0).await?;
     ChunkSender::new(engine, &plan, &encoded, id)
