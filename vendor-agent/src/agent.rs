@@ -278,7 +278,7 @@ impl Agent {
     }
 
     /// As [`Agent::put_chunk`], for the gateway of this process, which has computed the digest from the buffer that it passes.
-    /// The buffer is not hashed again, and the receipt need not be signed.
+    /// The buffer is not hashed again, and the receipt needs no signature unless the chunk is forwarded.
     pub fn put_local_chunk(&self, header: ChunkHeader, parts: ChunkParts) -> HopReports {
         self.data_path.ingest.put_chunk(header, parts, Sender::OwnGateway)
     }

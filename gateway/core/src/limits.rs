@@ -13,7 +13,7 @@ pub const READ_MEMORY: u64 = 128 * 1024 * 1024 - DECODE_MEMORY;
 /// The memory for decoding shards while [`READ_MEMORY`] is used up. Without it, the reads that hold that memory
 /// would wait for each other.
 pub const DECODE_MEMORY: u64 = 8 * 1024 * 1024;
-/// The total size of the chunk buffers that may be kept for reuse, unless half of the upload memory is more.
+/// The total size of the chunk buffers that may always be kept for reuse, in bytes.
 pub const POOLED_BYTES: usize = 32 * 1024 * 1024;
 /// Smaller buffers are not worth pooling.
 pub const POOLED_BUFFER_BYTES_MIN: usize = 256 * 1024;

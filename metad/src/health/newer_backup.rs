@@ -19,9 +19,19 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
     );
     let is_off_site = off_site::get(inputs.rows)?.restored_index == Some(restored.origin.index)
         && query::vendor(inputs.rows, newer.vendor)?.is_some_and(|row| row.characteristics.is_off_site());
-    let source = if is_off_site { "off-site" } else { "vendors" };
+    // A friend also knows of writes that had not reached the off-site copy.
+    let (source, goal) = match is_off_site {
+        true => (
+            "off-site",
+            "Its off-site copy may be no newer. If the restored time is before the last announced one, get those writes back and lose the ones since the restore:",
+        ),
+        false => (
+            "vendors",
+            "To get the later writes back, and lose the ones since the restore,",
+        ),
+    };
     let next_step = format!(
-        "To get the later writes back, and lose the ones since the restore, stop all metadata nodes and start them with \
+        "{goal} stop all metadata nodes and start them with \
          `--restore-in-place --restore-from {source} --restore-until {}`. \
          To keep the current state, run `ullage admin vendor delete-quarantined --yes`.",
         format_time(WallTime(restored.founded).minus(1))

@@ -62,7 +62,5 @@ pub(crate) fn decide(step: &mut Step<'_>, command: &AdminCommand) -> Result<Repl
 }
 
 pub fn check_invariants(rows: &dyn Read) -> Result<(), StoreError> {
-    prices::check_invariants(rows)?;
-    trust::check_invariants(rows)?;
     class_deletion::check_invariants(rows)
 }

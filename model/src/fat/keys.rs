@@ -402,7 +402,7 @@ pub fn off_site_entry(place: ChunkLocation) -> Bytes {
     [OFF_SITE_QUEUE, &chunk(place.blob, place.index)].concat().into()
 }
 
-/// `Column::Blobs`: `W`, the chunk's key, and then a class that could not take over the shared chunk. Without a class, it is the prefix
+/// `Column::Blobs`: `W`, the chunk's key, and then the class of an object that shares the chunk, which has another. Without a class, it is the prefix
 /// of all such rows.
 #[must_use]
 pub fn wanted_class(place: ChunkLocation, class: &str) -> Bytes {

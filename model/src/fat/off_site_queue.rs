@@ -182,7 +182,7 @@ pub(crate) fn on_write(
     })
 }
 
-/// Records that an object in `class` shares `chunk`, which has to stay in its own class. It is kept off-site if either class is.
+/// Records that an object in `class` shares `chunk`, which has another class. It is kept off-site if either class is.
 pub(crate) fn want_class(
     step: &mut Step<'_>,
     place: ChunkLocation,

@@ -10,7 +10,6 @@
 
 use crate::cluster_time::ClusterTime;
 use crate::codec::versioned;
-use crate::fat::rows::VendorState;
 use crate::fat::{keys, ledger, plan, query, vendor};
 use crate::ids::VendorId;
 use crate::levels::{ADMIN_LEVEL, FIRST_FORMAT_LEVEL};
@@ -95,7 +94,8 @@ fn key(vendor: VendorId) -> Bytes {
     [INCREASES, &vendor.0.to_be_bytes()].concat().into()
 }
 
-fn all(rows: &dyn Read) -> Result<Vec<PriceIncreaseRow>, StoreError> {
+/// Every increase that is recorded, by vendor.
+pub fn all(rows: &dyn Read) -> Result<Vec<PriceIncreaseRow>, StoreError> {
     let limit = usize::try_from(VENDORS_MAX).unwrap_or(usize::MAX);
     let found = rows.rows::<PriceIncreaseRow>(Column::Vendors, &KeyRange::prefix(INCREASES), limit)?;
     Ok(found.into_iter().map(|(_, row)| row).collect())
@@ -208,22 +208,4 @@ pub(crate) fn delete_increase(step: &mut Step<'_>, vendor: VendorId) {
     if step.level >= ADMIN_LEVEL {
         step.delete(Column::Vendors, key(vendor));
     }
-}
-
-pub(crate) fn check_invariants(rows: &dyn Read) -> Result<(), StoreError> {
-    for row in all(rows)? {
-        let admitted = query::vendor(rows, row.vendor)?.filter(|it| it.state != VendorState::Revoked);
-        let price = admitted.map(|it| it.characteristics.price);
-        let matches_vendor = match row.state {
-            IncreaseState::Pending => price == Some(row.previous),
-            IncreaseState::Accepted(_) => price == Some(row.requested),
-            IncreaseState::Withdrawn => price.is_some(),
-        };
-        if !matches_vendor || row.previous >= row.requested {
-            return Err(StoreError::Inconsistent(format!(
-                "{row:?} does not match the price {price:?}"
-            )));
-        }
-    }
-    Ok(())
 }

@@ -41,7 +41,7 @@ pub struct PieceFailure {
 pub struct PendingReceipt {
     /// The session whose list will include the receipt.
     pub session: SessionId,
-    /// False for the gateway in this process. A list of only such receipts has an empty signature.
+    /// A list in which no receipt needs a signature has an empty one.
     pub needs_signature: bool,
     pub receipt: Receipt,
     /// Receives the signed list.

@@ -456,10 +456,10 @@ async fn chunk_is_forwarded_along_its_route_and_every_hop_reports() {
     let name = copy(1, 7);
     let plaintext = 3 << 20;
     let bytes = generate_chunk(plaintext, 1007);
+    // The first hop must sign even for its own gateway, which could not otherwise tell its receipt from a relayed forgery.
     let reports: Vec<HopReport> = agents[0]
         .agent
-        .put_chunk(three_hop_header(name, plaintext), parts(&bytes, 50_000))
-        .await
+        .put_local_chunk(three_hop_header(name, plaintext), parts(&bytes, 50_000))
         .collect()
         .await;
     let mut stored_at = BTreeSet::new();

@@ -5,11 +5,13 @@
 //! layout. No key is needed. A chunk that cannot be converted stays in the queue for the next pass, and the
 //! reason is reported with the claim, so that it appears in the cluster's health.
 
+use crate::cluster::paths::Direction;
 use crate::cluster::session::Session;
 use crate::data::chunker::SealedChunk;
 use crate::data::engine::Engine;
 use crate::data::get::salvage::read_offered_chunk;
 use crate::data::get::sealed::read_sealed_chunk;
+use crate::data::put::layout::parity_bytes;
 use crate::data::put::plan::{Plan, run_bytes};
 use crate::data::put::send::complete::{check_complete, send_complete};
 use crate::data::put::validate::ValidatedChunk;
@@ -25,9 +27,9 @@ use tokio::time::{Instant, sleep};
 use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::SessionCommand;
 use ullage_model::fat::conversion::{ConversionCommand, ConversionPage, QueuedChunk, Recode};
-use ullage_model::fat::rows::ChunkLocation;
+use ullage_model::fat::rows::{ChunkLocation, VendorState};
 use ullage_model::fat::salvage;
-use ullage_model::ids::SessionId;
+use ullage_model::ids::{SessionId, VendorId};
 use ullage_model::limits::{CONVERSION_CLAIM_MS, LOCATE_PAGE_CHUNKS};
 use ullage_model::rejection::Rejection;
 use ullage_model::typed::{conversion_command, query};
@@ -38,6 +40,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const FAILED_PAGE_DELAY: Duration = Duration::from_millis(100);
 const CLAIM_INTERVAL: Duration = Duration::from_millis(CONVERSION_CLAIM_MS / 6);
 const CHUNKS_IN_FLIGHT: usize = 4;
+/// On slower links, a run would outlast the claim.
+const RUN_BYTES_PER_S_MIN: u64 = 2 * 1024 * 1024;
 /// No further run of a page is started after this long, so that a pause or a new limit takes effect soon.
 const PAGE_TIME: Duration = Duration::from_secs(2);
 
@@ -152,9 +156,17 @@ impl Converter<'_> {
         });
         // Disks gain from long runs, and links from chunks that overlap.
         let view = session.view();
-        let is_on_disks = page.chunks.iter().all(|QueuedChunk { row, .. }| {
-            row.is_locally_readable() && row.local_copies().all(|copy| view.is_disk(copy.vendor))
-        });
+        let is_fast_disk = |vendor: VendorId| {
+            let rate = engine.context.flows.rate(vendor, Direction::Write);
+            view.is_disk(vendor) && rate.is_none_or(|rate| rate >= RUN_BYTES_PER_S_MIN)
+        };
+        let mut rows = view.vendors.values().map(|info| &info.row);
+        let is_on_disks = page.chunks.iter().all(|chunk| chunk.row.is_locally_readable())
+            && rows.all(|row| {
+                row.state != VendorState::Healthy
+                    || row.characteristics.is_off_site()
+                    || is_fast_disk(row.vendor)
+            });
         let mut allowance = page.control.limit.map_or(u64::MAX, NonZeroU64::get);
         let mut chunks = page.chunks.into_iter();
         let runs = std::iter::from_fn(move || {
@@ -208,8 +220,15 @@ async fn convert_run(
     session: &Arc<Session>,
     mut run: VecDeque<(QueuedChunk, u32)>,
 ) -> Vec<(QueuedChunk, Result<(), Error>)> {
-    // Decoding may need as much memory again.
-    let memory = |chunk: &QueuedChunk| 2 * chunk.row.plaintext_bytes;
+    let view = session.view();
+    let memory = |chunk: &QueuedChunk| {
+        let (bytes, class) = (chunk.row.plaintext_bytes, view.classes.get(&chunk.class));
+        // Decoding needs up to the chunk's size again, and has ended before the parity is computed.
+        bytes
+            + bytes.max(parity_bytes(
+                class.and_then(|it| it.stripe_shape_at(view.format_level, bytes)),
+            ))
+    };
     let mut outcomes = Vec::new();
     while let Some(first) = run.pop_front() {
         let mut batch = vec![(engine.upload_memory.admit(memory(&first.0)).await, first)];

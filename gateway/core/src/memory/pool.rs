@@ -7,16 +7,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 /// A pool of idle buffers. A newly allocated buffer of several MiB costs a page fault for every page.
-#[derive(Debug)]
+///
+/// It keeps [`POOLED_BYTES`], and more only as far as the buffers in use leave the uploads' memory unused.
+#[derive(Debug, Default)]
 pub struct BufferPool {
     idle: Mutex<IdleBuffers>,
-    idle_bytes_max: usize,
-}
-
-impl Default for BufferPool {
-    fn default() -> Self {
-        Self::new(0)
-    }
+    upload_bytes: usize,
 }
 
 #[derive(Debug, Default)]
@@ -24,16 +20,17 @@ struct IdleBuffers {
     /// Oldest first.
     buffers: VecDeque<Vec<u8>>,
     bytes: usize,
+    /// The size of the large buffers that are in use.
+    taken_bytes: usize,
 }
 
 impl BufferPool {
-    /// Creates the pool for a gateway whose uploads in flight may fill `upload_bytes`.
+    /// Creates the pool for a gateway whose fast uploads may fill `upload_bytes`.
     #[must_use]
     pub fn new(upload_bytes: u64) -> Self {
         Self {
             idle: Mutex::default(),
-            idle_bytes_max: usize::try_from(upload_bytes / 2)
-                .map_or(POOLED_BYTES, |half| half.max(POOLED_BYTES)),
+            upload_bytes: usize::try_from(upload_bytes).unwrap_or(usize::MAX),
         }
     }
 
@@ -50,10 +47,20 @@ impl BufferPool {
     /// overwritten. The caller must expose only bytes that it has written.
     #[must_use]
     pub fn take_dirty(self: &Arc<Self>, capacity: usize, permit: Option<Arc<MemoryPermit>>) -> PooledBuffer {
+        let bytes = self
+            .reuse(capacity)
+            .unwrap_or_else(|| Vec::with_capacity(capacity));
+        let counted_bytes = if capacity < POOLED_BUFFER_BYTES_MIN {
+            0
+        } else {
+            bytes.capacity()
+        };
+        if counted_bytes > 0 {
+            self.update(|idle| idle.taken_bytes += counted_bytes);
+        }
         PooledBuffer {
-            bytes: self
-                .reuse(capacity)
-                .unwrap_or_else(|| Vec::with_capacity(capacity)),
+            bytes,
+            counted_bytes,
             pool: Arc::clone(self),
             _permit: permit,
         }
@@ -61,8 +68,10 @@ impl BufferPool {
 
     /// Frees all idle buffers.
     pub fn clear(&self) {
-        let idle = std::mem::take(&mut *self.idle.lock());
-        drop(idle);
+        let mut idle = self.idle.lock();
+        idle.bytes = 0;
+        let buffers = std::mem::take(&mut idle.buffers);
+        drop((idle, buffers));
     }
 
     fn reuse(&self, capacity: usize) -> Option<Vec<u8>> {
@@ -79,16 +88,16 @@ impl BufferPool {
         Some(buffer)
     }
 
-    fn recycle(&self, buffer: Vec<u8>) {
-        if buffer.capacity() < POOLED_BUFFER_BYTES_MIN {
-            return;
-        }
+    fn update(&self, change: impl FnOnce(&mut IdleBuffers)) {
         let mut idle = self.idle.lock();
-        idle.bytes += buffer.capacity();
-        idle.buffers.push_back(buffer);
+        change(&mut idle);
+        let bytes_max = self
+            .upload_bytes
+            .saturating_sub(idle.taken_bytes)
+            .clamp(POOLED_BYTES, POOLED_BYTES.max(self.upload_bytes / 2));
         // Evict the oldest, or buffers of a size that is no longer requested would occupy the pool.
         let mut evicted = Vec::new();
-        while idle.bytes > self.idle_bytes_max
+        while idle.bytes > bytes_max
             && let Some(oldest) = idle.buffers.pop_front()
         {
             idle.bytes -= oldest.capacity();
@@ -105,6 +114,8 @@ impl BufferPool {
 #[debug("PooledBuffer({} of {} bytes)", bytes.len(), bytes.capacity())]
 pub struct PooledBuffer {
     pub bytes: Vec<u8>,
+    /// Zero for a buffer that is too small to be pooled.
+    counted_bytes: usize,
     pool: Arc<BufferPool>,
     _permit: Option<Arc<MemoryPermit>>,
 }
@@ -117,7 +128,13 @@ impl AsRef<[u8]> for PooledBuffer {
 
 impl Drop for PooledBuffer {
     fn drop(&mut self) {
-        self.pool.recycle(std::mem::take(&mut self.bytes));
+        if self.counted_bytes > 0 {
+            self.pool.update(|idle| {
+                idle.taken_bytes -= self.counted_bytes;
+                idle.bytes += self.bytes.capacity();
+                idle.buffers.push_back(std::mem::take(&mut self.bytes));
+            });
+        }
     }
 }
 
@@ -147,6 +164,18 @@ mod tests {
             at,
             "the buffer is reused"
         );
+    }
+
+    #[test]
+    fn large_pool_yields_to_the_buffers_in_use() {
+        let pool = Arc::new(BufferPool::new(256 << 20));
+        let take = |count, mib: usize| Vec::from_iter((0..count).map(|_| pool.take(mib << 20, None)));
+        drop(take(64, 4));
+        assert_eq!(pool.idle.lock().bytes, 128 << 20);
+        let mut other_size = take(12, 16);
+        assert_eq!(pool.idle.lock().bytes, 64 << 20);
+        other_size.extend(take(4, 16));
+        assert_eq!(pool.idle.lock().bytes, super::POOLED_BYTES);
     }
 
     #[test]

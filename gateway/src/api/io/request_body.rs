@@ -336,7 +336,7 @@ impl<'a, S: ByteSource> DecodedBody<'a, S> {
     }
 
     /// Returns the next bytes of the object, or `None` at the end if the length is as declared. The content
-    /// is verified separately, by [`DecodedBody::digests`].
+    /// is verified separately, by [`DecodedBody::digests`]. After a call has been cancelled, the body must not be read further.
     ///
     /// # Errors
     /// Fails if the body does not match what the headers declared.

@@ -21,7 +21,7 @@ use crate::ids::{Digest, VendorId};
 use crate::rejection::{Field, Rejection, VendorReason};
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
-use crate::store::{Column, Read, StoreError};
+use crate::store::{Column, StoreError};
 use serde::{Deserialize, Serialize};
 
 impl Terms {
@@ -163,23 +163,4 @@ fn new_probation(required: u32) -> Result<Probation, Rejection> {
         return Err(VendorReason::ProbationWithoutAudits.into());
     }
     Ok(Probation { passed: 0, required })
-}
-
-pub(crate) fn check_invariants(rows: &dyn Read) -> Result<(), StoreError> {
-    for (vendor, trust) in query::vendors_trust(rows)? {
-        let has_owner = query::vendor(rows, vendor)?.map(|row| !row.characteristics.owner.is_empty());
-        let is_valid = trust != TrustRow::default()
-            && has_owner.is_some_and(|has_owner| has_owner || !trust.owner_assigned)
-            && trust.probation.is_none_or(|it| it.passed < it.required);
-        if !is_valid {
-            return Err(StoreError::Inconsistent(format!(
-                "{vendor} has an invalid trust row: {trust:?}"
-            )));
-        }
-    }
-    for (_, invite) in query::invites(rows, |_| true, usize::MAX)? {
-        let invalid = |why| StoreError::Inconsistent(format!("an invitation has invalid terms: {why}"));
-        invite.terms.check().map_err(invalid)?;
-    }
-    Ok(())
 }

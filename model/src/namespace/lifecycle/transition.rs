@@ -5,7 +5,8 @@
 //! A chunk has only one class, but objects created by a server-side copy share their chunks with the source.
 //! A shared chunk therefore changes class only if no version loses a guarantee: either the new class is at
 //! least as strict as the old one, or all versions that refer to the chunk are moving to that class.
-//! Otherwise the chunk is skipped and retried later with exponential backoff. It gets an off-site copy meanwhile if the new class has one.
+//! Otherwise the chunk is skipped and retried later with exponential backoff.
+//! A shared chunk has an off-site copy if either class has one.
 //!
 //! A large version takes several commands: when the budget is spent, the move is queued again with the offset
 //! that it has reached.
@@ -202,7 +203,10 @@ fn change_chunk_class(
         || query::class(step, &chunk.class)?.is_some_and(|old| is_at_least_as_strict(class, &old))
             && off_site.covers(step, &class.name)? >= off_site.covers(step, &chunk.class)?;
     if is_allowed {
-        chunk.class.clone_from(&class.name);
+        let old_class = std::mem::replace(&mut chunk.class, class.name.clone());
+        if !is_exclusive {
+            off_site_queue::want_class(step, place, &chunk, &old_class)?;
+        }
         let mut space_changes = SpaceBatch::default();
         chunks::trim_surplus(step, &mut space_changes, place, chunk, None)?;
         space_changes.write(step);

@@ -3,6 +3,7 @@
 
 mod fat;
 mod namespace;
+mod terms;
 
 use ullage_model::admin;
 use ullage_model::fat::machines;
@@ -17,6 +18,8 @@ use ullage_model::store::{Read, StoreError};
 pub fn check(rows: &dyn Read) -> Result<(), StoreError> {
     fat::check(rows)?;
     machines::check_invariants(rows)?;
+    terms::check_prices(rows)?;
+    terms::check_trust(rows)?;
     admin::check_invariants(rows)?;
     lifecycle::invariants::check(rows)?;
     tenant_limits::check_invariants(rows)?;

@@ -36,7 +36,7 @@ use ullage_protocol::sequence::Sequence;
 /// Who has sent a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sender {
-    /// The gateway in this process has just computed the digest from the same buffer, and needs no signature on the receipt.
+    /// The gateway in this process has just computed the digest from the same buffer.
     OwnGateway,
     Other,
 }

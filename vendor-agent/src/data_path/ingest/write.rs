@@ -20,7 +20,7 @@ use ullage_protocol::chunk::{ChunkRejection, PieceReceipt, Receipt, SignedReceip
 struct CopyWrite {
     signer: Arc<Signer>,
     session: SessionId,
-    sender: Sender,
+    needs_signature: bool,
     state: Mutex<State>,
 }
 
@@ -51,7 +51,7 @@ impl CopyWrite {
         if state.failures.is_empty() {
             self.signer.push(PendingReceipt {
                 session: self.session,
-                needs_signature: self.sender == Sender::Other,
+                needs_signature: self.needs_signature,
                 receipt: state.receipt.clone(),
                 done,
             });
@@ -100,7 +100,8 @@ pub(super) async fn write(
         let copy_write = Arc::new(CopyWrite {
             signer: Arc::clone(&storage.signer),
             session: admitted.header.owner,
-            sender: admitted.sender,
+            // The reports of later hops reach the gateway in the same stream.
+            needs_signature: admitted.sender == Sender::Other || admitted.header.route.len() > 1,
             state: Mutex::new(state),
         });
         let chunk = admitted.header.sequence.map(|sequence| UploadChunk {

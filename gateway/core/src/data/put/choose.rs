@@ -89,9 +89,12 @@ pub async fn place_chunk(
 }
 
 /// Whether the chunks of a run put each shard on the same one of these vendors. Whole copies and vendors on other links are
-/// spread instead, because one disk or link would limit the transfer.
+/// spread instead, because one disk or link would limit the transfer. A reservation is used evenly.
 pub(super) fn keeps_runs<'a>(plan: &Plan, mut vendors: impl Iterator<Item = &'a VendorId>) -> bool {
-    plan.class.is_stripe() && vendors.all(|vendor| plan.session.view().is_disk(*vendor))
+    let view = plan.session.view();
+    plan.class.is_stripe()
+        && plan.lease_pool.reserved().is_none()
+        && vendors.all(|vendor| view.is_disk(*vendor))
 }
 
 /// Returns how many shards of one chunk the vendors that are online could hold, up to those of the class. If they

@@ -127,7 +127,7 @@ fn cut_shards(
 }
 
 /// Returns the memory that the parity of a chunk needs.
-pub(super) fn parity_bytes(shape: Option<StripeShape>) -> u64 {
+pub(crate) fn parity_bytes(shape: Option<StripeShape>) -> u64 {
     shape.map_or(0, |shape| {
         u64::from(shape.parity_shards) * u64::from(shape.shard_frames) * FRAME_BYTES
     })

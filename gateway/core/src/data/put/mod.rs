@@ -15,7 +15,7 @@ pub mod choose;
 pub mod finalize;
 mod grace;
 mod intake;
-mod layout;
+pub(crate) mod layout;
 mod load_weights;
 mod machines;
 pub mod plan;

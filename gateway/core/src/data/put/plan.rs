@@ -127,7 +127,7 @@ impl Plan {
     }
 
     /// Plans storing the existing chunk at `place` in the layout of `class`. The chunk is already encrypted, so the
-    /// plan has no key. Parity beyond the size of the chunk needs memory besides `permit`.
+    /// plan has no key. `permit` has the chunk's memory and that for its parity.
     pub fn for_conversion(
         session: Arc<Session>,
         class: Arc<ClassRow>,
@@ -135,6 +135,7 @@ impl Plan {
         permit: MemoryPermit,
     ) -> Self {
         let shape = class.stripe_shape_at(session.view().format_level, plaintext_bytes);
+        let parity_bytes = parity_bytes(shape).min(permit.bytes().saturating_sub(plaintext_bytes));
         let no_key = WrappedKey {
             kek: KekId(0),
             bytes: Bytes::new(),
@@ -153,7 +154,7 @@ impl Plan {
             index: place.index,
             wait_for: None,
             announced: None,
-            parity_bytes: parity_bytes(shape).min(plaintext_bytes),
+            parity_bytes,
             session,
         }
     }

@@ -462,7 +462,8 @@ impl<'a> ChunkSender<'a> {
         });
         let contents = self.row.contents_of(shard);
         // A vendor may wait for the upload's other chunks only if they will reach it, and soon.
-        let may_wait = (self.ranking.chosen.len() <= self.copies || keeps_runs(plan, self.tried.iter()))
+        let may_wait = (self.ranking.chosen.len() <= self.copies
+            || keeps_runs(plan, self.ranking.chosen.iter().map(|(vendor, _)| vendor)))
             && transfer.has_headroom(&permit);
         let header = ChunkHeader {
             owner: self.plan.session.id,
@@ -532,7 +533,6 @@ impl<'a> ChunkSender<'a> {
             plaintext_bytes: contents.plaintext_bytes,
             pieces: self.plan.class.pieces,
         };
-        // A report that came through another vendor proves nothing, even if it names a local one.
         let in_process = self
             .transfers
             .iter()

@@ -401,9 +401,9 @@ impl WriteTransfer {
         self.first != vendor
     }
 
-    /// Whether `vendor` was called directly in this process.
+    /// Whether `vendor` was called directly in this process, and relays no reports. A later hop could forge one in its name.
     pub(super) fn calls_in_process(&self, vendor: VendorId) -> bool {
-        self.is_local && self.first == vendor
+        self.is_local && self.first == vendor && self.hops.len() == 1
     }
 
     /// Records that a hop has stored its copy.

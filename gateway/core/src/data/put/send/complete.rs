@@ -25,6 +25,11 @@ pub async fn send_complete(
     let mut rule = plan.class.rule_for(shape).into_owned();
     rule.write_quorum = rule.copies;
     let encoded = EncodedChunk::new(engine, plan, chunk, shape).await?;
+    if encoded.shape() != shape {
+        return Err(Error::SlowDown(
+            "the gateway has no memory for the parity of a converted chunk",
+        ));
+    }
     let plan = plan.with_rule(rule);
     let placed = place_chunk(engine, &plan, encoded.copy_plaintext_bytes(), 0).await?;
     ChunkSender::new(engine, &plan, &encoded, id)
