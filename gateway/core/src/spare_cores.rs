@@ -31,11 +31,16 @@ impl Drop for RunningUpload {
     }
 }
 
-/// Whether work on `bytes` of data should go to another core. A simulation has one thread, and must stay reproducible.
+/// Whether work on `bytes` of data should go to another core.
 #[must_use]
 pub fn should_take(bytes: usize) -> bool {
-    bytes >= BYTES_MIN
-        && 2 * UPLOADS.load(Ordering::Relaxed) <= ullage_transport::resources::cores()
+    bytes >= BYTES_MIN && are_available()
+}
+
+/// Whether any cores are spare. A simulation has one thread, and must stay reproducible.
+#[must_use]
+pub fn are_available() -> bool {
+    2 * UPLOADS.load(Ordering::Relaxed) <= ullage_transport::resources::cores()
         && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread
 }
 

@@ -194,12 +194,12 @@ impl Backlog {
     }
 
     /// Hashes only this input, which finishes soonest.
-    pub fn hash_alone(self) {
+    pub fn hash_alone(&self) {
         self.0.flush();
     }
 
     /// Hashes this input together with that of other hashers, which takes the least processor time in total.
-    pub fn hash_in_batch(self) {
+    pub fn hash_in_batch(&self) {
         BATCHER.run_batch(&self.0);
     }
 }
