@@ -247,14 +247,13 @@ impl Restoring<'_> {
             let left = deadline.saturating_duration_since(Instant::now());
             // A friend whose inventory has failed may still have the newest point.
             let has_responded = |it: &Inventory| it.failure.is_none() || self.vendors.off_site.is_none();
-            missing.retain(|vendor| {
-                !left.is_zero()
-                    && !responses
-                        .lock()
-                        .inventories
-                        .get(vendor)
-                        .is_some_and(has_responded)
-            });
+            missing.retain(|_| !left.is_zero());
+            let rows = known.map_or(&[][..], |(_, candidate)| &candidate.vendors);
+            for (source, inventory) in &responses.lock().inventories {
+                if has_responded(inventory) {
+                    missing.remove(&self.listed_id(*source, rows));
+                }
+            }
             let awaited = Vec::from_iter(missing.union(&responses.lock().pending).copied());
             if awaited.is_empty() {
                 return;
@@ -426,12 +425,21 @@ impl Restoring<'_> {
         for vendor in self.read_locally(rows) {
             known.remove(&vendor);
         }
-        let unasked = known
+        for source in &catalog.complete {
+            known.remove(source);
+            known.remove(&self.listed_id(*source, rows));
+        }
+        known
             .into_iter()
-            .filter(|(vendor, _)| !catalog.complete.contains(vendor));
-        unasked
             .map(|(vendor, name)| name.unwrap_or_else(|| self.vendors.exchange.describe(vendor)))
             .collect()
+    }
+
+    /// Returns the ID that `rows` have for `source`. A friend whom an earlier restore did not know has rejoined with a higher one.
+    fn listed_id(&self, source: VendorId, rows: &[VendorRow]) -> VendorId {
+        let has_rejoined = self.vendors.off_site.is_some() && rows.iter().all(|row| row.vendor < source);
+        let is_same = |row: &&VendorRow| has_rejoined && self.vendors.exchange.has_name(source, &row.name);
+        rows.iter().find(is_same).map_or(source, |row| row.vendor)
     }
 
     fn read_locally(&self, rows: &[VendorRow]) -> Vec<VendorId> {
@@ -469,7 +477,7 @@ impl Restoring<'_> {
             plan,
             seed,
             replayed,
-            ..
+            vendors,
         } = candidate;
         if let Some(warning) = plan.steps.gap_warning() {
             tracing::warn!(target: LOG_TARGET, "{warning}");
@@ -498,10 +506,8 @@ impl Restoring<'_> {
             newest_seen: Some((founded, if is_deliberate { u64::MAX } else { index })),
             ..RestoreOrigin::default()
         };
-        let friends = self
-            .vendors
-            .off_site
-            .map(|_| BTreeSet::from_iter(catalog.complete.iter().copied()));
+        let present = catalog.complete.iter().map(|it| self.listed_id(*it, &vendors));
+        let friends = self.vendors.off_site.map(|_| BTreeSet::from_iter(present));
         run_blocking(self.states.blocks(), move || {
             if let Some(present) = friends {
                 let changes = off_site::declare_site_lost(seed.rows(), replayed.header.log_index, &present)?;

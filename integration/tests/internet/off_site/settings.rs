@@ -81,10 +81,10 @@ async fn object_that_enters_a_covered_class_is_sent_although_a_copy_shares_its_d
     // This class survives fewer losses than STANDARD, so it cannot take over a shared chunk.
     admin.run(&["class", "set", "GLACIER", "--copies=1"])?;
     admin.run(&["class", "update", "GLACIER", "--off-site"])?;
-    home.put("moved", MIB).await?;
-    let source = format!("{BUCKET}/moved");
+    home.put("kept", MIB).await?;
+    let source = format!("{BUCKET}/kept");
     let headers = [("x-amz-copy-source", source.as_str())];
-    let copy = Request::object("PUT", BUCKET, "kept").headers(&headers);
+    let copy = Request::object("PUT", BUCKET, "moved").headers(&headers);
     s3.send(&copy, Body::Empty).await?.expect(200)?;
 
     let rules = b"<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter><Prefix>moved</Prefix></Filter><Transition>\

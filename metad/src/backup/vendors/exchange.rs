@@ -253,9 +253,14 @@ impl Exchange {
 
     /// Whether `source` is the agent of a disk that is also read directly.
     pub(super) fn is_duplicate(&self, source: VendorId) -> bool {
-        let name = self.mailbox(source).activity.lock().name.clone();
         let mut local = self.local.values().filter_map(|disk| disk.vendor_name());
-        name.is_some_and(|name| local.any(|it| it.chars().take(NAME_CHARS_MAX).eq(name.chars())))
+        local.any(|name| self.has_name(source, name))
+    }
+
+    /// Whether `source` has reported `name` as its own.
+    pub(crate) fn has_name(&self, source: VendorId, name: &str) -> bool {
+        let reported = self.mailbox(source).activity.lock().name.clone();
+        reported.is_some_and(|it| name.chars().take(NAME_CHARS_MAX).eq(it.chars()))
     }
 
     pub(super) fn is_local(&self, source: VendorId) -> bool {
