@@ -5,6 +5,7 @@
 # rebuild them.
 
 DATA ?= ./ullage-data
+PREFIX ?= /usr/local
 CARGO ?= cargo
 FLAGS ?= --release --workspace --locked
 DOCKER ?= docker
@@ -50,7 +51,7 @@ export JEMALLOC_SYS_WITH_LG_PAGE := 16
 endif
 
 .NOTPARALLEL:
-.PHONY: help run build build-needs setup test test-all test-tools test-build test-core test-extended test-console-core test-console-extended test-rust test-fat test-unit test-cluster test-simulator test-console test-upgrade test-damage test-soak test-install test-arm64 test-compatibility test-kubernetes test-nas lint fmt docs scripts alerts chart console console-tools console-check clippy deny advisories bench bench-peers bench-spinning peer-programs dist package image release release-version test-release test-image workflows
+.PHONY: help run build install build-needs setup test test-all test-tools test-build test-core test-extended test-console-core test-console-extended test-rust test-fat test-unit test-cluster test-simulator test-console test-upgrade test-damage test-soak test-install test-arm64 test-compatibility test-kubernetes test-nas lint fmt docs scripts alerts chart console console-tools console-check clippy deny advisories bench bench-peers bench-spinning peer-programs dist package image release release-version test-manual test-release test-image workflows
 
 help: ## Show this list.
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "%-22s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -60,6 +61,11 @@ run: build ## Build, then start a store in ./ullage-data (DATA=DIR for another d
 
 build: build-needs ## Build the binary, target/release/ullage.
 	$(CARGO) build $(FLAGS) --bin ullage
+
+# This does not depend on `build`, because root, under sudo, seldom has the user's Rust installation.
+install: ## Install the binary that `make run` or `make build` has built in PREFIX/bin (PREFIX=/usr/local).
+	@test -x target/release/ullage || { echo 'Run `make build` first, without sudo.' >&2; exit 1; }
+	install -D target/release/ullage $(DESTDIR)$(PREFIX)/bin/ullage
 
 build-needs:
 	@$(SCRIPTS)/build-needs.sh
@@ -71,7 +77,7 @@ test: test-core test-fat test-console-core ## Run the core tests (about 15 minut
 
 test-all: export ULLAGE_TEST_ALL := 1
 test-all: export NEXTEST_PROFILE := all
-test-all: test-rust test-fat test-console test-release ## Run the core and the extended tests, with every case of the wide test matrices and more simulator seeds (not in CI).
+test-all: test-rust test-fat test-console test-manual test-release ## Run the core and the extended tests, with every case of the wide test matrices and more simulator seeds (not in CI).
 
 test-tools: ## Install the clients that the tests use, and link target/test-tools to them.
 	@mkdir -p $(CACHE) && flock --close $(TOOLS).lock $(SCRIPTS)/test-tools.sh $(TOOLS)
@@ -112,6 +118,10 @@ test-console-core:
 
 test-console-extended: ## Run the console's tests that `make test` omits (after `make build`).
 	ULLAGE_CONSOLE_TESTS='$(CONSOLE_EXTENDED)' $(SCRIPTS)/test-console.sh
+
+test-manual: build test-tools ## Run the commands of the manual's task pages on machines with systemd (PAGES=disk selects tests). Needs Debian and root.
+	packaging/package.sh target/release/ullage target/manual
+	python3 -B -m unittest discover --verbose --start-directory integration/manual $(PAGES:%=-k %)
 
 test-release: ## Run only the tests of the release scripts, the CI script and the build cache (after `make build`).
 	python3 -B -m unittest discover --start-directory packaging/tests

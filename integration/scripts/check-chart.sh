@@ -22,7 +22,7 @@ if ! cmp --silent helm/tests/requirements.txt "$venv/requirements.txt"; then
     cp helm/tests/requirements.txt "$venv"
 fi
 
-for folder in helm/tests integration/compatibility integration/docs integration/kubernetes integration/nas integration/tests/clients/features integration/tests/standalone/other_stores/import packaging/tests; do
+for folder in helm/tests integration/compatibility integration/docs integration/kubernetes integration/manual integration/nas integration/tests/clients/features integration/tests/standalone/other_stores/import packaging/tests; do
     (
         cd "$folder"
         "$venv/bin/ruff" format --quiet --no-cache --check .

@@ -16,6 +16,23 @@ use ullage_node::environment::variable;
 const DEFAULT_REGION: &str = "us-east-1";
 /// The gateway's default admin port.
 const DEFAULT_PORT: &str = "9001";
+/// The data directory in packaging/units/ullage-node.service.
+const SERVICE_DATA: &str = "/var/lib/ullage-node";
+
+/// Returns the data directory of the systemd service, if the user can read it and has selected no store or keys in any other way.
+pub(super) fn service_data(options: &Options) -> Option<PathBuf> {
+    let any_is_set = |names: &[&str]| names.iter().any(|name| variable(name).is_some());
+    let has_flag = options.data.is_some() || options.endpoint.is_some() || options.access_key.is_some();
+    let has_aws_keys = any_is_set(&["AWS_ACCESS_KEY_ID", "AWS_SHARED_CREDENTIALS_FILE"]);
+    let is_selected = has_flag
+        || (has_aws_keys && !options.targets_other_store())
+        || any_is_set(&[
+            "ULLAGE_ADMIN_LISTEN",
+            "ULLAGE_ROOT_ACCESS_KEY",
+            "ULLAGE_ROOT_ACCESS_KEY_FILE",
+        ]);
+    (!is_selected && std::fs::read_dir(SERVICE_DATA).is_ok()).then(|| SERVICE_DATA.into())
+}
 
 /// Returns `None` if the file is invalid or missing. Stores from earlier releases do not write it.
 pub(super) fn read_saved(data: &Path) -> Option<SavedEndpoint> {
@@ -43,6 +60,13 @@ pub(super) fn check_data_directory(data: &Path) -> Result<(), BadConfiguration> 
     };
     if !is_missing(CREDENTIALS_FILE) || !is_missing(ENDPOINT_FILE) {
         return Ok(());
+    }
+    if data == Path::new(SERVICE_DATA) {
+        return Err(BadConfiguration(
+            "the service ullage-node has not started its store yet\nWhat to do: if it was started a moment ago, run this command \
+             again. Otherwise read its log with `sudo journalctl --unit ullage-node`"
+                .to_owned(),
+        ));
     }
     let mut remedy =
         "pass the directory that was given to `ullage standalone --data` or `ullage node --data`".to_owned();

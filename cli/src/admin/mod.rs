@@ -91,7 +91,7 @@ pub struct Options {
     #[arg(long, global = true, display_order = GLOBAL_FLAG_ORDER, value_name = "FILE", env = "ULLAGE_ADMIN_CA")]
     admin_ca: Option<PathBuf>,
     /// Data directory of a standalone store or a node. The credentials, address and region are read from it [default:
-    /// none].
+    /// /var/lib/ullage-node, if you can read it and give no endpoint or keys].
     #[arg(long, global = true, display_order = GLOBAL_FLAG_ORDER, value_name = "DIR")]
     data: Option<PathBuf>,
     /// Access key; requires --secret-key [default: the first of AWS_ACCESS_KEY_ID, --data, a gateway's ULLAGE_ROOT_ACCESS_KEY or
@@ -265,9 +265,11 @@ enum PathCommand {
     List,
 }
 
-pub fn run(options: Options) -> anyhow::Result<()> {
+pub fn run(mut options: Options) -> anyhow::Result<()> {
     let out = Printer::new(&options);
-    suggestion::remember(&options);
+    let service_data = endpoint::service_data(&options);
+    suggestion::remember(&options, service_data.is_some());
+    options.data = options.data.or(service_data);
     if let Some(Command::Backup(backup)) = &options.command
         && let Some(result) = backup.run_offline(out)
     {

@@ -7,15 +7,19 @@ use super::{Options, client};
 use crate::escape;
 use std::path::{Path, absolute};
 use std::sync::OnceLock;
+use ullage_node::environment::variable;
 
 const PROGRAM: &str = "ullage admin";
 
 /// [`PROGRAM`] with the connection flags of this process.
 static CONNECTED_PROGRAM: OnceLock<String> = OnceLock::new();
 
-/// Records the connection flags for [`connect`].
-pub(super) fn remember(options: &Options) {
-    CONNECTED_PROGRAM.get_or_init(|| format!("{PROGRAM}{}", flags(options, options.data.as_deref())));
+/// Records the connection flags for [`connect`]. Only root can read the keys of the systemd service, so a command that reached it
+/// through `sudo` suggests `sudo` too.
+pub(super) fn remember(options: &Options, selects_service: bool) {
+    let needs_sudo = selects_service && variable("SUDO_USER").is_some();
+    let sudo = if needs_sudo { "sudo " } else { "" };
+    CONNECTED_PROGRAM.get_or_init(|| format!("{sudo}{PROGRAM}{}", flags(options, options.data.as_deref())));
 }
 
 /// Inserts the connection flags into every `ullage admin` command in `text`.
