@@ -111,7 +111,8 @@ class Migration(ManualTest):
         # The page's other destination is an S3 store.
         self.start_minio()
         nas.sh(f"""
-            rclone config create new s3 provider=Minio endpoint={MINIO_URL} access_key_id=minioadmin secret_access_key={ROOT_PASSWORD}
+            rclone config create new s3 provider=Minio endpoint={MINIO_URL}
+            rclone config update new access_key_id=minioadmin secret_access_key={ROOT_PASSWORD}
             rclone copy --metadata ullage: new:
             rclone check --download ullage: new:
         """)
