@@ -23,6 +23,7 @@ from release import step
 from restore import restore, restore_from_vendors
 from scheduling import scheduling
 from secret_rotation import secret_rotation
+from task_page import task_page
 
 # `release` sets this label on the namespaces of all scenarios.
 NAMESPACES = "--selector=pod-security.kubernetes.io/enforce=restricted"
@@ -61,6 +62,7 @@ def all_scenarios(directory: Path) -> dict[str, Callable[[], None]]:
         "restore-from-vendors": restore_from_vendors,
         "one-node": disks.one_node,
         "three-nodes": disks.three_nodes,
+        "task-page": task_page,
         "availability": availability,
     }
 
