@@ -7,7 +7,7 @@ from manual import ManualTest, follows_pages
 from pages import Page
 
 COMPOSE_FILE = "packaging/compose.disks.yaml"
-# The image has no files of the package except the program, and a new volume belongs to the image's user.
+# Only the program is taken from the package. As in Docker, a new volume belongs to the image's user.
 IMITATE_IMAGE = """
 dpkg-deb --fsys-tarfile target/package/ullage_*.deb | sudo tar --extract --directory / ./usr/bin/ullage
 sudo install --directory --owner=65532 --group=65532 --mode=700 /var/lib/ullage

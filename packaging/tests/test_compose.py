@@ -1,4 +1,4 @@
-"""Follows docs/tasks/compose.md with the real binary, and with the commands and variables of compose.disks.yaml, but without a container."""
+"""Follows docs/tasks/compose.md with the real binary and the settings of compose.disks.yaml, but without a container."""
 
 import os
 import random
