@@ -254,19 +254,7 @@ pub(crate) fn refresh(step: &mut Step<'_>) -> Result<(), StoreError> {
     Ok(())
 }
 
-pub fn check_invariants(rows: &dyn Read) -> Result<(), StoreError> {
-    let is_scanning = query::vendor_plans(rows)?
-        .iter()
-        .any(|(_, plan)| plan.scan.is_some());
-    match stored(rows)? {
-        Some(row) if !is_scanning && row != evaluate(rows)? => Err(StoreError::Inconsistent(format!(
-            "the stored spread over machines does not match the vendors: {row:?}"
-        ))),
-        _ => Ok(()),
-    }
-}
-
-fn evaluate(rows: &dyn Read) -> Result<SpreadRow, StoreError> {
+pub fn evaluate(rows: &dyn Read) -> Result<SpreadRow, StoreError> {
     let mut vendors = Vec::new();
     for row in query::vendor_rows(rows)? {
         if query::vendor_plan(rows, row.vendor)?.copy_state(&row) == CopyState::Good {
@@ -282,7 +270,7 @@ fn evaluate(rows: &dyn Read) -> Result<SpreadRow, StoreError> {
     Ok(SpreadRow(classes))
 }
 
-fn stored(rows: &dyn Read) -> Result<Option<SpreadRow>, StoreError> {
+pub fn stored(rows: &dyn Read) -> Result<Option<SpreadRow>, StoreError> {
     rows.row(Column::System, keys::MACHINE_SPREAD)
 }
 

@@ -11,7 +11,7 @@ use crate::namespace::{bounds, keys as user_keys};
 use crate::rejection::{Field, IdentityReason};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
-use crate::store::{Column, KeyRange, Read, StoreError};
+use crate::store::{Column, Read, StoreError};
 use serde::{Deserialize, Serialize};
 
 /// The maximum number of uses in one command.
@@ -58,7 +58,7 @@ pub(crate) fn record(step: &mut Step<'_>, uses: &[(String, KeyUseRow)]) -> Resul
     Ok(Reply::Done)
 }
 
-pub(super) fn owner(rows: &dyn Read, access_key: &str) -> Result<Option<UserId>, StoreError> {
+pub fn owner(rows: &dyn Read, access_key: &str) -> Result<Option<UserId>, StoreError> {
     let row: Option<AccessKeyRow> = rows.row(Column::Users, &user_keys::access_key(access_key))?;
     Ok(row.map(|row| row.user))
 }
@@ -73,16 +73,4 @@ pub(in crate::namespace) fn delete_key_rows(step: &mut Step<'_>, access_key: &st
     if step.level >= LIMITS_LEVEL {
         step.delete(Column::Users, keys::key_use(access_key));
     }
-}
-
-pub fn check_invariants(rows: &dyn Read) -> Result<(), StoreError> {
-    let prefix = keys::key_use("");
-    for (key, used) in rows.rows::<KeyUseRow>(Column::Users, &KeyRange::prefix(&prefix), usize::MAX)? {
-        let access_key = String::from_utf8_lossy(&key[prefix.len()..]);
-        if used.user != ROOT_USER && owner(rows, &access_key)? != Some(used.user) {
-            let message = format!("the last use of the deleted access key {access_key} is still stored");
-            return Err(StoreError::Inconsistent(message));
-        }
-    }
-    Ok(())
 }

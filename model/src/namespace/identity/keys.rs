@@ -85,7 +85,7 @@ pub(super) fn policy_links(account: AccountId) -> Bytes {
 }
 
 /// The `KeyUseRow` of an access key.
-pub(super) fn key_use(access_key: &str) -> Bytes {
+pub fn key_use(access_key: &str) -> Bytes {
     join(&[b"Iu", access_key.as_bytes()])
 }
 

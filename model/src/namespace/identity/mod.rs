@@ -10,7 +10,7 @@ mod change;
 pub(crate) mod creation_dates;
 mod entities;
 pub mod key_use;
-pub(super) mod keys;
+pub mod keys;
 pub(super) mod name_stamps;
 mod numbers;
 pub(crate) mod operators;

@@ -74,7 +74,7 @@ impl Ceiling {
 
 /// A reading of the lifecycle clock.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Clock {
+pub struct Clock {
     /// The time that rules are evaluated against.
     pub now: WallTime,
     /// The leader's wall clock, without the cap.
@@ -85,7 +85,7 @@ pub(super) struct Clock {
 }
 
 impl Clock {
-    pub(super) fn read(rows: &dyn Read, cluster_time: ClusterTime) -> Result<Self, StoreError> {
+    pub fn read(rows: &dyn Read, cluster_time: ClusterTime) -> Result<Self, StoreError> {
         let LifecycleState { day, ceiling, .. } = state::read(rows)?.unwrap_or_default();
         let leader = ledger::now(rows, cluster_time)?.unwrap_or_default();
         Ok(Self {

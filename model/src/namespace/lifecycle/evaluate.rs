@@ -28,7 +28,7 @@ const WATERFALL: [&str; 7] = [
 
 /// A bucket's rules, with the time at which they are evaluated.
 #[derive(Debug)]
-pub(super) struct RuleEvaluator {
+pub struct RuleEvaluator {
     pub bucket: BucketId,
     pub rules: BucketLifecycle,
     pub clock: Clock,
@@ -36,14 +36,14 @@ pub(super) struct RuleEvaluator {
 
 /// The actions that will apply to a version if its key does not change.
 #[derive(Debug, Default)]
-pub(super) struct PlannedActions {
+pub struct PlannedActions {
     pub expires: Option<WallTime>,
     /// The latest transition that is already due, or else the next one.
     pub transition: Option<(WallTime, String)>,
 }
 
 impl PlannedActions {
-    pub(super) fn due(&self) -> Option<WallTime> {
+    pub fn due(&self) -> Option<WallTime> {
         self.transition
             .iter()
             .map(|(due, _)| *due)
@@ -82,13 +82,13 @@ impl RuleEvaluator {
             .map(|it| it.newer.unwrap_or(0) as usize)
     }
 
-    pub(super) fn upload(&self, upload: &UploadRow) -> Option<WallTime> {
+    pub fn upload(&self, upload: &UploadRow) -> Option<WallTime> {
         self.rules
             .abort(&upload.key, upload.initiated, self.clock.day)
             .map(|(due, _)| due)
     }
 
-    pub(super) fn entry(
+    pub fn entry(
         &self,
         rows: &dyn Read,
         key: &str,

@@ -15,17 +15,16 @@
 //! rows. A task may therefore be early or unnecessary, but must never be late or missing. [`StepPlanner`]
 //! chooses the leader's next step.
 
-mod clock;
-mod evaluate;
-pub mod invariants;
+pub mod clock;
+pub mod evaluate;
 mod perform;
 mod planner;
-mod queue;
+pub mod queue;
 mod rules;
 pub(crate) mod schedule;
-mod state;
+pub mod state;
 mod transition;
-mod walk;
+pub mod walk;
 
 use crate::cluster_time::WallTime;
 use crate::ids::{BucketId, SessionId};
@@ -164,13 +163,13 @@ pub(crate) fn forget_bucket(step: &mut Step<'_>, bucket: BucketId) -> Result<(),
 }
 
 /// A key prefix in `Column::Buckets`, followed by the bucket ID. The value is the bucket's rules.
-pub(crate) const RULES: &[u8] = b"Lr";
+pub const RULES: &[u8] = b"Lr";
 
-pub(crate) fn of_bucket(rows: &dyn Read, bucket: BucketId) -> Result<Option<BucketLifecycle>, StoreError> {
+pub fn of_bucket(rows: &dyn Read, bucket: BucketId) -> Result<Option<BucketLifecycle>, StoreError> {
     rows.row(Column::Buckets, &bucket_key(RULES, bucket))
 }
 
-fn has_rules(rows: &dyn Read, bucket: BucketId) -> Result<bool, StoreError> {
+pub fn has_rules(rows: &dyn Read, bucket: BucketId) -> Result<bool, StoreError> {
     Ok(rows.get(Column::Buckets, &bucket_key(RULES, bucket))?.is_some())
 }
 

@@ -23,8 +23,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::ops::Bound;
 
-pub(super) const BY_DUE: &[u8] = b"Ld";
-pub(super) const BY_NAME: &[u8] = b"Ln";
+pub const BY_DUE: &[u8] = b"Ld";
+pub const BY_NAME: &[u8] = b"Ln";
 
 /// An item to evaluate when it becomes due.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,7 +95,7 @@ impl SharedContent {
 }
 
 impl VersionRef {
-    pub(super) fn new(bucket: BucketId, key: &str, version: VersionId) -> Self {
+    pub fn new(bucket: BucketId, key: &str, version: VersionId) -> Self {
         Self {
             bucket,
             key: key.to_owned(),
@@ -116,7 +116,7 @@ impl VersionRef {
 }
 
 impl Task {
-    pub(super) fn name(&self) -> Vec<u8> {
+    pub fn name(&self) -> Vec<u8> {
         match self {
             Self::Version(version) => version.name(),
             Self::Upload(bucket, upload) => [&of_bucket(*bucket)[..], b"u", &upload.0.to_be_bytes()].concat(),
@@ -130,7 +130,7 @@ pub(super) fn of_bucket(bucket: BucketId) -> Bytes {
     bucket_key(b"b", bucket)
 }
 
-pub(super) fn due_key(due: WallTime, name: &[u8]) -> Bytes {
+pub fn due_key(due: WallTime, name: &[u8]) -> Bytes {
     [BY_DUE, &due.0.to_be_bytes(), name].concat().into()
 }
 
@@ -153,7 +153,7 @@ pub(super) fn due(from: &Bytes, clock: &Clock) -> KeyRange {
 }
 
 /// Returns the due time of the task with this name, if it is queued.
-pub(super) fn due_of(rows: &dyn Read, name: &[u8]) -> Result<Option<WallTime>, StoreError> {
+pub fn due_of(rows: &dyn Read, name: &[u8]) -> Result<Option<WallTime>, StoreError> {
     let found = rows.get(Column::Uploads, &name_key(name))?;
     found.map(|bytes| last_number(&bytes).map(WallTime)).transpose()
 }
@@ -200,7 +200,7 @@ pub(super) fn remove(step: &mut Step<'_>, name: &[u8]) -> Result<(), StoreError>
 }
 
 /// Decodes the last 8 bytes as a number.
-pub(super) fn last_number(bytes: &[u8]) -> Result<u64, StoreError> {
+pub fn last_number(bytes: &[u8]) -> Result<u64, StoreError> {
     fat::keys::tail::<8>(bytes)
         .map(u64::from_be_bytes)
         .ok_or_else(|| StoreError::Inconsistent("a row of lifecycle rules is too short".to_owned()))

@@ -96,7 +96,7 @@ pub fn unconfirmed_clock(rows: &dyn Read) -> Result<Option<(WallTime, WallTime)>
     Ok(clock.expected_instead().map(|expected| (clock.leader, expected)))
 }
 
-pub(super) fn read(rows: &dyn Read) -> Result<Option<LifecycleState>, StoreError> {
+pub fn read(rows: &dyn Read) -> Result<Option<LifecycleState>, StoreError> {
     rows.row(Column::System, STATE)
 }
 

@@ -62,7 +62,7 @@ impl Walk {
     }
 }
 
-pub(super) fn of_bucket(rows: &dyn Read, bucket: BucketId) -> Result<Option<Walk>, StoreError> {
+pub fn of_bucket(rows: &dyn Read, bucket: BucketId) -> Result<Option<Walk>, StoreError> {
     rows.row(Column::Buckets, &bucket_key(WALKS, bucket))
 }
 
@@ -99,7 +99,7 @@ pub(super) fn begin_next(step: &mut Step<'_>) -> Result<(), StoreError> {
 }
 
 /// Returns up to `limit` buckets that have a row under `prefix`, starting at `from`.
-pub(super) fn buckets(
+pub fn buckets(
     rows: &dyn Read,
     prefix: &[u8],
     from: BucketId,

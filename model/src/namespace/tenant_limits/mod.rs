@@ -97,9 +97,3 @@ pub(crate) fn respond(rows: &dyn Read, query: &LimitsQuery) -> Result<LimitsResp
         LimitsQuery::RateLimits => LimitsResponse::RateLimits(rates::all(rows)?),
     })
 }
-
-pub fn check_invariants(rows: &dyn Read) -> Result<(), StoreError> {
-    storage::check_invariants(rows)?;
-    rates::check_invariants(rows)?;
-    reservations::check_invariants(rows)
-}

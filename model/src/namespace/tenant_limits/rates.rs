@@ -31,17 +31,8 @@ pub(super) fn set(step: &mut Step<'_>, row: &RateLimitRow) -> Result<(), Transit
     Ok(())
 }
 
-pub(super) fn all(rows: &dyn Read) -> Result<Vec<RateLimitRow>, StoreError> {
+pub fn all(rows: &dyn Read) -> Result<Vec<RateLimitRow>, StoreError> {
     let range = KeyRange::prefix(keys::ACCOUNT_RATE_LIMITS);
     let found = rows.rows(Column::Buckets, &range, usize::MAX)?;
     Ok(found.into_iter().map(|(_, row)| row).collect())
-}
-
-pub(super) fn check_invariants(rows: &dyn Read) -> Result<(), StoreError> {
-    for row in all(rows)? {
-        if identity::account(rows, &identity::AccountName::Id(row.account))?.is_none() {
-            return Err(StoreError::Inconsistent(format!("{row:?} has no account")));
-        }
-    }
-    Ok(())
 }

@@ -15,7 +15,7 @@ use crate::fat::reservation;
 use crate::fat::rows::ReservationRow;
 use crate::ids::{AccountId, ReservationId, UserId};
 use crate::levels::{LIMITS_LEVEL, RESERVATION_LEVEL};
-use crate::namespace::identity::{self, AccountName};
+use crate::namespace::identity;
 use crate::namespace::keys;
 use crate::namespace::rows::{LimitScope, ROOT_USER};
 use crate::rejection::{LimitProblem, Rejection, ReservationProblem};
@@ -87,7 +87,7 @@ fn put(step: &mut Step<'_>, scope: LimitScope, limit: ReservationLimit) {
     );
 }
 
-pub(super) fn all(rows: &dyn Read) -> Result<Vec<(LimitScope, ReservationLimit)>, StoreError> {
+pub fn all(rows: &dyn Read) -> Result<Vec<(LimitScope, ReservationLimit)>, StoreError> {
     let found = rows.rows::<ReservationLimitRow>(
         Column::Users,
         &KeyRange::prefix(keys::RESERVATION_LIMITS),
@@ -169,19 +169,4 @@ pub(crate) fn check(step: &Step<'_>, reservation: ReservationId) -> Result<(), T
         }
         Some(ReservationLimit::Bytes(_) | ReservationLimit::Unlimited) | None => Ok(()),
     }
-}
-
-pub(super) fn check_invariants(rows: &dyn Read) -> Result<(), StoreError> {
-    for (scope, _) in all(rows)? {
-        let exists = match scope {
-            LimitScope::Default => true,
-            LimitScope::Account(account) => identity::account(rows, &AccountName::Id(account))?.is_some(),
-            LimitScope::User(user) => rows.get(Column::Users, &keys::user(user))?.is_some(),
-        };
-        if !exists {
-            let what = format!("{scope:?} has a reservation limit, but does not exist");
-            return Err(StoreError::Inconsistent(what));
-        }
-    }
-    Ok(())
 }

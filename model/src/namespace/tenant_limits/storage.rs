@@ -45,7 +45,7 @@ pub(super) fn quota(rows: &dyn Read, account: AccountId) -> Result<Option<Accoun
     rows.row(Column::Buckets, &keys::account_quota(account))
 }
 
-fn quotas(rows: &dyn Read) -> Result<Vec<AccountQuotaRow>, StoreError> {
+pub fn quotas(rows: &dyn Read) -> Result<Vec<AccountQuotaRow>, StoreError> {
     let found = rows.rows(
         Column::Buckets,
         &KeyRange::prefix(keys::ACCOUNT_QUOTAS),
@@ -62,7 +62,7 @@ pub fn accounts_near_quota(rows: &dyn Read) -> Result<u64, StoreError> {
 }
 
 /// Sums the bucket usage of each account.
-fn totals(rows: &dyn Read) -> Result<BTreeMap<AccountId, u128>, StoreError> {
+pub fn totals(rows: &dyn Read) -> Result<BTreeMap<AccountId, u128>, StoreError> {
     let mut totals = BTreeMap::new();
     for (_, bucket) in
         rows.rows::<BucketRow>(Column::Buckets, &KeyRange::prefix(keys::BUCKETS), usize::MAX)?
@@ -137,19 +137,6 @@ pub(crate) fn check(step: &Step<'_>, account: AccountId) -> Result<(), Transitio
         && quota(step, account)?.is_some_and(|row| row.stored > u128::from(row.quota))
     {
         return Err(LimitProblem::AccountQuota.into());
-    }
-    Ok(())
-}
-
-pub(super) fn check_invariants(rows: &dyn Read) -> Result<(), StoreError> {
-    let totals = totals(rows)?;
-    for row in quotas(rows)? {
-        let counted = totals.get(&row.account).copied().unwrap_or(0);
-        let exists = identity::account(rows, &identity::AccountName::Id(row.account))?.is_some();
-        if row.stored != counted || !exists {
-            let what = format!("{row:?} has no account, or its buckets hold {counted} bytes");
-            return Err(StoreError::Inconsistent(what));
-        }
     }
     Ok(())
 }

@@ -2,13 +2,13 @@
 //! and the simulator.
 
 mod fat;
+mod lifecycle;
 mod namespace;
+mod tenants;
 mod terms;
 
 use ullage_model::admin;
-use ullage_model::fat::machines;
-use ullage_model::namespace::identity::key_use;
-use ullage_model::namespace::{lifecycle, tenant_limits};
+use ullage_model::fat::{machines, query};
 use ullage_model::store::{Read, StoreError};
 
 /// Checks the totals in the FAT and the references in the namespace. Reads the whole table.
@@ -17,14 +17,26 @@ use ullage_model::store::{Read, StoreError};
 /// Returns [`StoreError::Inconsistent`] with the violated invariant, or the error of the store.
 pub fn check(rows: &dyn Read) -> Result<(), StoreError> {
     fat::check(rows)?;
-    machines::check_invariants(rows)?;
+    check_spread(rows)?;
     terms::check_prices(rows)?;
     terms::check_trust(rows)?;
     admin::check_invariants(rows)?;
-    lifecycle::invariants::check(rows)?;
-    tenant_limits::check_invariants(rows)?;
-    key_use::check_invariants(rows)?;
+    lifecycle::check(rows)?;
+    tenants::check_limits(rows)?;
+    tenants::check_key_uses(rows)?;
     namespace::check(rows)
+}
+
+fn check_spread(rows: &dyn Read) -> Result<(), StoreError> {
+    let is_scanning = query::vendor_plans(rows)?
+        .iter()
+        .any(|(_, plan)| plan.scan.is_some());
+    let Some(row) = machines::stored(rows)?.filter(|_| !is_scanning) else {
+        return Ok(());
+    };
+    ensure(row == machines::evaluate(rows)?, || {
+        format!("the stored spread over machines does not match the vendors: {row:?}")
+    })
 }
 
 fn ensure(holds: bool, what: impl FnOnce() -> String) -> Result<(), StoreError> {

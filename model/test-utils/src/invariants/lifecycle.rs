@@ -1,21 +1,20 @@
-//! Invariants of the lifecycle queue, which must hold after every command. The checks read every row, so they
-//! are only for tests and the simulator.
+//! Invariants of the lifecycle queue, which must hold after every command.
 
-use super::clock::Clock;
-use super::evaluate::RuleEvaluator;
-use super::queue::{self, Task, VersionRef};
-use super::{RULES, has_rules, state, walk};
-use crate::fat;
-use crate::ids::{BucketId, UploadId};
-use crate::namespace::rows::UploadRow;
-use crate::namespace::{keys, version};
-use crate::step::ReadRows;
-use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use std::ops::ControlFlow;
+use ullage_model::fat;
+use ullage_model::ids::{BucketId, UploadId};
+use ullage_model::namespace::lifecycle::clock::Clock;
+use ullage_model::namespace::lifecycle::evaluate::RuleEvaluator;
+use ullage_model::namespace::lifecycle::queue::{self, Task, VersionRef};
+use ullage_model::namespace::lifecycle::{self, RULES, has_rules, state, walk};
+use ullage_model::namespace::rows::UploadRow;
+use ullage_model::namespace::{keys, version};
+use ullage_model::step::ReadRows;
+use ullage_model::store::{Column, Direction, KeyRange, Read, StoreError};
 
 /// Checks that each task has both of its rows and an existing target, and that everything the rules will act
 /// on has a task. Buckets with a walk in progress are exempt.
-pub fn check(rows: &dyn Read) -> Result<(), StoreError> {
+pub(super) fn check(rows: &dyn Read) -> Result<(), StoreError> {
     let Some(state) = state::read(rows)? else {
         return Ok(());
     };
@@ -62,7 +61,10 @@ pub fn check(rows: &dyn Read) -> Result<(), StoreError> {
             rows.get(Column::Buckets, &keys::bucket(bucket))?.is_some(),
             "rules exist for a deleted bucket",
         )?;
-        if let (Some(rules), None) = (super::of_bucket(rows, bucket)?, walk::of_bucket(rows, bucket)?) {
+        if let (Some(rules), None) = (
+            lifecycle::of_bucket(rows, bucket)?,
+            walk::of_bucket(rows, bucket)?,
+        ) {
             check_queued(rows, &RuleEvaluator { bucket, rules, clock })?;
         }
     }
