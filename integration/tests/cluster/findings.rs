@@ -201,6 +201,19 @@ async fn only_classes_in_use_affect_health_and_planned_work_is_named() -> anyhow
     let admin = cluster.admin(0);
     cluster.s3(0).create_bucket(BUCKET).await?;
     run(&admin, &["class", "set", "UNUSED", "--copies", "5"]).await?;
+    // Every upload to such a bucket fails, although the class holds no chunk.
+    let document = tempfile::NamedTempFile::new()?;
+    for (class, findings) in [
+        ("UNUSED", &["class_unwritable UNUSED".to_owned()][..]),
+        ("STANDARD", &[]),
+    ] {
+        std::fs::write(
+            &document,
+            format!("buckets: [{{name: {BUCKET}, storage_class: {class}}}]"),
+        )?;
+        run(&admin, &["apply", &document.path().to_string_lossy()]).await?;
+        expect(&admin, "class_", findings).await?;
+    }
     run(&admin, &["class", "set", "WIDE", "--copies", "4"]).await?;
     put(None, &cluster, "wide", "WIDE", content).await?;
     run(&admin, &["class", "set", "WIDE", "--copies", "5"]).await?;

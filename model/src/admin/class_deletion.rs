@@ -71,7 +71,7 @@ impl Table {
             Self::Versions => (Column::Versions, b""),
             Self::Chunks => (Column::Chunks, b""),
             Self::Leases => (Column::Leases, b"l"),
-            Self::Documents => (Column::Buckets, b"d"),
+            Self::Documents => (Column::Buckets, namespace::keys::DOCUMENTS),
         }
     }
 

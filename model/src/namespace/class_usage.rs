@@ -1,12 +1,14 @@
-//! Finds the storage classes that are in use: those that hold a chunk, and those that a bucket's lifecycle
-//! rules transition objects to.
+//! Finds the storage classes that are in use: those that hold a chunk, those that are a bucket's default, and those that a
+//! bucket's lifecycle rules transition objects to.
 //!
 //! No row counts chunks by class, so this needs a search, which runs in bounded steps. The search returns one
 //! row as evidence for each class. A single read then shows whether the class is still in use.
 
 use crate::fat::query::scan_rows;
 use crate::fat::rows::{Health, StoredChunk};
+use crate::namespace::keys;
 use crate::namespace::lifecycle::{BucketLifecycle, RULES};
+use crate::namespace::rows::{BucketDocumentKind, BucketDocumentRow};
 use crate::step::ReadRows;
 use crate::store::{Column, KeyRange, Read, StoreError};
 use bytes::Bytes;
@@ -18,6 +20,8 @@ use std::ops::{Bound, ControlFlow};
 pub enum Evidence {
     /// The lifecycle rules of a bucket.
     Rules(Bytes),
+    /// A document of a bucket, of which only the default class counts.
+    Document(Bytes),
     Chunk(Bytes),
 }
 
@@ -28,6 +32,10 @@ impl Evidence {
             Self::Rules(key) => {
                 let rules: Option<BucketLifecycle> = rows.row(Column::Buckets, key)?;
                 rules.is_some_and(|rules| destinations(&rules).any(|name| name == class))
+            }
+            Self::Document(key) => {
+                let document: Option<BucketDocumentRow> = rows.row(Column::Buckets, key)?;
+                document.is_some_and(|document| document.text == class)
             }
             Self::Chunk(key) => {
                 let chunk: Option<StoredChunk> = rows.row(Column::Chunks, key)?;
@@ -66,12 +74,14 @@ pub fn search(
         next = Some(position());
         ControlFlow::Break(())
     };
-    let (mut rules, mut chunks) = (Some(KeyRange::prefix(RULES)), KeyRange::all());
-    match after {
-        None => {}
-        Some(Evidence::Rules(key)) => rules = rules.map(|range| range.from(Bound::Excluded(key.clone()))),
-        Some(Evidence::Chunk(key)) => (rules, chunks) = (None, chunks.from(Bound::Excluded(key.clone()))),
-    }
+    let from = |range: KeyRange, key: &Bytes| range.from(Bound::Excluded(key.clone()));
+    let (rules, documents) = (KeyRange::prefix(RULES), KeyRange::prefix(keys::DOCUMENTS));
+    let (rules, documents, chunks) = match after {
+        None => (Some(rules), Some(documents), KeyRange::all()),
+        Some(Evidence::Rules(key)) => (Some(from(rules, key)), Some(documents), KeyRange::all()),
+        Some(Evidence::Document(key)) => (None, Some(from(documents, key)), KeyRange::all()),
+        Some(Evidence::Chunk(key)) => (None, None, from(KeyRange::all(), key)),
+    };
     let mut flow = ControlFlow::Continue(());
     if let Some(range) = rules {
         scan_rows(
@@ -84,6 +94,21 @@ pub fn search(
                     found.insert(class.clone(), evidence());
                 }
                 flow = spend(lifecycle.rules.len().max(1), &evidence);
+                Ok(flow)
+            },
+        )?;
+    }
+    if let Some(range) = documents.filter(|_| flow.is_continue()) {
+        scan_rows(
+            rows,
+            Column::Buckets,
+            &range,
+            |key, document: BucketDocumentRow| {
+                let evidence = || Evidence::Document(Bytes::copy_from_slice(key));
+                if key.last() == Some(&BucketDocumentKind::StorageClass.byte()) {
+                    found.insert(document.text, evidence());
+                }
+                flow = spend(1, &evidence);
                 Ok(flow)
             },
         )?;

@@ -33,8 +33,11 @@ pub fn bucket_usage(bucket: BucketId) -> Bytes {
 /// `Column::Buckets`: `d`, bucket ID, one byte for the kind of configuration document.
 #[must_use]
 pub fn bucket_document(bucket: BucketId, kind: BucketDocumentKind) -> Bytes {
-    join(&[b"d", &bucket.0.to_be_bytes(), &[kind.byte()]])
+    join(&[DOCUMENTS, &bucket.0.to_be_bytes(), &[kind.byte()]])
 }
+
+/// The prefix of every [`bucket_document`].
+pub const DOCUMENTS: &[u8] = b"d";
 
 /// `Column::Buckets`: `k`, bucket ID. The value is the bucket's object lock configuration.
 #[must_use]
