@@ -96,14 +96,16 @@ impl Finding {
         ))
     }
 
-    /// Returns the finding that a gateway reports instead while its own node starts. `activity` is what that node does.
+    /// Returns the finding that a gateway reports instead while its own node starts. `activity` is what that node does, and `advice`
+    /// is what the operator must do, if anything.
     #[must_use]
-    pub fn starting(activity: &str) -> Self {
+    pub fn starting(activity: &str, advice: Option<&str>) -> Self {
         Self::from(LeaderFinding::new(
             Code::MetadataStarting,
             Subject::Cluster,
             format!("this node is starting, and {activity}"),
-            "Wait. No action is needed unless the node's log requests one. S3 requests get 503 until the start is complete.",
+            advice.unwrap_or(
+"Wait. No action is needed unless the node's log requests one. S3 requests get 503 until the start is complete."),
         ))
     }
 }

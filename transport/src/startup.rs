@@ -27,6 +27,20 @@ pub enum Step {
     RebuildingFromMirror,
     #[display("is restoring its metadata from a backup")]
     Restoring,
+    /// A restore cannot continue without the operator. It repeats this step for as long as it waits.
+    #[display("cannot restore its metadata yet, because {cause}")]
+    RestoreBlocked { cause: String, advice: &'static str },
+}
+
+impl Step {
+    /// Returns what the operator must do, if waiting is not enough.
+    #[must_use]
+    pub fn advice(&self) -> Option<&'static str> {
+        match self {
+            Self::RestoreBlocked { advice, .. } => Some(advice),
+            _ => None,
+        }
+    }
 }
 
 impl Startup {

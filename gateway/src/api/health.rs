@@ -121,7 +121,7 @@ impl ApiContext {
     async fn findings(&self) -> Vec<Finding> {
         match (self.overview().await, self.startup.step()) {
             (Ok(overview), _) => overview.findings,
-            (Err(_), Some(step)) => vec![Finding::starting(&step.to_string())],
+            (Err(_), Some(step)) => vec![Finding::starting(&step.to_string(), step.advice())],
             (Err(error), None) if is_outage(&error) => vec![Finding::no_quorum()],
             (Err(error), None) => vec![Finding {
                 cause: format!("the metadata leader does not report the store's health: {error}"),

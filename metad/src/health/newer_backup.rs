@@ -3,7 +3,7 @@
 use super::Inputs;
 use crate::backup::format_time;
 use ullage_model::cluster_time::WallTime;
-use ullage_model::fat::{off_site, query, restore};
+use ullage_model::fat::{query, restore};
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::store::{Read, StoreError};
 
@@ -17,13 +17,13 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         format_time(restored.origin.time),
         newer.name,
     );
-    let is_off_site = off_site::get(inputs.rows)?.restored_index == Some(restored.origin.index)
+    let is_off_site = super::restore::is_from_off_site(inputs.rows, &restored)?
         && query::vendor(inputs.rows, newer.vendor)?.is_some_and(|row| row.characteristics.is_off_site());
     // A friend also knows of writes that had not reached the off-site copy.
     let (source, goal) = match is_off_site {
         true => (
             "off-site",
-            "Its off-site copy may be no newer. If the restored time is before the last announced one, get those writes back and lose the ones since the restore:",
+            "Its off-site copy may be no newer. If the store lacks writes that were announced as off-site, get those writes back and lose the ones since the restore:",
         ),
         false => (
             "vendors",

@@ -58,7 +58,9 @@ pub(super) async fn watch_quorum(metad: Arc<Metad>) {
         let is_restoring = metad.group.is_restore_under_way() && matches!(metad.history(), Ok(None));
         let startup = &metad.config().surroundings.startup;
         if is_restoring {
-            startup.set(Step::Restoring);
+            if startup.step().is_none_or(|step| step.advice().is_none()) {
+                startup.set(Step::Restoring);
+            }
         } else if was_restoring {
             startup.set(Step::Opening);
         } else if has_changed && lacks_quorum {

@@ -84,8 +84,9 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         if !is_needed && since.is_none_or(|since| now.since(since) < GRACE_MS) {
             findings.retain(|it| !(is_about_friend(it) && it.is(Code::VendorOffline)));
         }
+        // A friend's faults do not affect the store, but a newer backup at a friend's shows that the store has lost writes.
         for finding in findings.iter_mut().filter(|it| is_about_friend(it)) {
-            finding.unhealthy = false;
+            finding.unhealthy &= finding.is(Code::RestoreMissedBackup);
         }
     }
     if status.row.is_enabled() {

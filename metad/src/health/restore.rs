@@ -7,7 +7,7 @@ use crate::leader::restore_check::RestoreStage;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::restore::{self, RestoreRow};
 use ullage_model::fat::rows::{VendorRow, VendorState};
-use ullage_model::fat::{names, query, vendor_backup};
+use ullage_model::fat::{names, off_site, query, vendor_backup};
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::ids::Epoch;
 use ullage_model::levels::{RESTORE_CHECK_LEVEL, RESTORED_INDEX_LEVEL};
@@ -55,6 +55,10 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
     } else if let Some(finding) = data_lost.filter(|_| is_open) {
         let deletion = match level < RESTORE_CHECK_LEVEL {
             true => "delete them with an S3 client",
+            // The old disks never report, so the command cannot confirm that they lack the chunks.
+            false if is_from_off_site(rows, &restored)? => {
+                "run `ullage admin fat delete-lost --yes --force` while all friends are online"
+            }
             false => "run `ullage admin fat delete-lost --yes`",
         };
         finding.next_step = format!(
@@ -177,7 +181,10 @@ fn review(
         );
     }
     let has_skipped_backup = origin.newest_seen.is_none_or(|(_, index)| index == u64::MAX);
-    if !origin.is_recovery && has_skipped_backup && vendor_backup::get(inputs.rows)?.enabled {
+    if is_from_off_site(inputs.rows, restored)? {
+        next_step += "Check that the restored time is that of your last change to the store. A friend whom you have removed has only an old state, so \
+            give every current friend this server's address before you go on. ";
+    } else if !origin.is_recovery && has_skipped_backup && vendor_backup::get(inputs.rows)?.enabled {
         next_step += &format!(
             "The {noun}s keep any later writes for a week. To undo this restore, for example if a trial was given the original's disks, \
              stop all metadata nodes and start them with `--restore-in-place --restore-from vendors --restore-until {}`. ",
@@ -192,6 +199,10 @@ fn review(
         cause,
         next_step,
     ))
+}
+
+pub(super) fn is_from_off_site(rows: &impl Read, restored: &RestoreRow) -> Result<bool, StoreError> {
+    Ok(off_site::get(rows)?.restored_index == Some(restored.origin.index))
 }
 
 fn admitted<'a, R>(inputs: &Inputs<'a, R>) -> impl Iterator<Item = &'a VendorRow> {

@@ -10,7 +10,8 @@ pub(super) fn check(rows: &impl Read, findings: &mut Vec<Finding>) -> Result<(),
             Code::DeletedDataErasedEarly,
             Subject::Cluster,
             "some deleted data was erased or lost before the deletion delay had passed, and cannot be recovered".to_owned(),
-            "`ullage admin deletion-delay show` prints how far back deleted data is complete. To keep more, add capacity.",
+            "`ullage admin deletion-delay show` prints how far back deleted data is complete. If the store is short of space, add \
+             capacity. Otherwise a failure or a restore was the cause, and this finding ends once the delay has passed.",
         ));
     }
     Ok(())

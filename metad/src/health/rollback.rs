@@ -81,7 +81,8 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         };
         let name = &row.name;
         leftover_bytes = leftover_bytes.saturating_add(witness.leftover_bytes);
-        if witness.is_unsaved {
+        // An offline vendor has its own finding.
+        if witness.is_unsaved && row.state == VendorState::Healthy {
             findings.push(Finding::new(
                 Code::WitnessUnsaved,
                 Subject::Vendor(row.vendor, name.clone()),

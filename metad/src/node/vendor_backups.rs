@@ -75,6 +75,7 @@ impl VendorBackups {
                 .collect(),
             wait: Duration::from_millis(config.dead_ms),
             allows_absent_peers: config.restore_without_peers,
+            startup: config.surroundings.startup.clone(),
         })
     }
 }

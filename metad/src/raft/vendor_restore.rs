@@ -34,6 +34,7 @@ use ullage_model::fat::restore::RestoreOrigin;
 use ullage_model::fat::rows::{VendorRow, VendorState};
 use ullage_model::fat::{off_site, query};
 use ullage_model::ids::{ClusterId, VendorId};
+use ullage_transport::startup::{Startup, Step};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
@@ -48,6 +49,13 @@ const REPLAY_RETRY_INTERVAL: Duration = Duration::from_secs(20);
 /// How soon a failed inventory is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
+const NO_BACKUP: &str = "no vendor has offered a backup that this cluster secret opens";
+const NO_BACKUP_ADVICE: &str = "Check that the secret file is the store's own, and that the disks are mounted or the vendors can reach this \
+    node. If its address is new, restart each vendor with it: `ullage vendor run DIRECTORY --cluster-address HOST:PORT`, or \
+    `ullage vendor-agent` with --metad HOST:PORT.";
+const ABSENT_FRIENDS_ADVICE: &str = "Give the friends this server's address: `ullage vendor run DIRECTORY --cluster-address HOST`. If \
+    one of them is lost, restart this node with --restore-without-friends.";
+
 /// What a node needs to restore from vendors.
 #[derive(Clone, Debug)]
 pub struct VendorRestore {
@@ -61,6 +69,8 @@ pub struct VendorRestore {
     pub wait: Duration,
     /// The operator has confirmed that unreachable peers are lost.
     pub allows_absent_peers: bool,
+    /// Shows in `status` what the restore is waiting for.
+    pub startup: Startup,
 }
 
 /// One run of a restore.
@@ -144,6 +154,7 @@ impl Restoring<'_> {
     async fn restore(&self, responses: &Mutex<Responses>) -> Result<RestoredState, Error> {
         let deadline = self.discover(responses).await;
         loop {
+            self.vendors.startup.set(Step::Restoring);
             let is_last = Instant::now() >= deadline;
             if is_last {
                 self.await_vendors(responses, None, deadline).await;
@@ -177,8 +188,11 @@ impl Restoring<'_> {
             };
             // Vendors that appear during the last replay are reported as not queried, so that they cannot prolong the restore.
             if !is_last {
-                self.await_vendors(responses, Some((&catalog, &candidate)), deadline)
-                    .await;
+                tokio::select! {
+                    biased;
+                    () = self.await_vendors(responses, Some((&catalog, &candidate)), deadline) => {}
+                    () = Box::pin(self.await_newer_point(responses, &candidate)), if self.vendors.off_site.is_some() => continue,
+                }
                 catalog = self.catalog(responses);
                 // The next replay reports an error.
                 if !Box::pin(self.is_confirmed(&catalog, &candidate))
@@ -203,10 +217,8 @@ impl Restoring<'_> {
             if logged.elapsed() >= LOG_INTERVAL {
                 logged = Instant::now();
                 let responded = responses.lock().inventories.len();
-                tracing::warn!(
-                    target: LOG_TARGET, responded,
-                    "no vendor has offered a backup that this cluster secret opens; check the secret. If this node's address is new, restart each vendor with it: `ullage vendor run DIRECTORY --cluster-address HOST:PORT`, or `ullage vendor-agent` with --metad HOST:PORT"
-                );
+                tracing::warn!(target: LOG_TARGET, responded, "{NO_BACKUP}. {NO_BACKUP_ADVICE}");
+                self.report_blocked(NO_BACKUP.to_owned(), NO_BACKUP_ADVICE);
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -256,7 +268,7 @@ impl Restoring<'_> {
             }
             let awaited = Vec::from_iter(missing.union(&responses.lock().pending).copied());
             if awaited.is_empty() {
-                return;
+                return self.vendors.startup.set(Step::Restoring);
             }
             if logged.elapsed() >= LOG_INTERVAL {
                 logged = Instant::now();
@@ -268,9 +280,10 @@ impl Restoring<'_> {
                         .iter()
                         .filter(|row| awaited.contains(&row.vendor));
                     let friends = Vec::from_iter(rows.map(|row| row.name.as_str())).join(", ");
-                    tracing::warn!(
-                        target: LOG_TARGET, friends,
-                        "waiting for all friends; give them this server's address. If one is lost, add --restore-without-friends"
+                    tracing::warn!(target: LOG_TARGET, friends, "waiting for all friends. {ABSENT_FRIENDS_ADVICE}");
+                    self.report_blocked(
+                        format!("it is waiting for these friends: {friends}"),
+                        ABSENT_FRIENDS_ADVICE,
                     );
                 } else {
                     let vendors = self.vendors.exchange.describe_all(&awaited);
@@ -279,6 +292,21 @@ impl Restoring<'_> {
             }
             sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Returns once a friend names a later point. The friends that an old state lists may all have been removed since.
+    async fn await_newer_point(&self, responses: &Mutex<Responses>, candidate: &Candidate) {
+        while self
+            .is_confirmed(&self.catalog(responses), candidate)
+            .await
+            .unwrap_or(true)
+        {
+            sleep(DISCOVERY_TIME).await;
+        }
+    }
+
+    fn report_blocked(&self, cause: String, advice: &'static str) {
+        self.vendors.startup.set(Step::RestoreBlocked { cause, advice });
     }
 
     fn catalog(&self, responses: &Mutex<Responses>) -> Catalog {

@@ -426,7 +426,7 @@ fn absent(found: &Collected) -> String {
     absent
         .map(|(name, _)| name.as_str())
         .collect::<Vec<_>>()
-        .join(" and ")
+        .join(", ")
 }
 
 fn overwrites_mirror(file: &MetadFile) -> Error {

@@ -54,8 +54,8 @@ impl AdminError {
                 && credential.verify(&root.secret_key, &shared.signing_keys).is_ok()
         });
         let finding = match shared.startup.step() {
-            Some(step) if is_root => Finding::starting(&step.to_string()),
-            Some(_) => Finding::starting("its metadata service is not ready yet"),
+            Some(step) if is_root => Finding::starting(&step.to_string(), step.advice()),
+            Some(_) => Finding::starting("its metadata service is not ready yet", None),
             None => Finding::no_quorum(),
         };
         let message = "the gateway has not connected to the metadata service yet; see the gateway's log";

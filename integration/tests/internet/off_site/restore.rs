@@ -159,8 +159,12 @@ async fn server_that_is_destroyed_during_a_prune_returns_to_the_announced_time()
     prune.kill()?;
     prune.wait()?;
 
+    wait_until_blocked(&home, "no vendor has offered a backup", "--cluster-address").await?;
+
     // Either friend may have the newest metadata, and each has half of the chunks.
     home.friends[0].run(&["--cluster-address", &address])?;
+    let missing = format!("these friends: {}", NAMES[1]);
+    wait_until_blocked(&home, &missing, "--restore-without-friends").await?;
     let waiting = home.store.wait_for_log(0, "waiting for all friends").await?;
     ensure!(
         waiting.contains(NAMES[1]) && !waiting.contains(NAMES[0]),
@@ -227,7 +231,8 @@ async fn restore_without_a_lost_friend_returns_the_rest_and_reports_the_loss() -
     })
     .await?;
     println!("{}", home.admin().run(&["status"])?);
-    home.store.wait_for_finding(0, "data_lost").await?;
+    let advice = home.store.wait_for_finding(0, "data_lost").await?.next_step;
+    ensure!(advice.contains("delete-lost --yes --force"), "{advice}");
     ensure!(home.status().await?.safe_until_ms.is_none());
     let lost = home.admin().run(&["fat", "lost"])?;
     ensure!(lost.contains("lost") && !lost.contains("kept"), "{lost}");
@@ -286,6 +291,50 @@ async fn nothing_is_announced_that_a_restore_from_a_stale_friend_would_miss() ->
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn restore_stops_waiting_for_removed_friends_once_a_current_one_connects() -> anyhow::Result<()> {
+    let Some(mut home) = Home::start_alone(&[]).await? else {
+        return Ok(());
+    };
+    for name in NAMES {
+        home.invite(name, "1GiB", &["--off-site"]).await?;
+    }
+    home.admin().run(&["class", "update", "STANDARD", "--off-site"])?;
+    home.put("old", 100_000).await?;
+    home.wait_until_safe().await?;
+    for (index, name) in NAMES.into_iter().enumerate() {
+        home.friends[index].daemon.kill()?;
+        home.admin().run(&["vendor", "remove", name, "--force"])?;
+    }
+    home.invite("dora", "1GiB", &["--off-site"]).await?;
+    home.put("new", 100_000).await?;
+    home.wait_until_safe().await?;
+
+    let address = home.destroy_and_restore(&[])?;
+    home.friends[0].run(&["--cluster-address", &address])?;
+    wait_until_blocked(&home, NAMES[1], "--restore-without-friends").await?;
+    home.friends[2].run(&["--cluster-address", &address])?;
+    home.store.machine(0).daemon.wait_ready(ready_deadline()).await?;
+    settle::during(Fault::Restore, settle::deadline(), async || {
+        home.check("new", 100_000).await?;
+        home.check("old", 100_000).await
+    })
+    .await
+}
+
+/// Waits until `status` says why the restore cannot continue, and what to do.
+async fn wait_until_blocked(home: &Home, cause: &str, advice: &str) -> anyhow::Result<()> {
+    settle::until(settle::deadline(), async || {
+        let finding = home.store.wait_for_finding(0, "metadata_starting").await?;
+        ensure!(
+            finding.cause.contains(cause) && finding.next_step.contains(advice),
+            "{finding:?}"
+        );
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn restore_from_a_removed_friend_is_reported_and_can_be_repeated() -> anyhow::Result<()> {
     let Some(mut home) = Home::start_alone(&[]).await? else {
         return Ok(());
@@ -303,9 +352,20 @@ async fn restore_from_a_removed_friend_is_reported_and_can_be_repeated() -> anyh
     let address = home.destroy_and_restore(&[])?;
     home.friends[0].run(&["--cluster-address", &address])?;
     home.store.machine(0).daemon.wait_ready(ready_deadline()).await?;
+    // Nothing that the store can reach shows that the state is old, so it asks the operator to check.
+    let review = home
+        .store
+        .wait_for_finding(0, "restore_needs_review")
+        .await?
+        .next_step;
+    ensure!(
+        review.contains("every current friend") && !review.contains("--restore-in-place"),
+        "{review}"
+    );
     home.friends[1].daemon.kill()?;
     home.friends[1].run(&["--cluster-address", &address])?;
     let finding = home.store.wait_for_finding(0, "restore_missed_backup").await?;
+    ensure!(!home.admin().status()?.healthy, "{finding:?}");
     let flags = finding
         .next_step
         .split('`')
