@@ -102,6 +102,8 @@ pub enum Commands {
     SpinningDisk(crate::modelled_disk::server::Options),
     /// Compare a node with six disks with a standalone store: a lone HEAD, idle CPU time and slow metadata reads.
     Node(crate::node::Options),
+    /// Fill a node with millions of tiny objects, and measure its memory, a full backup, starts, a rebuild and a recovery.
+    Load(crate::load::Options),
     /// Measure the cost of the metadata mirror on one machine with six disks.
     Mirror {
         #[command(flatten)]

@@ -15,6 +15,7 @@ mod disk;
 mod erasure;
 mod garage;
 mod links;
+mod load;
 mod modelled_disk;
 mod node;
 mod objects;
@@ -182,6 +183,7 @@ fn run(command: Commands) -> anyhow::Result<()> {
         }
         Commands::Objects(options) => runtime(1)?.block_on(objects::run(&options)),
         Commands::Node(options) => node::run(&options),
+        Commands::Load(options) => load::run(&options),
         Commands::Peers(options) => peers::run(&options),
         Commands::Spinning(options) => spinning::run(&options),
         Commands::SpinningDisk(options) => runtime(1)?.block_on(modelled_disk::server::run(&options)),

@@ -4,7 +4,8 @@
 use prometheus::core::Collector as _;
 use prometheus::{IntCounter, IntGauge, Registry};
 use std::sync::OnceLock;
-use ullage_metrics::{Declared as _, metrics};
+use tikv_jemalloc_ctl::{epoch, stats};
+use ullage_metrics::{Declared as _, collect_on_scrape, metrics};
 use ullage_model::codec::FORMAT_LEVEL;
 
 /// The commit that the binary was built from, or empty if `ULLAGE_REVISION` was not set at build time.
@@ -29,6 +30,21 @@ metrics! {
     }
 }
 
+metrics! {
+    struct HeapMetrics {
+        /// Memory that this process has allocated and not freed, including RocksDB's caches.
+        ///
+        /// A leak shows here.
+        #[metric("ullage_<service>_heap_allocated_bytes")]
+        allocated: IntGauge,
+        /// Memory that the allocator holds in RAM, at most.
+        ///
+        /// It exceeds the allocated memory by fragmentation, bookkeeping, and pages that were freed recently.
+        #[metric("ullage_<service>_heap_resident_bytes")]
+        resident: IntGauge,
+    }
+}
+
 /// Returns a registry with the process metrics. `service` is the word after `ullage_` in the metric names.
 ///
 /// # Errors
@@ -44,11 +60,24 @@ pub fn registry(service: &str) -> prometheus::Result<Registry> {
     metrics.build.set(1);
     metrics.log_errors = count_errors(metrics.log_errors);
     metrics.export(&registry)?;
+    collect_on_scrape(&registry, &[("service", service)], read_heap)?;
     #[cfg(target_os = "linux")]
     registry.register(Box::new(
         prometheus::process_collector::ProcessCollector::for_self(),
     ))?;
     Ok(registry)
+}
+
+fn read_heap(metrics: HeapMetrics) -> Option<HeapMetrics> {
+    // jemalloc updates its statistics only when the epoch advances.
+    epoch::advance().ok()?;
+    metrics
+        .allocated
+        .set(stats::allocated::read().ok()?.try_into().ok()?);
+    metrics
+        .resident
+        .set(stats::resident::read().ok()?.try_into().ok()?);
+    Some(metrics)
 }
 
 pub fn count_logged_error() {

@@ -127,6 +127,11 @@ fn check_process(page: &str, service: &str) -> anyhow::Result<()> {
         memory > MIB as f64,
         "implausibly low resident memory: {memory} bytes"
     );
+    let heap = ["heap_allocated_bytes", "heap_resident_bytes"].map(|name| sum(page, &metric_name(name), ""));
+    ensure!(
+        Some(100_000.0) < heap[0] && heap[0] < heap[1],
+        "implausible heap sizes: {heap:?}"
+    );
     Ok(())
 }
 

@@ -1,10 +1,11 @@
-//! Injects one fault at a time, in shuffled rounds that contain every kind.
+//! Injects faults in shuffled rounds that contain every kind. Two kinds combine a dead disk with another fault, and during half of the
+//! faults the friend is cut off as well.
 //!
 //! The cluster must notice each fault, keep accepting writes, and heal. Requests may fail only if a node is down or partitioned.
 //! One node, the survivor, is never killed, so that its leaks accumulate. It is the leader unless a fault needs another one.
 
 use crate::load::Load;
-use crate::store::{DISKS_PER_NODE, HEAL_TIMEOUT, HOME, NODES, Store, VENDOR_METRICS_PORT};
+use crate::store::{DISKS_PER_NODE, FRIEND, HEAL_TIMEOUT, HOME, NODES, Store, VENDOR_METRICS_PORT};
 use anyhow::{Context as _, ensure};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
@@ -38,9 +39,13 @@ pub enum Kind {
     DeadDisk,
     FlipChunks,
     FlipMetadata,
+    /// A node is killed while it rebuilds a replaced disk.
+    KillDuringRebuild,
+    /// A disk dies and is replaced while the outbound-only vendor is cut off.
+    DeadDiskDuringPartition,
 }
 
-const KINDS: [Kind; 8] = [
+const KINDS: [Kind; 10] = [
     Kind::KillLeader,
     Kind::KillFollower,
     Kind::PartitionLeader,
@@ -49,6 +54,8 @@ const KINDS: [Kind; 8] = [
     Kind::DeadDisk,
     Kind::FlipChunks,
     Kind::FlipMetadata,
+    Kind::KillDuringRebuild,
+    Kind::DeadDiskDuringPartition,
 ];
 
 pub struct Injector<'a> {
@@ -101,7 +108,9 @@ impl<'a> Injector<'a> {
         let kind = self.round.remove(0);
         let target = match kind {
             Kind::PartitionVendor => HOME,
-            Kind::PartitionLeader | Kind::DeadDisk | Kind::FlipChunks => self.random.random_range(0..NODES),
+            Kind::PartitionLeader | Kind::DeadDisk | Kind::DeadDiskDuringPartition | Kind::FlipChunks => {
+                self.random.random_range(0..NODES)
+            }
             _ => (self.survivor + self.random.random_range(1..NODES)) % NODES,
         };
         store.make_leader(self.survivor).await?;
@@ -110,26 +119,45 @@ impl<'a> Injector<'a> {
         if matches!(kind, Kind::KillLeader | Kind::PartitionLeader) {
             store.make_leader(target).await?;
         }
-        let name = format!("{kind:?} on {}", store.machines[target].daemon.name());
+        // Flipping chunks waits for a healthy store between its steps.
+        let cuts_friend = self.random.random() && kind != Kind::FlipChunks;
+        let friend = if cuts_friend { ", without the friend" } else { "" };
+        let name = format!("{kind:?} on {}{friend}", store.machines[target].daemon.name());
         self.load.log(&name);
+        if cuts_friend {
+            cut_off(store, FRIEND, Direction::Both)?;
+        }
         let result = match kind {
             Kind::KillLeader | Kind::KillFollower => self.kill(store, target).await,
             Kind::PartitionLeader | Kind::PartitionFollower | Kind::PartitionVendor => {
                 self.partition(store, target).await
             }
-            Kind::DeadDisk => self.replace_dead_disk(store, target).await,
+            Kind::DeadDisk | Kind::KillDuringRebuild | Kind::DeadDiskDuringPartition => {
+                self.replace_dead_disk(store, target, kind).await
+            }
             Kind::FlipChunks => self.flip_chunks(store, target).await,
             Kind::FlipMetadata => self.flip_metadata(store, target).await,
         };
         result.context(name.clone())?;
+        store.machines[FRIEND].host.heal()?;
         self.load.log("  the fault has ended");
         store
             .wait_until_healed(self.load)
             .await
             .with_context(|| format!("{name} did not heal"))?;
         self.load.log("  healed");
+        if self.round.is_empty() {
+            store.wait_until_off_site().await?;
+        }
         *self.counts.entry(kind).or_default() += 1;
-        let is_damage = matches!(kind, Kind::DeadDisk | Kind::FlipChunks | Kind::FlipMetadata);
+        let is_damage = matches!(
+            kind,
+            Kind::DeadDisk
+                | Kind::FlipChunks
+                | Kind::FlipMetadata
+                | Kind::KillDuringRebuild
+                | Kind::DeadDiskDuringPartition
+        );
         store.check_logs(self.load, is_damage.then_some(target))
     }
 
@@ -148,9 +176,7 @@ impl<'a> Injector<'a> {
         }
         let direction = [Direction::In, Direction::Out, Direction::Both][self.random.random_range(0..3)];
         let host = &store.machines[target].host;
-        for other in (0..NODES).filter(|it| *it != target) {
-            host.cut(&store.machines[other].host, direction)?;
-        }
+        cut_off(store, target, direction)?;
         wait_until_offline(store, target).await?;
         self.hold().await?;
         if target == HOME {
@@ -159,14 +185,33 @@ impl<'a> Injector<'a> {
         host.heal()
     }
 
-    async fn replace_dead_disk(&mut self, store: &mut Store, node: usize) -> anyhow::Result<()> {
+    async fn replace_dead_disk(&mut self, store: &mut Store, node: usize, kind: Kind) -> anyhow::Result<()> {
         let disk = self.random.random_range(0..DISKS_PER_NODE);
         let old = wait_for_disk(store, node, disk, |row| row.state == "online").await?;
+        if kind == Kind::DeadDiskDuringPartition {
+            cut_off(store, HOME, Direction::Both)?;
+        }
         store.machines[node].disks[disk].die()?;
         wait_for_disk(store, node, disk, |row| row.state != "online").await?;
         self.hold().await?;
         store.machines[node].disks[disk].replace(Medium::MOUNT)?;
         store.machines[node].flipped_disks.remove(&disk);
+        if kind == Kind::KillDuringRebuild {
+            settle::until(HEAL_TIMEOUT, async || {
+                let mut rows = disk_rows(store, node, disk)?.into_iter();
+                let has_joined = rows.any(|row| row.state == "online" && row.vendor.as_ref() != Some(&old));
+                ensure!(has_joined, "the new disk has not joined");
+                Ok(())
+            })
+            .await?;
+            self.kill(store, node).await?;
+            store.machines[node].daemon.wait_ready(settle::deadline()).await?;
+        }
+        if kind == Kind::DeadDiskDuringPartition {
+            wait_until_offline(store, HOME).await?;
+            self.hold().await?;
+            store.machines[HOME].host.heal()?;
+        }
         // The old disk's row disappears when its data has been rebuilt.
         wait_for_disk(store, node, disk, |row| {
             row.state == "online" && row.vendor.as_ref() != Some(&old)
@@ -247,6 +292,16 @@ impl<'a> Injector<'a> {
     }
 }
 
+/// Drops the traffic between a machine and the nodes.
+fn cut_off(store: &Store, target: usize, direction: Direction) -> anyhow::Result<()> {
+    let mut others = (0..NODES).filter(|it| *it != target);
+    others.try_for_each(|other| {
+        store.machines[target]
+            .host
+            .cut(&store.machines[other].host, direction)
+    })
+}
+
 /// Waits until another node reports that all of the machine's vendors are unresponsive.
 async fn wait_until_offline(store: &Store, target: usize) -> anyhow::Result<()> {
     let name = store.machines[target].daemon.name();
@@ -269,16 +324,20 @@ async fn wait_for_disk(
     disk: usize,
     is_expected: impl Fn(&DiskRow) -> bool,
 ) -> anyhow::Result<Id> {
-    let path = store.machines[node].disks[disk].path();
     settle::until(HEAL_TIMEOUT, async || {
-        let mut rows: Vec<DiskRow> = store.admin(node).get("/v1/disks")?;
-        rows.retain(|it| Path::new(&it.path) == path);
+        let rows = disk_rows(store, node, disk)?;
         ensure!(rows.iter().all(&is_expected), "{rows:?}");
         rows.into_iter()
             .find_map(|it| it.vendor)
             .context("the disk has no vendor")
     })
     .await
+}
+
+fn disk_rows(store: &Store, node: usize, disk: usize) -> anyhow::Result<Vec<DiskRow>> {
+    let mut rows: Vec<DiskRow> = store.admin(node).get("/v1/disks")?;
+    rows.retain(|it| Path::new(&it.path) == store.machines[node].disks[disk].path());
+    Ok(rows)
 }
 
 fn flip_segments(disk: &Path, random: &mut StdRng) -> anyhow::Result<()> {

@@ -1,7 +1,7 @@
-//! `make test-soak`: runs a cluster for an hour under mixed load and faults.
+//! `make test-soak`: runs a cluster for two hours under mixed load and faults.
 //!
-//! The cluster starts on the previous release, and is upgraded and moved to `--disk` under load ([`upgrade`]). Then it gets one
-//! fault after another ([`faults`]). Meanwhile [`ledger`] reads back every acknowledged write, [`registers`] checks
+//! The cluster starts on the previous release, and is upgraded and moved to `--disk` under load ([`upgrade`]). Then it gets
+//! faults, some of which overlap ([`faults`]). Meanwhile [`ledger`] reads back every acknowledged write, [`registers`] checks
 //! linearizability, [`aws`] runs a real client, and [`resources`] watches for leaks.
 //!
 //! Wrong or lost data, or a fault that does not heal, ends the run at once. Other problems fail it at the end, so that one run
@@ -53,7 +53,7 @@ fn main() -> anyhow::Result<()> {
 }
 
 async fn run(directory: &Path, released: PathBuf) -> anyhow::Result<()> {
-    let minutes = number_from_env("ULLAGE_TEST_SOAK_MINUTES", 60).max(1);
+    let minutes = number_from_env("ULLAGE_TEST_SOAK_MINUTES", 120).max(1);
     let writes = number_from_env("ULLAGE_TEST_SOAK_WRITES", minutes * WRITES_PER_MINUTE).max(1);
     let seed = announce("soak-test");
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -124,7 +124,10 @@ async fn soak(store: &mut Store, load: &Arc<Load>) -> anyhow::Result<()> {
         load.spawn(&mut verifiers, writer.verify_all());
     }
     verifiers.join_all().await;
-    load.log("the whole ledger is intact; comparing the vendors with the FAT");
+    load.log("the whole ledger is intact; checking the off-site copy");
+    store.wait_until_off_site().await?;
+    load.log(store.admin(0).run(&["off-site", "check"])?.trim());
+    load.log("comparing the vendors with the FAT");
     for vendor in store.vendors()? {
         ensure!(
             store.scrub(&vendor.vendor).await? == 0,

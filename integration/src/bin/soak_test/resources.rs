@@ -1,12 +1,13 @@
 //! Samples memory, descriptors, threads and disk use into `resources.csv`, and checks that they level off.
 //!
-//! A restart would hide a leak, so only the two processes that are never killed are measured, by their process IDs. The first
+//! A restart would hide a leak, so only the three processes that are never killed are measured, by their process IDs. The first
 //! third of the samples is the warm-up. The other two are compared by their medians, which ignore the peaks of repair and compaction.
 
 use crate::load::Load;
-use crate::store::{HOME, Store};
+use crate::store::{ADMIN_PORT, FRIEND, HOME, Store, read_metric};
 use std::fs::File;
 use std::io::Write as _;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,6 +31,8 @@ struct Series {
 
 enum Gauge {
     MemoryMib(u32),
+    /// The part of the memory that is allocated, by the admin address and the name of the service. It excludes fragmentation.
+    AllocatedMib(SocketAddr, &'static str),
     Descriptors(u32),
     DedicatedThreads(u32),
     PooledThreads(u32),
@@ -39,10 +42,15 @@ enum Gauge {
 impl Resources {
     pub fn new(store: &Store, survivor: usize) -> anyhow::Result<Self> {
         let mut series = Vec::new();
-        for machine in [&store.machines[survivor], &store.machines[HOME]] {
+        for (index, service) in [(survivor, "gateway"), (HOME, "agent"), (FRIEND, "agent")] {
+            let machine = &store.machines[index];
             let pid = machine.daemon.pid()?;
             let gauges = [
                 ("memory MiB", Gauge::MemoryMib(pid)),
+                (
+                    "allocated MiB",
+                    Gauge::AllocatedMib(machine.host.at(ADMIN_PORT), service),
+                ),
                 ("descriptors", Gauge::Descriptors(pid)),
                 ("dedicated threads", Gauge::DedicatedThreads(pid)),
                 ("pooled threads", Gauge::PooledThreads(pid)),
@@ -109,6 +117,11 @@ impl Gauge {
     fn read(&self) -> anyhow::Result<u64> {
         Ok(match self {
             Self::MemoryMib(pid) => anonymous_bytes(*pid)? >> 20,
+            Self::AllocatedMib(address, service) => {
+                let name = format!("ullage_{service}_heap_allocated_bytes");
+                let bytes = tokio::runtime::Handle::current().block_on(read_metric(*address, &name))?;
+                format!("{bytes:.0}").parse::<u64>()? >> 20
+            }
             Self::Descriptors(pid) => std::fs::read_dir(format!("/proc/{pid}/fd"))?.count() as u64,
             Self::DedicatedThreads(pid) => count_threads(*pid, |name| !is_pooled(name))?,
             Self::PooledThreads(pid) => count_threads(*pid, is_pooled)?,
@@ -119,7 +132,7 @@ impl Gauge {
     /// Returns the growth that one more write buffer, connection pool or file explains.
     fn noise(&self) -> u64 {
         match self {
-            Self::MemoryMib(_) => 16,
+            Self::MemoryMib(_) | Self::AllocatedMib(..) => 16,
             Self::Descriptors(_) | Self::DedicatedThreads(_) => 8,
             // Tokio's blocking threads take turns, so under load none expires, and the pool keeps the size of its largest burst.
             Self::PooledThreads(_) => 48,

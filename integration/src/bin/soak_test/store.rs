@@ -1,18 +1,20 @@
-//! The cluster under test: three nodes, and an outbound-only vendor behind NAT, each in its own network namespace.
+//! The cluster under test: three nodes, and an outbound-only vendor and an off-site friend behind NAT, each in its own network namespace.
 
 use crate::ledger::within_timeout;
 use crate::load::{BUCKET, Load};
 use anyhow::{Context as _, bail, ensure};
 use serde_json::Value;
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
+use ullage_admin_api::off_site::OffSite;
 use ullage_admin_api::scrubs::{Scrub, StartedScrub};
 use ullage_integration::admin_json::{Admin, Id, Member, Vendor};
 use ullage_integration::cluster::{Host, Network, Placement};
 use ullage_integration::content::Content;
 use ullage_integration::credentials::Credentials;
-use ullage_integration::daemon::{Daemon, isolated_command};
+use ullage_integration::daemon::{Daemon, binary, isolated_command};
 use ullage_integration::disks::{Disk, Medium};
 use ullage_integration::http1::{Body, http_get};
 use ullage_integration::retry::Fault;
@@ -22,13 +24,17 @@ use ullage_integration::{faults, metrics, settle};
 pub const NODES: usize = 3;
 /// The index of the outbound-only vendor's machine.
 pub const HOME: usize = NODES;
+/// The index of the friend's machine, which joins after the upgrade.
+pub const FRIEND: usize = HOME + 1;
+/// The friend holds a whole copy of all data, and of what was deleted since the announced time.
+const FRIEND_DISK: Medium = Medium::Ext4 { mib: 6144 };
 pub const DISKS_PER_NODE: usize = 3;
 pub const HEAL_TIMEOUT: Duration = Duration::from_secs(600);
 pub const METAD_METRICS_PORT: u16 = 9311;
 pub const VENDOR_METRICS_PORT: u16 = 9321;
 const METAD_PORT: u16 = 9310;
 const S3_PORT: u16 = 9000;
-const ADMIN_PORT: u16 = 9001;
+pub const ADMIN_PORT: u16 = 9001;
 const VENDOR_PORT: u16 = 9330;
 /// With the defaults, the caches and the Raft log would take longer than the run to reach their limits.
 const SMALL_LIMITS: [&str; 4] = [
@@ -69,7 +75,7 @@ pub struct Store {
     pub machines: Vec<Machine>,
     pub directory: PathBuf,
     credentials: Credentials,
-    _network: Network,
+    network: Network,
 }
 
 impl Machine {
@@ -96,10 +102,10 @@ impl Machine {
     }
 
     /// Mounts a disk, which `flag` passes to the process from its next start.
-    pub fn add_disk(&mut self, flag: &str) -> anyhow::Result<()> {
+    pub fn add_disk(&mut self, flag: &str, medium: Medium) -> anyhow::Result<()> {
         let path = self.data.with_extension(format!("disk{}", self.disks.len()));
         self.arguments.push(format!("{flag}={}", path.display()));
-        self.disks.push(Disk::create(path, Medium::MOUNT)?);
+        self.disks.push(Disk::create(path, medium)?);
         Ok(())
     }
 
@@ -109,10 +115,13 @@ impl Machine {
     }
 
     pub async fn metric(&self, port: u16, name: &str) -> anyhow::Result<f64> {
-        let (_, page) = within_timeout(http_get(self.host.at(port), "/metrics")).await?;
-        metrics::sum(&page, name, "")
-            .with_context(|| format!("{} does not report {name}", self.daemon.name()))
+        read_metric(self.host.at(port), name).await
     }
+}
+
+pub async fn read_metric(address: SocketAddr, name: &str) -> anyhow::Result<f64> {
+    let (_, page) = within_timeout(http_get(address, "/metrics")).await?;
+    metrics::sum(&page, name, "").with_context(|| format!("{address} does not report {name}"))
 }
 
 impl Store {
@@ -133,13 +142,12 @@ impl Store {
         let hosts = (0..NODES)
             .map(|_| network.add(0))
             .collect::<anyhow::Result<Vec<_>>>()?;
-        let home = network.add_behind_router(None, true)?;
         let peers: Vec<String> = hosts.iter().map(|it| it.ip.to_string()).collect();
         let mut store = Self {
             machines: Vec::new(),
             directory: directory.to_owned(),
             credentials: ullage_integration::nodes::root_credentials(&secret_file)?,
-            _network: network,
+            network,
         };
         for (index, host) in hosts.into_iter().enumerate() {
             let mut arguments = vec![
@@ -160,22 +168,54 @@ impl Store {
             .run("class set STANDARD --data-shards 2 --parity-shards 1")
             .await?;
 
-        let token_file = directory.join("home.token");
-        std::fs::write(&token_file, store.admin(0).invite_vendor()?)?;
+        let token = store.admin(0).invite_vendor()?;
+        store.add_vendor("home", binary, &token, Medium::MOUNT).await?;
+        Ok(store)
+    }
+
+    /// Adds the friend, and turns the off-site copy on.
+    pub async fn add_friend(&mut self) -> anyhow::Result<()> {
+        let token = self.run("invite vendor --owner friend --off-site").await?;
+        self.add_vendor("friend", &binary()?, token.trim(), FRIEND_DISK)
+            .await?;
+        self.run("class update STANDARD --off-site").await?;
+        self.wait_until_off_site().await
+    }
+
+    async fn add_vendor(
+        &mut self,
+        name: &str,
+        binary: &Path,
+        token: &str,
+        disk: Medium,
+    ) -> anyhow::Result<()> {
+        let token_file = self.directory.join(format!("{name}.token"));
+        std::fs::write(&token_file, token)?;
         let arguments = vec![
             "vendor-agent".to_owned(),
             "--outbound-only=true".to_owned(),
-            "--zone=home".to_owned(),
+            format!("--zone={name}"),
             "--index-memory=16MiB".to_owned(),
             format!("--join-token-file={}", token_file.display()),
         ];
-        let home = store
+        let host = self.network.add_behind_router(None, true)?;
+        let machine = self
             .machines
-            .push_mut(Machine::new(directory, "home", home, binary, arguments));
-        home.add_disk("--device")?;
-        home.spawn()?;
-        store.wait_until_healthy().await?;
-        Ok(store)
+            .push_mut(Machine::new(&self.directory, name, host, binary, arguments));
+        machine.add_disk("--device", disk)?;
+        machine.spawn()?;
+        self.wait_until_healthy().await
+    }
+
+    /// Waits until the friend has everything that was written before this call.
+    pub async fn wait_until_off_site(&self) -> anyhow::Result<()> {
+        let now_ms = u64::try_from(SystemTime::UNIX_EPOCH.elapsed()?.as_millis())?;
+        settle::until(HEAL_TIMEOUT, async || {
+            let status: OffSite = self.admin(0).json(&["off-site", "status"])?;
+            ensure!(status.safe_until_ms > Some(now_ms), "{}", status.summary);
+            Ok(())
+        })
+        .await
     }
 
     pub fn gateways(&self) -> Vec<S3> {

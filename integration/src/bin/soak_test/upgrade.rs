@@ -1,5 +1,6 @@
 //! Upgrades the cluster under load, as the manual describes. The nodes start without `--disk`, and get their disks
 //! after the upgrade is finalized. Their first vendors are then drained and removed, and the data is converted from 2+1 to 4+2.
+//! Finally, a friend joins and receives the off-site copy.
 
 use crate::faults::kill_all;
 use crate::load::Load;
@@ -7,6 +8,7 @@ use crate::store::{DISKS_PER_NODE, HEAL_TIMEOUT, HOME, Machine, NODES, Store};
 use anyhow::ensure;
 use ullage_admin_api::upgrade::Upgrade;
 use ullage_integration::daemon::binary;
+use ullage_integration::disks::Medium;
 use ullage_integration::settle;
 use ullage_model::codec::FORMAT_LEVEL;
 
@@ -28,7 +30,7 @@ pub async fn run(store: &mut Store, load: &Load) -> anyhow::Result<()> {
 
     for node in 0..NODES {
         restart(store, load, node, "with disks", |machine| {
-            (0..DISKS_PER_NODE).try_for_each(|_| machine.add_disk("--disk"))
+            (0..DISKS_PER_NODE).try_for_each(|_| machine.add_disk("--disk", Medium::MOUNT))
         })
         .await?;
     }
@@ -63,6 +65,8 @@ pub async fn run(store: &mut Store, load: &Load) -> anyhow::Result<()> {
         Ok(())
     })
     .await?;
+    load.log("adding a friend");
+    store.add_friend().await?;
     kill_all(store, load).await
 }
 
