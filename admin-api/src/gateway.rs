@@ -3,6 +3,9 @@
 use crate::route::routes;
 use serde::{Deserialize, Serialize};
 
+/// The data directory in packaging/units/ullage-node.service, where `sudo ullage admin` finds the store without any flag.
+pub const SERVICE_DATA: &str = "/var/lib/ullage-node";
+
 routes! {
     /// Lists this gateway's measurements of the network path to each vendor.
     ListPaths = GET "/v1/paths", Read -> Vec<VendorPath>;

@@ -149,7 +149,7 @@ pub fn parse_limit(text: &str) -> Result<Option<NonZeroU64>, InvalidRequest> {
     })?;
     let zero = || {
         InvalidRequest(
-            "a limit of 0 is invalid: use `pause` to stop repair, rebalancing or conversion, or `none` for no limit".to_owned(),
+            "a limit of 0 is invalid: use `none` for no limit. Repair, rebalancing and conversion can be stopped with `pause`".to_owned(),
         )
     };
     NonZeroU64::new(bytes).map(Some).ok_or_else(zero)

@@ -123,7 +123,7 @@ impl FailuresTolerated {
         let disks = format!("{bound}{}", count(self.disks, "failed disk"));
         match (self.disks, self.machines) {
             (0, 0) if self.drives_unknown => "unknown".to_owned(),
-            (0, 0) => "no failure".to_owned(),
+            (0, 0) => disks,
             (_, 0) => format!("{disks}, no machine"),
             (_, machines) => format!("{disks} or {}", count(machines, "machine")),
         }

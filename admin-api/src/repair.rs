@@ -238,7 +238,8 @@ impl RepairOverview {
             let stored: u64 = spaces.iter().map(|(_, space)| space.used).sum();
             let leased: u64 = spaces.iter().map(|(_, space)| space.leased).sum();
             is_scanning_vendor |= stored > 0 && has_vendor_scan(row.vendor);
-            if row.state != VendorState::Revoked {
+            // Friends add nothing to the space that the store can use.
+            if row.state != VendorState::Revoked && !row.characteristics.is_off_site() {
                 vendor_count += 1;
                 are_disks &= row.characteristics.disk().is_some();
                 fallback.extend(fallback_for_vendor(&row, stored > 0, is_distrusted));

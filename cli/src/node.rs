@@ -103,9 +103,13 @@ fn print_banner(config: &NodeConfig, former: &[AgentConfig]) {
         true => "A new cluster serves requests once all its peers have started. To check it",
         false => "To check the store",
     };
-    println!(
-        "\n{check}, run:\n  {} admin --data {}",
-        crate::program_name(),
-        escape::for_shell(&config.data.to_string_lossy())
-    );
+    let data = config.data.to_string_lossy();
+    match &*data {
+        ullage_admin_api::gateway::SERVICE_DATA => println!("\n{check}, run:\n  sudo ullage admin status"),
+        _ => println!(
+            "\n{check}, run:\n  {} admin --data {}",
+            crate::program_name(),
+            escape::for_shell(&data)
+        ),
+    }
 }

@@ -150,7 +150,7 @@ settings! {
         pub console_oidc_roles: Vec<String>,
         /// URL of an ntfy topic or a Slack-compatible webhook that is notified when the store has a problem, and when it recovers.
         ///
-        /// Other users of the machine can see flags, so prefer a file or the environment. See [Get alerts](../operating/alerts.md).
+        /// Other users of the machine can see flags, so prefer a file or the environment. See [Get alerts](../tasks/get-alerts.md).
         #[setting(Text, standalone, secret, value_name = "URL", shown_default = "none")]
         pub alert_url: Option<Secret>,
         /// How long a problem must last before an alert is sent. It should exceed the time that a machine needs to restart.

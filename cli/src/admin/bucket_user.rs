@@ -9,9 +9,11 @@ use super::doctor::s3::resolve_endpoint;
 use super::print::Printer;
 use super::users;
 use crate::BadConfiguration;
+use crate::http::read_cas;
 use anyhow::{Context as _, bail};
 use serde_json::value::to_raw_value;
 use serde_json::{Value, json};
+use std::path::Path;
 use ullage_admin_api::buckets::{BucketSettingsUpdate, SetBucket};
 use ullage_admin_api::status::GetStatus;
 use ullage_admin_api::users::{CreateUser, DeleteUser, GetUserPolicy, NewPolicy, NewUser, SetUserPolicy};
@@ -26,10 +28,12 @@ const READ: &str = "ListBucket ListBucketVersions GetBucketLocation GetBucketVer
 const WRITE: &str = "PutObject DeleteObject PutObjectTagging DeleteObjectTagging AbortMultipartUpload \
                      ListMultipartUploadParts ListBucketMultipartUploads CreateBucket";
 
+/// `certificate` is that of the S3 endpoint, if the gateway is on this machine.
 pub(super) async fn create(
     client: &Client,
     user: &users::NewUser,
     bucket: &str,
+    certificate: Option<&Path>,
     out: Printer,
 ) -> anyhow::Result<()> {
     // This also keeps wildcards out of the policy.
@@ -58,7 +62,13 @@ pub(super) async fn create(
     let rights = if user.read_only { "" } else { ", write, delete" };
     created["rights"] = format!("read{rights} and list the objects in this bucket").into();
     created["bucket"] = bucket.into();
-    created["endpoint"] = resolve_endpoint(client.endpoint(), s3.as_deref()).into();
+    let endpoint = resolve_endpoint(client.endpoint(), s3.as_deref());
+    // A client accepts the certificate only under its own name.
+    let name = certificate.and_then(|file| read_cas("", file).ok()?.host_name());
+    created["endpoint"] = match name.zip(endpoint.rsplit_once(':')) {
+        Some((name, (_, port))) => format!("https://{name}:{port}").into(),
+        None => endpoint.into(),
+    };
     created["region"] = client.region().into();
     out.facts(&user.keys.with_generated_secret(created, keys))?;
     let body = NewPolicy {

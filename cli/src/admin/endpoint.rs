@@ -8,6 +8,7 @@ use crate::{BadConfiguration, escape, text_file, toml_file};
 use std::cell::LazyCell;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use ullage_admin_api::gateway::SERVICE_DATA;
 use ullage_node::credentials::{CREDENTIALS_FILE, Credentials};
 use ullage_node::endpoint::{ENDPOINT_FILE, SavedEndpoint};
 use ullage_node::environment::variable;
@@ -16,22 +17,22 @@ use ullage_node::environment::variable;
 const DEFAULT_REGION: &str = "us-east-1";
 /// The gateway's default admin port.
 const DEFAULT_PORT: &str = "9001";
-/// The data directory in packaging/units/ullage-node.service.
-const SERVICE_DATA: &str = "/var/lib/ullage-node";
 
-/// Returns the data directory of the systemd service, if the user can read it and has selected no store or keys in any other way.
+/// Returns the data directory of a container's node or of the systemd service, if the user can read it and has given no endpoint or keys.
 pub(super) fn service_data(options: &Options) -> Option<PathBuf> {
-    let any_is_set = |names: &[&str]| names.iter().any(|name| variable(name).is_some());
+    let any_is_set = |names: [&str; 2]| names.iter().any(|name| variable(name).is_some());
     let has_flag = options.data.is_some() || options.endpoint.is_some() || options.access_key.is_some();
-    let has_aws_keys = any_is_set(&["AWS_ACCESS_KEY_ID", "AWS_SHARED_CREDENTIALS_FILE"]);
-    let is_selected = has_flag
-        || (has_aws_keys && !options.targets_other_store())
-        || any_is_set(&[
-            "ULLAGE_ADMIN_LISTEN",
-            "ULLAGE_ROOT_ACCESS_KEY",
-            "ULLAGE_ROOT_ACCESS_KEY_FILE",
-        ]);
-    (!is_selected && std::fs::read_dir(SERVICE_DATA).is_ok()).then(|| SERVICE_DATA.into())
+    let has_aws_keys = any_is_set(["AWS_ACCESS_KEY_ID", "AWS_SHARED_CREDENTIALS_FILE"]);
+    let has_root_keys = any_is_set(["ULLAGE_ROOT_ACCESS_KEY", "ULLAGE_ROOT_ACCESS_KEY_FILE"]);
+    if has_flag || has_root_keys || (has_aws_keys && !options.targets_other_store()) {
+        return None;
+    }
+    match variable("ULLAGE_DATA").map(PathBuf::from) {
+        Some(data) => data.join(ENDPOINT_FILE).exists().then_some(data),
+        None => std::fs::read_dir(SERVICE_DATA)
+            .is_ok()
+            .then(|| SERVICE_DATA.into()),
+    }
 }
 
 /// Returns `None` if the file is invalid or missing. Stores from earlier releases do not write it.

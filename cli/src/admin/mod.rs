@@ -91,7 +91,7 @@ pub struct Options {
     #[arg(long, global = true, display_order = GLOBAL_FLAG_ORDER, value_name = "FILE", env = "ULLAGE_ADMIN_CA")]
     admin_ca: Option<PathBuf>,
     /// Data directory of a standalone store or a node. The credentials, address and region are read from it [default:
-    /// /var/lib/ullage-node, if you can read it and give no endpoint or keys].
+    /// ULLAGE_DATA, or else /var/lib/ullage-node, if you can read it and give no endpoint or keys].
     #[arg(long, global = true, display_order = GLOBAL_FLAG_ORDER, value_name = "DIR")]
     data: Option<PathBuf>,
     /// Access key; requires --secret-key [default: the first of AWS_ACCESS_KEY_ID, --data, a gateway's ULLAGE_ROOT_ACCESS_KEY or
@@ -354,7 +354,7 @@ async fn dispatch(client: &Client, global: &Options, command: &Command, out: Pri
         Command::Upgrade(command) => upgrade::run(client, command, out).await,
         Command::Invite(InviteCommand::Vendor(invitation)) => members::invite(client, invitation, out).await,
         Command::Account(command) => accounts::run(client, command, out).await,
-        Command::User(command) => users::run(client, command, out).await,
+        Command::User(command) => users::run(client, global, command, out).await,
         Command::Key(command) => users::keys(client, command, out).await,
         Command::Import(command) => import::run(client, command, out).await,
         Command::Target(command) => targets::run(client, command, out).await,

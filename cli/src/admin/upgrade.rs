@@ -42,7 +42,18 @@ pub(super) async fn run(client: &Client, command: &UpgradeCommand, out: Printer)
         &format!("{}\n", summary(&upgrade.typed)),
         &table,
         &older_services(&upgrade.typed, out),
-    )
+    )?;
+    let is_finalizing = matches!(command, UpgradeCommand::Finalize { .. });
+    anyhow::ensure!(
+        !is_finalizing || newest_level(&upgrade.typed) <= upgrade.typed.format_level,
+        "the upgrade was not finalized, because some metadata nodes are offline or still run the previous release"
+    );
+    Ok(())
+}
+
+fn newest_level(upgrade: &Upgrade) -> u32 {
+    let levels = upgrade.members.iter().filter_map(|member| member.format_level);
+    levels.max().unwrap_or(upgrade.format_level)
 }
 
 fn older_services(upgrade: &Upgrade, out: Printer) -> String {
@@ -82,8 +93,7 @@ fn summary(upgrade: &Upgrade) -> String {
              rolled back to the previous release; afterwards none can.\n"
         )
     } else {
-        let levels = upgrade.members.iter().filter_map(|member| member.format_level);
-        let newest = levels.max().unwrap_or(current);
+        let newest = newest_level(upgrade);
         if newest > current {
             format!(
                 "The cluster is at format level {current}, and some metadata nodes support level \

@@ -83,10 +83,18 @@ pub(super) enum KeyCommand {
     },
 }
 
-pub(super) async fn run(client: &Client, command: &UserCommand, out: Printer) -> anyhow::Result<()> {
+pub(super) async fn run(
+    client: &Client,
+    global: &super::Options,
+    command: &UserCommand,
+    out: Printer,
+) -> anyhow::Result<()> {
     match command {
         UserCommand::Create(user) => match &user.bucket {
-            Some(bucket) => bucket_user::create(client, user, bucket, out).await,
+            Some(bucket) => {
+                let certificate = super::endpoint::local_s3_certificate(global);
+                bucket_user::create(client, user, bucket, certificate.as_deref(), out).await
+            }
             None => out.facts(&create(client, user).await?),
         },
         UserCommand::Rights { name, rights } => {

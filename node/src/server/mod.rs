@@ -30,6 +30,7 @@ use settings::NodeConfig;
 use start::{Parts, start};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use ullage_admin_api::users::SECRET_BYTES_MIN;
 use ullage_files::directory_lock::DirectoryLock;
 use ullage_metad::config::{MetadFile, Surroundings};
 use ullage_model::health::HealthReport;
@@ -190,6 +191,12 @@ fn load_secrets(config: &mut NodeConfig) -> anyhow::Result<ClusterCas> {
             "ignoring ULLAGE_ROOT_ACCESS_KEY and ULLAGE_ROOT_SECRET_KEY, and using the root keys in {}: {reason}. To change the keys, \
              edit that file",
             config.secret_file.display()
+        );
+    }
+    if root.secret_key.len() < SECRET_BYTES_MIN {
+        let file = config.secret_file.display();
+        tracing::warn!(
+            "root_secret_key in {file} is easy to guess: replace it with at least {SECRET_BYTES_MIN} random characters"
         );
     }
     config.gateway.root_access_key = Some(root.access_key);

@@ -55,7 +55,7 @@ settings! {
         /// A disk, which is a failure domain of its own: `PATH[,capacity=SIZE][,keep_free=SIZE|PERCENT][,class=NAME]`. Repeat the flag for
         /// each disk (in the variable, separate disks with `;`). The options are those of `device`, which the node uses by default.
         ///
-        /// A file has a list of such strings, or `[[disk]]` tables. See [Run a single server](../getting-started/single-server.md).
+        /// A file has a list of such strings, or `[[disk]]` tables. See [Disks](../operating/disks.md#options-of-a-disk).
         #[setting(Disks)]
         pub disk: Vec<DeviceConfig>,
         /// Host name or IP address at which other nodes reach this one. The node uses PORT (9310 by default) and the ports 1, 10, 11

@@ -46,6 +46,9 @@ pub(crate) async fn post(url: &str, title: &str, message: &str) -> Result<(), Fa
 /// Lists the causes with their consequences, and then the next steps. It omits whole lines if necessary, so that no command is truncated.
 pub(crate) fn body(config: &GatewayConfig, findings: &[Finding]) -> String {
     let command = match &config.store_data {
+        Some(data) if data.as_os_str() == ullage_admin_api::gateway::SERVICE_DATA => {
+            "`sudo ullage admin ".to_owned()
+        }
         Some(data) => format!("`ullage admin --data {} ", shell::word(&data.to_string_lossy())),
         None => "`ullage admin ".to_owned(),
     };

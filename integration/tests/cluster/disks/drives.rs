@@ -49,7 +49,7 @@ async fn btrfs_on_two_drives_fails_together_with_a_partition_of_either() -> anyh
         .args([store.path(0, 0), store.path(0, 1)]))?;
     store.start().await?;
     let line = tolerated(&store).await?;
-    ensure!(line.contains("data: no failure"), "{line}");
+    ensure!(line.contains("data: 0 failed disks"), "{line}");
     let shared = store.wait_for_finding(0, "disks_share_drive").await?;
     let is_named = |disk| shared.next_step.contains(&*store.path(0, disk).to_string_lossy());
     ensure!([0, 1, 2].map(is_named) == [true, true, false], "{shared:?}");

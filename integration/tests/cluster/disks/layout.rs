@@ -64,7 +64,7 @@ async fn report_follows_the_stored_data_while_a_store_grows_and_loses_a_disk() -
     let mut ledger = Ledger::create(&s3, 1).await?;
     ledger.put(&s3, 1 << 20).await?;
     store.wait_for_finding(0, "layout_unprotected").await?;
-    store.wait_for_log(0, "data: no failure").await?;
+    store.wait_for_log(0, "data: 0 failed disks").await?;
 
     restart_with_more_disks(&mut store, 5).await?;
     assert_eq!(standard_layout(&store).await?, "1 copy");

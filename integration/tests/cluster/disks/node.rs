@@ -1,4 +1,4 @@
-//! Starting a node with `--disk`, and which paths it takes into use, as docs/getting-started/single-server.md describes it.
+//! Starting a node with `--disk`, and which paths it takes into use, as docs/operating/disks.md describes it.
 
 use crate::nodes::{self, ensure_rejected, wait_for_log};
 use anyhow::{Context as _, ensure};

@@ -13,11 +13,12 @@ use ullage_integration::process::visit_files;
 
 use super::fixture::TIMEOUT;
 
-const DIRECTORIES: [&str; 4] = [
+const DIRECTORIES: [&str; 5] = [
     "docs/getting-started",
     "docs/offering-a-disk",
     "docs/operating",
     "docs/runbooks",
+    "docs/tasks",
 ];
 const EXTRA_PAGE: &str = "docs/using-s3/proofs.md";
 /// Quoted log lines that look like abbreviated commands.
@@ -86,8 +87,9 @@ fn commands_in(page: &str) -> Vec<String> {
             commands.push(format!("{prefix}{span}"));
         }
     }
-    commands.retain(|command| command.starts_with("ullage "));
-    let without_shell_syntax = |command: &String| {
+    let commands = commands.iter().map(|command| command.trim_start_matches("sudo "));
+    let commands = commands.filter(|command| command.starts_with("ullage "));
+    let without_shell_syntax = |command: &str| {
         let command = join_quoted_words(command);
         let words = command.split_whitespace();
         let words = words.take_while(|word| !["#", "|", ">", "&&", "<<'EOF'"].contains(word));
@@ -100,7 +102,7 @@ fn commands_in(page: &str) -> Vec<String> {
             .collect::<Vec<_>>()
             .join(" ")
     };
-    commands.iter().map(without_shell_syntax).collect()
+    commands.map(without_shell_syntax).collect()
 }
 
 /// Replaces the spaces inside double quotes, so that a quoted value remains one argument.

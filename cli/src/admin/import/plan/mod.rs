@@ -88,7 +88,7 @@ fn print(identities: &Identities, document: &str, out: Printer) -> anyhow::Resul
         );
     }
     let below = format!(
-        "\nReview the document, then run: ullage admin apply {}\n",
+        "\nA policy for all buckets also covers those that this store already has.\nReview the document, then run: ullage admin apply {}\n",
         escape::for_shell(&document)
     );
     out.report(&json, &above, &table, &below)

@@ -43,8 +43,8 @@ pub(super) struct PathProber {
     clock: Arc<dyn Clock>,
     random: Arc<dyn Randomness>,
     pending: PendingProbes,
-    /// One socket for IPv4 and one for IPv6, each opened on first use.
-    sockets: tokio::sync::Mutex<[Option<Socket>; 2]>,
+    /// By local address. Each is opened on first use.
+    sockets: tokio::sync::Mutex<HashMap<&'static str, Option<Socket>>>,
     paths: Mutex<HashMap<VendorId, ProbeState>>,
 }
 
@@ -213,14 +213,16 @@ impl PathProber {
         }))
     }
 
-    /// Returns the socket for the address family of `to`.
+    /// Returns the socket for the address family of `to`. A store that uses only loopback addresses opens no port to the network.
     async fn socket(&self, to: SocketAddr) -> io::Result<Arc<dyn Datagrams>> {
         let mut sockets = self.sockets.lock().await;
-        let (slot, local) = if to.is_ipv4() {
-            (&mut sockets[0], "0.0.0.0:0")
-        } else {
-            (&mut sockets[1], "[::]:0")
+        let local = match to {
+            SocketAddr::V4(to) if to.ip().is_loopback() => "127.0.0.1:0",
+            SocketAddr::V6(to) if to.ip().is_loopback() => "[::1]:0",
+            SocketAddr::V4(_) => "0.0.0.0:0",
+            SocketAddr::V6(_) => "[::]:0",
         };
+        let slot = sockets.entry(local).or_default();
         if slot.as_ref().is_some_and(|socket| socket.receiving.is_finished()) {
             *slot = None;
         }

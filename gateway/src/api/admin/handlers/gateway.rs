@@ -34,7 +34,11 @@ async fn rates(call: &Call, request: GetRates) -> Result<RequestTotals> {
 }
 
 async fn test_alert(call: &Call, _: SendTestAlert) -> Result<TestedTarget> {
-    let missing = || AdminError::conflict("this gateway sends no alerts: restart it with --alert-url URL");
+    let missing = || {
+        AdminError::conflict(
+            "this gateway sends no alerts: set alert_url in its settings file, or pass --alert-url URL, and restart it",
+        )
+    };
     let url = call.shared.config.alert_url.as_ref().ok_or_else(missing)?;
     let result = call.shared.send_alert(url, "this is a test alert", &[]).await;
     result.map_err(|message| AdminError::new(StatusCode::BAD_GATEWAY, "AlertNotSent", message))?;
