@@ -6,7 +6,7 @@ from machines import ROOT, wait_until
 from manual import ManualTest, follows_pages
 from pages import Page
 
-COMPOSE_FILE = "packaging/compose.disks.yaml"
+COMPOSE_FILE = "packaging/compose.server.yaml"
 # Only the program is taken from the package. As in Docker, a new volume belongs to the image's user.
 IMITATE_IMAGE = """
 dpkg-deb --fsys-tarfile target/package/ullage_*.deb | sudo tar --extract --directory / ./usr/bin/ullage
@@ -38,7 +38,7 @@ class Compose(ManualTest):
         page.run(nas)
         # The page repeats only queries that begin with `ullage`.
         shown = page.blocks[0].body.partition("\n")[2]
-        status = f"sudo {ullage} admin --data /var/lib/ullage status"
+        status = f"sudo {ullage} admin status"
         wait_until("the store has started", lambda: page.matches(shown, nas.run(status).output))
         page.follow(nas)
 
