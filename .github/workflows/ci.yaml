@@ -40,7 +40,8 @@ jobs:
         uses: actions/setup-node@v4
         with:
           node-version: 20
-      - uses: actions/cache@v4
+      - uses: actions/cache/restore@v4
+        id: cache
         with:
           path: |
             ~/.cache/ullage
@@ -50,3 +51,11 @@ jobs:
           restore-keys: ullage-
       - run: rustup component add clippy rustfmt
       - run: .ci/run
+      # A failed test does not affect the build, and the next attempt should not have to repeat it.
+      - uses: actions/cache/save@v4
+        if: ${{ !cancelled() && steps.cache.outputs.cache-primary-key && steps.cache.outputs.cache-hit != 'true' }}
+        with:
+          path: |
+            ~/.cache/ullage
+            /usr/local/cargo/registry
+          key: ${{ steps.cache.outputs.cache-primary-key }}

@@ -5,40 +5,12 @@ set -euo pipefail
 archive=${1:?usage: test-image.sh ARCHIVE}
 # shellcheck source=common.sh
 . "$(dirname "${BASH_SOURCE[0]}")/common.sh"
-TIMEOUT_S=300
 [[ -s $archive ]] || fail "$archive is missing. Run \`make package\` first."
 [[ $(id -u) == 0 ]] || fail "Testing the image uses chroot. Run it as root."
-need "Testing the image" curl
 
 work=$(mktemp -d)
-clean_up() {
-    local code=$?
-    jobs -pr | xargs --no-run-if-empty kill
-    wait
-    [[ $code == 0 || ! -e $work/log ]] || cat "$work/log" >&2
-    rm -rf "$work"
-}
-trap clean_up EXIT
+trap 'rm -rf "$work"' EXIT
 mkdir "$work/root"
 tar --extract --file "$archive" --directory "$work/root"
 
-export ULLAGE_ROOT_ACCESS_KEY=IMAGETEST ULLAGE_ROOT_SECRET_KEY
-ULLAGE_ROOT_SECRET_KEY=$(head --bytes 30 /dev/urandom | base64)
-touch "$work/log"
-timeout --kill-after 30 "$TIMEOUT_S" chroot --userspec 65532:65532 "$work/root" /usr/bin/ullage standalone --data /var/lib/ullage \
-    --listen 127.0.0.1:0 --admin-listen 127.0.0.1:0 --device-capacity 256MiB --keep-free 0 >"$work/log" 2>&1 &
-store=$!
-until endpoint=$(grep --max-count 1 --only-matching --perl-regexp 'endpoint-url \Khttp://127\.0\.0\.1:\d+(?= )' "$work/log"); do
-    kill -0 "$store" 2>/dev/null || fail "The store exited, or was not ready within $TIMEOUT_S s. Its output follows."
-    sleep 0.1
-done
-
-s3() {
-    curl --silent --show-error --fail --noproxy '*' --aws-sigv4 aws:amz:us-east-1:s3 \
-        --user "$ULLAGE_ROOT_ACCESS_KEY:$ULLAGE_ROOT_SECRET_KEY" --header 'x-amz-content-sha256: UNSIGNED-PAYLOAD' "$@"
-}
-head --bytes 5M /dev/urandom >"$work/object"
-s3 --request PUT "$endpoint/bucket"
-s3 --upload-file "$work/object" "$endpoint/bucket/object"
-s3 "$endpoint/bucket/object" | cmp - "$work/object"
-echo "A store from $archive wrote and read an object."
+"$(dirname "${BASH_SOURCE[0]}")/smoke-test.sh" chroot --userspec 65532:65532 "$work/root" /usr/bin/ullage standalone --data /var/lib/ullage
