@@ -28,6 +28,8 @@ CORE_SEEDS := ULLAGE_SIM_SEEDS=2 ULLAGE_SIM_REPLAYED=0
 CONSOLE_CORE := $(patsubst %,tests/%.test.ts,buckets cluster-logic objects overview session text)
 CONSOLE_EXTENDED := $(filter-out $(CONSOLE_CORE),$(patsubst console/%,%,$(wildcard console/tests/*.test.ts)))
 
+MODULES ?= $(patsubst integration/manual/test_%.py,%,$(wildcard integration/manual/test_*.py))
+
 SCRIPTS := integration/scripts
 # Tools are installed in the user's cache, under a hash of the files that select their versions.
 CACHE := $(shell bash -c '. $(SCRIPTS)/common.sh && echo "$$CACHE"')
@@ -119,9 +121,10 @@ test-console-core:
 test-console-extended: ## Run the console's tests that `make test` omits (after `make build`).
 	ULLAGE_CONSOLE_TESTS='$(CONSOLE_EXTENDED)' $(SCRIPTS)/test-console.sh
 
-test-manual: build test-tools ## Run the commands of the manual's task pages on machines with systemd (PAGES=disk selects tests). Needs Debian and root.
+test-manual: build test-tools ## Run the commands of the manual's task pages on machines with systemd (MODULES='disks alerts' selects some). Needs Debian and root.
 	packaging/package.sh target/release/ullage target/manual
-	python3 -B -m unittest discover --verbose --start-directory integration/manual $(PAGES:%=-k %)
+	@# The tests mostly wait, so three modules run at once.
+	cd integration/manual && printf 'test_%s\n' $(MODULES) | xargs --verbose --max-procs=3 --max-args=1 python3 -B -m unittest
 
 test-release: ## Run only the tests of the release scripts, the CI script and the build cache (after `make build`).
 	python3 -B -m unittest discover --start-directory packaging/tests
@@ -137,11 +140,11 @@ test-damage: build-needs ## Damage files and disks at random, and check that not
 	$(CARGO) build $(FLAGS) --bin ullage --bin damage-test
 	$(if $(ROUNDS),ULLAGE_TEST_DAMAGE_ROUNDS=$(ROUNDS)) target/release/damage-test $(ONLY) $(SEEDS)
 
-test-soak: build-needs test-tools ## Run a cluster under load and faults, and check for losses and leaks (MINUTES=60). Needs root (not in CI).
+test-soak: build-needs test-tools ## Run a cluster under load and faults, and check for losses and leaks (MINUTES=120). Needs root (not in CI).
 	$(CARGO) build $(FLAGS) --bin ullage --bin soak-test
 	released=$${ULLAGE_RELEASED_BIN:-$$($(SCRIPTS)/released-binary.sh $(RELEASED))} && ULLAGE_RELEASED_BIN=$$released $(if $(MINUTES),ULLAGE_TEST_SOAK_MINUTES=$(MINUTES)) target/release/soak-test
 
-test-install: build-needs ## Test the `cargo install --git` command of docs/getting-started/install.md on the last commit (not in CI).
+test-install: build ## Test `make install`, and `cargo install --git` on the last commit (not in CI).
 	$(SCRIPTS)/test-install.sh
 	@# cargo install has moved target/release/ullage away.
 	$(CARGO) build $(FLAGS) --bin ullage

@@ -177,7 +177,7 @@ class Machine:
 
         hosts = "".join(f"{address} {name}.example.org {name}\n" for name, address in ADDRESSES.items())
         self.write("/etc/hosts", f"127.0.0.1 localhost\n{hosts}")
-        aws = "#!/bin/sh\nPYTHONPATH=/opt/python exec python3 -m awscli \"$@\"\n"
+        aws = '#!/bin/sh\nPYTHONPATH=/opt/python exec python3 -m awscli "$@"\n'
         self.write("/usr/local/bin/aws", aws, mode=0o755)
         self.sh("mkdir -p ~/target && ln -sfT /opt/packages ~/target/package")
         for name, disk in self.disks.items():

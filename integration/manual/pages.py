@@ -97,9 +97,8 @@ class Page:
                 if (result.status != 0) == must_fail and self.matches(expected, result.output):
                     break
                 if time.monotonic() > deadline:
-                    raise AssertionError(
-                        f"{place}:\n{command}\nexited with {result.status}. The page shows:\n{expected}\nIt printed:\n{result.output}"
-                    )
+                    outputs = f"The page shows:\n{expected}\nIt printed:\n{result.output}"
+                    raise AssertionError(f"{place}:\n{command}\nexited with {result.status}. {outputs}")
                 time.sleep(POLL_INTERVAL_S)
             self.output += result.output
         return self.output

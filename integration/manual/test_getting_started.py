@@ -1,7 +1,27 @@
+from machines import ROOT, USER, wait_until
 from manual import ManualTest, follows_pages, wait_until_healthy
 
 
 class GettingStarted(ManualTest):
+    def test_every_task_page_has_a_test(self) -> None:
+        tests = "".join(file.read_text() for file in ROOT.glob("integration/*/*.py"))
+        pages = [page.name for page in ROOT.glob("docs/tasks/*.md")]
+        self.assertIn("leave.md", pages)
+        self.assertEqual([page for page in pages if page not in tests], [])
+
+    @follows_pages
+    def test_quick_start(self) -> None:
+        laptop = self.lan.machine("laptop")
+        self.install(laptop)
+        page = self.page("getting-started/quick-start.md")
+        # The machine has no compiler, so it runs the command that `make run` ends with.
+        page.skip("make run")
+        laptop.sh(f"sudo systemd-run --uid={USER} --same-dir ullage standalone --data ./ullage-data")
+        wait_until("the store is ready", lambda: laptop.run("ullage admin --data ./ullage-data status --check").status == 0)
+        # The IDs, the vendors and their scores.
+        page.allow_to_vary(r"\b(\d\.\d(?=  )|v\d\b|\d+(?=  ))")
+        page.follow(laptop)
+
     @follows_pages
     def test_server_serves_other_computers_and_survives_a_power_cut(self) -> None:
         nas = self.server()
@@ -16,7 +36,13 @@ class GettingStarted(ManualTest):
         wait_until_healthy(nas)
         self.assertEqual(laptop.sh("aws --profile ullage s3 cp s3://photos/hello.txt -"), "Hello\n")
         self.assertIn("Ullage", nas.sh("curl --silent --fail http://127.0.0.1:9001/console/"))
-        self.assertNotEqual(laptop.run("curl http://nas.example.org:9001/console/").status, 0)
+        listening = {line.split()[4] for line in nas.sh("ss --no-header --listening --numeric --tcp --udp").splitlines()}
+        self.assertEqual({address for address in listening if not address.startswith("127.")}, {"*:9000"})
+
+        nas.sh("sudo sed -i 's/^root_secret_key = .*/root_secret_key = x/' /etc/ullage/node.secret")
+        nas.sh("sudo systemctl restart ullage-node")
+        wait_until_healthy(nas)
+        self.assertIn("is easy to guess", nas.sh("sudo journalctl --unit ullage-node"))
 
     @follows_pages
     def test_admin_command_explains_a_missing_sudo_and_a_failed_start(self) -> None:

@@ -62,7 +62,7 @@ class Upgrade(ManualTest):
         page.follow(nas, "1. Prepare")
         for machine in (*others, nas):
             if RELEASED and machine is nas:
-                others[0].run(f"{ADMIN} upgrade finalize")
+                self.assertEqual(others[0].run(f"{ADMIN} upgrade finalize").status, 1)
                 self.assertIn("can be finalized once all", others[0].sh(f"{ADMIN} upgrade status"))
             steps = Page(PAGE)
             steps.blocks = page.blocks.copy()

@@ -43,8 +43,8 @@ class Ci(unittest.TestCase):
         self.assertLessEqual({*tests.split(), *lints.split(), PARTITION}, set(self.states))
 
     def test_commit_selects_the_first_partition(self) -> None:
-        self.run_ci(commit="000000d")
-        partitions = list(self.states)[-6:]
+        self.run_ci(commit="000000f")
+        partitions = list(self.states)[-7:]
         self.assertEqual((partitions[0], partitions[-1]), (PARTITION, "test-extended PARTITION=1/4"))
 
     def test_any_failure_fails_the_job_and_later_parts_still_run(self) -> None:
@@ -63,7 +63,7 @@ class Ci(unittest.TestCase):
         self.assertLessEqual(int(limit), 18 * 60)
 
     def test_failure_in_a_stopped_partition_counts(self) -> None:
-        for failure in (FAILURE, "echo '✖ a test of the console (1ms)'"):
+        for failure in (FAILURE, "echo '✖ a test of the console (1ms)'", "echo 'FAIL: test_page (test_disks.Disks.test_page)'"):
             self.assertEqual(self.run_ci(PARTITION, f"{failure}; {OVERRUN}"), 1)
 
     def test_core_must_finish(self) -> None:
