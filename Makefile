@@ -122,9 +122,9 @@ test-console-extended: ## Run the console's tests that `make test` omits (after 
 	ULLAGE_CONSOLE_TESTS='$(CONSOLE_EXTENDED)' $(SCRIPTS)/test-console.sh
 
 test-manual: build test-tools ## Run the commands of the manual's task pages on machines with systemd (MODULES='disks alerts' selects some). Needs Debian and root.
-	packaging/package.sh target/release/ullage target/manual
+	rm -rf target/manual && packaging/package.sh target/release/ullage target/manual
 	@# The tests mostly wait, so three modules run at once.
-	cd integration/manual && printf 'test_%s\n' $(MODULES) | xargs --verbose --max-procs=3 --max-args=1 python3 -B -m unittest
+	cd integration/manual && printf 'test_%s\n' $(MODULES) | xargs --verbose --max-procs=3 --max-args=1 python3 -B -m unittest --failfast
 
 test-release: ## Run only the tests of the release scripts, the CI script and the build cache (after `make build`).
 	python3 -B -m unittest discover --start-directory packaging/tests
@@ -134,7 +134,8 @@ test-image: ## Start a store from the image's files, and write and read an objec
 
 test-upgrade: build-needs ## Test a rolling upgrade from the previous release, and a rollback, under load (not in CI).
 	$(CARGO) build $(FLAGS) --bins
-	released=$$($(SCRIPTS)/released-binary.sh $(RELEASED)) && ULLAGE_RELEASED_BIN=$$released target/release/upgrade-test
+	released=$$($(SCRIPTS)/released-binary.sh $(RELEASED)) && export ULLAGE_RELEASED_BIN=$$(realpath $$released) \
+		&& target/release/upgrade-test && $(MAKE) test-manual MODULES=upgrade
 
 test-damage: build-needs ## Damage files and disks at random, and check that nothing is lost silently (ONLY=files or accidents; ROUNDS=500; SEEDS='7 12' replays rounds; not in CI).
 	$(CARGO) build $(FLAGS) --bin ullage --bin damage-test

@@ -100,12 +100,12 @@ impl Finding {
     /// is what the operator must do, if anything.
     #[must_use]
     pub fn starting(activity: &str, advice: Option<&str>) -> Self {
+        let wait = "Wait. No action is needed unless the node's log requests one. S3 requests get 503 until the start is complete.";
         Self::from(LeaderFinding::new(
             Code::MetadataStarting,
             Subject::Cluster,
             format!("this node is starting, and {activity}"),
-            advice.unwrap_or(
-"Wait. No action is needed unless the node's log requests one. S3 requests get 503 until the start is complete."),
+            advice.unwrap_or(wait),
         ))
     }
 }

@@ -11,6 +11,7 @@ use crate::stats::Summary;
 use crate::workload::{Spec, Workload};
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
+use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -244,8 +245,10 @@ impl Subject {
                 }
                 anyhow::Ok(peak)
             });
-            let result = work(self);
+            // The scope would wait for the sampler for ever if a panic skipped the signal.
+            let result = std::panic::catch_unwind(AssertUnwindSafe(|| work(self)));
             has_ended.store(true, Ordering::Relaxed);
+            let result = result.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
             Ok((result?, sampler.join().ok().context("the sampler panicked")??))
         })
     }

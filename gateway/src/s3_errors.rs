@@ -114,7 +114,7 @@ pub(crate) fn s3_error(error: Error) -> S3Error {
         // The read path has logged the cause.
         Error::Unreadable { is_offline: true, .. } => S3Error::new(
             ErrorCode::ServiceUnavailable,
-            "Too many of the disks or servers that store this object are offline. It can be read only if they return.",
+            "Too many of the disks or servers that store this object are offline. Try again later. If they do not return, it is lost.",
         )
         .with_cause(Refusal::Vendors),
         Error::OutcomeUnknown(_)

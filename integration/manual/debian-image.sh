@@ -8,8 +8,9 @@ here=$(dirname "${BASH_SOURCE[0]}")
 can_apt || fail "The tests of the manual need root on Debian."
 
 release=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
-image=$CACHE/manual-$release-$(sha256sum <"${BASH_SOURCE[0]}" | cut -c 1-16).img
-mkdir -p "$CACHE"
+# CI archives $CACHE, and the archive would not keep this file sparse.
+image=$CACHE-images/$release-$(sha256sum <"${BASH_SOURCE[0]}" | cut -c 1-16).img
+mkdir -p "$CACHE-images"
 exec 7>"$image.lock"
 flock 7
 

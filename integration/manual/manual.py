@@ -1,6 +1,10 @@
 """The base of the tests that follow the manual's task pages."""
 
+import atexit
 import functools
+import os
+import shutil
+import signal
 import unittest
 from collections.abc import Callable
 from typing import TypeVar
@@ -37,8 +41,15 @@ def wait_until_healthy(machine: Machine) -> None:
 
 class ManualTest(unittest.TestCase):
     def setUp(self) -> None:
+        if os.geteuid() != 0 or not (shutil.which("apt-get") and shutil.which("systemd-nspawn")):
+            reason = "needs root on Debian, and the package systemd-container"
+            self.assertNotEqual(os.environ.get("CI"), "true", reason)
+            self.skipTest(reason)
         self.lan = Lan()
         self.addCleanup(self.lan.close)
+        # unittest runs no cleanup after a signal, which would leave loop devices and mounts behind.
+        signal.signal(signal.SIGTERM, signal.default_int_handler)
+        atexit.register(self.lan.close)
         self.pages: list[Page] = []
 
     def page(self, path: str) -> Page:

@@ -6,8 +6,8 @@ class GettingStarted(ManualTest):
     def test_every_task_page_has_a_test(self) -> None:
         tests = "".join(file.read_text() for file in ROOT.glob("integration/*/*.py"))
         pages = [page.name for page in ROOT.glob("docs/tasks/*.md")]
-        self.assertIn("leave.md", pages)
-        self.assertEqual([page for page in pages if page not in tests], [])
+        self.assertGreater(len(pages), 10)
+        self.assertEqual([page for page in pages if f'{page}"' not in tests], [])
 
     @follows_pages
     def test_quick_start(self) -> None:

@@ -32,7 +32,7 @@ fn remedy(error: &anyhow::Error) -> Option<&'static str> {
                 "this port serves plain HTTP: use http:// in the endpoint"
             }
             false => {
-                "start the store (for the systemd service, see `systemctl status ullage-node`), or specify its location with --data DIR (standalone store or node), --endpoint HOST:PORT or ULLAGE_ADMIN_ENDPOINT"
+                "start the store (if the systemd service has failed, `sudo journalctl --unit ullage-node` shows why), or specify its location with --data DIR (standalone store or node), --endpoint HOST:PORT or ULLAGE_ADMIN_ENDPOINT"
             }
         });
     }

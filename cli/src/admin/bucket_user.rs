@@ -64,6 +64,7 @@ pub(super) async fn create(
     created["bucket"] = bucket.into();
     let endpoint = resolve_endpoint(client.endpoint(), s3.as_deref());
     // A client accepts the certificate only under its own name.
+    let certificate = certificate.filter(|_| endpoint.starts_with("https:"));
     let name = certificate.and_then(|file| read_cas("", file).ok()?.host_name());
     created["endpoint"] = match name.zip(endpoint.rsplit_once(':')) {
         Some((name, (_, port))) => format!("https://{name}:{port}").into(),

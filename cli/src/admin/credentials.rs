@@ -66,7 +66,7 @@ pub(super) fn find(
         ));
     }
     anyhow::bail!(BadConfiguration(
-        "no credentials found. On a server with the service ullage-node, run this command with sudo. Otherwise pass \
+        "no credentials found. On a server, start the service ullage-node, and run this command with sudo. Otherwise pass \
              --access-key and --secret-key, set AWS_ACCESS_KEY_ID and \
              AWS_SECRET_ACCESS_KEY, pass the data directory of a node or standalone store with --data, or set \
              AWS_SHARED_CREDENTIALS_FILE. A gateway's ULLAGE_ROOT_ACCESS_KEY_FILE and \

@@ -281,6 +281,12 @@ pub fn run(mut options: Options) -> anyhow::Result<()> {
             disk_removal::confirm(&options, path, disk)
         });
     }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.context("cannot start the async runtime")?;
+    if let Some(Command::Import(import::ImportCommand::Plan(arguments))) = &options.command {
+        // It needs neither a store nor credentials.
+        return runtime.block_on(import::plan::run(arguments, out));
+    }
     if let (Some(data), None) = (&options.data, &options.endpoint) {
         endpoint::check_data_directory(data)?;
     }
@@ -288,17 +294,11 @@ pub fn run(mut options: Options) -> anyhow::Result<()> {
     let given = options.access_key.clone().zip(options.secret_key.clone());
     let credentials = credentials::find(given, options.data.as_deref(), aws_env_is_other_store);
     let endpoint = endpoint::find(&options, aws_env_is_other_store);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.context("cannot start the async runtime")?;
     let Some(command) = &options.command else {
         let keys = credentials.as_ref().cloned().unwrap_or_default();
         let client = endpoint.client(keys)?.or_else(options.data_client());
         return runtime.block_on(overview::run(&client, &options, credentials.err()));
     };
-    if let Command::Import(import::ImportCommand::Plan(arguments)) = command {
-        // It needs neither a store nor credentials.
-        return runtime.block_on(import::plan::run(arguments, out));
-    }
     let client = endpoint.client(credentials?)?.or_else(options.data_client());
     let result = runtime.block_on(dispatch(&client, &options, command, out));
     result.map_err(|error| advice::with_advice(error, Some(command)))

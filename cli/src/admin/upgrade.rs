@@ -5,6 +5,7 @@ use super::client::Client;
 use super::print::{Printer, Table, ToCell as _};
 use clap::Subcommand;
 use ullage_admin_api::upgrade::{FinalizeOptions, FinalizeUpgrade, GetUpgrade, Upgrade};
+use ullage_model::codec::FORMAT_LEVEL;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum UpgradeCommand {
@@ -99,6 +100,11 @@ fn summary(upgrade: &Upgrade) -> String {
                 "The cluster is at format level {current}, and some metadata nodes support level \
                  {newest}. The upgrade can be finalized once all of them run the new release.\n"
             )
+        } else if current < FORMAT_LEVEL {
+            format!(
+                "The cluster is at format level {current}, the highest that its metadata nodes support. They run an older release than this \
+                 command. To upgrade them, restart them with the new one.\n"
+            )
         } else {
             format!(
                 "The cluster is at format level {current}, the highest that its metadata nodes support.\n"
@@ -118,6 +124,16 @@ mod tests {
     }
 
     #[test]
+    fn finalizing_is_incomplete_while_a_node_supports_a_higher_level() {
+        let newest = |members| {
+            let response = json!({"format_level": 8, "known_by_all": 8, "members": members});
+            super::newest_level(&decoded::<GetUpgrade>(response).typed)
+        };
+        assert_eq!(newest(json!([{"format_level": 9}, {"format_level": 8}])), 9);
+        assert_eq!(newest(json!([{"format_level": 8}, {"format_level": null}])), 8);
+    }
+
+    #[test]
     fn suggests_finalize_only_when_all_nodes_are_upgraded() {
         let finalizable = summary(json!({"format_level": 1, "known_by_all": 2}));
         assert!(
@@ -132,7 +148,7 @@ mod tests {
         );
         let done = summary(json!({"format_level": 2, "known_by_all": 2}));
         assert!(
-            done.contains("level 2") && !done.contains("ullage admin"),
+            done.contains("level 2") && done.contains("an older release") && !done.contains("ullage admin"),
             "{done}"
         );
     }

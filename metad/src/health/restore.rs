@@ -57,7 +57,7 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
             true => "delete them with an S3 client",
             // The old disks never report, so the command cannot confirm that they lack the chunks.
             false if is_from_off_site(rows, &restored)? => {
-                "run `ullage admin fat delete-lost --yes --force` while all friends are online"
+                "run `ullage admin fat delete-lost --yes --force`, but only while all friends and all of the new disks are online"
             }
             false => "run `ullage admin fat delete-lost --yes`",
         };

@@ -49,8 +49,9 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         }
         let has_backup = &inputs.metad.vendor_backups.has_found_lost_cluster;
         if has_backup.load(std::sync::atomic::Ordering::Relaxed) {
-            finding.next_step +=
-                &format!(" The {noun}s hold a backup, which `--restore-from vendors` restores.");
+            finding.next_step += &format!(
+                " The {noun}s hold a backup, which `--restore-from vendors` restores. If only friends have it, follow docs/tasks/lost-server.md instead."
+            );
         }
         findings.push(finding);
         return Ok(());

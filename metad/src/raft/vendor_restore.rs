@@ -214,7 +214,10 @@ impl Restoring<'_> {
         }
         let mut logged = Instant::now();
         while self.catalog(responses).is_empty() {
-            if logged.elapsed() >= LOG_INTERVAL {
+            if !responses.lock().pending.is_empty() {
+                // A slow vendor may yet have the backup.
+                self.vendors.startup.set(Step::Restoring);
+            } else if logged.elapsed() >= LOG_INTERVAL {
                 logged = Instant::now();
                 let responded = responses.lock().inventories.len();
                 tracing::warn!(target: LOG_TARGET, responded, "{NO_BACKUP}. {NO_BACKUP_ADVICE}");
@@ -272,13 +275,9 @@ impl Restoring<'_> {
             }
             if logged.elapsed() >= LOG_INTERVAL {
                 logged = Instant::now();
-                if let Some((_, candidate)) =
-                    known.filter(|_| self.vendors.off_site == Some(AbsentFriends::Await))
-                {
-                    let rows = candidate
-                        .vendors
-                        .iter()
-                        .filter(|row| awaited.contains(&row.vendor));
+                let absent = &missing - &responses.lock().pending;
+                if self.vendors.off_site == Some(AbsentFriends::Await) && !absent.is_empty() {
+                    let rows = rows.iter().filter(|row| absent.contains(&row.vendor));
                     let friends = Vec::from_iter(rows.map(|row| row.name.as_str())).join(", ");
                     tracing::warn!(target: LOG_TARGET, friends, "waiting for all friends. {ABSENT_FRIENDS_ADVICE}");
                     self.report_blocked(
@@ -286,6 +285,7 @@ impl Restoring<'_> {
                         ABSENT_FRIENDS_ADVICE,
                     );
                 } else {
+                    self.vendors.startup.set(Step::Restoring);
                     let vendors = self.vendors.exchange.describe_all(&awaited);
                     tracing::info!(target: LOG_TARGET, vendors, seconds_left = left.as_secs(), "waiting for vendors that may know of a newer backup");
                 }

@@ -194,6 +194,10 @@ impl<'a> Injector<'a> {
         store.machines[node].disks[disk].die()?;
         wait_for_disk(store, node, disk, |row| row.state != "online").await?;
         self.hold().await?;
+        if kind == Kind::KillDuringRebuild {
+            // The rebuild of so little data could otherwise end before the kill.
+            store.run("repair limit 1MiB/s").await?;
+        }
         store.machines[node].disks[disk].replace(Medium::MOUNT)?;
         store.machines[node].flipped_disks.remove(&disk);
         if kind == Kind::KillDuringRebuild {
@@ -204,8 +208,13 @@ impl<'a> Injector<'a> {
                 Ok(())
             })
             .await?;
+            let is_rebuilding = disk_rows(store, node, disk)?
+                .iter()
+                .any(|row| row.vendor.as_ref() == Some(&old));
+            ensure!(is_rebuilding, "the rebuild has ended before the kill");
             self.kill(store, node).await?;
             store.machines[node].daemon.wait_ready(settle::deadline()).await?;
+            store.run("repair limit none").await?;
         }
         if kind == Kind::DeadDiskDuringPartition {
             wait_until_offline(store, HOME).await?;

@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use ullage_integration::process::{anonymous_bytes, disk_bytes};
+use ullage_integration::settle;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 const SAMPLES_PER_REPORT: usize = 12;
@@ -119,7 +120,10 @@ impl Gauge {
             Self::MemoryMib(pid) => anonymous_bytes(*pid)? >> 20,
             Self::AllocatedMib(address, service) => {
                 let name = format!("ullage_{service}_heap_allocated_bytes");
-                let bytes = tokio::runtime::Handle::current().block_on(read_metric(*address, &name))?;
+                let bytes = tokio::runtime::Handle::current()
+                    .block_on(settle::until(settle::deadline(), async || {
+                        read_metric(*address, &name).await
+                    }))?;
                 format!("{bytes:.0}").parse::<u64>()? >> 20
             }
             Self::Descriptors(pid) => std::fs::read_dir(format!("/proc/{pid}/fd"))?.count() as u64,

@@ -73,9 +73,11 @@ fn commands_in(page: &str) -> Vec<String> {
     let mut commands = Vec::new();
     for (index, part) in page.split("```").enumerate() {
         if index % 2 == 1 {
+            let is_output = |line: &&str| part.starts_with("console") && !line.trim_start().starts_with("$ ");
             commands.extend(
                 part.replace("\\\n", " ")
                     .lines()
+                    .filter(|line| !is_output(line))
                     .map(|line| line.trim_start().trim_start_matches("$ ").to_owned()),
             );
             continue;

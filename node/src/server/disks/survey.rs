@@ -236,8 +236,8 @@ impl Survey {
         }
         if self.may_bootstrap && self.is_mostly_foreign() {
             bail!(BadConfiguration(format!(
-                "--secret-file {}: the disks belong to a store with another secret\nWhat to do: use that store's secret file. To erase the \
-                 store instead, delete the directory ullage-disk on each disk",
+                "--secret-file {}: the disks belong to a store with another secret\nWhat to do: put back your saved copy of that store's \
+                 secret file. Only if you want to destroy all its objects for good, delete the directory ullage-disk on each disk",
                 config.secret_file.display()
             )));
         }
