@@ -119,8 +119,8 @@ impl Subject {
         wait_for_backup(&self.store.admin(0))?;
         self.record("memory afterwards", self.memory()?);
         let data = self.store.nodes.machines[0].data.clone();
-        let tables = disk_bytes(&layout::metad(&data).join("state"));
-        self.record("metadata tables", format_bytes(tables));
+        let database = disk_bytes(&layout::metad(&data).join("state"));
+        self.record("metadata database", format_bytes(database));
         self.record("all of `--data`", format_bytes(disk_bytes(&data)));
         let disks =
             (0..usize::from(Setup::SixDisks.disks())).map(|disk| disk_bytes(&self.store.path(0, disk)));
