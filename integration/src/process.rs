@@ -65,7 +65,7 @@ pub fn processor_times(pids: &[u32]) -> anyhow::Result<Duration> {
     pids.iter().map(|pid| processor_time(*pid)).sum()
 }
 
-/// Returns the number of a process's TCP listeners and unconnected UDP sockets. One UDP socket on 0.0.0.0 is
+/// Returns the number of a process's TCP listeners and unconnected UDP sockets. One UDP socket on 127.0.0.1 is
 /// not counted: a gateway opens it when it sends its first probe, which may or may not have happened.
 pub fn listening_sockets(pid: u32) -> anyhow::Result<usize> {
     let descriptors = std::fs::read_dir(format!("/proc/{pid}/fd"))?;
@@ -87,7 +87,7 @@ pub fn listening_sockets(pid: u32) -> anyhow::Result<usize> {
         for row in rows.filter(|row| row[3] == state) {
             let socket = format!("socket:[{}]", row[9]);
             if open.iter().any(|it| it == Path::new(&socket)) {
-                has_probed |= table == "udp" && row[1].starts_with("00000000:");
+                has_probed |= table == "udp" && row[1].starts_with("0100007F:");
                 listening.insert(socket);
             }
         }

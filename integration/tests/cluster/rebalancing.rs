@@ -248,7 +248,7 @@ async fn repair_obeys_its_pause_and_limit_but_not_those_of_rebalancing() -> anyh
     let admin = cluster.admin(0);
     cluster.s3(0).create_bucket(BUCKET).await?;
     let objects = store(&cluster, seed, "STANDARD", OBJECTS).await?;
-    for (rate, cause) in [("0", "use `pause`"), ("fast", "such as 50MiB/s")] {
+    for (rate, cause) in [("0", "stopped with `pause`"), ("fast", "such as 50MiB/s")] {
         let error = admin.run(&["repair", "limit", rate]).err().context("accepted")?;
         ensure!(error.to_string().contains(cause), "{error}");
     }

@@ -32,7 +32,7 @@ const STALE_REPLICA: [&str; 8] = [
     "this replica's data cannot be trusted",
     "this metadata replica does not vote until it is rebuilt",
     "this node's Raft group has stopped",
-    "error: raft stopped",
+    ": raft stopped",
 ];
 
 /// Returns whether `error` is a vendor's report of a device loss that the plan injected.
@@ -89,7 +89,7 @@ pub fn is_postponed_join(plan: &Plan, faults_began: Duration, joining: usize, er
 /// Returns whether `error` is the report of metadata node `number` about its own damage.
 pub fn is_damaged_replica(number: usize, error: &LoggedError) -> bool {
     // openraft logs each message that arrives between the quarantine and the node's shutdown.
-    let reports = [" is damaged: ", "error: raft stopped"];
+    let reports = [" is damaged: ", ": raft stopped"];
     error.host == Host::Metad(number).to_string() && reports.iter().any(|report| error.text.contains(report))
 }
 

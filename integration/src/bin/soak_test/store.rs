@@ -44,7 +44,7 @@ const SMALL_LIMITS: [&str; 4] = [
     "--raft-snapshot-after-bytes=16MiB",
 ];
 /// openraft logs this error when a message arrives while its node is shutting down.
-const SHUTDOWN_ERROR: &str = "failed to send RaftMsg to RaftCore: raft stopped";
+const SHUTDOWN_ERROR: &str = ": raft stopped";
 /// A gateway logs these errors while it is cut off from vendors or the leader. The failed request shows whether an outage explains
 /// them. Any other cause of an internal error has its own line.
 const OUTAGE_ERRORS: [&str; 3] = [

@@ -41,7 +41,7 @@ const DIGEST_INTERVAL_ENTRIES: f64 = 4096.0;
 const DIGEST_COMPARISON_TIME: Duration = Duration::from_secs(15);
 /// openraft logs this error when a message arrives while its node is shutting down. Ignoring it is safe,
 /// because a node whose Raft stopped unexpectedly is detected when it stops responding.
-const EXPECTED_SHUTDOWN_ERROR: &str = "failed to send RaftMsg to RaftCore: raft stopped";
+const EXPECTED_SHUTDOWN_ERROR: &str = ": raft stopped";
 
 fn main() -> anyhow::Result<()> {
     let runtime = tokio::runtime::Runtime::new().context("start a runtime")?;

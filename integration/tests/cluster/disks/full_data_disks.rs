@@ -25,7 +25,8 @@ async fn small_writes_are_refused_while_the_mirror_and_the_backup_are_current() 
     let s3 = store.s3(0);
     let mut ledger = Ledger::create(&s3, 1).await?;
     s3.create_bucket("large").await?;
-    let large = Content::new(1, "large", 16 * MIB);
+    // The backup reserves four times the size of the small objects, which can reach 8 MiB. Deleting this must free more than that.
+    let large = Content::new(1, "large", 44 * MIB);
     s3.put("large", "large", Body::Content(large)).await?;
     ledger.fill(&s3, MIB, store.raw_bytes()?).await?;
 

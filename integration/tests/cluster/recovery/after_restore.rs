@@ -254,8 +254,13 @@ async fn restore_keeps_an_old_format_level_and_reports_one_that_is_too_old() -> 
         } else {
             wait_for(&admin, "restore_needs_upgrade").await?;
         }
-        let marker = fs::read_to_string(layout::metad(&data).join("ullage-metad"))?;
-        ensure!(marker.contains(&format!("format {level}\n")), "{marker}");
+        // A background task copies the level to the marker.
+        settle::until(TIMEOUT, async || {
+            let marker = fs::read_to_string(layout::metad(&data).join("ullage-metad"))?;
+            ensure!(marker.contains(&format!("format {level}\n")), "{marker}");
+            Ok(())
+        })
+        .await?;
         admin.run(&["upgrade", "finalize"])?;
         admin.wait_until_healthy(TIMEOUT).await?;
     }
