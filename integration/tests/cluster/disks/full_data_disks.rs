@@ -25,8 +25,9 @@ async fn small_writes_are_refused_while_the_mirror_and_the_backup_are_current() 
     let s3 = store.s3(0);
     let mut ledger = Ledger::create(&s3, 1).await?;
     s3.create_bucket("large").await?;
-    // The backup reserves four times the size of the small objects, which can reach 8 MiB. Deleting this must free more than that.
-    let large = Content::new(1, "large", 44 * MIB);
+    // The backup's reserve grows with the small objects, by up to 20 MiB, and deleting this must leave space for a lease too.
+    // The empty store has only about 45 MiB.
+    let large = Content::new(1, "large", 28 * MIB);
     s3.put("large", "large", Body::Content(large)).await?;
     ledger.fill(&s3, MIB, store.raw_bytes()?).await?;
 
