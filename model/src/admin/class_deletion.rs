@@ -53,7 +53,7 @@ pub enum Table {
 }
 
 impl Table {
-    const ALL: [Self; 7] = [
+    pub const ALL: [Self; 7] = [
         Self::LifecycleRules,
         Self::Reservations,
         Self::Uploads,
@@ -63,7 +63,8 @@ impl Table {
         Self::Documents,
     ];
 
-    fn column_and_prefix(self) -> (Column, &'static [u8]) {
+    #[must_use]
+    pub fn column_and_prefix(self) -> (Column, &'static [u8]) {
         match self {
             Self::LifecycleRules => (Column::Buckets, lifecycle::RULES),
             Self::Reservations => (Column::Leases, keys::RESERVATIONS),
@@ -83,7 +84,7 @@ impl Table {
     }
 
     /// Returns the classes that a row uses.
-    fn classes(self, key: &[u8], value: &[u8]) -> Result<Vec<String>, StoreError> {
+    pub fn classes(self, key: &[u8], value: &[u8]) -> Result<Vec<String>, StoreError> {
         let (column, _) = self.column_and_prefix();
         let class = match self {
             Self::LifecycleRules => {
@@ -181,7 +182,7 @@ pub struct ClassScansRow(pub Vec<ClassScan>);
 
 versioned!(ClassScansRow);
 
-fn scans(rows: &dyn Read) -> Result<Vec<ClassScan>, StoreError> {
+pub fn scans(rows: &dyn Read) -> Result<Vec<ClassScan>, StoreError> {
     let row: Option<ClassScansRow> = rows.row(Column::System, SCANS)?;
     Ok(row.map(|row| row.0).unwrap_or_default())
 }
@@ -302,39 +303,4 @@ pub(crate) fn invalidate_scans(
         changes.insert(position, change);
     }
     Ok(changes)
-}
-
-/// Checks that every class in use exists, and that no row before a deletion's cursor uses the class being
-/// deleted.
-pub(super) fn check_invariants(rows: &dyn Read) -> Result<(), StoreError> {
-    let scans = scans(rows)?;
-    let mut existing = std::collections::BTreeSet::new();
-    for table in Table::ALL {
-        let (column, prefix) = table.column_and_prefix();
-        let mut found = Vec::new();
-        rows.scan(
-            column,
-            &KeyRange::prefix(prefix),
-            Direction::Forward,
-            &mut |key, value| {
-                found.push((key.to_vec(), table.classes(key, value)));
-                ControlFlow::Continue(())
-            },
-        )?;
-        for (key, classes) in found {
-            // Chunks written before format level 3 have no class name.
-            for class in classes?.into_iter().filter(|class| !class.is_empty()) {
-                let was_missed = |scan: &ClassScan| {
-                    scan.class == class && (table, &key[..]) <= (scan.table, &scan.after[..])
-                };
-                let is_deleted = existing.insert(class.clone()) && query::class(rows, &class)?.is_none();
-                if is_deleted || scans.iter().any(was_missed) {
-                    let message =
-                        format!("a row of {table:?} uses class {class}, which is recorded as unused");
-                    return Err(StoreError::Inconsistent(message));
-                }
-            }
-        }
-    }
-    Ok(())
 }

@@ -15,7 +15,6 @@ use crate::ids::{UserId, VendorId};
 use crate::namespace::identity::operators;
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
-use crate::store::{Read, StoreError};
 use class_update::ClassChange;
 use serde::{Deserialize, Serialize};
 
@@ -59,8 +58,4 @@ pub(crate) fn decide(step: &mut Step<'_>, command: &AdminCommand) -> Result<Repl
         AdminCommand::DeleteUser(user) => users::delete(step, *user)?,
     }
     Ok(Reply::Done)
-}
-
-pub fn check_invariants(rows: &dyn Read) -> Result<(), StoreError> {
-    class_deletion::check_invariants(rows)
 }

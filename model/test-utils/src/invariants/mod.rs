@@ -1,13 +1,13 @@
 //! Invariants of the whole table, which must hold after every command. These read-only checks are for tests
 //! and the simulator.
 
+mod classes;
 mod fat;
 mod lifecycle;
 mod namespace;
 mod tenants;
 mod terms;
 
-use ullage_model::admin;
 use ullage_model::fat::{machines, query};
 use ullage_model::store::{Read, StoreError};
 
@@ -20,7 +20,7 @@ pub fn check(rows: &dyn Read) -> Result<(), StoreError> {
     check_spread(rows)?;
     terms::check_prices(rows)?;
     terms::check_trust(rows)?;
-    admin::check_invariants(rows)?;
+    classes::check(rows)?;
     lifecycle::check(rows)?;
     tenants::check_limits(rows)?;
     tenants::check_key_uses(rows)?;
