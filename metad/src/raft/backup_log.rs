@@ -190,7 +190,7 @@ pub(super) fn replay(
     Ok(done)
 }
 
-fn finish_load(load: &mut BulkLoad, rows: &StateDatabase) -> Result<HotRows, RestoreError> {
+pub(super) fn finish_load(load: &mut BulkLoad, rows: &StateDatabase) -> Result<HotRows, Error> {
     load.flush(rows)?;
     Ok(HotRows::load(rows, 0)?)
 }

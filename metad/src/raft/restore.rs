@@ -47,7 +47,7 @@ use ullage_model::namespace::import;
 use ullage_protocol::vendor_backup::BackupMark;
 
 /// How often a long restore logs its progress.
-const PROGRESS_LOG_INTERVAL: Duration = Duration::from_secs(10);
+pub(super) const PROGRESS_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The backup from which an empty group is initialized.
 #[derive(Clone, Debug)]

@@ -22,7 +22,7 @@ pub struct BulkLoad {
 }
 
 impl BulkLoad {
-    pub(super) fn new(budget: Option<Budget>) -> Self {
+    pub(crate) fn new(budget: Option<Budget>) -> Self {
         let available = budget.as_ref().map_or(0, Budget::write_buffer_limit);
         Self {
             budget,

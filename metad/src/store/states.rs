@@ -297,7 +297,7 @@ impl States {
         self.budget().map_or(RECENT_BYTES_IN_MEMORY, Budget::recent_bytes)
     }
 
-    pub(super) fn budget(&self) -> Option<&Budget> {
+    pub(crate) fn budget(&self) -> Option<&Budget> {
         match &self.backend {
             Backend::Files(budget) => Some(budget),
             Backend::Memory(_) => None,

@@ -2,17 +2,19 @@
 
 use super::format::{Base, Extent, Mirror};
 use super::writer::{Fault, store};
+use crate::backup::LOG_TARGET;
 use crate::error::Error;
 use crate::raft::backup_log;
-use crate::raft::hot::HotRows;
 use crate::raft::log_store::PurgeMark;
+use crate::raft::restore::PROGRESS_LOG_INTERVAL;
 use crate::raft::state_machine::{APPLIED_ROW, MEMBERSHIP_ROW, RAFT_ROWS};
 use crate::raft::types::{StoredMembership, decode_entry, decode_header, encode};
-use crate::store::{Databases, Pace, StateWrite, ca_record};
+use crate::store::{BulkLoad, Databases, Pace, StateWrite, ca_record};
 use bytes::Bytes;
 use openraft::EntryPayload;
 use std::io;
 use std::path::Path;
+use tokio::time::Instant;
 use ullage_model::fat::{cluster_ca, query};
 
 /// The number of entries that are applied together.
@@ -39,15 +41,25 @@ pub(super) fn replay(
     if full.header().changes != hex::encode(position.digest) {
         return Err(io::Error::other("the mirror's log does not continue its full backup").into());
     }
+    let mut logged_at = Instant::now();
+    let mut step = |read_bytes: u64| {
+        if logged_at.elapsed() > PROGRESS_LOG_INTERVAL {
+            logged_at = Instant::now();
+            let total_bytes = extent.full_bytes + extent.log_bytes;
+            tracing::info!(target: LOG_TARGET, read_bytes, total_bytes, "rebuilding the metadata from its mirror");
+        }
+        pace.step()
+    };
+    let mut load = BulkLoad::new(states.budget().cloned());
     while let Some(changes) = full.rows().map_err(io::Error::other)? {
-        backup_log::write(&rows, changes)?;
-        pace.step()?;
+        load.add(&rows, changes)?;
+        step(full.read_so_far().bytes)?;
     }
     let mut purged = PurgeMark {
         log_id: position.log_id,
         length: 0,
     };
-    let mut hot = HotRows::load(&**rows, 0).map_err(Error::from)?;
+    let mut hot = backup_log::finish_load(&mut load, &rows)?;
     let mut commands = Vec::new();
     // The only voter commits whatever it has stored. From a membership with others on, Raft has to decide.
     let mut is_committed = membership.voter_ids().count() == 1;
@@ -80,7 +92,7 @@ pub(super) fn replay(
             let after = position.log_id.index - commands.len() as u64;
             position.digest = backup_log::apply(&rows, &mut hot, after, position.digest, &commands)?;
             commands.clear();
-            pace.step()?;
+            step(extent.full_bytes + reader.extent.log_bytes)?;
         }
     }
     log.put_committed(&encode(&Some(position.log_id))?)?;
