@@ -7,7 +7,10 @@ use crate::error::AgentError;
 use crate::storage::device::Wait;
 use crate::storage::local_fat::rows::COPY_PREFIX;
 use parking_lot::Mutex;
-use rocksdb::{BlockBasedOptions, Cache, Options, ReadOptions, ReadTier, SliceTransform, WriteBufferManager};
+use rocksdb::{
+    BlockBasedIndexType, BlockBasedOptions, Cache, Options, ReadOptions, ReadTier, SliceTransform,
+    WriteBufferManager,
+};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::path::Path;
@@ -207,6 +210,9 @@ fn options(memory: &IndexMemory, path: &Path) -> Result<Options, AgentError> {
     table.set_bloom_filter(10.0, false);
     table.set_whole_key_filtering(false);
     table.set_cache_index_and_filter_blocks(true);
+    // The whole filter of a table with a million copies is larger than a shard of the cache, so every lookup would read it again.
+    table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+    table.set_partition_filters(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
     let mut options = Options::default();
     // Btrfs does not free preallocated space when RocksDB truncates a file.
@@ -251,6 +257,12 @@ mod tests {
     use super::{Batch, IndexMemory, MemoryIndex, Store, Walk};
     use crate::storage::device::Wait;
 
+    fn bytes_read_by_this_thread() -> u64 {
+        let counters = std::fs::read_to_string("/proc/thread-self/io").unwrap();
+        let bytes = counters.lines().find_map(|line| line.strip_prefix("rchar: "));
+        bytes.unwrap().parse().unwrap()
+    }
+
     fn keys(store: &Store, from: &[u8], walk: Walk) -> Vec<Vec<u8>> {
         let mut keys = Vec::new();
         store
@@ -292,6 +304,40 @@ mod tests {
         assert_eq!(results(&stores[0]), results(&stores[1]));
         assert_eq!(results(&stores[1]).2, [key(1, 2), key(2, 1), key(3, 1)]);
         assert_eq!(results(&stores[1]).3, [key(2, 1)]);
+    }
+
+    #[test]
+    fn lookup_in_an_index_larger_than_the_cache_reads_a_few_blocks() {
+        const COPIES: u32 = 600_000;
+        const LOOKUPS: u32 = 1000;
+        let temp_dir = tempfile::tempdir().unwrap();
+        let key = |copy: u32, tail: &[u8]| [&[b'c'; 17][..], &copy.to_be_bytes(), tail].concat();
+        let store = Store::on_disk(temp_dir.path(), &IndexMemory::new(256 << 20)).unwrap();
+        for first in (0..COPIES).step_by(1000) {
+            let mut batch = Batch::default();
+            (first..first + 1000).for_each(|copy| batch.put(key(2 * copy, &[1]), []));
+            store.write(batch).unwrap();
+        }
+        drop(store);
+        // Only the filters of the first level are pinned, so the rows are moved below it.
+        let options = super::options(&IndexMemory::new(256 << 20), temp_dir.path()).unwrap();
+        let db = rocksdb::DB::open(&options, temp_dir.path()).unwrap();
+        db.compact_range::<&[u8], &[u8]>(None, None);
+        drop(db);
+
+        let store = Store::on_disk(temp_dir.path(), &IndexMemory::new(256 << 10)).unwrap();
+        let before = bytes_read_by_this_thread();
+        for copy in (0..COPIES).step_by((COPIES / LOOKUPS) as usize) {
+            let rows = |copy| keys(&store, &key(copy, &[]), Walk::Copy(Wait::ForMedium));
+            assert_eq!(rows(2 * copy), [key(2 * copy, &[1])]);
+            assert!(rows(2 * copy + 1).is_empty());
+        }
+        let bytes_per_lookup = (bytes_read_by_this_thread() - before) / u64::from(2 * LOOKUPS);
+        assert!((1..65_536).contains(&bytes_per_lookup), "{bytes_per_lookup}");
+
+        // A filter is split at arbitrary keys, and must not hide a copy at either side of a split.
+        let is_found = |copy: u32| keys(&store, &key(2 * copy, &[]), Walk::Copy(Wait::ForMedium)).len() == 1;
+        assert!((0..20_000).all(is_found));
     }
 
     #[test]
