@@ -146,6 +146,10 @@ fn measure_slow_reads(
     spec.in_order = true;
     let load = |s3| PreparedWorkload::new(&target(&s3, Vec::new(), nodes.directory()), &spec, "get");
     let mut workloads = [load(nodes.s3(0))?, load(nodes.s3(1))?, load(standalone.s3()?)?];
+    ensure!(
+        !nodes.admin(0).health()?.to_string().contains("inline_space_full"),
+        "the objects do not all fit into the metadata; use a larger file system"
+    );
 
     runtime.block_on(restart(nodes, standalone, &environment))?;
     wait_until_idle([nodes.machines[0].daemon.pid()?, standalone.pid()?])?;

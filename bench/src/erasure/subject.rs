@@ -20,6 +20,8 @@ const TIMEOUT: Duration = Duration::from_secs(1800);
 /// Two clusters that store the same objects in the same layout use the same space to within this many bytes,
 /// which is less than the conversion of one chunk frees.
 const SPACE_TOLERANCE_BYTES: u64 = 1 << 20;
+/// A vendor that writes nothing updates its traffic metric only every five seconds.
+const TRAFFIC_METRIC_DELAY: Duration = Duration::from_secs(6);
 
 pub struct Subject<'a> {
     pub target: Target,
@@ -118,8 +120,8 @@ impl<'a> Subject<'a> {
     pub fn lose_vendor(&mut self) -> anyhow::Result<Repair> {
         let vendor = self.admin.fullest_vendor()?;
         let lost = self.cluster.agent_named(&vendor.name)?;
-        self.cluster.agents[lost].kill()?;
         let (sent_before, used_before) = (self.sent_bytes(lost)?, self.used_bytes()?);
+        self.cluster.agents[lost].kill()?;
         let started = Instant::now();
         self.admin.run(&["vendor", "remove", &vendor.name, "--force"])?;
         self.runtime.block_on(settle::until(TIMEOUT, async || {
@@ -179,6 +181,7 @@ impl<'a> Subject<'a> {
     /// Returns the bytes that all vendors except `lost` have sent over the network.
     fn sent_bytes(&self, lost: usize) -> anyhow::Result<u64> {
         const METRIC: &str = "ullage_agent_month_traffic_bytes";
+        std::thread::sleep(TRAFFIC_METRIC_DELAY);
         let mut total = 0.0;
         for (_, agent) in self
             .cluster
