@@ -180,12 +180,11 @@ impl LocalReplica {
         }));
     }
 
-    /// Follows a running replica, which may join, be restored or get a new leader.
+    /// Follows a running replica, which may join, be restored or get a new leader. One that is being recovered alone has no
+    /// selection until it has a history, so that its disks wait for that.
     pub(crate) fn follow(&self, node: u64, address: &str, history: Option<&History>) {
         if let Some(history) = history {
             self.select(history, self.has_awaited_disks());
-        } else if self.selection.borrow().is_none() {
-            self.select_none(None, Vec::new());
         }
         self.claim(node, address, history);
     }

@@ -107,6 +107,34 @@ async fn adopted_disk_of_a_trial_changes_nothing_and_the_advised_command_undoes_
     check_after_restore(&store, &mut ledger).await
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn recovery_from_one_node_does_not_adopt_the_disk_of_a_trial() -> anyhow::Result<()> {
+    let (mut store, mut ledger) = start(3, 1).await?;
+    let backup = back_up_and_write(&store, &mut ledger, &[store.path(0, 0)]).await?;
+    (0..3).try_for_each(|machine| store.kill(machine))?;
+    let trial = plan_trial(&mut store, &backup, &[Medium::Directory])?;
+    run_trial(&mut store, trial).await?;
+    let stray = store.path(trial, 0);
+    let device = stray.join("ullage-disk/device");
+    let before = files(&device);
+    add_disk_flags(&mut store, 0, &[stray]);
+
+    recover_alone(&mut store)?;
+    for machine in 1..3 {
+        fs::remove_dir_all(store.machine(machine).data.join("metad"))?;
+    }
+    (0..3).try_for_each(|machine| store.machine(machine).spawn())?;
+    check_after_restore(&store, &mut ledger).await?;
+    settle::until(settle::deadline(), async || {
+        let findings = format!("{:?}", store.admin(0).findings()?);
+        ensure!(findings.contains("is left untouched"), "{findings}");
+        Ok(())
+    })
+    .await?;
+    assert_eq!(files(&device), before);
+    Ok(())
+}
+
 /// Takes an external backup and returns its path. The later writes reach the stamps of the `disks`, and the backup on the vendors.
 async fn back_up_and_write(
     store: &DiskStore,
