@@ -10,8 +10,6 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::watch;
-use ullage_model::cluster_time::WallTime;
-use ullage_model::fat::epoch;
 use ullage_model::fat::lineage::HistoryPosition;
 use ullage_model::ids::{ClusterId, VendorId};
 
@@ -61,11 +59,8 @@ impl Selection {
         let is_foreign = self
             .incarnation
             .is_some_and(|own| History::unread(own).relation(&stamp) == Relation::Foreign);
-        // One of the store's own disks may have followed an abandoned restore, and its chunks are still needed.
-        let has_joined_there = disk
-            .vendor
-            .is_some_and(|vendor| epoch::is_allocated_since(vendor.0, WallTime(incarnation.founded)));
-        is_foreign || (has_joined_there && self.unrelated.contains(&incarnation.founded))
+        let is_trial = |vendor| incarnation.is_trial_with(vendor, &self.unrelated);
+        is_foreign || disk.vendor.is_some_and(is_trial)
     }
 }
 

@@ -17,6 +17,7 @@ pub(crate) use rule::{
 };
 pub(crate) use stamp::{History, Incarnation, Relation, Stamp, leadership_id};
 
+use std::ops::Range;
 use std::time::Duration;
 use ullage_model::fat::{lineage, query, restore};
 use ullage_model::store::{Read, StoreError};
@@ -52,25 +53,30 @@ impl History {
         let Some(row) = query::cluster(rows)? else {
             return Ok(None);
         };
-        // An external backup does not show whether the store was restored after it was taken.
-        let unrelated = restore::last(rows)?.and_then(|restored| {
-            let predecessor = match restored.origin.is_recovery {
-                true => restored.origin.founded,
-                false => restored.origin.newest_seen?.0,
-            };
-            Some(predecessor.plus(1).0..restored.founded)
-        });
         Ok(Some(Self {
             incarnation: Incarnation {
                 cluster: row.cluster,
                 founded: query::incarnation(rows)?.founded,
             },
-            unrelated: unrelated.unwrap_or_default(),
+            unrelated: unrelated_incarnations(rows)?,
             lineage: lineage::get(rows)?,
             last_index: Some(last_index),
             is_sole_voter,
         }))
     }
+}
+
+/// Returns [`History::unrelated`] for a state.
+pub(crate) fn unrelated_incarnations(rows: &dyn Read) -> Result<Range<u64>, StoreError> {
+    // An external backup does not show whether the store was restored after it was taken.
+    let unrelated = restore::last(rows)?.and_then(|restored| {
+        let predecessor = match restored.origin.is_recovery {
+            true => restored.origin.founded,
+            false => restored.origin.newest_seen?.0,
+        };
+        Some(predecessor.plus(1).0..restored.founded)
+    });
+    Ok(unrelated.unwrap_or_default())
 }
 
 impl From<&SignedPosition> for Stamp {

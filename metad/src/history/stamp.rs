@@ -2,8 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
+use ullage_model::cluster_time::WallTime;
+use ullage_model::fat::epoch;
 use ullage_model::fat::lineage::{HistoryPosition, LineageRow};
-use ullage_model::ids::ClusterId;
+use ullage_model::ids::{ClusterId, VendorId};
 
 /// The top bits of the ID of a leadership that began without other voters. The ID is signed, so stamps need no further field.
 const SOLE_VOTER_PREFIX: u64 = 0x50_1e_00;
@@ -15,6 +17,14 @@ pub(crate) struct Incarnation {
     pub(crate) cluster: ClusterId,
     /// A fencing number, which is 0 until the first restore. A higher one does not prove that its history is the current one.
     pub(crate) founded: u64,
+}
+
+impl Incarnation {
+    /// Whether it is one of the [`History::unrelated`] incarnations, and `vendor` has joined it. One of the store's own disks may
+    /// have followed an abandoned restore, and is still needed.
+    pub(crate) fn is_trial_with(self, vendor: VendorId, unrelated: &Range<u64>) -> bool {
+        unrelated.contains(&self.founded) && epoch::is_allocated_since(vendor.0, WallTime(self.founded))
+    }
 }
 
 /// The newest committed position that a disk, vendor or peer has seen. Mirrors store it, so its layout is fixed.

@@ -115,9 +115,8 @@ async fn recovery_from_one_node_does_not_adopt_the_disk_of_a_trial() -> anyhow::
     let trial = plan_trial(&mut store, &backup, &[Medium::Directory])?;
     run_trial(&mut store, trial).await?;
     let stray = store.path(trial, 0);
-    let device = stray.join("ullage-disk/device");
-    let before = files(&device);
-    add_disk_flags(&mut store, 0, &[stray]);
+    let before = files(&stray);
+    add_disk_flags(&mut store, 0, std::slice::from_ref(&stray));
 
     recover_alone(&mut store)?;
     for machine in 1..3 {
@@ -131,7 +130,7 @@ async fn recovery_from_one_node_does_not_adopt_the_disk_of_a_trial() -> anyhow::
         Ok(())
     })
     .await?;
-    assert_eq!(files(&device), before);
+    assert_eq!(files(&stray), before);
     Ok(())
 }
 

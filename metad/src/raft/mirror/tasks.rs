@@ -9,7 +9,7 @@ use super::state::State;
 use super::view::{DiskView, Origin};
 use super::writer::{Fault, Writer};
 use crate::error::Error;
-use crate::history::{History, Stamp};
+use crate::history::{History, Stamp, unrelated_incarnations};
 use crate::raft::applied_position;
 use crate::raft::core::{Core, stopped};
 use crate::raft::types::StoredMembership;
@@ -108,6 +108,8 @@ impl Tasks {
         }
         let identity = self.core.me.identity();
         let stamp = confirmed_stamp(&rows.snapshot())?;
+        let unrelated = unrelated_incarnations(&**rows)?;
+        let is_trial = |it: &DiskView| it.view.origin.incarnation().is_trial_with(it.vendor, &unrelated);
         self.mirrors.update(|state| {
             if let Some(stamp) = stamp {
                 state.writers.values_mut().for_each(|writer| writer.stamp(stamp));
@@ -127,6 +129,7 @@ impl Tasks {
             for (vendor, known) in &mut state.disks {
                 known.spare_bytes = spare.get(vendor).copied().flatten();
             }
+            state.foreign.retain(|(_, found)| !is_trial(found));
             state.observe(&report, &draining, losses as usize);
             if state.view() == state.views.current {
                 Ok(())
