@@ -5,7 +5,7 @@
 //! One node, the survivor, is never killed, so that its leaks accumulate. It is the leader unless a fault needs another one.
 
 use crate::load::Load;
-use crate::store::{DISKS_PER_NODE, FRIEND, HEAL_TIMEOUT, HOME, NODES, Store, VENDOR_METRICS_PORT};
+use crate::store::{DISK, DISKS_PER_NODE, FRIEND, HEAL_TIMEOUT, HOME, NODES, Store, VENDOR_METRICS_PORT};
 use anyhow::{Context as _, ensure};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
@@ -17,7 +17,6 @@ use std::path::Path;
 use std::time::Duration;
 use ullage_integration::admin_json::Id;
 use ullage_integration::cluster::Direction;
-use ullage_integration::disks::Medium;
 use ullage_integration::faults::{flip_bit, written_blocks};
 use ullage_integration::process::visit_files;
 use ullage_integration::seed::generator;
@@ -198,7 +197,7 @@ impl<'a> Injector<'a> {
             // The rebuild of so little data could otherwise end before the kill.
             store.run("repair limit 1MiB/s").await?;
         }
-        store.machines[node].disks[disk].replace(Medium::MOUNT)?;
+        store.machines[node].disks[disk].replace(DISK)?;
         store.machines[node].flipped_disks.remove(&disk);
         if kind == Kind::KillDuringRebuild {
             settle::until(HEAL_TIMEOUT, async || {

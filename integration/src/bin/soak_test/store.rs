@@ -26,6 +26,8 @@ pub const NODES: usize = 3;
 pub const HOME: usize = NODES;
 /// The index of the friend's machine, which joins after the upgrade.
 pub const FRIEND: usize = HOME + 1;
+/// Inline objects may take a 64th of a disk. On smaller disks, most of the small objects would go to vendors instead.
+pub const DISK: Medium = Medium::Ext4 { mib: 4096 };
 /// The friend holds a whole copy of all data, and of what was deleted since the announced time.
 const FRIEND_DISK: Medium = Medium::Ext4 { mib: 6144 };
 pub const DISKS_PER_NODE: usize = 3;
@@ -126,10 +128,7 @@ pub async fn read_metric(address: SocketAddr, name: &str) -> anyhow::Result<f64>
 
 impl Store {
     pub async fn start(directory: &Path, binary: &Path) -> anyhow::Result<Self> {
-        if let Some(reason) = Placement::Namespaces
-            .unavailable()
-            .or_else(|| Medium::MOUNT.unavailable())
-        {
+        if let Some(reason) = Placement::Namespaces.unavailable().or_else(|| DISK.unavailable()) {
             bail!("cannot run on this machine: {reason}");
         }
         let secret_file = directory.join("node.secret");
@@ -169,7 +168,7 @@ impl Store {
             .await?;
 
         let token = store.admin(0).invite_vendor()?;
-        store.add_vendor("home", binary, &token, Medium::MOUNT).await?;
+        store.add_vendor("home", binary, &token, DISK).await?;
         Ok(store)
     }
 

@@ -4,11 +4,10 @@
 
 use crate::faults::kill_all;
 use crate::load::Load;
-use crate::store::{DISKS_PER_NODE, HEAL_TIMEOUT, HOME, Machine, NODES, Store};
+use crate::store::{DISK, DISKS_PER_NODE, HEAL_TIMEOUT, HOME, Machine, NODES, Store};
 use anyhow::ensure;
 use ullage_admin_api::upgrade::Upgrade;
 use ullage_integration::daemon::binary;
-use ullage_integration::disks::Medium;
 use ullage_integration::settle;
 use ullage_model::codec::FORMAT_LEVEL;
 
@@ -30,7 +29,7 @@ pub async fn run(store: &mut Store, load: &Load) -> anyhow::Result<()> {
 
     for node in 0..NODES {
         restart(store, load, node, "with disks", |machine| {
-            (0..DISKS_PER_NODE).try_for_each(|_| machine.add_disk("--disk", Medium::MOUNT))
+            (0..DISKS_PER_NODE).try_for_each(|_| machine.add_disk("--disk", DISK))
         })
         .await?;
     }
