@@ -261,3 +261,24 @@ async fn friend_that_outlasts_the_timeout_for_vendors_causes_no_alarm_and_no_sec
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn friends_that_are_absent_after_a_restart_are_reported_as_offline() -> anyhow::Result<()> {
+    let Some(mut home) = Home::start("1GiB", &[]).await? else {
+        return Ok(());
+    };
+    home.wait_until_safe().await?;
+    home.limit(super::STANDSTILL)?;
+    for key in ["first", "second", "third"] {
+        home.put(key, MIB).await?;
+    }
+    home.store.kill(0)?;
+    home.friends.iter_mut().try_for_each(|it| it.daemon.kill())?;
+    home.store.start_machine(0).await?;
+    let status = home.wait_for_status(|it| it.obstacle.is_some()).await?;
+    ensure!(
+        status.summary.contains("are offline, in maintenance"),
+        "{status:#?}"
+    );
+    Ok(())
+}

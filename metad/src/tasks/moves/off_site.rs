@@ -263,6 +263,9 @@ fn friends_for(
             .filter_map(|friend| inputs.vendors.get(*friend)),
     );
     let has_copy = |view: &VendorView| chunk.row.copies.iter().any(|copy| copy.vendor == view.row.vendor);
+    let leadership = inputs.context.leadership;
+    // A new leader does not know the release of a friend that has yet to report, although the FAT still lists it as online.
+    let has_reported = |view: &VendorView| leadership.soft.last_contact(view.row.vendor).is_some();
     let conditions: [Condition<'_>; 5] = [
         (
             &|view| placement::check_price_and_region(&rule, &view.row).is_ok() && view.plan.drain.is_none(),
@@ -274,18 +277,11 @@ fn friends_for(
         ),
         (&|view| !has_copy(view), OffSiteObstacle::Replacing),
         (
-            &|view| view.takes_copies(inputs.vendors.now),
+            &|view| view.takes_copies(inputs.vendors.now) && has_reported(view),
             OffSiteObstacle::Offline,
         ),
         (
-            &|view| {
-                inputs
-                    .context
-                    .leadership
-                    .service_levels
-                    .of_vendor(view.row.vendor)
-                    >= Some(OFF_SITE_LEVEL)
-            },
+            &|view| leadership.service_levels.of_vendor(view.row.vendor) >= Some(OFF_SITE_LEVEL),
             OffSiteObstacle::OldRelease,
         ),
     ];
