@@ -13,7 +13,7 @@ use ullage_protocol::chunk::{
 };
 use ullage_protocol::erasure;
 use ullage_protocol::rebuild::{
-    RebuildFailure, RebuildOrder, RebuildResult, RebuildSource, ShardReadRequest, SourceFault,
+    RebuildFailure, RebuildOrder, RebuildResult, RebuildSource, ShardReadRequest, SourceFault, WHOLE_CHUNK,
 };
 
 /// The second data shard is shorter than the others, and ends within a frame.
@@ -141,6 +141,14 @@ impl Stripe {
                 .map(source)
                 .collect(),
         }
+    }
+
+    fn order_that_stalls_all_reads(&self) -> RebuildOrder {
+        *self.peers.stalled.lock() = Some(vendor_of(1));
+        let mut order = self.order(0);
+        order.shape.data_shards = 4;
+        order.sources = vec![order.sources[0].clone(); 4];
+        order
     }
 
     async fn rebuild(&self, order: RebuildOrder) -> RebuildResult {
@@ -330,10 +338,7 @@ async fn rebuilder_that_has_used_up_its_monthly_limit_reads_no_source() {
 #[tokio::test(flavor = "multi_thread")]
 async fn order_is_not_started_while_another_rebuild_uses_all_reads() {
     let stripe = Stripe::store(&[]).await;
-    *stripe.peers.stalled.lock() = Some(vendor_of(1));
-    let mut slow = stripe.order(0);
-    slow.shape.data_shards = 4;
-    slow.sources = vec![slow.sources[0].clone(); 4];
+    let slow = stripe.order_that_stalls_all_reads();
     let RunningAgent { agent, metad, .. } = stripe.rebuilder();
     metad.with(|state| state.rebuild = vec![slow, stripe.order(1)]);
     agent.trigger_heartbeat();
@@ -345,4 +350,32 @@ async fn order_is_not_started_while_another_rebuild_uses_all_reads() {
         metad.with(|state| (state.rebuilding, state.rebuilt.len())),
         (1, 0)
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiting_off_site_copy_is_not_overtaken_by_a_chunk_with_a_lower_id() {
+    let stripe = Stripe::store(&[]).await;
+    let slow = stripe.order_that_stalls_all_reads();
+    // These need all reads too, so they run one at a time. They fail at once, because they have no sources.
+    let off_site = |lease| {
+        let mut order = slow.clone();
+        order.header.chunk = copy(lease, 1).chunk;
+        order.shard = WHOLE_CHUNK;
+        order.sources.clear();
+        order
+    };
+    let (earlier, later) = (off_site(9), off_site(2));
+    let RunningAgent { agent, metad, .. } = stripe.rebuilder();
+    for order in [&slow, &earlier, &later] {
+        metad.with(|state| state.rebuild.push(order.clone()));
+        metad.exchange(agent).await;
+    }
+    assert!(metad.with(|state| state.rebuilt.is_empty()));
+
+    metad
+        .until("all orders have a result", |state| state.rebuilt.len() >= 3)
+        .await;
+    let finished = metad.with(|state| Vec::from_iter(state.rebuilt.iter().map(|result| Some(result.copy))));
+    let position = |order: &RebuildOrder| finished.iter().position(|copy| *copy == order.copy()).unwrap();
+    assert!(position(&earlier) < position(&later), "{finished:?}");
 }

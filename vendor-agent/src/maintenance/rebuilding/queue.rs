@@ -10,7 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::Notify;
 use ullage_model::ids::{CopyId, VendorId};
 use ullage_model::limits::SENDS_PER_REPLY;
-use ullage_protocol::rebuild::{RebuildFailure, RebuildOrder, RebuildProgress, RebuildReport, RebuildResult};
+use ullage_protocol::rebuild::{
+    RebuildFailure, RebuildOrder, RebuildProgress, RebuildReport, RebuildResult, WHOLE_CHUNK,
+};
 
 /// The orders for the missing shards of one chunk, with the ids of their new copies. They share one read.
 pub(super) struct Rebuild {
@@ -66,10 +68,14 @@ impl RebuildQueue {
             forwarded: forwarded.remove(&first_source(&order)).unwrap_or_default(),
             order,
         });
+        // Off-site copies keep their places. On a busy link, lower IDs would overtake one for ever, and its round could not end.
+        let off_site = inner.waiting.iter().filter(|it| it.order.shard == WHOLE_CHUNK);
+        let places: BTreeMap<CopyId, usize> = off_site.map(|it| it.copy).zip(0..).collect();
         inner.waiting = rebuilds.collect();
-        inner
-            .waiting
-            .sort_by_cached_key(|rebuild| start_order(traffic, rebuild.copy.chunk));
+        inner.waiting.sort_by_cached_key(|rebuild| {
+            let place = places.get(&rebuild.copy).copied().unwrap_or(usize::MAX);
+            (place, start_order(traffic, rebuild.copy.chunk))
+        });
         // The agent has restarted since it stored its own shard. The leader plans the others again.
         let orphans = forwarded.into_values().flatten().map(|(copy, _)| RebuildResult {
             copy,
