@@ -303,7 +303,8 @@ async fn renews_a_mirror_on_a_full_disk() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_node_saves_its_clock_without_writing_to_the_mirror() -> anyhow::Result<()> {
-    let (mut store, mut ledger) = start(1).await?;
+    let mut store = DiskStore::plan_in_memory(1, &[Medium::Directory])?.context("no directory")?;
+    let mut ledger = start_with_constant_capacity(&mut store).await?;
     ledger.put(&store.s3(0), INLINE_BYTES).await?;
     let reached = wait_while_mirror_is_unchanged(&store, 15_000).await?;
     store.kill(0)?;
@@ -321,9 +322,8 @@ async fn waits_for_a_mirror_that_spins_up() -> anyhow::Result<()> {
     let Some(mut store) = DiskStore::plan_in_memory(1, &[Medium::Fuse])? else {
         return Ok(());
     };
-    store.start().await?;
+    let mut ledger = start_with_constant_capacity(&mut store).await?;
     let client = store.s3(0);
-    let mut ledger = Ledger::create(&client, 1).await?;
     // A disk counts as asleep only after a minute.
     wait_while_mirror_is_unchanged(&store, 61_000).await?;
     let mirror = only_mirror(&store, 0).await?;
@@ -535,6 +535,14 @@ async fn start(disks: usize) -> anyhow::Result<(DiskStore, Ledger)> {
     .await?;
     let ledger = Ledger::create(&store.s3(0), 1).await?;
     Ok((store, ledger))
+}
+
+/// Without a limit, the only disk's capacity would follow the files of concurrent tests, and each change would be committed.
+async fn start_with_constant_capacity(store: &mut DiskStore) -> anyhow::Result<Ledger> {
+    let disk = format!("{},capacity=256MiB", store.path(0, 0).display());
+    store.set_flag(0, "--disk", disk);
+    store.start().await?;
+    Ledger::create(&store.s3(0), 1).await
 }
 
 /// Waits until the mirror on the first disk has not been written for `duration_ms` of cluster time, and returns that time.
