@@ -134,6 +134,31 @@ async fn recovery_from_one_node_does_not_adopt_the_disk_of_a_trial() -> anyhow::
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn recovered_server_rebuilds_from_its_own_mirror_beside_that_of_a_trial() -> anyhow::Result<()> {
+    let (mut store, mut ledger) = start(1, 2).await?;
+    let disks = [0, 1].map(|disk| store.path(0, disk));
+    let backup = back_up_and_write(&store, &mut ledger, &disks).await?;
+    store.kill(0)?;
+    let trial = plan_trial(&mut store, &backup, &[Medium::Directory])?;
+    run_trial(&mut store, trial).await?;
+    let stray = store.path(trial, 0);
+    let before = files(&stray);
+    add_disk_flags(&mut store, 0, std::slice::from_ref(&stray));
+    recover_alone(&mut store)?;
+    store.machine(0).spawn()?;
+    check_after_restore(&store, &mut ledger).await?;
+    mirror_disk(&store).await?;
+    write_until_stamped(&store, &mut ledger, &disks).await?;
+
+    // The trial's mirror was never revoked, and the list of the server's own disks is lost with the data directory.
+    store.lose_data(0)?;
+    store.machine(0).spawn()?;
+    check_after_restore(&store, &mut ledger).await?;
+    assert_eq!(files(&stray), before);
+    Ok(())
+}
+
 /// Takes an external backup and returns its path. The later writes reach the stamps of the `disks`, and the backup on the vendors.
 async fn back_up_and_write(
     store: &DiskStore,
