@@ -40,6 +40,7 @@ mod monitoring;
 mod network;
 mod node_faults;
 mod nodes;
+mod offloading;
 mod operations;
 mod operators;
 mod partition;

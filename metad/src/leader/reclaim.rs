@@ -54,28 +54,33 @@ pub(crate) fn headroom(space: &SpaceRow) -> u64 {
     (space.capacity / HEADROOM_DIVISOR).min(HEADROOM_BYTES_MAX)
 }
 
-/// Drops the offload request of a vendor that only retained data has filled, because that space counts as free.
+/// Drops the offload request of a vendor that only deleted data has filled. That data is being erased, or counts as free.
 pub(crate) fn drop_needless_offload(rows: &dyn Read, heartbeat: &mut Heartbeat) -> Result<(), StoreError> {
     let is_full = heartbeat
         .offload
         .as_ref()
         .is_some_and(|request| request.reason == VendorPressure::Full);
     let is_below_keep_free = heartbeat.disks.devices.iter().any(|disk| disk.offloading);
-    if is_full && !is_below_keep_free && is_filled_by_retained(&query::spaces(rows, heartbeat.vendor)?) {
+    if is_full && !is_below_keep_free && is_filled_by_deleted(&query::spaces(rows, heartbeat.vendor)?) {
         heartbeat.offload = None;
     }
     Ok(())
 }
 
-fn is_filled_by_retained(spaces: &[(String, SpaceRow)]) -> bool {
-    let is_full =
-        |space: &SpaceRow| u128::from(space.used) * 100 > u128::from(space.capacity) * HIGH_WATER_PERCENT;
-    spaces.iter().any(|(_, space)| space.retained > 0) && !spaces.iter().any(|(_, space)| is_full(space))
+fn is_filled_by_deleted(spaces: &[(String, SpaceRow)]) -> bool {
+    let exceeds_mark = |bytes: u64, space: &SpaceRow| {
+        u128::from(bytes) * 100 > u128::from(space.capacity) * HIGH_WATER_PERCENT
+    };
+    // Offloading itself causes deletions, so those count only if they have filled the vendor.
+    let has_deleted =
+        |space: &SpaceRow| space.retained > 0 || exceeds_mark(space.used + space.deleting, space);
+    spaces.iter().any(|(_, space)| has_deleted(space))
+        && !spaces.iter().any(|(_, space)| exceeds_mark(space.used, space))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{SpaceRow, headroom, is_filled_by_retained};
+    use super::{SpaceRow, headroom, is_filled_by_deleted};
 
     #[test]
     fn large_delete_on_a_nearly_full_disk_causes_neither_reclaiming_nor_offloading() {
@@ -87,8 +92,14 @@ mod tests {
         };
         assert!(disk(4, 15).writable() > headroom(&disk(4, 15)));
         assert!(disk(5, 15).writable() < headroom(&disk(5, 15)));
-        let is_ignored = |space| is_filled_by_retained(&[("hdd".to_owned(), space)]);
+        let is_ignored = |space| is_filled_by_deleted(&[("hdd".to_owned(), space)]);
         assert!(is_ignored(disk(4, 15)));
+        let erasing = |used, deleting| SpaceRow {
+            deleting,
+            ..disk(used, 0)
+        };
+        assert!(is_ignored(erasing(4, 15 << 40)));
+        assert!(!is_ignored(erasing(10, 1 << 20)));
         assert!(!is_ignored(disk(19, 1)));
         assert!(!is_ignored(disk(10, 0)), "the owner may have set a lower mark");
     }

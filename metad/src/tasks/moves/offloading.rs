@@ -15,6 +15,8 @@ use ullage_protocol::repair::VendorPressure;
 
 /// The maximum fill, in percent, of a vendor that receives copies from a full vendor.
 const TARGET_FILL_PERCENT_MAX: u64 = 80;
+/// A vendor that is this full may also offload to one that has a full device itself. The gap keeps copies from moving back.
+const NEARLY_FULL_PERCENT: u64 = 85;
 /// Offloading starts only while fewer moves than this are in flight. The limit is low so that repair has
 /// priority.
 const OFFLOAD_IN_FLIGHT_MAX: usize = 4;
@@ -74,9 +76,11 @@ impl MovePlanner {
                 let Some((sources, targets)) = moves::plan_offload(rows, vendors, &chunk, vendor)? else {
                     continue;
                 };
+                let fill = vendors.get(vendor).map(|view| fill_percent(view.fill()));
+                let is_nearly_full = full.contains(&vendor) && fill >= Some(NEARLY_FULL_PERCENT);
                 let is_better = |to: &VendorId| {
-                    let has_space = !under_pressure.contains(to)
-                        && (!full.contains(&vendor) || has_spare_capacity(vendors, *to));
+                    let accepts = !under_pressure.contains(to) || is_nearly_full && full.contains(to);
+                    let has_space = accepts && (!full.contains(&vendor) || has_spare_capacity(vendors, *to));
                     !neighbours.contains(to) && (urgent || has_space)
                 };
                 let route = MoveRoute {

@@ -68,7 +68,7 @@ impl RebuildQueue {
             forwarded: forwarded.remove(&first_source(&order)).unwrap_or_default(),
             order,
         });
-        // Off-site copies keep their places. On a busy link, lower IDs would overtake one for ever, and its round could not end.
+        // Off-site orders start in the order of arrival. Lower chunk IDs could otherwise starve one on a busy link.
         let off_site = inner.waiting.iter().filter(|it| it.order.shard == WHOLE_CHUNK);
         let places: BTreeMap<CopyId, usize> = off_site.map(|it| it.copy).zip(0..).collect();
         inner.waiting = rebuilds.collect();
