@@ -6,7 +6,7 @@ use ullage_integration::content::Content;
 use ullage_integration::disks::{DiskStore, Medium};
 use ullage_integration::http1::Body;
 use ullage_integration::retry::Fault;
-use ullage_integration::s3::{Request, S3};
+use ullage_integration::s3::S3;
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::{seed, settle};
 use ullage_model::limits::{CHUNK_BYTES_DEFAULT, FRAME_BYTES};
@@ -100,18 +100,16 @@ async fn write_and_overwrite(s3: &S3, admin: &Admin, announced: u64) -> anyhow::
         announced >= ANNOUNCED_BYTES_MIN,
         "only {announced} bytes are announced"
     );
-    // A full store responds with 503 while it erases the overwritten data. This does not retry a 507.
+    // A full store responds with 503 while it erases the overwritten data. A 507 is not retried.
     let s3 = s3.retrying(Fault::FullDisk);
     s3.create_bucket(BUCKET).await?;
     let keys = Vec::from_iter((0..announced / MIB).map(|number| number.to_string()));
     let rounds = seed::ci_or_all(3, 8);
     for round in 0..rounds {
         for key in &keys {
-            let content = Content::new(round, key, MIB);
-            let written = match round {
-                0 => s3.put(BUCKET, key, Body::Content(content)).await.map(drop),
-                _ => overwrite(&s3, admin, key, content).await,
-            };
+            let written = s3
+                .put(BUCKET, key, Body::Content(Content::new(round, key, MIB)))
+                .await;
             written.with_context(|| format!("write {key} in round {round}: {:?}", admin.vendors()))?;
         }
         let status = admin.status()?;
@@ -127,31 +125,4 @@ async fn write_and_overwrite(s3: &S3, admin: &Admin, announced: u64) -> anyhow::
     let status = admin.status()?;
     ensure!(status.healthy, "{:?}", status.findings);
     Ok(())
-}
-
-/// If a chunk needs only some of the vendors, overwrites can happen to leave all spare space on one of them. That is the only valid cause
-/// of a 507, and the store must end it by moving copies.
-async fn overwrite(s3: &S3, admin: &Admin, key: &str, content: Content) -> anyhow::Result<()> {
-    let put = async || {
-        s3.send(&Request::object("PUT", BUCKET, key), Body::Content(content))
-            .await
-    };
-    let response = put().await?;
-    if response.status() != 507 {
-        return response.expect(200).map(drop);
-    }
-    let used = Vec::from_iter(admin.vendors()?.iter().map(|vendor| vendor.room.used));
-    println!("the store is full while its vendors use {used:?} bytes");
-    let spread = used
-        .iter()
-        .max()
-        .zip(used.iter().min())
-        .map(|(most, least)| most - least);
-    ensure!(spread > Some(CHUNK_BYTES_DEFAULT), "{}", response.text());
-    settle::until(settle::deadline(), async || {
-        put().await?.expect(200)?;
-        ensure!(admin.status()?.finding("class_unwritable").is_none());
-        Ok(())
-    })
-    .await
 }
