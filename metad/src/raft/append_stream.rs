@@ -283,20 +283,7 @@ where
 
 /// Converts the error of a call that has no application errors to the general error type.
 pub(super) fn widened(error: CallError<std::convert::Infallible>) -> CallError<PeerError> {
-    match error {
-        CallError::NotSent { address, reason } => CallError::NotSent { address, reason },
-        CallError::Unknown { address, reason } => CallError::Unknown { address, reason },
-        CallError::Status {
-            address,
-            status,
-            text,
-        } => CallError::Status {
-            address,
-            status,
-            text,
-        },
-        CallError::Application(never) => match never {},
-    }
+    error.and_then(|never| match never {})
 }
 
 #[cfg(test)]

@@ -233,15 +233,13 @@ pub fn check_zones<'a>(
     class: &ClassRow,
     vendors: impl Iterator<Item = &'a VendorRow> + Clone,
 ) -> Result<(), Rejection> {
-    let (zones, min_zones) = (zones(vendors.clone()), required_zones_for(class, vendors.count()));
-    if zones < min_zones {
-        return Err(violation(
-            class,
-            Violation::TooFewZones {
-                zones,
-                required: min_zones,
-            },
-        ));
+    require_zones(class, zones(vendors.clone()), vendors.count())
+}
+
+fn require_zones(class: &ClassRow, zones: usize, copies: usize) -> Result<(), Rejection> {
+    let required = required_zones_for(class, copies);
+    if zones < required {
+        return Err(violation(class, Violation::TooFewZones { zones, required }));
     }
     Ok(())
 }
@@ -253,20 +251,7 @@ pub fn check_spread(class: &ClassRow, write_quorum: u32, vendors: &[VendorRow]) 
         let (vendors, copies) = (vendors.len(), write_quorum);
         return Err(violation(class, Violation::TooFewVendors { vendors, copies }));
     }
-    let (zones, min_zones) = (
-        zones(vendors.iter()),
-        required_zones_for(class, write_quorum as usize),
-    );
-    if zones < min_zones {
-        return Err(violation(
-            class,
-            Violation::TooFewZones {
-                zones,
-                required: min_zones,
-            },
-        ));
-    }
-    Ok(())
+    require_zones(class, zones(vendors.iter()), write_quorum as usize)
 }
 
 /// Rejects a lease on `sites` if the limit per owner or probation prevents them from holding `write_quorum`
