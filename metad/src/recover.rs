@@ -80,7 +80,9 @@ struct Mirrored {
 
 impl Mirrored {
     fn load(data: &Path, surroundings: &Surroundings) -> Result<Option<Self>, Error> {
-        let found = DiskSurvey::read(data, surroundings, None).into_most_supported();
+        let survey = DiskSurvey::read(data, surroundings, None);
+        survey.check_for_trial()?;
+        let found = survey.into_most_supported();
         // A trial restore on another machine may have left its mirror on these disks.
         let found = found.filter(|found| !found.is_moved || DataDirectory::identity_of(data).is_none());
         let Some(directory) = found.map(|found| found.salvage()).transpose()?.flatten() else {

@@ -229,7 +229,9 @@ impl<'a> Rule<'a> {
         let is_empty = matches!(evidence.replica, Replica::Empty);
         let restores_older = is_empty && evidence.restore == Some(Restore::Older);
         if let Some(index) = evidence.mirrors.iter().position(|mirror| self.is_usable(mirror)) {
-            return if self.must_wait(&evidence.mirrors[index].history, false, evidence.waited) {
+            // A restored store may be a trial, and the absent disks may be the original's.
+            let history = &evidence.mirrors[index].history;
+            return if self.must_wait(history, history.incarnation.founded > 0, evidence.waited) {
                 Verdict::Wait
             } else if restores_older && self.has(Clause::OlderBackupSparesMirror) {
                 Verdict::Stop(Obstacle::NewerMirror(index))

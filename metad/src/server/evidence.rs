@@ -129,6 +129,11 @@ impl<'a> Collector<'a> {
             .survey(stored.map(|stored| stored.history.incarnation))
             .await?;
         let (absent_paths, presumed) = (survey.absent_paths(), survey.most_supported_incarnation());
+        // Late disks may still change the majority.
+        let has_all_disks = absent_paths.is_empty() || waited == Waited::Timeout;
+        if stored.is_none() && self.uses_mirrors && !self.has_peers() && has_all_disks {
+            survey.check_for_trial()?;
+        }
         let mut mirrors = survey.mirrors;
         let restore = setting.request(self.restore, state, presumed).await;
         // A mirror under another machine's name has come with a disk of a peer or a trial. Only a single server without metadata, or
@@ -186,7 +191,7 @@ impl<'a> Collector<'a> {
                 mirrors: mirrors.iter().map(describe).collect(),
                 has_originals_disks: self.uses_mirrors
                     && origin.is_some_and(|origin| {
-                        survey.has_first_earlier_disk || survey.unlisted_mirrors.contains(&origin)
+                        !survey.older_disks.is_empty() || survey.unlisted_mirrors.contains(&origin)
                     }),
                 witnesses,
                 has_other_leader,

@@ -48,14 +48,27 @@ pub(crate) const FIRST_SECOND: u64 = 1_577_836_800;
 /// Returns the first id counter of an incarnation that starts at `now`. Two incarnations restored from the
 /// same backup therefore share no ids, even though their epochs may be equal for a while.
 fn first_counter(now: WallTime) -> u64 {
-    let seconds = (now.0 / 1000).saturating_sub(FIRST_SECOND);
-    seconds.min(u64::from(u32::MAX)) << IDS_PER_SECOND_BITS
+    era_of(now) << IDS_PER_SECOND_BITS
+}
+
+/// Returns the second in which an incarnation was founded, counted from 2020. It is 0 for the first one of a store.
+#[must_use]
+pub fn era_of(founded: WallTime) -> u64 {
+    (founded.0 / 1000)
+        .saturating_sub(FIRST_SECOND)
+        .min(u32::MAX.into())
+}
+
+/// Returns the era of the incarnation that allocated `id`. It is later once that has allocated 65,536 ids of the same kind.
+#[must_use]
+pub fn era_of_id(id: u64) -> u64 {
+    (id % (1 << COUNTER_BITS)) >> IDS_PER_SECOND_BITS
 }
 
 /// Whether `id` was allocated by the incarnation that was founded at `founded`, or by a later one.
 #[must_use]
 pub fn is_allocated_since(id: u64, founded: WallTime) -> bool {
-    id % (1 << COUNTER_BITS) >= first_counter(founded)
+    era_of_id(id) >= era_of(founded)
 }
 
 /// Starts a new epoch for the table `rows`, which is at log `index`. The new incarnation is dated `now`, or

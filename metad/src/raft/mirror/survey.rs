@@ -6,6 +6,7 @@ use super::format;
 use super::rebuild::FoundMirrors;
 use super::view::{DiskView, LocalViews, SCAN_TIMEOUT, View};
 use crate::config::Surroundings;
+use crate::error::Error;
 use crate::history::{DiskHistory, Incarnation, Report, Source, Stamp, Witness};
 use crate::store::{DataDirectory, Identity, NO_CLUSTER};
 use std::borrow::Borrow;
@@ -17,7 +18,7 @@ use tokio::time::Instant;
 use ullage_files::vfs::{Open, Vfs};
 use ullage_files::whole_file;
 use ullage_model::cluster_time::WallTime;
-use ullage_model::fat::epoch::is_allocated_since;
+use ullage_model::fat::epoch::{era_of, era_of_id, is_allocated_since};
 use ullage_protocol::machine::{MachineReport, PathReport, PathState};
 use ullage_protocol::stamp_file::{self, Slot};
 
@@ -31,8 +32,9 @@ pub(crate) struct DiskSurvey {
     pub(crate) awaits_mirror: bool,
     /// The incarnations that have a current mirror on disks that the node does not list.
     pub(crate) unlisted_mirrors: Vec<Incarnation>,
-    /// An unlisted disk is from an earlier incarnation, and all listed ones have joined the replica's, as in a trial restore.
-    pub(crate) has_first_earlier_disk: bool,
+    /// The paths of unlisted disks that are older than a restore after which all of the node's own disks have joined, as in a trial.
+    /// If the node has lost its list, the disks of the most supported incarnation count as its own.
+    pub(crate) older_disks: Vec<String>,
 }
 
 /// What one disk records.
@@ -93,23 +95,16 @@ impl DiskSurvey {
         let has_list = own.is_some() || report.disks.iter().any(|path| path.vendor.is_some());
         let mut survey = Self::default();
         let mut views = Vec::new();
-        let listed = Vec::from_iter(report.disks.iter().filter_map(|path| path.vendor));
-        let has_only_new_disks = |own: &Incarnation| {
-            !listed.is_empty()
-                && listed
-                    .iter()
-                    .all(|vendor| is_allocated_since(vendor.0, WallTime(own.founded)))
-        };
-        let isolated = own.filter(has_only_new_disks);
+        let mut unlisted_stamps = Vec::new();
         for (path, records) in found {
             let stamp = records.as_ref().and_then(|records| records.stamp);
             if stamp.is_some_and(|stamp| !stores.contains(&stamp.incarnation.cluster)) {
                 continue;
             }
-            survey.has_first_earlier_disk |= path.vendor.is_none()
-                && stamp
-                    .zip(isolated)
-                    .is_some_and(|(stamp, own)| stamp.incarnation.founded < own.founded);
+            if let Some(stamp) = stamp.filter(|_| path.vendor.is_none()) {
+                let vendor = records.as_ref().and_then(|it| Some(it.view.as_ref()?.vendor));
+                unlisted_stamps.push((&path.path, stamp.incarnation.founded, vendor));
+            }
             let is_absent = records.is_none() || (stamp.is_none() && path.state == PathState::Failed);
             let is_listed = stamp
                 .is_some_and(|stamp| !has_list || path.vendor.is_some() || Some(stamp.incarnation) == own);
@@ -129,6 +124,21 @@ impl DiskSurvey {
             };
             survey.witnesses.push((path.path.clone(), witness));
             views.extend(records.and_then(|records| Some((Disk::new(vfs, &path.path), records.view?))));
+        }
+        if let Some(Incarnation { founded, .. }) = own.or(survey.most_supported_incarnation()) {
+            let listed = report.disks.iter().filter_map(|path| path.vendor);
+            let presumed = unlisted_stamps
+                .iter()
+                .filter(|(_, of, _)| !has_list && *of == founded);
+            let vendors = listed.chain(presumed.filter_map(|(.., vendor)| *vendor));
+            let oldest = vendors.map(|vendor| era_of_id(vendor.0)).min().unwrap_or(0);
+            // A recovery gives a disk a later stamp, but not a later vendor ID.
+            for (path, of, vendor) in unlisted_stamps {
+                let era = vendor.map_or(era_of(WallTime(of)), |vendor| era_of_id(vendor.0));
+                if of != founded && era < oldest {
+                    survey.older_disks.push(path.clone());
+                }
+            }
         }
         let is_unlisted = |(disk, _): &&(Disk, DiskView)| {
             report
@@ -162,6 +172,19 @@ impl DiskSurvey {
             });
         }
         survey
+    }
+
+    /// Fails if there are [`Self::older_disks`]. Only the operator knows whether the restore was a trial.
+    pub(crate) fn check_for_trial(&self) -> Result<(), Error> {
+        if self.older_disks.is_empty() {
+            return Ok(());
+        }
+        let reason = format!(
+            "some disks come from a restore that has never used these older disks: {}. Using both could undo writes. If that restore \
+             was a trial, start with only the older disks. If it was real, start once without them",
+            self.older_disks.join(", ")
+        );
+        Err(Error::Setting { key: "disk", reason })
     }
 
     pub(crate) fn absent_paths(&self) -> Vec<String> {
