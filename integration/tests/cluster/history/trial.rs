@@ -225,13 +225,15 @@ async fn store_that_was_restored_on_new_disks_rebuilds_and_then_takes_the_older_
     let flag = format!("--disk={}", older[0].display());
     ensure_rejected(
         store.machine(TRIAL).command()?.arg(flag),
-        "start once without them",
+        "repeat this command without them",
     )?;
 
     store.start_machine(TRIAL).await?;
     store.stop(TRIAL).await?;
     add_disk_flags(&mut store, TRIAL, &older);
     store.set_flag(TRIAL, "--metadata-mirror", false);
+    run_trial(&mut store, TRIAL).await?;
+    store.remove_flag(TRIAL, "--metadata-mirror");
     run_trial(&mut store, TRIAL).await
 }
 

@@ -132,10 +132,12 @@ impl DiskSurvey {
                 .filter(|(_, of, _)| !has_list && *of == founded);
             let vendors = listed.chain(presumed.filter_map(|(.., vendor)| *vendor));
             let oldest = vendors.map(|vendor| era_of_id(vendor.0)).min().unwrap_or(0);
+            // A listed disk from before the last restore or recovery shows that the operator has continued the store.
+            let may_be_trial = !has_list || oldest >= era_of(WallTime(founded));
             // A recovery gives a disk a later stamp, but not a later vendor ID.
             for (path, of, vendor) in unlisted_stamps {
                 let era = vendor.map_or(era_of(WallTime(of)), |vendor| era_of_id(vendor.0));
-                if of != founded && era < oldest {
+                if may_be_trial && of != founded && era < oldest {
                     survey.older_disks.push(path.clone());
                 }
             }
@@ -180,8 +182,8 @@ impl DiskSurvey {
             return Ok(());
         }
         let reason = format!(
-            "some disks come from a restore that has never used these older disks: {}. Using both could undo writes. If that restore \
-             was a trial, start with only the older disks. If it was real, start once without them",
+            "some disks were added after a restore, unlike these older disks: {}. Using both could undo writes. If that restore was a \
+             trial, use only the older disks, with their own or an empty --data. If it was real, repeat this command without them",
             self.older_disks.join(", ")
         );
         Err(Error::Setting { key: "disk", reason })
