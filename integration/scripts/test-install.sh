@@ -18,5 +18,9 @@ done
 if [ -e .cargo/config.toml ]; then
     options+=(--config "$PWD/.cargo/config.toml")
 fi
-"${command[@]/REPOSITORY_URL/file://$PWD}" "${options[@]}"
+# In a shared target directory, Cargo would install what it has built from an earlier commit. A wrapper at a new path makes it compile
+# Ullage's own crates again.
+ln -s "$(command -v env)" "$root/env"
+RUSTC_WORKSPACE_WRAPPER=$root/env "${command[@]/REPOSITORY_URL/file://$PWD}" "${options[@]}" --color never 2>&1 | tee "$root/log"
+grep --quiet 'Compiling ullage-model ' "$root/log" || { echo 'cargo install has reused an earlier build.' >&2; exit 1; }
 integration/scripts/smoke-test.sh "$root/bin/ullage" standalone --data "$root/data"
