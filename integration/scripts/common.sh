@@ -46,6 +46,22 @@ need() {
     fi
 }
 
+# need_node PURPOSE: fails with installation advice unless npm and Node.js 26 or newer are on the PATH. It does not install them,
+# because Debian's Node.js is too old. The version matches `engines` in each package.json.
+need_node() {
+    local required=26 version
+    version=$(node --version 2>/dev/null) || version=none
+    if ! [[ $version =~ ^v([0-9]+)\. ]] || [ "${BASH_REMATCH[1]}" -lt "$required" ]; then
+        echo "$1 needs Node.js $required or newer; found $version." >&2
+    elif ! command -v npm >/dev/null 2>&1; then
+        echo "$1 needs npm, which is not on the PATH." >&2
+    else
+        return 0
+    fi
+    echo "Please install Node.js $required with npm from https://nodejs.org/en/download, and put it first on the PATH." >&2
+    return 1
+}
+
 # Installs conda-forge packages into PREFIX, with their programs in PREFIX/bin: conda_install PREFIX NAME=VERSION...
 # Does nothing if PREFIX already has exactly these packages. Fails with a message if micromamba is missing.
 conda_install() (

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the tools that build and check the console: Node.js and the packages in console/package-lock.json.
+# Checks for Node.js, and installs the packages in console/package-lock.json, which build and check the console.
 # With --browser, it also installs Chromium and curl for the tests. Building the binary needs none of these.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -7,12 +7,7 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 . "$here/common.sh"
 cd "$here/../../console"
 
-# Debian's npm package depends on Node.js.
-need "The console" npm
-if ! printf '%s\n' v18.19.0 "$(node --version)" | sort --version-sort --check=quiet; then
-    echo "The console needs Node.js 18.19 or newer; found $(node --version)." >&2
-    exit 1
-fi
+need_node "The console"
 if [ "${1:-}" = --browser ]; then
     need "Testing the console" curl
     [ -n "${ULLAGE_CHROMIUM:-}" ] || need "Testing the console" chromium

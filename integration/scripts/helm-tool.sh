@@ -39,7 +39,8 @@ if ! [ -x "$program" ]; then
         echo "Helm $major can be downloaded only for x86-64. Please put it on the PATH, as helm or helm$major" >&2
         exit 1
     fi
-    need "Downloading Helm" npm openssl python3 >&2
+    need_node "Downloading Helm"
+    need "Downloading Helm" openssl python3 >&2
     echo "downloading Helm $major" >&2
     work=$(mktemp -d)
     trap 'rm -rf "$work"' EXIT

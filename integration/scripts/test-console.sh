@@ -5,7 +5,8 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 # shellcheck source=common.sh
 . integration/scripts/common.sh
 
-if [ "${CI:-}" != true ] && ! can_apt && ! need "Testing the console" npm curl "${ULLAGE_CHROMIUM:-chromium}"; then
+if [ "${CI:-}" != true ] && ! can_apt \
+    && ! { need_node "Testing the console" && need "Testing the console" curl "${ULLAGE_CHROMIUM:-chromium}"; }; then
     echo "SKIPPED the console's tests: the packages above are not installed"
     exit 0
 fi

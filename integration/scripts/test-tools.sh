@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the clients and tools that the tests run into the given directory:
 # - from PyPI, a Python environment (requirements.txt);
-# - from npm, the JavaScript clients (package-lock.json);
+# - from npm, the JavaScript clients (package-lock.json), if Node.js 26 or newer is on the PATH;
 # - from Debian, the AWS CLI 2, rclone, restic, s3fs, bindfs, the AWS SDKs for Ruby and Go, Chromium, nats-server, systemd-nspawn,
 #   strace, curl, the ext4, XFS and Btrfs tools, iproute2, nftables, promtool, nginx, Caddy and HAProxy;
 # - from conda-forge, the MinIO client and server, Garage and SeaweedFS.
@@ -46,8 +46,6 @@ has_version aws aws-cli/2. || missing+=(awscli)
 command -v restic >/dev/null 2>&1 || missing+=(restic)
 command -v bindfs >/dev/null 2>&1 || missing+=(bindfs)
 command -v s3fs >/dev/null 2>&1 || missing+=(s3fs)
-command -v node >/dev/null 2>&1 || missing+=(nodejs)
-command -v npm >/dev/null 2>&1 || missing+=(npm)
 command -v rclone >/dev/null 2>&1 || missing+=(rclone)
 ruby_with_sdk >/dev/null || missing+=(ruby-aws-sdk-s3)
 command -v go >/dev/null 2>&1 || missing+=(golang-go)
@@ -106,23 +104,13 @@ if ! [ -d "$tools/venv/bin" ]; then
     exit 0
 fi
 
-# Succeeds if Node.js has at least the given major version.
-has_node_version() {
-    local version
-    version=$(node --version 2>/dev/null) || return 1
-    version=${version#v}
-    version=${version%%.*}
-    [[ $version =~ ^[0-9]+$ ]] && [ "$version" -ge "$1" ]
-}
-
-# install_js PROGRAM SOURCE DIRECTORY NODE_VERSION: installs the packages in SOURCE/package-lock.json. Node.js resolves packages from
-# its working directory, so PROGRAM is a wrapper that runs node in DIRECTORY. NODE_VERSION comes from `engines` in the lock file.
+# install_js PROGRAM SOURCE DIRECTORY: installs the packages in SOURCE/package-lock.json. Node.js resolves packages from
+# its working directory, so PROGRAM is a wrapper that runs node in DIRECTORY.
 install_js() {
-    local program=$tools/venv/bin/$1 source=$2 packages=$tools/$3 node=$4 checksum
-    if ! has_node_version "$node"; then
+    local program=$tools/venv/bin/$1 source=$2 packages=$tools/$3 checksum
+    if ! need_node "$1"; then
         rm -f "$program"
-        echo "SKIPPED: $1 needs Node.js $node or newer; found $(node --version 2>/dev/null || echo none)." \
-            "Its test will be skipped." >&2
+        echo "SKIPPED: $1 was not installed; its test will be skipped." >&2
         return
     fi
     checksum=$(sha256sum <"$source/package-lock.json")
@@ -141,8 +129,8 @@ install_js() {
     printf '#!/bin/sh\ncd "%s" && exec node "$@"\n' "$packages" >"$program"
     chmod +x "$program"
 }
-install_js node-aws-sdk "$here/js" js 20
-install_js node-minio "$clients/minio" minio 18
+install_js node-aws-sdk "$here/js" js
+install_js node-minio "$clients/minio" minio
 
 if conda_install "$tools/conda" minio-client=2025.08.13.08.35.41 minio-server=2025.01.20.14.49.07 garage=2.2.0 seaweedfs=4.18; then
     ln -sf ../../conda/bin/{mc,minio,garage,weed} "$tools/venv/bin/"
