@@ -2,7 +2,7 @@
 
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { bundle, ROOT } from "./bundle";
+import { bundle, ROOT } from "./bundle.ts";
 
 mkdirSync(join(ROOT, "dist"), { recursive: true });
 for (const [name, content] of await bundle({ minify: true })) {

@@ -1,12 +1,11 @@
 // Bundles src/ in memory. The output is reproducible: it depends only on the sources and the lock file.
 
 import { readFile } from "node:fs/promises";
-import { basename, join } from "node:path";
-import { fileURLToPath } from "node:url";
+import { basename, dirname, join } from "node:path";
 import { build } from "esbuild";
 
 /** The console/ directory. */
-export const ROOT = fileURLToPath(new URL("..", import.meta.url));
+export const ROOT = dirname(import.meta.dirname);
 
 /** Returns the content of each file of dist/, keyed by file name. */
 export async function bundle({ minify }: { minify: boolean }): Promise<Map<string, Buffer>> {

@@ -1,7 +1,7 @@
 // A development server that proxies a running store and rebuilds the console from source on each page load.
 
-import { bundle } from "./bundle";
-import { startProxy } from "./proxy";
+import { bundle } from "./bundle.ts";
+import { startProxy } from "./proxy.ts";
 
 const [store, port = "0"] = process.argv.slice(2);
 if (!store?.startsWith("http://")) {

@@ -4,8 +4,11 @@ import { useLayoutEffect, useState } from "preact/hooks";
 
 export class Observable<T> {
   private readonly listeners = new Set<() => void>();
+  private current: T;
 
-  constructor(private current: T) {}
+  constructor(initial: T) {
+    this.current = initial;
+  }
 
   get value(): T {
     return this.current;

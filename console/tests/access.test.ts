@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import type { Locator, Page } from "playwright-core";
-import { templates } from "../src/policy/templates";
+import { templates } from "../src/policy/templates.ts";
 import {
   admin,
   checkAppearance,
@@ -16,8 +16,8 @@ import {
   type Target,
   tryS3,
   visit,
-} from "./harness";
-import { browserState, expectError, fill, follow, press, see, submit } from "./harness/steps";
+} from "./harness/index.ts";
+import { browserState, expectError, fill, follow, press, see, submit } from "./harness/steps.ts";
 
 const store = await startStore();
 after(store.stop);

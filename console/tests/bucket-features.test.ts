@@ -6,10 +6,20 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
 import { after, test } from "node:test";
-import { attempt, complete, configure, createBucket, keysOf, openObject, texts } from "./buckets/steps";
-import { admin, checkAppearance, createUser, eventually, go, s3, startStore, tryS3, visit } from "./harness";
-import { previewAppearance } from "./harness/appearance";
-import { expectError, fill, follow, press, see } from "./harness/steps";
+import { attempt, complete, configure, createBucket, keysOf, openObject, texts } from "./buckets/steps.ts";
+import { previewAppearance } from "./harness/appearance.ts";
+import {
+  admin,
+  checkAppearance,
+  createUser,
+  eventually,
+  go,
+  s3,
+  startStore,
+  tryS3,
+  visit,
+} from "./harness/index.ts";
+import { expectError, fill, follow, press, see } from "./harness/steps.ts";
 
 const store = await startStore();
 after(store.stop);

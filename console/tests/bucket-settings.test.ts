@@ -11,9 +11,9 @@ import {
   keysOf,
   openObject,
   texts,
-} from "./buckets/steps";
-import { admin, checkAppearance, s3, startStore, tryS3, visit } from "./harness";
-import { press, see } from "./harness/steps";
+} from "./buckets/steps.ts";
+import { admin, checkAppearance, s3, startStore, tryS3, visit } from "./harness/index.ts";
+import { press, see } from "./harness/steps.ts";
 
 const store = await startStore();
 after(store.stop);

@@ -6,9 +6,9 @@ import { once } from "node:events";
 import { appendFile } from "node:fs/promises";
 import { Agent, request } from "node:http";
 import { after, type TestContext, test } from "node:test";
-import { choose, configure, createBucket, expectListing, file, MIB, numbered } from "./buckets/steps";
-import { admin, startStore, TIMEOUT_MS, tryS3, visit } from "./harness";
-import { follow, press, see } from "./harness/steps";
+import { choose, configure, createBucket, expectListing, file, MIB, numbered } from "./buckets/steps.ts";
+import { admin, startStore, TIMEOUT_MS, tryS3, visit } from "./harness/index.ts";
+import { follow, press, see } from "./harness/steps.ts";
 
 const IS_FULL_SIZE = process.env.ULLAGE_TEST_ALL === "1";
 const UPLOAD_MIB = Number(process.env.ULLAGE_CONSOLE_UPLOAD_MIB ?? (IS_FULL_SIZE ? 1024 : 128));

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { visitThroughProxy } from "./buckets/fault-proxy";
+import { visitThroughProxy } from "./buckets/fault-proxy.ts";
 import {
   attempt,
   choose,
@@ -15,9 +15,19 @@ import {
   keysOf,
   MIB,
   numbered,
-} from "./buckets/steps";
-import { admin, checkAppearance, createUser, eventually, go, s3, startStore, tryS3, visit } from "./harness";
-import { follow, press, see } from "./harness/steps";
+} from "./buckets/steps.ts";
+import {
+  admin,
+  checkAppearance,
+  createUser,
+  eventually,
+  go,
+  s3,
+  startStore,
+  tryS3,
+  visit,
+} from "./harness/index.ts";
+import { follow, press, see } from "./harness/steps.ts";
 
 const store = await startStore();
 after(store.stop);

@@ -2,16 +2,16 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { FatChunk, Finding, Status, VendorPlanStatus } from "../src/api-types";
-import { runnableCommand } from "../src/cluster/command";
-import { groupEvents, RECENT_S, recentArrows } from "../src/cluster/map/history";
-import { CELLS_MAX, placementOf } from "../src/cluster/map/placement";
-import { commandOf, groupsOf, verdictOf } from "../src/cluster/overview/findings";
-import { timeLeftMs } from "../src/cluster/progress";
-import type { Vendor } from "../src/cluster/types";
-import { conditionOf } from "../src/cluster/vendor";
-import { joinCommand, type NewVendor } from "../src/cluster/vendors/joinCommand";
-import { CHUNKS, COPY, OAK, PLAN_STATUS, STATUS, TRAFFIC } from "./harness/samples";
+import type { FatChunk, Finding, Status, VendorPlanStatus } from "../src/api-types.ts";
+import { runnableCommand } from "../src/cluster/command.ts";
+import { groupEvents, RECENT_S, recentArrows } from "../src/cluster/map/history.ts";
+import { CELLS_MAX, placementOf } from "../src/cluster/map/placement.ts";
+import { commandOf, groupsOf, verdictOf } from "../src/cluster/overview/findings.ts";
+import { timeLeftMs } from "../src/cluster/progress.ts";
+import type { Vendor } from "../src/cluster/types.ts";
+import { conditionOf } from "../src/cluster/vendor.ts";
+import { joinCommand, type NewVendor } from "../src/cluster/vendors/joinCommand.ts";
+import { CHUNKS, COPY, OAK, PLAN_STATUS, STATUS, TRAFFIC } from "./harness/samples.ts";
 
 test("a vendor's condition shows probation, traffic limits and unreachability, the most urgent first", () => {
   const label = (changes: Partial<Vendor>) => conditionOf({ ...OAK, ...changes }).label;

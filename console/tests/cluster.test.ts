@@ -7,12 +7,12 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { after, test } from "node:test";
 import type { Locator, Page } from "playwright-core";
-import { spaceOf } from "../src/api/terms";
-import type { ErrorBody, FatChunk, FatObject, Finding, Vendor } from "../src/api-types";
-import { formatBytes } from "../src/format";
-import { admin, checkAppearance, createUser, eventually, go, s3, visit } from "./harness";
-import { Cluster, startLoad } from "./harness/cluster";
-import { COPY, TRAFFIC } from "./harness/samples";
+import { spaceOf } from "../src/api/terms.ts";
+import type { ErrorBody, FatChunk, FatObject, Finding, Vendor } from "../src/api-types.ts";
+import { formatBytes } from "../src/format.ts";
+import { Cluster, startLoad } from "./harness/cluster.ts";
+import { admin, checkAppearance, createUser, eventually, go, s3, visit } from "./harness/index.ts";
+import { COPY, TRAFFIC } from "./harness/samples.ts";
 
 const MARKUP = `<img src=x onerror="alert(1)">`;
 const ZONE = `</h3><script>alert(2)</script>${"z".repeat(100)}`;

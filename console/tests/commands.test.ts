@@ -9,10 +9,10 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { promisify } from "node:util";
 import type { Page } from "playwright-core";
-import { admin, BINARY, s3, startStore, visit } from "./harness";
-import { previewAppearance } from "./harness/appearance";
-import { Cluster } from "./harness/cluster";
-import { fill, press, submit } from "./harness/steps";
+import { previewAppearance } from "./harness/appearance.ts";
+import { Cluster } from "./harness/cluster.ts";
+import { admin, BINARY, s3, startStore, visit } from "./harness/index.ts";
+import { fill, press, submit } from "./harness/steps.ts";
 
 const home = mkdtempSync(join(tmpdir(), "ullage-console-commands-"));
 after(() => rmSync(home, { recursive: true }));

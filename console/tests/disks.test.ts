@@ -4,11 +4,11 @@ import assert from "node:assert/strict";
 import { renameSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { formatBytes } from "../src/format";
-import { admin, checkAppearance, eventually, go, s3, visit } from "./harness";
-import { previewAppearance } from "./harness/appearance";
-import { Cluster, DISKS } from "./harness/cluster";
-import { press, see } from "./harness/steps";
+import { formatBytes } from "../src/format.ts";
+import { previewAppearance } from "./harness/appearance.ts";
+import { Cluster, DISKS } from "./harness/cluster.ts";
+import { admin, checkAppearance, eventually, go, s3, visit } from "./harness/index.ts";
+import { press, see } from "./harness/steps.ts";
 
 const node = await Cluster.startNode({ name: "oak", zone: "cellar" });
 after(() => node.stop(/disk-d/));

@@ -5,7 +5,7 @@ import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { after, before, test } from "node:test";
 import type { Page } from "playwright-core";
-import { createBucket, download, file, MIB, numbered, openObject } from "./buckets/steps";
+import { createBucket, download, file, MIB, numbered, openObject } from "./buckets/steps.ts";
 import {
   checkAppearance,
   createUser,
@@ -16,8 +16,8 @@ import {
   screenshot,
   startStore,
   visit,
-} from "./harness";
-import { follow, press, see } from "./harness/steps";
+} from "./harness/index.ts";
+import { follow, press, see } from "./harness/steps.ts";
 
 const READ_ZIP = `import json, sys, zipfile
 archive = zipfile.ZipFile(sys.argv[1])

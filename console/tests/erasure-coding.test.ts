@@ -2,10 +2,10 @@
 
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { placementOf } from "../src/cluster/map/placement";
-import { admin, checkAppearance, s3, startStore, visit } from "./harness";
-import { COPY } from "./harness/samples";
-import { fill, press, see, submit } from "./harness/steps";
+import { placementOf } from "../src/cluster/map/placement.ts";
+import { admin, checkAppearance, s3, startStore, visit } from "./harness/index.ts";
+import { COPY } from "./harness/samples.ts";
+import { fill, press, see, submit } from "./harness/steps.ts";
 
 const store = await startStore();
 after(store.stop);

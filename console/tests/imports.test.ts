@@ -3,10 +3,10 @@
 import assert from "node:assert/strict";
 import { createHash, randomBytes } from "node:crypto";
 import { after, test } from "node:test";
-import { attempt, complete, createBucket, keysOf, MIB } from "./buckets/steps";
-import { admin, checkAppearance, s3, startStore, tryS3, visit } from "./harness";
-import { previewAppearance } from "./harness/appearance";
-import { browserState, follow, press, see } from "./harness/steps";
+import { attempt, complete, createBucket, keysOf, MIB } from "./buckets/steps.ts";
+import { previewAppearance } from "./harness/appearance.ts";
+import { admin, checkAppearance, s3, startStore, tryS3, visit } from "./harness/index.ts";
+import { browserState, follow, press, see } from "./harness/steps.ts";
 
 const [store, source] = await Promise.all([startStore(), startStore()]);
 after(() => Promise.all([store.stop(), source.stop()]));

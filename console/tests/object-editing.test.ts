@@ -2,9 +2,9 @@
 
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import type { Query } from "../src/api/http";
-import { NOT_STARTED, type SearchProgress, search } from "../src/buckets/browse/search";
-import { visitThroughProxy } from "./buckets/fault-proxy";
+import type { Query } from "../src/api/http.ts";
+import { NOT_STARTED, type SearchProgress, search } from "../src/buckets/browse/search.ts";
+import { visitThroughProxy } from "./buckets/fault-proxy.ts";
 import {
   attempt,
   complete,
@@ -14,10 +14,10 @@ import {
   numbered,
   openObject,
   texts,
-} from "./buckets/steps";
-import { checkAppearance, createUser, eventually, s3, startStore, tryS3, visit } from "./harness";
-import { previewAppearance } from "./harness/appearance";
-import { expectError, follow, press, see } from "./harness/steps";
+} from "./buckets/steps.ts";
+import { previewAppearance } from "./harness/appearance.ts";
+import { checkAppearance, createUser, eventually, s3, startStore, tryS3, visit } from "./harness/index.ts";
+import { expectError, follow, press, see } from "./harness/steps.ts";
 
 const store = await startStore();
 after(store.stop);

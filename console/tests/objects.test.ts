@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { gzipSync } from "node:zlib";
-import { decode, guessEncoding } from "../src/buckets/object/encoding";
+import { decode, guessEncoding } from "../src/buckets/object/encoding.ts";
 import {
   attempt,
   complete,
@@ -17,9 +17,9 @@ import {
   MIB,
   openObject,
   texts,
-} from "./buckets/steps";
-import { checkAppearance, eventually, s3, screenshot, startStore, tryS3, visit } from "./harness";
-import { follow, press, see } from "./harness/steps";
+} from "./buckets/steps.ts";
+import { checkAppearance, eventually, s3, screenshot, startStore, tryS3, visit } from "./harness/index.ts";
+import { follow, press, see } from "./harness/steps.ts";
 
 const store = await startStore();
 after(store.stop);

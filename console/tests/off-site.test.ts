@@ -1,9 +1,9 @@
 // Tests how the console shows the off-site copy.
 
 import { after, test } from "node:test";
-import { admin, checkAppearance, go, s3, visit } from "./harness";
-import { Cluster } from "./harness/cluster";
-import { see } from "./harness/steps";
+import { Cluster } from "./harness/cluster.ts";
+import { admin, checkAppearance, go, s3, visit } from "./harness/index.ts";
+import { see } from "./harness/steps.ts";
 
 const node = await Cluster.startNode();
 after(() => node.stop());

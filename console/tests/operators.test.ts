@@ -3,9 +3,9 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import type { Page } from "playwright-core";
-import { configure, createBucket } from "./buckets/steps";
-import { admin, createUser, eventually, go, screenshot, startStore, visit } from "./harness";
-import { fill, press, see, submit } from "./harness/steps";
+import { configure, createBucket } from "./buckets/steps.ts";
+import { admin, createUser, eventually, go, screenshot, startStore, visit } from "./harness/index.ts";
+import { fill, press, see, submit } from "./harness/steps.ts";
 
 const store = await startStore();
 after(store.stop);

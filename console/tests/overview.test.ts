@@ -2,10 +2,10 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { addResponse, type Gateway, needsHistory, pointsOf } from "../src/cluster/overview/rates";
-import { createBucket } from "./buckets/steps";
-import { admin, s3, screenshot, startStore, visit } from "./harness";
-import { see } from "./harness/steps";
+import { addResponse, type Gateway, needsHistory, pointsOf } from "../src/cluster/overview/rates.ts";
+import { createBucket } from "./buckets/steps.ts";
+import { admin, s3, screenshot, startStore, visit } from "./harness/index.ts";
+import { see } from "./harness/steps.ts";
 
 const sample = (seconds: number, requests: number) => ({
   uptime_ms: seconds * 1000,

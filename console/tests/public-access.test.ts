@@ -3,10 +3,10 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import type { Page } from "playwright-core";
-import { makePublic } from "../src/policy/public-read";
-import { complete, configure, createBucket } from "./buckets/steps";
-import { checkAppearance, go, s3, startStore, tryS3, visit } from "./harness";
-import { expectError, press, see } from "./harness/steps";
+import { makePublic } from "../src/policy/public-read.ts";
+import { complete, configure, createBucket } from "./buckets/steps.ts";
+import { checkAppearance, go, s3, startStore, tryS3, visit } from "./harness/index.ts";
+import { expectError, press, see } from "./harness/steps.ts";
 
 const store = await startStore();
 after(store.stop);

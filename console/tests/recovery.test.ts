@@ -14,9 +14,9 @@ import {
   keysOf,
   MIB,
   numbered,
-} from "./buckets/steps";
-import { admin, checkAppearance, createUser, eventually, s3, startStore, visit } from "./harness";
-import { fill, press, see } from "./harness/steps";
+} from "./buckets/steps.ts";
+import { admin, checkAppearance, createUser, eventually, s3, startStore, visit } from "./harness/index.ts";
+import { fill, press, see } from "./harness/steps.ts";
 
 const store = await startStore();
 after(store.stop);

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
+import { LAN_HOST } from "./harness/browser.ts";
 import {
   admin,
   checkAppearance,
@@ -14,9 +15,8 @@ import {
   startStore,
   tryS3,
   visit,
-} from "./harness";
-import { LAN_HOST } from "./harness/browser";
-import { browserState, fill, follow, press, see, submit } from "./harness/steps";
+} from "./harness/index.ts";
+import { browserState, fill, follow, press, see, submit } from "./harness/steps.ts";
 
 const store = await startStore();
 after(store.stop);

@@ -6,12 +6,12 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, afterEach, before, test } from "node:test";
 import type { Page } from "playwright-core";
-import { complete, createBucket, download, expectListing } from "./buckets/steps";
-import { BINARY, checkAppearance, eventually, go, iam, screenshot, signIn, visit } from "./harness";
-import { Cluster } from "./harness/cluster";
-import { follow, press, see } from "./harness/steps";
-import { startBalancer } from "./sso/balancer";
-import { CLIENT_SECRET, newKey, startProvider, type TestProvider } from "./sso/provider";
+import { complete, createBucket, download, expectListing } from "./buckets/steps.ts";
+import { Cluster } from "./harness/cluster.ts";
+import { BINARY, checkAppearance, eventually, go, iam, screenshot, signIn, visit } from "./harness/index.ts";
+import { follow, press, see } from "./harness/steps.ts";
+import { startBalancer } from "./sso/balancer.ts";
+import { CLIENT_SECRET, newKey, startProvider, type TestProvider } from "./sso/provider.ts";
 
 const ARN = "arn:aws:iam::000000000000";
 const CONTINUE = "Continue with single sign-on";

@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { admin, createUser, eventually, go, iam, s3, signIn, startStore, visit } from "./harness";
-import { expectError, fill, press, see, submit } from "./harness/steps";
+import { admin, createUser, eventually, go, iam, s3, signIn, startStore, visit } from "./harness/index.ts";
+import { expectError, fill, press, see, submit } from "./harness/steps.ts";
 
 const store = await startStore();
 after(store.stop);

@@ -2,14 +2,14 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { errorOf, parseJson } from "../src/api/http";
-import { escapeXml, parseXml, textOf } from "../src/api/xml";
-import { contentTypeOf } from "../src/buckets/upload/content-type";
-import { withEndpoint } from "../src/cluster/command";
-import { exactBytes, formatBytes, formatDuration, parseBytes } from "../src/format";
-import { checkPolicy } from "../src/policy/check";
-import { templates } from "../src/policy/templates";
-import { formatPrice, parsePrice, withDecimalPrices } from "../src/price";
+import { errorOf, parseJson } from "../src/api/http.ts";
+import { escapeXml, parseXml, textOf } from "../src/api/xml.ts";
+import { contentTypeOf } from "../src/buckets/upload/content-type.ts";
+import { withEndpoint } from "../src/cluster/command.ts";
+import { exactBytes, formatBytes, formatDuration, parseBytes } from "../src/format.ts";
+import { checkPolicy } from "../src/policy/check.ts";
+import { templates } from "../src/policy/templates.ts";
+import { formatPrice, parsePrice, withDecimalPrices } from "../src/price.ts";
 
 test("large integers stay exact, and all other JSON is parsed normally", () => {
   assert.deepEqual(

@@ -6,7 +6,7 @@ import { mkdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import type { Page } from "playwright-core";
-import { type FaultProxy, visitThroughProxy } from "./buckets/fault-proxy";
+import { type FaultProxy, visitThroughProxy } from "./buckets/fault-proxy.ts";
 import {
   choose,
   createBucket,
@@ -17,7 +17,7 @@ import {
   keysOf,
   MIB,
   numbered,
-} from "./buckets/steps";
+} from "./buckets/steps.ts";
 import {
   admin,
   checkAppearance,
@@ -29,8 +29,8 @@ import {
   startStore,
   tryS3,
   visit,
-} from "./harness";
-import { follow, press, see } from "./harness/steps";
+} from "./harness/index.ts";
+import { follow, press, see } from "./harness/steps.ts";
 
 const store = await startStore();
 after(store.stop);

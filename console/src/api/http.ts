@@ -1,21 +1,23 @@
 // Session-independent helpers for URLs, errors and response parsing.
 
-import type { ErrorBody, Finding } from "../api-types";
-import { child, parseXml, text } from "./xml";
+import type { ErrorBody, Finding } from "../api-types.ts";
+import { child, parseXml, text } from "./xml.ts";
 
 /** Query parameters. Undefined values are omitted. */
 export type Query = Record<string, string | number | boolean | undefined>;
 
 /** A failed request. `status` is 0 if there was no response. */
 export class ApiError extends Error {
-  constructor(
-    readonly status: number,
-    readonly code: string,
-    message: string,
-    /** Health findings, which /v1/status also returns when no metadata leader responds. */
-    readonly findings: Finding[] = [],
-  ) {
+  readonly status: number;
+  readonly code: string;
+  /** Health findings, which /v1/status also returns when no metadata leader responds. */
+  readonly findings: Finding[];
+
+  constructor(status: number, code: string, message: string, findings: Finding[] = []) {
     super(message);
+    this.status = status;
+    this.code = code;
+    this.findings = findings;
   }
 }
 

@@ -1,7 +1,7 @@
 // Maps released JSON names and values of the admin API to the standard terms that the console shows. The released
 // names are in backticks, where the wording check allows them.
 
-import type { SpaceByState } from "../api-types";
+import type { SpaceByState } from "../api-types.ts";
 
 const SPACE_FIELD = `room`;
 

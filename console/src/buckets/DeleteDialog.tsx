@@ -1,7 +1,7 @@
 // Deletes objects, versions and folders. The dialog first shows what will be deleted and whether it can be
 // restored, then reports progress.
 
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { keepAlive } from "../api/session";
 import { formatBytes, formatCount, plural } from "../format";
 import { useLoad } from "../hooks";
@@ -154,8 +154,9 @@ function ProgressDialog({
   const [result, setResult] = useState<DeletionProgress>({ deleted: 0, failed: 0, failures: [] });
   const [stop] = useState(() => new AbortController());
   const [stopping, setStopping] = useState(false);
-  // Run the confirmed deletion exactly once, regardless of later renders.
-  useEffect(() => {
+  // Run the confirmed deletion exactly once, regardless of later renders. It must stop as soon as the dialog is
+  // removed, and Preact delays the clean-up of `useEffect` until after the next paint.
+  useLayoutEffect(() => {
     let mounted = true;
     deleteAll(selection, stop.signal, setResult).then((last) => {
       const complete = last.end === "finished" && !last.failed;

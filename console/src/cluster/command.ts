@@ -1,6 +1,6 @@
 // Builds commands for the user to paste into a POSIX shell.
 
-import type { Session } from "../api/session";
+import type { Session } from "../api/session.ts";
 
 const DEFAULT_ENDPOINT = "http://127.0.0.1:9001";
 /** The console does not know the secret key. Prompting also keeps it out of the shell's history. */

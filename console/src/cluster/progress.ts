@@ -1,6 +1,6 @@
 // Progress of repair and rebalancing.
 
-import type { Status } from "../api-types";
+import type { Status } from "../api-types.ts";
 
 /**
  * Estimates the milliseconds until all chunks are fully replicated and correctly placed, from the current speed and

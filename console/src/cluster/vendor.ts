@@ -1,10 +1,10 @@
 // Labels, sorts and filters vendors.
 
-import { isDeclaredLost, spaceOf } from "../api/terms";
-import type { Disk, SpaceByState } from "../api-types";
-import { capitalize, formatBytes, formatDuration } from "../format";
-import type { Tone } from "../ui";
-import type { Vendor } from "./types";
+import { isDeclaredLost, spaceOf } from "../api/terms.ts";
+import type { Disk, SpaceByState } from "../api-types.ts";
+import { capitalize, formatBytes, formatDuration } from "../format.ts";
+import type { Tone } from "../ui/index.ts";
+import type { Vendor } from "./types.ts";
 
 /** Natural sort order: "store-2" comes before "store-10". */
 export const compareNames = new Intl.Collator("en", { numeric: true }).compare;

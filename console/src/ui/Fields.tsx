@@ -32,6 +32,7 @@ export function TextField({
   label,
   hint,
   onChange,
+  type,
   suggestions,
   ...rest
 }: Props<string> & InputProps & { suggestions?: string[] }) {
@@ -43,7 +44,8 @@ export function TextField({
             {...VERBATIM}
             {...ids}
             {...rest}
-            list={suggestions && `${ids.id}-list`}
+            // HTML does not allow `list` on a password field.
+            {...(type === "password" ? { type } : { type, list: suggestions && `${ids.id}-list` })}
             onInput={(event) => onChange(event.currentTarget.value)}
           />
           {suggestions && (

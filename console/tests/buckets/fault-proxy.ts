@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { createServer, request } from "node:http";
 import type { AddressInfo } from "node:net";
 import type { Page } from "playwright-core";
-import { type Target, visit } from "../harness";
+import { type Target, visit } from "../harness/index.ts";
 
 export interface ProxiedRequest {
   method: string;

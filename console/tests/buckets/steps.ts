@@ -8,8 +8,8 @@ import { dirname, join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { after } from "node:test";
 import type { Page } from "playwright-core";
-import { admin, eventually, go, s3, type Target, tryS3 } from "../harness";
-import { follow, press } from "../harness/steps";
+import { admin, eventually, go, s3, type Target, tryS3 } from "../harness/index.ts";
+import { follow, press } from "../harness/steps.ts";
 
 export const MIB = 1024 * 1024;
 

@@ -2,17 +2,16 @@
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { createRequire } from "node:module";
 import { join } from "node:path";
 import type axe from "axe-core";
 import type { Page } from "playwright-core";
-import { eventually } from "./wait";
+import { eventually } from "./wait.ts";
 
 /** Phone, tablet and desktop. A test continues at the last width. */
 const WIDTHS = [390, 820, 1440];
 const SCREENSHOTS = process.env.ULLAGE_CONSOLE_SCREENSHOTS;
 /** Axe runs only in the page, so Node.js need not compile it. */
-const AXE_SOURCE = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
+const AXE_SOURCE = readFileSync(new URL(import.meta.resolve("axe-core/axe.min.js")), "utf8");
 
 /** Checks that axe finds no violation in either theme, and that nothing overflows at any width. */
 export async function checkAppearance(page: Page, name: string): Promise<void> {

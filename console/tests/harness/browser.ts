@@ -4,11 +4,11 @@ import assert from "node:assert/strict";
 import { execSync } from "node:child_process";
 import { after } from "node:test";
 import { type Browser, type BrowserContext, chromium, type Page } from "playwright-core";
-import { bundle } from "../../scripts/bundle";
-import { startProxy } from "../../scripts/proxy";
-import { screenshot } from "./appearance";
-import type { Keys, Target } from "./client";
-import { TIMEOUT_MS } from "./wait";
+import { bundle } from "../../scripts/bundle.ts";
+import { startProxy } from "../../scripts/proxy.ts";
+import { screenshot } from "./appearance.ts";
+import type { Keys, Target } from "./client.ts";
+import { TIMEOUT_MS } from "./wait.ts";
 
 /** Resolves to 127.0.0.1 in the test browser but is not a secure context, like a store on a LAN. */
 export const LAN_HOST = "ullage.test";
@@ -16,10 +16,12 @@ export const LAN_HOST = "ullage.test";
 const DISABLED_FEATURES = [
   // Every window would load the address bar's pop-ups and start a spare renderer, which takes seconds of CPU time.
   "WebUIOmniboxPopup,WebUIOmniboxAimPopup,SpareRendererForSitePerProcess",
-  // Chromium obeys only the last --disable-features, so these repeat the list in Playwright's chromiumSwitches.js.
-  "AcceptCHFrame,AutoDeElevate,AvoidUnnecessaryBeforeUnloadCheckSync,DestroyProfileOnBrowserClose",
-  "DialMediaRouteProvider,GlobalMediaControls,HttpsUpgrades,LensOverlay,MediaRouter,PaintHolding",
-  "RenderDocument,ThirdPartyStoragePartitioning,Translate",
+  // Chromium obeys only the last --disable-features, so these repeat `disabledFeatures` in Playwright's coreBundle.js,
+  // except for those that apply only to Windows or Edge.
+  "AimEnabled,AvoidCorsURLLoaderRestartOnRedirect,AvoidUnnecessaryBeforeUnloadCheckSync",
+  "DestroyProfileOnBrowserClose,HttpsFirstBalancedModeAutoEnable,HttpsUpgrades,LensOverlay,MediaRouter",
+  "NetworkTimeServiceQuerying,OptimizationHints,PaintHolding,PreconnectToSearch",
+  "SuppressFullscreenFromUnfocusedView,ThirdPartyStoragePartitioning",
 ];
 
 let browser: Promise<Browser> | undefined;
@@ -118,8 +120,6 @@ async function newContext(timezoneId = "UTC"): Promise<BrowserContext> {
     reducedMotion: "reduce",
   });
   context.setDefaultTimeout(TIMEOUT_MS);
-  // tsx wraps named functions in this helper, including those that tests evaluate in the page.
-  await context.addInitScript("globalThis.__name = (named) => named");
   await context.addInitScript(keepClicks);
   return context;
 }

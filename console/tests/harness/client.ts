@@ -3,9 +3,9 @@
 import assert from "node:assert/strict";
 import { createHash, randomBytes } from "node:crypto";
 import aws4 from "aws4";
-import { type Query, queryString } from "../../src/api/http";
-import type { KnownPath, OptionsOf, ResponseOf } from "../../src/api/routes";
-import { ServerError } from "./wait";
+import { type Query, queryString } from "../../src/api/http.ts";
+import type { KnownPath, OptionsOf, ResponseOf } from "../../src/api/routes.ts";
+import { ServerError } from "./wait.ts";
 
 export interface Keys {
   accessKey: string;

@@ -9,9 +9,9 @@ import { createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { ROOT } from "../../scripts/bundle";
-import { admin, s3, type Target } from "./client";
-import { eventually } from "./wait";
+import { ROOT } from "../../scripts/bundle.ts";
+import { admin, s3, type Target } from "./client.ts";
+import { eventually } from "./wait.ts";
 
 export const BINARY = resolve(process.env.ULLAGE_BIN ?? join(ROOT, "../target/release/ullage"));
 
@@ -43,6 +43,7 @@ export class Cluster implements Target {
   adminUrl = "";
   s3Url = "";
   hasKilledService = false;
+  private readonly network: Network;
   private readonly services = new Map<string, Service>();
   private metad = "";
   private hosts = 0;
@@ -115,7 +116,8 @@ export class Cluster implements Target {
     }
   }
 
-  private constructor(private readonly network: Network) {
+  private constructor(network: Network) {
+    this.network = network;
     process.once("exit", () => {
       for (const { child } of this.services.values()) child.kill("SIGKILL");
     });

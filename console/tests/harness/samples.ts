@@ -8,7 +8,7 @@ import type {
   Traffic,
   Vendor,
   VendorPlanStatus,
-} from "../../src/api-types";
+} from "../../src/api-types.ts";
 
 // The released name of this field is in backticks, where the wording check allows it.
 const SPACE_FIELD = `room`;

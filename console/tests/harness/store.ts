@@ -1,7 +1,7 @@
 // Starts the store that most test files use: one node with four disks and default settings.
 
-import type { Target } from "./client";
-import { Cluster } from "./cluster";
+import type { Target } from "./client.ts";
+import { Cluster } from "./cluster.ts";
 
 /** A running store, with the root keys. */
 export interface Store extends Target {

@@ -4,8 +4,8 @@ import { once } from "node:events";
 import { createServer, request } from "node:http";
 import type { AddressInfo } from "node:net";
 import { pipeline } from "node:stream";
-import { bundle } from "../../scripts/bundle";
-import { startProxy } from "../../scripts/proxy";
+import { bundle } from "../../scripts/bundle.ts";
+import { startProxy } from "../../scripts/proxy.ts";
 
 /** `backend` returns the URL of the gateway for a request with the given method. */
 export async function startBalancer(backend: (method?: string) => string) {

@@ -1,8 +1,8 @@
 // Searches a folder by part of a name. S3 filters only by prefix, so the browser lists the keys and compares them.
 // One run is bounded by the pages that it reads and the matches that it holds, and a later run can continue from it.
 
-import type { Query } from "../../api/http";
-import type { Entry, Page } from "../s3/listing";
+import type { Query } from "../../api/http.ts";
+import type { Entry, Page } from "../s3/listing.ts";
 
 /** S3's limit. A page can have fewer keys, or none, where most objects are deleted. */
 export const PAGE_KEYS = 1000;

@@ -35,7 +35,7 @@ export async function* batches(
     const listFolder = allVersions ? listVersions : listObjects;
     const list = kind === "folder" ? listFolder : listVersionsOfKey;
     const scope = { bucket, prefix: key, limit: BATCH_KEYS };
-    for (let page = await list(scope, signal); ; ) {
+    for (let page = await list(scope, signal); ;) {
       // Fetch the next page before yielding, while the version that serves as its marker still exists.
       const nextPage = page.next && (await list({ ...scope, from: page.next }, signal));
       if (page.entries.length) yield page.entries;

@@ -8,11 +8,15 @@ import { crc32 } from "./checksum";
 
 /** An element that contains either text or child elements. Paths have the form "Filter/And/Prefix". */
 export class XmlNode {
-  constructor(
-    readonly name: string,
-    public children: XmlNode[] = [],
-    public text = "",
-  ) {}
+  readonly name: string;
+  children: XmlNode[];
+  text: string;
+
+  constructor(name: string, children: XmlNode[] = [], text = "") {
+    this.name = name;
+    this.children = children;
+    this.text = text;
+  }
 
   static parse(source: string): XmlNode {
     const convert = (xml: Xml): XmlNode => {

@@ -22,6 +22,8 @@ const PRECHECK_BYTES = 64 * 1024;
 export const CONCURRENT_SENDS_MAX = 4;
 
 export class Transfer {
+  readonly object: ObjectName;
+  readonly file: Blob;
   /** Whether the user has agreed to overwrite an existing object. */
   replace = false;
   /** The error that is currently being retried. */
@@ -32,10 +34,10 @@ export class Transfer {
   private readonly parts: XmlNode[] = [];
   private readonly sent = new Map<number, number>();
 
-  constructor(
-    readonly object: ObjectName,
-    readonly file: Blob,
-  ) {}
+  constructor(object: ObjectName, file: Blob) {
+    this.object = object;
+    this.file = file;
+  }
 
   get sentBytes(): number {
     let sum = 0;

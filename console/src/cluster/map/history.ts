@@ -1,7 +1,7 @@
 // Condenses an object's history into table rows and map arrows.
 
-import type { Estimate, EstimatedVendor, HistoryEntry, Id } from "../../api-types";
-import type { Vendor } from "../types";
+import type { Estimate, EstimatedVendor, HistoryEntry, Id } from "../../api-types.ts";
+import type { Vendor } from "../types.ts";
 
 /** How long a move stays on the map. */
 export const RECENT_S = 300;

@@ -1,7 +1,7 @@
 // Aggregates an object's chunks for drawing. A strip has at most CELLS_MAX cells, regardless of the number of
 // chunks.
 
-import type { FatChunk, FatCopy, Id } from "../../api-types";
+import type { FatChunk, FatCopy, Id } from "../../api-types.ts";
 
 export const CELLS_MAX = 64;
 

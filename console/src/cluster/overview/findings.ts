@@ -1,6 +1,6 @@
 // Presents the health findings of the metadata leader. The console evaluates nothing itself.
 
-import type { Finding, Status } from "../../api-types";
+import type { Finding, Status } from "../../api-types.ts";
 
 export type FindingTone = "bad" | "warn" | "info";
 

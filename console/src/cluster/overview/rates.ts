@@ -1,8 +1,8 @@
 // Computes rates from the counters of /v1/rates. Behind a load balancer, each response can come from a different
 // gateway, so the counters of each gateway are kept separately and converted to the page's clock.
 
-import type { RequestSample, RequestTotals } from "../../api-types";
-import { sum } from "../progress";
+import type { RequestSample, RequestTotals } from "../../api-types.ts";
+import { sum } from "../progress.ts";
 
 /** The time span of the charts. */
 const WINDOW_MS = 3_600_000;

@@ -60,7 +60,7 @@ export function InviteDialog(props: Props) {
 function InviteForm({ vendors, onClose }: Props) {
   const [vendor, setVendor] = useState(BLANK);
   const [ttl, setTtl] = useState("24h");
-  const created = useRef<NamedInvitation>();
+  const created = useRef<NamedInvitation>(null);
   const [invitation, setInvitation] = useState<NamedInvitation>();
   if (invitation) return <JoinInstructions invitation={invitation} vendors={vendors} onClose={onClose} />;
   const invite = async () => {

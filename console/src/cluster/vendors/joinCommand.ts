@@ -1,7 +1,7 @@
 // Builds the shell command that joins an invited server to the cluster.
 
-import { parseBytes } from "../../format";
-import { quoted } from "../command";
+import { parseBytes } from "../../format.ts";
+import { quoted } from "../command.ts";
 
 const DEFAULT_PORT = "9320";
 
