@@ -143,15 +143,18 @@ pub(super) async fn sync_high_water(core: Arc<Core>) {
 /// Keeps scans of the state fast after deletions, and frees the space of deleted inline objects.
 pub(super) async fn remove_tombstones(core: Arc<Core>) {
     let mut inline = InlineCompaction::default();
+    let mut space = core.config.space.clone();
     loop {
-        // The timeout covers a state that a snapshot has replaced.
         let due = core.states.current().tombstone_check_due();
-        tokio::time::timeout(TOMBSTONE_CHECK_INTERVAL_MAX, due)
-            .await
-            .unwrap_or_default();
+        // The timeout covers a state that a snapshot has replaced. With less free space, a compaction can become due.
+        tokio::select! {
+            biased;
+            _ = tokio::time::timeout(TOMBSTONE_CHECK_INTERVAL_MAX, due) => (),
+            Ok(()) = space.changed() => (),
+        }
         // A shutdown waits for this reference.
         let states = Arc::clone(&core.states);
-        let space = *core.config.space.borrow();
+        let space = *space.borrow_and_update();
         let remove = move || {
             let state = states.current();
             let has_removed = state.remove_tombstones_if_needed()?;

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use std::time::Duration;
 use ullage_admin_api::recovery::{RecoverBucket, RecoveryOptions};
 use ullage_integration::content::Content;
 use ullage_integration::daemon::ready_deadline;
@@ -186,6 +187,29 @@ async fn small_objects_overflow_to_the_disks_and_deleting_them_frees_space() -> 
     store.kill(0)?;
     store.start().await?;
     check_all(&s3.retrying(Fault::Kill), (0..objects).step_by(8)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn space_of_deleted_small_objects_is_freed_when_the_disk_fills() -> anyhow::Result<()> {
+    let Some(mut store) = start(1, 256).await? else {
+        return Ok(());
+    };
+    let s3 = store.s3(0);
+    let data = store.data(0).path().to_owned();
+    let stored = async |is_expected: fn(u64) -> bool| {
+        let bytes = inline_file_bytes(&data)?;
+        ensure!(is_expected(bytes), "{bytes} bytes are inline");
+        Ok(())
+    };
+    put_all(&s3, 0..3000, &[]).await?;
+    settle::until(ready_deadline(), async || stored(|bytes| bytes > 4 * MIB).await).await?;
+    // There is so much space that the deletions start no compaction, and the next periodic check is 30 s after them.
+    delete_all(&s3, 0..3000).await?;
+    let _filler = fill(&data, 2)?;
+    settle::until(Duration::from_secs(20), async || {
+        stored(|bytes| bytes < MIB).await
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
