@@ -21,7 +21,7 @@ jobs:
   test:
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests create network namespaces and loop devices, and mount file systems.
       options: --privileged --init --volume /dev:/dev
     # .ci/run ends within 90 minutes. The rest is for the setup and the cache.
@@ -36,10 +36,10 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - name: Install a newer Node.js than Debian's, for the AWS SDK
+      - name: Install a newer Node.js than Debian's
         uses: actions/setup-node@v4
         with:
-          node-version: 20
+          node-version: 26
       - uses: actions/cache/restore@v4
         id: cache
         with:

@@ -49,7 +49,7 @@ jobs:
       fail-fast: false
     runs-on: ${{ matrix.runner }}
     # A binary that is linked with the runner's newer glibc may not start on Debian 12.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     timeout-minutes: 180
     permissions:
       contents: read

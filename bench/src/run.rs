@@ -7,7 +7,7 @@ use std::sync::{Arc, Barrier};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, anyhow};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use ullage_integration::process::{processor_time, processor_times};
 use ullage_integration::seed::generator;

@@ -12,7 +12,7 @@ use std::sync::OnceLock;
 
 use anyhow::{Context as _, anyhow, ensure};
 use md5::{Digest as _, Md5};
-use rand::{RngCore as _, SeedableRng as _};
+use rand::{Rng as _, SeedableRng as _};
 
 /// Length of the pattern in bytes: the first prime above 2^20.
 const PATTERN_BYTES: usize = 1_048_583;

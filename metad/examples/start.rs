@@ -3,8 +3,8 @@
 //! `cargo run --release -p ullage-metad --example start [ROUNDS] [DIRECTORY]`
 
 use prometheus::Registry;
-use rand::TryRngCore;
-use rand::rngs::OsRng;
+use rand::rand_core::UnwrapErr;
+use rand::rngs::SysRng;
 use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ async fn start(data_dir: &Path) -> Result<Duration, ullage_metad::Error> {
     let budget = Budget::new(64 << 20, 64 << 20);
     let clock = Arc::new(SystemClock::default());
     let config = MetadConfig::new(data_dir.to_path_buf());
-    let metad = Metad::start(config, budget, &Registry::new(), clock, &mut OsRng.unwrap_err()).await?;
+    let metad = Metad::start(config, budget, &Registry::new(), clock, &mut UnwrapErr(SysRng)).await?;
     let took = began.elapsed();
     metad.shutdown().await;
     Ok(took)

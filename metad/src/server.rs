@@ -20,7 +20,7 @@ use crate::service::ca_keeper::CaKeeper;
 use crate::store::{Budget, DataDirectory, Databases, NO_CLUSTER, ca_record};
 use futures::future::{BoxFuture, FutureExt as _};
 use prometheus::Registry;
-use rand::RngCore;
+use rand::Rng;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -56,7 +56,7 @@ pub struct Environment {
     /// The wall clock, used for certificates.
     pub wall: WallClock,
     /// The source of randomness for secrets.
-    pub random: Box<dyn RngCore + Send>,
+    pub random: Box<dyn Rng + Send>,
     /// Seed for Raft's randomness. `None` uses the operating system's.
     pub raft_seed: Option<u64>,
     /// A memory budget shared with other databases in the process. `None` uses the settings.

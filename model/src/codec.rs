@@ -72,34 +72,6 @@ thread_local! {
     static SCRATCH: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-/// Appends to a buffer. `postcard::to_extend` does the same through an iterator, which costs a call for each
-/// byte of an id.
-struct AppendToVec(Vec<u8>);
-
-impl postcard::ser_flavors::Flavor for AppendToVec {
-    type Output = Vec<u8>;
-
-    #[inline]
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
-        self.0.push(byte);
-        Ok(())
-    }
-
-    #[inline]
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
-        match bytes {
-            // Fast path: most numbers and lengths are a single byte.
-            [byte] => self.0.push(*byte),
-            _ => self.0.extend_from_slice(bytes),
-        }
-        Ok(())
-    }
-
-    fn finalize(self) -> postcard::Result<Vec<u8>> {
-        Ok(self.0)
-    }
-}
-
 /// Encodes `value` in its newest layout. Use this for data that only this release reads, and for data that is
 /// signed.
 ///
@@ -110,7 +82,7 @@ pub fn encode<T: Versioned>(value: &T) -> Bytes {
     let mut scratch = SCRATCH.take();
     scratch.clear();
     scratch.push(T::VERSION);
-    match postcard::serialize_with_flavor(value, AppendToVec(scratch)) {
+    match postcard::serialize_with_flavor(value, scratch) {
         Ok(scratch) if scratch.len() > SCRATCH_BYTES_MAX => Bytes::from(scratch),
         Ok(scratch) => {
             let bytes = Bytes::copy_from_slice(&scratch);
@@ -150,7 +122,7 @@ pub fn decode<T: Versioned>(bytes: &[u8]) -> Result<T, DecodeError> {
         }),
         Err(error) => Err(DecodeError::Layout {
             name: T::NAME,
-            reason: error.to_string(),
+            reason: format!("{error:?}"),
         }),
     }
 }

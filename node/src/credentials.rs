@@ -2,8 +2,8 @@
 
 use crate::{BadConfiguration, text_file};
 use anyhow::Context as _;
-use rand::TryRngCore;
-use rand::rngs::OsRng;
+use rand::TryRng;
+use rand::rngs::SysRng;
 use std::path::Path;
 
 /// Name of the credentials file in a standalone store's data directory.
@@ -25,7 +25,7 @@ impl Credentials {
     pub fn generate() -> anyhow::Result<Self> {
         let (mut access_key, mut secret_key) = ([0; 10], [0; 20]);
         for bytes in [&mut access_key[..], &mut secret_key[..]] {
-            OsRng
+            SysRng
                 .try_fill_bytes(bytes)
                 .context("cannot get random bytes from the system")?;
         }

@@ -4,8 +4,8 @@ use crate::BadConfiguration;
 use crate::credentials::{CREDENTIALS_FILE, Credentials};
 use crate::environment::variable;
 use anyhow::Context as _;
-use rand::TryRngCore;
-use rand::rngs::OsRng;
+use rand::TryRng;
+use rand::rngs::SysRng;
 use std::io::{ErrorKind, Write as _};
 use std::path::Path;
 use ullage_files::fsync;
@@ -115,7 +115,7 @@ pub fn write_secret(path: &Path) -> anyhow::Result<()> {
 /// Returns 32 random bytes, hex-encoded.
 pub fn generate_secret() -> anyhow::Result<String> {
     let mut secret = [0; 32];
-    OsRng
+    SysRng
         .try_fill_bytes(&mut secret)
         .context("cannot get random bytes from the system")?;
     Ok(hex::encode(secret))

@@ -3,7 +3,7 @@
 use crate::stats::median;
 use anyhow::{Context as _, anyhow};
 use memmap2::{Advice, MmapMut};
-use rand::RngCore as _;
+use rand::Rng as _;
 use rustix::fs::OFlags;
 use std::fs::File;
 use std::io::Write as _;

@@ -5,7 +5,7 @@ use super::subjects::{Vendors, segment_files};
 use super::{GIB, KIB, Options, Product, describe, mib, report};
 use crate::modelled_disk::{ModelledDisk, output_of};
 use anyhow::{Context as _, ensure};
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::cell::Cell;
 use std::path::Path;
 use std::process::Command;

@@ -8,7 +8,7 @@ use super::subjects::{Vendors, spacious_disks};
 use super::{KIB, MIB, Options, Product, TIMEOUT, describe, gib, mib, report};
 use crate::modelled_disk::Counts;
 use anyhow::ensure;
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 use ullage_integration::admin_json::DEFAULT_CLASS;

@@ -6,8 +6,8 @@ use super::{parse_object_path, print};
 use crate::progress::{Measure, Progress};
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
-use rand::TryRngCore as _;
-use rand::rngs::OsRng;
+use rand::TryRng as _;
+use rand::rngs::SysRng;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
@@ -38,7 +38,7 @@ pub(super) async fn print(client: &Client, options: &Proof) -> anyhow::Result<()
         Some(nonce) => nonce.trim().to_ascii_lowercase(),
         None => {
             let mut nonce = [0; 32];
-            OsRng
+            SysRng
                 .try_fill_bytes(&mut nonce)
                 .context("cannot generate a random nonce")?;
             hex::encode(nonce)

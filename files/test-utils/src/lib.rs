@@ -16,7 +16,7 @@ pub use tree::Snapshot;
 use file::MemoryFile;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rustix::io::Errno;
 use state::State;
 use std::ffi::OsString;

@@ -150,7 +150,7 @@ async fn simulate_transfer(
     let step = PACKET_BYTES.max(bytes_per_s / 125);
     while received_bytes < bytes {
         if let Progress::Fabricated(per_second) = progress {
-            for second in 1.. {
+            for second in 1..=u64::MAX {
                 sleep(Duration::from_secs(1)).await;
                 let received_bytes = second * per_second;
                 drop(reports.send(HopReport::Progress {

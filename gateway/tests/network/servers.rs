@@ -212,7 +212,7 @@ async fn submit(metad: Arc<Metad>, node: Arc<NodeControl>, request: StreamReques
     let cut = |left: u32| left.checked_sub(1);
     if node
         .submits_to_disconnect
-        .fetch_update(Ordering::SeqCst, Ordering::SeqCst, cut)
+        .try_update(Ordering::SeqCst, Ordering::SeqCst, cut)
         .is_ok()
     {
         return api::streaming_response(stream::once(async { Err(io::Error::other("cut")) }));

@@ -80,7 +80,7 @@ impl Cluster {
         let network = Network::new(plan.placement)?;
         let key = || hex::encode(rand::random::<[u8; 16]>());
         let root = Credentials {
-            access_key: format!("ROOT{}", &key()[..16].to_uppercase()),
+            access_key: format!("ROOT{}", key()[..16].to_uppercase()),
             secret_key: key(),
         };
         let mut cluster = Self {

@@ -5,7 +5,7 @@ use crate::faults::{flip_bit, written_blocks};
 use crate::process::{read_sparse, visit_files};
 use crate::seed::generator;
 use anyhow::Context as _;
-use rand::Rng as _;
+use rand::RngExt as _;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
 use std::fs::{self, File};

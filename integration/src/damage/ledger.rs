@@ -12,7 +12,7 @@ use crate::s3::{Request, Response, S3, elements};
 use crate::seed::generator;
 use crate::settle;
 use anyhow::{Context as _, ensure};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! The choices that make up one round.
 
 use crate::seed::generator;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 
 #[derive(Clone, Copy, Debug)]

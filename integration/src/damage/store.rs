@@ -9,7 +9,7 @@ use crate::seed::generator;
 use crate::standalone::read_credentials;
 use crate::{layout, settle};
 use anyhow::{Context as _, ensure};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rustix::process::Signal;
 use std::path::PathBuf;
 use ullage_admin_api::members::ListMembers;

@@ -107,8 +107,8 @@ async fn metadata_nodes_scale_to_five_and_back_and_survive_disk_loss() -> anyhow
         cluster.add_metad()?;
     }
     set_peers(&cluster, 0..5, 5)?;
-    for node in 3..5 {
-        cluster.metads[node].restart().await?;
+    for metad in &mut cluster.metads[3..5] {
+        metad.restart().await?;
     }
     rolling_restart(&mut cluster, 3).await?;
     wait_for_voters(&cluster, 5).await?;
@@ -136,8 +136,8 @@ async fn metadata_nodes_scale_to_five_and_back_and_survive_disk_loss() -> anyhow
     set_peers(&cluster, 0..3, 3)?;
     rolling_restart(&mut cluster, 3).await?;
     let ids = wait_for_voters(&cluster, 3).await?;
-    for node in 3..5 {
-        cluster.metads[node].stop().await?;
+    for metad in &mut cluster.metads[3..5] {
+        metad.stop().await?;
     }
 
     let leader = cluster.wait_for_leader(0).await?;

@@ -311,11 +311,11 @@ async fn cloned_majority_is_reported_and_cannot_take_over_the_third_node() -> an
     .await?;
 
     // The third node returns after the originals. None of them starts an election, so the clone calls first.
-    for index in 0..3 {
-        set_flag(&mut nodes.machines[index], "--raft-election-min-ms", 600_000);
-        set_flag(&mut nodes.machines[index], "--raft-election-max-ms", 700_000);
-        nodes.machines[index].spawn()?;
-        let health = (nodes.machines[index].ip, NODE_PORT + 1).into();
+    for machine in &mut nodes.machines[..3] {
+        set_flag(machine, "--raft-election-min-ms", 600_000);
+        set_flag(machine, "--raft-election-max-ms", 700_000);
+        machine.spawn()?;
+        let health = (machine.ip, NODE_PORT + 1).into();
         settle::until(ready_deadline(), async || {
             ensure!(http_status(health, "/health/live").await? == 200);
             Ok(())

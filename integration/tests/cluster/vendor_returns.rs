@@ -243,8 +243,8 @@ async fn vendors_stop_one_at_a_time_after_simultaneous_sigterm() -> anyhow::Resu
     // One vendor stops. The other keeps running until the first is back.
     let signalled = Instant::now();
     let first = 'ended: loop {
-        for at in 0..2 {
-            if cluster.agents[at].daemon.has_exited()? {
+        for (at, agent) in cluster.agents[..2].iter_mut().enumerate() {
+            if agent.daemon.has_exited()? {
                 break 'ended at;
             }
         }

@@ -15,7 +15,7 @@ use crate::vendor::token_path;
 use anyhow::Context;
 use parking_lot::Mutex;
 use prometheus::Registry;
-use rand::RngCore;
+use rand::Rng;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -196,7 +196,7 @@ pub async fn run(host: GatewayHost) -> anyhow::Result<()> {
     }
 }
 
-fn client(host: &GatewayHost, store: &Store, random: &mut impl RngCore) -> Client {
+fn client(host: &GatewayHost, store: &Store, random: &mut impl Rng) -> Client {
     let number = host.progress.next_client();
     Client {
         number,

@@ -23,7 +23,7 @@ use futures::future::{BoxFuture, try_join_all};
 use parking_lot::{Mutex, MutexGuard};
 use prometheus::Registry;
 use rand::rngs::StdRng;
-use rand::{Rng, RngCore, SeedableRng};
+use rand::{Rng, RngExt, SeedableRng};
 use slot::DiskSlot;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -8,7 +8,7 @@ use crate::raft::{PORT, cluster_ca, disk_of, metad_addresses};
 use crate::time::{HostClock, wall_clock};
 use parking_lot::Mutex;
 use prometheus::Registry;
-use rand::RngCore;
+use rand::Rng;
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};

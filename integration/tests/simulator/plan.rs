@@ -9,7 +9,7 @@ use erasure::{ErasurePlan, Layout};
 use machines::{DiskFault, MachinesPlan, SPARE};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::fmt;
 use storage::StoragePlan;
 

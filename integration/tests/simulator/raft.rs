@@ -13,7 +13,7 @@ use anyhow::{Context, ensure};
 use parking_lot::Mutex;
 use prometheus::Registry;
 use rand::rngs::StdRng;
-use rand::{Rng, RngCore};
+use rand::{Rng, RngExt};
 use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::Duration;

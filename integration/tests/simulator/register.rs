@@ -42,7 +42,7 @@ impl Write {
             Self::Put(_, value, _) => usize::try_from(value % 7 * 100).unwrap_or(0),
             Self::Delete(_) => 0,
         };
-        let encoded = postcard::to_stdvec(&(self, vec![0_u8; padding]));
+        let encoded = postcard::to_vec(&(self, vec![0_u8; padding]));
         Bytes::from(encoded.unwrap_or_default())
     }
 

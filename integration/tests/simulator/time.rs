@@ -3,7 +3,7 @@
 
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use ullage_model::cluster_time::{MonotonicTime, WallTime};

@@ -11,7 +11,7 @@ use crate::history::{History, PendingOperation};
 use crate::linearizability::{Action, Condition, Value};
 use crate::progress::Requests;
 use bytes::Bytes;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use std::convert::Infallible;
 use std::sync::Arc;

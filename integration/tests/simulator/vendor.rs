@@ -11,7 +11,7 @@ use crate::time::{HostClock, wall_clock};
 use crate::watched_device::WatchedDevice;
 use parking_lot::{Mutex, MutexGuard};
 use prometheus::Registry;
-use rand::RngCore;
+use rand::Rng;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;

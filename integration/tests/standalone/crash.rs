@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use ullage_integration::clients::skip;
 use ullage_integration::faults::{FileSystem, LoopFileSystem};
 use ullage_integration::history::History;

@@ -2,7 +2,7 @@
 //! is free again in the FAT and on disk, and the vendors' local FATs match the FAT copy for copy.
 
 use anyhow::ensure;
-use rand::Rng as _;
+use rand::RngExt as _;
 use ullage_integration::admin_json::{Admin, Status};
 use ullage_integration::content::Content;
 use ullage_integration::http1::{Body, Connection};

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::ensure;
-use rand::Rng as _;
+use rand::RngExt as _;
 use ullage_integration::admin_json::Admin;
 use ullage_integration::content;
 use ullage_integration::credentials::Credentials;

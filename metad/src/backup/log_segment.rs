@@ -168,8 +168,9 @@ impl LogSegment {
         let header = serde_json::to_vec(&self.header)?;
         let value = (header, &self.entries);
         // A segment has megabytes, so each buffer is allocated once.
-        let size = postcard::experimental::serialized_size(&value).map_err(io::Error::other)?;
-        let content = postcard::to_extend(&value, Vec::with_capacity(size)).map_err(io::Error::other)?;
+        let size = postcard::serialized_size(&value).map_err(io::Error::other)?;
+        let content =
+            postcard::serialize_with_flavor(&value, Vec::with_capacity(size)).map_err(io::Error::other)?;
         let length = i32::try_from(size).map_err(io::Error::other)?;
         let head = [FIRST_LINE, &length.to_be_bytes()].concat();
         let mut bytes = vec![0; head.len() + lz4::block::compress_bound(size)? + blake3::OUT_LEN];
@@ -203,7 +204,7 @@ impl LogSegment {
         let content = lz4::block::decompress(packed, Some(i32::from_be_bytes(*length)))
             .map_err(|error| corrupt(&error))?;
         let (header, entries): (&[u8], _) =
-            postcard::from_bytes(&content).map_err(|error| corrupt(&error))?;
+            postcard::from_bytes(&content).map_err(|error| corrupt(&format!("{error:?}")))?;
         let mut header: LogSegmentHeader = serde_json::from_slice(header).map_err(|error| corrupt(&error))?;
         header.state = header.state.check()?;
         Ok(Self { header, entries })

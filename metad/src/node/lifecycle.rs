@@ -15,7 +15,7 @@ use crate::store::{Budget, DataDirectory, Steps};
 use futures::future::BoxFuture;
 use prometheus::Registry;
 use rand::rngs::StdRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -46,7 +46,7 @@ pub struct MetadParts<'a> {
     pub registry: &'a Registry,
     pub clock: Arc<dyn Clock>,
     /// The source of the seeds for the node's secrets.
-    pub random: &'a mut (dyn RngCore + Send),
+    pub random: &'a mut (dyn Rng + Send),
     pub group: GroupConfig,
     /// The client for other members, and the initial members. `None` creates a single-node group without a
     /// network.

@@ -29,7 +29,7 @@ use crate::reads::Reads;
 use crate::space::Space;
 use crate::store::{OpenState, run_blocking};
 use futures::future::BoxFuture;
-use rand::RngCore;
+use rand::Rng;
 use rand::rngs::StdRng;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -154,7 +154,7 @@ pub(super) fn log_id(term: u64, node_id: u64, index: u64) -> LogId {
 
 /// Encodes one of Raft's markers or rows: the layout version, followed by postcard.
 pub(super) fn encode<T: Serialize>(value: &T) -> io::Result<Bytes> {
-    postcard::to_extend(value, vec![LAYOUT])
+    postcard::serialize_with_flavor(value, vec![LAYOUT])
         .map(Bytes::from)
         .map_err(io::Error::other)
 }
@@ -162,7 +162,9 @@ pub(super) fn encode<T: Serialize>(value: &T) -> io::Result<Bytes> {
 /// The inverse of [`encode`].
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
     match bytes.split_first() {
-        Some((&LAYOUT, rest)) => postcard::from_bytes(rest).map_err(io::Error::other),
+        Some((&LAYOUT, rest)) => {
+            postcard::from_bytes(rest).map_err(|error| io::Error::other(format!("{error:?}")))
+        }
         _ => Err(io::Error::other(
             "a Raft marker in the log or state has an unknown layout version",
         )),

@@ -59,7 +59,7 @@ use crate::store::{Budget, DataDirectory};
 use crate::{health, tasks};
 use futures::future::BoxFuture;
 use prometheus::Registry;
-use rand::RngCore;
+use rand::Rng;
 use std::sync::Arc;
 use std::time::Duration;
 use ullage_model::rejection::Rejection;
@@ -79,7 +79,7 @@ impl Metad {
         budget: Budget,
         registry: &'a Registry,
         clock: Arc<dyn Clock>,
-        random: &'a mut (dyn RngCore + Send),
+        random: &'a mut (dyn Rng + Send),
     ) -> BoxFuture<'a, Result<Arc<Self>, Error>> {
         Box::pin(async move {
             if let Some(path) = &config.surroundings.cluster_data

@@ -66,7 +66,7 @@ impl Contents {
             && *checksum == contents.next_checksum(body)
         {
             let batch =
-                postcard::from_bytes(body).map_err(|error| Error::damaged(&path, error.to_string()))?;
+                postcard::from_bytes(body).map_err(|error| Error::damaged(&path, format!("{error:?}")))?;
             contents.add(batch, body);
             rest = after;
         }
@@ -144,7 +144,7 @@ impl Overflow {
             LogChange::Mark(name, mark) => StoredChange::Mark(name.to_vec(), mark.to_vec()),
             LogChange::Truncate(first) => StoredChange::Truncate(*first),
         }));
-        let body = postcard::to_stdvec(&batch).map_err(io::Error::other)?;
+        let body = postcard::to_vec(&batch).map_err(io::Error::other)?;
         let length = u32::try_from(body.len()).map_err(io::Error::other)?.to_be_bytes();
         let mut contents = self.contents();
         let record = [&length[..], &contents.next_checksum(&body)[..], &body[..]].concat();

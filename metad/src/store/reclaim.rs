@@ -101,7 +101,7 @@ mod tests {
     use crate::store::{Budget, StateWrite, Steps};
     use bytes::Bytes;
     use rand::rngs::StdRng;
-    use rand::{RngCore, SeedableRng};
+    use rand::{Rng, SeedableRng};
     use ullage_model::store::Change;
 
     #[test]

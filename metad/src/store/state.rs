@@ -199,7 +199,7 @@ impl StateDatabase {
         let reset = |time| (time <= committed.0).then_some(0);
         let (Ok(_) | Err(_)) = self
             .uncommitted_time
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, reset);
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, reset);
     }
 
     /// Whether operations on it may block; see [`super::run_blocking`].

@@ -86,7 +86,7 @@ impl Image for MemoryImage {
                     ControlFlow::Continue(())
                 })?;
         }
-        postcard::to_stdvec(&all).map_err(|error| damaged(&error.to_string()))
+        postcard::to_vec(&all).map_err(|error| damaged(&error.to_string()))
     }
 }
 

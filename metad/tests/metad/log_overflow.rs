@@ -1,7 +1,7 @@
 //! A log that continues in its overflow file reads like one that never had a full disk.
 
 use rand::rngs::StdRng;
-use rand::{RngCore as _, SeedableRng as _};
+use rand::{Rng as _, SeedableRng as _};
 use std::io::Write as _;
 use ullage_metad::store::{Budget, LogDatabase, LogEntry, Steps};
 

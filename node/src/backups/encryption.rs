@@ -5,7 +5,7 @@
 
 use anyhow::{Context as _, anyhow};
 use aws_lc_rs::aead::{Aad, LessSafeKey, Nonce};
-use rand::TryRngCore as _;
+use rand::TryRng as _;
 use std::io::{self, Cursor, ErrorKind, Read};
 use std::path::Path;
 use ullage_protocol::aes_gcm::gcm_key;
@@ -82,7 +82,7 @@ pub struct Encryptor {
 impl Encryptor {
     pub fn new(key: Option<&BackupKey>) -> anyhow::Result<Self> {
         let mut salt = [0; SALT_BYTES];
-        rand::rngs::OsRng
+        rand::rngs::SysRng
             .try_fill_bytes(&mut salt)
             .context("cannot get random bytes from the system")?;
         Ok(Self {

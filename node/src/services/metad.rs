@@ -8,8 +8,8 @@ use crate::lifecycle::{Services, Stage};
 use crate::{BadConfiguration, backups, process_metrics};
 use anyhow::Context as _;
 use prometheus::Registry;
-use rand::TryRngCore;
-use rand::rngs::OsRng;
+use rand::rand_core::UnwrapErr;
+use rand::rngs::SysRng;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio::runtime::Handle;
@@ -63,7 +63,7 @@ async fn serve(
             network: Arc::new(TokioNetwork),
             clock: Arc::new(SystemClock::default()),
             wall: Arc::new(SystemTime::now),
-            random: Box::new(OsRng.unwrap_err()),
+            random: Box::new(UnwrapErr(SysRng)),
             raft_seed: None,
             budget: None,
             data: None,
@@ -101,7 +101,7 @@ pub(crate) async fn open_direct(
     };
     let budget = budget.with_recent_rows(config.recent_bytes);
     let clock = Arc::new(SystemClock::default());
-    Metad::start(config, budget, registry, clock, &mut OsRng.unwrap_err())
+    Metad::start(config, budget, registry, clock, &mut UnwrapErr(SysRng))
         .await
         .context("cannot start the metadata service")
 }

@@ -3,8 +3,8 @@
 use super::signals;
 use crate::{BadConfiguration, process_metrics};
 use anyhow::Context;
-use rand::TryRngCore;
-use rand::rngs::OsRng;
+use rand::rand_core::UnwrapErr;
+use rand::rngs::SysRng;
 use std::sync::Arc;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
@@ -47,7 +47,7 @@ pub(crate) fn explain(error: AgentError) -> anyhow::Error {
 /// Returns random bytes from the operating system.
 pub(crate) fn random_bytes() -> [u8; 32] {
     let mut bytes = [0; 32];
-    rand::RngCore::fill_bytes(&mut OsRng.unwrap_err(), &mut bytes);
+    rand::Rng::fill_bytes(&mut UnwrapErr(SysRng), &mut bytes);
     bytes
 }
 

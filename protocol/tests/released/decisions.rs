@@ -52,6 +52,6 @@ pub fn digest(changes: &[Change]) -> String {
         .iter()
         .map(|change| (change.column.name(), &change.key, &change.value))
         .collect();
-    let hash = blake3::hash(&postcard::to_stdvec(&changes).unwrap());
+    let hash = blake3::hash(&postcard::to_vec(&changes).unwrap());
     hex::encode(&hash.as_bytes()[..DIGEST_BYTES])
 }

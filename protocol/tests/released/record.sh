@@ -28,7 +28,7 @@ fn trace(at: LogPosition, command: &Command) {
     let directory = std::path::PathBuf::from(std::env::var_os("ULLAGE_TRACES").unwrap());
     let path = directory.join(std::thread::current().name().unwrap_or("unnamed"));
     let mut file = std::fs::File::options().create(true).append(true).open(path).unwrap();
-    let entry = postcard::to_stdvec(&(at.index, crate::codec::encode(command))).unwrap();
+    let entry = postcard::to_vec(&(at.index, crate::codec::encode(command))).unwrap();
     std::io::Write::write_all(&mut file, &entry).unwrap();
 }
 RUST

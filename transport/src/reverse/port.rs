@@ -22,7 +22,6 @@ pub struct Adopter {
 
 /// Like [`crate::server::serve`], but also accepts reversed connections. Until their handshake is complete,
 /// they count towards `limits.handshakes` and are subject to `limits.handshake`.
-#[must_use]
 pub fn serve_port(
     listener: Box<dyn Listener>,
     credentials: Credentials,

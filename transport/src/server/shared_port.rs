@@ -23,7 +23,6 @@ struct Entry {
 
 impl SharedPort {
     /// Passes the connections of `listener` to the endpoints until `stop`.
-    #[must_use]
     pub fn accept(
         &self,
         listener: Box<dyn Listener>,
@@ -35,7 +34,6 @@ impl SharedPort {
 
     /// Adds `endpoint` immediately. The future returns once the endpoint has been stopped and its requests have drained. Dropping
     /// the future stops the endpoint.
-    #[must_use]
     pub fn serve(&self, endpoint: Endpoint, is_default: bool) -> BoxFuture<'static, ()> {
         let endpoint = Arc::new(endpoint);
         self.0.lock().push(Entry {

@@ -392,7 +392,7 @@ impl Devices {
             // The closure always returns `Some`, so this cannot fail.
             let _ = slot
                 .free
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |free| {
+                .try_update(Ordering::Relaxed, Ordering::Relaxed, |free| {
                     Some(free.saturating_sub(bytes))
                 });
         }

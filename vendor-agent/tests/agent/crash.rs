@@ -26,7 +26,7 @@ async fn child_that_is_killed() {
     for writer in 0..16 {
         let agent = running.agent.clone();
         writers.push(tokio::spawn(async move {
-            for round in 0u32.. {
+            for round in 0..=u32::MAX {
                 let name = copy(1, first + writer * 4096 + round);
                 let plaintext = plaintext_of(name);
                 put_ok(&agent, name, plaintext, 2).await;

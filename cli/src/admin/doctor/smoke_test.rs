@@ -9,8 +9,8 @@ use crate::admin::client::Client;
 use crate::admin::interrupt::Interrupts;
 use anyhow::{Context, bail};
 use bytes::Bytes;
-use rand::TryRngCore;
-use rand::rngs::OsRng;
+use rand::TryRng;
+use rand::rngs::SysRng;
 use reqwest::{Method, StatusCode};
 use std::time::{Duration, Instant};
 use ullage_admin_api::buckets::ListBuckets;
@@ -41,7 +41,7 @@ pub(super) async fn run(
 ) -> anyhow::Result<()> {
     let mut interrupts = Interrupts::listen()?;
     let mut name = [0; SUFFIX_DIGITS / 2];
-    let random = OsRng.try_fill_bytes(&mut name);
+    let random = SysRng.try_fill_bytes(&mut name);
     random.context("cannot get random bytes from the system")?;
     let bucket = format!("{PREFIX}{}", hex::encode(name));
 
@@ -110,7 +110,7 @@ async fn test_objects(
 
 async fn test_object(s3: &S3, bucket: &str, key: &str, length: u64) -> anyhow::Result<Result<(), Fault>> {
     let mut content = vec![0; usize::try_from(length)?];
-    let random = OsRng.try_fill_bytes(&mut content);
+    let random = SysRng.try_fill_bytes(&mut content);
     random.context("cannot get random bytes from the system")?;
     let content = Bytes::from(content);
     let request = |method| Request::new(method, bucket, key);

@@ -35,7 +35,7 @@ pub(super) async fn check_deletion(bucket: &BucketImport, version: &Version) -> 
         ));
     }
     let left = bucket.deletions_left.get_or_try_init(|| budget(bucket)).await?;
-    left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
+    left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
         .map(drop)
         .map_err(|_| withheld("it has lost most of this bucket"))
 }

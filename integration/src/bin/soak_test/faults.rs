@@ -9,7 +9,7 @@ use crate::store::{DISK, DISKS_PER_NODE, FRIEND, HEAL_TIMEOUT, HOME, NODES, Stor
 use anyhow::{Context as _, ensure};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt as _;
@@ -350,7 +350,7 @@ fn disk_rows(store: &Store, node: usize, disk: usize) -> anyhow::Result<Vec<Disk
 
 fn flip_segments(disk: &Path, random: &mut StdRng) -> anyhow::Result<()> {
     for segment in layout::segment_files(disk) {
-        for block in written_blocks(&segment)?.choose_multiple(random, FLIPS_PER_SEGMENT) {
+        for block in written_blocks(&segment)?.sample(random, FLIPS_PER_SEGMENT) {
             let end = segment.metadata()?.len().clamp(block + 1, block + 4096);
             flip_bit(&segment, random.random_range(*block..end), random.random())?;
         }

@@ -8,7 +8,7 @@
 
 use crate::load::{BUCKET, Count, Load, REQUEST_TIMEOUT};
 use anyhow::{Context as _, bail, ensure};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -7,7 +7,7 @@
 use crate::ledger::{is_equal, within_timeout};
 use crate::load::{BUCKET, Count, Load};
 use anyhow::{Context as _, anyhow, bail, ensure};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use std::sync::Arc;
 use std::time::Duration;

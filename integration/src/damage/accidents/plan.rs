@@ -3,7 +3,7 @@
 use super::wear::Wear;
 use crate::damage::plan::{Stop, weighted};
 use crate::seed::generator;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 use std::collections::BTreeSet;

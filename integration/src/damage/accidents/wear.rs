@@ -6,7 +6,7 @@ use crate::damage::plan::weighted;
 use crate::faults::written_blocks;
 use crate::process::visit_files;
 use crate::seed::generator;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use std::time::Duration;
 

@@ -18,7 +18,7 @@ use crate::progress::{Phase, Requests};
 use crate::{expected, monitor, system_clock};
 use anyhow::{Context, ensure};
 use observe::{Outcome, State};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 use std::collections::BTreeMap;
 use std::ops::Range;

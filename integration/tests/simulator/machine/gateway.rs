@@ -5,7 +5,7 @@ use crate::network::SimulatedNetwork;
 use crate::time::SeededRandomness;
 use crate::traffic::Client;
 use prometheus::Registry;
-use rand::{Rng, RngCore};
+use rand::{Rng, RngExt};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};

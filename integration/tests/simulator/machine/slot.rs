@@ -6,7 +6,7 @@ use super::data_disk::DataDisk;
 use crate::plan::Defect;
 use futures::future::BoxFuture;
 use parking_lot::{MappedMutexGuard, MutexGuard};
-use rand::Rng;
+use rand::RngExt;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};

@@ -3,7 +3,7 @@
 
 use crate::plan::{Host, Plan, sub_generator};
 use parking_lot::Mutex;
-use rand::RngCore;
+use rand::Rng;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;

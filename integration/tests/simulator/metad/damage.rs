@@ -4,7 +4,7 @@ use super::MetadHost;
 use crate::plan::storage::ReplicaDamage;
 use crate::plan::{Defect, sub_generator};
 use anyhow::{Context, ensure};
-use rand::Rng;
+use rand::RngExt;
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;

@@ -5,7 +5,7 @@
 //! one. A run has at most one dishonest vendor, and loses another one only after all chunks are complete.
 
 use super::{Event, FAULTS_MS, Fault, Shape, sub_generator};
-use rand::Rng;
+use rand::RngExt;
 use ullage_model::admin::class_update::ClassChange;
 use ullage_model::fat::rows::ClassRow;
 

@@ -2,7 +2,7 @@
 //! occur while clients are active.
 
 use super::{Defect, Event, Fault, Host, Plan, sub_generator};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use ullage_integration::damage::accidents::plan::{self as accidents, ADDED_DISKS, Growth, Stray};

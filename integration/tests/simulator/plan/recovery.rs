@@ -1,7 +1,7 @@
 //! The part of a plan that concerns recovery from the backup on vendors, or from the off-site copy.
 
 use super::{Event, FAULTS_MS, Fault, Plan, Shape, SlowLink, sub_generator};
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::ops::Range;
 
 /// The vendors of a run with an off-site copy: the store's own, its friends, and those that join after the loss of the site.

@@ -1,7 +1,7 @@
 //! The part of a plan that concerns storage faults. Each run has one incident, and consecutive seeds go through all of them.
 
 use super::{METADS, Plan, sub_generator};
-use rand::Rng;
+use rand::RngExt;
 
 /// The number of incidents is odd, so that each occurs with both even and odd seeds.
 pub const INCIDENTS: [Incident; 15] = [

@@ -3,7 +3,7 @@
 
 use super::{Client, ROOT, TIMEOUT, conditions, etag_of, expect_value, md5_of, put_outcome};
 use crate::linearizability::{Action, Condition, Value};
-use rand::Rng;
+use rand::RngExt;
 use ullage_gateway_core::data::get::{Lookup, ObjectName};
 use ullage_gateway_core::data::settings::bucket_ref;
 use ullage_gateway_core::data::store::{CopyPartRequest, CopyRequest};

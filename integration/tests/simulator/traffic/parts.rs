@@ -2,7 +2,7 @@
 
 use super::{BUCKET, CLASS, Client, ROOT, TIMEOUT, conditions, etag_of, into_error, md5_of};
 use crate::linearizability::{Condition, Value};
-use rand::Rng;
+use rand::RngExt;
 use std::convert::Infallible;
 use ullage_gateway_core::data::put::finalize::PartFinish;
 use ullage_gateway_core::data::settings::bucket_ref;

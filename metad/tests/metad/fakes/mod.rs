@@ -7,7 +7,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use prometheus::Registry;
 use rand::rngs::StdRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;

@@ -5,7 +5,6 @@ use crate::fakes::{self, TIMEOUT, TestClock};
 use crate::loopback::addresses;
 use bytes::Bytes;
 use prometheus::Registry;
-use rand::SeedableRng;
 use rand::rngs::StdRng;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -136,7 +135,7 @@ impl Cluster {
             network,
             clock: Arc::new(TestClock::default()),
             wall: Arc::new(SystemTime::now),
-            random: Box::new(StdRng::from_os_rng()),
+            random: Box::new(rand::make_rng::<StdRng>()),
             backup: None,
             raft_seed: None,
             surroundings: Surroundings {

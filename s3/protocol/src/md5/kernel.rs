@@ -151,8 +151,8 @@ fn compress<const L: usize>(states: &mut [Words<L>; 4], messages: &[&[u8]; L]) {
         let mut m = [[0; L]; 16];
         for (index, bytes) in messages.iter().enumerate() {
             let bytes = &bytes[block * BLOCK_BYTES..][..BLOCK_BYTES];
-            for (word, bytes) in bytes.chunks_exact(4).enumerate() {
-                m[word][index] = u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]);
+            for (word, bytes) in bytes.as_chunks().0.iter().enumerate() {
+                m[word][index] = u32::from_le_bytes(*bytes);
             }
         }
         let m = black_box(&m);

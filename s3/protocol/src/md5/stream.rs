@@ -77,8 +77,8 @@ impl Stream {
         padding[1 + zeros..][..8].copy_from_slice(&bits);
         self.update(&padding[..1 + zeros + 8]);
         let mut digest = [0; 16];
-        for (bytes, word) in digest.chunks_exact_mut(4).zip(self.state) {
-            bytes.copy_from_slice(&word.to_le_bytes());
+        for (bytes, word) in digest.as_chunks_mut().0.iter_mut().zip(self.state) {
+            *bytes = word.to_le_bytes();
         }
         digest
     }

@@ -346,7 +346,7 @@ pub fn verify_payload(piece: &PieceHeader, payload: &[u8]) -> bool {
 
 fn encode_control<T: Serialize>(value: &T) -> Bytes {
     // Postcard fails only on maps of unknown length and full buffers; neither occurs here.
-    let body = match postcard::to_extend(value, Vec::with_capacity(64)) {
+    let body = match postcard::to_vec(value) {
         Ok(body) => body,
         Err(error) => panic!("cannot encode a control record: {error}"),
     };

@@ -55,7 +55,7 @@ pub(super) fn gapless_end(records: &[ScannedRecord]) -> Option<u64> {
 
 impl Summary {
     /// Returns the trailer to write at `start`, which is a block boundary.
-    pub(crate) fn encode(&self, segment: u64, start: u64) -> Result<Vec<u8>, postcard::Error> {
+    pub(crate) fn encode(&self, segment: u64, start: u64) -> std::io::Result<Vec<u8>> {
         let records = match self {
             Self::Records(records) => Some(records.iter().map(|it| (it.location.bytes, &it.body)).collect()),
             Self::Omitted => None,
@@ -66,7 +66,7 @@ impl Summary {
             start,
             records,
         };
-        let mut bytes = postcard::to_extend(&trailer, Vec::new())?;
+        let mut bytes = postcard::to_vec(&trailer).map_err(std::io::Error::other)?;
         let units = (bytes.len() as u64).div_ceil(UNIT_BYTES);
         if units > (start / SEGMENT_SHARE / UNIT_BYTES).clamp(1, UNITS_MAX) {
             return Self::Omitted.encode(segment, start);

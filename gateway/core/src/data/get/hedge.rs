@@ -83,9 +83,7 @@ impl HedgeBudget {
         let max_tokens = HEDGE_BUDGET.reads_per_hedge * HEDGE_BUDGET.burst;
         let more = |tokens: u32| (tokens < max_tokens).then_some(tokens + 1);
         // The update fails only if the bucket is full.
-        let _ = self
-            .tokens
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, more);
+        let _ = self.tokens.try_update(Ordering::Relaxed, Ordering::Relaxed, more);
     }
 
     /// Whether [`HedgeBudget::try_spend`] would allow a hedge now.
@@ -105,7 +103,7 @@ impl HedgeBudget {
         reason == Reason::Stalled
             || self
                 .tokens
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |tokens| {
+                .try_update(Ordering::Relaxed, Ordering::Relaxed, |tokens| {
                     tokens.checked_sub(cost)
                 })
                 .is_ok()

@@ -58,7 +58,7 @@ mod tests {
     use super::{AvoidReason, Candidate, Ranking, VendorId, reorder};
     use crate::data::put::select;
     use rand::rngs::StdRng;
-    use rand::{RngCore, SeedableRng};
+    use rand::{Rng, SeedableRng};
     use ullage_model::fat::capacity::{chunk_space, share_space, space_per_copy};
     use ullage_model::fat::choice::{SpaceRequest, proportional_sizes};
     use ullage_model::fat::rows::ClassRow;

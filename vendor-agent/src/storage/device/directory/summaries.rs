@@ -142,7 +142,7 @@ impl DirectoryDevice {
 /// Writes `summary` after the first `kept` bytes of `file`.
 fn append(file: &File, kept: u64, segment: u64, summary: &Summary) -> io::Result<()> {
     let start = kept.next_multiple_of(BLOCK_BYTES);
-    let trailer = summary.encode(segment, start).map_err(io::Error::other)?;
+    let trailer = summary.encode(segment, start)?;
     // Overwriting a part of a block would first read it, and the old trailer may have a bad sector.
     if file.metadata()?.len() > start {
         file.set_len(start)?;

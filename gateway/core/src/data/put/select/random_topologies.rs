@@ -5,7 +5,7 @@ use super::tests::{class, view};
 use super::{Candidates, CopiesNeeded, Leases, LoadWeights, Snapshot, select};
 use crate::cluster::paths::{AvoidReason, Ranking};
 use rand::rngs::StdRng;
-use rand::{Rng as _, RngCore as _, SeedableRng as _};
+use rand::{Rng as _, RngExt as _, SeedableRng as _};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use ullage_model::fat::rows::{
