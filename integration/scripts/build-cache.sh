@@ -47,8 +47,8 @@ forget_crates_with_absolute_paths() {
     local checkout unit
     checkout=$(<"$1/checkout")
     [ "$checkout" != "$PWD" ] || return 0
-    for unit in "$1"/.fingerprint/ullage*; do
-        if grep -qsF "$checkout/" "$unit"/dep-* || grep -qsF "=$checkout" "$1"/deps/*-"${unit##*-}".d; then
+    for unit in "$1"/build/ullage*/*; do
+        if grep -qsF "$checkout/" "$unit"/fingerprint/dep-* || grep -qsF "=$checkout" "$unit"/out/*.d; then
             rm -r "$unit"
         fi
     done
@@ -77,7 +77,7 @@ save)
     echo "$PWD" >target/release/checkout
     trap 'rm -f "$archive.$$"' EXIT
     # The POSIX format keeps fractions of seconds, which Cargo compares.
-    tar --create --format=posix --file "$archive.$$" --directory target/release .fingerprint build deps checkout source-{checksums,times}
+    tar --create --format=posix --file "$archive.$$" --directory target/release build checkout source-{checksums,times}
     rm -f "$CACHE"/*.tar
     mv "$archive.$$" "$archive"
     ;;

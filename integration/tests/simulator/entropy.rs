@@ -36,7 +36,7 @@ struct AwsLcEntropySource {
 pub fn seed_aws_lc() {
     unsafe extern "C" {
         // If this does not link after an update of aws-lc-sys, change the version, and compare the struct with the header.
-        #[link_name = "aws_lc_0_47_0_override_entropy_source_method_FOR_TESTING"]
+        #[link_name = "aws_lc_0_48_0_override_entropy_source_method_FOR_TESTING"]
         fn override_entropy_source(source: &'static AwsLcEntropySource);
     }
     extern "C" fn succeed(_: *mut c_void) -> c_int {
