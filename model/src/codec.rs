@@ -122,8 +122,19 @@ pub fn decode<T: Versioned>(bytes: &[u8]) -> Result<T, DecodeError> {
         }),
         Err(error) => Err(DecodeError::Layout {
             name: T::NAME,
-            reason: format!("{error:?}"),
+            reason: explain(&error),
         }),
+    }
+}
+
+/// Describes an error of postcard, whose own messages are only names.
+#[must_use]
+pub fn explain<P, F>(error: &postcard::DeserializerError<P, F>) -> String {
+    match error {
+        postcard::DeserializerError::Decode(postcard::DecodeError::Pop(_)) => {
+            "the data is truncated".to_owned()
+        }
+        other => format!("a value is invalid ({other})"),
     }
 }
 

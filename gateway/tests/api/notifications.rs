@@ -52,7 +52,7 @@ impl Webhook {
                 state.requests.push(format!(
                     "{} {}",
                     head.uri,
-                    head.headers["authorization"].to_str().unwrap()
+                    str::from_utf8(head.headers["authorization"].as_bytes()).unwrap()
                 ));
                 let rejection = state
                     .rejection
@@ -69,7 +69,7 @@ impl Webhook {
                 tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service.clone()));
             }
         });
-        let target = json!({"kind": "webhook", "url": url, "secret": "sesame", "queue_limit": queue_limit});
+        let target = json!({"kind": "webhook", "url": url, "secret": "sesame-ü", "queue_limit": queue_limit});
         admin(gateway, "PUT", "/v1/targets/hook", &target)
             .await
             .expect(200);
@@ -386,7 +386,7 @@ async fn rejected_event_blocks_only_its_key_and_unresponsive_target_only_itself(
             .lock()
             .requests
             .iter()
-            .all(|it| it == "/events Bearer sesame")
+            .all(|it| it == "/events Bearer sesame-ü")
     );
     assert_eq!(target(&gateway, "silent").await["waiting"], 2);
 }

@@ -204,7 +204,7 @@ impl LogSegment {
         let content = lz4::block::decompress(packed, Some(i32::from_be_bytes(*length)))
             .map_err(|error| corrupt(&error))?;
         let (header, entries): (&[u8], _) =
-            postcard::from_bytes(&content).map_err(|error| corrupt(&format!("{error:?}")))?;
+            postcard::from_bytes(&content).map_err(|error| corrupt(&codec::explain(&error)))?;
         let mut header: LogSegmentHeader = serde_json::from_slice(header).map_err(|error| corrupt(&error))?;
         header.state = header.state.check()?;
         Ok(Self { header, entries })

@@ -14,6 +14,7 @@ use openraft::vote::RaftLeaderId;
 use openraft::{EntryPayload, Membership, RaftTypeConfig};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::io;
+use ullage_model::codec;
 
 /// A proposed command. It is encoded once and never changed.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Debug, derive_more::Display)]
@@ -163,7 +164,7 @@ pub(super) fn encode<T: Serialize>(value: &T) -> io::Result<Bytes> {
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
     match bytes.split_first() {
         Some((&LAYOUT, rest)) => {
-            postcard::from_bytes(rest).map_err(|error| io::Error::other(format!("{error:?}")))
+            postcard::from_bytes(rest).map_err(|error| io::Error::other(codec::explain(&error)))
         }
         _ => Err(io::Error::other(
             "a Raft marker in the log or state has an unknown layout version",

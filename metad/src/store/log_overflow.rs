@@ -22,6 +22,7 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use ullage_files::whole_file;
+use ullage_model::codec;
 
 const FILE: &str = "overflow";
 /// The entries are also kept in memory, and a disk without free inodes would let the file grow without end.
@@ -66,7 +67,7 @@ impl Contents {
             && *checksum == contents.next_checksum(body)
         {
             let batch =
-                postcard::from_bytes(body).map_err(|error| Error::damaged(&path, format!("{error:?}")))?;
+                postcard::from_bytes(body).map_err(|error| Error::damaged(&path, codec::explain(&error)))?;
             contents.add(batch, body);
             rest = after;
         }

@@ -169,7 +169,8 @@ impl Client {
         );
         let signature = signature.map_err(|error| Error::InvalidRequest(error.to_string()))?;
         for (name, value) in request.headers.iter().chain(&md5).chain(&signature) {
-            builder = builder.header(name, value);
+            // As a string, a value may contain only ASCII.
+            builder = builder.header(name, value.as_bytes());
         }
         let (progress, sent) = watch::channel(0);
         if payload.length > 0 {

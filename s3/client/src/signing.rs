@@ -108,7 +108,7 @@ impl Signer {
         let token = self.session_token.as_deref().map(|token| (SECURITY_TOKEN, token));
         let mut checked = Vec::new();
         for (name, value) in headers.iter().copied().chain(token) {
-            HeaderValue::from_str(value).map_err(|_| Unsignable)?;
+            HeaderValue::from_bytes(value.as_bytes()).map_err(|_| Unsignable)?;
             let name = HeaderName::from_bytes(name.as_bytes()).map_err(|_| Unsignable)?;
             if !UNSIGNED_HEADERS.contains(&name.as_str()) {
                 checked.push((name, value));

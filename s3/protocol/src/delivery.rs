@@ -29,7 +29,7 @@ impl Destination {
     pub fn request(&self) -> Builder {
         let mut request = Request::builder().method(Method::PUT);
         for (name, value) in &self.headers {
-            request = request.header(*name, value);
+            request = request.header(*name, value.as_bytes());
         }
         if self.has_grants() {
             return request;

@@ -20,7 +20,7 @@ use ullage_s3_protocol::sigv4::{Authenticated, Credential, Realm, SigningKeys};
 use ullage_s3_protocol::time::UnixMs;
 
 const ACCESS_KEY: &str = "AKULLAGE";
-const SECRET: &str = "secret/of+the=tests";
+pub const SECRET: &str = "secret/of+the=tests";
 const REALM: Realm<'_> = Realm {
     region: "eu-west-7",
     service: "s3",

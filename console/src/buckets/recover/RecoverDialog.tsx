@@ -1,6 +1,6 @@
 // Recovers deleted and overwritten objects. The operator chooses a time, sees a dry run, and then confirms it.
 
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useState } from "preact/hooks";
 import type { RecoveryOptions } from "../../api-types";
 import { capitalize, formatBytes, formatCount, formatDuration, messageOf, plural } from "../../format";
 import { useLoad } from "../../hooks";
@@ -216,10 +216,9 @@ function useRun({ bucket, options }: Run): { totals?: Totals; error: unknown; st
   const [stopper] = useState(() => new AbortController());
   const stop = () =>
     stopper.abort(new Error("The recovery was stopped. Repeat it with the same time to finish it."));
-  const { error } = useLoad((signal) => {
-    signal.addEventListener("abort", stop);
-    return recover(bucket, options, stopper.signal, setTotals);
-  }, []);
+  // The clean-up of `useEffect` would run only after the next paint.
+  useLayoutEffect(() => stop, []);
+  const { error } = useLoad(() => recover(bucket, options, stopper.signal, setTotals), []);
   return { totals, error, stop };
 }
 

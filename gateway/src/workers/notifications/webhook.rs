@@ -2,7 +2,7 @@
 
 use crate::workers::failure::Failure;
 use crate::workers::outbound::{self, TARGET_TIMEOUT};
-use http::header::CONTENT_TYPE;
+use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use reqwest::{Client, Url};
 use zeroize::Zeroizing;
 
@@ -22,7 +22,11 @@ impl Webhook {
             .timeout(TARGET_TIMEOUT)
             .header(CONTENT_TYPE, "application/json");
         if let Some(token) = &self.token {
-            request = request.bearer_auth(token.as_str());
+            // `bearer_auth` accepts only ASCII.
+            let bearer = format!("Bearer {}", token.as_str());
+            let mut value = HeaderValue::from_bytes(bearer.as_bytes()).map_err(Failure::temporary)?;
+            value.set_sensitive(true);
+            request = request.header(AUTHORIZATION, value);
         }
         let mut response = request.body(body).send().await?;
         let status = response.status();

@@ -82,7 +82,7 @@ fn headers_equal_those_of_aws_sigv4() {
     let header_lists: [&[(&str, &str)]; 4] = [
         &[],
         &[
-            ("x-amz-meta-b", "  a  b\tü "),
+            ("x-amz-meta-b", "  a  b ü "),
             ("Content-MD5", "x"),
             ("x-amz-meta-a", ""),
         ],
@@ -108,6 +108,23 @@ fn headers_equal_those_of_aws_sigv4() {
             }
         }
     }
+}
+
+#[test]
+fn tab_is_signed_as_given_although_aws_sigv4_signs_a_space() {
+    let sign = |value| {
+        let headers = [("x-amz-meta-a", value)];
+        let signed = signer_at(NOW).headers("GET", URLS[0], &headers, UNSIGNED_PAYLOAD);
+        signed.unwrap()
+    };
+    let mut settings = SigningSettings::default();
+    settings.payload_checksum_kind = PayloadChecksumKind::XAmzSha256;
+    let expected: Vec<(String, String)> = reference(URLS[0], &[("x-amz-meta-a", "a\tb")], None, settings)
+        .headers()
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect();
+    assert_eq!(sign("a b"), expected);
+    assert_ne!(sign("a\tb"), expected);
 }
 
 #[test]

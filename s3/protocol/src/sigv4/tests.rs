@@ -4,7 +4,8 @@
 use super::*;
 use crate::head::Endpoint;
 use crate::requests::write::PutObject;
-use crate::testing::{parts, read_signed, signed};
+use crate::testing::{self, parts, read_signed, signed};
+use aws_sigv4::sign::v4;
 
 const SECRET: &str = "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY";
 const EMPTY: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
@@ -358,11 +359,31 @@ fn mismatch_error_shows_canonical_request_but_not_secret() {
 #[test]
 fn accepts_tab_in_header_value_signed_as_space() {
     let sent = |value_signed: &str, value_sent: &'static str| {
-        let headers = [("content-length", "0"), ("x-amz-meta-a", value_signed)];
+        let headers = [("content-length", "0"), ("x-amz-meta-a", value_sent)];
         let mut parts = signed("PUT", "/buck/k", &headers, None);
+        // aws-sigv4 cannot sign a tab, because it replaces each one with a space.
+        let canonical = format!(
+            "PUT\n/buck/k\n\ncontent-length:0\nhost:localhost:9000\nx-amz-content-sha256:UNSIGNED-PAYLOAD\n\
+             x-amz-date:20151021T072800Z\nx-amz-meta-a:{value_signed}\n\n\
+             content-length;host;x-amz-content-sha256;x-amz-date;x-amz-meta-a\nUNSIGNED-PAYLOAD"
+        );
+        let scope = "20151021/eu-west-7/s3/aws4_request";
+        let to_sign = canonical::string_to_sign("20151021T072800Z", scope, canonical.as_bytes());
+        let key = v4::generate_signing_key(
+            testing::SECRET,
+            testing::now().to_system_time(),
+            "eu-west-7",
+            "s3",
+        );
+        let (claims, _) = parts.headers["authorization"]
+            .to_str()
+            .unwrap()
+            .rsplit_once('=')
+            .unwrap();
+        let authorization = format!("{claims}={}", v4::calculate_signature(key, to_sign.as_bytes()));
         parts
             .headers
-            .insert("x-amz-meta-a", http::HeaderValue::from_static(value_sent));
+            .insert("authorization", authorization.parse().unwrap());
         match read_signed(&parts, PutObject::read) {
             Ok(request) => Ok(request.headers.metadata["a"].clone()),
             Err(error) => Err(error.code()),
