@@ -301,7 +301,7 @@ async fn child_that_proposes_until_killed() {
         let proposer = proposer.clone();
         clients.push(tokio::spawn(async move {
             let run = std::process::id();
-            for serial in 0_u64.. {
+            for serial in 0..=u64::MAX {
                 let (key, text) = (
                     format!("{client}/{}", serial % 50),
                     format!("{run} {serial} {}", "v".repeat(200)),

@@ -79,8 +79,8 @@ fn declines_queries(gateway: &MetadNodes) -> bool {
 async fn start_with_faults() -> (Cluster, NetworkFaults, SessionId) {
     let mut cluster = Cluster::plan(3);
     let faults = NetworkFaults::default();
-    for node in 0..3 {
-        faults.register_listener(&cluster.addresses[node], node);
+    for (node, address) in cluster.addresses.iter().enumerate() {
+        faults.register_listener(address, node);
     }
     for node in 0..3 {
         let faults = faults.clone();
