@@ -10,7 +10,7 @@ const MULTIPART_FLAGS: [&str; 4] = ["--s3-chunk-size", "5M", "--s3-upload-cutoff
 async fn current_rclone_syncs_checks_copies_and_deletes() -> anyhow::Result<()> {
     check(
         "current_rclone_syncs_checks_copies_and_deletes",
-        "v1.75",
+        "v1.76",
         "rclone-today",
     )
     .await
