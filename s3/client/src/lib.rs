@@ -168,9 +168,12 @@ impl Client {
             &hex::encode(payload.sha256.bytes()),
         );
         let signature = signature.map_err(|error| Error::InvalidRequest(error.to_string()))?;
-        for (name, value) in request.headers.iter().chain(&md5).chain(&signature) {
+        for (name, value) in request.headers.iter().chain(&md5) {
             // As a string, a value may contain only ASCII.
             builder = builder.header(name, value.as_bytes());
+        }
+        for (name, value) in signature {
+            builder = builder.header(name, value);
         }
         let (progress, sent) = watch::channel(0);
         if payload.length > 0 {

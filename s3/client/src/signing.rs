@@ -93,7 +93,8 @@ impl Signer {
         self
     }
 
-    /// Returns the headers to add to a request, which sign it together with `headers`.
+    /// Returns the headers to add to a request, which sign it together with `headers`. The values are not strings, because `http`
+    /// accepts only ASCII strings, and an access key or a region may be any UTF-8.
     ///
     /// # Errors
     /// If the URL or a header is invalid.
@@ -103,12 +104,12 @@ impl Signer {
         url: &str,
         headers: &[(&str, &str)],
         payload_hash: &str,
-    ) -> Result<Headers, Unsignable> {
+    ) -> Result<Vec<(&'static str, HeaderValue)>, Unsignable> {
         let target = Target::parse(url).ok_or(Unsignable)?;
         let token = self.session_token.as_deref().map(|token| (SECURITY_TOKEN, token));
         let mut checked = Vec::new();
         for (name, value) in headers.iter().copied().chain(token) {
-            HeaderValue::from_bytes(value.as_bytes()).map_err(|_| Unsignable)?;
+            header_value(value)?;
             let name = HeaderName::from_bytes(name.as_bytes()).map_err(|_| Unsignable)?;
             if !UNSIGNED_HEADERS.contains(&name.as_str()) {
                 checked.push((name, value));
@@ -133,9 +134,7 @@ impl Signer {
             (CONTENT_SHA256, payload_hash),
         ];
         let added = added.into_iter().chain(token);
-        Ok(added
-            .map(|(name, value)| (name.to_owned(), value.to_owned()))
-            .collect())
+        added.map(|(name, it)| Ok((name, header_value(it)?))).collect()
     }
 
     /// Returns the encoded query parameters that allow a GET of `url` until `ttl` has passed.
@@ -296,6 +295,10 @@ fn canonical_request(request: &ToSign<'_>, added: &[(&str, &str)]) -> (String, S
 /// Returns the SHA-256 of `bytes` in hexadecimal, which is the payload hash of a signed body.
 pub fn sha256_hex(bytes: &[u8]) -> String {
     hex::encode(Sha256::digest(bytes))
+}
+
+fn header_value(text: &str) -> Result<HeaderValue, Unsignable> {
+    HeaderValue::from_bytes(text.as_bytes()).map_err(|_| Unsignable)
 }
 
 /// Returns the system clock's time in whole seconds.

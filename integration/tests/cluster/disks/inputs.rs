@@ -1,8 +1,10 @@
 //! Starting a store with the users, variables, paths and secret files that people really give it.
 
+use crate::console_sign_out::Browser;
 use crate::nodes::ensure_rejected;
 use anyhow::{Context as _, ensure};
 use std::fs::{self, Permissions};
+use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
@@ -10,7 +12,7 @@ use ullage_integration::clients::{find, skip};
 use ullage_integration::credentials::Credentials;
 use ullage_integration::daemon::{Daemon, output_within, ready_deadline, ullage};
 use ullage_integration::disks::{DiskStore, Ledger, Medium};
-use ullage_integration::nodes::root_credentials;
+use ullage_integration::nodes::{ADMIN_PORT, root_credentials};
 use ullage_integration::settle;
 
 const USER: &str = "1234";
@@ -151,6 +153,33 @@ async fn root_keys_come_from_variables_only_for_a_new_secret_file() -> anyhow::R
     let warnings = run(store.machine(0).command()?.arg("--check-config"))?;
     ensure!(warnings.contains("set both or neither"), "{warnings}");
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn root_access_key_with_an_umlaut_works_in_the_command_line_and_the_console() -> anyhow::Result<()> {
+    let mut store = directories(1)?;
+    fs::remove_file(&store.nodes.secret_file)?;
+    let variables = [
+        "env",
+        "ULLAGE_ROOT_ACCESS_KEY=jürgen",
+        "ULLAGE_ROOT_SECRET_KEY=hush #1",
+    ];
+    store.machine(0).wrapper = words(&variables);
+    store.nodes.credentials = Credentials {
+        access_key: "jürgen".to_owned(),
+        secret_key: "hush #1".to_owned(),
+    };
+    store.start().await?;
+    store.admin(0).run(&["user", "list"])?;
+
+    let s3 = store.s3(0);
+    s3.create_bucket("cellar").await?;
+    let gateway = SocketAddr::from((store.nodes.machines[0].ip, ADMIN_PORT));
+    let browser = Browser::sign_in(gateway, &store.nodes.credentials).await?;
+    browser.check(gateway, "GET", "s3", 200).await?;
+    browser
+        .check(gateway, "GET", "zip?bucket=cellar&check", 200)
+        .await
 }
 
 #[test]

@@ -7,6 +7,7 @@ use aws_sigv4::http_request::{
     SigningInstructions, SigningSettings, UriPathNormalizationMode, sign,
 };
 use aws_sigv4::sign::v4;
+use http::HeaderValue;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use ullage_s3_protocol::percent::{Slash, encode};
@@ -65,6 +66,13 @@ fn reference(
     instructions
 }
 
+fn typed_headers(instructions: &SigningInstructions) -> Vec<(&str, HeaderValue)> {
+    let headers = instructions.headers();
+    headers
+        .map(|(name, value)| (name, value.parse().unwrap()))
+        .collect()
+}
+
 #[test]
 fn signs_the_published_example() {
     let (date, authorization) = sign_example(&signer_at(NOW));
@@ -99,10 +107,8 @@ fn headers_equal_those_of_aws_sigv4() {
             for headers in header_lists {
                 let mut settings = SigningSettings::default();
                 settings.payload_checksum_kind = PayloadChecksumKind::XAmzSha256;
-                let expected: Vec<(String, String)> = reference(url, headers, token, settings)
-                    .headers()
-                    .map(|(name, value)| (name.to_owned(), value.to_owned()))
-                    .collect();
+                let reference = reference(url, headers, token, settings);
+                let expected = typed_headers(&reference);
                 let signed = signer.headers("GET", url, headers, UNSIGNED_PAYLOAD).unwrap();
                 assert_eq!(signed, expected, "{url} {headers:?}");
             }
@@ -119,10 +125,8 @@ fn tab_is_signed_as_given_although_aws_sigv4_signs_a_space() {
     };
     let mut settings = SigningSettings::default();
     settings.payload_checksum_kind = PayloadChecksumKind::XAmzSha256;
-    let expected: Vec<(String, String)> = reference(URLS[0], &[("x-amz-meta-a", "a\tb")], None, settings)
-        .headers()
-        .map(|(name, value)| (name.to_owned(), value.to_owned()))
-        .collect();
+    let reference = reference(URLS[0], &[("x-amz-meta-a", "a\tb")], None, settings);
+    let expected = typed_headers(&reference);
     assert_eq!(sign("a b"), expected);
     assert_ne!(sign("a\tb"), expected);
 }
