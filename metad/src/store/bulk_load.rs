@@ -113,7 +113,9 @@ mod tests {
         load.add(seed.rows(), rows.clone()).unwrap();
         load.flush(seed.rows()).unwrap();
         let files = seed.rows().rocks().unwrap().live_files().unwrap();
-        assert_eq!(files.iter().map(|file| file.level).collect::<Vec<_>>(), [6; 4]);
+        // The last few rows of each column go to the memtable, which RocksDB may flush to level 0 at any time.
+        let loaded = files.iter().filter(|file| file.num_entries > 1000);
+        assert_eq!(loaded.map(|file| file.level).collect::<Vec<_>>(), [6; 4]);
 
         let snapshot = states.seed_into_snapshot(seed, Vec::new()).unwrap();
         let state = states.install(&snapshot).unwrap();
