@@ -109,11 +109,11 @@ class Migration(ManualTest):
         self.assertIn('"camera":"phone"', nas.sh("rclone lsjson --recursive --metadata ullage:"))
 
         # rclone finds no difference although it has skipped an object. Only the number of bytes reveals that.
-        nas.sh("aws s3 mb s3://odd && aws s3 cp hello.txt s3://odd/a.txt && aws s3 cp hello.txt s3://odd/b//c.txt")
+        nas.sh("aws s3 mb s3://odd && aws s3 cp hello.txt s3://odd/a.txt && aws s3 cp hello.txt s3://odd/./b.txt")
         copy_and_check = "rclone copy ullage:odd odd && rclone check --download ullage:odd odd && rclone size odd"
         self.assertIn("(6 Byte)", nas.sh(copy_and_check))
         self.assertIn("Total Size: 12", nas.sh("aws s3 ls --recursive --summarize s3://odd"))
-        nas.sh("aws s3 mv s3://odd/b//c.txt s3://odd/b/c.txt")
+        nas.sh("aws s3 mv s3://odd/./b.txt s3://odd/b.txt")
         self.assertIn("(12 Byte)", nas.sh(copy_and_check))
 
         # The page's other destination is an S3 store.
