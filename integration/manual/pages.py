@@ -75,6 +75,11 @@ class Page:
         while self.blocks and not headings:
             self.run(machine)
 
+    def jump_to(self, heading: str) -> None:
+        """Makes a later section the next one, as for a reader who follows a link to it and then returns."""
+        self.blocks = deque(sorted(self.blocks, key=lambda block: block.heading != heading))
+        self.expect_section(heading)
+
     def run(self, machine: Machine, *, fails: bool = False, typed: str = "") -> str:
         """Runs the next block, and returns its output. With `fails`, its last command must fail. `typed` answers questions."""
         block = self.blocks.popleft()

@@ -116,6 +116,26 @@ class Migration(ManualTest):
         nas.sh("aws s3 mv s3://odd/./b.txt s3://odd/b.txt")
         self.assertIn("(12 Byte)", nas.sh(copy_and_check))
 
+        # Only the number of objects reveals a skipped empty one.
+        nas.sh("aws s3api put-object --bucket odd --key ./empty")
+        self.assertRegex(nas.sh(copy_and_check), r"(?s) 2 matching files.*\(12 Byte\)")
+        self.assertRegex(nas.sh("sudo ullage admin bucket list"), r"(?m)^odd +3 ")
+        nas.sh("aws s3 mv s3://odd/./empty s3://odd/empty")
+        self.assertIn(" 3 matching files", nas.sh(copy_and_check))
+
+        # A renamed object leaves a version under its unusual name.
+        nas.sh("""
+            aws s3 mb s3://notes
+            aws s3api put-bucket-versioning --bucket notes --versioning-configuration Status=Enabled
+            echo milk | aws s3 cp - s3://notes/./todo.txt
+            aws s3 mv s3://notes/./todo.txt s3://notes/todo.txt
+            rclone copy --s3-versions ullage:notes /mnt/export/versions/notes
+        """)
+        page.jump_to("Old versions with unusual names")
+        page.replace("VERSION_ID", page.run(nas).split()[1])
+        page.follow(nas, "Old versions with unusual names")
+        self.assertEqual(nas.sh("cat /mnt/export/versions/notes/* /mnt/export/unusual/notes/*"), "milk\nmilk\n")
+
         # The page's other destination is an S3 store.
         self.start_minio()
         nas.sh(f"""
