@@ -3,6 +3,7 @@ import re
 
 from machines import Machine, wait_until
 from manual import ManualTest, follows_pages, wait_until_healthy
+from pages import Page
 
 MINIO_URL = "http://minio.example.org:9000"
 ULLAGE_URL = "https://nas.example.org:9000"
@@ -118,23 +119,10 @@ class Migration(ManualTest):
 
         # Only the number of objects reveals a skipped empty one.
         nas.sh("aws s3api put-object --bucket odd --key ./empty")
-        self.assertRegex(nas.sh(copy_and_check), r"(?s) 2 matching files.*\(12 Byte\)")
-        self.assertRegex(nas.sh("sudo ullage admin bucket list"), r"(?m)^odd +3 ")
-        nas.sh("aws s3 mv s3://odd/./empty s3://odd/empty")
-        self.assertIn(" 3 matching files", nas.sh(copy_and_check))
-
-        # A renamed object leaves a version under its unusual name.
-        nas.sh("""
-            aws s3 mb s3://notes
-            aws s3api put-bucket-versioning --bucket notes --versioning-configuration Status=Enabled
-            echo milk | aws s3 cp - s3://notes/./todo.txt
-            aws s3 mv s3://notes/./todo.txt s3://notes/todo.txt
-            rclone copy --s3-versions ullage:notes /mnt/export/versions/notes
-        """)
-        page.jump_to("Old versions with unusual names")
-        page.replace("VERSION_ID", page.run(nas).split()[1])
-        page.follow(nas, "Old versions with unusual names")
-        self.assertEqual(nas.sh("cat /mnt/export/versions/notes/* /mnt/export/unusual/notes/*"), "milk\nmilk\n")
+        self.assertRegex(nas.sh(copy_and_check), r"Total objects: 2\s+Total size: 12 B")
+        self.assertIn("Total Objects: 3", nas.sh("aws s3 ls --recursive --summarize s3://odd"))
+        nas.sh("aws s3 mv s3://odd/./empty s3://odd/empty && rm -r odd")
+        self.assertIn("Total objects: 3", nas.sh(copy_and_check))
 
         # The page's other destination is an S3 store.
         self.start_minio()
@@ -146,6 +134,8 @@ class Migration(ManualTest):
         """)
         film = json.loads(nas.sh(f"{AWS_AT_MINIO} s3api head-object --bucket photos --key 2026/film.mp4"))
         self.assertEqual((film["ContentType"], film["Metadata"]["camera"]), ("video/mp4", "phone"))
+
+        self.download_without_rclone(nas, page)
 
         page.run(nas, typed="y\n")
         self.assertNotEqual(nas.run("pgrep --exact ullage").status, 0)
@@ -159,3 +149,34 @@ class Migration(ManualTest):
         nas.sh("cmp film.mp4 /mnt/export/current/photos/2026/film.mp4 && cmp hello.txt /mnt/export/current/photos/hello.txt")
         self.assertEqual(nas.sh("cat /mnt/export/current/documents/letter.txt"), "last\n")
         self.assertEqual(nas.sh("cat /mnt/export/versions/documents/*"), "old\nnew\nlast\n")
+
+    def download_without_rclone(self, nas: Machine, page: Page) -> None:
+        nas.sh("""
+            aws s3 mb s3://notes
+            aws s3api put-bucket-versioning --bucket notes --versioning-configuration Status=Enabled
+            for text in milk bread; do echo $text | aws s3 cp - s3://notes/./todo.txt; done
+        """)
+        # The machine has no package mirror, so boto3 comes from the test tools.
+        python = "PYTHONPATH=/opt/python python3"
+        page.replace("python3 download.py", f"{python} download.py")
+        page.jump_to("Download a bucket without rclone")
+        page.save(nas, "download.py")
+        page.run(nas)
+        self.assertEqual(nas.sh("cd /mnt/export/numbered/notes && cat 1 2"), "bread\nmilk\n")
+
+        # Each of these objects contains its own name. The empty one is deleted, so that only its old version remains.
+        names = ["/x", "a", "a/b", "a//b", "t/", "../up", "n" * 300]
+        for name in names:
+            nas.sh(f"printf %s {name} > body && aws s3api put-object --bucket notes --key {name} --body body")
+        nas.sh("aws s3api put-object --bucket notes --key ./empty && aws s3api delete-object --bucket notes --key ./empty")
+        self.assertEqual(nas.sh(f"{python} download.py notes all"), "Downloaded all 10 versions.\n")
+        index = [line.split() for line in nas.sh("cat all/index.txt").splitlines()]
+        versions = [(json.loads(name), state, nas.sh(f"cat all/{number}")) for number, state, _, name in index]
+        expected = [("./todo.txt", "current", "bread\n"), ("./todo.txt", "old", "milk\n"), ("./empty", "old", "")]
+        self.assertCountEqual(versions, expected + [(name, "current", name) for name in names])
+
+        # A version that cannot be downloaded stops the script.
+        nas.sh(f"aws s3 cp hello.txt s3://notes/secret --sse-c AES256 --sse-c-key {'k' * 32}")
+        failed = nas.run(f"{python} download.py notes all")
+        self.assertNotEqual(failed.status, 0)
+        self.assertNotIn("Downloaded all", failed.output)
