@@ -162,7 +162,7 @@ class Migration(ManualTest):
         page.jump_to("Download a bucket without rclone")
         page.save(nas, "download.py")
         page.run(nas)
-        self.assertEqual(nas.sh("cd /mnt/export/numbered/notes && cat 1 2"), "bread\nmilk\n")
+        self.assertEqual(nas.sh("cat /mnt/export/numbered/notes/{1,2}"), "bread\nmilk\n")
 
         # Each of these objects contains its own name. The empty one is deleted, so that only its old version remains.
         names = ["/x", "a", "a/b", "a//b", "t/", "../up", "n" * 300]
