@@ -123,6 +123,10 @@ class Migration(ManualTest):
         self.assertIn("Total Objects: 3", nas.sh("aws s3 ls --recursive --summarize s3://odd"))
         nas.sh("aws s3 mv s3://odd/./empty s3://odd/empty && rm -r odd")
         self.assertIn("Total objects: 3", nas.sh(copy_and_check))
+        # The store counts an object that stands for a folder, but rclone does not.
+        nas.sh("aws s3api put-object --bucket odd --key folder/")
+        self.assertIn("Total Objects: 4", nas.sh("aws s3 ls --recursive --summarize s3://odd"))
+        self.assertIn("Total objects: 3", nas.sh(copy_and_check))
 
         # The page's other destination is an S3 store.
         self.start_minio()
@@ -130,8 +134,9 @@ class Migration(ManualTest):
             rclone config create new s3 provider=Minio endpoint={MINIO_URL}
             rclone config update new access_key_id=minioadmin secret_access_key={ROOT_PASSWORD}
             rclone copy --metadata ullage: new:
-            rclone check --download ullage: new:
+            rclone check --download ullage:photos new:photos
         """)
+        self.assertIn("(20971526 Byte)", nas.sh("rclone size new:photos"))
         film = json.loads(nas.sh(f"{AWS_AT_MINIO} s3api head-object --bucket photos --key 2026/film.mp4"))
         self.assertEqual((film["ContentType"], film["Metadata"]["camera"]), ("video/mp4", "phone"))
 
@@ -165,11 +170,11 @@ class Migration(ManualTest):
         self.assertEqual(nas.sh("cat /mnt/export/numbered/notes/{1,2}"), "bread\nmilk\n")
 
         # Each of these objects contains its own name. The empty one is deleted, so that only its old version remains.
-        names = ["/x", "a", "a/b", "a//b", "t/", "../up", "n" * 300]
+        names = ["/x", "a", "a/b", "a//b", "t/", "../up", "größe", "n" * 300]
         for name in names:
             nas.sh(f"printf %s {name} > body && aws s3api put-object --bucket notes --key {name} --body body")
         nas.sh("aws s3api put-object --bucket notes --key ./empty && aws s3api delete-object --bucket notes --key ./empty")
-        self.assertEqual(nas.sh(f"{python} download.py notes all"), "Downloaded all 10 versions.\n")
+        self.assertEqual(nas.sh(f"{python} download.py notes all"), "Downloaded all 11 versions.\n")
         index = [line.split() for line in nas.sh("cat all/index.txt").splitlines()]
         versions = [(json.loads(name), state, nas.sh(f"cat all/{number}")) for number, state, _, name in index]
         expected = [("./todo.txt", "current", "bread\n"), ("./todo.txt", "old", "milk\n"), ("./empty", "old", "")]
@@ -180,3 +185,7 @@ class Migration(ManualTest):
         failed = nas.run(f"{python} download.py notes all")
         self.assertNotEqual(failed.status, 0)
         self.assertNotIn("Downloaded all", failed.output)
+        version = re.search(r'Cannot download version (\w+) of "secret": .*Bad Request', failed.output)
+        assert version, failed.output
+        nas.sh(f"aws s3api delete-object --bucket notes --key secret --version-id {version[1]}")
+        self.assertEqual(nas.sh(f"{python} download.py notes again"), "Downloaded all 11 versions.\n")
