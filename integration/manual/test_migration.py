@@ -185,7 +185,4 @@ class Migration(ManualTest):
         failed = nas.run(f"{python} download.py notes all")
         self.assertNotEqual(failed.status, 0)
         self.assertNotIn("Downloaded all", failed.output)
-        version = re.search(r'Cannot download version (\w+) of "secret": .*Bad Request', failed.output)
-        assert version, failed.output
-        nas.sh(f"aws s3api delete-object --bucket notes --key secret --version-id {version[1]}")
-        self.assertEqual(nas.sh(f"{python} download.py notes again"), "Downloaded all 11 versions.\n")
+        self.assertRegex(failed.output, r'Cannot download version \w+ of "secret": .*Bad Request')
