@@ -134,6 +134,7 @@ class Migration(ManualTest):
             rclone config create new s3 provider=Minio endpoint={MINIO_URL}
             rclone config update new access_key_id=minioadmin secret_access_key={ROOT_PASSWORD}
             rclone copy --metadata ullage: new:
+            rclone check --download ullage: new:
             rclone check --download ullage:photos new:photos
         """)
         self.assertIn("(20971526 Byte)", nas.sh("rclone size new:photos"))
