@@ -469,6 +469,17 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageCertificateExpiring", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 4h, exp_samples: []}
+  # In a node, the metadata service's valid certificate does not hide the gateway's.
+  - interval: 4m
+    input_series:
+      - {series: 'ullage_metad_certificate_expiry_timestamp_seconds{use="cluster",instance="a"}', values: '36000000x80'}
+      - {series: 'ullage_gateway_certificate_expiry_timestamp_seconds{use="cluster",instance="a"}', values: '262800x50 36000000x30'}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 3h
+        exp_samples:
+          - {labels: '{alertname="UllageCertificateExpiring", severity="warning"}', value: 1}
+      - {expr: *firing, eval_time: 4h, exp_samples: []}
   # A cluster certificate is about to expire.
   - interval: 4m
     input_series:

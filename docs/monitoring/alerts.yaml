@@ -479,15 +479,13 @@ groups:
           runbook_url: https://docs.example.org/ullage/runbooks/DiskFailed.md
   - name: ullage-services
     rules:
+      # A node's services have the same labels, so each is compared before `or` merges them.
       - alert: UllageCertificateExpiring
         expr: |
-          (
-            ullage_metad_certificate_expiry_timestamp_seconds
-            or ullage_agent_certificate_expiry_timestamp_seconds
-            or ullage_gateway_certificate_expiry_timestamp_seconds{use="cluster"}
-          ) - time() < 3 * 86400
-          or
-          ullage_gateway_certificate_expiry_timestamp_seconds{use=~"s3|admin"} - time() < 14 * 86400
+          ullage_metad_certificate_expiry_timestamp_seconds - time() < 3 * 86400
+          or ullage_agent_certificate_expiry_timestamp_seconds - time() < 3 * 86400
+          or ullage_gateway_certificate_expiry_timestamp_seconds{use="cluster"} - time() < 3 * 86400
+          or ullage_gateway_certificate_expiry_timestamp_seconds{use=~"s3|admin"} - time() < 14 * 86400
         for: 1h
         labels: {severity: warning}
         annotations:
@@ -496,11 +494,9 @@ groups:
           runbook_url: https://docs.example.org/ullage/runbooks/CertificateExpiring.md
       - alert: UllageCertificateExpiring
         expr: |
-          (
-            ullage_metad_certificate_expiry_timestamp_seconds
-            or ullage_agent_certificate_expiry_timestamp_seconds
-            or ullage_gateway_certificate_expiry_timestamp_seconds
-          ) - time() < 86400
+          ullage_metad_certificate_expiry_timestamp_seconds - time() < 86400
+          or ullage_agent_certificate_expiry_timestamp_seconds - time() < 86400
+          or ullage_gateway_certificate_expiry_timestamp_seconds - time() < 86400
         for: 5m
         labels: {severity: critical}
         annotations:

@@ -59,6 +59,8 @@ def pod_has_disks_and_settings_of_all_services(objects: list[Object]) -> Iterato
 
 def every_port_is_reachable(objects: list[Object]) -> Iterator[str]:
     ports = container_ports(named(objects, "StatefulSet", "node")["spec"]["template"])
+    # Only the kubelet's probes use this port.
+    del ports["metad-admin"]
     served = [(port["port"], port["targetPort"]) for service in of_kind(objects, "Service") for port in service["spec"]["ports"]]
     if sorted(served) != sorted((number, name) for name, (number, _) in ports.items()):
         yield f"nodes: the Services have the ports {served}"

@@ -123,7 +123,9 @@ def ports(objects: list[Object]) -> Iterator[str]:
             yield f"{name_of(resource)}: Service {name} has no port {required}"
     for resource in of_kind(objects, "ServiceMonitor"):
         selector = resource["spec"]["selector"]["matchLabels"]
-        for component in ("metad", "gateway", "vendor"):
+        # A node serves the metrics of all its services on the gateway's admin port.
+        has_nodes = any(labels(each).get("app.kubernetes.io/component") == "node" for each in services.values())
+        for component, expected in {"metad": int(not has_nodes), "gateway": 1, "vendor": int(not has_nodes)}.items():
             scraped = [
                 service
                 for service in services.values()
@@ -131,7 +133,7 @@ def ports(objects: list[Object]) -> Iterator[str]:
                 and labels(service).get("app.kubernetes.io/component") == component
                 and resource["spec"]["endpoints"][0]["port"] in [port["name"] for port in service["spec"]["ports"]]
             ]
-            if len(scraped) != 1:
+            if len(scraped) != expected:
                 yield f"{name_of(resource)} scrapes {component} through {len(scraped)} Services"
 
 

@@ -5,7 +5,6 @@ use crate::admin_json::Admin;
 use crate::clients::Client;
 use crate::credentials::Credentials;
 use crate::daemon::{Daemon, ready_deadline};
-use crate::http1::http_get;
 use crate::nodes::{ADMIN_PORT, NODE_PORT, Nodes, S3_PORT};
 use crate::s3::{DEFAULT_REGION, S3};
 use crate::settle;
@@ -16,8 +15,6 @@ use std::path::Path;
 const DISKS: usize = 4;
 /// The layout that the store chooses for that many disks.
 const LAYOUT: &str = "3+1 shards";
-/// The metadata service's port for health and metrics.
-const METAD_ADMIN_PORT: u16 = NODE_PORT + 1;
 
 /// A running or stopped server. Dropping it kills the process and deletes its files.
 pub struct SingleServer {
@@ -185,16 +182,6 @@ impl SingleServer {
     #[must_use]
     pub fn client_version(&self, test: &str, program: &str, version: (&str, &str)) -> Option<Client> {
         Client::version(test, program, version, self.s3_address(), self.credentials())
-    }
-
-    /// Fetches the metadata service's `/metrics` page. [`Daemon::metrics`] fetches the gateway's.
-    pub async fn metad_metrics(&self) -> anyhow::Result<String> {
-        let (status, page) = http_get((self.ip(), METAD_ADMIN_PORT).into(), "/metrics").await?;
-        ensure!(
-            status == 200,
-            "/metrics of the metadata service returned {status}"
-        );
-        Ok(page)
     }
 
     /// See [`Daemon::check_no_server_errors`].

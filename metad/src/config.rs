@@ -21,6 +21,7 @@ use ullage_settings::format::{
 use ullage_settings::settings;
 use ullage_transport::direct_metad::DirectMetad;
 use ullage_transport::metrics_token::MetricsToken;
+use ullage_transport::node_metrics::NodeMetrics;
 
 /// What a node or a standalone store keeps outside the metadata directory.
 #[derive(Clone, Debug, Default)]
@@ -44,6 +45,8 @@ pub struct Surroundings {
     pub replica: crate::history::LocalReplica,
     /// Lets the gateway and the vendors of a node call its replica without the network.
     pub direct: DirectMetad,
+    /// Set in a node, which serves the replica's metrics on its admin port.
+    pub node_metrics: Option<NodeMetrics>,
     pub startup: ullage_transport::startup::Startup,
 }
 

@@ -232,6 +232,7 @@ impl Node {
                 backup,
                 registry,
             } = environment;
+            let node_metrics = surroundings.node_metrics.clone();
             let (mut config, ca) = (file.node(), Arc::new(ca));
             config.restore_from = backup;
             if let Some(path) = &file.join_key_file {
@@ -311,7 +312,7 @@ impl Node {
                 peers: file.peers.clone(),
             };
             let (serving, admin) = (CancellationToken::new(), CancellationToken::new());
-            let health = health_of(&metad, &ready, registry);
+            let health = health_of(&metad, &ready, registry).with_node_metrics(node_metrics);
             let (failed, wrong_secret) = oneshot::channel();
             let limits = ServerLimits {
                 connections: crate::connections::limit(),

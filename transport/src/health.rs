@@ -1,8 +1,10 @@
 //! Health checks and metrics over plain HTTP, for operators and monitoring. These are the only routes that
-//! need no certificate. They reveal nothing about the stored data. The metrics can require a [`MetricsToken`].
+//! need no certificate. They reveal nothing about the stored data. The metrics can require a [`MetricsToken`],
+//! and in a node they move to the admin port: see [`NodeMetrics`].
 
 use crate::metrics_token::MetricsToken;
 use crate::network::Listener;
+use crate::node_metrics::NodeMetrics;
 use axum::Router;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -45,6 +47,7 @@ pub struct Health {
     ready: HealthCheck,
     registry: Registry,
     token: MetricsToken,
+    node_metrics: Option<NodeMetrics>,
 }
 
 impl Health {
@@ -60,6 +63,7 @@ impl Health {
             ready: Arc::new(ready),
             registry,
             token: MetricsToken::default(),
+            node_metrics: None,
         }
     }
 
@@ -78,12 +82,19 @@ impl Health {
         Self { token, ..self }
     }
 
+    /// Exports the metrics through `node_metrics`, if the service is part of a node. Its own page is then empty.
+    #[must_use]
+    pub fn with_node_metrics(self, node_metrics: Option<NodeMetrics>) -> Self {
+        Self { node_metrics, ..self }
+    }
+
     fn router(self) -> Router {
         let Self {
             live,
             ready,
             registry,
             token,
+            ..
         } = self;
         Router::new()
             .route(LIVE, get(move || async move { check_response("live\n", live()) }))
@@ -132,7 +143,9 @@ pub fn serve(listener: Box<dyn Listener>, health: Health, stop: CancellationToke
     Box::pin(accept_connections(listener, health, stop))
 }
 
-async fn accept_connections(mut listener: Box<dyn Listener>, health: Health, stop: CancellationToken) {
+async fn accept_connections(mut listener: Box<dyn Listener>, mut health: Health, stop: CancellationToken) {
+    let node_metrics = health.node_metrics.take();
+    let _exported = node_metrics.map(|node| node.export(std::mem::take(&mut health.registry)));
     let router = health.router();
     let connections = Arc::new(Semaphore::new(CONNECTIONS));
     loop {

@@ -25,6 +25,7 @@ pub mod metad_call;
 pub mod metad_nodes;
 pub mod metrics_token;
 pub mod network;
+pub mod node_metrics;
 pub mod public_tls;
 pub mod rate_limiter;
 mod read_ahead;

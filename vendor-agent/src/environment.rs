@@ -44,6 +44,7 @@ use ullage_transport::credentials::WallClock;
 use ullage_transport::direct_metad::DirectMetad;
 use ullage_transport::metad_call::{AnyCall, AnyMessage, Message, downcast, erase};
 use ullage_transport::network::Network;
+use ullage_transport::node_metrics::NodeMetrics;
 
 /// The agent's external dependencies.
 pub struct Environment {
@@ -85,6 +86,8 @@ pub struct RunEnvironment {
     /// The source of randomness for keys.
     pub random: Randomness,
     pub registry: Registry,
+    /// Set in a node, which serves `registry` on its admin port.
+    pub node_metrics: Option<NodeMetrics>,
     /// Where the local FAT's index is stored.
     pub index: IndexBackend,
     /// Devices with their classes that replace the configured ones, for tests and simulation.
@@ -107,6 +110,7 @@ impl RunEnvironment {
             wall: Arc::new(SystemTime::now),
             random,
             registry,
+            node_metrics: None,
             index: IndexBackend::OnDisk,
             devices: None,
             workers: Workers::Threads,

@@ -92,7 +92,6 @@ spec:
     - ports: {{ concat (fromJsonArray $metadPorts) (fromJsonArray $vendorPorts) | toJson }}
       from:
         - {{ include "ullage.peer" (list . "node") | indent 10 | trim }}
-    {{- range list 9311 9321 }}{{ with include "ullage.metrics.from" (list $ .) }}{{ . | nindent 4 }}{{ end }}{{ end }}
     {{- end }}
   egress:
     {{- include "ullage.to.services" (list . $inside $metadPorts $vendorPorts) | nindent 4 }}

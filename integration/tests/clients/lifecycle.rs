@@ -57,7 +57,7 @@ async fn lifecycle_expiry_and_transitions_survive_crash() -> anyhow::Result<()> 
     let printed = work.run(&python, &[&script.to_string_lossy(), "check"])?;
     assert_eq!(printed.lines().last(), Some("all checks passed"), "{printed}");
 
-    let (status, page) = (admin.run(&["--json", "status"])?, store.metad_metrics().await?);
+    let (status, page) = (admin.run(&["--json", "status"])?, store.daemon().metrics().await?);
     let status: serde_json::Value = serde_json::from_str(&status)?;
     assert_eq!(status["lifecycle"]["transitions_pending"], 1, "{status}");
     for (action, times) in [

@@ -163,7 +163,7 @@ async fn wait_for_health_checks(nodes: &Nodes, expected: u16) -> anyhow::Result<
             let (status, _) = http_get(SocketAddr::from((nodes.ip(1), port)), path).await?;
             ensure!(status == expected, "{path} on port {port} returned {status}");
         }
-        let (_, page) = http_get((nodes.ip(1), NODE_PORT + 1).into(), "/metrics").await?;
+        let (_, page) = http_get((nodes.ip(1), ADMIN_PORT).into(), "/metrics").await?;
         let has_leader = metrics::sum(&page, "ullage_metad_raft_has_leader", "");
         ensure!(
             has_leader == Some(f64::from(expected == 200)),

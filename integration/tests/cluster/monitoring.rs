@@ -13,7 +13,7 @@ use ullage_integration::credentials::Credentials;
 use ullage_integration::disks::{DiskStore, Ledger, Medium};
 use ullage_integration::http1::{Body, http_get};
 use ullage_integration::metrics::sum;
-use ullage_integration::nodes::NODE_PORT;
+use ullage_integration::nodes::{ADMIN_PORT, NODE_PORT};
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::standalone::Standalone;
 use ullage_integration::{seed, settle};
@@ -303,26 +303,24 @@ async fn node_with_disks_exports_what_its_dashboard_queries() -> anyhow::Result<
     // It exists only after the first scrub.
     queried.remove("ullage_metad_scrub_age_seconds");
     settle::until(settle::deadline(), async || {
-        let (_, metad) = http_get((ip, NODE_PORT + 1).into(), "/metrics").await?;
-        let (_, agents) = http_get((ip, NODE_PORT + 11).into(), "/metrics").await?;
+        let (_, page) = http_get((ip, ADMIN_PORT).into(), "/metrics").await?;
         // Rules count this series to count processes.
-        check_metric(&agents, "ullage_agent_build_info", "", 1.0)?;
+        check_metric(&page, "ullage_agent_build_info", "", 1.0)?;
         for disk in 0..2 {
             // The dashboard joins the leader's series on `vendor`, and selects the agents' series by these labels.
             let vendor = format!("vendor=\"{}\"", store.vendor(0, disk)?.name);
-            check_metric(&metad, "ullage_disk_info", &vendor, 1.0)?;
+            check_metric(&page, "ullage_disk_info", &vendor, 1.0)?;
             ensure!(
-                sum(&metad, "ullage_metad_capacity_bytes", &vendor) > Some(0.0),
+                sum(&page, "ullage_metad_capacity_bytes", &vendor) > Some(0.0),
                 "{vendor} has no capacity"
             );
             let path = format!("disk=\"{}\"", store.path(0, disk).display());
-            check_metric(&agents, "ullage_agent_device_state", &path, 1.0)?;
+            check_metric(&page, "ullage_agent_device_state", &path, 1.0)?;
         }
-        check_metric(&agents, "ullage_agent_device_state", "machine=\"node-1\"", 2.0)?;
-        let all = [metad, agents].concat();
-        let missing = &queried - &names(&all);
+        check_metric(&page, "ullage_agent_device_state", "machine=\"node-1\"", 2.0)?;
+        let missing = &queried - &names(&page);
         ensure!(missing.is_empty(), "the node does not export {missing:?}");
-        let undocumented = &exported_metrics(&all) - &documented()?;
+        let undocumented = &exported_metrics(&page) - &documented()?;
         ensure!(
             undocumented.is_empty(),
             "docs/reference/metrics.md does not document {undocumented:?}"
@@ -330,6 +328,33 @@ async fn node_with_disks_exports_what_its_dashboard_queries() -> anyhow::Result<
         Ok(())
     })
     .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_serves_all_metrics_on_its_admin_port_and_none_at_its_address() -> anyhow::Result<()> {
+    let mut store = DiskStore::plan(1, &[Medium::Directory; 2])?.context("directories need no privileges")?;
+    store.start().await?;
+    let ip = store.machine(0).ip;
+    for port in [NODE_PORT + 1, NODE_PORT + 11] {
+        let (status, page) = http_get((ip, port).into(), "/metrics").await?;
+        ensure!(
+            status == 200 && page.is_empty(),
+            "port {port} returned {status}: {page:.300}"
+        );
+        ensure!(http_get((ip, port).into(), "/health/live").await?.0 == 200);
+    }
+    let page = store.machine(0).daemon.metrics().await?;
+    for service in SERVICES {
+        check_metric(&page, &format!("ullage_{service}_build_info"), "", 1.0)?;
+    }
+    ensure!(sum(&page, "process_start_time_seconds", "").is_some());
+    // Prometheus drops a series that a page repeats.
+    let mut seen = BTreeSet::new();
+    for line in page.lines().filter(|line| !line.starts_with('#')) {
+        let (series, _) = line.rsplit_once(' ').context("a sample has no value")?;
+        ensure!(seen.insert(series), "{series} is repeated");
+    }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

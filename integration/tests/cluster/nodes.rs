@@ -9,7 +9,7 @@ use std::process::Command;
 use ullage_integration::content::Content;
 use ullage_integration::daemon::{Daemon, output_within, ready_deadline, ullage};
 use ullage_integration::http1::{Body, http_get};
-use ullage_integration::nodes::{NODE_PORT, Nodes};
+use ullage_integration::nodes::{ADMIN_PORT, NODE_PORT, Nodes};
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
 use ullage_integration::standalone::{Options, Standalone};
@@ -42,7 +42,7 @@ pub(super) async fn agent_metric(
     name: &str,
     labels: &str,
 ) -> anyhow::Result<f64> {
-    let (_, page) = http_get((nodes.machines[index].ip, NODE_PORT + 11).into(), "/metrics").await?;
+    let (_, page) = http_get((nodes.machines[index].ip, ADMIN_PORT).into(), "/metrics").await?;
     Ok(metrics::sum(&page, name, labels).unwrap_or_default())
 }
 

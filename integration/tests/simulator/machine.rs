@@ -282,6 +282,7 @@ impl Machine {
             wall: wall_clock(),
             random: Arc::new(move || random.lock().random()),
             registry: Registry::new(),
+            node_metrics: None,
             // Each slot brings its own index and device.
             index: IndexBackend::InMemory(Default::default()),
             devices: None,

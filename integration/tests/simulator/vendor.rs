@@ -143,6 +143,7 @@ pub async fn run(host: VendorHost) -> anyhow::Result<()> {
             seed
         }),
         registry: Registry::new(),
+        node_metrics: None,
         direct_metad: Default::default(),
         index: IndexBackend::InMemory(host.index()),
         devices: Some(devices.collect()),

@@ -60,6 +60,7 @@ pub(super) async fn run(
         mut random,
         registry,
         databases,
+        surroundings,
         ..
     } = environment;
     let cas = ClusterCas::read(&file.cluster_secret_file).map_err(secret_error)?;
@@ -69,6 +70,7 @@ pub(super) async fn run(
     let health = Health::new(registry, || {
         Err("this node's replica is damaged, and waits to be rebuilt from the other nodes")
     })
+    .with_node_metrics(surroundings.node_metrics)
     .with_metrics_token(file.metrics_token()?);
     let done = stop.child_token();
     let replace = async {

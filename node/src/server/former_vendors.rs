@@ -3,17 +3,21 @@
 use crate::data_directory::is_vendor_present;
 use crate::services::vendor_agent;
 use crate::supervisor::{FailureLog, Running, Slot, Starting, Vendor};
+use prometheus::Registry;
+use std::collections::HashMap;
 use std::io;
 use std::path::PathBuf;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use ullage_files::detached::{self, TICK, unless_hung};
 use ullage_transport::direct_metad::DirectMetad;
+use ullage_transport::node_metrics::NodeMetrics;
 use ullage_vendor_agent::{AgentError, Config as AgentConfig, Service};
 
 pub(super) struct FormerSlot {
     pub(super) config: AgentConfig,
     pub(super) direct: DirectMetad,
+    pub(super) metrics: NodeMetrics,
     pub(super) log: FailureLog,
 }
 
@@ -27,7 +31,10 @@ impl Slot for FormerSlot {
     }
 
     fn start(&mut self, (): &(), shutdown: CancellationToken) -> anyhow::Result<Starting> {
-        let environment = vendor_agent::environment(self.direct.clone())?;
+        let mut environment = vendor_agent::environment_in_node(self.direct.clone(), &self.metrics)?;
+        // As in the standalone store, this label distinguishes the series of the vendors.
+        let labels = HashMap::from([("vendor_name".to_owned(), self.config.name.clone())]);
+        environment.registry = Registry::new_custom(None, Some(labels))?;
         Ok(Running::service(Service::start(
             self.config.clone(),
             environment,

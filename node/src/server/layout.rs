@@ -257,7 +257,7 @@ pub(super) fn standalone_vendors(config: &NodeConfig) -> anyhow::Result<Vec<Agen
             rack: FORMER_STANDALONE_RACK.to_owned(),
             listen: config.bound.of(offset),
             advertise: config.address.of(offset),
-            // These vendors run only until they are drained, so their metrics get no fixed port.
+            // These vendors run only until they are drained, so their health checks get no fixed port.
             admin_listen: "127.0.0.1:0".to_owned(),
             device: (1..=topology.devices_per_vendor).map(device).collect(),
             data,

@@ -8,6 +8,7 @@ use crate::supervisor::{FailureLog, Running, Slot, Starting};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use ullage_transport::direct_metad::DirectMetad;
+use ullage_transport::node_metrics::NodeMetrics;
 use ullage_vendor_agent::{AgentError, Config as AgentConfig, DeviceConfig, Host, Service};
 
 pub(super) struct MainSlot {
@@ -17,6 +18,7 @@ pub(super) struct MainSlot {
     /// The host of the node's disks, if it has any.
     pub(super) host: Option<Host>,
     pub(super) direct: DirectMetad,
+    pub(super) metrics: NodeMetrics,
     pub(super) log: FailureLog,
 }
 
@@ -31,7 +33,7 @@ impl Slot for MainSlot {
         Ok(Running::service(match &self.host {
             Some(host) => host.start(self.config.clone(), new_devices, shutdown),
             None => {
-                let mut environment = vendor_agent::environment(self.direct.clone())?;
+                let mut environment = vendor_agent::environment_in_node(self.direct.clone(), &self.metrics)?;
                 environment.new_devices = new_devices;
                 Service::start(self.config.clone(), environment, shutdown)
             }

@@ -1,7 +1,7 @@
 //! `ullage node`: a gateway, vendor agents and, optionally, a metadata node in one process.
 //!
-//! The services keep their own ports, certificates and metrics, so the rest of a cluster cannot distinguish them from separate
-//! processes. Only calls within the process bypass the network.
+//! The services keep their own ports and certificates, so the rest of a cluster cannot distinguish them from separate
+//! processes. Only calls within the process bypass the network. The admin port serves the metrics of all services.
 //!
 //! A start has three steps. [`Checked::new`] compares the settings with the secret file, the data directory and the disks.
 //! [`Checked::open`] locks and prepares the data directory. [`Node::run`] starts all services at once, because each waits for the others

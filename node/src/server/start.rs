@@ -15,6 +15,7 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use ullage_metad::config::Surroundings;
+use ullage_transport::node_metrics::NodeMetrics;
 use ullage_vendor_agent::Host;
 
 pub(super) struct Parts {
@@ -32,11 +33,14 @@ pub(super) async fn start(
 ) -> anyhow::Result<Services> {
     let Parts {
         config,
-        surroundings,
+        mut surroundings,
         roster,
     } = parts;
     // The first registry counts the errors that the process logs.
     let registry = process_metrics::registry("gateway")?;
+    let metrics = NodeMetrics::default();
+    registry.register(Box::new(metrics.clone()))?;
+    surroundings.node_metrics = Some(metrics.clone());
     let mut services = Services::new(stop);
     let former = layout::standalone_vendors(&config)?;
     let local = DirectAgents::sharing_at_most(config.gateway.upload_memory / 4);
@@ -44,7 +48,8 @@ pub(super) async fn start(
     let mut host = None;
     if let Some(roster) = roster.map(Arc::new) {
         signals::log_hangups("the list of disks changes only with a restart")?;
-        let bound = Host::bind(config.agent.clone(), vendor_agent::environment(direct.clone())?).await;
+        let environment = vendor_agent::environment_in_node(direct.clone(), &metrics)?;
+        let bound = Host::bind(config.agent.clone(), environment).await;
         let host = host.insert(bound.map_err(vendor_agent::explain)?);
         for disk in &config.disks {
             services.start(Stage::Vendors, |stop| {
@@ -106,6 +111,7 @@ pub(super) async fn start(
             config: config.agent,
             host,
             direct: direct.clone(),
+            metrics: metrics.clone(),
             log: FailureLog::default(),
         };
         services.start(Stage::Vendors, |stop| supervise(slot, local.clone(), stop));
@@ -114,6 +120,7 @@ pub(super) async fn start(
         let slot = FormerSlot {
             config,
             direct: direct.clone(),
+            metrics: metrics.clone(),
             log: FailureLog::default(),
         };
         services.start(Stage::Vendors, |stop| supervise(slot, local.clone(), stop));

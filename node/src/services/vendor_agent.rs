@@ -10,6 +10,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use ullage_transport::direct_metad::DirectMetad;
 use ullage_transport::network::TokioNetwork;
+use ullage_transport::node_metrics::NodeMetrics;
 use ullage_vendor_agent::{AgentError, Config, DeviceConfig, RunEnvironment};
 
 /// Runs `ullage vendor-agent`. SIGHUP replaces its devices with those that `load_devices` returns.
@@ -30,6 +31,17 @@ pub(crate) fn environment(direct_metad: DirectMetad) -> Result<RunEnvironment, A
     Ok(RunEnvironment {
         direct_metad,
         ..RunEnvironment::real(Arc::new(TokioNetwork), Arc::new(random_bytes), registry)
+    })
+}
+
+/// Returns the environment of a vendor in a node.
+pub(crate) fn environment_in_node(
+    direct_metad: DirectMetad,
+    metrics: &NodeMetrics,
+) -> Result<RunEnvironment, AgentError> {
+    Ok(RunEnvironment {
+        node_metrics: Some(metrics.clone()),
+        ..environment(direct_metad)?
     })
 }
 

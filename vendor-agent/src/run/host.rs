@@ -167,6 +167,7 @@ impl HostState {
         let registry = host.environment.registry.clone();
         registry.register(Box::new(roster.clone()))?;
         let health = Health::new(registry, move || roster.readiness(is_ready))
+            .with_node_metrics(host.environment.node_metrics.clone())
             .with_metrics_token(config.metrics_token()?);
         host.tasks
             .spawn("health endpoint", health::serve(admin, health, host.stop.clone()));

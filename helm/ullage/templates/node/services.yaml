@@ -13,20 +13,4 @@ spec:
     - {name: probe, port: 9320, protocol: UDP, targetPort: probe}
   selector:
     {{- include "ullage.podsOf" (list . "node") | nindent 4 }}
-{{- range $component, $port := dict "metad" 9311 "vendor" 9321 }}
-{{- $annotations := include "ullage.pod.scrapeAnnotations" (dict "root" $ "port" $port) | fromYaml }}
----
-# Prometheus discovers these metrics through a Service, because a Pod's annotations can name only one port.
-apiVersion: v1
-kind: Service
-metadata:
-  {{- include "ullage.metadata" (dict "root" $ "component" $component "suffix" $component "annotations" $annotations) | nindent 2 }}
-spec:
-  clusterIP: None
-  publishNotReadyAddresses: true
-  ports:
-    - {name: admin, port: {{ $port }}, targetPort: {{ $component }}-admin}
-  selector:
-    {{- include "ullage.podsOf" (list $ "node") | nindent 4 }}
-{{- end }}
 {{- end }}

@@ -72,7 +72,6 @@ spec:
             - {name: metad-admin, containerPort: 9311}
             - {name: vendor, containerPort: 9320}
             - {name: probe, containerPort: 9320, protocol: UDP}
-            - {name: vendor-admin, containerPort: 9321}
           # The gateway can be ready through the other nodes, but a rolling upgrade must wait until this replica has caught up.
           # No probe depends on a disk, because a failed disk must not stop the others.
           startupProbe:

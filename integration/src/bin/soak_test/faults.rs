@@ -5,7 +5,7 @@
 //! One node, the survivor, is never killed, so that its leaks accumulate. It is the leader unless a fault needs another one.
 
 use crate::load::Load;
-use crate::store::{DISK, DISKS_PER_NODE, FRIEND, HEAL_TIMEOUT, HOME, NODES, Store, VENDOR_METRICS_PORT};
+use crate::store::{DISK, DISKS_PER_NODE, FRIEND, HEAL_TIMEOUT, HOME, NODES, Store};
 use anyhow::{Context as _, ensure};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
@@ -235,7 +235,7 @@ impl<'a> Injector<'a> {
         let vendor = wait_for_disk(store, node, disk, |row| row.state == "online").await?;
         store.machines[node].flipped_disks.insert(disk);
         let machine = &store.machines[node];
-        let damaged = || machine.metric(VENDOR_METRICS_PORT, "ullage_agent_damaged_copies_total");
+        let damaged = || machine.metric("ullage_agent_damaged_copies_total");
         let before = damaged().await?;
         // All flips of an attempt may hit deleted data.
         settle::until(settle::deadline(), async || {

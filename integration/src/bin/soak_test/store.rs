@@ -32,8 +32,6 @@ pub const DISK: Medium = Medium::Ext4 { mib: 4096 };
 const FRIEND_DISK: Medium = Medium::Ext4 { mib: 6144 };
 pub const DISKS_PER_NODE: usize = 3;
 pub const HEAL_TIMEOUT: Duration = Duration::from_secs(600);
-pub const METAD_METRICS_PORT: u16 = 9311;
-pub const VENDOR_METRICS_PORT: u16 = 9321;
 const METAD_PORT: u16 = 9310;
 const S3_PORT: u16 = 9000;
 pub const ADMIN_PORT: u16 = 9001;
@@ -116,8 +114,8 @@ impl Machine {
         FLIP_ERRORS.iter().any(|it| line.contains(it)) && self.flipped_disks.iter().any(is_named)
     }
 
-    pub async fn metric(&self, port: u16, name: &str) -> anyhow::Result<f64> {
-        read_metric(self.host.at(port), name).await
+    pub async fn metric(&self, name: &str) -> anyhow::Result<f64> {
+        read_metric(self.host.at(ADMIN_PORT), name).await
     }
 }
 
@@ -297,9 +295,7 @@ impl Store {
             }
             for (node, machine) in self.machines[..NODES].iter().enumerate() {
                 self.member(node)?;
-                let applied = machine
-                    .metric(METAD_METRICS_PORT, "ullage_metad_raft_applied_index")
-                    .await?;
+                let applied = machine.metric("ullage_metad_raft_applied_index").await?;
                 ensure!(applied >= target, "node-{node} has not caught up");
             }
             Ok(())

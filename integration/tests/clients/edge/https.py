@@ -43,7 +43,7 @@ with server(NODE, f"{CONSOLE}/health/ready"):
         assert fetch(f"{base}/health/live").status == 200
         assert fetch(f"{base}/metrics").headers["WWW-Authenticate"] == "Bearer"
         assert fetch(f"{base}/metrics", headers={"Authorization": "Bearer sesam"}).status == 401
-        assert b"ullage_" in fetch(f"{base}/metrics", headers=bearer).data
+        assert (b"ullage_" in fetch(f"{base}/metrics", headers=bearer).data) == (base == CONSOLE)
     assert fetch(f"{CONSOLE}/metrics/buckets").status == 401
     assert fetch(f"{CONSOLE}/metrics/buckets", headers=bearer).status == 200
     assert b'{use="admin"}' in fetch(f"{CONSOLE}/metrics", headers=bearer).data

@@ -13,7 +13,7 @@ use ullage_integration::admin_json::Admin;
 use ullage_integration::daemon::{binary, isolated_command, output_within, ready_deadline, ullage};
 use ullage_integration::disks::{DiskStore, Ledger, Medium};
 use ullage_integration::http1::http_get;
-use ullage_integration::nodes::{ADMIN_PORT, NODE_PORT, S3_PORT};
+use ullage_integration::nodes::{ADMIN_PORT, S3_PORT};
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::{metrics, seed, settle};
 
@@ -345,7 +345,7 @@ async fn flood_of_health_checks_causes_few_evaluations() -> anyhow::Result<()> {
     let admin = SocketAddr::from((store.nodes.ip(1), ADMIN_PORT));
     wait_for_health(admin, 200, "healthy\n").await?;
     let evaluations = async || {
-        let (_, page) = http_get((admin.ip(), NODE_PORT + 1).into(), "/metrics").await?;
+        let (_, page) = http_get(admin, "/metrics").await?;
         metrics::sum(&page, "ullage_metad_calls_total", "/v1/upkeep").context("no call was counted")
     };
     let (started, before) = (Instant::now(), evaluations().await?);

@@ -31,7 +31,7 @@ async fn idle_disks_add_no_ports_and_little_memory() -> anyhow::Result<()> {
         memory.push(process::anonymous_bytes(pid)?);
 
         let health = SocketAddr::from((store.machine(0).ip, VENDOR_HEALTH_PORT));
-        let (_, page) = http_get(health, "/metrics").await?;
+        let page = store.machine(0).daemon.metrics().await?;
         for disk in 0..disks {
             let labels = format!(r#"disk="{}",machine="node-1""#, store.path(0, disk).display());
             let devices = metrics::sum(&page, "ullage_agent_device_info", &labels);

@@ -8,7 +8,7 @@ use ullage_admin_api::status::GetStatus;
 use ullage_integration::content::Content;
 use ullage_integration::disks::{BUCKET, DiskStore, Ledger, Medium};
 use ullage_integration::http1::{Body, http_get};
-use ullage_integration::nodes::NODE_PORT;
+use ullage_integration::nodes::ADMIN_PORT;
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::Request;
 use ullage_integration::{metrics, settle};
@@ -84,7 +84,7 @@ async fn report_follows_the_stored_data_while_a_store_grows_and_loses_a_disk() -
         status.contains("data: 2 failed disks, no machine; metadata: 2 failed disks"),
         "{status}"
     );
-    let (_, page) = http_get((store.nodes.ip(1), NODE_PORT + 1).into(), "/metrics").await?;
+    let (_, page) = http_get((store.nodes.ip(1), ADMIN_PORT).into(), "/metrics").await?;
     assert_eq!(
         metrics::sum(&page, "ullage_failures_tolerated", "of=\"data\""),
         Some(2.0)

@@ -13,7 +13,7 @@ use ullage_integration::content::Content;
 use ullage_integration::daemon::ready_deadline;
 use ullage_integration::disks::{DiskStore, Medium};
 use ullage_integration::http1::{Body, http_get};
-use ullage_integration::nodes::NODE_PORT;
+use ullage_integration::nodes::ADMIN_PORT;
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::{metrics, seed, settle};
@@ -111,7 +111,7 @@ async fn raft_log_gives_way_to_overwrites() -> anyhow::Result<()> {
     let padding = "p".repeat(2000);
     let headers = [("x-amz-meta-padding", padding.as_str())];
     let snapshots = async || {
-        let (_, page) = http_get((store.nodes.ip(1), NODE_PORT + 1).into(), "/metrics").await?;
+        let (_, page) = http_get((store.nodes.ip(1), ADMIN_PORT).into(), "/metrics").await?;
         metrics::sum(&page, "ullage_metad_raft_snapshots_total", "").context("the metric is missing")
     };
     let before = snapshots().await?;

@@ -10,7 +10,7 @@ use ullage_admin_api::secret::{RetireSecret, SecretRotationOptions};
 use ullage_integration::daemon::{output_within, ready_deadline};
 use ullage_integration::disks::{BUCKET, DiskStore, Ledger, Medium};
 use ullage_integration::http1::http_get;
-use ullage_integration::nodes::NODE_PORT;
+use ullage_integration::nodes::{ADMIN_PORT, NODE_PORT};
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
 use ullage_integration::{faults, metrics, process, settle};
@@ -286,7 +286,7 @@ async fn renews_a_mirror_on_a_full_disk() -> anyhow::Result<()> {
             .any(|line| line.contains("mirror has failed") && line.contains("No space")),
         "{log}"
     );
-    let (_, page) = http_get((store.nodes.ip(1), NODE_PORT + 1).into(), "/metrics").await?;
+    let (_, page) = http_get((store.nodes.ip(1), ADMIN_PORT).into(), "/metrics").await?;
     let metric = |name: &str| metrics::sum(&page, &format!("ullage_metad_{name}"), "").unwrap_or(f64::NAN);
     assert!(
         metric("mirror_wait_seconds_count") >= 150.0 && metric("mirror_written_bytes_total") > 1e6,

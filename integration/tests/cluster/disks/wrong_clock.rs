@@ -8,7 +8,7 @@ use ullage_integration::daemon::{Daemon, ready_deadline};
 use ullage_integration::disks::{BUCKET, DiskStore, Ledger, Medium};
 use ullage_integration::faults::{build_clock_skew_library, clock_skew_environment};
 use ullage_integration::http1::{Body, Connection, http_get};
-use ullage_integration::nodes::NODE_PORT;
+use ullage_integration::nodes::ADMIN_PORT;
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::Request;
 use ullage_integration::vendor_backup::wait_for_backup;
@@ -194,7 +194,7 @@ async fn boot_with_wrong_clock(offset_s: i64, correction: Correction) -> anyhow:
         // Open connections would hide invalid certificates.
         wait_for_lines(&store, start, "renewed the certificate", DISKS + 2).await?;
     }
-    let (_, page) = http_get((store.nodes.ip(1), NODE_PORT + 1).into(), "/metrics").await?;
+    let (_, page) = http_get((store.nodes.ip(1), ADMIN_PORT).into(), "/metrics").await?;
     let expiry_s = metrics::sum(&page, "ullage_metad_certificate_expiry_timestamp_seconds", "");
     let days_left = (expiry_s.unwrap_or(0.0) - UNIX_EPOCH.elapsed()?.as_secs_f64()) / DAY_S as f64;
     ensure!((12.0..14.0).contains(&days_left), "{days_left} days");

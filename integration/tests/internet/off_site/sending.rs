@@ -246,11 +246,7 @@ async fn friend_that_outlasts_the_timeout_for_vendors_causes_no_alarm_and_no_sec
     let sent = home.traffic()?.0 - before;
     ensure!(sent < 3 * MIB, "{sent} bytes were sent again");
 
-    let (_, page) = ullage_integration::http1::http_get(
-        (home.network.own_address(), super::NODE_PORT + 1).into(),
-        "/metrics",
-    )
-    .await?;
+    let page = home.store.nodes.machines[0].daemon.metrics().await?;
     let stored = metrics::sum(&page, "ullage_metad_off_site_stored_bytes", "");
     ensure!(stored > Some((12 * MIB) as f64), "{stored:?}");
     let dashboard =
