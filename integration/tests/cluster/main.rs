@@ -24,6 +24,7 @@ mod erasure_planning;
 mod erasure_rebuild;
 mod example;
 mod findings;
+mod friend_status;
 mod gateway;
 mod graceful_shutdown;
 mod health;

@@ -127,7 +127,8 @@ impl EnrolmentState {
                     "the join token is for another cluster, not the one that the data directory belongs \
                      to; a vendor can only be in one cluster, so use a different data directory or \
                      remove the token. If it is the same cluster, and its secret was rotated while this \
-                     vendor was offline, add --cluster-ca {pinned}"
+                     vendor was offline, add --cluster-ca {pinned}. Do not delete this vendor's files: if \
+                     its cluster was destroyed, they may be the only copy from which it can be restored"
                 )));
             }
             (Some(stored), _) => missed.map_or_else(|| stored.cas(), |ca| vec![ca]),

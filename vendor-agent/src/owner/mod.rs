@@ -1,9 +1,10 @@
 //! Support for `ullage vendor` that does not need a running agent: enrolment as a separate step, the owner's
-//! requests to the metadata service, and the reachability check.
+//! requests to the metadata service, the reachability check, and the size of the stored data.
 
 mod client;
 mod connectivity;
 
+pub use crate::storage::device::usage::segment_bytes;
 pub use client::OwnerClient;
 pub use connectivity::{AddressProbe, ProbeResult};
 
@@ -115,4 +116,13 @@ fn open(config: &Config, seed: [u8; 32]) -> Result<DataDir, AgentError> {
         opening::open_devices(&config.name, &config.device, &mut data_dir, &Mounts::default())?;
     }
     Ok(data_dir)
+}
+
+/// Returns the address of the cluster that the vendor in `config` belongs to, or `None` before it has joined.
+///
+/// # Errors
+/// Fails if its credentials cannot be read.
+pub fn cluster_address(config: &Config) -> Result<Option<String>, AgentError> {
+    let stored = DataDir::read_credentials(&config.data)?;
+    Ok(stored.and_then(|stored| config.cluster_address.as_ref().or(stored.metad.first()).cloned()))
 }

@@ -34,6 +34,7 @@ pub(crate) mod summary;
 pub(crate) mod time_share;
 mod timed;
 mod uncached;
+pub(crate) mod usage;
 pub(crate) mod witness_record;
 mod write_rate;
 
