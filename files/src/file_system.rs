@@ -17,11 +17,14 @@ use std::path::Path;
 use ullage_model::limits::BLOCK_BYTES;
 
 /// `BTRFS_SUPER_MAGIC` of statfs(2).
-pub const BTRFS: u32 = 0x9123_683e;
+const BTRFS: u32 = 0x9123_683e;
 /// `ZFS_SUPER_MAGIC`.
 const ZFS: u32 = 0x2fc1_2fc1;
-/// ext4, XFS, Btrfs and tmpfs, which all support hole punching and preallocation.
-const FULL_FEATURED: [u32; 4] = [0xef53, 0x5846_5342, BTRFS, 0x0102_1994];
+const EXT4: u32 = 0xef53;
+const XFS: u32 = 0x5846_5342;
+const TMPFS: u32 = 0x0102_1994;
+/// These all support hole punching and preallocation.
+const FULL_FEATURED: [u32; 4] = [EXT4, XFS, BTRFS, TMPFS];
 /// NFS, CIFS and SMB2.
 pub const NFS_AND_SMB: [u32; 3] = [0x6969, 0xff53_4d42, 0xfe53_4d42];
 /// FUSE, 9P and CephFS.
@@ -102,6 +105,11 @@ impl FileSystem {
         })
     }
 
+    /// See [`frees_single_blocks`].
+    pub fn frees_single_blocks(self) -> bool {
+        frees_single_blocks(self.magic)
+    }
+
     pub fn is_zfs(self) -> bool {
         self.magic == ZFS
     }
@@ -166,6 +174,14 @@ pub fn magic(path: &Path) -> io::Result<u32> {
         (Err(Errno::NOENT), None) => Ok(magic_of(&rustix::fs::statfs(".")?)),
         (found, _) => Ok(magic_of(&found?)),
     }
+}
+
+/// Returns whether a file system of the type `magic` is known to free every block that is punched out of a file or truncated from it.
+/// Btrfs frees only whole extents, and FUSE, overlays and network file systems may hide a Btrfs. No probe can detect that, because
+/// `st_blocks` falls anyway, and the free space changes late and for other reasons too.
+#[must_use]
+pub fn frees_single_blocks(magic: u32) -> bool {
+    [EXT4, XFS, TMPFS].contains(&magic)
 }
 
 fn magic_of(found: &rustix::fs::StatFs) -> u32 {

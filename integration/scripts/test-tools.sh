@@ -2,7 +2,7 @@
 # Installs the clients and tools that the tests run into the given directory:
 # - from PyPI, a Python environment (requirements.txt);
 # - from npm, the JavaScript clients (package-lock.json), if Node.js 26 or newer is on the PATH;
-# - from Debian, the AWS CLI 2, rclone, restic, s3fs, bindfs, the AWS SDKs for Ruby and Go, Chromium, nats-server, systemd-nspawn,
+# - from Debian, the AWS CLI 2, rclone, restic, s3fs, bindfs, mergerfs, the AWS SDKs for Ruby and Go, Chromium, nats-server, systemd-nspawn,
 #   strace, curl, the ext4, XFS and Btrfs tools, iproute2, nftables, promtool, nginx, Caddy and HAProxy;
 # - from conda-forge, the MinIO client and server, Garage and SeaweedFS.
 # It reports each tool that cannot be installed. The tests that need it are then skipped with a message, or fail if CI=true.
@@ -45,6 +45,7 @@ missing=()
 has_version aws aws-cli/2. || missing+=(awscli)
 command -v restic >/dev/null 2>&1 || missing+=(restic)
 command -v bindfs >/dev/null 2>&1 || missing+=(bindfs)
+command -v mergerfs >/dev/null 2>&1 || missing+=(mergerfs)
 command -v s3fs >/dev/null 2>&1 || missing+=(s3fs)
 command -v rclone >/dev/null 2>&1 || missing+=(rclone)
 ruby_with_sdk >/dev/null || missing+=(ruby-aws-sdk-s3)

@@ -330,10 +330,10 @@ impl Cluster {
         Ok(total)
     }
 
-    /// Returns whether deleted data leaves the segments at once. On Btrfs and ZFS, it stays until a compaction.
+    /// Returns whether deleted data leaves the segments at once. Except on ext4, XFS and tmpfs, it stays until a compaction.
     pub fn punches_holes(&self) -> anyhow::Result<bool> {
         let magic_number = rustix::fs::statfs(&self.devices(0)[0])?.f_type;
-        Ok(!matches!(magic_number, 0x9123_683e | 0x2fc1_2fc1))
+        Ok(matches!(magic_number, 0xef53 | 0x5846_5342 | 0x0102_1994))
     }
 
     /// Waits until no deletion or garbage collection is pending, and every local FAT lists the same copies as the FAT.

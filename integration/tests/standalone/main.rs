@@ -20,6 +20,7 @@ mod erasure_classes;
 mod everyday;
 mod file_systems;
 mod full_store;
+mod fuse_space;
 mod iam_form;
 mod interrupted_uploads;
 mod keygen;

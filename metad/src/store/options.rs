@@ -6,7 +6,7 @@ use rocksdb::{
 };
 use rustix::process::{Resource, getrlimit};
 use std::path::Path;
-use ullage_files::file_system::{self, BTRFS};
+use ullage_files::file_system;
 use ullage_model::store::Column;
 
 /// The log's memtable is switched and flushed to an SST file at this size.
@@ -160,7 +160,9 @@ impl std::fmt::Debug for Budget {
 pub(super) fn for_path(mut options: Options, path: &Path) -> Result<Options, rocksdb::Error> {
     // If the path cannot be inspected, opening the database reports that.
     match file_system::magic(path) {
-        Ok(BTRFS) => options.get_options_from_string("allow_fallocate=false"),
+        Ok(magic) if !file_system::frees_single_blocks(magic) => {
+            options.get_options_from_string("allow_fallocate=false")
+        }
         _ => Ok(options),
     }
 }

@@ -219,7 +219,7 @@ pub trait Device: Send + Sync + 'static {
     }
 
     /// Frees the disk space of those dead records that are large enough, except for the first block of each.
-    /// Idempotent. Returns the number of bytes freed, which is 0 where only compaction frees space (Btrfs).
+    /// Idempotent. Returns the number of bytes freed, which is 0 where only compaction frees space.
     ///
     /// # Errors
     /// Fails on an I/O error.

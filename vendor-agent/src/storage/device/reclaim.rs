@@ -3,9 +3,9 @@
 //! ext4, XFS and tmpfs free every block that is punched out of a file. Btrfs frees an extent only when no
 //! file refers to any part of it, although `st_blocks` falls at once. A punched record keeps its first block,
 //! so on Btrfs punching frees nothing and would hide the garbage from the compactor. There a segment counts
-//! with its whole length, and its garbage is freed when the compactor rewrites it. The same applies to a file
-//! system that cannot punch holes, and to ZFS, whose blocks are larger than many records and whose `st_blocks`
-//! lags behind writes.
+//! with its whole length, and its garbage is freed when the compactor rewrites it. That works everywhere, so it is
+//! the method for every other file system too: ZFS has blocks that are larger than many records, and mergerfs or
+//! an NFS server may pass a hole on to Btrfs.
 
 use rustix::fs::FallocateFlags;
 use std::fs::{File, Metadata};
@@ -34,7 +34,7 @@ pub(super) enum Reclaim {
 impl Reclaim {
     /// Returns the method that works on `file_system`.
     pub(super) fn of(file_system: FileSystem) -> Self {
-        if file_system.punches && !file_system.is_btrfs() && !file_system.is_thin {
+        if file_system.punches && file_system.frees_single_blocks() && !file_system.is_thin {
             Self::PunchHoles
         } else {
             Self::RewriteSegments

@@ -216,9 +216,8 @@ fn options(memory: &IndexMemory, path: &Path) -> Result<Options, AgentError> {
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
     let mut options = Options::default();
     // Btrfs does not free preallocated space when RocksDB truncates a file.
-    if file_system::magic(path).map_err(AgentError::file("query the file system of", path))?
-        == file_system::BTRFS
-    {
+    let magic = file_system::magic(path).map_err(AgentError::file("query the file system of", path))?;
+    if !file_system::frees_single_blocks(magic) {
         options = options
             .get_options_from_string("allow_fallocate=false")
             .map_err(|error| AgentError::Index(error.to_string()))?;

@@ -9,6 +9,7 @@
 //! | `ullage-device-copy` | a copy of the marker, from which a damaged marker is restored |
 //! | `ullage-lock` | empty; locked while the device is open |
 //! | `ullage-reserve` | zeros; becomes a segment for tombstones when the file system is full |
+//! | `ullage-spare` | only where holes free nothing; becomes a segment for compaction when the file system is full |
 //! | `ullage-stamp` | the last position in the metadata's history that a leader has signed |
 //! | `ullage-scrubbed` | the end of the last complete scrub, in seconds since 1970 |
 //! | `segments/<16 hex digits>.seg` | the segment with that id, a sequence of [`super::record`]s and then its summary |
@@ -32,6 +33,7 @@ mod reserve;
 mod roll;
 mod scans;
 mod scrub_date;
+mod spare;
 mod stamp;
 mod summaries;
 mod table;

@@ -54,8 +54,9 @@ impl DirectoryDevice {
         }
         let file_system = FileSystem::of(&segments_path)
             .map_err(AgentError::file("test the file system of", &segments_path))?;
-        if !file_system.punches {
-            tracing::info!(device = %id, path = %path.display(), "the file system cannot punch holes; compaction alone reclaims space");
+        let reclaim = Reclaim::of(file_system);
+        if reclaim == Reclaim::RewriteSegments {
+            tracing::info!(device = %id, path = %path.display(), "compaction alone reclaims space on this file system");
         }
         let marker = path.join(marker::DEVICE_MARKER);
         let pinned_marker = file_system.may_renumber_inodes().then(|| File::open(&marker));
@@ -76,7 +77,7 @@ impl DirectoryDevice {
         let mut device = Self {
             id,
             file_system,
-            reclaim: Reclaim::of(file_system),
+            reclaim,
             file_system_bytes: AtomicU64::new(file_system_bytes),
             share,
             owner: OwnerGuard::new(keep_free, share),

@@ -6,12 +6,12 @@ use crate::error::{AgentError, DeviceError};
 use crate::storage::device::backup_files::BackupFiles;
 use crate::storage::device::owner_space::OwnerSpace;
 use crate::storage::device::reclaim::Reclaim;
-use crate::storage::device::record::{Record, RecordBody, is_aligned};
+use crate::storage::device::record::{Record, RecordBody};
 use crate::storage::device::scan::{PayloadCheck, ScanSummary, ScannedRecord};
 use crate::storage::device::{
     Device, DurableBatch, Fault, Location, Position, SegmentInfo, Space, Wait, WritePurpose, segment,
 };
-use rustix::io::{Errno, ReadWriteFlags};
+use rustix::io::ReadWriteFlags;
 use std::collections::BTreeSet;
 use std::io::IoSliceMut;
 use std::ops::{Range, RangeInclusive};
@@ -51,11 +51,20 @@ impl Device for DirectoryDevice {
         let mut slot = self.active.lock();
         let written = self.write_batch(&mut slot, records, purpose);
         let is_piece = |record: &Record| matches!(record.body, RecordBody::Piece(..));
-        let needs_reserve = matches!(written, Err(DeviceError::Full { .. })) && !records.iter().any(is_piece);
-        if needs_reserve && let Some(reserve) = self.take_reserve()? {
-            let at = slot.as_ref().map_or(0, |active| active.at);
-            self.roll(&mut slot, None, at, reserve)?;
-            return self.write_batch(&mut slot, records, purpose);
+        if !matches!(written, Err(DeviceError::Full { .. })) {
+            return written;
+        }
+        let at = slot.as_ref().map_or(0, |active| active.at);
+        if !records.iter().any(is_piece) {
+            if let Some(reserve) = self.take_reserve()? {
+                self.roll(&mut slot, None, at, reserve)?;
+                return self.write_batch(&mut slot, records, purpose);
+            }
+        } else if purpose == WritePurpose::Maintenance
+            && let Some(spare) = self.take_spare()?
+        {
+            // The compactor repeats its step.
+            self.roll(&mut slot, None, at, spare)?;
         }
         written
     }
@@ -91,38 +100,11 @@ impl Device for DirectoryDevice {
         if self.reclaim == Reclaim::RewriteSegments {
             return Ok(0);
         }
-        let mut released = 0;
-        for location in locations {
-            if !is_aligned(u64::from(location.bytes)) || !self.has_segment(location.segment) {
-                continue;
-            }
-            let file = self.file(location.segment)?;
-            let bytes = segment::punch(&file, u64::from(location.offset), u64::from(location.bytes))
-                .map_err(|error| match Errno::from_io_error(&error) {
-                    // Punching a hole may need a block for the extent list. Compaction frees the space later.
-                    Some(Errno::NOSPC | Errno::DQUOT) => self.set_full(),
-                    _ => self.io_fault("punch a hole in a segment file", &error),
-                })?;
-            let metadata = file
-                .metadata()
-                .map_err(|error| self.read_fault(location.segment, &error))?;
-            let size = self.size_of(&metadata);
-            let mut table = self.table.lock();
-            // The segment may have been sealed or removed since the query.
-            let is_current = table
-                .size(location.segment)
-                .is_some_and(|known| size.allocated < known.allocated);
-            if is_current && table.active != Some(location.segment) {
-                table.set_size(location.segment, size);
-            }
-            released += bytes;
-        }
-        Ok(released)
+        self.punch(locations)
     }
 
     fn wipe(&self, segment: u64, copies: &BTreeSet<CopyId>) -> Result<(), DeviceError> {
-        let only_compaction_erases = self.file_system.punches && self.reclaim == Reclaim::RewriteSegments;
-        if only_compaction_erases || !self.has_segment(segment) {
+        if !self.has_segment(segment) {
             return Ok(());
         }
         self.erase(segment, copies)
@@ -173,6 +155,7 @@ impl Device for DirectoryDevice {
         }
         // Do this after sealing, which may have freed the only space on a full file system.
         self.replenish_reserve();
+        self.replenish_spare();
         Ok(summary)
     }
 

@@ -16,7 +16,7 @@ use rustix::fs::FallocateFlags;
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::os::unix::fs::FileExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use ullage_files::{file_system, fsync};
 
@@ -65,6 +65,15 @@ impl DirectoryDevice {
 
     /// Turns the reserve file into the next segment. Returns `None` if there is no reserve.
     pub(super) fn take_reserve(&self) -> Result<Option<PreparedSegment>, DeviceError> {
+        let taken = self.take_as_segment(&self.reserve_path())?;
+        if taken.is_some() {
+            tracing::warn!(device = %self.id, "the file system is full; deletions are recorded in the reserve file");
+        }
+        Ok(taken)
+    }
+
+    /// Turns the file at `source`, which holds zeros or random bytes, into the next segment. Returns `None` if it is missing.
+    pub(super) fn take_as_segment(&self, source: &Path) -> Result<Option<PreparedSegment>, DeviceError> {
         let segment = {
             let mut table = self.table.lock();
             table.next += 1;
@@ -76,7 +85,7 @@ impl DirectoryDevice {
             .with_extension("tmp");
         let directory = self.open_directory()?;
         let take = || -> io::Result<(u64, File)> {
-            std::fs::rename(self.reserve_path(), &path)?;
+            std::fs::rename(source, &path)?;
             // A crash must not leave the segment's records under the old name.
             fsync::directory(&self.options.path)?;
             let file = File::options().read(true).write(true).open(&path)?;
@@ -92,7 +101,6 @@ impl DirectoryDevice {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(self.write_fault("use the reserve file", &error)),
         };
-        tracing::warn!(device = %self.id, "the file system is full; deletions are recorded in the reserve file");
         let to = WritableSegment {
             file: Arc::new(file),
             direct: None,

@@ -105,6 +105,7 @@ impl DirectoryDevice {
         };
         if self.fault.lock().is_none() {
             self.replenish_reserve();
+            self.replenish_spare();
         }
         let active = ActiveSegment {
             segment,

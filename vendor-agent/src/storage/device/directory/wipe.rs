@@ -6,9 +6,10 @@
 
 use super::DirectoryDevice;
 use crate::error::DeviceError;
-use crate::storage::device::record::HEADER_BYTES;
+use crate::storage::device::record::{HEADER_BYTES, is_aligned};
 use crate::storage::device::scan::ScannedBody;
-use crate::storage::device::{Device as _, Location, WritePurpose};
+use crate::storage::device::{Device as _, Location, WritePurpose, segment};
+use rustix::io::Errno;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
@@ -39,14 +40,45 @@ impl DirectoryDevice {
         Ok(())
     }
 
+    /// Punches out the large records among `locations`, and returns the size of the holes.
+    pub(super) fn punch(&self, locations: &[Location]) -> Result<u64, DeviceError> {
+        let mut released = 0;
+        for location in locations {
+            if !is_aligned(u64::from(location.bytes)) || !self.has_segment(location.segment) {
+                continue;
+            }
+            let file = self.file(location.segment)?;
+            let bytes = segment::punch(&file, u64::from(location.offset), u64::from(location.bytes))
+                .map_err(|error| match Errno::from_io_error(&error) {
+                    // Punching a hole may need a block for the extent list. Compaction frees the space later.
+                    Some(Errno::NOSPC | Errno::DQUOT) => self.set_full(),
+                    _ => self.io_fault("punch a hole in a segment file", &error),
+                })?;
+            let metadata = file
+                .metadata()
+                .map_err(|error| self.read_fault(location.segment, &error))?;
+            let size = self.size_of(&metadata);
+            let mut table = self.table.lock();
+            // The segment may have been sealed or removed since the query.
+            let is_current = table
+                .size(location.segment)
+                .is_some_and(|known| size.allocated < known.allocated);
+            if is_current && table.active != Some(location.segment) {
+                table.set_size(location.segment, size);
+            }
+            released += bytes;
+        }
+        Ok(released)
+    }
+
     fn erase_records(&self, segment: u64, records: &[Location]) -> Result<(), DeviceError> {
         if self.file_system.punches {
-            return self.release(records).map(drop);
+            return self.punch(records).map(drop);
         }
         self.check_writable(WritePurpose::Maintenance)?;
         // Use a separate descriptor. The kernel reports a write-back error once per open file, and the sync
         // here must not consume an error that the device writer has to see.
-        let path = self.segments_path.join(super::segment::file_name(segment));
+        let path = self.segments_path.join(segment::file_name(segment));
         let file = File::options().write(true).open(path);
         let file = file.map_err(|error| self.read_fault(segment, &error))?;
         zero(&file, records).map_err(|error| self.write_fault("overwrite deleted records", &error))
