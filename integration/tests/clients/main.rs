@@ -13,6 +13,7 @@ mod events;
 mod iam;
 mod lifecycle;
 mod minio;
+mod misdirected;
 mod object_lock;
 mod object_store;
 mod private_ca;

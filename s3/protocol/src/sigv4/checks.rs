@@ -136,6 +136,10 @@ pub(super) fn check_presigned_time(head: &Head<'_>, now: UnixMs) -> Result<Strin
     Ok(time.amz_date())
 }
 
+/// The prefix of Ullage's own headers. They can widen a request, as from one key to a prefix, so the holder of a presigned URL
+/// must not add them. Clients that sign each request cannot always sign custom headers, and hold the secret key anyway.
+pub(super) const EXTENSION_PREFIX: &str = "x-ullage-";
+
 /// Checks that the signature covers Host and every `x-amz-…` header that affects the request, because an
 /// unsigned header could have been added in transit. As an exception, clients of presigned URLs may add a
 /// header that declares the payload unsigned, which is what [`payload::of_request`] assumes without it.
@@ -164,15 +168,20 @@ pub(super) fn check_signed_headers(head: &Head<'_>, signed: &str, scheme: Scheme
             && name == payload::HEADER
             && values.all(|value| value.as_bytes() == payload::UNSIGNED.as_bytes())
     };
-    let unsigned = head.headers().keys().map(http::HeaderName::as_str).find(|name| {
-        name.starts_with("x-amz-") && !IGNORED_HEADERS.contains(name) && !covers(name) && !repeats_url(name)
-    });
-    match unsigned {
-        None => Ok(()),
-        Some(name) => Err(S3Error::new(
-            ErrorCode::AccessDenied,
-            "There were headers present in the request which were not signed",
-        )
-        .with("HeadersNotSigned", name)),
-    }
+    let needs_signature = |name: &str| match name.starts_with("x-amz-") {
+        true => !IGNORED_HEADERS.contains(&name) && !repeats_url(name),
+        false => scheme == Scheme::Presigned && name.starts_with(EXTENSION_PREFIX),
+    };
+    let mut names = head.headers().keys().map(http::HeaderName::as_str);
+    names
+        .find(|name| needs_signature(name) && !covers(name))
+        .map_or(Ok(()), |name| Err(unsigned_header(name)))
+}
+
+pub(super) fn unsigned_header(name: &str) -> S3Error {
+    S3Error::new(
+        ErrorCode::AccessDenied,
+        "There were headers present in the request which were not signed",
+    )
+    .with("HeadersNotSigned", name)
 }

@@ -4,8 +4,10 @@
 //! It is an HMAC-SHA1 that covers less than Version 4: it omits the body and most query parameters, and URLs
 //! have no maximum lifetime. It does cover every `x-amz-` header and every parameter that selects an
 //! operation, a version or a part; see [`is_signed`].
+//!
+//! The holder of a URL can edit whatever it omits, so [`check_link`] accepts only URLs in which that gains nothing.
 
-use super::checks::check_clock;
+use super::checks::{EXTENSION_PREFIX, check_clock, unsigned_header};
 use super::{Credential, Payload, SESSION_TOKEN, Scheme, Version};
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::form::FormFields;
@@ -108,7 +110,10 @@ pub(super) fn of_request(
     check_unambiguous(head, selects_operation)?;
     let (scheme, date) = match claim.expires {
         None => (Scheme::Header, signed_date(head, now)?),
-        Some(text) => (Scheme::Presigned, check_expires(text, now)?),
+        Some(text) => {
+            check_link(head)?;
+            (Scheme::Presigned, check_expires(text, now)?)
+        }
     };
     let payload = super::payload::of_version_2(head)?;
     let string_to_sign = |resource: &str| string_to_sign(head, date, resource, selects_operation);
@@ -194,6 +199,25 @@ fn signed_date<'a>(head: &'a Head<'_>, now: UnixMs) -> Result<&'a str> {
         return Ok("");
     }
     Ok(head.header("date")?.unwrap_or(""))
+}
+
+/// Rejects a presigned URL that could do more than its signer meant.
+///
+/// A URL that lists one prefix has the same signature as one that lists the whole bucket, and botocore signs
+/// `DELETE /bucket?encryption` like `DELETE /bucket`. An edited URL cannot be told from an original, so all URLs for buckets,
+/// for the service and for S3 Control are rejected. In those for objects, the unsigned parameters only select a page.
+fn check_link(head: &Head<'_>) -> Result<()> {
+    if head.key().is_none() || head.amz("x-amz-account-id")?.is_some() {
+        return Err(S3Error::new(
+            ErrorCode::AccessDenied,
+            "A presigned URL with Signature Version 2 can only address an object, because that version does not sign parameters \
+             such as the prefix. Create the URL with Signature Version 4. In boto3, use Config(signature_version='s3v4').",
+        ));
+    }
+    let mut names = head.headers().keys().map(HeaderName::as_str);
+    names
+        .find(|name| name.starts_with(EXTENSION_PREFIX))
+        .map_or(Ok(()), |name| Err(unsigned_header(name)))
 }
 
 /// Checks that a presigned URL has not expired. There is no upper limit on the expiry.
