@@ -1,22 +1,43 @@
 //! Determines a request's client from its connection and from the headers of trusted proxies. `X-Forwarded-*`
 //! headers are ignored unless the connection comes from a trusted proxy.
+//!
+//! A proxy that is not trusted often has an address in the network that a policy allows. If a request shows that it was
+//! forwarded, and no trusted proxy names its origin, policies therefore get no address at all. A client that fakes such a sign
+//! can only lose access.
 
 use http::uri::Authority;
-use http::{HeaderMap, HeaderValue, Request, header};
+use http::{HeaderMap, HeaderValue, Request, Version, header};
 use serde::{Deserialize, Deserializer, de};
 use std::net::{IpAddr, SocketAddr};
-use ullage_s3_policy::Network;
+use ullage_s3_policy::{Fact, Network};
 use ullage_s3_protocol::{Endpoint, ProxyHost};
 
 const FORWARDED_FOR: &str = "x-forwarded-for";
 const FORWARDED_HOST: &str = "x-forwarded-host";
 const FORWARDED_PROTO: &str = "x-forwarded-proto";
+/// Besides those that begin with `x-forwarded`, the headers by which proxies, tunnels and CDNs show themselves.
+const PROXY_HEADERS: [&str; 12] = [
+    "cdn-loop",
+    "cf-connecting-ip",
+    "client-ip",
+    "fastly-client-ip",
+    "forwarded",
+    "true-client-ip",
+    "via",
+    "x-client-ip",
+    "x-cluster-client-ip",
+    "x-envoy-external-address",
+    "x-original-forwarded-for",
+    "x-real-ip",
+];
 
 /// The client of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Peer {
     /// An IPv4 address is never in IPv4-mapped IPv6 form.
     pub(crate) address: IpAddr,
+    /// Whether `address` is that of a proxy whose client is unknown.
+    pub(crate) is_proxy: bool,
     /// Whether the client uses TLS.
     pub(crate) is_secure: bool,
     /// The TLS version, if the client's TLS connection terminates at the gateway.
@@ -24,6 +45,15 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
+    /// Returns the value of `aws:SourceIp`.
+    pub(crate) fn source_ip(self) -> Fact<'static> {
+        if self.is_proxy {
+            Fact::Concealed
+        } else {
+            Fact::text(self.address.to_string())
+        }
+    }
+
     /// Returns the URL scheme that the client uses.
     pub(crate) fn scheme(self) -> &'static str {
         if self.is_secure { "https" } else { "http" }
@@ -67,13 +97,15 @@ impl TrustedProxies {
 
     /// Returns the client of a request with `headers` on a connection from `peer`. Each proxy appends the
     /// address of its caller, so the list is read from right to left. The first address that is not a trusted
-    /// proxy is the client.
-    pub(crate) fn client(&self, headers: &HeaderMap, peer: Peer) -> Peer {
+    /// proxy is the client, or an untrusted proxy if the list continues.
+    pub(crate) fn client(&self, headers: &HeaderMap, version: Version, peer: Peer) -> Peer {
         if !self.contains(peer.address) {
-            return peer;
+            let is_proxy = is_forwarded(headers, version);
+            return Peer { is_proxy, ..peer };
         }
         let (mut address, mut hops) = (peer.address, 0);
-        for text in header_list(headers, FORWARDED_FOR).into_iter().rev() {
+        let callers = header_list(headers, FORWARDED_FOR);
+        for text in callers.iter().rev() {
             // Some proxies write `unknown`. That proxy is then the last known hop.
             let Some(before) = parse_address(text) else { break };
             (address, hops) = (before, hops + 1);
@@ -87,6 +119,7 @@ impl TrustedProxies {
         let scheme = schemes.get(of_client);
         Peer {
             address,
+            is_proxy: hops == 0 || hops < callers.len(),
             is_secure: scheme.map_or(peer.is_secure, |scheme| scheme.eq_ignore_ascii_case("https")),
             tls_version: peer.tls_version.filter(|_| hops == 0 && scheme.is_none()),
         }
@@ -98,6 +131,13 @@ impl<'de> Deserialize<'de> for TrustedProxies {
         let texts = Vec::<String>::deserialize(deserializer)?;
         Self::parse(&texts).map_err(de::Error::custom)
     }
+}
+
+/// Returns whether a proxy has handled the request. A bare `proxy_pass` of nginx adds no header, but uses HTTP/1.0, unlike any
+/// S3 client or browser.
+fn is_forwarded(headers: &HeaderMap, version: Version) -> bool {
+    let is_of_proxy = |name: &str| name.starts_with("x-forwarded") || PROXY_HEADERS.contains(&name);
+    version == Version::HTTP_10 || headers.keys().any(|name| is_of_proxy(name.as_str()))
 }
 
 /// Returns the host that the client used and the one that the proxy sent, unless the latter must stay.
@@ -140,11 +180,12 @@ fn parse_address(text: &str) -> Option<IpAddr> {
 #[cfg(test)]
 mod tests {
     use super::{Peer, TrustedProxies};
-    use http::{HeaderMap, HeaderName, HeaderValue};
+    use http::{HeaderMap, HeaderName, HeaderValue, Version};
 
     fn peer(address: &str, is_secure: bool) -> Peer {
         Peer {
             address: address.parse().unwrap(),
+            is_proxy: false,
             is_secure,
             tls_version: None,
         }
@@ -161,7 +202,7 @@ mod tests {
             );
         }
         let proxies = TrustedProxies::parse(&["10.0.0.0/8", " 2001:db8::1 ", ""]).unwrap();
-        proxies.client(&map, peer(from, false))
+        proxies.client(&map, Version::HTTP_11, peer(from, false))
     }
 
     #[test]
@@ -241,12 +282,23 @@ mod tests {
     fn ignores_forwarded_headers_from_untrusted_peers() {
         let headers = [("x-forwarded-for", "10.0.0.1"), ("x-forwarded-proto", "https")];
         for untrusted in ["192.0.2.7", "2001:db8::2"] {
-            assert_eq!(client(untrusted, &headers), peer(untrusted, false));
+            let expected = Peer {
+                is_proxy: true,
+                ..peer(untrusted, false)
+            };
+            assert_eq!(client(untrusted, &headers), expected);
         }
         let mut map = HeaderMap::new();
         map.insert("x-forwarded-for", HeaderValue::from_static("192.0.2.7"));
         let own = peer("127.0.0.1", true);
-        assert_eq!(TrustedProxies::default().client(&map, own), own);
+        let expected = Peer {
+            is_proxy: true,
+            ..own
+        };
+        assert_eq!(
+            TrustedProxies::default().client(&map, Version::HTTP_11, own),
+            expected
+        );
     }
 
     #[test]

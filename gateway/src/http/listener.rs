@@ -111,6 +111,7 @@ async fn connection<A: Api>(stream: TcpStream, address: IpAddr, api: Arc<A>, opt
     let stream = WriteTimeoutStream::new(stream);
     let peer = Peer {
         address,
+        is_proxy: false,
         is_secure: options.tls.is_some(),
         tls_version: None,
     };
@@ -148,7 +149,7 @@ async fn serve_requests<A: Api>(
     let service = service_fn(move |mut request| {
         let (api, draining) = (Arc::clone(&api), Arc::clone(&draining));
         proxies.restore_host(&mut request, peer, &domains);
-        let client = proxies.client(request.headers(), peer);
+        let client = proxies.client(request.headers(), request.version(), peer);
         async move {
             let mut response = api.respond(request, client).await;
             // A draining gateway's client sends its next request to another gateway.

@@ -298,9 +298,10 @@ async fn forwarding_headers_from_clients_are_not_trusted() {
             .expect("expected a response")
     };
     allow_if(r#"{"IpAddress":{"aws:SourceIp":"127.0.0.0/8"}}"#).await;
-    for line in ["", "x-forwarded-for: 192.0.2.7\r\n"] {
-        send_get(line).await.expect(200);
-    }
+    send_get("").await.expect(200);
+    send_get("x-forwarded-for: 192.0.2.7\r\n")
+        .await
+        .expect_error(403, "AccessDenied");
     allow_if(r#"{"IpAddress":{"aws:SourceIp":"192.0.2.7"}}"#).await;
     for line in [
         "",

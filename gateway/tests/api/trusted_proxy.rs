@@ -35,10 +35,22 @@ async fn trusted_proxy_supplies_the_client_address_and_protocol() {
     allow_if(r#"{"IpAddress":{"aws:SourceIp":"192.0.2.7"}}"#).await;
     for (line, status) in [
         ("x-forwarded-for: 192.0.2.7\r\n", 200),
-        ("x-forwarded-for: 203.0.113.1, 192.0.2.7, 10.1.1.1\r\n", 200),
+        ("x-forwarded-for: 192.0.2.7, 10.1.1.1\r\n", 200),
+        // 192.0.2.7 is a proxy too, but not a trusted one.
+        ("x-forwarded-for: 203.0.113.1, 192.0.2.7, 10.1.1.1\r\n", 403),
         // The first address is only the client's own claim. The second is the one that the proxy saw.
         ("x-forwarded-for: 192.0.2.7, 203.0.113.1\r\n", 403),
         ("", 403),
+    ] {
+        assert_eq!(anonymous_get(&client, line).await, status, "{line}");
+    }
+    // The proxy's own address never stands in for that of its client.
+    allow_if(r#"{"IpAddress":{"aws:SourceIp":"127.0.0.0/8"}}"#).await;
+    for (line, status) in [
+        ("x-forwarded-for: 127.0.0.2\r\n", 200),
+        ("", 403),
+        ("x-forwarded-for: unknown\r\n", 403),
+        ("x-real-ip: 203.0.113.1\r\n", 403),
     ] {
         assert_eq!(anonymous_get(&client, line).await, status, "{line}");
     }

@@ -334,6 +334,7 @@ impl Condition {
         let fact = context.fact(&self.key);
         let (negated, values) = match &self.test {
             Test::Absent(_) if fact == Fact::Unknown => return None,
+            Test::Absent(_) if fact == Fact::Concealed => return Some(effect == Effect::Deny),
             Test::Absent(expected) => {
                 return Some(
                     context.budget.spend(expected.len() / 16) && expected.contains(&(fact == Fact::Absent)),
@@ -344,6 +345,7 @@ impl Condition {
         let matches = |text: &Cow<'_, str>| values.matches(text, context) != negated;
         Some(match (fact, self.quantifier) {
             (Fact::Unknown, _) => return None,
+            (Fact::Concealed, _) => effect == Effect::Deny,
             (Fact::Absent, Quantifier::One) => self.if_exists || negated,
             (Fact::Absent, Quantifier::Any) => self.if_exists,
             (Fact::Absent, Quantifier::All) => true,

@@ -4,6 +4,7 @@
 use super::action::RequestedAction;
 use super::document::{Effect, Policy, Statement};
 use super::evaluate::{Evaluator, Pass, Policies, PolicyRequest};
+use super::key::{ConditionKey, Fact};
 use super::principal::PrincipalMatch;
 
 /// A policy, and how an explanation refers to it.
@@ -45,8 +46,9 @@ impl Pass<'_> {
         let session = Vec::from_iter(session.map(|it| ("a session policy", &**it)));
 
         let all = [&resource[..], &own[..], &boundary[..], &session[..]].concat();
-        if let Some((statement, ())) = self.find(&all, Effect::Deny, |it| self.applies(it).then_some(())) {
-            return format!("denied by {statement}");
+        let denies = |it: &Statement| self.applies(it).then(|| self.note_on_address(it));
+        if let Some((statement, note)) = self.find(&all, Effect::Deny, denies) {
+            return format!("denied by {statement}{note}");
         }
         let allows = |policies: &[Named<'_>]| {
             policies
@@ -77,10 +79,23 @@ impl Pass<'_> {
             ("no policy allows it", [resource, own].concat())
         };
         match self.find(&candidates, Effect::Allow, |it| {
-            it.failed_condition(self.request, self.context)
+            let key = it.failed_condition(self.request, self.context)?;
+            Some((key, self.note_on_address(it)))
         }) {
-            Some((statement, key)) => format!("{cause}; the condition on {key} in {statement} is not met"),
+            Some((statement, (key, note))) => {
+                format!("{cause}; the condition on {key} in {statement} is not met{note}")
+            }
             None => cause.to_owned(),
+        }
+    }
+
+    /// Returns a clause to append if the statement tests an address that is concealed.
+    fn note_on_address(&self, statement: &Statement) -> &'static str {
+        let key = ConditionKey::SourceIp;
+        if statement.conditions.iter().any(|it| it.key == key) && self.context.fact(&key) == Fact::Concealed {
+            "; the client's address is unknown, because a proxy is not in trusted_proxies or sends no X-Forwarded-For"
+        } else {
+            ""
         }
     }
 

@@ -21,6 +21,9 @@ pub enum Fact<'a> {
     /// The values of several tags or claims whose names differ only in case. A Deny applies if its condition holds for any of
     /// them, an Allow only if it holds for all.
     Ambiguous(Vec<Cow<'a, str>>),
+    /// The request has a value that cannot be determined, such as the address of an untrusted proxy's client. Every condition on
+    /// it holds in a Deny, and none in an Allow.
+    Concealed,
 }
 
 impl<'a> Fact<'a> {
@@ -56,7 +59,7 @@ impl<'a> Fact<'a> {
 
     pub fn values(&self) -> &[Cow<'a, str>] {
         match self {
-            Self::Absent | Self::Unknown => &[],
+            Self::Absent | Self::Unknown | Self::Concealed => &[],
             Self::One(value) => std::slice::from_ref(value),
             Self::Many(values) | Self::Names(values) | Self::Ambiguous(values) => values,
         }

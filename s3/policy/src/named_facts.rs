@@ -2,7 +2,6 @@
 
 use super::key::{ConditionKey, Fact, Facts, eq_ignoring_case};
 use super::principal::Principal;
-use std::net::IpAddr;
 
 /// The condition keys that describe the principal, plus any that were added. Names are case-insensitive, and
 /// if a name was added twice, the first value is used.
@@ -24,8 +23,8 @@ impl<'a> NamedFacts<'a> {
 
     /// Adds the client's address and whether it uses TLS.
     #[must_use]
-    pub fn with_client(self, address: IpAddr, is_secure: bool) -> Self {
-        self.with(ConditionKey::SourceIp.name(), address.to_string())
+    pub fn with_client(self, address: Fact<'static>, is_secure: bool) -> Self {
+        self.with_fact(ConditionKey::SourceIp.name(), address)
             .with(ConditionKey::SecureTransport.name(), is_secure.to_string())
     }
 

@@ -213,7 +213,7 @@ impl Variable {
         match context.fact(&self.key) {
             Fact::One(value) => Some(value),
             Fact::Names(names) => names.into_iter().next(),
-            Fact::Ambiguous(_) => {
+            Fact::Ambiguous(_) | Fact::Concealed => {
                 context.budget.note_ambiguous_variable();
                 None
             }

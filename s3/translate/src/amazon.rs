@@ -102,7 +102,7 @@ fn translate(document: &Value, bucket: &str) -> (Vec<Value>, Vec<String>) {
     if statements.iter().any(tests_address) {
         notes.push(
             "It tests aws:SourceIp. If clients connect through a proxy, add it to the gateways' trusted_proxies. \
-             Otherwise the policy sees the proxy's address, and may allow more."
+             Otherwise the policy cannot see their addresses."
                 .to_owned(),
         );
     }

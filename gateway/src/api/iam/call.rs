@@ -101,7 +101,7 @@ impl Request<'_> {
         let facts = NamedFacts::new(principal)
             .with(ConditionKey::CurrentTime.name(), now.iso8601())
             .with(ConditionKey::EpochTime.name(), now.seconds().to_string())
-            .with_client(self.peer.address, self.peer.is_secure);
+            .with_client(self.peer.source_ip(), self.peer.is_secure);
         with_optional(facts, "aws:UserAgent", self.user_agent)
             .with("aws:RequestedRegion", &self.shared.config.region)
     }

@@ -151,7 +151,7 @@ fn translate(document: &Value, holder: Holder<'_>) -> Result<Translated, String>
     if tested.any(|keys| keys.contains_key(SOURCE_IP_KEY)) {
         notes.push(format!(
             "It tests {SOURCE_IP_KEY}, which MinIO takes from X-Forwarded-For. If clients connect through a proxy, add it \
-             to the gateways' trusted_proxies. Otherwise the policy sees the proxy's address, and may allow more."
+             to the gateways' trusted_proxies. Otherwise the policy cannot see their addresses."
         ));
     }
     Ok(Translated { statements, notes })

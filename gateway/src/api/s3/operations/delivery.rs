@@ -98,6 +98,7 @@ impl WorkerHost {
             level: &self.level,
             peer: Peer {
                 address: Ipv4Addr::UNSPECIFIED.into(),
+                is_proxy: false,
                 tls_version: None,
                 is_secure: true,
             },

@@ -217,7 +217,7 @@ impl AccessCheck<'_> {
             },
             ConditionKey::SourceArn => Fact::of(delivery.map(|it| it.source_arn.as_str())),
             ConditionKey::SourceAccount => Fact::of(delivery.map(|it| it.source_account.to_string())),
-            ConditionKey::SourceIp if delivery.is_none() => Fact::text(self.request.peer.address.to_string()),
+            ConditionKey::SourceIp if delivery.is_none() => self.request.peer.source_ip(),
             ConditionKey::SecureTransport => {
                 Fact::text((self.request.peer.is_secure || delivery.is_some()).to_string())
             }
