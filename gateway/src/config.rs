@@ -205,6 +205,8 @@ settings! {
     internal {
         /// The node's name or the host name, for alerts.
         pub machine_name: Option<String>,
+        /// Further names of this machine: a node's host name and the host of its `address`.
+        pub host_names: Vec<String>,
         /// The absolute `--data` of the node or standalone store, which the commands in alerts need.
         pub store_data: Option<PathBuf>,
     }

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tokio_rustls::TlsAcceptor;
 use ullage_files::whole_file;
+use x509_parser::extensions::GeneralName;
 use zeroize::Zeroizing;
 
 /// Markers of a password-protected key, in the two formats that OpenSSL writes.
@@ -57,6 +58,7 @@ struct ActiveCertificate {
     config: Arc<ServerConfig>,
     /// The first second in which the certificate is invalid, since the Unix epoch.
     expires: i64,
+    dns_names: Arc<[String]>,
 }
 
 /// The result of the last read of the files.
@@ -129,6 +131,12 @@ impl PublicTls {
         self.0.active.lock().expires
     }
 
+    /// Returns the DNS names of the current certificate, in lower case.
+    #[must_use]
+    pub fn dns_names(&self) -> Arc<[String]> {
+        Arc::clone(&self.0.active.lock().dns_names)
+    }
+
     #[must_use]
     pub fn has_expired(&self) -> bool {
         self.0.active.lock().has_expired()
@@ -196,6 +204,7 @@ fn load_certificate(files: &PemFiles, contents: &PemReadResult) -> Result<Active
     let first = chain.first();
     let first = first.ok_or_else(|| chain_error(&"the file contains no PEM certificate"))?;
     let expires = expires(first).map_err(|error| chain_error(&error))?;
+    let dns_names = dns_names(first).unwrap_or_default().into();
     if ENCRYPTED_KEY_MARKERS.iter().any(|line| texts.key.contains(line)) {
         return Err(key_error(
             &"password-protected keys are not supported; remove the password with `openssl pkey`",
@@ -223,7 +232,18 @@ fn load_certificate(files: &PemFiles, contents: &PemReadResult) -> Result<Active
     Ok(ActiveCertificate {
         config: Arc::new(config),
         expires,
+        dns_names,
     })
+}
+
+fn dns_names(certificate: &[u8]) -> Option<Vec<String>> {
+    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    let names = &parsed.subject_alternative_name().ok()??.value.general_names;
+    let names = names.iter().filter_map(|name| match name {
+        GeneralName::DNSName(name) => Some(name.to_ascii_lowercase()),
+        _ => None,
+    });
+    Some(names.collect())
 }
 
 /// Returns the first second in which `certificate` is invalid, since the Unix epoch.

@@ -4,6 +4,7 @@
 use super::health::HealthWatch;
 use super::io::response_body::ResponseBody;
 use super::oidc::Issuers;
+use super::own_names::OwnNames;
 use super::select_slots::SelectSlots;
 use super::trace::Recorder;
 use crate::config::GatewayConfig;
@@ -203,6 +204,7 @@ pub(crate) struct ApiContext {
     pub(crate) s3: S3Address,
     pub(crate) config: GatewayConfig,
     pub(crate) endpoint: Endpoint,
+    pub(crate) own_names: OwnNames,
     /// The host names of bucket websites.
     pub(crate) websites: Endpoint,
     pub(crate) reports: Arc<Reports>,

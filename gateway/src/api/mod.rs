@@ -14,6 +14,7 @@ mod io;
 pub mod limits;
 pub mod metrics;
 pub(crate) mod oidc;
+pub(crate) mod own_names;
 mod reservations;
 pub mod s3;
 pub(crate) mod select_slots;

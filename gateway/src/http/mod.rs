@@ -16,6 +16,7 @@ use crate::api::health::HealthWatch;
 use crate::api::limits::{LISTING_MEMORY, RESPONSE_KEEP_ALIVE_INTERVAL};
 use crate::api::metrics::ServerMetrics;
 use crate::api::oidc::Issuers;
+use crate::api::own_names::OwnNames;
 use crate::api::s3::operations::WorkerHost;
 use crate::api::s3::pipeline::{S3Api, operation_names};
 use crate::api::select_slots::SelectSlots;
@@ -152,6 +153,7 @@ pub fn run(
                 address: listeners.s3.local_addr().ok(),
             },
             endpoint: Endpoint::new(&settings.config.domain),
+            own_names: OwnNames::new(&settings.config, settings.files.s3_tls.clone()),
             websites: Endpoint::new(&settings.config.website_domain),
             reports: Arc::new(
                 Reports::new(&parts.registry, settings.access_log_interval).map_err(bad_metrics)?,

@@ -184,6 +184,28 @@ async fn boto3_works_under_tls_while_the_certificate_is_replaced() -> anyhow::Re
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn bucket_in_the_host_name_is_refused_without_a_domain() -> anyhow::Result<()> {
+    let test = "bucket_in_the_host_name_is_refused_without_a_domain";
+    let work = WorkDir::new()?;
+    let Some(ca) = TestCa::new(test, work.directory.path())? else {
+        return Ok(());
+    };
+    let mut store = SingleServer::plan(&[
+        &format!("--tls-cert-file={}", work.path("tls.crt").display()),
+        &format!("--tls-key-file={}", work.path("tls.key").display()),
+    ])?;
+    ca.issue_server_certificate_for("tls", "DNS:example.com,DNS:*.example.com")?;
+    store.restart().await?;
+    let Some(python) = store.client(test, "python") else {
+        return Ok(());
+    };
+    let python = python.with_env("AWS_ENDPOINT_URL", &format!("https://{}", store.s3_address()));
+    let output = work.run(&python, &[&script("features/host_names.py").to_string_lossy()])?;
+    ensure!(output.contains("all checks passed"), "{output}");
+    Ok(())
+}
+
 #[test]
 fn accepts_keys_and_certificates_in_every_openssl_format() -> anyhow::Result<()> {
     let test = "accepts_keys_and_certificates_in_every_openssl_format";

@@ -64,6 +64,10 @@ impl NodeAddress {
         self.with_port(self.port + offset)
     }
 
+    pub(super) fn host(&self) -> &str {
+        &self.host
+    }
+
     pub(super) fn with_port(&self, port: u16) -> String {
         address::with_ipv6_brackets(format!("{}:{port}", self.host))
     }

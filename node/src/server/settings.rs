@@ -228,6 +228,10 @@ impl Settings {
         let mut gateway = GatewayConfig {
             data: Some(node.data.join("gateway")),
             store_data: std::path::absolute(&node.data).ok(),
+            host_names: host_name()
+                .into_iter()
+                .chain([address.host().to_owned()])
+                .collect(),
             metad: peers.clone(),
             cluster_secret_file: Some(node.secret_file.clone()),
             kek_file: Some(node.secret_file.clone()),

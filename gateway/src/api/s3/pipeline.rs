@@ -38,6 +38,7 @@ use ullage_gateway_core::tenant;
 use ullage_model::namespace::rows::ANONYMOUS_USER;
 use ullage_s3_protocol::refusal::Refusal;
 use ullage_s3_protocol::responses::BUCKET_REGION;
+use ullage_s3_protocol::sigv4::Version;
 use ullage_s3_protocol::time::UnixMs;
 use ullage_s3_protocol::website::error_page;
 use ullage_s3_protocol::{
@@ -139,7 +140,11 @@ impl S3Api {
         let identity = identify_signer(&self.shared, store, &credential).await?;
         let authenticated = credential.verify(identity.secret(), &self.shared.signing_keys)?;
         identity.record_use(&self.shared, store, SERVICE);
-        Ok((authenticated, identity.caller()))
+        let caller = identity.caller();
+        if caller.is_root() && authenticated.version() == Some(Version::Four) && !head.is_virtual_host() {
+            self.shared.own_names.learn(head.host());
+        }
+        Ok((authenticated, caller))
     }
 
     /// Validates and executes a request. Every error becomes a response. The body is not read before the
@@ -186,6 +191,7 @@ impl S3Api {
             };
             return Ok(OperationResponse::Whole(requested.respond(body).await));
         }
+        self.shared.own_names.check(store, &head).await?;
         minio::reject_extensions(store, &head).await?;
         // Routing errors are reported only after authentication, so that an anonymous caller cannot even
         // learn which operations exist.
