@@ -9,6 +9,7 @@ use super::body::{Body, BodyUpload};
 use super::failure::{Failure, Result, invalid_response};
 use super::job::Job;
 use super::layout::Layout;
+use super::lock;
 use super::metadata::{SourceObject, header, number};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::{HeaderMap, Method};
@@ -96,6 +97,9 @@ async fn attempt(
     let (mut metadata, drops_grants) = object.metadata(&method, headers).await?;
     if drops_grants {
         warn(object, GRANTS_DROPPED);
+    }
+    if lock::has_event_hold(headers) {
+        warn(object, &lock::event_hold_warning(headers));
     }
     if number(headers, "x-amz-missing-meta").is_some_and(|count| count > 0) {
         warn(object, "the source cannot return some of its user metadata");

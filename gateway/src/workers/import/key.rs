@@ -9,6 +9,7 @@ use super::cross_check::{head, version_id};
 use super::deletions;
 use super::failure::{Failure, Result};
 use super::listing::{History, Listing, NULL, VERSIONS_PER_KEY_MAX, Version};
+use super::lock;
 use super::metadata::{SourceObject, TagsAndLock, difference};
 use http::Method;
 use std::collections::{BTreeMap, BTreeSet};
@@ -265,7 +266,10 @@ async fn compare_metadata(object: SourceObject<'_>) -> Result<()> {
         return Ok(());
     }
     let response = object.open(Method::HEAD, None).await?;
-    let (metadata, _) = object.metadata(&Method::HEAD, response.headers()).await?;
+    let (mut metadata, _) = object.metadata(&Method::HEAD, response.headers()).await?;
+    if job.is_verification() && lock::has_event_hold(response.headers()) {
+        lock::ignore_retention_date(&mut metadata, &copy.version.metadata);
+    }
     match difference(&metadata, &copy.version.metadata) {
         None => {}
         Some(attribute) if job.is_verification() => {

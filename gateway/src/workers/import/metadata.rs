@@ -4,6 +4,7 @@ use super::acl;
 use super::bucket::BucketImport;
 use super::failure::{Failure, Result};
 use super::listing::Version;
+use super::lock;
 use super::page::{Dialect, parse_etag};
 use super::source::lacks_subresource;
 use http::{HeaderMap, HeaderValue, Method};
@@ -146,6 +147,7 @@ fn explain(error: Error) -> Failure {
 }
 
 fn parse_headers(headers: &HeaderMap) -> Result<Metadata> {
+    lock::check_understood(headers)?;
     let (mut parts, ()) = http::Request::new(()).into_parts();
     parts.uri = http::Uri::from_static("/bucket/key");
     parts
@@ -154,6 +156,13 @@ fn parse_headers(headers: &HeaderMap) -> Result<Metadata> {
     for (name, value) in headers {
         if OBJECT_HEADERS.contains(&name.as_str()) || name.as_str().starts_with("x-amz-meta-") {
             parts.headers.append(name, value.clone());
+        }
+    }
+    if lock::has_event_hold(headers) {
+        parts.headers.insert(LEGAL_HOLD, HeaderValue::from_static("ON"));
+        // An event hold needs no date.
+        if !headers.contains_key(UNTIL) {
+            parts.headers.remove(MODE);
         }
     }
     let PutObject {
@@ -212,6 +221,10 @@ impl TagsAndLock {
     /// Parses MinIO's extension of a listing's entry. Without it, the caller must request the attributes.
     pub(super) fn from_listing(entry: &Element) -> Option<Self> {
         let headers = entry.all("UserMetadata").next()?;
+        let is_foreign_lock = |it: &Element| lock::is_foreign(&it.name.to_ascii_lowercase(), &it.text);
+        if headers.children.iter().any(is_foreign_lock) {
+            return None;
+        }
         let header = |name: &str| {
             let found = headers
                 .children

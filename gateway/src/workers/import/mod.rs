@@ -18,6 +18,7 @@ mod job;
 mod key;
 mod layout;
 mod listing;
+mod lock;
 mod metadata;
 mod page;
 mod pass;

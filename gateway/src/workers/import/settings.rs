@@ -144,6 +144,17 @@ impl Settings<'_> {
                     Err(failure) => Err(failure),
                 }
             }
+            "object-lock" => {
+                let result = self.apply(name, Some(document.to_document())).await;
+                // Without object lock, no locked version could be imported, so only the default for new versions is omitted.
+                if matches!(result, Err(Failure::Problem(_))) && !job.is_verification() {
+                    document
+                        .children
+                        .retain(|child| child.name == "ObjectLockEnabled");
+                    self.apply(name, Some(document.to_document())).await?;
+                }
+                result
+            }
             "tagging" => {
                 // MinIO returns tags in random order.
                 for set in &mut document.children {

@@ -110,6 +110,11 @@ async fn warns_about_unusual_version_ids_etags_and_parts() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn event_holds_stay_protected_and_unknown_locks_are_problems() -> anyhow::Result<()> {
+    from_minio("foreign_locks.py", Options::single()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn reports_a_key_with_too_many_versions() -> anyhow::Result<()> {
     from_minio("long_history.py", Options::single()).await
 }
