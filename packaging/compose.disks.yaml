@@ -9,7 +9,7 @@
 #   docker compose --file packaging/compose.disks.yaml up --detach --wait
 #   docker compose --file packaging/compose.disks.yaml cp node:/etc/ullage/node.secret .
 #
-# `node.secret` contains the root keys and the key-encryption key. Keep a copy on another machine: without it, all stored data is lost.
+# `node.secret` contains the root keys and the key-encryption key. Keep a copy on another machine: no backup can be restored without it.
 # To replace a disk, mount the new one at the same path and repeat the `chown`. The container keeps running.
 name: ullage-disks
 

@@ -4,7 +4,7 @@
 #   /mnt/ullage   a mount point for each disk
 #   /etc/ullage   node.toml (the settings), node.secret, tls.crt and tls.key
 #
-# `node.secret` contains the root keys and the key-encryption key. Keep a copy on another machine: without it, all stored data is lost.
+# `node.secret` contains the root keys and the key-encryption key. Keep a copy on another machine: no backup can be restored without it.
 name: ullage-server
 
 services:

@@ -5,6 +5,7 @@ mod api_server;
 mod kubernetes;
 
 use std::path::PathBuf;
+use ullage_node::key_shares::recovery;
 use ullage_node::secrets::{create_for_cluster, write_secret};
 
 /// Options of `ullage keygen`.
@@ -19,6 +20,10 @@ pub struct Options {
     /// a cluster [default: none].
     #[arg(long, value_name = "DIR", requires = "node")]
     from_standalone: Option<PathBuf>,
+    /// With --node: recover a single server's lost secret file from the shares on its data disks, instead of creating a new one
+    /// [default: none].
+    #[arg(long, value_name = "PATH", num_args = 1.., requires = "node", conflicts_with = "from_standalone")]
+    from_disks: Vec<PathBuf>,
     #[command(flatten)]
     kubernetes: kubernetes::Options,
 }
@@ -28,6 +33,11 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     let Some(file) = &options.file else {
         return kubernetes::run(&options.kubernetes);
     };
+    if !options.from_disks.is_empty() {
+        recovery::recover(file, &options.from_disks)?;
+        println!("recovered {} from its shares on the disks", file.display());
+        return Ok(());
+    }
     if options.node {
         create_for_cluster(file, options.from_standalone.as_deref())?;
         println!(

@@ -65,7 +65,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
 fn print(notice: Notice<'_>) {
     match notice {
         Notice::SecretCreated(file) => println!(
-            "secret file   created {}; keep a copy off this machine, because without it all stored data is lost",
+            "secret file   created {}; keep a copy off this machine, because no backup can be restored without it",
             file.display()
         ),
         Notice::Starting { config, former } => print_banner(config, former),

@@ -78,6 +78,8 @@ pub struct Environment {
     pub direct_metad: DirectMetad,
     /// What that replica does until it responds.
     pub startup: Startup,
+    /// Set once the metadata service has accepted the gateway's keys.
+    pub ready: Readiness,
     /// The node's name or the host name, after which the gateway is named.
     pub machine_name: Option<String>,
     /// Used if `vendor_listen` is not set.
@@ -100,6 +102,7 @@ impl Environment {
             local_replica: None,
             direct_metad: DirectMetad::default(),
             startup: Startup::default(),
+            ready: Readiness::default(),
             machine_name: None,
             default_vendor_port: None,
         }
@@ -144,7 +147,7 @@ pub fn run(
         };
         // After the other listeners, which may be configured to use the default vendor port.
         listen_for_vendors(&mut connections, &config, &environment).await?;
-        let (slot, ready) = (StoreSlot::default(), Readiness::default());
+        let (slot, ready) = (StoreSlot::default(), environment.ready.clone());
         let parts = ServerParts {
             store: slot.clone(),
             local_fats: Arc::new(connections.agents.clone()),

@@ -79,9 +79,8 @@ class Disks(ManualTest):
         for name, disk in old.disks.items():
             nas.plug(disk, name)
         page = self.page("tasks/dead-system-disk.md")
-        page.follow(nas, "2. Mount the data disks", "3. Put back the secret file")
-        nas.write("/etc/ullage/node.secret", secret)
         page.follow(nas)
+        self.assertEqual(nas.read("/etc/ullage/node.secret"), secret)
         self.assertIn("CERTIFICATE_VERIFY_FAILED", laptop.run("AWS_MAX_ATTEMPTS=1 aws --profile ullage s3 ls").output)
         laptop.write("tls.crt", nas.read("/etc/ullage/tls.crt"))
         check_file(laptop)

@@ -40,6 +40,7 @@ pub struct Surroundings {
     pub mirror_keys: SecretKeys,
     /// The data disks that a restore reads directly.
     pub local_vendors: Vec<Arc<dyn LocalVendor>>,
+    pub key_shares: crate::key_shares::KeyShares,
     pub last_backup: LastBackup,
     pub log_overflow: LogOverflow,
     pub replica: crate::history::LocalReplica,

@@ -17,6 +17,7 @@ pub mod error;
 mod health;
 pub mod history;
 pub mod http;
+pub mod key_shares;
 pub mod leader;
 pub mod node;
 pub mod propose;
@@ -30,6 +31,7 @@ pub mod store;
 mod tasks;
 
 pub use error::Error;
+pub use health::machines::{DriveGroup, drive_groups};
 
 // The test utilities depend on the library, whose types differ from those of its unit tests. So the unit tests compile their own copy.
 #[cfg(test)]

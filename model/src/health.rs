@@ -210,6 +210,10 @@ codes! {
     MetadataMirrorDegraded = "metadata_mirror_degraded", Warning, unhealthy: true;
     /// Too few disks are reachable to record that a mirror of the metadata is out of date, so changes are refused.
     MetadataMirrorUnreachable = "metadata_mirror_unreachable", Critical, unhealthy: true;
+    /// The data disks of a single server have no shares of its secret file.
+    KeyNotShared = "key_not_shared", Info, unhealthy: false;
+    /// The shares of a single server's secret file cannot be written, or the file itself is gone.
+    KeySharesDegraded = "key_shares_degraded", Warning, unhealthy: true;
     /// A metadata node that does not vote yet is receiving the metadata.
     MetadataNodeJoining = "metadata_node_joining", Info, unhealthy: false;
     /// The space for inline objects is used up, so new small objects are stored on vendors.

@@ -15,6 +15,7 @@ pub mod environment;
 mod error;
 pub mod host_name;
 pub mod http;
+pub mod key_shares;
 mod lifecycle;
 mod ownership;
 pub mod process_metrics;

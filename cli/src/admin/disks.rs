@@ -44,12 +44,16 @@ pub(super) enum DiskCommand {
         #[arg(long)]
         force: bool,
     },
+    /// Erase the shares of the secret file from a stopped server's disks, before you sell them together.
+    EraseShares(super::disk_erase_shares::Options),
 }
 
 pub(super) async fn run(client: &Client, command: &DiskCommand, out: Printer) -> anyhow::Result<()> {
     let disks = client.call_raw(&ListDisks {}).await?;
     let (disk, outcome, message) = match command {
-        DiskCommand::Init(_) => unreachable!("`disk init` runs before a client is created"),
+        DiskCommand::Init(_) | DiskCommand::EraseShares(_) => {
+            unreachable!("these run before a client is created")
+        }
         DiskCommand::List => {
             let noted = disks.typed.iter().filter(|disk| !disk.cause.is_empty());
             let notes = Vec::from_iter(noted.map(|disk| format!("{}: {}", location(disk), disk.cause)));

@@ -15,6 +15,7 @@ mod client;
 pub(crate) mod credentials;
 mod csv;
 mod deletion_delay;
+mod disk_erase_shares;
 mod disk_init;
 mod disk_removal;
 mod disks;
@@ -274,6 +275,9 @@ pub fn run(mut options: Options) -> anyhow::Result<()> {
         && let Some(result) = backup.run_offline(out)
     {
         return result;
+    }
+    if let Some(Command::Disk(disks::DiskCommand::EraseShares(erase))) = &options.command {
+        return disk_erase_shares::run(erase, out);
     }
     if let Some(Command::Disk(disks::DiskCommand::Init(init))) = &options.command {
         // It needs a store and credentials only to erase a disk.

@@ -74,7 +74,7 @@ pub(super) const LAYOUTS: &[Layout] = &[
     },
     Layout {
         commands: &["ullage keygen"],
-        common: "node from-standalone kubernetes",
+        common: "node from-standalone from-disks kubernetes",
         groups: &[KEYGEN],
     },
     Layout {

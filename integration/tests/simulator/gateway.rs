@@ -111,6 +111,7 @@ pub async fn run(host: GatewayHost) -> anyhow::Result<()> {
         machine: None,
         local_replica: None,
         direct_metad: Default::default(),
+        ready: Default::default(),
         machine_name: None,
         default_vendor_port: None,
     };

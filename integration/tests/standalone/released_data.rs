@@ -7,6 +7,7 @@
 //! with the data of its format level and of earlier ones.
 
 mod inventory;
+mod lost_system_disk;
 mod make;
 mod node;
 

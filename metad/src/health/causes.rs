@@ -65,7 +65,7 @@ const RULES: &[(&[Code], &[Code])] = &[
     (OUTAGE, &[Code::MetadataUnconfirmed, Code::WitnessUnsaved]),
     (
         &[Code::DiskFailed, Code::DiskStarting],
-        &[Code::MetadataMirrorDegraded],
+        &[Code::MetadataMirrorDegraded, Code::KeyNotShared],
     ),
     (CLASS, &[Code::RepairBlocked, Code::ConversionStalled]),
 ];

@@ -34,13 +34,14 @@ const FAULTS: [Code; 6] = [
     Code::DataUnderReplicated,
 ];
 /// The findings about the store that booting disks cause.
-const BOOT_CONSEQUENCES: [Code; 10] = [
+const BOOT_CONSEQUENCES: [Code; 11] = [
     Code::DataUnreadable,
     Code::DataOnLastCopy,
     Code::DataUnderReplicated,
     Code::ClassUnwritable,
     Code::ClassDegraded,
     Code::GatewayIsolated,
+    Code::KeyNotShared,
     Code::MetadataMirrorDegraded,
     Code::MetadataMirrorUnreachable,
     Code::MetadataUnconfirmed,

@@ -29,12 +29,14 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
 }
 
 /// Paths that are connected by the drives that they share. No drive belongs to two groups.
-pub(super) struct DriveGroup<'a> {
+pub struct DriveGroup<'a> {
     drives: BTreeSet<&'a str>,
-    pub(super) paths: BTreeSet<&'a str>,
+    pub paths: BTreeSet<&'a str>,
 }
 
-pub(super) fn drive_groups(report: &MachineReport) -> Vec<DriveGroup<'_>> {
+/// Groups the running disks of a machine by drive.
+#[must_use]
+pub fn drive_groups(report: &MachineReport) -> Vec<DriveGroup<'_>> {
     let mut groups: Vec<DriveGroup<'_>> = Vec::new();
     for disk in running(report) {
         let names = &disk.drives.names;

@@ -20,8 +20,9 @@ pub(crate) mod devices;
 mod disks;
 mod empty_vendors;
 mod imports;
+mod key_shares;
 mod layout;
-mod machines;
+pub(crate) mod machines;
 mod membership;
 mod metadata;
 mod metric;
@@ -124,6 +125,7 @@ impl Metad {
         metadata::check(&inputs, &mut findings)?;
         replicas::check(&inputs, &mut findings)?;
         mirror::check(&inputs, &mut findings);
+        key_shares::check(&inputs, &mut findings);
         full_disks::check(&inputs, &mut findings)?;
         connections::check(&inputs, &mut findings);
         vendors::check(&inputs, &mut findings)?;
@@ -191,6 +193,7 @@ pub(crate) async fn run(metad: Arc<Metad>, mut stop: watch::Receiver<bool>) {
         () = Box::pin(nodes::watch_quorum(Arc::clone(&metad))) => {}
         () = Box::pin(nodes::watch_disks(Arc::clone(&metad))) => {}
         () = Box::pin(full_disks::watch(Arc::clone(&metad))) => {}
+        () = Box::pin(key_shares::publish_demand(Arc::clone(&metad))) => {}
         () = Box::pin(monitor::run(metad)) => {}
     }
 }

@@ -174,6 +174,8 @@ impl Metad {
             checking: margins.is_outdated
                 || !uncompared.is_empty()
                 || is_any_starting(&inputs)
+                || (self.config().surroundings.key_shares.status.borrow().is_checking
+                    && tolerated_by_mirrors(self) > 0)
                 || online().any(|disk| disk.drive == UNREPORTED_DRIVE),
         }))
     }
@@ -252,27 +254,39 @@ fn tolerated_by_stored_data(
         .unwrap_or_default()
 }
 
-/// Several voters survive as long as a majority does. A single one survives as long as any drive with a current copy does.
+/// Several voters survive as long as a majority does. A single one survives as long as the key and any drive with a current copy do.
 fn tolerated_by_metadata(inputs: &Inputs<'_, impl Read>) -> Tolerated {
     let machines = Nodes::read(inputs.metad, inputs.leadership).spare_voters();
-    let mirrors = inputs.metad.group.mirror_status().current;
-    let other_drives = inputs
-        .metad
-        .config()
-        .surroundings
-        .disks
-        .as_ref()
-        .map_or(0, |report| {
-            let report = report.borrow();
-            let paths =
-                running(&report).filter(|path| path.vendor.is_some_and(|vendor| mirrors.contains(&vendor)));
-            let copies = paths.map(|path| &path.drives).chain([&report.data_drives]);
-            count_independent(copies.collect()).saturating_sub(1)
-        });
+    let key = tolerated_by_key(inputs.metad).unwrap_or(u32::MAX);
     Tolerated {
-        disks: machines.max(u32::try_from(other_drives).unwrap_or(0)),
+        disks: machines.max(tolerated_by_mirrors(inputs.metad).min(key)),
         machines,
     }
+}
+
+pub(super) fn tolerated_by_mirrors(metad: &Metad) -> u32 {
+    let mirrors = metad.group.mirror_status().current;
+    let disks = metad.config().surroundings.disks.as_ref();
+    let other_drives = disks.map_or(0, |report| {
+        let report = report.borrow();
+        let paths =
+            running(&report).filter(|path| path.vendor.is_some_and(|vendor| mirrors.contains(&vendor)));
+        let copies = paths.map(|path| &path.drives).chain([&report.data_drives]);
+        count_independent(copies.collect()).saturating_sub(1)
+    });
+    u32::try_from(other_drives).unwrap_or(0)
+}
+
+/// Returns the failed disks that the key survives, or `None` if it does not depend on any.
+pub(super) fn tolerated_by_key(metad: &Metad) -> Option<u32> {
+    let surroundings = &metad.config().surroundings;
+    let status = surroundings.key_shares.status.borrow().clone();
+    let report = surroundings.disks.as_ref()?.borrow();
+    // The shares are renewed only after a disk has failed.
+    let failed =
+        (status.holders.iter()).filter(|holder| running(&report).all(|path| path.vendor != Some(**holder)));
+    let failed = u32::try_from(failed.count()).unwrap_or(u32::MAX);
+    Some(status.tolerated?.saturating_sub(failed))
 }
 
 /// Returns a lower bound on the number of `copies` of which no two share a drive.

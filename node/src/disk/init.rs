@@ -91,6 +91,7 @@ fn erase(directory: &Path, removed: &Identity) -> anyhow::Result<()> {
         super::identity::read(&opened)?.is_some_and(|(found, _)| found == *removed),
         "the disk changed in the meantime, or /proc is not mounted; nothing was erased"
     );
+    super::share_file::erase_in(&opened).context("cannot erase the share of the secret file")?;
     for name in [DEVICE, METADATA] {
         match std::fs::remove_dir_all(opened.join(name)) {
             Err(error) if error.kind() == ErrorKind::NotFound => {}

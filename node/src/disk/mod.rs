@@ -3,12 +3,15 @@
 //! ```text
 //! PATH/ullage-disk/identity       which disk this is, and to which store it belongs
 //! PATH/ullage-disk/identity-copy  the same again
+//! PATH/ullage-disk/key-share      a share of a single server's secret file
+//! PATH/ullage-disk/key-share-copy the same again
 //! PATH/ullage-disk/device/        the only device of the disk's vendor
 //! PATH/ullage-disk/metadata/      the metadata mirror
 //! ```
 
 pub mod identity;
 pub mod init;
+pub mod share_file;
 
 use identity::Identity;
 use std::io::{self, ErrorKind};

@@ -89,8 +89,9 @@ pub(super) fn secret_is_missing(config: &NodeConfig, evidence: &Path) -> BadConf
                 .to_owned()
         }
     };
+    let shares = super::lost_secret::advice(&config.secret_file, &config.disk_paths());
     BadConfiguration(format!(
-        "--secret-file {}: the file does not exist, but {} has data of a store\nWhat to do: {advice}",
+        "--secret-file {}: the file does not exist, but {} has data of a store\nWhat to do: {advice}{shares}",
         ullage_model::parse_error::secret_path(&config.secret_file),
         evidence.display()
     ))

@@ -13,6 +13,7 @@ mod disk_setting;
 mod disks;
 mod former_vendors;
 mod layout;
+mod lost_secret;
 mod main_vendor;
 mod protection;
 mod restore;
@@ -81,10 +82,16 @@ impl Checked {
         if config.secret_file.starts_with(&config.data) && !intent.checks_only {
             crate::data_directory::revoke_group_access(&config.secret_file)?;
         }
-        let cas = match layout::needs_new_secret(&config)? && !intent.recovers {
-            true => None,
-            false => Some(load_secrets(&mut config)?),
-        };
+        if !intent.checks_only {
+            lost_secret::recover(&config.secret_file, &config.data, &config.disk_paths())?;
+        }
+        let cas =
+            match layout::needs_new_secret(&config)? && !intent.recovers {
+                true => None,
+                false => Some(load_secrets(&mut config).map_err(|error| {
+                    lost_secret::explain(&config.secret_file, &config.disk_paths(), error)
+                })?),
+            };
         if cas.is_none() {
             chosen_root_keys()?;
         }

@@ -122,6 +122,10 @@ impl NodeConfig {
         }
     }
 
+    pub(super) fn disk_paths(&self) -> Vec<PathBuf> {
+        self.disks.iter().map(|disk| disk.path.clone()).collect()
+    }
+
     /// Whether the absolute `path` is also a device of the main vendor.
     pub(super) fn is_device(&self, path: &Path) -> bool {
         self.agent

@@ -1,6 +1,6 @@
 //! Starts the services of a node.
 
-use super::disks::{DiskSlot, Roster};
+use super::disks::{DiskSlot, Roster, ShareKeeper};
 use super::former_vendors::FormerSlot;
 use super::main_vendor::MainSlot;
 use super::settings::NodeConfig;
@@ -14,6 +14,7 @@ use crate::supervisor::{FailureLog, supervise};
 use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
+use ullage_gateway::api::context::Readiness;
 use ullage_metad::config::Surroundings;
 use ullage_transport::node_metrics::NodeMetrics;
 use ullage_vendor_agent::Host;
@@ -45,6 +46,7 @@ pub(super) async fn start(
     let former = layout::standalone_vendors(&config)?;
     let local = DirectAgents::sharing_at_most(config.gateway.upload_memory / 4);
     let direct = surroundings.direct.clone();
+    let ready = Readiness::default();
     let mut host = None;
     if let Some(roster) = roster.map(Arc::new) {
         signals::log_hangups("the list of disks changes only with a restart")?;
@@ -64,6 +66,15 @@ pub(super) async fn start(
                     previous: None,
                 };
                 supervise(slot, local.clone(), stop)
+            });
+        }
+        if config.metad.is_some() {
+            let keeper = ShareKeeper::new(&config, Arc::clone(&roster), surroundings.key_shares.clone())?;
+            let gateway = ready.clone();
+            // It stops before the vendors, whose disks would otherwise seem to fail.
+            services.start(Stage::Gateway, |stop| async move {
+                stop.run_until_cancelled(keeper.run(gateway)).await;
+                Ok(())
             });
         }
         services.start(Stage::Vendors, |stop| async move {
@@ -86,6 +97,7 @@ pub(super) async fn start(
             .map(|settings| ullage_metad::server::gateway_claim(settings, &surroundings)),
         direct_metad: direct.clone(),
         startup: surroundings.startup.clone(),
+        ready,
         machine_name: Some(config.agent.name.clone()),
         default_vendor_port: config.default_vendor_port,
         ..ullage_gateway::Environment::real()

@@ -9,6 +9,7 @@ mod full_data_disks;
 mod full_system_disk;
 mod host;
 mod inputs;
+mod key_shares;
 mod layout;
 mod metadata_space;
 mod mirror;

@@ -17,7 +17,7 @@ use ullage_integration::nodes::{NODE_PORT, Nodes};
 use ullage_integration::retry::Fault;
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::vendor_backup::wait_for_backup;
-use ullage_integration::{clients, layout, settle};
+use ullage_integration::{clients, faults, layout, settle};
 use ullage_model::health::Code;
 
 use crate::health::advice;
@@ -106,6 +106,9 @@ async fn one_command_creates_a_store_and_never_a_second_one() -> anyhow::Result<
     let name = store.vendor(0, 0)?.name;
 
     store.kill(0)?;
+    let mut erase = ullage(&[])?;
+    erase.args(["admin", "disk", "erase-shares", "--yes"]);
+    faults::run(erase.args([store.path(0, 0), store.path(0, 1)]))?;
     let missing = secret_file.with_extension("missing");
     store.set_flag(0, "--secret-file", missing.display());
     ensure_rejected(&mut store.machine(0).command()?, "node-1 has data of a store")?;

@@ -55,6 +55,7 @@ impl Machine {
             machine: None,
             local_replica: None,
             direct_metad: surroundings.direct.clone(),
+            ready: Default::default(),
             machine_name: None,
             default_vendor_port: None,
         };

@@ -97,14 +97,14 @@ pub async fn take_inventory(s3: &S3) -> anyhow::Result<Inventory> {
     Ok(inventory)
 }
 
-fn releases_with_disks() -> anyhow::Result<Vec<PathBuf>> {
+pub fn releases_with_disks() -> anyhow::Result<Vec<PathBuf>> {
     let mut found = releases()?;
     found.retain(|release| release.join(ARCHIVE).exists());
     ensure!(!found.is_empty(), "none of the selected releases has {ARCHIVE}");
     Ok(found)
 }
 
-fn unpack(release: &Path) -> anyhow::Result<DiskStore> {
+pub fn unpack(release: &Path) -> anyhow::Result<DiskStore> {
     println!("opening {}", release.display());
     let mut store = plan()?;
     let directory = store.nodes.directory();
@@ -122,7 +122,7 @@ fn unpack(release: &Path) -> anyhow::Result<DiskStore> {
     Ok(store)
 }
 
-async fn start_and_check(store: &mut DiskStore, release: &Path) -> anyhow::Result<()> {
+pub async fn start_and_check(store: &mut DiskStore, release: &Path) -> anyhow::Result<()> {
     store.start().await?;
     store.admin(0).wait_until_healthy(settle::deadline()).await?;
     let recorded: Inventory = serde_json::from_slice(&fs::read(release.join(INVENTORY))?)?;

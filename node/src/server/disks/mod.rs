@@ -6,10 +6,12 @@
 
 mod admission;
 mod roster;
+mod share_keeper;
 mod slot;
 mod survey;
 
 pub(super) use roster::{INDEXES, Roster};
+pub(super) use share_keeper::ShareKeeper;
 pub(super) use slot::DiskSlot;
 pub(super) use survey::Survey;
 

@@ -229,6 +229,10 @@ impl Roster {
             .is_some_and(|disk| disk.vendor.is_some())
     }
 
+    pub(super) fn claimed(&self, path: &Path) -> Option<DiskId> {
+        self.state.lock().claims.get(path).copied()
+    }
+
     pub(super) fn release(&self, path: &Path) {
         self.state.lock().claims.remove(path);
     }

@@ -12,7 +12,7 @@ use crate::disk::{self, Contents};
 use crate::secrets::is_created_by_node;
 use crate::server::address::METAD;
 use crate::server::settings::NodeConfig;
-use crate::server::{disk_setting, layout};
+use crate::server::{disk_setting, layout, lost_secret};
 use crate::services::signals;
 use anyhow::bail;
 use std::path::{Path, PathBuf};
@@ -237,8 +237,9 @@ impl Survey {
         if self.may_bootstrap && self.is_mostly_foreign() {
             bail!(BadConfiguration(format!(
                 "--secret-file {}: the disks belong to a store with another secret\nWhat to do: put back your saved copy of that store's \
-                 secret file. Only if you want to destroy all its objects for good, delete the directory ullage-disk on each disk",
-                config.secret_file.display()
+                 secret file{}. Only if you want to destroy all its objects for good, delete the directory ullage-disk on each disk",
+                config.secret_file.display(),
+                lost_secret::advice(&config.secret_file, &config.disk_paths())
             )));
         }
         Ok(())

@@ -1,0 +1,40 @@
+//! `ullage admin disk erase-shares`.
+
+use super::print::{self, Printer};
+use crate::BadConfiguration;
+use anyhow::{Context as _, bail};
+use std::path::PathBuf;
+use ullage_node::disk::share_file;
+
+const CONSEQUENCE: &str = "Without the shares, these disks can be read only with the secret file. If that is lost too, all stored data is lost.";
+
+#[derive(Debug, clap::Args)]
+pub struct Options {
+    /// Paths on this machine, as given to `ullage node --disk`. The node must be stopped.
+    #[arg(required = true, value_name = "PATH")]
+    paths: Vec<PathBuf>,
+    /// Erase the shares without asking. This is required without a terminal.
+    #[arg(long)]
+    yes: bool,
+}
+
+pub fn run(options: &Options, out: Printer) -> anyhow::Result<()> {
+    for path in &options.paths {
+        share_file::check_erasable(path).context("no share was erased")?;
+    }
+    match (options.yes, out.is_interactive()) {
+        (true, _) => {}
+        (false, true) => print::confirm(CONSEQUENCE)?,
+        (false, false) => bail!(BadConfiguration(format!(
+            "no share was erased. {CONSEQUENCE}\nWhat to do: add --yes to confirm"
+        ))),
+    }
+    for path in &options.paths {
+        let shown = path.display();
+        match share_file::erase(path).with_context(|| format!("cannot erase the share on {shown}"))? {
+            true => println!("{shown}: erased its share of the secret file"),
+            false => println!("{shown}: has no share of the secret file"),
+        }
+    }
+    Ok(())
+}
