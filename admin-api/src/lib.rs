@@ -46,6 +46,7 @@ mod summary;
 pub mod targets;
 pub mod trace;
 pub mod trust;
+pub mod undo;
 pub mod upgrade;
 pub mod users;
 pub mod vendor_backup;

@@ -77,6 +77,9 @@ pub struct Status {
     /// The deleted data that is kept during the deletion delay. Absent if there is neither a delay nor such data.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deleted_data: Option<crate::deletion_delay::DeletedData>,
+    /// How far back a deletion or an overwrite can be undone. Absent if the leader cannot report it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub undo: Option<crate::undo::Undo>,
 }
 
 impl From<StatusReply> for Status {

@@ -37,6 +37,10 @@ pub struct Upgrade {
     pub members: Vec<MemberRelease>,
     /// The gateways and vendors that are not known to support `known_by_all`.
     pub older_services: Vec<OlderService>,
+    /// The deletion delay that finalizing sets, or has just set, because the store had the earlier default of one day. Absent
+    /// otherwise.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub raised_deletion_delay_ms: Option<u64>,
 }
 
 /// The release that a metadata node runs.
@@ -127,6 +131,7 @@ impl From<MembersReply> for Upgrade {
             known_by_all,
             members: members.collect(),
             older_services: Vec::new(),
+            raised_deletion_delay_ms: None,
         }
     }
 }

@@ -34,7 +34,7 @@ test("a folder is previewed and recovered at a local time, and newer objects are
   const steps = async (page: Page) => {
     await page.getByLabel("Select large").check();
     await press(page, "Delete");
-    await see(page, "An operator can undo this with “Recover” for up to 1 d");
+    await see(page, "An operator can undo this with “Recover” for up to 14 d");
     await complete(page, "Delete");
 
     await press(page, "Recover");

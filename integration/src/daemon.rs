@@ -320,7 +320,7 @@ impl Drop for Daemon {
     }
 }
 
-/// Makes a new store erase deleted data within seconds instead of after a day. Use it only if the erasure is under test.
+/// Makes a new store erase deleted data within seconds instead of after two weeks. Use it only if the erasure is under test.
 pub const NO_DELETION_DELAY: &str = "--initial-deletion-delay-ms=0";
 
 /// Returns a command that runs `program`. If `wrapper` (a program and its arguments) is not empty, the

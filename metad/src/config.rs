@@ -105,6 +105,8 @@ pub struct MetadConfig {
     pub inline_budget_bytes_max: u64,
     /// The deletion delay of a new cluster. It is 0 until [`MetadFile::apply_to`] sets it.
     pub first_deletion_delay_ms: u64,
+    /// The most chunks that may be retained beyond one for each live chunk. The leader lowers it to suit its disk.
+    pub retained_allowance_max: u64,
     /// Whether a new cluster is raised to this release's format level automatically. Only tests of earlier levels disable it.
     pub raise_first_level: bool,
     /// The heartbeat interval that vendor agents are instructed to use.
@@ -197,6 +199,7 @@ impl MetadConfig {
             first_inline_bytes: INLINE_BYTES_DEFAULT,
             inline_budget_bytes_max: 16 * 1024 * 1024 * 1024,
             first_deletion_delay_ms: 0,
+            retained_allowance_max: u64::MAX,
             raise_first_level: true,
             heartbeat_ms: VENDOR_HEARTBEAT_MS_DEFAULT,
             stale_ms: STALE_MS_DEFAULT,
@@ -288,7 +291,7 @@ settings! {
         /// How long a new store keeps deleted data before it erases it. For an existing store, run `ullage admin deletion-delay set`.
         ///
         /// The maximum is 30 days. See [deleted data](../operating/deleted-data.md).
-        #[setting(Milliseconds, standalone, shown_default = "24h")]
+        #[setting(Milliseconds, standalone, shown_default = "14d")]
         pub initial_deletion_delay_ms: Option<u64>,
         /// For trials only: the length of a day in lifecycle rules. With 10s, objects that expire after 30 days are deleted after
         /// five minutes, in every bucket.

@@ -158,3 +158,6 @@ pub const ANNOTATIONS_LEVEL: u32 = 9;
 pub const OFF_SITE_LEVEL: u32 = 9;
 /// Buckets can have a default storage class, and policies can name its actions.
 pub const DEFAULT_CLASS_LEVEL: u32 = 9;
+
+/// The default deletion delay is 14 days, and retained chunks are counted.
+pub const LONG_DELAY_LEVEL: u32 = 10;

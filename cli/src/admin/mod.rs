@@ -48,6 +48,7 @@ pub(crate) mod suggestion;
 mod targets;
 mod terms;
 mod trace;
+mod undo;
 mod units;
 mod upgrade;
 mod users;

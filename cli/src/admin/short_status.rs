@@ -8,7 +8,7 @@ use ullage_admin_api::disks::ListDisks;
 use ullage_admin_api::status::Status;
 use ullage_model::units::{count, format_bytes};
 
-/// Notes only fill what problems leave of this many lines, so that a healthy node with four disks needs at most 15.
+/// Notes only fill what problems leave of this many lines, so that a healthy node with four disks needs at most 16.
 const FINDING_LINES: usize = 4;
 /// The columns of `disk list` up to the errors.
 const DISK_COLUMNS: usize = 6;
@@ -66,6 +66,7 @@ fn fields(status: &Status) -> Vec<(&'static str, String)> {
     fields.extend(health.protection.iter().flat_map(|protection| protection.lines()));
     let free = |bytes| format!("{} free for large objects", format_bytes(bytes));
     fields.extend(status.usable_bytes.map(|bytes| ("usable space", free(bytes))));
+    fields.extend(status.undo.as_ref().map(super::undo::line));
     fields.extend(health.off_site.iter().flat_map(|off_site| off_site.lines()));
     let hidden = match hidden.len() {
         0 => String::new(),

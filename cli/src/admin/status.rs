@@ -129,9 +129,13 @@ fn paragraphs(status: &Raw<Status>, numbers: Numbers) -> Vec<String> {
         tables.push(("Metadata backup on vendors", labelled(backup.lines())));
     }
     take(&mut rest, "deleted_data");
-    if let Some(deleted) = &status.typed.deleted_data {
-        tables.push(("Deleted data", super::deletion_delay::table(deleted)));
+    take(&mut rest, "undo");
+    let deleted = status.typed.deleted_data.as_ref();
+    let mut deleted = deleted.map(super::deletion_delay::table).unwrap_or_default();
+    if let Some((label, text)) = status.typed.undo.as_ref().map(super::undo::line) {
+        deleted.push(vec![label.cell(), text.cell()]);
     }
+    tables.push(("Deleted data", deleted));
     tables.push(("Metadata service", Table::facts(&rest)));
     let tables = tables.iter().filter(|(_, table)| !table.is_empty());
     let tables = tables.map(|(title, table)| format!("{title}:\n{}", table.to_text(numbers)));

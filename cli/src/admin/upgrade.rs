@@ -3,6 +3,7 @@
 
 use super::client::Client;
 use super::print::{Printer, Table, ToCell as _};
+use super::units::Unit;
 use clap::Subcommand;
 use ullage_admin_api::upgrade::{FinalizeOptions, FinalizeUpgrade, GetUpgrade, Upgrade};
 use ullage_model::codec::FORMAT_LEVEL;
@@ -40,7 +41,7 @@ pub(super) async fn run(client: &Client, command: &UpgradeCommand, out: Printer)
     );
     out.report(
         &upgrade.json,
-        &format!("{}\n", summary(&upgrade.typed)),
+        &format!("{}{}\n", summary(&upgrade.typed), delay_change(&upgrade.typed)),
         &table,
         &older_services(&upgrade.typed, out),
     )?;
@@ -76,6 +77,22 @@ fn older_services(upgrade: &Upgrade, out: Printer) -> String {
         "\nThese services have not reported support for level {}, and need the new release to use its features:\n\n{}",
         upgrade.known_by_all,
         table.to_text(out.numbers())
+    )
+}
+
+fn delay_change(upgrade: &Upgrade) -> String {
+    let Some(delay_ms) = upgrade.raised_deletion_delay_ms else {
+        return String::new();
+    };
+    format!(
+        "\nFinalizing {} the deletion delay from 1 d to {}, so that you can undo a deletion for longer. Deleted data uses only spare \
+         space. To choose another delay, run `ullage admin deletion-delay set` after finalizing.\n",
+        if upgrade.is_pending() {
+            "raises"
+        } else {
+            "has raised"
+        },
+        Unit::Milliseconds.format(delay_ms)
     )
 }
 

@@ -10,8 +10,8 @@ pub(super) fn check(rows: &impl Read, findings: &mut Vec<Finding>) -> Result<(),
             Code::DeletedDataErasedEarly,
             Subject::Cluster,
             "some deleted data was erased or lost before the deletion delay had passed, and cannot be recovered".to_owned(),
-            "`ullage admin deletion-delay show` prints how far back deleted data is complete. If the store is short of space, add \
-             capacity. Otherwise a failure or a restore was the cause, and this finding ends once the delay has passed.",
+            "No action is needed: the line `undo` in `ullage admin status` shows how far back you can recover. If the store overwrites \
+             more than its spare space holds, more capacity extends that time.",
         ));
     }
     Ok(())

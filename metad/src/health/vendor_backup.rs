@@ -103,7 +103,7 @@ fn initial_level(inputs: &Inputs<'_, impl Read>) -> Result<Option<Finding>, Stor
             Subject::Cluster,
             "the cluster is still at format level 1, so it has no backup on its vendors, no deletion delay and no erasure coding",
             "Start or remove any unreachable metadata node. If this finding remains and all services run this release, run \
-             `ullage admin upgrade finalize`, `ullage admin backup enable` and `ullage admin deletion-delay set 24h`. Finalizing cannot be undone.",
+             `ullage admin upgrade finalize`, `ullage admin backup enable` and `ullage admin deletion-delay set 14d`. Finalizing cannot be undone.",
         )
     }))
 }
@@ -114,7 +114,7 @@ fn disabled(rows: &impl Read) -> Result<Finding, StoreError> {
     let next_step = match is_supported {
         true if !retained::state(rows)?.was_enabled() => {
             format!(
-                "Run {enable}. To keep deleted data recoverable, also run `ullage admin deletion-delay set 24h`."
+                "Run {enable}. To keep deleted data recoverable, also run `ullage admin deletion-delay set 14d`."
             )
         }
         true => format!("Run {enable}."),

@@ -1,19 +1,19 @@
-//! Sets the first deletion delay of a new store, and erases retained data when its delay has passed or its rows
-//! are about to fill the metadata disk.
+//! Sets the first deletion delay of a new store, and erases retained data when its delay has passed, it has too many
+//! chunks (see [`count`]), or its rows are about to fill the metadata disk.
 //!
-//! Something else may have filled that disk, and deleted rows free space only after a compaction. Early erasing is therefore
+//! Something else may have filled that disk, and deleted rows free space only after a compaction. Erasing for the disk is therefore
 //! paced, and spares as many chunks as make no difference to the disk. As on a full vendor, it takes the oldest data of the account
 //! that retains the most. Here that means the most copies, because a small one has as many rows as a large one.
 
 use super::{Task, TaskAction, TaskContext};
 use crate::error::Error;
-use crate::node::DEFAULT_CLASS;
+use crate::node::{DEFAULT_CLASS, Metad};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::command::Command;
 use ullage_model::fat::query;
-use ullage_model::fat::retained::{self, RetainedCommand, accounts, erasing};
+use ullage_model::fat::retained::{self, RetainedCommand, accounts, count, erasing};
 use ullage_model::fat::rows::{ChunkLocation, SpaceRow};
 use ullage_model::ids::{AccountId, VendorId};
 use ullage_model::levels::RETAINED_ACCOUNTS_LEVEL;
@@ -23,6 +23,8 @@ use ullage_model::store::Read;
 const EARLY_STEPS_PER_TICK: usize = 10;
 /// One chunk is spared for this many bytes of the low watermark, so their rows take less than 1 % of it.
 const WATERMARK_BYTES_PER_SPARED_CHUNK: u64 = 100 * 1024;
+/// The rows of a retained chunk take up to 1 KiB, so the allowance is about a tenth of the metadata disk.
+const DISK_BYTES_PER_ALLOWED_CHUNK: u64 = 10 * 1024;
 /// The most copies that one comparison of accounts counts. Accounts that all exceed their share of it count as equal.
 const COMPARED_COPIES_MAX: usize = 1 << 20;
 
@@ -53,10 +55,11 @@ impl Task for DeletionDelay {
             return Ok(TaskAction::Idle);
         };
         let is_early = now < expiry;
+        let has_too_many = count::is_excessive(&rows, chunk_allowance(metad))?;
         let needs_space =
             metad.space.is_nearly_low() || metad.space.is_low() || context.leadership.health.rejects_data();
         // During a hold, it may be the scratch database of a recovery that fills the disk.
-        if is_early && (!needs_space || now < retained::state(&rows)?.held_until) {
+        if is_early && (!(needs_space || has_too_many) || now < retained::state(&rows)?.held_until) {
             return Ok(TaskAction::Idle);
         }
         let mut places = Vec::new();
@@ -65,7 +68,9 @@ impl Task for DeletionDelay {
                 Some((tick, early)) if tick == now => early,
                 _ => EarlyErasing::new(&rows)?,
             };
-            places = early.next_step(&rows, metad.config().free_mark_bytes)?;
+            if has_too_many || early.is_due_for_disk(&rows, metad.config().free_mark_bytes)? {
+                places = early.next_step(&rows)?;
+            }
             self.early = Some((now, early));
             if places.is_empty() {
                 return Ok(TaskAction::Idle);
@@ -81,6 +86,15 @@ impl Task for DeletionDelay {
         };
         Ok(TaskAction::Step(Command::Retained(command)))
     }
+}
+
+/// Returns how many chunks may be retained beyond one for each live chunk.
+fn chunk_allowance(metad: &Metad) -> u64 {
+    let on_disk = match metad.space.is_enabled() {
+        true => metad.space.capacity_bytes() / DISK_BYTES_PER_ALLOWED_CHUNK,
+        false => u64::MAX,
+    };
+    on_disk.min(metad.config().retained_allowance_max)
 }
 
 /// The early erasing within one tick.
@@ -114,8 +128,8 @@ impl EarlyErasing {
         Ok(early)
     }
 
-    /// Returns the chunks to erase next. There are none if this tick has had all its steps, or if the rest is spared.
-    fn next_step(&mut self, rows: &dyn Read, watermark_bytes: u64) -> Result<Vec<ChunkLocation>, Error> {
+    /// False if this tick has had all its steps, or if the rest is spared.
+    fn is_due_for_disk(&self, rows: &dyn Read, watermark_bytes: u64) -> Result<bool, Error> {
         let spared =
             usize::try_from(watermark_bytes / WATERMARK_BYTES_PER_SPARED_CHUNK).unwrap_or(usize::MAX);
         let copies = query::class(rows, DEFAULT_CLASS)?.map_or(1, |class| class.copies as usize);
@@ -123,9 +137,11 @@ impl EarlyErasing {
         for account in self.pools.keys() {
             missing -= self.count_copies(rows, *account, missing)?;
         }
-        if missing > 0 || self.steps == EARLY_STEPS_PER_TICK {
-            return Ok(Vec::new());
-        }
+        Ok(missing == 0 && self.steps < EARLY_STEPS_PER_TICK)
+    }
+
+    /// Returns the chunks to erase next.
+    fn next_step(&mut self, rows: &dyn Read) -> Result<Vec<ChunkLocation>, Error> {
         let account = match self.account {
             Some(account) => account,
             None => self.largest_account(rows)?,

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use ullage_model::command::SessionCommand;
-use ullage_model::fat::retained::{DELAY_MS_DEFAULT, accounts, erasing};
+use ullage_model::fat::retained::{DELAY_MS_DEFAULT, accounts, count, erasing};
 use ullage_model::ids::AccountId;
 use ullage_model::limits::CHUNKS_PER_SCAN_STEP;
 use ullage_model::reply::Reply;
@@ -260,6 +260,51 @@ async fn full_disk_erases_the_retained_data_of_the_account_with_the_most_copies(
     let totals = accounts::totals(&rows(&disk.data()), (a.id, HDD)).unwrap();
     let left = Vec::from_iter(totals.keys().map(|account| retained_copies(&disk, &a, *account)));
     assert_eq!(left, [QUIET_CHUNKS, BUSY_CHUNKS - CHUNKS_PER_SCAN_STEP]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn constant_overwrites_retain_a_bounded_number_of_chunks() {
+    const OBJECT_CHUNKS: usize = 50;
+    const ALLOWANCE: usize = 200;
+    const WRITES: usize = 20;
+    let directory = TempDir::new().unwrap();
+    let node = Node::start_with(directory.path(), |config| {
+        config.first_deletion_delay_ms = DELAY_MS_DEFAULT;
+        config.retained_allowance_max = ALLOWANCE as u64;
+    })
+    .await;
+    let a = Vendor::register(&node, "a", 16 * GIB).await;
+    let b = Vendor::register(&node, "b", 16 * GIB).await;
+    let gateway = Gateway::open(&node).await;
+    let space = async || {
+        gateway.renew(&node, u64::MAX).await.unwrap();
+        node.space(a.id).await
+    };
+    let mut object_bytes = None;
+    for _ in 0..WRITES {
+        a.heartbeat(&node).await;
+        b.heartbeat(&node).await;
+        gateway
+            .put_large(&node, "key", (OBJECT_CHUNKS, MIB), &[&a, &b])
+            .await;
+        let bytes = *object_bytes.get_or_insert(space().await.used);
+        eventually("the old version is retained", async || {
+            space().await.used == bytes
+        })
+        .await;
+    }
+    // Two versions are live during an overwrite.
+    let retained_max = ALLOWANCE + 3 * OBJECT_CHUNKS;
+    eventually("the surplus is erased", async || {
+        gateway.renew(&node, u64::MAX).await.unwrap();
+        count::get(&**node.metad.rows()).unwrap().chunks <= retained_max as u64
+    })
+    .await;
+    node.stop(directory.path()).await;
+    let retained_min = ALLOWANCE + OBJECT_CHUNKS - CHUNKS_PER_SCAN_STEP;
+    let retained =
+        erasing::count_copies(&rows(directory.path()), (a.id, HDD), AccountId::FIRST, usize::MAX).unwrap();
+    assert!((retained_min..=retained_max).contains(&retained), "{retained}");
 }
 
 fn retained_copies(disk: &SmallDisk, vendor: &Vendor, account: AccountId) -> usize {

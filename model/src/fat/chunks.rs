@@ -117,6 +117,7 @@ fn update_health_index(
             &UnhealthyRow { since },
         );
     }
+    retained::count::update(step, before, now)?;
     let mut counts = query::chunk_counts(step)?;
     if let Some(number) = counts.of(before) {
         *number = number.checked_sub(1).ok_or_else(|| {

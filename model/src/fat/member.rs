@@ -92,6 +92,7 @@ pub fn raise_format(step: &mut Step<'_>, to: u32) -> Result<Reply, TransitionErr
         super::retained::on_new_store(step)?;
         super::vendor_backup::enable(step)?;
     }
+    super::retained::on_raised_level(step, cluster.format_level, to)?;
     if placement_scan::is_due(cluster.format_level, to) {
         placement_scan::begin(step)?;
         plan::backfill(step)?;

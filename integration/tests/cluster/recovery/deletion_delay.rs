@@ -3,12 +3,14 @@
 use anyhow::{Context as _, ensure};
 use std::time::Duration;
 use ullage_admin_api::deletion_delay::{DeletionDelay, GetDeletionDelay};
+use ullage_admin_api::status::GetStatus;
 use ullage_integration::admin_json::Admin;
 use ullage_integration::cluster::{Cluster, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::Request;
 use ullage_integration::standalone::{Options, Standalone};
+use ullage_integration::vendor_backup::wait_for_backup;
 use ullage_integration::{seed, settle};
 
 const MIB: u64 = 1 << 20;
@@ -56,8 +58,14 @@ async fn new_store_retains_deleted_data_and_reclaims_it_for_writes_and_reservati
     }
     let initial = show(&admin)?.total;
     ensure!(
-        initial.delay_ms == 24 * 3_600_000 && initial.complete_since_ms == Some(0),
+        initial.delay_ms == 14 * 24 * 3_600_000 && initial.complete_since_ms == Some(0),
         "{initial:?}"
+    );
+    let oldest_ms = wait_for_backup(&admin)?["oldest_ms"].as_u64();
+    let undo = admin.call(&GetStatus {}).await?.undo.context("no undo")?;
+    ensure!(
+        undo.limited_by == "history" && undo.since_ms == oldest_ms,
+        "{undo:?}"
     );
 
     // This client does not retry, so any 507 or 503 fails the test.
@@ -82,7 +90,16 @@ async fn new_store_retains_deleted_data_and_reclaims_it_for_writes_and_reservati
         status.healthy && status.finding("deleted_data_erased_early").is_some(),
         "{status:?}"
     );
-    ensure!(admin.run(&["status"])?.contains("Deleted data:"));
+    let undo = admin.call(&GetStatus {}).await?.undo.context("no undo")?;
+    ensure!(
+        undo.limited_by == "erasure" && undo.since_ms >= kept.complete_since_ms,
+        "{undo:?}"
+    );
+    let text = admin.run(&["status"])?;
+    ensure!(
+        text.contains("Deleted data:") && text.contains(" of 14 d, back to "),
+        "{text}"
+    );
     ensure!(store.metrics().await?.contains("ullage_metad_retained_bytes{"));
 
     let reservation = admin.reservation(&["reserve", "create", "--size", "48MiB", "--for", "1h"])?;

@@ -56,7 +56,7 @@ async fn three_nodes_get_deleted_objects_back_and_tolerate_erased_retained_data(
     ensure!(s3.list_keys(BUCKET, "").await? == keys);
     ensure!(lost_keys(&admin)?.is_empty());
     wait_for_deleted_data(&admin, |it| {
-        it.delay_ms == 24 * 3_600_000 && it.complete_since_ms > Some(0)
+        it.delay_ms == 14 * 24 * 3_600_000 && it.complete_since_ms > Some(0)
     })
     .await?;
     settle::until(TIMEOUT, async || {

@@ -237,7 +237,7 @@ async fn restore_without_a_lost_friend_returns_the_rest_and_reports_the_loss() -
     let lost = home.admin().run(&["fat", "lost"])?;
     ensure!(lost.contains("lost") && !lost.contains("kept"), "{lost}");
 
-    // The deleted objects stay on the lost disks for a day, which must not keep the restore from ending.
+    // The deleted objects stay on the lost disks for two weeks, which must not keep the restore from ending.
     home.admin().run(&["vendor", "remove", NAMES[1], "--force"])?;
     // Both commands are refused while the chunks are being counted.
     for command in [

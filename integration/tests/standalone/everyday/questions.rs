@@ -18,10 +18,10 @@ async fn shorter_deletion_delay_needs_consent_on_a_terminal() -> anyhow::Result<
     let server = SingleServer::start(&[]).await?;
     let line = |arguments| format!(r#"ullage admin --data "$DATA" deletion-delay set {arguments}"#);
     for (arguments, answer, understood, is_asked, minutes) in [
-        ("1m", "\n", "from 1 d to 1 min", true, 1440),
-        ("1m", "no\n", "from 1 d to 1 min", true, 1440),
-        ("2d", "", "from 1 d to 2 d", false, 2880),
-        ("3h", "y\n", "from 2 d to 3 h", true, 180),
+        ("1m", "\n", "from 14 d to 1 min", true, 20_160),
+        ("1m", "no\n", "from 14 d to 1 min", true, 20_160),
+        ("20d", "", "from 14 d to 20 d", false, 28_800),
+        ("3h", "y\n", "from 20 d to 3 h", true, 180),
         ("2h --yes", "", "from 3 h to 2 h", false, 120),
         ("1h | cat", "", "from 2 h to 1 h", false, 60),
         ("1m < /dev/null", "", "from 1 h to 1 min", false, 1),

@@ -30,7 +30,7 @@ async fn short_status_and_check_follow_the_health_of_four_disks() -> anyhow::Res
         expect(
             &mut terminal(&data, STATUS, "")?,
             0,
-            &["state: healthy", "tolerates: "],
+            &["state: healthy", "tolerates: ", "undo: "],
         )
     })
     .await?;

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, ensure};
+use ullage_admin_api::deletion_delay::DeletionDelay;
 use ullage_integration::clients::Client;
 use ullage_integration::disks::{DiskStore, Ledger, Medium};
 use ullage_integration::nodes::{S3_PORT, root_credentials};
@@ -15,6 +16,7 @@ use ullage_integration::s3::S3;
 use ullage_integration::vendor_backup::wait_for_backup;
 use ullage_integration::{faults, settle};
 use ullage_model::codec::FORMAT_LEVEL;
+use ullage_model::fat::ledger::DAY_MS;
 
 use super::inventory::{Bucket, Inventory};
 use super::{content, releases, run_upgrade};
@@ -69,6 +71,35 @@ async fn restores_a_released_vendor_backup() -> anyhow::Result<()> {
         store.set_flag(0, "--restore-from", "vendors");
         start_and_check(&mut store, &release).await?;
         finalize_and_write(&store).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn finalizing_raises_the_default_deletion_delay_and_says_so() -> anyhow::Result<()> {
+    for release in releases_with_disks()? {
+        let mut store = unpack(&release)?;
+        start_and_check(&mut store, &release).await?;
+        let admin = store.admin(0);
+        let delay_days =
+            || anyhow::Ok(admin.get::<DeletionDelay>("/v1/deletion-delay")?.total.delay_ms / DAY_MS);
+        assert_eq!(delay_days()?, 1);
+        // The gateway of the killed release blocks finalizing until its session has expired.
+        let text = settle::until(settle::deadline(), async || {
+            let status = admin.run(&["upgrade", "status"])?;
+            ensure!(
+                status.contains("raises the deletion delay from 1 d to 14 d"),
+                "{status}"
+            );
+            admin.run(&["upgrade", "finalize"])
+        })
+        .await?;
+        ensure!(
+            text.contains("has raised the deletion delay from 1 d to 14 d"),
+            "{text}"
+        );
+        assert_eq!(delay_days()?, 14);
+        ensure!(!admin.run(&["upgrade", "status"])?.contains("deletion delay"));
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The row keys of the deletion delay. All except [`STATE`] are in `Column::Blobs`.
+//! The row keys of the deletion delay. All except [`STATE`] and [`COUNT`] are in `Column::Blobs`.
 
 use super::Deletion;
 use crate::fat::keys;
@@ -8,6 +8,8 @@ use bytes::Bytes;
 
 /// `Column::System`: the `DelayRow`.
 pub(crate) const STATE: &[u8] = b"deletion-delay";
+/// `Column::System`: the two fields of the `RetainedCount` in 8 bytes each, while any chunk is retained.
+pub(crate) const COUNT: &[u8] = b"retained-chunks";
 /// Prefix of the `RetainedBlob` rows.
 pub const BLOBS: &[u8] = b"k";
 /// Prefix of the expiry queue.

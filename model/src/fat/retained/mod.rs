@@ -11,6 +11,7 @@
 //! collected. A mark alone therefore never allows a chunk to be erased: its blob's row must have the same [`Deletion`].
 
 pub mod accounts;
+pub mod count;
 pub mod erasing;
 pub mod keys;
 pub(super) mod marking;
@@ -22,7 +23,7 @@ use crate::fat::query::{self, DeletionPermit};
 use crate::fat::rows::{ChunkLocation, Deletion, GarbageEntry, StoredChunk};
 use crate::fat::{checkout, ledger, off_site};
 use crate::ids::{AccountId, BlobId, VendorId};
-use crate::levels::{DELETION_DELAY_LEVEL, RETAINED_ACCOUNTS_LEVEL};
+use crate::levels::{DELETION_DELAY_LEVEL, LONG_DELAY_LEVEL, RETAINED_ACCOUNTS_LEVEL};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
@@ -30,7 +31,11 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 /// The delay of a new store.
-pub const DELAY_MS_DEFAULT: u64 = ledger::DAY_MS;
+pub const DELAY_MS_DEFAULT: u64 = LONG_DELAY_MS;
+/// The default before [`LONG_DELAY_LEVEL`].
+const SHORT_DELAY_MS: u64 = ledger::DAY_MS;
+/// What that level makes of it. `decide` uses this value, so it cannot follow a later default.
+const LONG_DELAY_MS: u64 = 14 * ledger::DAY_MS;
 /// The longest delay that an operator may set. The metadata backups on vendors must span it.
 pub const DELAY_MS_MAX: u64 = 30 * ledger::DAY_MS;
 
@@ -154,6 +159,13 @@ pub fn summary(rows: &dyn Read) -> Result<DelaySummary, StoreError> {
     })
 }
 
+/// Returns the delay that replaces `delay_ms` when the format level is raised, if that changes it.
+#[must_use]
+pub fn raised_delay_ms(delay_ms: u64, from_level: u32, to_level: u32) -> Option<u64> {
+    let reaches_level = from_level < LONG_DELAY_LEVEL && to_level >= LONG_DELAY_LEVEL;
+    (reaches_level && delay_ms == SHORT_DELAY_MS).then_some(LONG_DELAY_MS)
+}
+
 pub fn blob(rows: &dyn Read, id: BlobId) -> Result<Option<RetainedBlob>, StoreError> {
     rows.row(Column::Blobs, &keys::blob(id))
 }
@@ -230,6 +242,14 @@ pub(crate) fn hold(step: &mut Step<'_>, ttl_ms: u64) -> Result<(), StoreError> {
 /// Lets the leader set the first delay.
 pub(super) fn on_new_store(step: &mut Step<'_>) -> Result<(), StoreError> {
     update(step, |state| state.is_unset = true)
+}
+
+/// Gives a store with the earlier default delay the current one.
+pub(super) fn on_raised_level(step: &mut Step<'_>, from: u32, to: u32) -> Result<(), StoreError> {
+    match raised_delay_ms(state(step)?.delay_ms, from, to) {
+        Some(delay_ms) => set_delay(step, delay_ms),
+        None => Ok(()),
+    }
 }
 
 /// Restarts the delay of all retained data, because the operator may restore again, to another time.

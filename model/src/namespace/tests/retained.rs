@@ -5,10 +5,12 @@ use crate::cluster_time::{ClusterTime, WallTime};
 use crate::command::{Command, SessionCommand};
 use crate::fat::damage::DamagedCopy;
 use crate::fat::epoch;
+use crate::fat::ledger::DAY_MS;
 use crate::fat::query::{self, DeletionPermit};
 use crate::fat::retained::{self, RetainedCommand, accounts, erasing};
 use crate::fat::rows::{AuditOutcome, CheckoutId, ChunkCounts, ChunkLocation, StandingRow};
 use crate::ids::{AccountId, BlobId, UserId, VendorId};
+use crate::levels::LONG_DELAY_LEVEL;
 use crate::namespace::blob::blob_of;
 use crate::namespace::request::CheckOut;
 use crate::namespace::rows::BucketRow;
@@ -84,6 +86,44 @@ fn horizon(world: &World) -> u64 {
 }
 
 #[test]
+fn finalizing_raises_only_the_earlier_default_delay() {
+    for (before_ms, after_ms) in [(DAY_MS, 14 * DAY_MS), (0, 0), (2 * DAY_MS, 2 * DAY_MS)] {
+        let mut world = World::new();
+        let delay_ms = |world: &World| retained::state(&world.rows).unwrap().delay_ms();
+        world.raise_to(LONG_DELAY_LEVEL - 2);
+        run(&mut world, RetainedCommand::SetDelay { delay_ms: before_ms });
+        world.raise_to(LONG_DELAY_LEVEL - 1);
+        assert_eq!(delay_ms(&world), before_ms);
+        world.raise_to(LONG_DELAY_LEVEL);
+        assert_eq!(delay_ms(&world), after_ms);
+        run(&mut world, RetainedCommand::SetDelay { delay_ms: DAY_MS });
+        world.raise_to(LONG_DELAY_LEVEL);
+        assert_eq!(delay_ms(&world), DAY_MS);
+    }
+}
+
+#[test]
+fn only_writes_beyond_a_second_copy_and_the_allowance_are_excessive() {
+    const ALLOWANCE: u64 = 3;
+    let mut world = world();
+    let is_excessive = |world: &mut World| {
+        world.collect_garbage();
+        retained::count::is_excessive(&world.rows, ALLOWANCE).unwrap()
+    };
+    for _ in 0..2 {
+        world.put("large", 1, 10 * CHUNK);
+        world.delete("large");
+        assert!(!is_excessive(&mut world));
+    }
+    world.put("small", 1, ALLOWANCE * CHUNK);
+    assert!(!is_excessive(&mut world));
+    world.put("more", 1, CHUNK);
+    assert!(is_excessive(&mut world));
+    assert_eq!(chunks_at(&mut world, DELAY_MS), 4);
+    assert_eq!(retained::count::get(&world.rows).unwrap().live_peak, 0);
+}
+
+#[test]
 fn objects_and_parts_are_retained_until_the_delay_and_a_hold_have_ended() {
     let mut world = world();
     world.put("large", 1, 150 * CHUNK);
@@ -98,8 +138,10 @@ fn objects_and_parts_are_retained_until_the_delay_and_a_hold_have_ended() {
     world.submit(world.abort("aborted", upload));
     assert_eq!(chunks_at(&mut world, 999), 153);
     assert_eq!(query::chunk_counts(&world.rows).unwrap(), ChunkCounts::default());
+    assert_eq!(retained::count::get(&world.rows).unwrap().chunks, 153);
     assert_eq!(horizon(&world), 0);
     assert_eq!(chunks_at(&mut world, 1000), 3);
+    assert_eq!(retained::count::get(&world.rows).unwrap().chunks, 3);
     run(&mut world, RetainedCommand::Hold { ttl_ms: 1000 });
     assert_eq!(chunks_at(&mut world, 1999), 3);
     assert_eq!(chunks_at(&mut world, 2000), 0);

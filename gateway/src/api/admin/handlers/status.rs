@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use ullage_admin_api::repair::RepairOverview;
 use ullage_admin_api::status::{GetStatus, Status};
 use ullage_admin_api::targets::OutboxStatus;
+use ullage_admin_api::undo::Undo;
 use ullage_admin_api::vendors::SpaceByState;
 use ullage_model::fat::cluster::STANDARD;
 use ullage_model::fat::query::VendorWithSpace;
@@ -48,6 +49,8 @@ async fn status(call: &Call, _: GetStatus) -> Result<Status> {
         .await
         .map_err(AdminError::from_status_query)?;
     status.deleted_data = (deleted.delay_ms > 0 || !deleted.vendors.is_empty()).then(|| (&deleted).into());
+    let overview = status.upkeep.as_ref();
+    status.undo = overview.map(|overview| Undo::new(&deleted, overview.vendor_backup.as_ref()));
     let lifecycle = store
         .lifecycle_status()
         .await

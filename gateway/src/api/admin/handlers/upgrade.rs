@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::info;
 use ullage_admin_api::upgrade::{FinalizeUpgrade, GetUpgrade, Upgrade};
+use ullage_model::fat::retained::raised_delay_ms;
 use ullage_model::levels::SERVICE_LEVELS_LEVEL;
 use ullage_protocol::members::{MembersReply, MembersRequest};
 
@@ -75,6 +76,11 @@ async fn with_services(call: &Call, members: MembersReply) -> Result<Upgrade> {
         for service in call.store.older_services().await?.services {
             upgrade.add_service(service);
         }
+    }
+    if upgrade.is_pending() {
+        let delay_ms = call.store.deletion_delay().await?.delay_ms;
+        upgrade.raised_deletion_delay_ms =
+            raised_delay_ms(delay_ms, upgrade.format_level, upgrade.known_by_all);
     }
     Ok(upgrade)
 }

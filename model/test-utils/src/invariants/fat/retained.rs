@@ -14,7 +14,16 @@ use ullage_model::store::{Column, KeyRange, Read};
 pub(super) fn check(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
     check_blobs(rows, chunks)?;
     check_marks(rows, chunks)?;
+    check_count(rows, chunks)?;
     check_accounts(rows, chunks)
+}
+
+fn check_count(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
+    let marked = chunks.values().filter(|chunk| chunk.retained.is_some()).count() as u64;
+    let counted = retained::count::get(rows)?.chunks;
+    ensure(counted <= marked, || {
+        format!("{counted} retained chunks are counted, but only {marked} are marked")
+    })
 }
 
 fn check_accounts(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
