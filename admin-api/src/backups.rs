@@ -2,6 +2,7 @@
 
 use crate::route::routes;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use ullage_model::cluster_time::WallTime;
 
 routes! {
@@ -10,6 +11,13 @@ routes! {
 
     /// Records that a backup is complete, so that its age can be monitored.
     RecordBackup = POST "/v1/backup", Root, body(CompletedBackup = json) -> RecordedBackup;
+
+    /// Returns the keys that encrypt one file of an external backup. They are derived from the KEK and the cluster secret, and
+    /// reveal neither.
+    GetBackupKeys = GET "/v1/backup/keys", Root, query(
+        /// The file's random salt, as 64 hexadecimal digits.
+        salt: String = required,
+    ) -> BackupKeys;
 
     /// Returns one segment of the committed log, or an empty body if the log does not have the requested entries.
     GetBackupLog = GET "/v1/backup/log", Root, query(
@@ -34,6 +42,15 @@ routes! {
         /// Ends the quarantine even while chunks are lost.
         forced: bool = strict_flag,
     ) -> EndedQuarantine;
+}
+
+/// The keys for one file of a backup.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct BackupKeys {
+    /// Maps the ID of each secret to the key that is derived from it. Both are hexadecimal.
+    pub keys: BTreeMap<String, String>,
 }
 
 /// A backup that the client has stored.

@@ -141,6 +141,7 @@ pub fn run(
         }
         let mut settings = ServerSettings::new(config.clone(), root)?;
         settings.config.machine_name.clone_from(&environment.machine_name);
+        settings.cas = Some(Arc::clone(&connections.cas));
         let listeners = Listeners {
             s3: listen("listen", config.listen)?,
             admin: listen("admin_listen", config.admin_listen)?,

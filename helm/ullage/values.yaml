@@ -481,7 +481,7 @@ backup:
   partSize: 96MiB
   # -- Number of full backups to keep
   keep: 14
-  # -- Secret whose entry `key`, created by `ullage keygen`, encrypts the backups. If empty, they are not encrypted
+  # -- Secret whose entry `key`, created by `ullage keygen`, encrypts the backups. If empty, the store's own secrets do
   encryptionSecret: ""
 
 # Restores the metadata from the location that `backup` describes, or else from the vendors. Metadata nodes that have data ignore it.

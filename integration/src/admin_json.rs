@@ -389,6 +389,11 @@ impl Admin {
         self.query(path, &[])
     }
 
+    /// Returns an unencrypted full backup, which is what releases before 0.5.0 stored by default.
+    pub fn plain_backup(&self) -> anyhow::Result<Vec<u8>> {
+        successful_body(self.fetch("/v1/backup", &[])?)
+    }
+
     fn query<T: DeserializeOwned>(&self, path: &str, query: &[(&'static str, &str)]) -> anyhow::Result<T> {
         let body = successful_body(self.fetch(path, query)?).with_context(|| format!("GET {path}"))?;
         serde_json::from_slice(&body)

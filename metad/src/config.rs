@@ -285,7 +285,8 @@ settings! {
         /// See [restoring in place](../operating/backup.md#restore-in-place).
         #[setting(Switch, standalone)]
         pub restore_in_place: bool = false,
-        /// File with the key of an encrypted backup.
+        /// File with the key of a backup that the store's current secrets do not open: the one from `--key-file`, or the secret
+        /// file or KEK file from the time of the backup.
         #[setting(File, standalone, shown_default = "none")]
         pub restore_key_file: Option<PathBuf>,
         /// How long a new store keeps deleted data before it erases it. For an existing store, run `ullage admin deletion-delay set`.

@@ -119,10 +119,8 @@ async fn generate(cluster: &Cluster, objects: u64, directory: &Path) -> anyhow::
     s3.put(BUCKET, REAL_KEY, Body::Bytes(&REAL_BODY)).await?;
     let admin = cluster.admin(0);
     admin.wait_until_replicated(TIMEOUT).await?;
-    let taken: serde_json::Value = admin.json(&["backup", &directory.display().to_string()])?;
-    let template = taken["backup"].as_str().context("the backup has no path")?;
     let file = directory.join("synthetic.ullage-backup");
-    synthetic::write(Path::new(template), objects, &file)?;
+    synthetic::write(&admin.plain_backup()?, objects, &file)?;
     Ok(file)
 }
 

@@ -4,7 +4,7 @@
 //! The copies are attributed to vendors that do not exist, because real ones would report them missing. Counters are not updated.
 
 use std::fs::File;
-use std::io::{BufReader, Write as _};
+use std::io::Write as _;
 use std::ops::Bound;
 use std::path::Path;
 
@@ -25,8 +25,8 @@ const FIRST_ID: u32 = 1000;
 const SHUFFLE: u64 = 2_654_435_761;
 
 /// Writes the backup `template` to `output`, with `objects` more objects.
-pub fn write(template: &Path, objects: u64, output: &Path) -> anyhow::Result<()> {
-    let mut reader = Reader::open(BufReader::new(File::open(template)?))?;
+pub fn write(template: &[u8], objects: u64, output: &Path) -> anyhow::Result<()> {
+    let mut reader = Reader::open(template)?;
     let mut real = Vec::new();
     while let Some(rows) = reader.rows()? {
         real.extend(rows);

@@ -273,7 +273,7 @@ pub fn run(mut options: Options) -> anyhow::Result<()> {
     suggestion::remember(&options, service_data.is_some());
     options.data = options.data.or(service_data);
     if let Some(Command::Backup(backup)) = &options.command
-        && let Some(result) = backup.run_offline(out)
+        && let Some(result) = backup.run_offline(&options, out)
     {
         return result;
     }

@@ -287,6 +287,17 @@ impl Kek {
             .ok_or_else(decryption_failed)
     }
 
+    /// Includes the next key of a rotation, so that a backup is ready for the switch.
+    pub(crate) fn backup_keys<K>(&self, derive: impl Fn(&[u8; 32]) -> K) -> Vec<K> {
+        let earlier = self.0.earlier.read();
+        let in_use = self
+            .0
+            .file_keys
+            .iter()
+            .filter(|key| !earlier.contains_key(&key.id));
+        in_use.map(|key| derive(&key.wrapping.0)).collect()
+    }
+
     fn current(&self) -> &FileKey {
         &self.0.file_keys[self.0.current.load(Ordering::Relaxed)]
     }

@@ -5,6 +5,7 @@
 //! The body of an `async fn` is compiled in every crate that awaits it. Large ones therefore return boxed
 //! futures where the allocation does not matter.
 
+pub mod backup_keys;
 pub mod cluster;
 pub mod data;
 pub mod environment;

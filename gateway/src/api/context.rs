@@ -26,6 +26,7 @@ use ullage_gateway_core::environment::{Clock, Randomness};
 use ullage_gateway_core::error::Error;
 use ullage_gateway_core::memory::Budget;
 use ullage_s3_protocol::{Endpoint, SigningKeys};
+use ullage_transport::cluster_cas::ClusterCas;
 use ullage_transport::startup::Startup;
 use ullage_transport::supervisor::TaskFailure;
 use zeroize::Zeroizing;
@@ -210,6 +211,7 @@ pub(crate) struct ApiContext {
     pub(crate) reports: Arc<Reports>,
     pub(crate) recorder: Arc<Recorder>,
     pub(crate) root: CurrentRootKeys,
+    pub(crate) cas: Option<Arc<ClusterCas>>,
     pub(crate) signing_keys: SigningKeys,
     /// The OpenID Connect issuers whose ID tokens STS accepts.
     pub(crate) issuers: Issuers,

@@ -40,6 +40,7 @@ use ullage_gateway_core::environment::{Clock, Randomness};
 use ullage_gateway_core::error::Error;
 use ullage_gateway_core::memory::Budget;
 use ullage_s3_protocol::{Endpoint, SigningKeys};
+use ullage_transport::cluster_cas::ClusterCas;
 use ullage_transport::startup::Startup;
 use ullage_transport::supervisor::Supervisor;
 
@@ -49,6 +50,8 @@ pub struct ServerSettings {
     /// The operator's settings. Only [`Self::new`] may read those that a field below is derived from.
     pub config: GatewayConfig,
     pub root: CurrentRootKeys,
+    /// The cluster's secrets, for the keys of external backups. A standalone store has none.
+    pub cas: Option<Arc<ClusterCas>>,
     /// How long access log records are buffered before they are written.
     pub access_log_interval: Duration,
     /// The CA certificates and the bearer token for private issuers.
@@ -78,6 +81,7 @@ impl ServerSettings {
             },
             config,
             root,
+            cas: None,
         })
     }
 }
@@ -152,6 +156,7 @@ pub fn run(
                 },
                 address: listeners.s3.local_addr().ok(),
             },
+            cas: settings.cas.clone(),
             endpoint: Endpoint::new(&settings.config.domain),
             own_names: OwnNames::new(&settings.config, settings.files.s3_tls.clone()),
             websites: Endpoint::new(&settings.config.website_domain),

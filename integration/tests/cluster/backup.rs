@@ -513,11 +513,17 @@ async fn restore_rejects_incomplete_damaged_or_foreign_backup() -> anyhow::Resul
     let bytes = fs::read(&backup)?;
     let mut altered = bytes.clone();
     altered[bytes.len() / 2] ^= 1;
+    let plain = cluster.admin(0).plain_backup()?;
+    let mut plain_altered = plain.clone();
+    plain_altered[plain.len() / 2] ^= 1;
     let mut other = Cluster::prepare(small())?;
     let cases = [
-        ("other cluster's", bytes.as_slice(), "another cluster secret"),
-        ("truncated", &bytes[..bytes.len() - 5], "is truncated"),
+        ("other cluster's", bytes.as_slice(), "neither was found"),
+        ("other cluster's unencrypted", &plain, "another cluster secret"),
+        ("truncated", &bytes[..bytes.len() - 5], "damaged or truncated"),
         ("altered", &altered, "damaged"),
+        ("truncated unencrypted", &plain[..plain.len() - 5], "is truncated"),
+        ("altered unencrypted", &plain_altered, "damaged"),
         (
             "foreign",
             b"-----BEGIN CERTIFICATE-----\n",
@@ -525,7 +531,7 @@ async fn restore_rejects_incomplete_damaged_or_foreign_backup() -> anyhow::Resul
         ),
     ];
     for (number, (case, content, reason)) in cases.into_iter().enumerate() {
-        if number == 1 {
+        if number == 2 {
             fs::copy(cluster.cluster_secret(), other.cluster_secret())?;
         }
         let path = folder.path().join("refused");

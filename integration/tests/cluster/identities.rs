@@ -250,6 +250,7 @@ const ADMIN_RULES: &[(&str, &str, AdminAccess)] = &[
     ("POST", "/v1/metad/transfer", AdminAccess::Root),
     ("GET", "/v1/backup", AdminAccess::Root),
     ("POST", "/v1/backup", AdminAccess::Root),
+    ("GET", "/v1/backup/keys", AdminAccess::Root),
     ("GET", "/v1/backup/log", AdminAccess::Root),
     ("PUT", "/v1/backup/progress", AdminAccess::Root),
     ("DELETE", "/v1/backup/progress", AdminAccess::Root),
@@ -1048,6 +1049,7 @@ async fn admin_api_requires_root_except_for_user_routes(cluster: &Cluster) -> an
         // specific subject are skipped.
         if *method == "GET"
             && ![
+                "/v1/backup/keys",
                 "/v1/fat/object",
                 "/v1/fat/history",
                 "/v1/fat/why",

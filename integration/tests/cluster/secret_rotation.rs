@@ -388,6 +388,8 @@ async fn offline_vendor_and_earlier_backup_return_under_the_new_secret() -> anyh
     cluster.wait_for_vendors(2).await?;
 
     cluster.kill_all()?;
+    // Only the KEK opens a backup that was taken under another cluster secret.
+    let key_flag = format!("--restore-key-file={}", cluster.kek().display());
     let metad = &mut cluster.metads[0];
     fs::remove_dir_all(metad.data())?;
     let restore = |backup: &str, is_confirmed: bool| {
@@ -395,7 +397,7 @@ async fn offline_vendor_and_earlier_backup_return_under_the_new_secret() -> anyh
         Vec::from_iter(
             confirmation
                 .into_iter()
-                .chain([format!("--restore-from={backup}")]),
+                .chain([format!("--restore-from={backup}"), key_flag.clone()]),
         )
     };
     for (secrets, arguments, reason) in [
@@ -447,6 +449,8 @@ async fn rotation_survives_mistakes_and_is_restored_from_a_continuous_backup() -
     follow.args(["admin", "--endpoint", &address.to_string(), "backup", "--follow"]);
     follow.arg(&place).env("ULLAGE_ROOT_ACCESS_KEY", &keys.access_key);
     follow.env("ULLAGE_ROOT_SECRET_KEY", &keys.secret_key);
+    // Under the store's own secrets, each new one would cause a full backup.
+    follow.arg("--key-file").arg(cluster.kek());
     let mut follower = Daemon::new("backup".to_owned(), place.with_extension("log"), address);
     follower.spawn(follow)?;
     wait_until_backed_up(&cluster.metads[0]).await?;
@@ -495,7 +499,10 @@ async fn rotation_survives_mistakes_and_is_restored_from_a_continuous_backup() -
     ensure!(full.count() == 1, "the rotation must be replayed from the log");
     cluster.kill_all()?;
     fs::remove_dir_all(cluster.metads[0].data())?;
-    cluster.metads[0].arguments = vec![format!("--restore-from={}", place.display())];
+    cluster.metads[0].arguments = vec![
+        format!("--restore-from={}", place.display()),
+        format!("--restore-key-file={}", cluster.kek().display()),
+    ];
     cluster.restart_all().await?;
     wait_until_readable(&cluster.s3(0), "after").await?;
     let restored = step(&admin, &["status"]).await?;

@@ -44,7 +44,8 @@ sed -n 's/^root_access_key = /ULLAGE_ROOT_ACCESS_KEY=/p' /node.secret >/etc/ulla
 rm -r /var/lib/ullage-backup/*
 systemctl start ullage-backup.service
 [ -n "$(ls /var/lib/ullage-backup/)" ]
-# The continuous backup, with encryption.
+ullage admin backup verify /var/lib/ullage-backup/ --key-file /node.secret
+# The continuous backup, with its own key.
 ullage keygen /etc/ullage/backup-key
 mkdir -p /etc/systemd/system/ullage-backup-follow.service.d
 printf '%s\n' '[Service]' LoadCredential=backup-key:/etc/ullage/backup-key \

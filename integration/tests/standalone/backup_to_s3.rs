@@ -246,7 +246,8 @@ async fn backup_to_s3_is_all_or_nothing() -> anyhow::Result<()> {
     );
     std::fs::write(&file, &stored.body)?;
     let mut verify = ullage(&[])?;
-    verify.args(["admin", "backup", "verify"]).arg(&file);
+    verify.args(["admin", "--data"]).arg(stores.source.data());
+    verify.args(["backup", "verify"]).arg(&file);
     let verified = output_within(&mut verify, BACKUP_TIMEOUT)?;
     ensure!(verified.status.success(), "{verified:?}");
 

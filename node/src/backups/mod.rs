@@ -12,4 +12,5 @@ pub mod name;
 pub mod place;
 pub mod prune;
 pub mod source;
+pub mod store_keys;
 pub mod upload;

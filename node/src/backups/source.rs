@@ -1,8 +1,9 @@
 //! Opens the chain that a restore or `ullage admin backup verify` replays. Reading must happen on one of the runtime's blocking threads.
 
 use super::catalog::{ChainFile, Contents, FileName, Selection, restorable_until};
-use super::encryption::{BackupKey, decrypt, read_up_to};
+use super::encryption::{Keys, decrypt, read_up_to};
 use super::place::{IDLE_TIMEOUT, Place};
+use super::store_keys::{SecretFile, StoreKeys};
 use crate::{BadConfiguration, format_error_chain};
 use anyhow::{Context as _, anyhow, ensure};
 use futures::StreamExt as _;
@@ -28,10 +29,20 @@ pub struct Source {
     pub location: PathBuf,
     pub until: Option<UnixMs>,
     pub key_file: Option<PathBuf>,
+    /// Opens the files that need no `key_file`.
+    pub store_keys: Option<Arc<dyn StoreKeys>>,
 }
 
 /// Returns the source that the `restore_` settings describe. Nothing is read yet, because a node that has data ignores them.
 pub fn from_settings(settings: &MetadFile) -> Result<Option<Arc<dyn BackupSource>>, BadConfiguration> {
+    with_secret_file(settings, &settings.cluster_secret_file)
+}
+
+/// Like [`from_settings`], for a store whose KEK or cluster secret is in `secret_file`.
+pub fn with_secret_file(
+    settings: &MetadFile,
+    secret_file: &Path,
+) -> Result<Option<Arc<dyn BackupSource>>, BadConfiguration> {
     let until = settings.restore_until.as_deref().map(parse_time).transpose();
     let until = until.map_err(|reason| BadConfiguration(format!("restore_until: {reason}")))?;
     if settings.restore_in_place {
@@ -63,6 +74,7 @@ pub fn from_settings(settings: &MetadFile) -> Result<Option<Arc<dyn BackupSource
             location,
             until,
             key_file: settings.restore_key_file.clone(),
+            store_keys: Some(Arc::new(SecretFile::new(secret_file))),
         }))),
         None if until.is_some() => Err(BadConfiguration("restore_until needs restore_from".to_owned())),
         None => Ok(None),
@@ -191,15 +203,21 @@ impl Source {
 
     /// Also returns the last full backup of the place's newest timeline.
     fn select(&self, until: WallTime) -> anyhow::Result<(Files, Selection, Option<ChainFile>)> {
-        let key = BackupKey::read(self.key_file.as_deref())?;
+        let mut keys = Keys {
+            store: Vec::from_iter(self.store_keys.clone()),
+            ..Keys::default()
+        };
+        if let Some(file) = &self.key_file {
+            keys = keys.with_file(file)?;
+        }
         if self.is_file() {
             let place = Place::new(self.location.parent().unwrap_or(Path::new("")), IDLE_TIMEOUT)?;
             let name = self.location.file_name().unwrap_or_default().to_string_lossy();
-            return Ok((Files { place, key }, Selection::single(&name), None));
+            return Ok((Files { place, keys }, Selection::single(&name), None));
         }
         let place = Place::new(&self.location, IDLE_TIMEOUT)?;
         let catalog = Handle::current().block_on(place.catalog())?;
-        let files = Files { place, key };
+        let files = Files { place, keys };
         let selection = catalog.select(until, &files)?;
         Ok((files, selection, catalog.newest_full_of_any_timeline()))
     }
@@ -209,15 +227,12 @@ impl Source {
 #[derive(Clone)]
 pub struct Files {
     pub place: Place,
-    pub key: Option<BackupKey>,
+    pub keys: Keys,
 }
 
 impl Files {
     pub fn full(&self, name: &str) -> Result<Chain, BackupError> {
-        let chain = Chain::open(
-            name.to_owned(),
-            decrypt(self.place.read(name)?, self.key.as_ref())?,
-        )?;
+        let chain = Chain::open(name.to_owned(), decrypt(self.place.read(name)?, &self.keys)?)?;
         if let Some(FileName::Chain(file)) = FileName::parse(name) {
             check_name(file, ChainFile::full(chain.full.header()))?;
         }
@@ -225,7 +240,7 @@ impl Files {
     }
 
     pub fn segment(&self, file: ChainFile) -> Result<LogSegment, BackupError> {
-        let mut input = decrypt(self.place.read(&file.to_string())?, self.key.as_ref())?;
+        let mut input = decrypt(self.place.read(&file.to_string())?, &self.keys)?;
         let segment = LogSegment::decode(&read_up_to(&mut input, SEGMENT_BYTES_MAX)?)?;
         check_name(file, ChainFile::segment(&segment))?;
         Ok(segment)

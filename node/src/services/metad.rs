@@ -10,6 +10,7 @@ use anyhow::Context as _;
 use prometheus::Registry;
 use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio::runtime::Handle;
@@ -87,10 +88,11 @@ async fn serve(
 pub(crate) async fn open_direct(
     settings: &MetadFile,
     mut config: MetadConfig,
+    kek_file: &Path,
     memory: &IndexMemory,
     registry: &Registry,
 ) -> anyhow::Result<Arc<Metad>> {
-    config.restore_from = backups::source::from_settings(settings)?;
+    config.restore_from = backups::source::with_secret_file(settings, kek_file)?;
     let until = config.restore_from.as_ref().and_then(|source| source.until());
     if let Some(until) = until.filter(|_| settings.restore_in_place) {
         ullage_metad::store::prepare_restore_in_place(&config.data, until, false)?;

@@ -72,6 +72,7 @@ pub(super) async fn start(
     let metad = open_direct(
         &settings.metad,
         metad_config(settings, layout)?,
+        &layout.kek(),
         &memory,
         &registry,
     )

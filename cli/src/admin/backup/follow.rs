@@ -7,12 +7,16 @@
 //! The place is the only persistent state. At the start, and whenever the log does not continue where it left off, the follower
 //! lists the place to find the end of the newest chain. If that chain cannot be continued, it stores the log from its current end.
 //!
+//! When the store gets a new KEK or cluster secret, the log continues, and a new full backup follows so that the new secret alone
+//! restores the place. The same happens to an unencrypted chain of an earlier release.
+//!
 //! If the cluster's metadata was rolled back, its log reuses stored indexes for other entries. The follower then writes and deletes
 //! nothing until a restore or recovery starts a new timeline, because the place may have the only copy of the lost writes.
 
 use super::Backup;
 use super::download::Download;
 use super::full::IncomingBackup;
+use super::keys::{Gateway, new_encryptor};
 use crate::admin::client::Client;
 use crate::admin::interrupt::Interrupts;
 use crate::{BadConfiguration, format_error_chain};
@@ -20,6 +24,7 @@ use anyhow::{Context as _, anyhow, bail, ensure};
 use std::cell::{Cell, RefCell};
 use std::io::ErrorKind;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
@@ -30,9 +35,10 @@ use ullage_admin_api::backups::{
 use ullage_metad::backup::{BackupError, HistoryMark, LOG_TARGET, LogSegment};
 use ullage_model::cluster_time::WallTime;
 use ullage_node::backups::catalog::{ChainFile, Timeline};
-use ullage_node::backups::encryption::{BackupKey, Encryptor, is_missing_key};
+use ullage_node::backups::encryption::{BackupKey, Encryptor, Keys, is_missing_key, secrets_of};
 use ullage_node::backups::place::{IDLE_TIMEOUT, Place};
 use ullage_node::backups::source::Files;
+use ullage_node::backups::store_keys::{SecretId, StoreKeys};
 use ullage_protocol::backoff::Backoff;
 use ullage_protocol::backup::SEGMENT_BYTES_MAX;
 
@@ -93,6 +99,10 @@ struct Follower<'a> {
     /// Identifies the history at the last entry of `log`.
     history: RefCell<HistoryMark>,
     newest_full: Cell<Option<ChainFile>>,
+    /// The store's secrets that open `newest_full`.
+    full_secrets: RefCell<Vec<SecretId>>,
+    /// Those that open new files.
+    secrets: RefCell<Vec<SecretId>>,
     /// Identifies the history at the last full backup that this process has taken.
     full_history: RefCell<HistoryMark>,
     presence_checked: Cell<Instant>,
@@ -108,12 +118,18 @@ struct Follower<'a> {
 /// Runs until it receives a signal, or finds that the place belongs to another cluster or needs a key.
 pub(super) async fn run(client: &Client, options: &Backup) -> anyhow::Result<()> {
     let place = Place::new(options.target(), IDLE_TIMEOUT)?;
+    let own = BackupKey::read(options.key_file.as_deref())?;
+    let gateway: Arc<dyn StoreKeys> = Arc::new(Gateway(client.clone()));
+    let keys = Keys {
+        store: Vec::from_iter(own.is_none().then_some(gateway)),
+        own,
+    };
     let follower = Follower {
         client,
         options,
         files: Files {
             place: Place::new(options.target(), LOG_TIMEOUT)?,
-            key: BackupKey::read(options.key_file.as_deref())?,
+            keys,
         },
         monitored_name: place
             .monitored_name()
@@ -122,6 +138,8 @@ pub(super) async fn run(client: &Client, options: &Backup) -> anyhow::Result<()>
         log: Cell::new(None),
         history: RefCell::default(),
         newest_full: Cell::new(None),
+        full_secrets: RefCell::default(),
+        secrets: RefCell::default(),
         full_history: RefCell::default(),
         presence_checked: Cell::new(Instant::now()),
         segments: RefCell::default(),
@@ -230,8 +248,19 @@ impl Follower<'_> {
         Ok(())
     }
 
+    async fn new_encryptor(&self) -> anyhow::Result<Encryptor> {
+        let encryptor = timeout(
+            LOG_TIMEOUT,
+            new_encryptor(self.client, self.files.keys.own.as_ref()),
+        )
+        .await;
+        let encryptor = encryptor.context("the gateway did not respond")??;
+        self.secrets.replace(encryptor.secrets.clone());
+        Ok(encryptor)
+    }
+
     async fn write_segment(&self, file: ChainFile, encoded: &[u8]) -> anyhow::Result<()> {
-        let mut encryptor = Encryptor::new(self.files.key.as_ref())?;
+        let mut encryptor = self.new_encryptor().await?;
         let mut bytes = encryptor.update(encoded)?;
         bytes.extend(encryptor.finish()?);
         let mut destination = self.files.place.create(&file.to_string(), bytes.len()).await?;
@@ -332,6 +361,9 @@ impl Follower<'_> {
                 }
             }
         }
+        if let Some(base) = base {
+            self.compare_secrets(base).await?;
+        }
         tracing::info!(target: LOG_TARGET, place = %self.place, log_index = log.last, "following the log");
         self.newest_full.set(base);
         self.history.replace(history);
@@ -341,15 +373,30 @@ impl Follower<'_> {
         Ok(())
     }
 
-    /// Keeps a forgotten `--key-file` from switching the place to plaintext.
+    /// Finds out which secrets open `full`, and which ones the store has now.
+    async fn compare_secrets(&self, full: ChainFile) -> anyhow::Result<()> {
+        let place = self.files.place.clone();
+        let read = move || secrets_of(&mut place.read(&full.to_string())?);
+        let secrets = tokio::task::spawn_blocking(read).await?;
+        self.full_secrets
+            .replace(secrets.with_context(|| format!("cannot read {full}"))?);
+        self.new_encryptor().await.map(drop)
+    }
+
+    fn has_new_secret(&self) -> bool {
+        let known = self.full_secrets.borrow();
+        self.secrets.borrow().iter().any(|secret| !known.contains(secret))
+    }
+
+    /// Keeps a forgotten `--key-file` from switching the place to the store's secrets.
     async fn reject_missing_key(&self, full: ChainFile) -> anyhow::Result<()> {
-        if self.files.key.is_some() {
+        if self.files.keys.own.is_some() {
             return Ok(());
         }
         let files = self.files.clone();
         match tokio::task::spawn_blocking(move || files.full(&full.to_string()).map(drop)).await? {
             Err(BackupError::Io(error)) if is_missing_key(&error) => bail!(BadConfiguration(format!(
-                "the backups in {} are encrypted. Add --key-file, or use another place for unencrypted backups",
+                "the backups in {} are encrypted with their own key. Add --key-file, or use another place",
                 self.place
             ))),
             Err(BackupError::Io(error)) if error.kind() != ErrorKind::InvalidData => {
@@ -440,7 +487,7 @@ impl Follower<'_> {
                     && Duration::from_millis(log.read_at.since(base.time_ms)) < self.options.full_every
             };
             let mut result = Ok(());
-            if !self.base().as_ref().is_some_and(is_recent) {
+            if !self.base().as_ref().is_some_and(is_recent) || self.has_new_secret() {
                 result = Box::pin(self.take_full_backup(log.timeline))
                     .await
                     .context("cannot take a full backup");
@@ -469,6 +516,8 @@ impl Follower<'_> {
             .delete_abandoned_files()
             .await
             .with_context(|| format!("cannot delete partial files in {}", self.place))?;
+        let encryptor = self.unless_stopped(Box::pin(self.new_encryptor())).await?;
+        let secrets = encryptor.secrets.clone();
         let request = async {
             timeout(IDLE_TIMEOUT, IncomingBackup::request(self.client))
                 .await
@@ -494,7 +543,7 @@ impl Follower<'_> {
             .create(&file.to_string(), self.options.part_size)
             .await?;
         let saved = self
-            .unless_stopped(Box::pin(incoming.save(&mut destination, self.files.key.as_ref())))
+            .unless_stopped(Box::pin(incoming.save(&mut destination, encryptor)))
             .await;
         if saved.is_err() {
             destination.abort().await;
@@ -502,6 +551,7 @@ impl Follower<'_> {
         let (backup, bytes) = saved?;
         tracing::info!(target: LOG_TARGET, backup, bytes, "full backup complete");
         self.newest_full.set(Some(file));
+        self.full_secrets.replace(secrets);
         self.full_history.replace(history);
         let body = CompletedBackup {
             time_ms: file.time_ms,

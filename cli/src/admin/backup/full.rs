@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ullage_admin_api::Request as _;
 use ullage_admin_api::backups::GetBackup;
 use ullage_metad::backup::{BackupError, Header, Reader, StreamVerifier};
-use ullage_node::backups::encryption::{BackupKey, Encryptor};
+use ullage_node::backups::encryption::Encryptor;
 use ullage_node::backups::place::Destination;
 
 const HEADER_BYTES_MAX: usize = 64 * 1024;
@@ -52,9 +52,9 @@ impl IncomingBackup {
     pub(super) async fn save(
         mut self,
         destination: &mut Destination,
-        key: Option<&BackupKey>,
+        mut encryptor: Encryptor,
     ) -> anyhow::Result<(String, u64)> {
-        let (mut verifier, mut encryptor) = (StreamVerifier::default(), Encryptor::new(key)?);
+        let mut verifier = StreamVerifier::default();
         let mut progress = Progress::new("Saving", Measure::Bytes(None));
         let write = async |bytes: Bytes| {
             verifier.update(&bytes);

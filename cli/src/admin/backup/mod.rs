@@ -4,8 +4,10 @@
 mod download;
 mod follow;
 mod full;
+mod keys;
 mod verify;
 
+use super::Options;
 use super::client::Client;
 use super::interrupt::Interrupts;
 use super::print::{Printer, Table};
@@ -29,9 +31,9 @@ use ullage_node::backups::place::{Destination, IDLE_TIMEOUT, Place};
 use ullage_node::backups::upload::parse_part_size;
 
 /// Printed below the description of a new backup.
-const KEK_REMINDER: &str = "\nAlso back up the key-encryption key (KEK), and store it separately from this backup: no object can \
- be read without it. It is the file in the gateways' kek_file setting, or DIR/kek in a standalone \
- store. A cluster also needs its secret (cluster_secret_file) to be restored. For `ullage node`, keep its secret_file.\n";
+const KEK_REMINDER: &str = "\nKeep a copy of the key-encryption key (KEK), and store it separately from this backup: a restore \
+ needs it. For `ullage node`, keep its secret_file. Otherwise it is the file in the gateways' kek_file setting, or DIR/kek in a \
+ standalone store. Separate services also need the cluster secret (cluster_secret_file).\n";
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
@@ -49,7 +51,8 @@ pub(super) struct Backup {
     /// With --follow, the time between full backups.
     #[arg(long, value_name = "TIME", default_value = "24h", requires = "follow", value_parser = parse_interval)]
     full_every: Duration,
-    /// Encrypt the backup with the key in this file, which `ullage keygen` creates [default: no encryption].
+    /// Encrypt the backup with the key in this file, which `ullage keygen` creates. A restore then needs that file too
+    /// [default: encrypt under the store's KEK, so that its secret file is enough].
     #[arg(long, value_name = "FILE", env = "ULLAGE_BACKUP_KEY_FILE")]
     key_file: Option<PathBuf>,
     /// After the backup completes, keep only the newest N backups of this cluster, including this one, in the
@@ -66,7 +69,7 @@ pub(super) struct Backup {
 
 #[derive(Debug, Subcommand)]
 enum BackupCommand {
-    /// Check that a backup can be restored, and show its cluster and time. Does not contact a gateway.
+    /// Check that a backup can be restored, and show its cluster and time.
     Verify(verify::Options),
     /// Stop reporting the lag of a continuous backup that has been stopped permanently.
     StopMonitoring,
@@ -86,18 +89,22 @@ fn parse_interval(text: &str) -> Result<Duration, String> {
 }
 
 impl Backup {
-    /// Returns whether the backup is written to another S3 store, in which case the AWS environment variables
+    /// Returns whether the backup is in another S3 store, in which case the AWS environment variables
     /// refer to that store.
     pub(super) fn targets_other_store(&self) -> bool {
-        self.target
-            .as_deref()
-            .is_some_and(|target| target.starts_with("s3://"))
+        match &self.command {
+            Some(BackupCommand::Verify(options)) => options.place.starts_with("s3:"),
+            _ => self
+                .target
+                .as_deref()
+                .is_some_and(|target| target.starts_with("s3://")),
+        }
     }
 
     /// Runs the subcommand if it needs no gateway. Returns `None` otherwise.
-    pub(super) fn run_offline(&self, out: Printer) -> Option<anyhow::Result<()>> {
+    pub(super) fn run_offline(&self, global: &Options, out: Printer) -> Option<anyhow::Result<()>> {
         match self.command.as_ref()? {
-            BackupCommand::Verify(options) => Some(verify::run(options, out)),
+            BackupCommand::Verify(options) => Some(verify::run(options, global, out)),
             BackupCommand::StopMonitoring | BackupCommand::Enable | BackupCommand::Disable { .. } => None,
         }
     }
@@ -151,6 +158,7 @@ async fn create_backup(
 ) -> anyhow::Result<(Value, BTreeMap<String, String>)> {
     let key = BackupKey::read(options.key_file.as_deref())?;
     let place = Place::new(options.target(), IDLE_TIMEOUT)?;
+    let encryptor = keys::new_encryptor(client, key.as_ref()).await?;
     let incoming = IncomingBackup::request(client).await?;
     let header = incoming.header.clone();
     let newest = BackupName::from_header(&header)?;
@@ -161,7 +169,7 @@ async fn create_backup(
         place.create(&newest.file_name, options.part_size).await?
     };
     let written = tokio::select! {
-        written = Box::pin(incoming.save(&mut destination, key.as_ref())) => written,
+        written = Box::pin(incoming.save(&mut destination, encryptor)) => written,
         () = interrupts.next() => Err(anyhow!("interrupted")),
     };
     let (name, bytes) = match written {

@@ -1,6 +1,6 @@
 //! `ullage admin backup verify`: reads a backup as a restore would, and discards the result.
 
-use super::describe;
+use super::{describe, keys};
 use crate::admin::interrupt::Interrupts;
 use crate::admin::print::{Printer, Table};
 use crate::progress::{Measure, Progress};
@@ -17,11 +17,12 @@ use ullage_s3_protocol::time::UnixMs;
 pub(super) struct Options {
     /// A backup file, a directory, or s3://BUCKET/PREFIX. For a directory or prefix, the newest full backup is loaded and the log
     /// after it is replayed.
-    place: PathBuf,
+    pub(super) place: PathBuf,
     /// Verify the state at this time, such as 2026-12-20T14:00:00Z or "3h ago" [default: the latest state].
     #[arg(long, value_name = "DATE", value_parser = parse_time)]
     until: Option<UnixMs>,
-    /// File with the key of an encrypted backup [default: none].
+    /// The store's secret file or KEK file, or the key that the backup was given with --key-file [default: the secret file of the
+    /// store on this machine, or else keys from the gateway].
     #[arg(long, value_name = "FILE", env = "ULLAGE_BACKUP_KEY_FILE")]
     key_file: Option<PathBuf>,
     /// Directory for the replay's temporary database, which is as large as a metadata node's [default: TMPDIR, or /tmp].
@@ -29,11 +30,12 @@ pub(super) struct Options {
     scratch: Option<PathBuf>,
 }
 
-pub(super) fn run(options: &Options, out: Printer) -> anyhow::Result<()> {
+pub(super) fn run(options: &Options, global: &crate::admin::Options, out: Printer) -> anyhow::Result<()> {
     let source = Source {
         location: options.place.clone(),
         until: options.until,
         key_file: options.key_file.clone(),
+        store_keys: options.key_file.is_none().then(|| keys::find(global)).flatten(),
     };
     let scratch = (!source.is_file()).then(|| create_scratch(options)).transpose()?;
     let scratch_path = scratch.as_ref().map(|directory| directory.path().to_owned());

@@ -1,6 +1,7 @@
 //! Object keys, KMS keys, and the steps of a KEK rotation.
 
 use super::Store;
+use crate::backup_keys::{self, Salt, SlotKey};
 use crate::cluster::kek_rotation;
 use crate::data::object_keys::{unwrap_if_enabled, unwrap_with_kms};
 use crate::error::Error;
@@ -18,6 +19,7 @@ use ullage_model::rejection::EncryptionProblem;
 use ullage_model::rejection::Rejection;
 use ullage_model::typed::{encryption_command, encryption_query};
 use ullage_s3_protocol::sse::CustomerKey;
+use ullage_transport::cluster_cas::ClusterCas;
 
 /// The encryption of an object that is being stored. The default uses only the KEK.
 #[derive(Clone, Debug, Default)]
@@ -156,6 +158,11 @@ impl Store {
     /// Returns the ID of the KEK that this gateway wraps keys with.
     pub fn kek_id(&self) -> KekId {
         self.engine.context.kek.id()
+    }
+
+    /// Returns the keys for the backup file that has `salt`. A standalone store has no `cas`.
+    pub fn backup_keys(&self, cas: Option<&ClusterCas>, salt: &Salt) -> Vec<SlotKey> {
+        backup_keys::derive(Some(&self.engine.context.kek), cas, salt)
     }
 
     /// Returns the status of the KEK rotation.

@@ -1,15 +1,16 @@
 //! Metadata backups, and the quarantined copies that vendors hold but a restored backup does not list.
 
 use crate::api::admin::call::{Call, Handler, PendingResponse, handler};
-use crate::api::admin::error::Result;
+use crate::api::admin::error::{AdminError, Result};
 use crate::api::io::response_body::ResponseBody;
 use futures::StreamExt as _;
 use http::{HeaderValue, Response, header};
 use ullage_admin_api::backups::{
-    ClearBackupProgress, EndQuarantine, EndedQuarantine, GetBackup, GetBackupLog, RecordBackup,
-    RecordBackupProgress, RecordedBackup, SetVendorBackup, VendorBackupState,
+    BackupKeys, ClearBackupProgress, EndQuarantine, EndedQuarantine, GetBackup, GetBackupKeys, GetBackupLog,
+    RecordBackup, RecordBackupProgress, RecordedBackup, SetVendorBackup, VendorBackupState,
 };
 use ullage_admin_api::{ReceivedRequest, Request as _};
+use ullage_gateway_core::backup_keys::Salt;
 use ullage_gateway_core::cluster::metad_client::BackupBytes;
 use ullage_model::fat::backup_progress::BackupProgressRow;
 use ullage_model::levels::{BACKUP_LEVEL, BACKUP_PROGRESS_LEVEL, PLACE_PROGRESS_LEVEL};
@@ -21,6 +22,7 @@ pub(super) const HANDLERS: &[Handler] = &[
         run: stream,
     },
     handler!(RecordBackup => record),
+    handler!(GetBackupKeys => keys),
     Handler {
         route: GetBackupLog::ROUTE.name,
         run: log,
@@ -43,6 +45,17 @@ fn log<'a>(call: &'a Call, request: ReceivedRequest<'a>) -> PendingResponse<'a> 
             .await?;
         Ok(binary_response(futures::stream::iter(segment.map(Ok)).boxed()))
     })
+}
+
+async fn keys(call: &Call, request: GetBackupKeys) -> Result<BackupKeys> {
+    let mut salt = Salt::default();
+    hex::decode_to_slice(&request.salt, &mut salt)
+        .map_err(|_| AdminError::invalid("the salt must be 64 hexadecimal digits"))?;
+    let keys = call.store.backup_keys(call.shared.cas.as_deref(), &salt);
+    let keys = keys
+        .iter()
+        .map(|slot| (hex::encode(slot.secret), hex::encode(slot.key.as_slice())));
+    Ok(BackupKeys { keys: keys.collect() })
 }
 
 fn binary_response(bytes: BackupBytes) -> Response<ResponseBody> {

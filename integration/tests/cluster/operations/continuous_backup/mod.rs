@@ -1,11 +1,12 @@
 //! `ullage admin backup --follow`, and restoring what it has stored.
 
+mod encryption;
 mod place;
 mod relay;
 mod rollback;
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -40,7 +41,7 @@ async fn every_object_survives_the_loss_of_all_metadata_nodes() -> anyhow::Resul
     )
     .await?;
     store.store(seed::ci_or_all(10, 46)).await?;
-    let mut place = Place::new()?;
+    let mut place = Place::new(store.cluster.kek())?;
     place.use_new_key("key")?;
     let mut follower = follow(&store, &place, &[])?;
     backed_up(&store).await?;
@@ -76,7 +77,7 @@ async fn every_object_survives_the_loss_of_all_metadata_nodes() -> anyhow::Resul
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_until_returns_to_an_earlier_state_and_abandons_the_rest() -> anyhow::Result<()> {
     let mut store = Fixture::start("backup_until", two_vendors("")).await?;
-    let place = Place::new()?;
+    let place = Place::new(store.cluster.kek())?;
     let mut follower = follow(&store, &place, &[])?;
     backed_up(&store).await?;
     // The follower is down, so the chosen time is in the middle of a segment that is stored later.
@@ -121,12 +122,11 @@ async fn restore_until_returns_to_an_earlier_state_and_abandons_the_rest() -> an
 #[tokio::test(flavor = "multi_thread")]
 async fn torn_damaged_and_missing_segments_are_named() -> anyhow::Result<()> {
     let mut store = standalone().await?;
-    let mut place = Place::new()?;
-    for is_encrypted in [false, true] {
-        if is_encrypted {
-            ensure!(files_that_name_the_bucket(&place)? > 0);
+    let mut place = place_of(&store)?;
+    for has_own_key in [false, true] {
+        if has_own_key {
             place.use_new_key("key")?;
-            place.expect_rejection(&[], "not encrypted")?;
+            place.expect_rejection(&[], "neither was found")?;
         }
         let mut follower = place.follow(store.admin_address(), &store.credentials()?, &[])?;
         wait_for_log(&follower, "full backup complete").await?;
@@ -162,13 +162,14 @@ async fn torn_damaged_and_missing_segments_are_named() -> anyhow::Result<()> {
     place.use_new_key("other-key")?;
     place.expect_rejection(&[], "another key")?;
     place.key_file = None;
+    place.kek_file = None;
     place.expect_rejection(&[], "is encrypted").map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn log_is_stored_during_a_slow_full_backup_and_a_gap_starts_another() -> anyhow::Result<()> {
     let mut store = Fixture::start("backup_gap", two_vendors(SHORT_LOG)).await?;
-    let (target, relay, place) = place_in_bucket().await?;
+    let (target, relay, place) = place_in_bucket(store.cluster.kek()).await?;
     relay.faults.stalls_full_backups.store(true, SeqCst);
     relay.faults.rejects_deletes.store(true, SeqCst);
     let follower = follow(&store, &place, &["--keep", "1"])?;
@@ -220,12 +221,12 @@ async fn backup_catches_up_after_an_outage_of_the_bucket() -> anyhow::Result<()>
     /// More than fits into one segment.
     const OBJECTS: usize = 4200;
     let mut store = standalone().await?;
-    let (target, relay, mut place) = place_in_bucket().await?;
+    let (target, relay, mut place) = place_in_bucket(layout::kek(store.data())).await?;
     place.use_new_key("key")?;
     let mut follower = place.follow(store.admin_address(), &store.credentials()?, &[])?;
     wait_until_backed_up(async || store.metrics().await).await?;
     // A working backup must not hide the outage.
-    let other_place = Place::new()?;
+    let other_place = place_of(&store)?;
     let mut other = other_place.follow(store.admin_address(), &store.credentials()?, &[])?;
     wait_for_log(&other, "full backup complete").await?;
     relay.faults.is_down.store(true, SeqCst);
@@ -261,7 +262,7 @@ async fn backup_catches_up_after_an_outage_of_the_bucket() -> anyhow::Result<()>
 #[tokio::test(flavor = "multi_thread")]
 async fn two_followers_share_a_place_but_two_clusters_do_not() -> anyhow::Result<()> {
     let (mut store, other) = (standalone().await?, standalone().await?);
-    let place = Place::new()?;
+    let place = place_of(&store)?;
     let follow = |store: &Standalone| {
         place.follow(
             store.admin_address(),
@@ -306,7 +307,8 @@ async fn two_followers_share_a_place_but_two_clusters_do_not() -> anyhow::Result
 
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_store_adds_no_files_and_a_deleted_full_backup_is_replaced() -> anyhow::Result<()> {
-    let (store, place) = (standalone().await?, Place::new()?);
+    let store = standalone().await?;
+    let place = place_of(&store)?;
     let follower = place.follow(store.admin_address(), &store.credentials()?, &[])?;
     wait_for_log(&follower, "full backup complete").await?;
     put_inline(&store.s3()?, "last", 1).await?;
@@ -331,7 +333,8 @@ async fn idle_store_adds_no_files_and_a_deleted_full_backup_is_replaced() -> any
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lag_stays_below_ten_seconds_under_load_and_a_deleted_segment_is_replaced() -> anyhow::Result<()> {
-    let (store, place) = (standalone().await?, Place::new()?);
+    let store = standalone().await?;
+    let place = place_of(&store)?;
     let follower = place.follow(store.admin_address(), &store.credentials()?, &[])?;
     wait_until_backed_up(async || store.metrics().await).await?;
     let (s3, started) = (store.s3()?, Instant::now());
@@ -355,7 +358,7 @@ async fn lag_stays_below_ten_seconds_under_load_and_a_deleted_segment_is_replace
 #[tokio::test(flavor = "multi_thread")]
 async fn full_place_is_reported_and_pruned_without_a_new_full_backup() -> anyhow::Result<()> {
     let store = standalone().await?;
-    let (target, relay, mut place) = place_in_bucket().await?;
+    let (target, relay, mut place) = place_in_bucket(layout::kek(store.data())).await?;
     let (admin, keys) = (Admin::for_standalone(&store)?, store.credentials()?);
     relay.faults.rejects_puts.store(true, SeqCst);
     let mut follower = place.follow(store.admin_address(), &keys, &["--full-every", "5s"])?;
@@ -392,7 +395,7 @@ fn follow(store: &Fixture, place: &Place, flags: &[&str]) -> anyhow::Result<Daem
     place.follow(store.cluster.admin_address(0), store.cluster.credentials(), flags)
 }
 
-/// A forgotten key must not switch the backup to plaintext.
+/// A forgotten key must not switch the backup to other keys.
 async fn expect_key_is_required(store: &Standalone, place: &mut Place) -> anyhow::Result<()> {
     let key_file = place.key_file.take();
     let mut keyless = place.follow(store.admin_address(), &store.credentials()?, &[])?;
@@ -437,7 +440,11 @@ async fn restore_standalone(store: &mut Standalone, place: &Place) -> anyhow::Re
     store.restart().await
 }
 
-async fn place_in_bucket() -> anyhow::Result<(Standalone, Relay, Place)> {
+fn place_of(store: &Standalone) -> anyhow::Result<Place> {
+    Place::new(layout::kek(store.data()))
+}
+
+async fn place_in_bucket(kek_file: PathBuf) -> anyhow::Result<(Standalone, Relay, Place)> {
     let target = standalone().await?;
     let (relay, keys) = (Relay::start(target.s3_address()).await?, target.credentials()?);
     let variables = [
@@ -448,7 +455,7 @@ async fn place_in_bucket() -> anyhow::Result<(Standalone, Relay, Place)> {
     let place = Place {
         location: format!("s3://{BUCKET}/env=prod"),
         environment: variables.map(|(name, value)| (name.to_owned(), value)).to_vec(),
-        ..Place::new()?
+        ..Place::new(kek_file)?
     };
     Ok((target, relay, place))
 }

@@ -22,11 +22,13 @@ pub struct Place {
     /// The AWS variables, if the place is in a bucket.
     pub environment: Vec<(String, String)>,
     pub key_file: Option<String>,
+    /// The store's KEK file, with which `verify` opens a backup that has no `key_file`.
+    pub kek_file: Option<PathBuf>,
     pub directory: TempDir,
 }
 
 impl Place {
-    pub fn new() -> anyhow::Result<Self> {
+    pub fn new(kek_file: PathBuf) -> anyhow::Result<Self> {
         let directory = tempfile::tempdir()?;
         let location = directory.path().join("place").display().to_string();
         fs::create_dir(&location)?;
@@ -34,6 +36,7 @@ impl Place {
             location,
             environment: Vec::new(),
             key_file: None,
+            kek_file: Some(kek_file),
             directory,
         })
     }
@@ -81,6 +84,9 @@ impl Place {
         command
             .args(["admin", "--json", "backup", "verify", &self.location])
             .args(flags);
+        if let (None, Some(kek_file)) = (&self.key_file, &self.kek_file) {
+            command.arg("--key-file").arg(kek_file);
+        }
         let output = output_within(
             command.args(self.key_flag()).envs(self.environment.clone()),
             TIMEOUT,

@@ -7,14 +7,15 @@ use ullage_integration::standalone::Standalone;
 use ullage_integration::{layout, settle};
 
 use super::place::{Place, wait_for_log, wait_until_backed_up};
-use super::{inline, put_inline, restore_standalone, standalone};
+use super::{inline, place_of, put_inline, restore_standalone, standalone};
 use crate::damaged_metadata::{damage_record, key};
 use crate::operations::fixture::{BUCKET, TIMEOUT};
 use crate::operations::rollback::Snapshot;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn backup_never_continues_with_a_rolled_back_history() -> anyhow::Result<()> {
-    let (mut store, place) = (standalone().await?, Place::new()?);
+    let mut store = standalone().await?;
+    let place = place_of(&store)?;
     store.kill()?;
     let older = Snapshot::of(store.data())?;
     store.restart().await?;
@@ -58,7 +59,7 @@ async fn backup_never_continues_with_a_rolled_back_history() -> anyhow::Result<(
 #[tokio::test(flavor = "multi_thread")]
 async fn backup_restores_the_writes_that_a_flipped_bit_in_the_log_has_lost() -> anyhow::Result<()> {
     let mut store = standalone().await?;
-    let place = Place::new()?;
+    let place = place_of(&store)?;
     let running = place.follow(store.admin_address(), &store.credentials()?, &[])?;
     wait_for_log(&running, "full backup complete").await?;
     put_inline(&store.s3()?, &key(1), 1).await?;
