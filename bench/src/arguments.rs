@@ -118,6 +118,13 @@ pub enum Commands {
         #[command(flatten)]
         output: Output,
     },
+    /// Compare the rates of constant overwrites with the default deletion delay and without one.
+    Overwrite {
+        #[command(flatten)]
+        options: crate::peers::overwrite::Options,
+        #[command(flatten)]
+        output: Output,
+    },
     /// Measure the time and memory of a restore from vendors.
     Restore(crate::restore::Options),
     /// Compare an import from MinIO with `rclone sync`, or measure the memory of a large import.

@@ -197,6 +197,11 @@ fn run(command: Commands) -> anyhow::Result<()> {
             Some(&options.directory),
             peers::backup::measure(&options)?,
         ),
+        Commands::Overwrite { options, output } => finish(
+            &output,
+            Some(&options.directory),
+            peers::overwrite::measure(&options)?,
+        ),
         Commands::Restore(options) => runtime(1)?.block_on(restore::run(&options)),
         Commands::Import(options) => runtime(2)?.block_on(peers::import::run(&options)),
         Commands::Erasure(options) => erasure::run(&options),

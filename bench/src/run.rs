@@ -338,6 +338,7 @@ impl Worker {
         };
         match spec.workload {
             Workload::Put | Workload::Multipart => client.put(&context.new_key(self.base + index)).await,
+            Workload::Overwrite => client.put(&context.prepared_key(chosen)).await,
             Workload::Get => client.get(&context.prepared_key(chosen), None).await,
             Workload::Head => client.head(&context.prepared_key(chosen)).await,
             Workload::Mixed if self.random.random_range(0..10) < MIXED_GETS => {

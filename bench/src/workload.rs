@@ -9,6 +9,8 @@ use serde::Serialize;
 pub enum Workload {
     /// PUT new keys.
     Put,
+    /// PUT random pre-loaded keys again.
+    Overwrite,
     /// GET random pre-loaded keys.
     Get,
     /// HEAD random pre-loaded keys.
@@ -31,6 +33,7 @@ impl Workload {
     pub fn name(self) -> &'static str {
         match self {
             Self::Put => "put",
+            Self::Overwrite => "overwrite",
             Self::Get => "get",
             Self::Head => "head",
             Self::Mixed => "mixed",

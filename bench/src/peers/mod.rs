@@ -11,6 +11,7 @@ mod disk_limit;
 mod encryption;
 pub mod import;
 pub mod mirror;
+pub mod overwrite;
 mod results;
 pub mod rows;
 pub mod stores;
