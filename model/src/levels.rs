@@ -161,3 +161,7 @@ pub const DEFAULT_CLASS_LEVEL: u32 = 9;
 
 /// The default deletion delay is 14 days, and retained chunks are counted.
 pub const LONG_DELAY_LEVEL: u32 = 10;
+/// The off-site copy covers every class that has not opted out, counts what stays at home, and outlasts a transition like a deletion.
+pub const STORE_WIDE_OFF_SITE_LEVEL: u32 = 10;
+/// Agents that support this level prove their key in backup polls, whatever the cluster's level.
+pub const KEY_PROOF_LEVEL: u32 = 10;

@@ -6,3 +6,4 @@ pub mod heartbeat;
 pub mod machine;
 pub mod session;
 mod untyped_rejections;
+pub mod vendor_backup;

@@ -11,6 +11,7 @@ use std::time::Duration;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::codec::versioned;
 use ullage_model::ids::{ClusterId, ClusterIncarnation, Digest, VendorId};
+use ullage_model::signature::Signature;
 
 /// The most bytes that one order appends or reads.
 pub const TRANSFER_BYTES_MAX: u32 = 2 * 1024 * 1024;
@@ -200,7 +201,12 @@ pub struct BackupPoll {
     pub name: String,
     /// The result of the order in the previous response.
     pub finished: Option<FinishedOrder>,
+    /// The signature by the vendor's key over [`KEY_PROOF_CONTEXT`] and its ID (8 bytes, big-endian). It identifies the vendor in a restored
+    /// state that has another ID for it. `None` from a release before format level 10.
+    pub key_proof: Option<Signature>,
 }
+
+pub const KEY_PROOF_CONTEXT: &[u8] = b"ullage backup poll v1\0";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FinishedOrder {
@@ -267,4 +273,4 @@ pub struct KeptMarks {
     pub marks: Vec<BackupMark>,
 }
 
-versioned!(KeptMarks, BackupPoll, BackupPollReply, BackupMark);
+versioned!(KeptMarks, BackupPollReply, BackupMark);

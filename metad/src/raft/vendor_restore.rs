@@ -6,6 +6,7 @@
 //! brings something new. Nothing is changed on the vendors, so a restore can be interrupted and repeated.
 //!
 //! A restore from the off-site copy replays exactly the newest point that a friend names, and waits for all friends without a deadline.
+//! That includes a friend that the replayed state has declared lost, because it may have returned since, and have a later point.
 
 use super::backup_log::{self, Replayed};
 use super::link::Link;
@@ -419,11 +420,7 @@ impl Restoring<'_> {
         let mut vendors = query::vendor_rows(seed.rows())?;
         vendors.retain(|row| row.state != VendorState::Revoked);
         if self.vendors.off_site.is_some() {
-            let lost = query::vendor_plans(seed.rows())?
-                .into_iter()
-                .filter(|(_, plan)| plan.declared_lost);
-            let lost = BTreeSet::from_iter(lost.map(|(vendor, _)| vendor));
-            vendors.retain(|row| row.characteristics.is_off_site() && !lost.contains(&row.vendor));
+            vendors.retain(|row| row.characteristics.is_off_site());
         }
         Ok(Candidate {
             cluster,
@@ -466,7 +463,8 @@ impl Restoring<'_> {
     /// Returns the ID that `rows` have for `source`. A friend whom an earlier restore did not know has rejoined with a higher one.
     fn listed_id(&self, source: VendorId, rows: &[VendorRow]) -> VendorId {
         let has_rejoined = self.vendors.off_site.is_some() && rows.iter().all(|row| row.vendor < source);
-        let is_same = |row: &&VendorRow| has_rejoined && self.vendors.exchange.has_name(source, &row.name);
+        let is_same =
+            |row: &&VendorRow| has_rejoined && self.vendors.exchange.has_key(source, &row.public_key);
         rows.iter().find(is_same).map_or(source, |row| row.vendor)
     }
 

@@ -4,7 +4,9 @@ use crate::check;
 use bytes::Bytes;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::ids::{ClusterId, ClusterIncarnation, Digest, Epoch, VendorId};
+use ullage_model::signature::Signature;
 use ullage_protocol::enrol::VendorCertificates;
+use ullage_protocol::legacy::vendor_backup::BackupPoll1;
 use ullage_protocol::vendor_backup::{
     BackupFile, BackupKind, BackupLeader, BackupListing, BackupMark, BackupName, BackupOrder, BackupOutcome,
     BackupPoll, BackupPollReply, BackupRejection, FinishedOrder, KeptMarks,
@@ -109,11 +111,22 @@ fn backup_outcomes() {
         let finished = Some(FinishedOrder { id: 9, result });
         check(
             sample,
-            &BackupPoll {
+            &BackupPoll1 {
                 vendor: VendorId(5),
                 name: "oak".to_owned(),
                 finished,
             },
         );
     }
+}
+
+#[test]
+fn poll_with_key_proof() {
+    let poll = BackupPoll {
+        vendor: VendorId(5),
+        name: "oak".to_owned(),
+        finished: None,
+        key_proof: Some(Signature(Bytes::from_static(&[4; 64]))),
+    };
+    check("key-proof", &poll);
 }

@@ -12,7 +12,9 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
-use ullage_protocol::vendor_backup::{BackupLeader, BackupPoll, BackupPollReply, FinishedOrder};
+use ullage_protocol::vendor_backup::{
+    BackupLeader, BackupPoll, BackupPollReply, FinishedOrder, KEY_PROOF_CONTEXT,
+};
 
 const HOLDER_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// Each vendor without files adds a fixed share of the same time again, so that they do not probe together.
@@ -95,6 +97,11 @@ impl Backups {
                 vendor,
                 name: self.name.clone(),
                 finished: finished.take(),
+                key_proof: Some(
+                    self.storage
+                        .signer
+                        .signature(KEY_PROOF_CONTEXT, &vendor.0.to_be_bytes()),
+                ),
             };
             match self.metad.poll_backup(&node, poll).await {
                 Ok(BackupPollReply::Order { id, leader, order }) => {

@@ -291,6 +291,43 @@ async fn nothing_is_announced_that_a_restore_from_a_stale_friend_would_miss() ->
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn restore_waits_for_a_friend_that_was_declared_lost_and_has_returned() -> anyhow::Result<()> {
+    let timeouts = [("--vendors-dead-ms", "10s"), ("--vendors-lost-after-ms", "15s")];
+    let Some(mut home) = Home::start("1GiB", &timeouts).await? else {
+        return Ok(());
+    };
+    // Each friend learns of the other.
+    for key in ["first", "second"] {
+        home.put(key, 100).await?;
+        home.wait_until_safe().await?;
+    }
+    home.admin()
+        .run(&["vendor", "set", NAMES[0], "--lost-after", "1s"])?;
+    home.friends[0].daemon.kill()?;
+    home.store.wait_for_log(0, "vendor declared lost").await?;
+    home.put("old", 100_000).await?;
+    home.wait_until_safe().await?;
+    home.friends[1].daemon.kill()?;
+    home.friends[0].run(&[])?;
+    home.wait_for_status(|it| it.friends[0].online && !it.friends[1].online)
+        .await?;
+    home.put("new", 100_000).await?;
+    home.wait_until_safe().await?;
+
+    let address = home.destroy_and_restore(&[])?;
+    home.friends[1].run(&["--cluster-address", &address])?;
+    let missing = format!("these friends: {}", NAMES[0]);
+    wait_until_blocked(&home, &missing, "--restore-without-friends").await?;
+    home.friends[0].run(&["--cluster-address", &address])?;
+    home.store.machine(0).daemon.wait_ready(ready_deadline()).await?;
+    settle::during(Fault::Restore, settle::deadline(), async || {
+        home.check("new", 100_000).await?;
+        home.check("old", 100_000).await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn restore_stops_waiting_for_removed_friends_once_a_current_one_connects() -> anyhow::Result<()> {
     let Some(mut home) = Home::start_alone(&[]).await? else {
         return Ok(());
@@ -362,8 +399,8 @@ async fn restore_from_a_removed_friend_is_reported_and_can_be_repeated() -> anyh
         review.contains("every current friend") && !review.contains("--restore-in-place"),
         "{review}"
     );
-    home.friends[1].daemon.kill()?;
-    home.friends[1].run(&["--cluster-address", &address])?;
+    // The friend rejoins with a new ID and a new name, so the next restore can recognise only its key.
+    home.friends[1].run(&["--cluster-address", &address, "--name", "renamed"])?;
     let finding = home.store.wait_for_finding(0, "restore_missed_backup").await?;
     ensure!(!home.admin().status()?.healthy, "{finding:?}");
     let flags = finding

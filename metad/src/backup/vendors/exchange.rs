@@ -16,9 +16,11 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use ullage_files::limits::SPIN_UP_TIMEOUT;
 use ullage_model::ids::VendorId;
+use ullage_model::signature::{PublicKey, Signature};
+use ullage_protocol::ed25519::verify_strict;
 use ullage_protocol::vendor_backup::{
     BackupLeader, BackupListing, BackupName, BackupOrder, BackupOutcome, BackupPoll, BackupPollReply,
-    BackupRejection, BackupResult, FILES_MAX, FILES_PER_PAGE, MARKS_MAX, POLL_HOLD,
+    BackupRejection, BackupResult, FILES_MAX, FILES_PER_PAGE, KEY_PROOF_CONTEXT, MARKS_MAX, POLL_HOLD,
 };
 
 /// How long a vendor has to fetch an order and to report its outcome. Its disk may be asleep.
@@ -79,6 +81,7 @@ struct PendingOrder {
 #[derive(Debug, Default)]
 struct Activity {
     name: Option<String>,
+    key_proof: Option<Signature>,
     wanted_until: Option<Instant>,
     has_polled: bool,
     read_time: Duration,
@@ -187,6 +190,7 @@ impl Exchange {
         let is_first = {
             let mut activity = mailbox.activity.lock();
             activity.has_polled = true;
+            activity.key_proof = poll.key_proof;
             let name = poll
                 .name
                 .chars()
@@ -257,8 +261,15 @@ impl Exchange {
         local.any(|name| self.has_name(source, name))
     }
 
+    /// Whether `source` has proven that `key` is its own.
+    pub(crate) fn has_key(&self, source: VendorId, key: &PublicKey) -> bool {
+        let proof = self.mailbox(source).activity.lock().key_proof.clone();
+        let message = [KEY_PROOF_CONTEXT, &source.0.to_be_bytes()].concat();
+        proof.is_some_and(|proof| verify_strict(key, &message, &proof))
+    }
+
     /// Whether `source` has reported `name` as its own.
-    pub(crate) fn has_name(&self, source: VendorId, name: &str) -> bool {
+    fn has_name(&self, source: VendorId, name: &str) -> bool {
         let reported = self.mailbox(source).activity.lock().name.clone();
         reported.is_some_and(|it| name.chars().take(NAME_CHARS_MAX).eq(it.chars()))
     }

@@ -11,10 +11,11 @@ use std::time::Duration;
 use ullage_files::limits::SPIN_UP_TIMEOUT;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::ids::{ClusterId, VendorId};
+use ullage_protocol::ed25519::SigningKey;
 use ullage_protocol::vendor_backup::BackupKind::{self, Full, Log};
 use ullage_protocol::vendor_backup::{
     BackupFile, BackupListing, BackupMark, BackupName, BackupOrder, BackupOutcome, BackupPoll,
-    BackupPollReply, FinishedOrder,
+    BackupPollReply, FinishedOrder, KEY_PROOF_CONTEXT,
 };
 
 const CLUSTER: ClusterId = ClusterId(7);
@@ -100,6 +101,7 @@ async fn serve(exchange: Arc<Exchange>, id: VendorId, vendor: Vendor) {
             vendor: id,
             name: String::new(),
             finished: finished.take(),
+            key_proof: None,
         };
         let BackupPollReply::Order { id, order, .. } = exchange.poll(poll, None).await else {
             tokio::time::sleep(Duration::from_secs(1)).await;
@@ -334,4 +336,30 @@ async fn incarnation_without_a_full_backup_is_not_skipped_silently() {
         "{error}"
     );
     assert_eq!(restore(&catalog, 7999).await, Ok(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn recognises_a_vendor_only_by_a_proof_for_its_own_id() {
+    let exchange = Exchange::new(0, &[]);
+    let key = SigningKey::from_seed(&[1; 32]);
+    let proof = |key: &SigningKey, id: u64| key.sign(&[KEY_PROOF_CONTEXT, &id.to_be_bytes()].concat());
+    for (id, key_proof, is_recognised) in [
+        (1, Some(proof(&key, 1)), true),
+        (2, Some(proof(&key, 1)), false),
+        (3, Some(proof(&SigningKey::from_seed(&[2; 32]), 3)), false),
+        (4, None, false),
+    ] {
+        let poll = BackupPoll {
+            vendor: VendorId(id),
+            name: "anna".to_owned(),
+            finished: None,
+            key_proof,
+        };
+        exchange.poll(poll, None).await;
+        assert_eq!(
+            exchange.has_key(VendorId(id), &key.public_key()),
+            is_recognised,
+            "{id}"
+        );
+    }
 }

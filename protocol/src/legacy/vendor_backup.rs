@@ -1,0 +1,19 @@
+//! Earlier layouts of the messages about backup files on vendors.
+
+use crate::vendor_backup::{BackupPoll, FinishedOrder};
+use serde::{Deserialize, Serialize};
+use ullage_model::codec::{extends, follows, versioned};
+use ullage_model::ids::VendorId;
+use ullage_model::levels::KEY_PROOF_LEVEL;
+
+/// [`BackupPoll`] at format level 8.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupPoll1 {
+    pub vendor: VendorId,
+    pub name: String,
+    pub finished: Option<FinishedOrder>,
+}
+
+versioned!(BackupPoll1 as "BackupPoll");
+extends!(BackupPoll1 { vendor, name, finished } by BackupPoll { key_proof: None });
+follows!(BackupPoll after BackupPoll1, level KEY_PROOF_LEVEL);
