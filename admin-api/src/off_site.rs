@@ -1,4 +1,4 @@
-//! The off-site copy: one more copy of chosen storage classes and of the metadata, on vendors that hold nothing else (friends).
+//! The off-site copy: one more copy of the data and the metadata, on vendors that hold nothing else (friends).
 
 use crate::format::timestamp;
 use crate::route::routes;
@@ -35,6 +35,8 @@ pub struct OffSite {
     pub summary: String,
     /// The storage classes that are kept off-site.
     pub classes: Vec<String>,
+    /// What the copy leaves out.
+    pub at_home: AtHome,
     /// The announced time: the friends can restore the state of this time. Null while there is no complete copy.
     pub safe_until_ms: Option<u64>,
     /// For how long changes have been waiting, in milliseconds.
@@ -51,6 +53,17 @@ pub struct OffSite {
     pub metadata_sent_bytes: u64,
     /// The vendors that hold the copy.
     pub friends: Vec<Friend>,
+}
+
+/// The data that has no off-site copy.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct AtHome {
+    /// The defined storage classes that are not kept off-site.
+    pub classes: Vec<String>,
+    /// The size of their data, or null if it has not been counted.
+    pub bytes: Option<u64>,
 }
 
 /// A vendor that holds part of the off-site copy.
@@ -131,18 +144,21 @@ pub struct OffSiteCheck {
     pub problems: Vec<String>,
 }
 
-impl From<Option<OffSiteStatus>> for OffSite {
-    fn from(status: Option<OffSiteStatus>) -> Self {
-        let Some(status) = status else {
-            let summary =
+impl OffSite {
+    /// Returns the status of a store that has neither a friend nor an off-site class.
+    #[must_use]
+    pub fn unused() -> Self {
+        Self {
+            summary:
                 "none; `ullage admin invite vendor --owner NAME --off-site` invites a friend to hold one"
-                    .to_owned();
-            return Self {
-                summary,
-                ..Self::default()
-            };
-        };
-        let summary = summary(&status);
+                    .to_owned(),
+            ..Self::default()
+        }
+    }
+
+    #[must_use]
+    pub fn new(status: OffSiteStatus, at_home: AtHome) -> Self {
+        let summary = summary(&status, &at_home);
         let friends = status.friends.into_iter().map(|friend| Friend {
             vendor: friend.vendor.0,
             name: friend.name,
@@ -155,6 +171,7 @@ impl From<Option<OffSiteStatus>> for OffSite {
         Self {
             summary,
             classes: status.row.classes.into_iter().collect(),
+            at_home,
             safe_until_ms: status.safe_until.map(|time| time.0),
             behind_ms: status.behind_ms,
             waiting_chunks: status.row.waiting_chunks,
@@ -167,13 +184,17 @@ impl From<Option<OffSiteStatus>> for OffSite {
     }
 }
 
-fn summary(status: &OffSiteStatus) -> String {
+fn summary(status: &OffSiteStatus, at_home: &AtHome) -> String {
     if !status.row.is_enabled() {
         return "no class is kept off-site yet; run `ullage admin class update STANDARD --off-site`"
             .to_owned();
     }
     let promise = match (status.safe_until, status.row.point.map(|point| point.state)) {
-        (Some(time), _) => format!("everything up to {} is off-site", to_the_second(time.0)),
+        (Some(time), _) => format!(
+            "everything up to {} is off-site{}",
+            to_the_second(time.0),
+            exception(at_home)
+        ),
         (None, Some(PointState::Withdrawn)) => "the copy is damaged".to_owned(),
         (None, _) => "the copy is not complete yet".to_owned(),
     };
@@ -184,6 +205,24 @@ fn summary(status: &OffSiteStatus) -> String {
     };
     let obstacle = status.obstacle.map(|obstacle| format!("; {obstacle}"));
     format!("{promise}{waiting}{}", obstacle.unwrap_or_default())
+}
+
+/// Returns the clause that qualifies "everything", or nothing if no data stays at home.
+fn exception(at_home: &AtHome) -> String {
+    let amount = match at_home.bytes {
+        Some(0) => return String::new(),
+        Some(bytes) => format_bytes(bytes),
+        None => "the data".to_owned(),
+    };
+    let noun = if at_home.classes.len() == 1 {
+        "class"
+    } else {
+        "classes"
+    };
+    format!(
+        ", except {amount} in {noun} {}, which stays at home",
+        at_home.classes.join(", ")
+    )
 }
 
 /// Formats a time like `2015-10-21T07:28:00Z`.

@@ -208,7 +208,7 @@ pub struct VendorPlanStatus {
 }
 
 impl RepairOverview {
-    /// Combines the leader's report with the vendors' rows and audit results.
+    /// Combines the leader's report with the vendors' rows and audit results. The caller adds `off_site`, which needs further queries.
     #[must_use]
     pub fn new(
         mut reply: RepairStatusReply,
@@ -317,7 +317,7 @@ impl RepairOverview {
             repair_time_left_ms: reply.repair_time_left_ms,
             last_backup: reply.backup.map(timestamp),
             vendor_backup: reply.vendor_backup.map(Into::into),
-            off_site: reply.off_site.map(|status| Some(status).into()),
+            off_site: None,
             quarantined_copies: Some(quarantined.copies).filter(|copies| *copies > 0),
             quarantined_bytes: Some(quarantined.bytes).filter(|bytes| *bytes > 0),
             moves: moves.collect(),

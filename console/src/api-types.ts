@@ -92,6 +92,14 @@ export interface ApprovedPrice {
   vendor: Id;
 }
 
+/** The data that has no off-site copy. */
+export interface AtHome {
+  /** The size of their data, or null if it has not been counted. */
+  bytes: number | null;
+  /** The defined storage classes that are not kept off-site. */
+  classes: string[];
+}
+
 /** Storage audit counts by result. */
 export interface AuditCounts {
   /** Audits that were inconclusive. */
@@ -1393,6 +1401,8 @@ export interface ObjectPage {
 
 /** The status of the off-site copy. Times are in milliseconds since 1970. */
 export interface OffSite {
+  /** What the copy leaves out. */
+  at_home: AtHome;
   /** For how long changes have been waiting, in milliseconds. */
   behind_ms: number;
   /** The storage classes that are kept off-site. */

@@ -21,6 +21,16 @@ test("the overview shows up to what time everything is off-site, and what waits 
     await see(friend, /1(\.0)? MiB of/);
     await checkAppearance(page, "overview-off-site");
 
+    await admin(node, "PUT", "classes/FILMS", {
+      body: { copies: 1, zones: 0, pieces: 1, chunk_bytes: 4 * 1024 * 1024 },
+    });
+    await admin(node, "POST", "classes/FILMS", { body: { off_site: false } });
+    await s3(node, "PUT", "/cellar/film", {
+      body: Buffer.alloc(3 * 1024 * 1024),
+      headers: { "x-amz-storage-class": "FILMS" },
+    });
+    await see(card, /is off-site, except 3(\.0)? MiB in FILMS/);
+
     await node.kill("anna");
     await see(friend.locator(".badge"), "Offline");
     await s3(node, "PUT", "/cellar/barrel", { body: Buffer.alloc(2 * 1024 * 1024) });

@@ -344,7 +344,7 @@ impl Command {
             Self::SetMemberRow(_) => MEMBERS_LEVEL,
             Self::AddCopy(add) | Self::AddSelectedCopy(add, _) if add.copy.level() > 1 => add.copy.level(),
             Self::AddRebuiltShard { add, .. } => add.copy.level().max(ERASURE_LEVEL),
-            Self::OffSite(_) => crate::levels::OFF_SITE_LEVEL,
+            Self::OffSite(command) => command.level(),
             Self::SetClassRow(_)
             | Self::DrainVendor { .. }
             | Self::MaintainVendor { .. }

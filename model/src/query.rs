@@ -223,6 +223,8 @@ pub enum Query {
     DeletionDelay,
     /// The settings and the progress of the off-site copy. Requires format level 9.
     OffSite,
+    /// See [`crate::fat::at_home::bytes`]. Requires format level 10.
+    BytesAtHome,
 }
 
 impl Query {
@@ -241,6 +243,7 @@ impl Query {
             | Self::PlacementHistory(_)
             | Self::Space => RESERVATION_LEVEL,
             Self::OffSite => crate::levels::OFF_SITE_LEVEL,
+            Self::BytesAtHome => crate::levels::STORE_WIDE_OFF_SITE_LEVEL,
             Self::DeletionDelay => crate::levels::DELETION_DELAY_LEVEL,
             Self::Limits(LimitsQuery::RateLimits) => RATE_LIMITS_LEVEL,
             Self::Identity(

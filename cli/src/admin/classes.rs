@@ -3,7 +3,7 @@
 use super::class_capacity::capacity_shortfall;
 use super::client::{Client, Raw};
 use super::doctor::fault::Fault;
-use super::off_site::OffSiteFlag;
+use super::off_site::{self, OffSiteFlag};
 use super::print::{Cell, Printer, Table, ToCell as _};
 use super::units::Unit;
 use super::vendors::LIST_WITHOUT_PATHS;
@@ -44,7 +44,7 @@ pub(super) struct ClassRule {
 
 #[derive(Debug, Args)]
 #[command(mut_args(|flag| match flag.get_long() {
-    None | Some("clear" | "off-site") => flag,
+    None | Some("clear" | "off-site" | "yes") => flag,
     Some(_) => with_shown_default(flag, "unchanged"),
 }))]
 pub(super) struct ClassUpdate {
@@ -267,6 +267,9 @@ pub(super) async fn update(client: &Client, update: &ClassUpdate, out: Printer) 
         Some(_) => client.call(&ListClasses {}).await?,
         None => Vec::new(),
     };
+    if update.off_site.needs_confirmation() {
+        off_site::confirm_opt_out(client, &update.name).await?;
+    }
     let cleared = CONSTRAINTS
         .into_iter()
         .filter(|(flag, field)| update.clear.iter().any(|given| given == flag || given == field));
@@ -290,11 +293,7 @@ pub(super) async fn update(client: &Client, update: &ClassUpdate, out: Printer) 
     let name = update.name.clone();
     let class = client.call_raw(&UpdateClass { name, body }).await?;
     if update.off_site.off_site == Some(true) {
-        eprintln!(
-            "Old and new objects of class {} are now sent to the friends. `{}` shows the progress.",
-            class.typed.name,
-            super::suggestion::connect("ullage admin off-site status")
-        );
+        off_site::announce_coverage(client).await?;
     }
     let write_quorum = class.typed.least;
     if let (Some(copies), None) = (settings.copies, settings.write_quorum)

@@ -13,6 +13,9 @@ use ullage_admin_api::off_site::{
     AbandonOffSitePoint, CheckOffSite, GetOffSite, OffSite, OffSiteCheckStep, OffSiteLimit, SetOffSiteLimit,
     to_the_second,
 };
+use ullage_metad::node::DEFAULT_CLASS;
+use ullage_model::fat::class::BUILT_IN;
+use ullage_model::ids::VendorId;
 use ullage_model::units::{count, format_bytes};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -44,10 +47,78 @@ pub(super) enum OffSiteCommand {
 /// The flag of `class update` and `vendor set`.
 #[derive(Debug, Args)]
 pub(super) struct OffSiteFlag {
-    /// For a class, keep one more copy of its old and new data at friends. For a vendor, make it a friend, which holds only such copies.
-    /// `--off-site=false` undoes this, and deletes or moves the copies [default: unchanged].
+    /// For a class, keep its data at friends too. That turns the copy on for all classes that have not opted out. For a vendor, make it a
+    /// friend. `--off-site=false` opts a class out or ends the role, and deletes or moves the copies [default: unchanged].
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(super) off_site: Option<bool>,
+    /// Do not ask before `--off-site=false` gives up off-site copies.
+    #[arg(long)]
+    yes: bool,
+}
+
+impl OffSiteFlag {
+    pub(super) fn needs_confirmation(&self) -> bool {
+        self.off_site == Some(false) && !self.yes
+    }
+}
+
+/// Asks before the friends delete their copies of `class`.
+pub(super) async fn confirm_opt_out(client: &Client, class: &str) -> anyhow::Result<()> {
+    let status = client.call(&GetOffSite {}).await?;
+    let is_listed = |classes: &[String], name: &str| classes.iter().any(|it| it == name);
+    let follows_default = BUILT_IN.contains(&class) && !is_listed(&status.at_home.classes, class);
+    let is_covered =
+        is_listed(&status.classes, class) || follows_default && is_listed(&status.classes, DEFAULT_CLASS);
+    if !is_covered || status.friends.is_empty() {
+        return Ok(());
+    }
+    let stored = format_bytes(status.friends.iter().map(|friend| friend.stored_bytes).sum());
+    print::confirm(&if status.classes == [class] {
+        format!(
+            "The friends will delete their copies of class {class} at once, which is the whole off-site copy ({stored}). If this server is \
+             lost, all objects are then lost with it."
+        )
+    } else {
+        format!(
+            "The friends will delete their copies of class {class} at once. If this server is lost, all objects of that class are then \
+             lost with it."
+        )
+    })
+}
+
+/// Returns what the off-site copy loses without `vendor`, or `None` if that is no friend, or the copy does not need it.
+pub(super) async fn loss_without(client: &Client, vendor: VendorId) -> anyhow::Result<Option<String>> {
+    let status = client.call(&GetOffSite {}).await?;
+    let friend = status.friends.iter().find(|friend| friend.vendor == vendor.0);
+    let Some(friend) = friend.filter(|_| !status.classes.is_empty()) else {
+        return Ok(None);
+    };
+    let (name, stored) = (escape::line(&friend.name), format_bytes(friend.stored_bytes));
+    Ok(if status.friends.len() == 1 {
+        Some(format!(
+            "{name} is the only friend, and holds the whole off-site copy ({stored}). Until another friend has received everything again, \
+             nothing survives the loss of this server."
+        ))
+    } else {
+        (friend.stored_bytes > 0).then(|| {
+            format!(
+                "{name} holds {stored} of the off-site copy. Until the other friends have received that again, it does not survive the \
+                 loss of this server."
+            )
+        })
+    })
+}
+
+/// Reports which classes are sent to the friends, because turning the copy on affects more than the named one.
+pub(super) async fn announce_coverage(client: &Client) -> anyhow::Result<()> {
+    let classes = client.call(&GetOffSite {}).await?.classes;
+    eprintln!(
+        "Old and new objects of {} {} are now sent to the friends. `{}` shows the progress.",
+        if classes.len() == 1 { "class" } else { "classes" },
+        classes.join(", "),
+        suggestion::connect("ullage admin off-site status")
+    );
+    Ok(())
 }
 
 pub(super) async fn run(client: &Client, command: &OffSiteCommand, out: Printer) -> anyhow::Result<()> {
@@ -89,6 +160,9 @@ fn paragraphs(status: &OffSite, out: Printer) -> Vec<String> {
         .limit_bytes_per_second
         .map(|rate| format!("{}/s", format_bytes(rate)));
     facts.push(vec!["classes".cell(), status.classes.cell()]);
+    if !status.at_home.classes.is_empty() {
+        facts.push(vec!["stay at home".cell(), status.at_home.classes.cell()]);
+    }
     facts.push(vec![
         "rate limit".cell(),
         limit.unwrap_or_else(|| "none".to_owned()).cell(),

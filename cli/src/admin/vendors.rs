@@ -1,7 +1,7 @@
 //! `ullage admin vendor`: inspects and manages vendors, which are selected by name, number or `id:NUMBER`.
 
 use super::client::Client;
-use super::print::{Cell, Printer, Table, ToCell as _};
+use super::print::{self, Cell, Printer, Table, ToCell as _};
 use super::units::Unit;
 use super::{drain, scrub, vendor_limits};
 use anyhow::{Context as _, bail};
@@ -230,6 +230,11 @@ pub(super) async fn run(client: &Client, command: &VendorCommand, out: Printer) 
             off_site,
         } => {
             let vendor = name_or_number(client, vendor).await?;
+            if off_site.needs_confirmation()
+                && let Some(loss) = super::off_site::loss_without(client, vendor).await?
+            {
+                print::confirm(&loss)?;
+            }
             let mut facts = serde_json::Value::Null;
             if let Some(off_site) = off_site.off_site {
                 let body = OffSiteRole { off_site };

@@ -84,7 +84,7 @@ pub(super) const LAYOUTS: &[Layout] = &[
     },
     Layout {
         commands: &["ullage admin class set", "ullage admin class update"],
-        common: "copies data-shards parity-shards write-quorum zones device-class off-site clear",
+        common: "copies data-shards parity-shards write-quorum zones device-class off-site yes clear",
         groups: &[CLASS],
     },
     Layout {

@@ -5,11 +5,17 @@ use crate::node::Metad;
 use prometheus::{IntCounterVec, IntGaugeVec, Registry};
 use std::sync::Arc;
 use ullage_metrics::{GaugeSeries as _, metrics};
+use ullage_model::fat::at_home;
 use ullage_model::store::StoreError;
 
 metrics! {
     struct OffSiteMetrics {
-        /// Unix time up to which everything is off-site.
+        /// Size of the data that has no off-site copy, because its class has opted out.
+        ///
+        /// It is absent while the copy is off, or that data is being counted. Only the leader exports it.
+        #[metric("ullage_metad_off_site_at_home_bytes")]
+        at_home: IntGaugeVec,
+        /// Unix time up to which everything is off-site, except the data that stays at home.
         ///
         /// It is absent while there is no complete off-site copy. Only the leader exports it.
         #[metric("ullage_metad_off_site_safe_until_timestamp_seconds")]
@@ -56,6 +62,9 @@ impl OffSiteMetrics {
         };
         if let Some(time) = status.safe_until {
             self.safe_until.set(&[], time.0 / 1000);
+        }
+        if let Some(bytes) = at_home::bytes(&metad.stale().snapshot())? {
+            self.at_home.set(&[], bytes);
         }
         self.behind.set(&[], status.behind_ms / 1000);
         self.waiting.set(&[], status.row.waiting_bytes);

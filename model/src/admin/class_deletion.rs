@@ -210,7 +210,7 @@ pub(super) fn advance(step: &mut Step<'_>, name: &str) -> Result<Reply, Transiti
         }),
         None => {
             step.delete(Column::Classes, keys::class(name));
-            crate::fat::off_site::forget_class(step, name)?;
+            crate::fat::off_site::on_class_deleted(step, name)?;
             machines::refresh(step)?;
         }
     }

@@ -52,6 +52,14 @@ pub const UNCONVERTED: &[u8] = b"c";
 pub const OFF_SITE: &[u8] = b"off-site";
 /// `Column::Blobs`: prefix of the queue of chunks that need an off-site copy.
 pub const OFF_SITE_QUEUE: &[u8] = b"O";
+/// `Column::System`: the `AtHomeRow`.
+pub const AT_HOME: &[u8] = b"at-home";
+/// `Column::Blobs`: prefix of the markers of chunks that stay at home.
+pub const AT_HOME_MARKERS: &[u8] = b"H";
+/// `Column::Blobs`: prefix of the queue of off-site copies that are kept after a transition.
+pub const TRANSITIONS: &[u8] = b"K";
+/// `Column::System`: the log index below which that queue is empty. An empty queue lacks this row.
+pub const TRANSITIONS_CURSOR: &[u8] = b"off-site-transitions";
 /// `Column::System`: the replicated wall clock.
 pub const WALL_CLOCK: &[u8] = b"wall";
 /// `Column::Blobs`: prefix of closed ledger periods.
@@ -407,6 +415,23 @@ pub fn off_site_entry(place: ChunkLocation) -> Bytes {
 #[must_use]
 pub fn wanted_class(place: ChunkLocation, class: &str) -> Bytes {
     join(&[b"W", &chunk(place.blob, place.index), class.as_bytes()])
+}
+
+/// `Column::Blobs`: [`AT_HOME_MARKERS`], then the chunk's key.
+#[must_use]
+pub fn at_home_marker(place: ChunkLocation) -> Bytes {
+    join(&[AT_HOME_MARKERS, &chunk(place.blob, place.index)])
+}
+
+/// `Column::Blobs`: [`TRANSITIONS`], the log index of the transition, the chunk's key, and then the class that it has left.
+#[must_use]
+pub fn transition(index: u64, place: ChunkLocation, class: &str) -> Bytes {
+    join(&[
+        TRANSITIONS,
+        &index.to_be_bytes(),
+        &chunk(place.blob, place.index),
+        class.as_bytes(),
+    ])
 }
 
 /// `Column::Vendors`: `O`, then the id of a friend that has passed an audit.

@@ -43,6 +43,7 @@
 
 pub mod adopt;
 pub mod allocate;
+pub mod at_home;
 pub mod audit;
 pub mod backup_progress;
 pub mod capacity;
@@ -76,6 +77,7 @@ pub mod moves;
 pub mod names;
 pub mod off_site;
 pub mod off_site_queue;
+pub mod off_site_transition;
 pub mod offline;
 pub mod placement;
 pub mod placement_scan;

@@ -1,5 +1,5 @@
 //! The off-site copy: one more whole copy of each chunk of the *covered* classes, on vendors that hold nothing else (*friends*).
-//! docs/internals/decisions/off-site.md has the reasons.
+//! While it is on, it covers every class that has not [opted out](super::at_home). docs/internals/decisions/off-site.md has the reasons.
 //!
 //! Writes never wait for it. A chunk that lacks the copy enters the [queue](super::off_site_queue), and the leader sends it later. Since the metadata
 //! is always ahead of these copies, the promise to the operator advances in *rounds*. A round fixes a log index, and ends when every
@@ -14,9 +14,12 @@ use crate::codec::versioned;
 use crate::fat::class::BUILT_IN;
 use crate::fat::cluster::STANDARD;
 use crate::fat::rows::{ChunkLocation, ClassRow, InviteRow, PlacementConstraints, StoredChunk, VendorState};
-use crate::fat::{keys, ledger, machines, placement_scan, plan, query, retained, vendor, vendor_backup};
+use crate::fat::{
+    at_home, keys, ledger, machines, off_site_transition, placement_scan, plan, query, retained, vendor,
+    vendor_backup,
+};
 use crate::ids::{Digest, VendorId};
-use crate::levels::OFF_SITE_LEVEL;
+use crate::levels::{OFF_SITE_LEVEL, STORE_WIDE_OFF_SITE_LEVEL};
 use crate::limits::CHUNK_BYTES_MAX;
 use crate::rejection::{Rejection, VendorReason, check_level};
 use crate::reply::Reply;
@@ -115,7 +118,7 @@ pub enum OffSiteCommand {
     Invite(Digest),
     /// Makes a vendor a friend, or an ordinary vendor again. The copies that it may no longer hold are moved.
     SetRole(VendorId, bool),
-    /// Covers a class, or ends that and deletes its off-site copies.
+    /// Covers a class, which turns the copy on, or opts it out and deletes its off-site copies. The copy is off when all have opted out.
     SetClass(String, bool),
     SetLimit(Option<NonZeroU64>),
     /// See [`PointState::Abandoned`].
@@ -131,15 +134,28 @@ pub enum OffSiteCommand {
     Withdraw,
     /// The metadata at every other friend lists this newcomer.
     Introduce(VendorId),
+    /// Deletes some of the copies that are [kept after a transition](off_site_transition). It requires format level 10.
+    Release {
+        /// The friends need the space, so the deletion delay does not apply.
+        is_early: bool,
+    },
 }
 
 impl OffSiteCommand {
+    #[must_use]
+    pub fn level(&self) -> u32 {
+        match self {
+            Self::Release { .. } => STORE_WIDE_OFF_SITE_LEVEL,
+            _ => OFF_SITE_LEVEL,
+        }
+    }
+
     /// Whether the leader proposes it to record its progress, as opposed to the operator.
     #[must_use]
     pub fn is_progress(&self) -> bool {
         matches!(
             self,
-            Self::Begin { .. } | Self::Finish(_) | Self::Withdraw | Self::Introduce(_)
+            Self::Begin { .. } | Self::Finish(_) | Self::Withdraw | Self::Introduce(_) | Self::Release { .. }
         )
     }
 }
@@ -292,7 +308,7 @@ pub fn is_sent(rows: &dyn Read) -> Result<bool, StoreError> {
 }
 
 pub(crate) fn decide(step: &mut Step<'_>, command: &OffSiteCommand) -> Result<Reply, TransitionError> {
-    check_level(step.level, OFF_SITE_LEVEL)?;
+    check_level(step.level, command.level())?;
     match command {
         OffSiteCommand::Invite(secret) => {
             let row = InviteRow {
@@ -334,6 +350,7 @@ pub(crate) fn decide(step: &mut Step<'_>, command: &OffSiteCommand) -> Result<Re
         OffSiteCommand::Begin { .. } | OffSiteCommand::Finish(_) => {}
         OffSiteCommand::Withdraw => withdraw(step)?,
         OffSiteCommand::Introduce(friend) => update(step, |row| row.newcomers.retain(|it, _| it != friend))?,
+        OffSiteCommand::Release { is_early } => off_site_transition::release(step, *is_early)?,
     }
     Ok(Reply::Done)
 }
@@ -372,35 +389,50 @@ pub(super) fn set_role(
 
 fn set_class(step: &mut Step<'_>, name: &str, is_covered: bool) -> Result<(), TransitionError> {
     let class = query::class(step, name)?.ok_or_else(|| Rejection::NoSuchClass(name.to_owned()))?;
-    if get(step)?.covers(step, name)? == is_covered {
+    let is_changed = get(step)?.covers(step, name)? != is_covered;
+    let is_store_wide = step.level >= STORE_WIDE_OFF_SITE_LEVEL;
+    // A class can opt out before the copy is turned on.
+    let opts_out = is_store_wide && !is_covered;
+    if is_changed || opts_out {
+        // A built-in class no longer follows `STANDARD`.
+        super::class::set(step, &class)?;
+    }
+    if is_store_wide {
+        at_home::update(step, |row| {
+            row.opted_out.retain(|other| other != name);
+            row.opted_out.extend(opts_out.then(|| name.to_owned()));
+        })?;
+    }
+    if !is_changed {
         return Ok(());
     }
-    // A built-in class no longer follows `STANDARD`.
-    super::class::set(step, &class)?;
     if is_covered {
-        retained::enable(step)?;
-        vendor_backup::enable(step)?;
-        update(step, |row| {
-            row.classes.insert(name.to_owned());
-            row.round = None;
-            row.invalidate(PointState::Outdated);
-        })?;
+        cover(step, name)?;
     } else {
-        forget_class(step, name)?;
+        uncover(step, name)?;
     }
     Ok(placement_scan::begin(step)?)
 }
 
-/// Keeps a built-in class covered, if it is, before it gets its own definition.
-pub(super) fn on_class_defined(step: &mut Step<'_>, name: &str) -> Result<(), StoreError> {
-    if get(step)?.covers(step, name)? {
-        update(step, |row| row.classes.extend([name.to_owned()]))?;
+/// Covers a class. If that turns the copy on, it also covers all others that have not opted out.
+fn cover(step: &mut Step<'_>, name: &str) -> Result<(), TransitionError> {
+    let mut names = vec![name.to_owned()];
+    if step.level >= STORE_WIDE_OFF_SITE_LEVEL && !get(step)?.is_enabled() {
+        let opted_out = at_home::get(step)?.opted_out;
+        names.extend(query::classes(step)?.into_iter().map(|class| class.name));
+        names.retain(|name| !opted_out.contains(name));
     }
-    Ok(())
+    retained::enable(step)?;
+    vendor_backup::enable(step)?;
+    Ok(update(step, |row| {
+        row.classes.extend(names);
+        row.round = None;
+        row.invalidate(PointState::Outdated);
+    })?)
 }
 
 /// Stops covering a class, whose copies the point needs. Without any class, there is no point to keep.
-pub(crate) fn forget_class(step: &mut Step<'_>, name: &str) -> Result<(), StoreError> {
+fn uncover(step: &mut Step<'_>, name: &str) -> Result<(), StoreError> {
     update(step, |row| {
         if row.classes.remove(name) {
             row.round = None;
@@ -410,6 +442,33 @@ pub(crate) fn forget_class(step: &mut Step<'_>, name: &str) -> Result<(), StoreE
             (row.point, row.behind_since) = (None, None);
         }
     })
+}
+
+/// Covers a class that is about to be defined, if it is new and the copy is on, or if it is built in and has been covered so far.
+pub(super) fn on_class_defined(step: &mut Step<'_>, name: &str) -> Result<(), StoreError> {
+    let state = get(step)?;
+    let joins =
+        step.level >= STORE_WIDE_OFF_SITE_LEVEL && state.is_enabled() && query::class(step, name)?.is_none();
+    if joins || state.covers(step, name)? {
+        update(step, |row| row.classes.extend([name.to_owned()]))?;
+    }
+    // Chunks may still want a deleted class of this name.
+    if joins && state.wanted_classes > 0 {
+        placement_scan::begin(step)?;
+    }
+    Ok(())
+}
+
+/// A later class of the same name does not inherit the choice of the deleted one.
+pub(crate) fn on_class_deleted(step: &mut Step<'_>, name: &str) -> Result<(), StoreError> {
+    if step.level >= STORE_WIDE_OFF_SITE_LEVEL {
+        at_home::update(step, |row| row.opted_out.retain(|other| other != name))?;
+        // The coverage of chunks in other classes may have depended on this one.
+        if get(step)?.wanted_classes > 0 {
+            placement_scan::begin(step)?;
+        }
+    }
+    uncover(step, name)
 }
 
 pub(super) fn on_vendor_revoked(step: &mut Step<'_>, vendor: VendorId) -> Result<(), StoreError> {

@@ -7,7 +7,7 @@
 use crate::codec::versioned;
 use crate::fat::off_site::{Moment, OffSiteRow, get, lease_rule, rule_for, update, withdraw};
 use crate::fat::rows::{ChunkLocation, CopyRow, CopyState, StoredChunk, VendorRow};
-use crate::fat::{chunks, keys, placement, placement_scan, query};
+use crate::fat::{at_home, chunks, keys, placement, placement_scan, query};
 use crate::ids::VendorId;
 use crate::levels::OFF_SITE_LEVEL;
 use crate::step::{ReadRows, Step};
@@ -126,12 +126,10 @@ pub(crate) fn on_write(
     let state = get(step)?;
     for class in state.classes_wanted_for(step, place)? {
         if class == chunk.class || chunks::is_released(&chunk.row) {
-            step.delete(Column::Blobs, keys::wanted_class(place, &class));
-            update(step, |state| {
-                state.wanted_classes = state.wanted_classes.saturating_sub(1)
-            })?;
+            delete_wanted_class(step, place, &class)?;
         }
     }
+    at_home::on_write(step, &state, place, chunk)?;
     let has_copies = chunk
         .row
         .off_site_copies()
@@ -190,12 +188,39 @@ pub(crate) fn want_class(
     class: &str,
 ) -> Result<(), StoreError> {
     let key = keys::wanted_class(place, class);
-    if step.level < OFF_SITE_LEVEL || step.get(Column::Blobs, &key)?.is_some() {
+    if step.level < OFF_SITE_LEVEL
+        || step
+            .get(Column::Blobs, &key)?
+            .is_some_and(|value| value.is_empty())
+    {
         return Ok(());
     }
-    step.put_bytes(Column::Blobs, key, Bytes::new());
-    update(step, |state| state.wanted_classes += 1)?;
+    put_wanted_class(step, place, class, Bytes::new())?;
     on_write(step, place, chunk)
+}
+
+/// `value` is empty, unless the row is temporary: see [`super::off_site_transition`].
+pub(super) fn put_wanted_class(
+    step: &mut Step<'_>,
+    place: ChunkLocation,
+    class: &str,
+    value: Bytes,
+) -> Result<(), StoreError> {
+    let key = keys::wanted_class(place, class);
+    let is_new = step.get(Column::Blobs, &key)?.is_none();
+    step.put_bytes(Column::Blobs, key, value);
+    update(step, |state| state.wanted_classes += u64::from(is_new))
+}
+
+pub(super) fn delete_wanted_class(
+    step: &mut Step<'_>,
+    place: ChunkLocation,
+    class: &str,
+) -> Result<(), StoreError> {
+    step.delete(Column::Blobs, keys::wanted_class(place, class));
+    update(step, |state| {
+        state.wanted_classes = state.wanted_classes.saturating_sub(1)
+    })
 }
 
 /// Cancels the round if it still waits for the chunk at `place`, which is about to be erased.

@@ -58,7 +58,8 @@ pub fn run(
 ) -> Result<(Totals, Vec<Sample>), StoreError> {
     let settings = off_site::get(restored)?;
     // The store may have freed deleted data if a later point has replaced this one meanwhile.
-    let is_replaced = off_site::get(live)?
+    let live_settings = off_site::get(live)?;
+    let is_replaced = live_settings
         .valid_point()
         .is_some_and(|point| point.at.index > index);
     let (mut totals, mut samples) = (Totals::default(), BTreeMap::new());
@@ -106,6 +107,10 @@ pub fn run(
                     && now
                         .as_ref()
                         .is_none_or(|it| it.retained.is_some() || chunks::is_released(&it.row)) => {}
+                // A lifecycle rule has moved it to a class that stays at home.
+                Some(now) if !live_settings.covers_chunk(live, place, &now.class)? => {
+                    return Ok(Verdict::Excluded);
+                }
                 _ => verdict = Verdict::Incomplete,
             }
         }

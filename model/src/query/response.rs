@@ -140,6 +140,7 @@ pub enum QueryResponse {
     Import(ImportResponse),
     DeletionDelay(fat::retained::DelaySummary),
     OffSite(fat::off_site::OffSiteRow),
+    BytesAtHome(Option<u64>),
 }
 
 /// Evaluates `query`.
@@ -217,6 +218,7 @@ pub fn evaluate(rows: &dyn Read, query: &Query) -> Result<QueryResponse, StoreEr
             )
         }
         Query::Space => QueryResponse::Space(reported_space(rows)?),
+        Query::BytesAtHome => QueryResponse::BytesAtHome(fat::at_home::bytes(rows)?),
         Query::OffSite => QueryResponse::OffSite(fat::off_site::get(rows)?),
         Query::DeletionDelay => QueryResponse::DeletionDelay(fat::retained::summary(rows)?),
         Query::Classes => {

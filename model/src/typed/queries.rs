@@ -112,6 +112,7 @@ requests! {
     Space -> Vec<(VendorRow, Vec<(String, SpaceRow)>)> = Space(it) => it.into_iter().map(with_current_layout).collect();
     DeletionDelay -> crate::fat::retained::DelaySummary = DeletionDelay(it) => it;
     OffSite -> crate::fat::off_site::OffSiteRow = OffSite(it) => it;
+    BytesAtHome -> Option<u64> = BytesAtHome(it) => it;
     MoveControls -> MoveControlsRow = MoveControls(it) => it;
     UnreadableObjects { after: Option<UserObjectsCursor>, limit: usize }
         -> (Vec<UnreadableObject>, Option<UserObjectsCursor>) = UnreadableObjects(rows, next) => (rows, next);

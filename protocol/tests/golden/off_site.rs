@@ -1,12 +1,14 @@
-//! The layouts of format level 9 for the off-site copy.
+//! The layouts of format levels 9 and 10 for the off-site copy.
 
-use crate::check;
+use crate::{BLOB, check};
 use std::num::NonZeroU64;
 use ullage_model::cluster_time::{ClusterTime, WallTime};
 use ullage_model::command::Command;
+use ullage_model::fat::at_home::AtHomeRow;
 use ullage_model::fat::off_site::{Moment, OffSiteCommand, OffSiteRow, Point, PointState, ProofRow, Round};
 use ullage_model::fat::off_site_queue::OffSiteEntry;
-use ullage_model::fat::rows::{InviteRow, Terms};
+use ullage_model::fat::off_site_transition::TransitionEntry;
+use ullage_model::fat::rows::{ChunkLocation, InviteRow, Terms};
 use ullage_model::ids::{Digest, VendorId};
 use ullage_model::namespace::off_site_check::Totals;
 use ullage_protocol::off_site::{CheckRequest, CheckResponse};
@@ -77,6 +79,7 @@ fn commands() {
         ("finish", OffSiteCommand::Finish(POINT)),
         ("withdraw", OffSiteCommand::Withdraw),
         ("introduce", OffSiteCommand::Introduce(VendorId(9))),
+        ("release", OffSiteCommand::Release { is_early: true }),
     ] {
         check(&format!("off-site-{name}"), &Command::OffSite(command));
     }
@@ -108,4 +111,21 @@ fn messages() {
             sample: None,
         },
     );
+}
+
+#[test]
+fn rows_of_data_at_home() {
+    let row = AtHomeRow {
+        opted_out: ["FILMS".to_owned()].into(),
+        chunks: 2,
+        bytes: 70_000,
+    };
+    check("sample", &row);
+    let entry = TransitionEntry {
+        index: 900,
+        time: ClusterTime(400),
+        place: ChunkLocation { blob: BLOB, index: 3 },
+        class: "STANDARD".to_owned(),
+    };
+    check("sample", &entry);
 }

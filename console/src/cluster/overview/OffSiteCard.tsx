@@ -5,7 +5,9 @@ import { capitalize, formatBytes, formatDate } from "../../format";
 import { Badge, Card, KeyValueList, Name, Table } from "../../ui";
 
 export function OffSiteCard({ offSite }: { offSite: OffSite }) {
-  const { classes, safe_until_ms, waiting_bytes, obstacle, limit_bytes_per_second, friends } = offSite;
+  const { classes, at_home, safe_until_ms, waiting_bytes, obstacle, limit_bytes_per_second, friends } =
+    offSite;
+  const atHome = at_home.bytes === null ? "the data" : formatBytes(at_home.bytes);
   return (
     <Card title="Off-site copy" description={obstacle && `The copy is not advancing, because ${obstacle}.`}>
       <p class="muted">
@@ -14,6 +16,8 @@ export function OffSiteCard({ offSite }: { offSite: OffSite }) {
         ) : (
           <>
             Everything up to <span class="figure">{formatDate(safe_until_ms)}</span> is off-site
+            {at_home.bytes !== 0 &&
+              `, except ${atHome} in ${at_home.classes.join(", ")}, which stays at home`}
           </>
         )}
       </p>

@@ -1,5 +1,6 @@
 //! The off-site copy of one server with four disks, at two friends behind NAT routers and 10 Mbit/s links.
 
+mod classes;
 mod damage;
 mod restore;
 mod sending;

@@ -4,7 +4,7 @@ use super::{BUCKET, Home, MIB, NAMES, SMALL, content};
 use anyhow::ensure;
 use ullage_integration::cluster::EmulatedLink;
 use ullage_integration::http1::Body;
-use ullage_integration::s3::{Request, content_md5};
+use ullage_integration::s3::Request;
 use ullage_integration::{daemon, faults, settle};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -37,6 +37,7 @@ async fn ordinary_vendor_becomes_a_friend_and_holds_only_covered_classes() -> an
         "--parity-shards=1",
         "--zones=1",
     ])?;
+    admin.run(&["class", "update", "FILMS", "--off-site=false"])?;
     home.put("photo", MIB).await?;
     let document = home.store.nodes.directory().join("films.yaml");
     std::fs::write(&document, "buckets: [{name: films, storage_class: FILMS}]")?;
@@ -64,7 +65,7 @@ async fn ordinary_vendor_becomes_a_friend_and_holds_only_covered_classes() -> an
     faults::run(daemon::ullage(&[])?.arg("verify").arg(proof).arg(file))?;
     home.friends[0].daemon.resume()?;
 
-    admin.run(&["class", "update", "STANDARD", "--off-site=false"])?;
+    admin.run(&["class", "update", "STANDARD", "--off-site=false", "--yes"])?;
     home.wait_for_status(|it| it.friends[0].stored_bytes == 0 && it.safe_until_ms.is_none())
         .await?;
     admin.wait_until_healthy(settle::deadline()).await?;
@@ -80,6 +81,7 @@ async fn object_that_enters_a_covered_class_is_sent_although_a_copy_shares_its_d
     home.invite(NAMES[0], "1GiB", &["--off-site"]).await?;
     // This class survives fewer losses than STANDARD, so it cannot take over a shared chunk.
     admin.run(&["class", "set", "GLACIER", "--copies=1"])?;
+    admin.run(&["class", "update", "STANDARD", "--off-site=false"])?;
     admin.run(&["class", "update", "GLACIER", "--off-site"])?;
     home.put("kept", MIB).await?;
     let source = format!("{BUCKET}/kept");
@@ -87,18 +89,13 @@ async fn object_that_enters_a_covered_class_is_sent_although_a_copy_shares_its_d
     let copy = Request::object("PUT", BUCKET, "moved").headers(&headers);
     s3.send(&copy, Body::Empty).await?.expect(200)?;
 
-    let rules = b"<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter><Prefix>moved</Prefix></Filter><Transition>\
-        <Date>2020-01-01T00:00:00Z</Date><StorageClass>GLACIER</StorageClass></Transition></Rule></LifecycleConfiguration>";
-    let md5 = content_md5(rules);
-    let (query, headers) = ([("lifecycle", "")], [("content-md5", md5.as_str())]);
-    let request = Request::object("PUT", BUCKET, "").query(&query).headers(&headers);
-    s3.send(&request, Body::Bytes(rules)).await?.expect(200)?;
+    home.move_to_glacier("moved").await?;
     home.wait_for_status(|it| it.friends[0].stored_bytes > MIB)
         .await?;
     home.wait_until_safe().await?;
     admin.run(&["off-site", "check"])?;
 
-    admin.run(&["class", "update", "GLACIER", "--off-site=false"])?;
+    admin.run(&["class", "update", "GLACIER", "--off-site=false", "--yes"])?;
     home.wait_for_status(|it| it.friends[0].stored_bytes == 0).await?;
     home.check("kept", MIB).await
 }
@@ -163,5 +160,36 @@ async fn drained_friend_hands_over_its_part_and_a_lost_one_is_replaced() -> anyh
     home.wait_until_safe().await?;
     let output = admin.run(&["off-site", "check"])?;
     ensure!(output.contains("1 sample chunk"), "{output}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn giving_up_the_only_friend_names_the_loss_and_needs_confirmation() -> anyhow::Result<()> {
+    let Some(mut home) = Home::start_alone(&[]).await? else {
+        return Ok(());
+    };
+    let admin = home.admin();
+    home.invite(NAMES[0], "1GiB", &["--off-site"]).await?;
+    admin.run(&["class", "update", "STANDARD", "--off-site"])?;
+    home.put("photo", MIB).await?;
+    home.wait_until_safe().await?;
+    home.friends[0].daemon.kill()?;
+    home.wait_for_status(|it| !it.friends[0].online).await?;
+    for command in [
+        &["vendor", "remove", NAMES[0]][..],
+        &["vendor", "remove", NAMES[0], "--force"],
+        &["vendor", "revoke", NAMES[0]],
+        &["vendor", "set", NAMES[0], "--off-site=false"],
+    ] {
+        let refused = admin.output(command)?;
+        ensure!(
+            !refused.status.success()
+                && String::from_utf8_lossy(&refused.stderr).contains("is the only friend"),
+            "{command:?}: {refused:?}"
+        );
+    }
+    ensure!(home.status().await?.safe_until_ms.is_some());
+    admin.run(&["vendor", "set", NAMES[0], "--off-site=false", "--yes"])?;
+    ensure!(home.status().await?.friends.is_empty());
     Ok(())
 }

@@ -11,7 +11,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 use ullage_model::command::Command;
 use ullage_model::fat::off_site::{self, OffSiteCommand, OffSiteRow, Point, PointState};
+use ullage_model::fat::{off_site_transition, query};
 use ullage_model::ids::{Digest, VendorId};
+use ullage_protocol::off_site::OffSiteObstacle;
 use ullage_protocol::vendor_backup::{BackupKind, BackupName};
 
 /// The least time between the beginnings of two rounds. Each costs two commands, and a few syncs on every friend.
@@ -20,6 +22,7 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(10);
 impl Writer<'_> {
     /// Proposes the command that is due, if there is one. `began` is when this leader last began a round.
     pub(super) async fn advance_off_site(&self, began: &mut Option<Instant>) -> Result<(), WriteError> {
+        self.release_transitioned().await?;
         let row = off_site::get(&**self.metad.stale())?;
         if !row.is_enabled() {
             return Ok(());
@@ -55,6 +58,18 @@ impl Writer<'_> {
         };
         self.propose(Command::OffSite(command)).await?;
         Ok(self.observe_holders()?)
+    }
+
+    /// Deletes some of the copies that are kept after a lifecycle transition, if they are due.
+    async fn release_transitioned(&self) -> Result<(), WriteError> {
+        let is_early = self.leadership.moves.lock().off_site_obstacle == Some(OffSiteObstacle::NoSpace);
+        let now = query::cluster_time(&**self.metad.stale())?;
+        let is_due = off_site_transition::is_due(&**self.metad.stale(), now, is_early)?;
+        if is_due {
+            self.propose(Command::OffSite(OffSiteCommand::Release { is_early }))
+                .await?;
+        }
+        Ok(())
     }
 
     /// Writes a new point file if `friend` can restore another state than its file names, or that file may be damaged.

@@ -6,7 +6,7 @@
 //! A shared chunk therefore changes class only if no version loses a guarantee: either the new class is at
 //! least as strict as the old one, or all versions that refer to the chunk are moving to that class.
 //! Otherwise the chunk is skipped and retried later with exponential backoff.
-//! A shared chunk has an off-site copy if either class has one.
+//! A shared chunk has an off-site copy if either class has one. Any other chunk keeps its copy [for a while](off_site_transition).
 //!
 //! A large version takes several commands: when the budget is spent, the move is queued again with the offset
 //! that it has reached.
@@ -18,7 +18,7 @@ use super::state;
 use crate::fat::rows::{ChunkLocation, ClassRow};
 use crate::fat::space::SpaceBatch;
 use crate::fat::tolerance::Tolerance;
-use crate::fat::{chunks, off_site, off_site_queue, placement, query};
+use crate::fat::{chunks, off_site, off_site_queue, off_site_transition, placement, query};
 use crate::ids::{BlobId, BucketId};
 use crate::namespace::rows::{BlobRow, BlobStorage, Content, Extent, ManifestRow, VersionEntry, VersionRow};
 use crate::namespace::{copy, keys, locate, version};
@@ -204,7 +204,9 @@ fn change_chunk_class(
             && off_site.covers(step, &class.name)? >= off_site.covers(step, &chunk.class)?;
     if is_allowed {
         let old_class = std::mem::replace(&mut chunk.class, class.name.clone());
-        if !is_exclusive {
+        if is_exclusive {
+            off_site_transition::keep_copy(step, place, &chunk, old_class)?;
+        } else {
             off_site_queue::want_class(step, place, &chunk, &old_class)?;
         }
         let mut space_changes = SpaceBatch::default();

@@ -17,6 +17,7 @@ mod location;
 mod locks;
 mod lost;
 mod objects;
+mod off_site;
 mod parts;
 mod reasons;
 mod recovery;

@@ -6,7 +6,7 @@ use crate::error::Error;
 use futures::future::BoxFuture;
 use ullage_model::command::Command;
 use ullage_model::fat::off_site::{OffSiteCommand, OffSiteRow};
-use ullage_model::levels::OFF_SITE_LEVEL;
+use ullage_model::levels::{OFF_SITE_LEVEL, STORE_WIDE_OFF_SITE_LEVEL};
 use ullage_model::namespace::off_site_check::Sample;
 use ullage_model::rejection::Rejection;
 use ullage_model::typed::query;
@@ -19,6 +19,14 @@ impl Store {
             return Ok(OffSiteRow::default());
         }
         self.query(query::OffSite).await
+    }
+
+    /// Returns the size of the data that has no off-site copy because of its class, or `None` if it has not been counted.
+    pub async fn bytes_at_home(&self) -> Result<Option<u64>, Error> {
+        if self.view().format_level < STORE_WIDE_OFF_SITE_LEVEL {
+            return Ok(None);
+        }
+        self.query(query::BytesAtHome).await
     }
 
     /// # Errors

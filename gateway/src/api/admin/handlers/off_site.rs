@@ -6,12 +6,13 @@ use crate::api::audit::{AUDIT, AuditLine};
 use tracing::info;
 use ullage_admin_api::moves::parse_limit;
 use ullage_admin_api::off_site::{
-    AbandonOffSitePoint, CheckOffSite, GetOffSite, OffSite, OffSiteCheck, SetOffSiteLimit, SetOffSiteRole,
+    AbandonOffSitePoint, AtHome, CheckOffSite, GetOffSite, OffSite, OffSiteCheck, SetOffSiteLimit,
+    SetOffSiteRole,
 };
 use ullage_model::fat::off_site::OffSiteCommand;
 use ullage_model::namespace::off_site_check::SAMPLES_MAX;
 use ullage_model::units::count;
-use ullage_protocol::off_site::{CheckRequest, CheckResponse};
+use ullage_protocol::off_site::{CheckRequest, CheckResponse, OffSiteStatus};
 use ullage_protocol::recovery::Preparation;
 
 pub(super) const HANDLERS: &[Handler] = &[
@@ -23,7 +24,21 @@ pub(super) const HANDLERS: &[Handler] = &[
 ];
 
 async fn show(call: &Call, _: GetOffSite) -> Result<OffSite> {
-    Ok(call.store.repair_status().await?.off_site.into())
+    match call.store.repair_status().await?.off_site {
+        Some(status) => describe(call, status).await,
+        None => Ok(OffSite::unused()),
+    }
+}
+
+/// Adds what stays at home to the leader's status.
+pub(super) async fn describe(call: &Call, status: OffSiteStatus) -> Result<OffSite> {
+    let mut classes = Vec::from_iter(call.store.classes().await?.into_iter().map(|class| class.name));
+    classes.retain(|name| !status.row.classes.contains(name));
+    let bytes = match classes.is_empty() {
+        true => Some(0),
+        false => call.store.bytes_at_home().await?,
+    };
+    Ok(OffSite::new(status, AtHome { classes, bytes }))
 }
 
 async fn set_limit(call: &Call, request: SetOffSiteLimit) -> Result<OffSite> {

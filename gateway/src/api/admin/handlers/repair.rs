@@ -74,7 +74,11 @@ pub(super) async fn build_overview(
             .extend(call.shared.health.alert_failure.lock().clone());
     }
     let standings = call.store.audit_standings().await?;
+    let off_site = reply.off_site.take();
     let mut overview = RepairOverview::new(reply, vendors, &standings, (now, WallTime(call.now.0)));
+    if let Some(status) = off_site {
+        overview.off_site = Some(Box::pin(super::off_site::describe(call, status)).await?);
+    }
     // The gateway's own warning belongs before the leader's advice.
     overview.findings.sort_by_key(|it| it.severity == "info");
     Ok(overview)
