@@ -246,7 +246,7 @@ codes! {
     VendorBackupDegraded = "vendor_backup_degraded", Warning, unhealthy: false;
     /// The leader cannot take a full backup for the vendors, or cannot maintain their copies.
     VendorBackupFailing = "vendor_backup_failing", Warning, unhealthy: false;
-    /// A friend has lost part of the off-site copy, and it has not been sent again yet.
+    /// A friend has lost part of the off-site copy, and it has not been sent again yet, or its damaged disk is being scrubbed.
     OffSiteDamaged = "off_site_damaged", Warning, unhealthy: true;
     /// The off-site copy cannot advance until the operator or a friend acts.
     OffSiteBlocked = "off_site_blocked", Warning, unhealthy: false;

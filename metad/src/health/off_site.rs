@@ -11,6 +11,7 @@ use ullage_model::fat::off_site::{self, PointState};
 use ullage_model::fat::query;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::health::{Code, Finding, Subject};
+use ullage_model::ids::VendorId;
 use ullage_model::store::{Read, StoreError};
 use ullage_model::units::format_bytes;
 use ullage_protocol::off_site::{FriendStatus, OffSiteObstacle, OffSiteStatus};
@@ -42,6 +43,14 @@ pub(crate) fn status(leadership: &Leadership, rows: &impl Read) -> Result<Option
         && friends
             .iter()
             .all(|it| !it.is_online || row.newcomers.contains_key(&it.vendor));
+    let is_offline = |vendor: VendorId| friends.iter().any(|it| it.vendor == vendor && !it.is_online);
+    // Only a heartbeat shows a new leader whether a friend's disk is being scrubbed.
+    let awaits_report = row.round.is_some()
+        && row.valid_point().is_none()
+        && leadership
+            .damage_at_friends(rows)?
+            .into_iter()
+            .any(|(friend, damage)| damage != Some(false) && is_offline(friend));
     let obstacle = match row.friends.is_empty() {
         true => Some(OffSiteObstacle::NoFriend),
         false
@@ -55,7 +64,8 @@ pub(crate) fn status(leadership: &Leadership, rows: &impl Read) -> Result<Option
             .moves
             .lock()
             .off_site_obstacle
-            .filter(|_| row.queued > 0),
+            .filter(|_| row.queued > 0)
+            .or(awaits_report.then_some(OffSiteObstacle::Offline)),
     };
     let now = query::cluster_time(rows)?;
     let backup = leadership.backup.lock();
@@ -90,10 +100,25 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         }
     }
     if status.row.is_enabled() {
-        findings.extend(withdrawn(&status));
+        let damage = inputs.leadership.damage_at_friends(inputs.rows)?;
+        findings.extend(unchecked(&status, &damage).or_else(|| withdrawn(&status)));
         findings.extend(blocked(&status).or_else(|| behind(&status)));
     }
     Ok(())
+}
+
+fn unchecked(status: &OffSiteStatus, damage: &[(VendorId, Option<bool>)]) -> Option<Finding> {
+    let is_unchecked = |friend: &&FriendStatus| damage.contains(&(friend.vendor, Some(true)));
+    let name = &status.friends.iter().find(is_unchecked)?.name;
+    Some(Finding::new(
+        Code::OffSiteDamaged,
+        Subject::Cluster,
+        format!(
+            "{name} has a damaged disk, so the off-site copy may be incomplete until the scrub of that disk has ended"
+        ),
+        "Keep that friend online. Damaged copies are sent again automatically as the scrub finds them. If the disk keeps failing, invite \
+         another friend, and drain this one.",
+    ))
 }
 
 fn withdrawn(status: &OffSiteStatus) -> Option<Finding> {

@@ -94,6 +94,24 @@ impl Leadership {
         }
     }
 
+    /// Returns the friends that hold part of the off-site copy, with [`SoftState::has_unchecked_damage`] for each. Damage is seldom
+    /// isolated, so such a friend cannot vouch for its other copies.
+    pub(crate) fn damage_at_friends(
+        &self,
+        rows: &dyn Read,
+    ) -> Result<Vec<(VendorId, Option<bool>)>, StoreError> {
+        let mut friends = Vec::new();
+        for friend in ullage_model::fat::off_site::get(rows)?.friends {
+            let has_data = query::spaces(rows, friend)?
+                .iter()
+                .any(|(_, space)| space.stored() > 0);
+            if has_data && !query::vendor_plan(rows, friend)?.declared_lost {
+                friends.push((friend, self.soft.has_unchecked_damage(friend)));
+            }
+        }
+        Ok(friends)
+    }
+
     /// Whether the vendor has quarantined copies, or has yet to count them. After a restore, such a copy may be the
     /// last one of its chunk. A dead vendor is not waited for.
     pub(crate) fn may_hold_quarantined(&self, rows: &dyn Read, row: &VendorRow) -> Result<bool, StoreError> {

@@ -11,6 +11,8 @@ struct Vendor {
     orders: ScrubOrders,
     /// The rate and the request number in its last heartbeat, if this leader has received one.
     reported: Option<(Option<u64>, u64)>,
+    /// Its last heartbeat listed a scrub of a damaged device.
+    is_scrubbing_damage: bool,
 }
 
 /// The scrub orders of one leadership.
@@ -48,11 +50,19 @@ impl Scrubs {
         self.lock().get(&vendor)?.reported
     }
 
+    /// Whether damage was found on a device of `vendor`, and the scrub of that device has not ended.
+    pub(crate) fn is_pending(&self, vendor: VendorId) -> bool {
+        let vendors = self.lock();
+        let state = vendors.get(&vendor);
+        state.is_some_and(|state| state.is_scrubbing_damage || !state.orders.damaged.is_empty())
+    }
+
     /// Drops the orders that `report` confirms, and all orders if the vendor runs no urgent scrubs.
     pub(crate) fn heartbeat(&self, vendor: VendorId, report: &ScrubReport) {
         let mut vendors = self.lock();
         let state = vendors.entry(vendor).or_default();
         state.reported = Some((report.rate, report.request));
+        state.is_scrubbing_damage = report.running.iter().any(|scrub| scrub.damage_found);
         let orders = &mut state.orders;
         orders.damaged.retain(|copy| !report.acknowledged.contains(copy));
         if report.request >= orders.request {

@@ -22,6 +22,9 @@ use ullage_protocol::disks::DiskReport;
 use ullage_protocol::repair::{OffloadRequest, QuarantineUsage, ScrubState};
 use ullage_protocol::scrub::{ScrubAges, ScrubReport};
 
+/// A vendor that reports a corrupted copy lists the resulting scrub in its heartbeats within this time.
+const SCRUB_START_TIME: Duration = Duration::from_secs(5);
+
 /// The maximum number of sent deletion orders that are cached per vendor. Other orders are looked up in the
 /// FAT when they are acknowledged.
 const ISSUED_MAX: usize = 4 * COPIES_PER_BATCH;
@@ -60,6 +63,8 @@ pub struct LastVendorReport {
     pub scrubs: ScrubReport,
     /// Empty if the vendor runs an earlier release.
     pub scrub_ages: ScrubAges,
+    /// When it last reported a corrupted copy. It starts the scrub only after the response to that heartbeat.
+    pub corruption_at: Option<MonotonicTime>,
     /// The vendor's traffic limits and usage.
     pub traffic: TrafficReport,
 }
@@ -198,6 +203,14 @@ impl SoftState {
             faults: heartbeat.faults.sanitized(),
             scrubs: heartbeat.scrubs.clone(),
             scrub_ages: heartbeat.scrub_ages.clone(),
+            corruption_at: match heartbeat.damaged.iter().any(|copy| !copy.lost) {
+                true => Some(at),
+                false => self
+                    .vendors
+                    .lock()
+                    .get(&heartbeat.vendor)
+                    .and_then(|before| before.corruption_at),
+            },
             traffic: heartbeat.traffic,
         };
         match &heartbeat.offload {
@@ -304,6 +317,20 @@ impl SoftState {
             .iter()
             .map(|(vendor, report)| (*vendor, report.faults.offline_copies));
         counts.filter(|(_, copies)| *copies > 0).collect()
+    }
+
+    /// Whether `vendor` has a damaged device that has not been scrubbed since. `None` before its first heartbeat to this leader.
+    pub(crate) fn has_unchecked_damage(&self, vendor: VendorId) -> Option<bool> {
+        if self.scrubs.is_pending(vendor) {
+            return Some(true);
+        }
+        self.scrubs.reported(vendor)?;
+        let report = self.vendor(vendor)?;
+        Some(
+            report
+                .corruption_at
+                .is_some_and(|at| report.at.since(at) < SCRUB_START_TIME),
+        )
     }
 
     /// Returns the last scrub report of each vendor whose release sends one.

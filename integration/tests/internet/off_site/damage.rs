@@ -3,9 +3,11 @@
 use super::{Home, MIB, NAMES, STANDSTILL};
 use anyhow::ensure;
 use std::process::Command;
+use ullage_integration::clients::{find, skip};
+use ullage_integration::cluster::EmulatedLink;
 use ullage_integration::disks::{Ledger, Medium};
 use ullage_integration::retry::Fault;
-use ullage_integration::{faults, layout, process, seed, settle};
+use ullage_integration::{daemon, faults, layout, process, seed, settle};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_dead_disks_of_four_lose_nothing_up_to_the_announced_time() -> anyhow::Result<()> {
@@ -119,6 +121,64 @@ async fn corrupted_deleted_and_rolled_back_copies_withdraw_the_announced_time_un
     files.iter().try_for_each(std::fs::remove_file)?;
     home.friends[0].run(&[])?;
     home.expect_withdrawal_and_repair().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_time_is_announced_until_the_scrub_of_a_damaged_disk_has_ended() -> anyhow::Result<()> {
+    let Some(strace) = find("strace") else {
+        skip(
+            "no_time_is_announced_until_the_scrub_of_a_damaged_disk_has_ended",
+            "needs strace",
+        );
+        return Ok(());
+    };
+    let Some(mut home) = Home::start_alone(&[]).await? else {
+        return Ok(());
+    };
+    let admin = home.admin();
+    home.link = EmulatedLink::mbit(200, 200, 5);
+    home.invite(NAMES[0], "1GiB", &["--off-site"]).await?;
+    admin.run(&["class", "update", "STANDARD", "--off-site"])?;
+    // This chunk is the first on the disk, so the scrub finds its damage at once.
+    home.put("first", MIB).await?;
+    home.wait_until_safe().await?;
+    let mut blocks = Vec::new();
+    for segment in layout::segment_files(&home.friends[0].disk) {
+        blocks.extend(
+            faults::written_blocks(&segment)?
+                .into_iter()
+                .map(|block| (segment.clone(), block)),
+        );
+    }
+    home.put("rest", 48 * MIB).await?;
+    home.wait_until_safe().await?;
+
+    let friend = &mut home.friends[0];
+    friend.daemon.stop().await?;
+    let (segment, block) = &blocks[blocks.len() / 2];
+    faults::flip_bit(segment, *block, 0)?;
+    // A scrub reads 4 MiB at a time, so it now takes much longer than the repair and a round.
+    let agent = friend.command(&["run"])?;
+    let mut slow = daemon::isolated_command(&[], &strace);
+    slow.args(
+        "-D -f --seccomp-bpf -qq -o /dev/null -e trace=preadv2 -e inject=preadv2:delay_enter=4s".split(' '),
+    );
+    slow.arg(agent.get_program()).args(agent.get_args());
+    friend.daemon.spawn(slow)?;
+    settle::until(settle::deadline(), async || {
+        admin.run(&["vendor", "scrub", NAMES[0]])
+    })
+    .await?;
+    home.store.wait_for_finding(0, "device_damaged").await?;
+    home.wait_for_status(|it| it.safe_until_ms.is_none()).await?;
+
+    home.wait_for_status(|it| it.safe_until_ms.is_some()).await?;
+    let findings = admin.findings()?;
+    ensure!(
+        findings.iter().all(|it| it.code != "device_damaged"),
+        "{findings:#?}"
+    );
+    Ok(())
 }
 
 fn backup_files(disk: &std::path::Path) -> Vec<std::path::PathBuf> {

@@ -9,7 +9,7 @@ pub(crate) struct OffSiteFiles {
     pub(crate) is_enabled: bool,
     pub(crate) point: Option<Target>,
     pub(crate) round: Option<Target>,
-    /// All chunks of the round are at the friends.
+    /// All chunks of the round are at the friends, and none of these has a damaged disk that is unchecked.
     pub(crate) is_sent: bool,
     /// The index of the last write that has been read from the log.
     pub(crate) last_write: u64,

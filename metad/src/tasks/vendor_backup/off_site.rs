@@ -27,6 +27,8 @@ impl Writer<'_> {
         if !row.is_enabled() {
             return Ok(());
         }
+        let damage = self.leadership.damage_at_friends(&**self.metad.stale())?;
+        let is_damaged = damage.iter().any(|(_, damage)| *damage == Some(true));
         let may_begin = began.is_none_or(|at| at.elapsed() >= ROUND_INTERVAL)
             && off_site::may_begin(&**self.metad.stale())?;
         let keys = key_set(&self.metad.backup_keys());
@@ -43,7 +45,7 @@ impl Writer<'_> {
                 OffSiteCommand::Finish(point)
             } else if row
                 .valid_point()
-                .is_some_and(|point| is_point_lost(&state, point))
+                .is_some_and(|point| is_damaged || is_point_lost(&state, point))
             {
                 OffSiteCommand::Withdraw
             } else if let Some(chain) = chain.filter(|_| may_begin && is_round_due(&state, &row, keys)) {

@@ -102,7 +102,11 @@ impl Writer<'_> {
         let history_ms = retained::state(&**rows)?.delay_ms().max(HISTORY_MS_MIN);
         let may_delete = self.may_delete()?;
         let off_site = off_site::get(&**rows)?;
-        let is_sent = off_site::is_sent(&**rows)?;
+        // Unchecked damage withdraws the point, so a valid one shows that an earlier leader knew of none.
+        let is_trusted =
+            |damage: Option<bool>| damage.map_or(off_site.valid_point().is_some(), |is_damaged| !is_damaged);
+        let damage = self.leadership.damage_at_friends(&**rows)?;
+        let is_sent = off_site::is_sent(&**rows)? && damage.into_iter().all(|(_, damage)| is_trusted(damage));
         let mut friends = Vec::new();
         for &friend in &off_site.friends {
             friends.extend((!query::vendor_plan(&**rows, friend)?.declared_lost).then_some(friend));
