@@ -38,7 +38,7 @@ TOOLS := $(CACHE)/test-tools-$(call hash,$(addprefix $(SCRIPTS)/,test-tools.sh r
 export LINT_TOOLS := $(CACHE)/lint-tools-$(call hash,$(SCRIPTS)/*-tool.sh $(SCRIPTS)/requirements-*.txt helm/tests/requirements.txt)
 NEXTEST := $(SCRIPTS)/nextest.sh $(CACHE)
 # The previous release, with which this version must interoperate. integration/tests/released has a directory for each release's commit.
-RELEASED := 0a861b6
+RELEASED := 141126b
 # The stores in docs/reference/benchmarks.md.
 PEERS := minio-server=2025.01.20 seaweedfs=4.18 garage=2.2.0
 

@@ -12,7 +12,7 @@ use std::cell::Cell;
 
 /// The highest format level that this release supports, for both layouts and the behaviour of `decide`.
 /// docs/internals/formats.md lists what each level introduced.
-pub const FORMAT_LEVEL: u32 = 9;
+pub const FORMAT_LEVEL: u32 = 10;
 
 /// A type whose encoding starts with a layout version.
 pub trait Versioned: Serialize + DeserializeOwned {
