@@ -18,12 +18,14 @@ generate() {
 generate make
 # The node's certificates expire after two weeks. It runs in the past, so that its tests do not change on that day.
 cc -shared -fPIC -o "$work/wrong_clock.so" integration/tests/scripts/wrong_clock.c
-WRONG_CLOCK_SECONDS=$((-2 * 365 * 24 * 3600)) \
-    generate make_node --config "target.'cfg(unix)'.runner = ['env', 'LD_PRELOAD=$work/wrong_clock.so']"
+for test in make_node make_friends; do
+    WRONG_CLOCK_SECONDS=$((-2 * 365 * 24 * 3600)) \
+        generate "$test" --config "target.'cfg(unix)'.runner = ['env', 'LD_PRELOAD=$work/wrong_clock.so']"
+done
 
 # Store files sparsely, so that preallocated space does not enlarge the archive. RocksDB's info logs are not data, so omit them.
 mkdir -p "$out" "$work/sparse"
-for name in data node; do
+for name in data node friends; do
     cp -a --sparse=always "$work/$name" "$work/sparse/"
     tar -C "$work/sparse" --sparse --sort=name --owner=0 --group=0 --exclude='LOG' --exclude='LOG.old.*' -cf - "$name" |
         gzip -9n >"$out/$name.tar.gz"

@@ -5,7 +5,7 @@ use crate::{faults, settle};
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use tempfile::TempDir;
 
@@ -40,24 +40,35 @@ impl Friend {
         token: &str,
         flags: &[&str],
     ) -> anyhow::Result<Self> {
+        let mut friend = Self::plan(wrapper, name, ip)?;
+        let mut command = friend.command(&["join", token])?;
+        command.args(["--name", name, "--zone", name]).args(flags);
+        command.args(address_flags(ip));
+        friend.daemon.spawn(command)?;
+        friend.wait_for_output("Offering").await?;
+        Ok(friend)
+    }
+
+    /// Starts the agent at `ip` on a copy of `disk`, which has joined earlier, without waiting for it.
+    pub fn resume(name: &str, ip: Ipv4Addr, disk: &Path, flags: &[&str]) -> anyhow::Result<Self> {
+        let mut friend = Self::plan(Vec::new(), name, ip)?;
+        faults::run(Command::new("cp").arg("-a").arg(disk).arg(&friend.disk))?;
+        let mut command = friend.command(&["run"])?;
+        command.args(flags).args(address_flags(ip));
+        friend.daemon.spawn(command)?;
+        Ok(friend)
+    }
+
+    fn plan(wrapper: Vec<String>, name: &str, ip: Ipv4Addr) -> anyhow::Result<Self> {
         let directory = tempfile::Builder::new().prefix("ullage-friend-").tempdir()?;
         let health = SocketAddr::from((ip, HEALTH_PORT));
-        let mut friend = Self {
+        Ok(Self {
             daemon: Daemon::new(name.to_owned(), directory.path().join("log"), health),
             disk: directory.path().join("disk"),
             log_start: 0,
             wrapper,
             directory,
-        };
-        let mut command = friend.command(&["join", token])?;
-        command.args(["--name", name, "--zone", name]).args(flags).args([
-            format!("--listen={ip}:{LISTEN_PORT}"),
-            format!("--advertise={ip}:{CLOSED_PORT}"),
-            format!("--admin-listen={health}"),
-        ]);
-        friend.daemon.spawn(command)?;
-        friend.wait_for_output("Offering").await?;
-        Ok(friend)
+        })
     }
 
     /// Returns `ullage vendor ARGUMENTS DIRECTORY`.
@@ -103,4 +114,12 @@ impl Friend {
         })
         .await
     }
+}
+
+fn address_flags(ip: Ipv4Addr) -> [String; 3] {
+    [
+        format!("--listen={ip}:{LISTEN_PORT}"),
+        format!("--advertise={ip}:{CLOSED_PORT}"),
+        format!("--admin-listen={ip}:{HEALTH_PORT}"),
+    ]
 }

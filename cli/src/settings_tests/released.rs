@@ -1,4 +1,4 @@
-//! Every TOML key, flag and variable of the releases up to 0.3.0 is still accepted. Renaming a field renames all three, which would break
+//! Every TOML key, flag and variable of the releases up to 0.4.0 is still accepted. Renaming a field renames all three, which would break
 //! operators' files and units, so nothing may be removed from these samples.
 
 use crate::Arguments;
@@ -35,6 +35,7 @@ const METAD_AND_STANDALONE: &str = r#"
 const METAD_AND_NODE: &str = r#"
     restore_after_rotation = true
     restore_without_peers = true
+    restore_without_friends = true
     metadata_mirror = false
     [raft]
     heartbeat_ms = 100
@@ -79,6 +80,8 @@ const GATEWAY_AND_STANDALONE: &str = r#"
     metrics_buckets = true
     metrics_token_file = "token"
     request_log = "requests"
+    alert_url = "https://ntfy.test/topic"
+    alert_delay_s = "5min"
     admin_tls_cert_file = "certificate"
     admin_tls_key_file = "key"
     tls_cert_file = "certificate"

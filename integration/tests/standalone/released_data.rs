@@ -6,6 +6,7 @@
 //! If `ULLAGE_RELEASED_BIN` names the binary of a release, the test also checks the rollback to that release,
 //! with the data of its format level and of earlier ones.
 
+mod friends;
 mod inventory;
 mod lost_system_disk;
 mod make;

@@ -23,6 +23,7 @@ use ullage_protocol::address_check::{
 use ullage_protocol::agent::{
     DELETION_CONTEXT, DeletedCopies, Directory, Heartbeat, HeartbeatReply, RegisterReply,
 };
+use ullage_protocol::alerts::AlertLease;
 use ullage_protocol::backup::BackupLogRequest;
 use ullage_protocol::chunk::{
     ACCESS_TOKEN_CONTEXT, AccessToken, AccessTokenBody, ChunkHeader, ChunkRejection, DownloadConfirmation,
@@ -34,14 +35,15 @@ use ullage_protocol::enrol::{
     EnrolReply, EnrolRequest, InviteReply, InviteRequest, JoinReply, JoinRequest, JoinToken,
     VendorCertificates,
 };
-use ullage_protocol::machine::{DiskList, MachineReport};
-use ullage_protocol::members::{MembersReply, MembersRequest};
+use ullage_protocol::machine::{DiskList, Indexing, MachineReport};
+use ullage_protocol::members::{HasDisks, MemberSpace, MembersReply, MembersRequest};
 use ullage_protocol::metad::{
     AllocateRequest, AllocateReservedRequest, EmptyMessage, EndSessionRequest, MetadError, OpenSessionReply,
     OpenSessionRequest, ProvisionalFat, QueryManyReply, QueryManyRequest, QueryReply, RenewSessionReply,
     RenewSessionRequest, ReportDamagedRequest, ReserveRequest, ResolveRequest, StatusReply, SubmitManyReply,
     SubmitManyRequest, SubmitReply, SubmitRequest,
 };
+use ullage_protocol::off_site::{CheckRequest, CheckResponse};
 use ullage_protocol::owner::{DepartureRequest, EarningsRequest, OwnStatus};
 use ullage_protocol::probe::{Probe, ProbeCookie};
 use ullage_protocol::proof::{ProveReply, ProveRequest, STORAGE_CONTEXT, StorageList};
@@ -161,6 +163,7 @@ pub const MESSAGES: &[Message] = messages! {
     ScrubResponse ShardReadRequest
     BackupMark BackupPoll BackupPollReply DiskList DownloadConfirmation KeptMarks MachineReport OlderServices OpenTraces
     RecoveryRequest RecoveryResponse Registration TraceReport TraceRequest TraceResponse VendorCertificates
+    AlertLease CheckRequest CheckResponse HasDisks Indexing MemberSpace
 };
 
 macro_rules! routes {
@@ -176,6 +179,7 @@ pub fn constants() -> Vec<(&'static str, String)> {
         SUBMIT_MANY REPAIR_STATUS ADDRESS_CHECKS BACKUP_LOG CA_REPORT CA_ROTATION CHECK_ADDRESSES DEPARTURE OBSERVED_ADDRESS
         OWN_EARNINGS OWN_STATUS REACHABILITY SCRUB SHARD_READ BACKUP_POLL CONFIRM_DOWNLOADS EXTEND_CERTIFICATE FORWARDED_LEVEL
         LIST_DISKS MACHINE_REPORT OFF_SITE_CHECK OLDER_SERVICES RECOVERY_PAGE SEQUENCE TRACE_READ TRACE_REPORT
+        ALERT_LEASE INDEXING LOCAL_REPLICA MEMBER_CAS MEMBER_DISK MEMBER_FINISH_BACKUP MEMBER_HAS_DISKS MEMBER_PUBLISH MEMBER_SPACE
     };
     let token = JoinToken {
         authority: [1; 32],

@@ -9,6 +9,7 @@ use anyhow::{Context as _, bail, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use sha2::{Digest as _, Sha256};
 use ullage_integration::admin_json::Admin;
+use ullage_integration::friend::Friend;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::{Request, Response, S3, content_md5};
 use ullage_integration::standalone::Standalone;
@@ -18,7 +19,7 @@ use ullage_model::levels::{ERASURE_LEVEL, FEATURES_LEVEL};
 
 use super::inventory::{Inventory, User};
 use super::{
-    CompletedUpload, Golden, SET_CODED_CLASS, content, exercise_features, node, options, run_upgrade,
+    CompletedUpload, Golden, SET_CODED_CLASS, content, exercise_features, friends, node, options, run_upgrade,
 };
 
 /// The environment variable that names the output directory for the data and its inventory. The script
@@ -540,19 +541,61 @@ async fn make_node() -> anyhow::Result<()> {
     wait_for_backup(&generator.admin)?;
     generator.admin.wait_until_healthy(settle::deadline()).await?;
     store.kill(0)?;
-    std::fs::create_dir(out.join("node"))?;
-    for (name, path) in node::files(&store) {
-        faults::run(
-            Command::new("cp")
-                .args(["-a", "--sparse=always"])
-                .arg(path)
-                .arg(out.join("node").join(name)),
-        )?;
-    }
+    copy_into(&out.join("node"), node::files(&store))?;
     std::fs::write(
         out.join(node::INVENTORY),
         serde_json::to_string_pretty(&inventory)?,
     )?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "generates the data of a release; run by integration/scripts/golden-data.sh"]
+async fn make_friends() -> anyhow::Result<()> {
+    let out = output_directory()?;
+    let mut store = node::plan()?;
+    store.start().await?;
+    let (admin, s3) = (store.admin(0), store.s3(0));
+    admin.wait_until_healthy(settle::deadline()).await?;
+    let mut agents = Vec::new();
+    for (name, host) in friends::FRIENDS {
+        let token = admin.run(&["invite", "vendor", "--owner", name, "--off-site"])?;
+        agents.push(Friend::join(name, store.nodes.ip(host), token.trim(), &["--capacity", "1GiB"]).await?);
+    }
+    admin.run(&["class", "update", "STANDARD", "--off-site"])?;
+    admin.run(&["class", "set", friends::HOME_CLASS, "--copies", "2"])?;
+    admin.run(&["class", "update", friends::HOME_CLASS, "--off-site=false"])?;
+    s3.create_bucket(friends::BUCKET).await?;
+    for (key, length) in friends::objects().chain([("deleted".to_owned(), 9000)]) {
+        s3.put(friends::BUCKET, &key, Body::Content(content(&key, length)))
+            .await?;
+    }
+    s3.delete(friends::BUCKET, "deleted").await?;
+    let status = friends::wait_until_off_site(&admin).await?;
+    ensure!(
+        status.friends.iter().all(|friend| friend.stored_bytes > 0),
+        "{status:#?}"
+    );
+    wait_for_backup(&admin)?;
+    store.kill(0)?;
+    let mut files = node::files(&store);
+    for agent in &mut agents {
+        agent.daemon.kill()?;
+        files.push((agent.daemon.name().to_owned(), agent.disk.clone()));
+    }
+    copy_into(&out.join(friends::ARCHIVE), files)
+}
+
+fn copy_into(directory: &Path, files: Vec<(String, PathBuf)>) -> anyhow::Result<()> {
+    std::fs::create_dir(directory)?;
+    for (name, path) in files {
+        faults::run(
+            Command::new("cp")
+                .args(["-a", "--sparse=always"])
+                .arg(path)
+                .arg(directory.join(name)),
+        )?;
+    }
     Ok(())
 }
 

@@ -25,7 +25,7 @@ pub const INVENTORY: &str = "node-inventory.json";
 /// The length of the object `shards/large`, which has a shard on every disk.
 pub const LARGE_BYTES: u64 = 300_000;
 const ARCHIVE: &str = "node.tar.gz";
-const DISKS: usize = 4;
+pub const DISKS: usize = 4;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn single_server_serves_aws_and_survives_the_loss_of_its_data_directory_after_finalizing()
@@ -136,18 +136,23 @@ pub fn releases_with_disks() -> anyhow::Result<Vec<PathBuf>> {
 }
 
 pub fn unpack(release: &Path) -> anyhow::Result<DiskStore> {
-    println!("opening {}", release.display());
+    unpack_archive(release, "node")
+}
+
+/// Whatever the archive has besides the server's files stays in the subdirectory `name` of the store's directory.
+pub fn unpack_archive(release: &Path, name: &str) -> anyhow::Result<DiskStore> {
+    println!("opening {name} of {}", release.display());
     let mut store = plan()?;
     let directory = store.nodes.directory();
     faults::run(
         Command::new("tar")
             .args(["--no-same-owner", "-xzf"])
-            .arg(release.join(ARCHIVE))
+            .arg(release.join(format!("{name}.tar.gz")))
             .arg("-C")
             .arg(directory),
     )?;
-    for (name, path) in files(&store) {
-        fs::rename(directory.join("node").join(name), path)?;
+    for (file, path) in files(&store) {
+        fs::rename(directory.join(name).join(file), path)?;
     }
     store.nodes.credentials = root_credentials(&store.nodes.secret_file)?;
     Ok(store)
@@ -161,7 +166,7 @@ pub async fn start_and_check(store: &mut DiskStore, release: &Path) -> anyhow::R
 }
 
 /// Also checks that the backup on the vendors continues at the new format level.
-async fn finalize_and_write(store: &DiskStore) -> anyhow::Result<Ledger> {
+pub async fn finalize_and_write(store: &DiskStore) -> anyhow::Result<Ledger> {
     let (admin, s3) = (store.admin(0), store.s3(0));
     // The gateway of the killed release blocks finalizing until its session has expired.
     settle::until(settle::deadline(), async || {
