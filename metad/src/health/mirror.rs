@@ -15,7 +15,7 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         findings.push(Finding::new(
             Code::MetadataMirrorUnreachable,
             subject,
-            format!("changes are refused, because too few disks are reachable to record that a metadata mirror is out of date{failure}"),
+            format!("changes are refused, and so are reads if a write was interrupted, because too few disks are reachable to record that a metadata mirror is out of date{failure}"),
             "Mount or replace the disks, and list them all with --disk. If they will never return, start the node once with \
              `--metadata-mirror false`.",
         ));

@@ -143,6 +143,7 @@ impl Metad {
             is_kek_accepted: AtomicBool::new(false),
             is_established: AtomicBool::new(false),
             is_witnessed: AtomicBool::new(false),
+            pending_changes: Default::default(),
             is_checkpoint_requested: AtomicBool::new(false),
             wake: Notify::new(),
             stop: watch::Sender::new(false),

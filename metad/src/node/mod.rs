@@ -5,6 +5,7 @@ mod checkpoint;
 mod comparisons;
 mod first_level;
 mod lifecycle;
+mod pending_changes;
 mod rollback;
 mod roster;
 mod scrapes;
@@ -108,6 +109,7 @@ pub struct Metad {
     is_witnessed: AtomicBool,
     /// Caches the success of [`Metad::reject_if_just_founded`].
     is_established: AtomicBool,
+    pending_changes: pending_changes::PendingChanges,
     /// Makes an idle leader save the cluster time early, which tests its disk.
     pub(crate) is_checkpoint_requested: AtomicBool,
     wake: Notify,
@@ -319,15 +321,6 @@ impl Metad {
             ));
         }
         Ok(())
-    }
-
-    /// Fails with `error` while a rebuild from the mirror could lose a change. That state may begin while the change is being
-    /// committed, so callers check both before they propose it and before they acknowledge it.
-    pub(crate) fn check_mirror(&self, error: fn(String) -> MetadError) -> Result<(), MetadError> {
-        match self.group.mirror_status().is_ambiguous {
-            true => Err(error("too few disks are reachable for the metadata mirror; run `ullage admin status` for the next step".to_owned())),
-            false => Ok(()),
-        }
     }
 
     /// Fails while this node's disk is nearly full.

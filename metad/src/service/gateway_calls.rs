@@ -211,7 +211,7 @@ impl Metad {
         self.admit(&command)?;
         self.leading().await?;
         self.check_history().await?;
-        self.check_mirror(MetadError::Unavailable)?;
+        let change = self.begin_change()?;
         let (index, reply) = self
             .proposer
             .propose_indexed(&Command::InSession {
@@ -220,7 +220,7 @@ impl Metad {
                 command,
             })
             .await?;
-        self.check_mirror(MetadError::Unknown)?;
+        change.acknowledge()?;
         if may_create_garbage(&reply) {
             self.wake();
         }
@@ -253,14 +253,12 @@ impl Metad {
     ) -> Result<Vec<Result<SubmitResult, MetadError>>, MetadError> {
         self.leading().await?;
         self.wait_for_witnesses().await?;
-        let history = self
-            .reject_if_rolled_back()
-            .and(self.check_mirror(MetadError::Unavailable));
+        let change = self.reject_if_rolled_back().and_then(|()| self.begin_change());
         let SubmitManyRequest { commands } = request;
         let check = |command: &Bytes| match decode(command) {
             Ok(Command::InSession { session, command, .. }) => {
                 authorize(session)?;
-                history.clone()?;
+                change.as_ref().map_err(Clone::clone)?;
                 self.admit(&command)
             }
             Ok(_) => Err(invalid("this is not a session command")),
@@ -285,7 +283,14 @@ impl Metad {
         if decided.iter().flatten().any(creates_garbage) {
             self.wake();
         }
-        let mirrored = self.check_mirror(MetadError::Unknown);
+        let mirrored = match change {
+            Ok(change) if decided.is_empty() => {
+                change.cancel();
+                Ok(())
+            }
+            Ok(change) if decided.iter().all(Result::is_ok) => change.acknowledge(),
+            _ => self.check_mirror(MetadError::Unknown),
+        };
         let mut decided = decided.into_iter();
         let to_result = |checked: Result<(), MetadError>| {
             checked?;

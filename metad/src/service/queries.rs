@@ -30,12 +30,13 @@ impl Metad {
     /// # Errors
     /// Fails if the read cannot be confirmed or the store fails.
     pub async fn query(self: &Arc<Self>, query: Query) -> Result<QueryReply, MetadError> {
-        if reads_objects(&query) {
+        let is_object_read = reads_objects(&query);
+        if is_object_read {
             self.check_history().await?;
         }
         let index = self.group.applied_index();
         let state = self.reads.linearizable().await?;
-        if reads_objects(&query) {
+        if is_object_read {
             // A follower may have learned of a rollback only while it caught up.
             self.reject_if_rolled_back()?;
             self.reject_if_just_founded()?;
@@ -56,6 +57,9 @@ impl Metad {
                 None => Box::pin(self.evaluate_from_disk(state, query)).await?,
             }
         };
+        if is_object_read {
+            self.check_read_is_protected()?;
+        }
         Ok(QueryReply { index, response })
     }
 
@@ -68,7 +72,8 @@ impl Metad {
         request: QueryManyRequest,
         gateway_level: Option<u32>,
     ) -> Result<QueryManyReply, MetadError> {
-        if request.queries.iter().any(reads_objects) {
+        let object_reads: Vec<bool> = request.queries.iter().map(reads_objects).collect();
+        if object_reads.contains(&true) {
             self.wait_for_witnesses().await?;
         }
         let index = self.group.applied_index();
@@ -92,6 +97,15 @@ impl Metad {
         }
         for (position, result) in join_all(disk_reads).await.into_iter().flatten() {
             responses[position] = result;
+        }
+        if let Err(error) = self.check_read_is_protected() {
+            for (response, _) in responses
+                .iter_mut()
+                .zip(object_reads)
+                .filter(|(_, is_read)| *is_read)
+            {
+                *response = Err(error.clone());
+            }
         }
         Ok(QueryManyReply { index, responses })
     }

@@ -9,7 +9,7 @@ use std::process::Command;
 use ullage_admin_api::secret::{RetireSecret, SecretRotationOptions};
 use ullage_integration::daemon::{output_within, ready_deadline};
 use ullage_integration::disks::{BUCKET, DiskStore, Ledger, Medium};
-use ullage_integration::http1::http_get;
+use ullage_integration::http1::{Body, http_get};
 use ullage_integration::nodes::{ADMIN_PORT, NODE_PORT};
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
@@ -240,6 +240,34 @@ async fn refuses_changes_without_its_disks_and_a_restore_over_a_current_mirror()
     store.start().await?;
     assert!(s3(&store).list_keys(BUCKET, "").await?.is_empty());
     wait_until_retired(&store, 0, 2).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn write_that_no_mirror_has_is_never_read() -> anyhow::Result<()> {
+    let Some(mut store) = DiskStore::plan(1, &[Medium::MOUNT; 2])? else {
+        return Ok(());
+    };
+    store.start().await?;
+    let s3 = store.s3(0);
+    let mut ledger = Ledger::create(&s3, 1).await?;
+    wait_for_mirrors(&store, 1, None).await?;
+    ledger.put(&s3, INLINE_BYTES).await?;
+    (0..2).try_for_each(|disk| store.disk(0, disk).die())?;
+    assert!(s3.put(BUCKET, "interrupted", Body::Bytes(b"x")).await.is_err());
+    for is_restarted in [false, true] {
+        if is_restarted {
+            store.kill(0)?;
+            (0..2).try_for_each(|disk| store.disk(0, disk).unmount())?;
+            store.start_machine(0).await?;
+        }
+        store.wait_for_finding(0, "metadata_mirror_unreachable").await?;
+        assert_ne!(s3.get(BUCKET, "interrupted").await?.status(), 200);
+    }
+
+    store.lose_data(0)?;
+    (0..2).try_for_each(|disk| store.disk(0, disk).mount())?;
+    store.start().await?;
+    ledger.check(&s3).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -345,6 +345,19 @@ impl Group {
             .unwrap_or_default()
     }
 
+    /// Returns [`MirrorStatus::is_ambiguous`], cheaply enough for every request.
+    pub(crate) fn is_mirror_ambiguous(&self) -> bool {
+        self.core.mirrors.as_deref().is_some_and(Mirrors::is_ambiguous)
+    }
+
+    /// Whether the log had entries at the start that were never acknowledged, and that a rebuild from a mirror could still lose.
+    pub(crate) fn has_unmirrored_start(&self) -> bool {
+        self.core
+            .mirrors
+            .as_deref()
+            .is_some_and(Mirrors::has_unmirrored_start)
+    }
+
     /// Ends the streams on which this node receives entries, including those that are opened later.
     pub(crate) fn close_append_streams(&self) {
         self.core.appends_closed.cancel();

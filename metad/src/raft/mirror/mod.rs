@@ -70,7 +70,7 @@ pub struct MirrorStatus {
     pub is_out_of_space: bool,
 }
 
-/// The mirrors of a running replica. All methods except [`Self::status`] block.
+/// The mirrors of a running replica. All methods that change them block.
 pub(super) struct Mirrors {
     is_enabled: bool,
     report: watch::Receiver<MachineReport>,
@@ -82,6 +82,8 @@ pub(super) struct Mirrors {
     /// Counts the calls of [`Self::invalidate`], which also affect a mirror that is still being written.
     invalidations: AtomicU64,
     status: Mutex<MirrorStatus>,
+    /// The previous run may have left entries that no mirror has, and the views have been ambiguous ever since.
+    has_unmirrored_start: AtomicBool,
     /// Records syncs and new views. The disks may spin down while there are none.
     activity: Activity,
 }
@@ -109,6 +111,14 @@ impl Mirrors {
             .into_iter()
             .partition(|(_, found)| found.view.origin.identity() == data.identity());
         let views = stored.unwrap_or_default();
+        let synced = data
+            .high_water()
+            .found()
+            .iter()
+            .filter_map(|mark| mark.last)
+            .max();
+        let has_unmirrored_start = has_views
+            && (views.is_ambiguous() || log.last()?.map(|(index, _)| index) > synced.map(|mark| mark.index));
         let mut state = State {
             vfs: vfs.clone(),
             data: data.path().to_owned(),
@@ -168,6 +178,7 @@ impl Mirrors {
             state: Mutex::new(state),
             is_active: AtomicBool::new(false),
             invalidations: AtomicU64::new(0),
+            has_unmirrored_start: AtomicBool::new(has_unmirrored_start),
             activity: Activity::default(),
             status: Mutex::new(MirrorStatus {
                 is_needed: is_enabled,
@@ -206,6 +217,14 @@ impl Mirrors {
         self.status.lock().clone()
     }
 
+    pub(super) fn is_ambiguous(&self) -> bool {
+        self.status.lock().is_ambiguous
+    }
+
+    pub(super) fn has_unmirrored_start(&self) -> bool {
+        self.has_unmirrored_start.load(Ordering::SeqCst)
+    }
+
     fn update(&self, change: impl FnOnce(&mut State) -> Result<(), Error>) -> Result<(), Error> {
         let mut state = self.state.lock();
         let result = change(&mut state);
@@ -236,6 +255,9 @@ impl Mirrors {
             .iter()
             .filter(|(_, known)| (known.is_present || known.is_removed) && !known.is_cleared);
         let secrets = state.writers.values().map(|writer| &writer.key.secrets);
+        let is_ambiguous = state.is_needed && state.views.is_ambiguous();
+        self.has_unmirrored_start
+            .fetch_and(is_ambiguous, Ordering::SeqCst);
         *self.status.lock() = MirrorStatus {
             uncleared: uncleared.map(|(vendor, _)| *vendor).collect(),
             secrets: secrets.filter(|cas| !cas.is_empty()).cloned().collect(),
@@ -243,7 +265,7 @@ impl Mirrors {
             wanted: state.wanted,
             last_failure: state.last_failure.clone(),
             current,
-            is_ambiguous: state.is_needed && state.views.is_ambiguous(),
+            is_ambiguous,
             is_out_of_space: state.is_out_of_space(),
         };
     }
