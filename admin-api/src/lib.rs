@@ -14,6 +14,7 @@ pub mod buckets;
 pub mod classes;
 #[cfg(test)]
 mod contract_tests;
+pub mod date;
 pub mod deletion_delay;
 pub mod disks;
 pub mod encryption;

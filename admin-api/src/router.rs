@@ -20,6 +20,7 @@ pub(crate) const FAMILIES: &[(&str, &[Route])] = &[
     ("moves", crate::moves::ROUTES),
     ("members", crate::members::ROUTES),
     ("upgrade", crate::upgrade::ROUTES),
+    ("buckets", crate::date::ROUTES),
     ("backups", crate::backups::ROUTES),
     ("backups", crate::deletion_delay::ROUTES),
     ("backups", crate::off_site::ROUTES),

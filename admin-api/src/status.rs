@@ -143,7 +143,7 @@ pub struct LifecycleStatus {
     pub due: u64,
     /// Versions whose class has changed while some of their chunks have not moved yet.
     pub transitions_pending: u64,
-    /// How far the lifecycle clock lags behind the leader's clock, in milliseconds.
+    /// How far the date that lifecycle rules trust lags behind the leader's clock, in milliseconds.
     pub clock_behind_ms: u64,
     /// The length of a lifecycle day in milliseconds.
     pub day_ms: u64,

@@ -584,16 +584,16 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageLifecycleBehind", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 13h30m, exp_samples: []}
-  # The leader's clock jumps forward by a day, and is then corrected.
+  # The leader's clock jumps forward by four days, and is then corrected. A restart has left a small lag.
   - interval: 1m
     input_series:
-      - {series: 'ullage_metad_lifecycle_clock_behind_seconds{instance="a"}', values: '0x9 82800-540x19 0x10'}
+      - {series: 'ullage_metad_lifecycle_clock_behind_seconds{instance="a"}', values: '90x9 345690x19 90x10'}
     promql_expr_test:
       - {expr: *firing, eval_time: 12m, exp_samples: []}
       - expr: *firing
         eval_time: 20m
         exp_samples:
-          - {labels: '{alertname="UllageLifecycleClockBehind", severity="critical"}', value: 1}
+          - {labels: '{alertname="UllageLifecycleClockBehind", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 35m, exp_samples: []}
   # Findings without a dedicated alert, including an unknown code, across a leader change. Info findings fire no alert.
   - interval: 1m

@@ -405,12 +405,12 @@ groups:
           runbook_url: https://docs.example.org/ullage/runbooks/LifecycleBehind.md
       - alert: UllageLifecycleClockBehind
         expr: |
-          max by (cluster, namespace) (ullage_metad_lifecycle_clock_behind_seconds) > 0
+          max by (cluster, namespace) (ullage_metad_lifecycle_clock_behind_seconds) > 3 * 86400
         for: 5m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "The leader's clock is {{ $value | humanizeDuration }} ahead of lifecycle rules"
-          description: "Lifecycle rules run late. If the leader's clock is wrong, objects can expire up to three days early."
+          description: "Lifecycle rules run late, because the store was stopped for that long or its clock has jumped."
           runbook_url: https://docs.example.org/ullage/runbooks/LifecycleClockBehind.md
   - name: ullage-vendors
     rules:

@@ -7,7 +7,7 @@ use crate::cluster_time::ClusterTime;
 use crate::command::{Command, SessionCommand};
 use crate::fat::rows::{ClassRow, MemberRow};
 use crate::ids::SessionId;
-use crate::levels::{ERASURE_LEVEL, FEATURES_LEVEL};
+use crate::levels::{ERASURE_LEVEL, FEATURES_LEVEL, RUNNING_AGE_LEVEL};
 use crate::limits::{RETAINED_ROWS_PER_COMMAND, ROWS_PER_COMMAND};
 use crate::namespace::lock::Removal;
 use crate::namespace::refcount::Namespace;
@@ -140,6 +140,9 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Transitio
         Command::RaiseFormat { to } => {
             let reply = fat::member::raise_format(step, *to)?;
             namespace::tenant_limits::reservations::set_first_default(step, step.level, *to);
+            if step.level < RUNNING_AGE_LEVEL && *to >= RUNNING_AGE_LEVEL {
+                namespace::lifecycle::timeline::on_level_raised(step)?;
+            }
             Ok(reply)
         }
         Command::Invite {

@@ -238,6 +238,8 @@ codes! {
     BackupMissing = "backup_missing", Info, unhealthy: false;
     /// The cluster serves at the first format level, so it has no backup on its vendors and no deletion delay.
     FormatLevelInitial = "format_level_initial", Warning, unhealthy: false;
+    /// The store runs this release at an earlier format level, so it lacks some protections.
+    UpgradeUnfinalized = "upgrade_unfinalized", Warning, unhealthy: false;
     /// The metadata is not backed up to the store's own vendors.
     VendorBackupDisabled = "vendor_backup_disabled", Info, unhealthy: false;
     /// The backup on the vendors has fallen behind, or does not exist yet.
@@ -287,7 +289,7 @@ codes! {
     InventoryFailing = "inventory_failing", Warning, unhealthy: false;
     /// The leader's clock has gone back by days, so buckets with lifecycle rules refuse writes.
     ClockSetBack = "clock_set_back", Critical, unhealthy: true;
-    /// The leader's clock has moved ahead by days, and lifecycle rules do not follow it until a client confirms it.
+    /// The leader's clock differs by days from the date that lifecycle rules trust, so they run late.
     LifecycleClockUnconfirmed = "lifecycle_clock_unconfirmed", Warning, unhealthy: false;
 
     /// An import has not been finished, so its buckets are read-only.

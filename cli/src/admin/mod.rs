@@ -14,6 +14,7 @@ mod classes;
 mod client;
 pub(crate) mod credentials;
 mod csv;
+mod date;
 mod deletion_delay;
 mod disk_erase_shares;
 mod disk_init;
@@ -143,6 +144,8 @@ enum Command {
     /// Show or set how long deleted data is kept before it is erased.
     #[command(subcommand)]
     DeletionDelay(deletion_delay::DelayCommand),
+    /// Confirm the date for lifecycle rules, after the store was switched off or its clock was set.
+    ConfirmDate(date::Confirm),
     /// Show, limit and check the off-site copy on friends' disks.
     #[command(subcommand)]
     OffSite(off_site::OffSiteCommand),
@@ -336,6 +339,7 @@ async fn dispatch(client: &Client, global: &Options, command: &Command, out: Pri
         Command::Checkout(options) => checkout::run(client, options, out).await,
         Command::Release(command) => checkout::status(client, command, out).await,
         Command::OffSite(command) => off_site::run(client, command, out).await,
+        Command::ConfirmDate(command) => date::run(client, command, out).await,
         Command::DeletionDelay(command) => deletion_delay::run(client, command, out).await,
         Command::Disk(command) => disks::run(client, command, out).await,
         Command::Vendor(command) => vendors::run(client, command, out).await,

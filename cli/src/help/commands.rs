@@ -12,7 +12,7 @@ const ADMIN_GROUPS: [(&str, &str); 6] = [
     ),
     ("Access and encryption", "account kms kek secret trace"),
     ("Data and placement", "apply import class fat target replication"),
-    ("Background work", "repair rebalance conversion"),
+    ("Background work", "repair rebalance conversion confirm-date"),
     ("Cluster", "upgrade metad vendor invite path"),
     ("Other commands", "*"),
 ];

@@ -9,7 +9,8 @@ use crate::support::agents::Agents;
 use crate::support::metad::Metad;
 use serde_json::json;
 use ullage_gateway_core::kek::Kek;
-use ullage_model::fat::ledger::DAY_MS;
+use ullage_model::fat::ledger::{self, DAY_MS};
+use ullage_model::namespace::lifecycle::timeline::ConfirmDate;
 use ullage_model::namespace::lifecycle::{Day, StepPlanner};
 use ullage_s3_protocol::time::UnixMs;
 
@@ -277,11 +278,19 @@ async fn responses_report_object_expiration_and_upload_abort_dates() {
     assert_eq!(head.header("x-amz-expiration"), Some(earliest.as_str()));
 }
 
-/// Advances the leader's clock by seven short days, and waits after each day until the leader has applied the
-/// rules.
+/// Advances the leader's clock by seven short days, as if the store had been stopped. After each day, it confirms that, and waits until the
+/// leader has applied the rules.
 async fn pass_a_week(gateway: &Gateway) {
     for minutes in 1..8 {
         gateway.metad.set_clock_ahead(minutes).await;
+        let now = gateway
+            .metad
+            .read(|rows| ledger::now(rows, gateway.metad.now()).unwrap());
+        let confirm = ConfirmDate {
+            now: now.unwrap(),
+            counts_downtime: true,
+        };
+        gateway.store.confirm_date(confirm).await.unwrap();
         until("no lifecycle step is due", async || {
             let step = gateway
                 .metad

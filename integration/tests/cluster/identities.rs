@@ -295,6 +295,7 @@ const ADMIN_RULES: &[(&str, &str, AdminAccess)] = &[
     ("PUT", "/v1/accounts/key", AdminAccess::Root),
     ("PUT", "/v1/accounts/quota", AdminAccess::Root),
     ("PUT", "/v1/accounts/rate-limit", AdminAccess::Root),
+    ("PUT", "/v1/date", AdminAccess::Root),
     ("GET", "/v1/deletion-delay", AdminAccess::ReadOnly),
     ("PUT", "/v1/deletion-delay", AdminAccess::Root),
     ("GET", "/v1/off-site", AdminAccess::ReadOnly),

@@ -3,11 +3,13 @@
 use super::Inputs;
 use super::text::duration;
 use ullage_model::cluster_time::WallTime;
+use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::fat::backup_progress::BackupProgressRow;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{SessionRow, SessionState, VendorState};
 use ullage_model::fat::{backup_progress, vendor_backup};
 use ullage_model::health::{Code, Finding, Subject};
+use ullage_model::levels::{FIRST_FORMAT_LEVEL, RUNNING_AGE_LEVEL};
 use ullage_model::limits::{MOVER_INSTANCE, SESSION_MS};
 use ullage_model::namespace::{lifecycle, outbox, reports};
 use ullage_model::store::{Read, StoreError};
@@ -20,12 +22,17 @@ const GATEWAY_SILENT_MS: u64 = SESSION_MS * 2 / 3;
 const BACKUP_OLD_MS: u64 = 26 * 3_600_000;
 /// Long enough for a leader change, or for a restart of the continuous backup.
 const BACKUP_LAG_MS: u64 = 30_000;
+/// What a store lacks below [`FORMAT_LEVEL`].
+const MISSING_PROTECTIONS: &str = "undo reaches back one day by default instead of 14, a wrong clock can make lifecycle rules delete \
+    objects early, new storage classes and transitioned objects may have no off-site copy, and vendors on one Kubernetes host may hold \
+    all copies of an object";
 
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
     findings.extend(no_gateway(inputs)?);
     backups(inputs, findings)?;
     findings.extend(quarantined(inputs));
     findings.extend(lifecycle_clock(inputs.rows)?);
+    findings.extend(unfinalized_upgrade(inputs.rows)?);
     deliveries(inputs.rows, findings)?;
     for bucket in outbox::failed_buckets(inputs.rows)? {
         findings.push(Finding::new(
@@ -68,24 +75,50 @@ fn no_gateway(inputs: &Inputs<'_, impl Read>) -> Result<Option<Finding>, StoreEr
 }
 
 fn lifecycle_clock(rows: &impl Read) -> Result<Option<Finding>, StoreError> {
-    Ok(lifecycle::unconfirmed_clock(rows)?.map(|(leader, expected)| {
-        let difference = duration(leader.0.abs_diff(expected.0) / 1000);
-        let (code, cause) = match leader > expected {
-            true => (
-                Code::LifecycleClockUnconfirmed,
-                format!("the store was stopped for {difference}, or its clock has jumped ahead that far, so lifecycle rules run late"),
+    let Some((leader, expected)) = lifecycle::unconfirmed_clock(rows)? else {
+        return Ok(None);
+    };
+    let is_finalized = query::cluster(rows)?.is_some_and(|row| row.format_level >= RUNNING_AGE_LEVEL);
+    let difference = duration(leader.0.abs_diff(expected.0) / 1000);
+    let (code, cause) = match (leader > expected, is_finalized) {
+        (true, _) => (
+            Code::LifecycleClockUnconfirmed,
+            format!(
+                "the store was stopped for {difference} in all, or its clock has jumped ahead that far, so lifecycle rules run late"
             ),
-            false => (
-                Code::ClockSetBack,
-                format!("the store's clock has gone back by {difference}, so objects cannot be written safely to buckets with lifecycle rules"),
+        ),
+        (false, true) => (
+            Code::LifecycleClockUnconfirmed,
+            format!("the store's clock has gone back by {difference}, so lifecycle rules run late"),
+        ),
+        (false, false) => (
+            Code::ClockSetBack,
+            format!(
+                "the store's clock has gone back by {difference}, so objects cannot be written safely to buckets with lifecycle rules"
             ),
-        };
+        ),
+    };
+    let finalize = if is_finalized {
+        ""
+    } else {
+        "finalize the upgrade, and "
+    };
+    let next_step = format!(
+        "Check the date on the server with `date`, and correct it if it is wrong. If it is right, {finalize}run \
+         `ullage admin confirm-date YYYY-MM-DD` with today's date; see docs/using-s3/lifecycle.md#clocks."
+    );
+    Ok(Some(Finding::new(code, Subject::Cluster, cause, next_step)))
+}
+
+/// A cluster at the first level has its own finding.
+fn unfinalized_upgrade(rows: &impl Read) -> Result<Option<Finding>, StoreError> {
+    let level = query::cluster(rows)?.map_or(FIRST_FORMAT_LEVEL, |row| row.format_level);
+    Ok((level > FIRST_FORMAT_LEVEL && level < FORMAT_LEVEL).then(|| {
         Finding::new(
-            code,
+            Code::UpgradeUnfinalized,
             Subject::Cluster,
-            cause,
-            "Check the date on the server with `date`, and correct it if it is wrong. If it is right, confirm it by \
-             saving any bucket's lifecycle rules again; see docs/using-s3/lifecycle.md#clock-jumps.",
+            format!("until the upgrade is finalized, {MISSING_PROTECTIONS}"),
+            "When all machines run this release and you no longer need to go back, run `ullage admin upgrade finalize`.",
         )
     }))
 }

@@ -13,6 +13,7 @@ use crate::fat::trust::{self, TrustCommand};
 use crate::fat::{class, prices};
 use crate::ids::{UserId, VendorId};
 use crate::namespace::identity::operators;
+use crate::namespace::lifecycle::timeline;
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
 use class_update::ClassChange;
@@ -42,6 +43,8 @@ pub enum AdminCommand {
     SetAdminRights(operators::SetAdminRights),
     /// Requires format level 8.
     UpdateEntity(Box<crate::namespace::identity::EntityUpdate>),
+    /// Requires format level 10.
+    ConfirmDate(timeline::ConfirmDate),
 }
 
 pub(crate) fn decide(step: &mut Step<'_>, command: &AdminCommand) -> Result<Reply, TransitionError> {
@@ -55,6 +58,7 @@ pub(crate) fn decide(step: &mut Step<'_>, command: &AdminCommand) -> Result<Repl
         AdminCommand::DeleteLost(lost) => return lost_objects::delete(step, lost),
         AdminCommand::SetAdminRights(command) => operators::set(step, command)?,
         AdminCommand::UpdateEntity(update) => update.apply(step)?,
+        AdminCommand::ConfirmDate(command) => timeline::confirm(step, *command)?,
         AdminCommand::DeleteUser(user) => users::delete(step, *user)?,
     }
     Ok(Reply::Done)

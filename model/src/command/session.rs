@@ -296,6 +296,9 @@ impl SessionCommand {
             Self::Admin(command) if matches!(**command, AdminCommand::UpdateEntity(_)) => {
                 crate::levels::ATOMIC_UPDATE_LEVEL
             }
+            Self::Admin(command) if matches!(**command, AdminCommand::ConfirmDate(_)) => {
+                crate::levels::RUNNING_AGE_LEVEL
+            }
             Self::Admin(_) => ADMIN_LEVEL,
             Self::SetBucketDocument { kind, .. } => kind.level(),
             Self::FinalizeObject(finalize) => checksum_level(&finalize.checksum)

@@ -16,7 +16,7 @@ use crate::limits::{
     EXTENTS_PER_PAGE, EXTENTS_PER_VERSION, OBJECT_BYTES_MAX, OBJECT_BYTES_MAX_1, PART_BYTES_MIN,
     PARTS_PER_UPLOAD,
 };
-use crate::namespace::lifecycle::check_clock;
+use crate::namespace::lifecycle::date_version;
 use crate::namespace::request::{CompleteSlice, CompleteUpload, ListedPart};
 use crate::namespace::rows::{
     Content, Extent, ManifestBuilding, ManifestPage, ManifestParts, ManifestRow, ObjectPart, PartRow,
@@ -276,7 +276,7 @@ pub fn complete(step: &mut Step<'_>, complete: &CompleteUpload) -> Result<Reply,
     {
         return Err(SizeReason::NotAsDeclared { bytes: row.bytes }.into());
     }
-    check_clock(step, bucket_row.bucket)?;
+    date_version(step, bucket_row.bucket, complete.now)?;
     let target = Target::find(step, &bucket_row, key)?;
     version::check_conditions(step.level, target.live(), &complete.conditions)?;
     let cleared = target.clear_all(step)?.closing_upload(&upload);

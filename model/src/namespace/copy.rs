@@ -3,7 +3,7 @@
 
 use crate::ids::{BucketId, VersionId};
 use crate::levels::RECOVERY_LEVEL;
-use crate::namespace::lifecycle::check_clock;
+use crate::namespace::lifecycle::date_version;
 use crate::namespace::request::{CopyObject, CopySource};
 use crate::namespace::rows::{Content, VersionEntry, VersionLabel, VersionRow};
 use crate::namespace::successor::Target;
@@ -27,7 +27,7 @@ pub fn object(step: &mut Step<'_>, copy: &CopyObject) -> Result<Reply, Transitio
     revalidate::check_source_bucket(step, copy.source)?;
     let bucket = revalidate::check_bucket(step, copy.target)?;
     revalidate::check_actor(step, copy.actor)?;
-    check_clock(step, bucket.bucket)?;
+    date_version(step, bucket.bucket, copy.now)?;
     let target = Target::find(step, &bucket, &copy.key)?;
     version::check_conditions(step.level, target.live(), &copy.conditions)?;
     let source = source(step, copy.source.bucket, &copy.source_key, &copy.version)?;

@@ -2,7 +2,7 @@
 //! specific version removes it permanently.
 
 use crate::ids::{BucketId, VersionId, VersionName};
-use crate::namespace::lifecycle::{check_clock, schedule};
+use crate::namespace::lifecycle::{date_version, schedule};
 use crate::namespace::lock::{self, Removal};
 use crate::namespace::request::DeleteObject;
 use crate::namespace::rows::{BucketRow, DeleteMarkerRow, LiveRow, VersionEntry, VersionLabel, Versioning};
@@ -51,7 +51,7 @@ fn current(
             delete_marker: false,
         });
     }
-    check_clock(step, bucket.bucket)?;
+    date_version(step, bucket.bucket, delete.now)?;
     let mut marker = DeleteMarkerRow {
         version: VersionId {
             order: step.at.index,

@@ -3,7 +3,7 @@
 use crate::fat::rows::ChunkNote;
 use crate::ids::{SessionId, VersionId};
 use crate::namespace::blob::{self, ChunkBatch, LastChunks};
-use crate::namespace::lifecycle::check_clock;
+use crate::namespace::lifecycle::date_version;
 use crate::namespace::request::{Body, FinalizeObject};
 use crate::namespace::rows::{Content, VersionLabel, VersionRow};
 use crate::namespace::successor::Target;
@@ -31,7 +31,7 @@ pub fn object(
     let bucket = revalidate::check_bucket(step, finalize.bucket)?;
     revalidate::check_actor(step, finalize.actor)?;
     revalidate::check_class(step, &finalize.class)?;
-    check_clock(step, bucket.bucket)?;
+    date_version(step, bucket.bucket, finalize.now)?;
     let target = Target::find(step, &bucket, &finalize.key)?;
     version::check_conditions(step.level, target.live(), &finalize.conditions)?;
     let cleared = target.clear_all(step)?;

@@ -5,6 +5,7 @@ use crate::cluster_time::WallTime;
 use crate::fat::cluster;
 use crate::ids::{BucketId, ReservationId, SessionId, UploadId, UploadRef};
 use crate::limits::{EXTENTS_PER_VERSION, PARTS_PER_UPLOAD};
+use crate::namespace::lifecycle::timeline::{self, Dated};
 use crate::namespace::lifecycle::{check_clock, schedule};
 use crate::namespace::request::{Actor, Body, BucketRef, FinalizePart};
 use crate::namespace::rows::{BucketRow, Metadata, PartRow, UploadRow, UploadState};
@@ -68,6 +69,7 @@ pub fn create(step: &mut Step<'_>, new: &NewUpload<'_>) -> Result<Reply, Transit
     step.put(Column::Uploads, keys::upload(upload), &row);
     let index = keys::upload_in_bucket(row.bucket, new.key, upload);
     step.put_bytes(Column::Uploads, index, Bytes::new());
+    timeline::record(step, Dated::Upload(upload), new.now)?;
     schedule::upload_created(step, &row)?;
     usage::change(step, row.bucket, |usage| {
         usage.uploads = usage.uploads.checked_add(1)?;

@@ -2,9 +2,11 @@
 
 use crate::check;
 use bytes::Bytes;
+use ullage_model::admin::AdminCommand;
 use ullage_model::cluster_time::{ClusterTime, WallTime};
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::ids::{BlobId, BucketId, ManifestId, SessionId, UploadId, UserId, VersionId};
+use ullage_model::namespace::lifecycle::timeline::{ConfirmDate, Mark, Series, Timeline};
 use ullage_model::namespace::lifecycle::{
     ActionTime, BucketLifecycle, Ceiling, Day, Expiration, Filter, FilterForm, LifecycleCommand,
     LifecycleCounters, LifecycleQuery, LifecycleResponse, LifecycleState, LifecycleStatus, LifecycleStep,
@@ -222,6 +224,42 @@ fn copy_command_with_source_class() {
     assert_eq!(command.level(), 6);
     check(
         "lifecycle-copy",
+        &Command::InSession {
+            session: SessionId(2),
+            sequence: 3,
+            command,
+        },
+    );
+}
+
+#[test]
+fn timeline_and_its_command() {
+    let mark = Mark {
+        offset_ms: -70_000,
+        is_backdated: true,
+    };
+    check("lifecycle", &mark);
+    let versions = Series {
+        latest: mark,
+        latest_from: 300,
+        confirmed_below: 200,
+        confirmed_offset_ms: -9,
+    };
+    let timeline = Timeline {
+        running_ms: 1_797_928_200_000,
+        date_offset_ms: -5,
+        versions,
+        uploads: Series::default(),
+    };
+    check("lifecycle", &timeline);
+    let confirm = ConfirmDate {
+        now: NOW,
+        counts_downtime: true,
+    };
+    let command = SessionCommand::Admin(Box::new(AdminCommand::ConfirmDate(confirm)));
+    assert_eq!(command.level(), 10);
+    check(
+        "confirm-date",
         &Command::InSession {
             session: SessionId(2),
             sequence: 3,

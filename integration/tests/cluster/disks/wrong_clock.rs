@@ -13,6 +13,7 @@ use ullage_integration::retry::Fault;
 use ullage_integration::s3::Request;
 use ullage_integration::vendor_backup::wait_for_backup;
 use ullage_integration::{metrics, settle};
+use ullage_s3_protocol::time::UnixMs;
 
 const DAY_S: i64 = 24 * 3600;
 const DISKS: usize = 2;
@@ -109,7 +110,7 @@ async fn backups_that_were_taken_with_the_clock_ahead_stay_usable_and_are_renewe
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bucket_with_lifecycle_rules_refuses_writes_in_1970() -> anyhow::Result<()> {
+async fn object_that_was_written_in_1970_does_not_expire_when_the_clock_is_corrected() -> anyhow::Result<()> {
     let Some(mut store) = DiskStore::plan(1, &[Medium::Directory; DISKS])? else {
         return Ok(());
     };
@@ -140,26 +141,20 @@ async fn bucket_with_lifecycle_rules_refuses_writes_in_1970() -> anyhow::Result<
     let start = store.log(0)?.len();
     store.machine(0).daemon.spawn(command)?;
     store.machine(0).daemon.wait_ready(ready_deadline()).await?;
-    wait_for_lines(&store, start, "clock_set_back", 1).await?;
-    let put = async || {
-        let mut connection = Connection::open(s3.address()).await?;
-        let head = s3.anonymous_head_bytes(&Request::object("PUT", BUCKET, "key"), 1);
-        connection.send(head, Body::Bytes(b"x")).await?;
-        let mut head = connection.read_head(false).await?;
-        let body = connection.read_body(&mut head).await?;
-        anyhow::Ok((head.status, String::from_utf8_lossy(&body).into_owned()))
-    };
-    let (status, body) = put().await?;
-    ensure!(
-        status == 400 && body.contains("clock has gone back"),
-        "{status}: {body}"
-    );
+    wait_for_lines(&store, start, "the store's clock has gone back", 1).await?;
+    let mut connection = Connection::open(s3.address()).await?;
+    let head = s3.anonymous_head_bytes(&Request::object("PUT", BUCKET, "key"), 1);
+    connection.send(head, Body::Bytes(b"x")).await?;
+    let status = connection.read_head(false).await?.status;
+    ensure!(status == 200, "{status}");
     store.stop(0).await?;
 
     store.start().await?;
-    let (status, body) = put().await?;
-    ensure!(status == 200, "{status}: {body}");
-    Ok(())
+    let today = UnixMs::from_seconds(UNIX_EPOCH.elapsed()?.as_secs()).iso8601();
+    let admin = store.admin(0);
+    admin.run(&["confirm-date", &today[..10], "--count-downtime", "--yes"])?;
+    crate::operations::lifecycle_clock::wait_until_idle(&admin).await?;
+    s3.get(BUCKET, "key").await?.expect(200).map(drop)
 }
 
 async fn boot_with_wrong_clock(offset_s: i64, correction: Correction) -> anyhow::Result<()> {

@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
+use serde_json::Value;
+use ullage_integration::admin_json::Admin;
 use ullage_integration::clients::skip;
 use ullage_integration::cluster::Node;
+use ullage_integration::daemon::output_within;
 use ullage_integration::faults::{build_clock_skew_library, clock_skew_environment};
 use ullage_integration::http1::{Body, Connection};
 use ullage_integration::retry::Fault;
@@ -20,7 +23,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 const CLOCK_AHEAD: Duration = Duration::from_secs(12 * 3600);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lifecycle_rules_lag_a_clock_that_jumps_until_it_is_corrected_or_confirmed() -> anyhow::Result<()> {
+async fn lifecycle_rules_ignore_a_clock_that_jumps_until_the_operator_confirms_it() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let Some(library) = build_clock_skew_library(directory.path())? else {
         skip("lifecycle clock", "no C compiler");
@@ -29,29 +32,55 @@ async fn lifecycle_rules_lag_a_clock_that_jumps_until_it_is_corrected_or_confirm
     let ahead = clock_skew_environment(&library, &CLOCK_AHEAD.as_secs().to_string());
     let half_hour_days = plan(Vec::new(), "lifecycle_day_ms = \"30m\"");
     let mut store = Fixture::start("lifecycle_clock", half_hour_days).await?;
-    // `soon` is due within an hour, which is how far the rules follow a clock jump immediately. `late` is due
-    // after six hours.
-    let rules = expiration_rules([("soon", 1), ("late", 12)]);
+    let rules = expiration_rules([("soon", 1), ("late", 48)]);
     put_rules_signed_ahead(&store, &rules, Duration::ZERO).await?;
     for key in ["soon", "late"] {
         store.s3.put(BUCKET, key, Body::Bytes(b"x")).await?;
     }
     wait_for_lifecycle(&store, 0, &["late", "soon"]).await?;
 
+    // The client, the gateway and the leader agree on the wrong time.
     restart_with(&mut store.cluster.metads[0], &ahead).await?;
-    wait_for_lifecycle(&store, 11, &["late"]).await?;
-    restart_with(&mut store.cluster.metads[0], &[]).await?;
-    wait_for_lifecycle(&store, 0, &["late"]).await?;
-
-    // Putting the rules again confirms the time only if the client and the gateway agree with the leader.
-    restart_with(&mut store.cluster.metads[0], &ahead).await?;
-    wait_for_lifecycle(&store, 11, &["late"]).await?;
-    put_rules_signed_ahead(&store, &rules, Duration::ZERO).await?;
-    wait_for_lifecycle(&store, 11, &["late"]).await?;
     restart_with(&mut store.cluster.gateways[0], &ahead).await?;
     put_rules_signed_ahead(&store, &rules, CLOCK_AHEAD).await?;
     restart_with(&mut store.cluster.gateways[0], &[]).await?;
-    wait_for_lifecycle(&store, 0, &[]).await
+    wait_for_lifecycle(&store, 12, &["late", "soon"]).await?;
+
+    restart_with(&mut store.cluster.gateways[0], &ahead).await?;
+    let confirm = |date: &str, flags: &[&str]| {
+        let mut command = store.admin.command(&[&["confirm-date", date], flags].concat())?;
+        let output = output_within(command.envs(ahead.clone()), TIMEOUT)?;
+        ensure!(
+            output.status.success(),
+            "{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+        Ok(())
+    };
+    let refusal = confirm("2020-01-01", &[])
+        .err()
+        .context("another day was confirmed")?;
+    ensure!(
+        refusal.to_string().contains("the server's clock shows"),
+        "{refusal}"
+    );
+    let today = UnixMs::from_seconds(system_time().seconds() + CLOCK_AHEAD.as_secs()).iso8601();
+    settle::during(Fault::ClockSkew, TIMEOUT, async || {
+        confirm(&today[..10], &["--count-downtime", "--yes"])
+    })
+    .await?;
+    restart_with(&mut store.cluster.gateways[0], &[]).await?;
+    wait_for_lifecycle(&store, 0, &["late"]).await
+}
+
+/// Waits until the rules have no work left, and returns their status.
+pub async fn wait_until_idle(admin: &Admin) -> anyhow::Result<Value> {
+    settle::during(Fault::ClockSkew, TIMEOUT, async || {
+        let lifecycle = admin.get::<Value>("/v1/status")?["lifecycle"].take();
+        ensure!(lifecycle["due"] == 0 && lifecycle["walks"] == 0, "{lifecycle}");
+        Ok(lifecycle)
+    })
+    .await
 }
 
 async fn restart_with(node: &mut Node, environment: &[(String, String)]) -> anyhow::Result<()> {
@@ -109,13 +138,11 @@ async fn put_rules_signed_ahead(store: &Fixture, rules: &str, ahead: Duration) -
 }
 
 /// Waits until the rules have no work left, the bucket holds exactly `keys`, and both `status` and the alert's metric report a lag
-/// of about `hours`. The rules catch up by nine minutes each minute.
+/// of about `hours`.
 async fn wait_for_lifecycle(store: &Fixture, hours: u32, keys: &[&str]) -> anyhow::Result<()> {
-    let expected = (HOUR * hours.saturating_sub(2))..=(HOUR * hours).mul_f64(1.01);
+    let expected = (HOUR * hours.saturating_sub(1))..(HOUR * (hours + 1));
     settle::during(Fault::ClockSkew, TIMEOUT, async || {
-        let status = store.admin.get::<serde_json::Value>("/v1/status")?;
-        let lifecycle = &status["lifecycle"];
-        ensure!(lifecycle["due"] == 0 && lifecycle["walks"] == 0, "{lifecycle}");
+        let lifecycle = wait_until_idle(&store.admin).await?;
         let lag = lifecycle["clock_behind_ms"].as_u64().map(Duration::from_millis);
         ensure!(lag.is_some_and(|lag| expected.contains(&lag)), "{lifecycle}");
         let name = "ullage_metad_lifecycle_clock_behind_seconds";

@@ -13,7 +13,7 @@ mod disks;
 mod five_nodes;
 pub mod fixture;
 mod joining;
-mod lifecycle_clock;
+pub(crate) mod lifecycle_clock;
 mod maintenance;
 mod metadata_nodes;
 mod mock_vendor;

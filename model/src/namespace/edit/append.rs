@@ -10,7 +10,7 @@ use crate::fat::cluster;
 use crate::ids::{AccountId, ManifestId, SessionId, VersionId};
 use crate::limits::{EXTENTS_PER_PAGE, LIST_PAGE_KEYS_MAX, PARTS_PER_UPLOAD};
 use crate::namespace::complete::{add_pages, add_parts};
-use crate::namespace::lifecycle::{check_clock, schedule};
+use crate::namespace::lifecycle::{date_version, schedule};
 use crate::namespace::outbox::{self, Event};
 use crate::namespace::request::FinalizeObject;
 use crate::namespace::rows::{Content, ManifestRow, ObjectPart, VersionRow};
@@ -65,7 +65,7 @@ pub(super) fn append(
     if old.class != new.class {
         return Err(PlacementReason::ClassChanged.into());
     }
-    check_clock(step, bucket.bucket)?;
+    date_version(step, bucket.bucket, new.now)?;
     let target = Target::find(step, &bucket, &new.key)?;
     let cleared = if Append::rewrites(&old) {
         target.clear_all(step)?

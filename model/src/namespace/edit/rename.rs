@@ -6,6 +6,7 @@ use crate::codec::encode_at;
 use crate::ids::VersionId;
 use crate::levels::{FEATURES_LEVEL, RECOVERY_LEVEL};
 use crate::limits::ROWS_PER_COMMAND;
+use crate::namespace::lifecycle::timeline::{self, Dated};
 use crate::namespace::outbox::{self, Event};
 use crate::namespace::request::{Actor, BucketRef};
 use crate::namespace::rows::{BucketRow, Content, LiveRow, VersionEntry, VersionRow};
@@ -69,6 +70,7 @@ pub fn fingerprint(version: &VersionRow) -> [u8; 32] {
 
 pub(super) fn rename(step: &mut Step<'_>, request: &Rename) -> Result<Reply, TransitionError> {
     let bucket = unversioned(step, request.actor, request.bucket)?;
+    timeline::record(step, Dated::Version(step.at.index), request.now)?;
     for (index, object) in request.objects.iter().enumerate() {
         if index == RENAMES_MAX || step.changed_rows() > ROWS_PER_COMMAND - ROWS_PER_COMMAND / 8 {
             return Err(EditProblem::TooManyObjects.into());
@@ -103,6 +105,7 @@ fn rename_one(
     if target.live().map(|live| live.version) != object.replaces {
         return Err(Rejection::SourceChanged.into());
     }
+    timeline::keep_age(step, row.version)?;
     row.version = VersionId {
         order: step.at.index,
         random: request.random ^ row.version.random,

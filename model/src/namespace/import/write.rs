@@ -6,7 +6,7 @@ use super::{buckets, index, job};
 use crate::cluster_time::WallTime;
 use crate::ids::{BucketId, SessionId, VersionId, VersionName};
 use crate::levels::IMPORT_LEVEL;
-use crate::namespace::lifecycle::schedule;
+use crate::namespace::lifecycle::{schedule, timeline};
 use crate::namespace::rows::{BucketRow, LiveRow, Metadata, NullRow, VersionEntry, VersionLabel, Versioning};
 use crate::namespace::{bounds, keys, lock, usage, version};
 use crate::origin::{Importing, SourceVersion};
@@ -123,6 +123,7 @@ pub(super) fn make_newest(
     let was_live = version::live(step, bucket, key)?.is_some();
     version::remove(step, bucket, key, &entry)?;
     schedule::version_removed(step, bucket, key, entry.version())?;
+    timeline::keep_age(step, entry.version())?;
     let id = VersionId {
         order: step.at.index,
         ..entry.version()

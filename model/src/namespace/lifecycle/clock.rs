@@ -1,11 +1,12 @@
 //! The clock that lifecycle rules use.
 //!
-//! It is the leader's replicated wall clock, capped by a [`Ceiling`] that advances with cluster time. The cap
-//! prevents a wrong clock from expiring objects all at once. A clock that jumps ahead is indistinguishable
-//! from a cluster that was switched off for a while, so in both cases the ceiling catches up gradually.
-//! A clock that differs by more than [`FOLLOWED_MAX_MS`] is not followed at all until a client confirms it.
+//! Where the store has a [`Timeline`], it is that running time. Below its format level, it is the leader's replicated wall clock, capped
+//! by a [`Ceiling`] that advances with cluster time and catches up gradually. A clock that differs by more than [`FOLLOWED_MAX_MS`] is
+//! then not followed at all until a client confirms it.
 
+use super::rules::ActionTime;
 use super::state::{self, LifecycleState};
+use super::timeline::{Dated, Timeline};
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::fat::ledger::{self, DAY_MS};
 use crate::ids::BucketId;
@@ -23,8 +24,8 @@ const ADJUST_INTERVAL_MS: u64 = 60_000;
 /// The maximum size of one adjustment. Including the interval itself, lifecycle time passes at most ten times
 /// as fast as real time.
 const ADJUST_MAX_MS: u64 = 9 * ADJUST_INTERVAL_MS;
-/// The largest difference that is followed without confirmation, and thus the most that a wrong clock can
-/// shorten an object's life. It covers a wrong time zone, and a store that is switched off for a long weekend.
+/// A larger difference from the expected date is reported, and the ceiling does not follow it. It covers a wrong time zone, and a store that
+/// is switched off for a long weekend.
 const FOLLOWED_MAX_MS: u64 = 3 * DAY_MS;
 
 const _: () = assert!(ADJUST_MAX_MS < HEADROOM_MS / 2);
@@ -72,28 +73,43 @@ impl Ceiling {
     }
 }
 
+/// When something was created.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Creation {
+    pub date: WallTime,
+    /// What must be added to `date` to get a time of [`Clock::now`].
+    offset_ms: i64,
+}
+
 /// A reading of the lifecycle clock.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
-    /// The time that rules are evaluated against.
+    /// The time by which tasks are queued and become due.
     pub now: WallTime,
-    /// The leader's wall clock, without the cap.
+    /// The latest date that has certainly been reached.
+    pub trusted: WallTime,
+    /// The leader's wall clock.
     pub leader: WallTime,
     pub cluster_time: ClusterTime,
     pub day: Day,
     ceiling: Ceiling,
+    timeline: Option<Timeline>,
 }
 
 impl Clock {
     pub fn read(rows: &dyn Read, cluster_time: ClusterTime) -> Result<Self, StoreError> {
         let LifecycleState { day, ceiling, .. } = state::read(rows)?.unwrap_or_default();
         let leader = ledger::now(rows, cluster_time)?.unwrap_or_default();
+        let timeline = Timeline::read(rows)?;
+        let capped = leader.min(ceiling.at_time(cluster_time));
         Ok(Self {
-            now: leader.min(ceiling.at_time(cluster_time)),
+            now: timeline.map_or(capped, |timeline| timeline.running_time(cluster_time)),
+            trusted: timeline.map_or(capped, |timeline| timeline.trusted_date(cluster_time)),
             leader,
             cluster_time,
             day,
             ceiling,
+            timeline,
         })
     }
 
@@ -105,10 +121,75 @@ impl Clock {
         WallTime(self.now.0.saturating_add(ms))
     }
 
-    /// Returns the date that the store expects, if the leader's clock is too far from it to be followed.
+    pub(super) fn has_timeline(&self) -> bool {
+        self.timeline.is_some()
+    }
+
+    /// Returns the date for the delete markers and events that rules create.
+    pub(super) fn date(&self) -> WallTime {
+        if self.has_timeline() {
+            self.leader
+        } else {
+            self.now
+        }
+    }
+
+    /// Returns the date that both the store and the leader's clock have reached.
+    pub(super) fn reached(&self) -> WallTime {
+        self.trusted.min(self.leader)
+    }
+
+    /// Returns when to check a retention again that has `left_ms` left at [`Self::reached`].
+    pub(super) fn after_retention(&self, left_ms: u64) -> WallTime {
+        // A clock that is behind may be corrected at any time.
+        let is_behind = self.trusted.0.saturating_sub(self.leader.0) > DAY_MS;
+        self.after(if is_behind {
+            left_ms.min(self.day.0)
+        } else {
+            left_ms
+        })
+    }
+
+    pub(super) fn creation(
+        &self,
+        rows: &dyn Read,
+        dated: Dated,
+        date: WallTime,
+    ) -> Result<Creation, StoreError> {
+        let offset_ms = self
+            .timeline
+            .map_or(Ok(0), |timeline| timeline.offset_ms(rows, dated))?;
+        Ok(Creation { date, offset_ms })
+    }
+
+    /// Returns when to perform an action, or to evaluate it again.
+    pub(super) fn due(&self, when: ActionTime, created: Creation) -> WallTime {
+        let date = when.due(created.date, self.day);
+        let Some(timeline) = self.timeline else {
+            return date;
+        };
+        let due = WallTime(date.0.saturating_add_signed(match when {
+            ActionTime::Days(_) => created.offset_ms,
+            ActionTime::Date(_) => timeline.date_offset_ms,
+        }));
+        // Clients were given the date, so the leader's clock must reach it too. That clock may be corrected at any time.
+        match date.0.saturating_sub(self.leader.0) {
+            0 => due,
+            left_ms => due.max(self.after(left_ms.min(self.day.0))),
+        }
+    }
+
+    /// Returns the date that the store expects, if the leader's clock is far from it.
     pub(super) fn expected_instead(&self) -> Option<WallTime> {
-        let ceiling = self.ceiling.at_time(self.cluster_time);
-        let expected = WallTime(ceiling.0.saturating_sub(HEADROOM_MS));
+        let expected = match self.timeline {
+            Some(_) => self.trusted,
+            None => WallTime(
+                self.ceiling
+                    .at_time(self.cluster_time)
+                    .0
+                    .saturating_sub(HEADROOM_MS),
+            ),
+        };
         (expected.0.abs_diff(self.leader.0) > FOLLOWED_MAX_MS).then_some(expected)
     }
 
@@ -125,7 +206,7 @@ impl Clock {
             current.saturating_sub(ADJUST_MAX_MS),
             current.saturating_add(ADJUST_MAX_MS),
         ));
-        is_due.then_some(Ceiling { wall, at })
+        (is_due && !self.has_timeline()).then_some(Ceiling { wall, at })
     }
 }
 

@@ -2,8 +2,9 @@
 //!
 //! Evaluation changes nothing. It reads at most two more versions of the key than a rule retains.
 
-use super::clock::Clock;
-use super::rules::{BucketLifecycle, Expiration, Noncurrent, Rule, Subject};
+use super::clock::{Clock, Creation};
+use super::rules::{ActionTime, BucketLifecycle, Expiration, Noncurrent, Rule, Subject};
+use super::timeline::Dated;
 use crate::cluster_time::WallTime;
 use crate::ids::{BucketId, VersionId};
 use crate::namespace::lock::{self, Removal};
@@ -56,7 +57,7 @@ impl PlannedActions {
 #[derive(Clone, Copy, Debug)]
 struct NoncurrentPosition {
     /// When its successor was created.
-    since: WallTime,
+    since: Creation,
     /// The number of newer noncurrent versions, counted only as far as the rules require.
     newer: usize,
 }
@@ -82,10 +83,31 @@ impl RuleEvaluator {
             .map(|it| it.newer.unwrap_or(0) as usize)
     }
 
-    pub fn upload(&self, upload: &UploadRow) -> Option<WallTime> {
-        self.rules
-            .abort(&upload.key, upload.initiated, self.clock.day)
-            .map(|(due, _)| due)
+    pub fn upload(&self, rows: &dyn Read, upload: &UploadRow) -> Result<Option<WallTime>, StoreError> {
+        let rules = self.rules.matching(Subject::bare(&upload.key, upload.initiated));
+        let Some(days) = rules.filter_map(|rule| rule.abort_days).min() else {
+            return Ok(None);
+        };
+        let created = self
+            .clock
+            .creation(rows, Dated::Upload(upload.upload), upload.initiated)?;
+        Ok(Some(self.clock.due(ActionTime::Days(days), created)))
+    }
+
+    pub(super) fn creation(&self, rows: &dyn Read, row: &VersionRow) -> Result<Creation, StoreError> {
+        self.clock.creation(rows, row.version.into(), row.modified)
+    }
+
+    /// Returns when a current version expires.
+    pub(super) fn expiration(&self, subject: Subject<'_>, created: Creation) -> Option<WallTime> {
+        let times = self
+            .rules
+            .matching(subject)
+            .filter_map(|rule| match rule.expiration? {
+                Expiration::At(when) => Some(self.clock.due(when, created)),
+                Expiration::DeleteMarkers(_) => None,
+            });
+        times.min()
     }
 
     pub fn entry(
@@ -115,7 +137,7 @@ impl RuleEvaluator {
         }
         let mut actions =
             if version::live(rows, self.bucket, key)?.is_some_and(|live| live.version == row.version) {
-                self.current(subject, row)
+                self.current(subject, row, self.creation(rows, row)?)
             } else {
                 let position = self.noncurrent_position(rows, key, row.version)?;
                 position
@@ -134,15 +156,14 @@ impl RuleEvaluator {
 
     /// Object lock never prevents a current version from expiring, because in a bucket with object lock,
     /// expiry only adds a delete marker.
-    fn current(&self, subject: Subject<'_>, row: &VersionRow) -> PlannedActions {
-        let day = self.clock.day;
+    fn current(&self, subject: Subject<'_>, row: &VersionRow, created: Creation) -> PlannedActions {
         let transitions = self.rules.matching(subject).flat_map(|rule| {
             rule.transitions
                 .iter()
-                .map(move |(when, class)| (when.due(subject.created, day), class.as_str(), rule))
+                .map(move |(when, class)| (self.clock.due(*when, created), class.as_str(), rule))
         });
         PlannedActions {
-            expires: self.rules.expiration(subject, day).map(|(due, _)| due),
+            expires: self.expiration(subject, created),
             transition: self.transition(row, transitions.collect()),
         }
     }
@@ -160,12 +181,12 @@ impl RuleEvaluator {
         let by_rules = self.removal(subject, position);
         let expires = match lock::check_removal(
             &row.metadata,
-            Removal::at(self.clock.now),
+            Removal::at(self.clock.reached()),
             self.clock.cluster_time,
         ) {
             Ok(()) => by_rules,
             Err(LockProblem::Retained { left_ms, .. }) => {
-                by_rules.map(|due| due.max(self.clock.after(left_ms)))
+                by_rules.map(|due| due.max(self.clock.after_retention(left_ms)))
             }
             // Removing a legal hold changes the version, which triggers a re-evaluation.
             Err(_) => None,
@@ -186,12 +207,15 @@ impl RuleEvaluator {
         if let Some(position) = self.noncurrent_position(rows, key, row.version)? {
             return Ok(self.removal(subject, position));
         }
+        let created = self.clock.creation(rows, row.version.into(), row.modified)?;
         let dates = self
             .rules
             .matching(subject)
             .filter_map(|rule| match rule.expiration? {
-                Expiration::At(when) => Some(when.due(row.modified, self.clock.day)),
-                Expiration::DeleteMarkers(is_on) => is_on.then(|| self.clock.day.after(row.modified, 0)),
+                Expiration::At(when) => Some(self.clock.due(when, created)),
+                Expiration::DeleteMarkers(is_on) => {
+                    is_on.then(|| self.clock.due(ActionTime::Days(0), created))
+                }
             });
         let Some(due) = dates.min() else { return Ok(None) };
         let is_only_entry = version::newest(rows, self.bucket, key, Some(row.version))?.is_none();
@@ -207,7 +231,10 @@ impl RuleEvaluator {
 
     fn due(&self, when: Noncurrent, position: NoncurrentPosition) -> Option<WallTime> {
         let is_retained = position.newer < when.newer.unwrap_or(0) as usize;
-        (!is_retained).then(|| self.clock.day.after(position.since, when.days.unwrap_or(0)))
+        (!is_retained).then(|| {
+            self.clock
+                .due(ActionTime::Days(when.days.unwrap_or(0)), position.since)
+        })
     }
 
     /// Chooses the transition for a version. Transitions are ordered by due time, and a version never moves
@@ -251,14 +278,14 @@ impl RuleEvaluator {
         let Some(successor) = newer.first() else {
             return Ok(None);
         };
-        Ok(rows
-            .row::<VersionEntry>(Column::Versions, successor)?
-            .map(|successor| NoncurrentPosition {
-                since: match successor {
-                    VersionEntry::Object(row) => row.modified,
-                    VersionEntry::DeleteMarker(row) => row.modified,
-                },
-                newer: newer.len() - 1,
-            }))
+        let (version, modified) = match rows.row(Column::Versions, successor)? {
+            Some(VersionEntry::Object(row)) => (row.version, row.modified),
+            Some(VersionEntry::DeleteMarker(row)) => (row.version, row.modified),
+            None => return Ok(None),
+        };
+        Ok(Some(NoncurrentPosition {
+            since: self.clock.creation(rows, version.into(), modified)?,
+            newer: newer.len() - 1,
+        }))
     }
 }

@@ -23,12 +23,13 @@ pub mod queue;
 mod rules;
 pub(crate) mod schedule;
 pub mod state;
+pub mod timeline;
 mod transition;
 pub mod walk;
 
 use crate::cluster_time::WallTime;
 use crate::ids::{BucketId, SessionId};
-use crate::levels::{CLOCK_CORRECTION_LEVEL, FEATURES_LEVEL};
+use crate::levels::{CLOCK_CORRECTION_LEVEL, FEATURES_LEVEL, RUNNING_AGE_LEVEL};
 use crate::namespace::request::{Actor, BucketRef};
 use crate::namespace::{bucket, revalidate};
 use crate::rejection::{self, LifecycleProblem};
@@ -37,6 +38,7 @@ use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use timeline::Dated;
 
 pub use clock::{Ceiling, Day};
 pub use planner::StepPlanner;
@@ -106,7 +108,13 @@ pub(crate) fn decide(
     revalidate::check_actor(step, *actor)?;
     if let Some(rules) = rules {
         rules.check(step)?;
-        clock::confirm(step, *now)?;
+        if step.level >= RUNNING_AGE_LEVEL {
+            timeline::start(step, *now)?;
+            // The leader looks for lifecycle work only once this row exists.
+            state::change(step, |_| ())?;
+        } else {
+            clock::confirm(step, *now)?;
+        }
     }
     if of_bucket(step, row.bucket)? == *rules {
         return Ok(Reply::Done);
@@ -140,10 +148,20 @@ pub(crate) fn respond(rows: &dyn Read, query: &LifecycleQuery) -> Result<Lifecyc
     }
 }
 
-/// Rejects a write that would get its date from a clock that is far behind. The bucket's rules count from that date, and would
+/// Records that a client creates a version or a delete marker at `date`.
+pub(crate) fn date_version(
+    step: &mut Step<'_>,
+    bucket: BucketId,
+    date: WallTime,
+) -> Result<(), TransitionError> {
+    check_clock(step, bucket)?;
+    Ok(timeline::record(step, Dated::Version(step.at.index), date)?)
+}
+
+/// Without a timeline, rejects a write that would get its date from a clock that is far behind. The bucket's rules count from that date, and would
 /// delete the object as soon as the clock is corrected.
 pub(crate) fn check_clock(step: &Step<'_>, bucket: BucketId) -> Result<(), TransitionError> {
-    if step.level < CLOCK_CORRECTION_LEVEL || !has_rules(step, bucket)? {
+    if !(CLOCK_CORRECTION_LEVEL..RUNNING_AGE_LEVEL).contains(&step.level) || !has_rules(step, bucket)? {
         return Ok(());
     }
     let clock = clock::Clock::of(step)?;

@@ -3,7 +3,7 @@
 use super::clock::Clock;
 use super::evaluate::RuleEvaluator;
 use super::queue::{self, Task, VersionRef};
-use super::{schedule, state, transition};
+use super::{schedule, state, timeline, transition};
 use crate::ids::{UploadId, VersionId, VersionName};
 use crate::limits::ROWS_PER_COMMAND;
 use crate::namespace::lock::Removal;
@@ -82,7 +82,10 @@ fn process_upload(step: &mut Step<'_>, upload: UploadId) -> Result<(), StoreErro
     let Some(evaluator) = RuleEvaluator::of(step, row.bucket)? else {
         return Ok(());
     };
-    if evaluator.upload(&row).is_none_or(|due| due > evaluator.clock.now) {
+    if evaluator
+        .upload(step, &row)?
+        .is_none_or(|due| due > evaluator.clock.now)
+    {
         return schedule::upload(step, &evaluator, &row);
     }
     upload::discard(step, &row)?;
@@ -119,7 +122,14 @@ fn process_version(
     // marker.
     let (name, event) = match (entry, class) {
         (entry, _) if expires && (!is_current || bucket.versioning == Versioning::Off) => {
-            delete::one_version(step, &bucket, key, name, live.as_ref(), Removal::at(now))?;
+            delete::one_version(
+                step,
+                &bucket,
+                key,
+                name,
+                live.as_ref(),
+                Removal::at(evaluator.clock.reached()),
+            )?;
             state::change(step, |state| match entry {
                 VersionEntry::DeleteMarker(_) => state.done.delete_markers_removed += 1,
                 VersionEntry::Object(_) if is_current => state.done.expired += 1,
@@ -152,7 +162,7 @@ fn process_version(
         version: bucket.versioning.visible_name(name),
         event,
         user: None,
-        now: Some(now),
+        now: Some(evaluator.clock.date()),
     };
     outbox::record(step, &bucket, &change)
 }
@@ -173,8 +183,9 @@ fn add_delete_marker(
         },
         label: VersionLabel::null_if(target.successor_is_null()),
         creator: current.creator,
-        modified: clock.now.max(current.modified),
+        modified: clock.date().max(current.modified),
     };
+    timeline::record(step, marker.version.into(), clock.date())?;
     target.clear_all(step)?.put_delete_marker(step, marker)?;
     state::change(step, |state| state.done.expired += 1)?;
     Ok(marker.name())

@@ -121,13 +121,16 @@ pub(crate) fn is_expired(
         return Ok(false);
     };
     let expires = match is_current {
-        true => evaluator
-            .rules
-            .expiration(Subject::of(key, row), evaluator.clock.day)
-            .map(|(due, _)| due),
+        true => evaluator.expiration(Subject::of(key, row), evaluator.creation(step, row)?),
         false => evaluator.object(step, key, row)?.expires,
     };
-    Ok(expires.is_some_and(|due| due <= evaluator.clock.leader))
+    let clock = evaluator.clock;
+    let now = if clock.has_timeline() {
+        clock.now
+    } else {
+        clock.leader
+    };
+    Ok(expires.is_some_and(|due| due <= now))
 }
 
 /// Returns how many different numbers of noncurrent versions the rules for `key` retain: 0 if none acts on such versions.
@@ -168,12 +171,8 @@ pub(super) fn upload(
     evaluator: &RuleEvaluator,
     row: &UploadRow,
 ) -> Result<(), StoreError> {
-    queue::set(
-        step,
-        &evaluator.clock,
-        &Task::Upload(row.bucket, row.upload),
-        evaluator.upload(row),
-    )
+    let due = evaluator.upload(step, row)?;
+    queue::set(step, &evaluator.clock, &Task::Upload(row.bucket, row.upload), due)
 }
 
 /// Returns an evaluator for the bucket's rules, if any of them can apply to versions of `key`.

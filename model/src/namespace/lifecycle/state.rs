@@ -70,24 +70,26 @@ pub fn status(rows: &dyn Read) -> Result<Option<LifecycleStatus>, StoreError> {
     let clock = Clock::read(rows, fat::query::cluster_time(rows)?)?;
     Ok(Some(LifecycleStatus {
         buckets: rows.count_rows(Column::Buckets, &KeyRange::prefix(RULES), BACKLOG_COUNTED_MAX)?,
-        walks: rows.count_rows(
-            Column::Buckets,
-            &KeyRange::prefix(walk::WALKS),
-            BACKLOG_COUNTED_MAX,
-        )?,
+        walks: rows
+            .count_rows(
+                Column::Buckets,
+                &KeyRange::prefix(walk::WALKS),
+                BACKLOG_COUNTED_MAX,
+            )?
+            .max(state.walks_from.is_some().into()),
         due: rows.count_rows(
             Column::Uploads,
             &queue::due(&state.performed_to, &clock),
             BACKLOG_COUNTED_MAX,
         )?,
         transitions_pending: state.moves,
-        clock_behind_ms: clock.leader.0.saturating_sub(clock.now.0),
+        clock_behind_ms: clock.leader.0.saturating_sub(clock.trusted.0),
         day_ms: state.day.0,
         done: state.done,
     }))
 }
 
-/// Returns the leader's date and the date that the store expects, if rules exist and do not follow that clock.
+/// Returns the leader's date and the date that the store expects, if rules exist and the two are days apart.
 pub fn unconfirmed_clock(rows: &dyn Read) -> Result<Option<(WallTime, WallTime)>, StoreError> {
     if rows.count_rows(Column::Buckets, &KeyRange::prefix(RULES), 1)? == 0 {
         return Ok(None);

@@ -7,6 +7,7 @@ use crate::fat::{self, cluster::STANDARD};
 use crate::ids::{VersionId, VersionName};
 use crate::limits::ROWS_PER_COMMAND;
 use crate::namespace::lifecycle::schedule;
+use crate::namespace::lifecycle::timeline::{self, Dated};
 use crate::namespace::lock::{self, Removal};
 use crate::namespace::rows::{
     BucketRow, Content, DeleteMarkerRow, LiveRow, NullRow, ROOT_USER, VersionEntry, VersionLabel, VersionRow,
@@ -26,6 +27,7 @@ pub(super) const ROWS_MAX: usize = ROWS_PER_COMMAND - 64;
 
 pub(super) fn batch(step: &mut Step<'_>, batch: &Batch) -> Result<Vec<Outcome>, TransitionError> {
     let bucket = revalidate::check_bucket(step, batch.destination)?;
+    timeline::record(step, Dated::Version(step.at.index), batch.now)?;
     let mut outcomes = Vec::new();
     for item in &batch.items {
         bounds::check_key(&item.key)?;
@@ -114,6 +116,7 @@ fn move_to_front(
             version::null(step, bucket.bucket, key)?,
             Some(VersionEntry::Object(_))
         );
+    let earlier = row.version;
     row.version.order = step.at.index;
     row.label = VersionLabel::null_if(bucket.versioning.writes_null() && !has_noncurrent_null);
     if row.label.is_null() {
@@ -129,6 +132,8 @@ fn move_to_front(
     // A version is noncurrent since the date of its successor, so an old date would make the displaced one expire early.
     if bucket.versioning != Versioning::Off && schedule::noncurrent_limits(step, bucket.bucket, key)? > 0 {
         row.modified = batch.now;
+    } else {
+        timeline::keep_age(step, earlier)?;
     }
     Ok(())
 }

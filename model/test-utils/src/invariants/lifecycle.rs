@@ -82,7 +82,9 @@ fn check_queued(rows: &dyn Read, evaluator: &RuleEvaluator) -> Result<(), StoreE
     for row_key in keys_with_prefix(rows, &keys::uploads_in_bucket(bucket))? {
         let upload = UploadId(queue::last_number(&row_key)?);
         let row: Option<UploadRow> = rows.row(Column::Uploads, &keys::upload(upload))?;
-        if row.is_some_and(|row| evaluator.upload(&row).is_some()) {
+        if let Some(row) = row
+            && evaluator.upload(rows, &row)?.is_some()
+        {
             is_queued(Task::Upload(bucket, upload))?;
         }
     }

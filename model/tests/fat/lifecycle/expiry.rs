@@ -151,7 +151,7 @@ fn version_does_not_expire_until_it_is_replicated() {
 
 #[test]
 fn version_with_failed_replication_is_kept_and_reported() {
-    let mut store = Store::new(Versioning::Enabled);
+    let mut store = Store::at_level(FEATURES_LEVEL, Versioning::Enabled);
     let row = TargetRow {
         name: "far".to_owned(),
         account: AccountId::FIRST,
@@ -263,21 +263,15 @@ fn expect_failure_is_reported_until_a_resync(store: &mut Store, target: TargetId
     assert!(!is_reported(store));
 }
 
-fn set_clock(store: &mut Store, days_ahead: i64) {
-    let correct = START.0 + store.world.now().0;
-    let now = WallTime(correct.saturating_add_signed(days_ahead * DAY_MS.cast_signed()));
-    store.world.decide(&Command::CloseLedgerPeriods { now });
-}
-
 #[test]
 fn forward_clock_jump_is_followed_slowly_unless_a_gateway_confirms_it() {
-    let mut store = Store::new(Versioning::Off);
+    let mut store = Store::at_level(FEATURES_LEVEL, Versioning::Off);
     let rules = [expire("soon", 1), expire("late", 30)];
     store.set_rules(&rules);
     store.put("soon");
     store.put("late");
     let left = |store: &Store| ["soon", "late"].map(|key| store.versions(key).len());
-    set_clock(&mut store, 2);
+    store.set_clock(2);
     store.set_rules_at(&rules, START);
     // The first expiry is 38 hours away. The lifecycle clock advances by one hour immediately, and then by
     // ten hours per hour.
@@ -294,11 +288,11 @@ fn forward_clock_jump_is_followed_slowly_unless_a_gateway_confirms_it() {
 #[test]
 fn jump_of_more_than_three_days_is_ignored_until_a_gateway_confirms_it() {
     for days in [4, 3650] {
-        let mut store = Store::new(Versioning::Off);
+        let mut store = Store::at_level(FEATURES_LEVEL, Versioning::Off);
         let rules = [expire("", 1)];
         store.set_rules(&rules);
         store.put("key");
-        set_clock(&mut store, days);
+        store.set_clock(days);
         for _ in 0..600 {
             store.advance_and_run(60_000);
         }
@@ -314,11 +308,11 @@ fn jump_of_more_than_three_days_is_ignored_until_a_gateway_confirms_it() {
 #[test]
 fn bucket_with_rules_refuses_new_dates_while_the_clock_is_far_behind() {
     for days in [-4, -19_000] {
-        let mut store = Store::new(Versioning::Enabled);
+        let mut store = Store::at_level(FEATURES_LEVEL, Versioning::Enabled);
         super::raise_to(&mut store.world, CLOCK_CORRECTION_LEVEL);
         let rules = [expire("", 30)];
         store.set_rules(&rules);
-        set_clock(&mut store, days);
+        store.set_clock(days);
         let upload = SessionCommand::CreateUpload {
             actor: ROOT,
             bucket: store.bucket(),
@@ -350,10 +344,10 @@ fn bucket_with_rules_refuses_new_dates_while_the_clock_is_far_behind() {
 
 #[test]
 fn store_without_rules_follows_any_jump() {
-    let mut store = Store::new(Versioning::Off);
+    let mut store = Store::at_level(FEATURES_LEVEL, Versioning::Off);
     store.set_rules(&[expire("", 1)]);
     store.set_rules(&[]);
-    set_clock(&mut store, 4);
+    store.set_clock(4);
     for _ in 0..700 {
         store.advance_and_run(60_000);
     }
@@ -366,9 +360,9 @@ fn no_task_is_lost_when_a_fast_or_slow_clock_is_corrected() {
         let mut store = Store::new(Versioning::Off);
         store.day = Day(1000);
         store.set_rules(&[expire("", 5)]);
-        set_clock(&mut store, days);
+        store.set_clock(days);
         store.advance_and_run(0);
-        set_clock(&mut store, 0);
+        store.set_clock(0);
         store.put("key");
         store.advance_and_run(4000);
         assert_eq!(store.versions("key").len(), 1);

@@ -1,6 +1,7 @@
 //! The harness for lifecycle rules: a bucket, a clock, and a simulated leader that runs the steps that are
 //! due.
 
+mod clocks;
 mod costs;
 mod expiry;
 mod random;
@@ -11,6 +12,7 @@ use crate::support::{STANDARD, World, class};
 use std::ops::ControlFlow;
 use ullage_model::checksum::Etag;
 use ullage_model::cluster_time::WallTime;
+use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::ledger::{self, DAY_MS};
 use ullage_model::fat::rows::ClassRow;
@@ -84,10 +86,15 @@ fn wrapped_key() -> WrappedKey {
 
 impl Store {
     fn new(versioning: Versioning) -> Self {
+        Self::at_level(FORMAT_LEVEL, versioning)
+    }
+
+    fn at_level(level: u32, versioning: Versioning) -> Self {
         let mut world = World::new(2);
         world.skip_invariants = true;
         raise_to(&mut world, FEATURES_LEVEL);
         world.decide(&Command::CloseLedgerPeriods { now: START });
+        raise_to(&mut world, level);
         for (name, copies) in [("ONE", 1), ("THREE", 3)] {
             let row = ClassRow {
                 name: name.to_owned(),
@@ -142,6 +149,13 @@ impl Store {
 
     fn now(&self) -> WallTime {
         ledger::now(&self.world.rows, self.world.now()).unwrap().unwrap()
+    }
+
+    /// Sets the clocks of the leader and of the gateway.
+    fn set_clock(&mut self, days_ahead: i64) {
+        let correct = START.0 + self.world.now().0;
+        let now = WallTime(correct.saturating_add_signed(days_ahead * DAY_MS.cast_signed()));
+        self.world.decide(&Command::CloseLedgerPeriods { now });
     }
 
     fn set_versioning(&mut self, versioning: Versioning) {

@@ -221,8 +221,9 @@ impl Cluster {
     pub(super) fn assert_completed_uploads_expire(&mut self) {
         self.world.advance_time(COMPLETED_UPLOAD_KEPT_MS);
         let mut left = 0;
-        let count = &mut |_: &[u8], _: &[u8]| {
-            left += 1;
+        let count = &mut |key: &[u8], _: &[u8]| {
+            // The marks of the lifecycle clock are permanent.
+            left += usize::from(!key.starts_with(b"Lv") && !key.starts_with(b"Lu"));
             ControlFlow::Continue(())
         };
         let all = KeyRange::all();

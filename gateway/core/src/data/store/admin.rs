@@ -9,8 +9,9 @@ use ullage_model::admin::lost_objects::LostVersion;
 use ullage_model::command::SessionCommand;
 use ullage_model::fat::prices::Prices;
 use ullage_model::ids::UserId;
-use ullage_model::levels::{ADMIN_LEVEL, OPERATORS_LEVEL, RESTORE_CHECK_LEVEL};
+use ullage_model::levels::{ADMIN_LEVEL, OPERATORS_LEVEL, RESTORE_CHECK_LEVEL, RUNNING_AGE_LEVEL};
 use ullage_model::namespace::identity::{AdminRights, SetAdminRights};
+use ullage_model::namespace::lifecycle::timeline::ConfirmDate;
 use ullage_model::typed::{Request, admin_command, identity_query, query, session_command};
 
 /// The maximum number of class deletion steps in one call, which covers about half a million rows.
@@ -35,6 +36,15 @@ impl Store {
         self.submit_admin(session_command::Admin(Box::new(command)))
             .await?;
         Box::pin(self.refresh()).await
+    }
+
+    /// Sets the date that lifecycle rules trust.
+    ///
+    /// # Errors
+    /// Rejected below the required format level.
+    pub async fn confirm_date(&self, command: ConfirmDate) -> Result<(), Error> {
+        self.require_level(RUNNING_AGE_LEVEL).await?;
+        self.administer(AdminCommand::ConfirmDate(command)).await
     }
 
     /// Runs a limited number of steps of a class deletion. Returns `false` if the caller must call again.

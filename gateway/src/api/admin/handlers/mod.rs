@@ -4,6 +4,7 @@ mod accounts;
 mod backups;
 mod buckets;
 mod classes;
+mod date;
 mod deletion_delay;
 mod disks;
 mod encryption;
@@ -63,6 +64,7 @@ const FAMILIES: &[&[Handler]] = &[
     reservations::HANDLERS,
     recovery::HANDLERS,
     scrubs::HANDLERS,
+    date::HANDLERS,
     deletion_delay::HANDLERS,
     off_site::HANDLERS,
     secret::HANDLERS,
