@@ -23,6 +23,7 @@ def problems(chart: Chart, everything: Path, readme: Path) -> Iterator[str]:
     yield from ingress_publishes_only_console(objects)
     yield from pods_use_service_account(objects)
     yield from replicas_prefer_distinct_hosts(chart)
+    yield from vendors_name_their_hosts(chart)
     yield from outside_vendors_reach_each_pod(chart)
     yield from shards_replace_default_copies(chart)
     yield from restore_suspends_backups(chart, everything)
@@ -104,6 +105,16 @@ def outside_vendors_reach_each_pod(chart: Chart) -> Iterator[str]:
         advertised |= {(address.replace("$(POD_NAME)", name), name) for name in names}
     if published != advertised:
         yield f"outsideVendors publishes {sorted(published)}, but the Pods advertise {sorted(advertised)}"
+
+
+def vendors_name_their_hosts(chart: Chart) -> Iterator[str]:
+    """Kubernetes expands a variable only if it is defined earlier in the list."""
+    host = {"name": "NODE_NAME", "valueFrom": {"fieldRef": {"fieldPath": "spec.nodeName"}}}
+    for config, rack in (({}, "host=$(NODE_NAME)"), ({"rack": "r1"}, "r1 host=$(NODE_NAME)")):
+        pod = named(chart.objects(values={"vendor": {"config": config}}), "StatefulSet", "vendor")["spec"]["template"]["spec"]
+        found = [entry for entry in pod["containers"][0]["env"] if entry["name"] in ("NODE_NAME", "ULLAGE_RACK")]
+        if found != [host, {"name": "ULLAGE_RACK", "value": rack}]:
+            yield f"vendors do not name their hosts: {found}"
 
 
 def shards_replace_default_copies(chart: Chart) -> Iterator[str]:

@@ -290,7 +290,7 @@ vendor:
   hostPaths: []
   # -- Zone of all vendors. If empty, each vendor reads its node's zone from the Pod's label, which requires Kubernetes 1.35
   zone: ""
-  # -- Failure domain that the `zones` of a class counts: `zone` or `host`. With `host`, each node is a zone, so `zones: 2` keeps copies on two nodes
+  # -- Failure domain that the `zones` of a class counts: `zone` or `host`. Copies are spread over hosts either way. With `host`, `zones: 2` also refuses writes that reach only one
   failureDomain: zone
   podDisruptionBudget:
     # -- Create a PodDisruptionBudget, which limits evictions during node drains

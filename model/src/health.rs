@@ -121,6 +121,8 @@ codes! {
     /// copies.
     GatewayLacksVendors = "gateway_lacks_vendors", Warning, unhealthy: true;
 
+    /// The vendors run on too few hosts for the default class to survive the loss of one.
+    TooFewHosts = "too_few_hosts", Info, unhealthy: false;
     /// A vendor sends no heartbeats.
     VendorOffline = "vendor_offline", Warning, unhealthy: true;
     /// A vendor was offline for so long that its chunks are re-replicated.

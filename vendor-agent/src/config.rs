@@ -72,7 +72,7 @@ settings! {
         /// Failure zone of the vendor. Vendors that fail together belong to the same zone.
         #[setting(Text, shown_default = "none")]
         pub zone: String,
-        /// Rack of the vendor.
+        /// Rack of the vendor. If its last word is host=NAME, the vendors with that NAME count as one machine.
         #[setting(Text, shown_default = "none")]
         pub rack: String,
         /// Price, in millionths of a currency unit per GiB and month.

@@ -160,7 +160,7 @@ pub(super) fn agent_toml(
     let mut text = format!(
         "{}\ndata = {:?}\nname = {name:?}\n{reachability}\nadmin_listen = \"{}\"\n\
          metad = {:?}\njoin_token_file = {:?}\nowner = \"tests\"\nregion = {:?}\nzone = {zone:?}\n\
-         rack = \"one\"\nprice = {}\n",
+         price = {}\n",
         agent.settings,
         directory.join("data"),
         host.at(AGENT_ADMIN_PORT),

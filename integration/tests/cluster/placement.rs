@@ -191,3 +191,76 @@ async fn writes_are_rejected_while_required_zone_is_offline() -> anyhow::Result<
     }
     Ok(())
 }
+
+/// The vendors are configured as the Helm chart's Pods are: without zones, and with their host in the rack.
+#[tokio::test(flavor = "multi_thread")]
+async fn vendors_on_one_host_report_it_and_spread_to_a_second() -> anyhow::Result<()> {
+    let seed = seed::announce("vendors_on_one_host_report_it_and_spread_to_a_second");
+    let pod = |host: &str| AgentPlan {
+        devices: 1,
+        zone: Some(String::new()),
+        settings: format!("rack = \"host={host}\"\n"),
+        ..AgentPlan::default()
+    };
+    let mut cluster = Cluster::start(Plan {
+        agents: vec![pod("a"); 3],
+        ..plan()
+    })
+    .await?;
+    let (s3, admin) = (cluster.s3(0), cluster.admin(0));
+    s3.create_bucket(BUCKET).await?.expect(200)?;
+    let keys = Vec::from_iter((0..OBJECTS).map(|number| number.to_string()));
+    let content = |key: &str| Content::new(seed, key, 1 << 20);
+    let (early, late) = keys.split_at(4);
+    for key in early {
+        put(&s3, "STANDARD", key, content(key)).await?;
+    }
+    settle::until(settle::deadline(), async || {
+        let status = String::from_utf8(admin.output(&["status"])?.stdout)?;
+        let note = "tolerates at most 1 failed vendor, and no failed host: the store has 3 vendors on 1 host";
+        ensure!(status.contains(note), "{status}");
+        Ok(())
+    })
+    .await?;
+
+    let second = cluster.add_agent(&pod("b"))?;
+    cluster.agents[second].restart().await?;
+    cluster.wait_for_vendors(4).await?;
+    let indexes = vendor_indexes(&cluster)?;
+    let check_spread = |key: &String| -> anyhow::Result<()> {
+        let object = admin.fat_show(BUCKET, key)?;
+        let is_spread = |chunk: &FatChunk| {
+            let mut copies = chunk.copies.iter();
+            copies.any(|copy| indexes.get(&copy.vendor) == Some(&second))
+        };
+        ensure!(
+            !object.inline && object.chunks.iter().all(is_spread),
+            "{object:?}"
+        );
+        Ok(())
+    };
+    settle::until(settle::deadline(), async || {
+        let findings = admin.findings()?;
+        ensure!(
+            findings.iter().all(|it| it.code != "too_few_hosts"),
+            "{findings:?}"
+        );
+        early.iter().try_for_each(check_spread)
+    })
+    .await?;
+    for key in late {
+        put(&s3, "STANDARD", key, content(key)).await?;
+    }
+    settle::until(settle::deadline(), async || {
+        late.iter().try_for_each(check_spread)
+    })
+    .await?;
+
+    for agent in &mut cluster.agents[..second] {
+        agent.kill()?;
+    }
+    for key in &keys {
+        s3.check(BUCKET, key, content(key)).await?;
+    }
+    Ok(())
+}

@@ -19,6 +19,7 @@ mod departures;
 pub(crate) mod devices;
 mod disks;
 mod empty_vendors;
+mod hosts;
 mod imports;
 mod key_shares;
 mod layout;
@@ -122,6 +123,7 @@ impl Metad {
         restore::check(&inputs, &mut findings)?;
         classes::check(&inputs, &mut findings)?;
         layout::check(&inputs, &mut findings)?;
+        findings.extend(hosts::check(&inputs)?);
         metadata::check(&inputs, &mut findings)?;
         replicas::check(&inputs, &mut findings)?;
         mirror::check(&inputs, &mut findings);

@@ -10,7 +10,7 @@ use std::time::Duration;
 use ullage_model::fat::query::VendorWithSpace;
 use ullage_model::fat::rows::{ClassRow, SessionState, VendorRow, VendorState};
 use ullage_model::fat::tolerance::{self, Tolerance};
-use ullage_model::fat::{machines, placement, query};
+use ullage_model::fat::{placement, query};
 use ullage_model::ids::VendorId;
 use ullage_model::limits::MOVER_INSTANCE;
 use ullage_model::store::{Read, StoreError};
@@ -150,7 +150,7 @@ fn siblings(rows: &dyn Read, row: &VendorRow) -> Result<Vec<VendorId>, StoreErro
     let machine = trust.site(row).machine_id();
     let mut beside = query::vendor_rows(rows)?;
     beside.retain(|other| trust.site(other).machine_id() == machine);
-    let has_disks = machines::has_disks(&query::sites(rows, &beside)?);
+    let has_disks = beside.iter().any(|other| other.characteristics.disk().is_some());
     let vendors = beside.iter().map(|other| other.vendor);
     Ok(vendors
         .filter(|vendor| has_disks && *vendor != row.vendor)

@@ -97,7 +97,11 @@ impl Metad {
         if trust.owner_assigned {
             registered.owner.clone_from(&register.characteristics.owner);
         }
-        let is_same = row.name == register.name && registered == register.characteristics;
+        let mut requested = register.characteristics.clone();
+        if registered.host().is_some() {
+            requested.adopt_host();
+        }
+        let is_same = row.name == register.name && registered == requested;
         Ok((is_same && self.awaits_check(leadership, &row)?).then_some(row.vendor))
     }
 

@@ -221,7 +221,8 @@ pub fn urgency(class: &ClassRow, spaces: &[VendorSpace<'_>]) -> Vec<u64> {
     };
     let share = machines::share(&full_chunk_rule(class));
     let sites: Vec<Site<'_>> = spaces.iter().map(|(site, _)| *site).collect();
-    let has_shares = machines::has_disks(&sites) && machines::spread(&sites, share) >= pool.copies as usize;
+    let has_shares =
+        machines::has_machines(&sites) && machines::spread(&sites, share) >= pool.copies as usize;
     let of_machine = |at: usize| {
         let site = spaces[at].0;
         let beside = spaces

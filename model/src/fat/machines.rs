@@ -1,5 +1,5 @@
 //! The machine as a failure domain between vendor and zone. The disks of a node are separate vendors that fail
-//! together.
+//! together, and so are the Pods on one Kubernetes host.
 //!
 //! A machine's *share* of a chunk is one whole copy, or as many shards as the stripe can lose. A chunk's *spread* is
 //! the number of its copies or shards that are within those shares. Unlike the [`Limits`], shares never cause a
@@ -8,14 +8,14 @@
 //!
 //! Evaluating a chunk must not read every vendor, so [`SpreadRow`] stores what the vendors allow for each class, and
 //! a change of it starts a placement scan. A vendor counts until it is drained, declared lost or without a working
-//! device, so a restart moves nothing. The row does not exist before the first disk registers.
+//! device, so a restart moves nothing. The row does not exist before the first disk or host registers.
 
 use crate::codec::versioned;
 use crate::fat::cluster::STANDARD;
-use crate::fat::rows::{ClassRow, CopyState, Terms, VendorRow};
+use crate::fat::rows::{ClassRow, CopyState, Terms, VendorRow, VendorState};
 use crate::fat::site::Site;
 use crate::fat::trust::Limits;
-use crate::fat::{keys, placement, placement_scan, query};
+use crate::fat::{keys, margin, placement, placement_scan, plan, query};
 use crate::ids::Digest;
 use crate::limits::COPIES_MAX;
 use crate::signature::PublicKey;
@@ -159,7 +159,7 @@ pub fn losses_survived(holders: &[Site<'_>], needed: usize) -> usize {
 /// Orders `ranked` so that the best vendor of each machine comes first, then the second best, and so on.
 pub(super) fn interleave<T>(ranked: Vec<T>, site: fn(&T) -> Site<'_>) -> Vec<T> {
     let sites: Vec<Site<'_>> = ranked.iter().map(site).collect();
-    if !has_disks(&sites) {
+    if !has_machines(&sites) {
         return ranked;
     }
     let mut ranked: Vec<(usize, T)> = turns(&sites).into_iter().zip(ranked).collect();
@@ -169,12 +169,12 @@ pub(super) fn interleave<T>(ranked: Vec<T>, site: fn(&T) -> Site<'_>) -> Vec<T> 
 
 /// Returns whether machines affect a choice among `sites`.
 #[must_use]
-pub fn has_disks(sites: &[Site<'_>]) -> bool {
-    sites.iter().any(|site| site.is_disk)
+pub fn has_machines(sites: &[Site<'_>]) -> bool {
+    sites.iter().any(|site| site.is_disk || site.is_on_host)
 }
 
 /// Returns the spread below which a chunk under `rule` is misplaced. It is 0 if no placement of the chunk would
-/// survive the loss of a machine, and in a store without disks.
+/// survive the loss of a machine, and in a store without disks or hosts.
 pub fn required_spread(rows: &dyn Read, rule: &ClassRow) -> Result<usize, StoreError> {
     let SpreadRow(classes) = stored(rows)?.unwrap_or_default();
     // A built-in class without a definition has the rule of `STANDARD`.
@@ -198,7 +198,7 @@ pub fn may_be_disk(rows: &dyn Read, key: &PublicKey, invite: Option<&Digest>) ->
     })
 }
 
-/// Updates the row after a vendor has registered or reported its devices, and creates it for the first disk.
+/// Updates the row after a vendor has registered or reported its devices, and creates it for the first disk or host.
 pub(super) fn on_report(
     step: &mut Step<'_>,
     before: Option<&VendorRow>,
@@ -218,13 +218,36 @@ pub(super) fn on_report(
     if before.is_some_and(is_unchanged) {
         return Ok(());
     }
-    if now.characteristics.disk().is_some() && !is_in_use(step)? {
+    match now.characteristics.disk().is_some() || now.characteristics.host().is_some() {
+        true => enable(step),
+        false => refresh(step),
+    }
+}
+
+/// Adopts the hosts that vendors have named before the cluster reached `HOSTS_LEVEL`.
+pub(super) fn adopt_hosts(step: &mut Step<'_>) -> Result<(), StoreError> {
+    let mut has_hosts = false;
+    for before in query::vendor_rows(step)? {
+        let mut now = before.clone();
+        now.characteristics.adopt_host();
+        if now.characteristics.host().is_some() && now.state != VendorState::Revoked {
+            step.put(Column::Vendors, keys::vendor(now.vendor), &now);
+            plan::on_vendor_change(step, Some(&before), &now)?;
+            margin::on_registration(step, Some(&before), &now)?;
+            has_hosts = true;
+        }
+    }
+    if has_hosts { enable(step) } else { Ok(()) }
+}
+
+fn enable(step: &mut Step<'_>) -> Result<(), StoreError> {
+    if !is_in_use(step)? {
         put(step, &SpreadRow::default());
     }
     refresh(step)
 }
 
-/// Returns whether a disk has ever registered.
+/// Returns whether a disk or a host has ever registered.
 pub(super) fn is_in_use(rows: &dyn Read) -> Result<bool, StoreError> {
     Ok(rows.get(Column::System, keys::MACHINE_SPREAD)?.is_some())
 }

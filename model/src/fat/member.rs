@@ -6,7 +6,9 @@ use crate::cluster_time::ClusterTime;
 use crate::codec::FORMAT_LEVEL;
 use crate::fat::rows::{ClusterRow, MemberRow};
 use crate::fat::{cluster, keys, placement_scan, plan, prices, query};
-use crate::levels::{DELETION_DELAY_LEVEL, DISKS_LEVEL, FIRST_FORMAT_LEVEL, STORE_WIDE_OFF_SITE_LEVEL};
+use crate::levels::{
+    DELETION_DELAY_LEVEL, DISKS_LEVEL, FIRST_FORMAT_LEVEL, HOSTS_LEVEL, STORE_WIDE_OFF_SITE_LEVEL,
+};
 use crate::limits::{ACCESS_TOKEN_TTL_MS, MEMBERS_MAX};
 use crate::rejection::{ClusterReason, ClusterState, Field};
 use crate::reply::Reply;
@@ -102,6 +104,9 @@ pub fn raise_format(step: &mut Step<'_>, to: u32) -> Result<Reply, TransitionErr
     }
     if cluster.format_level < STORE_WIDE_OFF_SITE_LEVEL && to >= STORE_WIDE_OFF_SITE_LEVEL {
         super::at_home::on_upgrade(step)?;
+    }
+    if cluster.format_level < HOSTS_LEVEL && to >= HOSTS_LEVEL {
+        super::machines::adopt_hosts(step)?;
     }
     Ok(Reply::Done)
 }

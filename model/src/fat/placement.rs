@@ -192,7 +192,7 @@ pub fn machine(vendor: &VendorRow) -> &str {
     match location.disk() {
         Some(disk) => disk.machine,
         None if location.rack == FORMER_STANDALONE_RACK => &location.zone,
-        None => &vendor.name,
+        None => location.host().unwrap_or(&vendor.name),
     }
 }
 

@@ -20,6 +20,8 @@ pub struct Site<'a> {
     pub machine: &'a str,
     /// Whether the vendor is one disk of a node.
     pub is_disk: bool,
+    /// Whether `machine` is a host that the vendor's rack names.
+    pub is_on_host: bool,
 }
 
 impl<'a> Site<'a> {
@@ -34,6 +36,7 @@ impl<'a> Site<'a> {
             on_probation: trust.probation.is_some(),
             machine: placement::machine(vendor),
             is_disk: vendor.characteristics.disk().is_some(),
+            is_on_host: vendor.characteristics.host().is_some(),
         }
     }
 

@@ -6,7 +6,7 @@ use crate::fat::rows::{
 };
 use crate::fat::{cluster, keys, ledger, machines, off_site, plan, prices, query, replacement};
 use crate::ids::VendorId;
-use crate::levels::{ADMIN_LEVEL, DISKS_LEVEL, NAMES_LEVEL};
+use crate::levels::{ADMIN_LEVEL, DISKS_LEVEL, HOSTS_LEVEL, NAMES_LEVEL};
 use crate::limits::{DEVICE_BYTES_MAX, DEVICES_PER_VENDOR, VENDORS_MAX, VENDORS_MAX_BEFORE_LEVEL_7};
 use crate::rejection::{ClusterReason, Field, Rejection, VendorReason, check_level};
 use crate::reply::Reply;
@@ -98,6 +98,9 @@ fn admit(step: &mut Step<'_>, request: &RegisterRequest, first_price: u64) -> Re
         row.characteristics
             .owner
             .clone_from(&before.characteristics.owner);
+    }
+    if step.level >= HOSTS_LEVEL {
+        row.characteristics.adopt_host();
     }
     if before
         .as_ref()

@@ -270,7 +270,7 @@ fn assign(class: &ClassRow, pool: &Pool, offers: &mut [Offer], first: &[u64], fi
         .map(|site| index_of(&mut known, site.machine_id()))
         .collect();
     let share = fits.saturating_mul(machines::share(&full_chunk_rule(class)) as u64);
-    for limit in machines::has_disks(&sites)
+    for limit in machines::has_machines(&sites)
         .then_some(share)
         .into_iter()
         .chain([u64::MAX])

@@ -33,6 +33,11 @@ pub struct Characteristics {
 const SEPARATOR: char = '\u{1f}';
 /// Follows the only separator in the rack of a friend. A vendor that registers with such a rack is rejected, so it cannot claim the role.
 const OFF_SITE_ROLE: &str = "off-site";
+/// Follows the only separator in a rack that names a host. The state machine adds it, and only from `HOSTS_LEVEL` on, so that
+/// replicas of an earlier release never place chunks differently.
+const HOST_ROLE: &str = "host";
+/// Precedes the host's name in the last word of such a rack.
+const HOST_PREFIX: &str = "host=";
 
 /// Where the vendor of one disk last ran.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,6 +70,20 @@ impl Characteristics {
         Some(DiskLocation { machine, path })
     }
 
+    /// Returns the host that the vendor may share with others, as Pods do, once [`Self::adopt_host`] has accepted it.
+    #[must_use]
+    pub fn host(&self) -> Option<&str> {
+        let (rack, role) = self.rack.split_once(SEPARATOR)?;
+        named_host(rack).filter(|_| role == HOST_ROLE)
+    }
+
+    /// Makes the host that the rack names the vendor's machine, unless the vendor is a disk or off-site.
+    pub fn adopt_host(&mut self) {
+        if !self.rack.contains(SEPARATOR) && named_host(&self.rack).is_some() {
+            self.rack = format!("{}{SEPARATOR}{HOST_ROLE}", self.rack);
+        }
+    }
+
     /// Returns the rack as the operator configured it.
     #[must_use]
     pub fn rack_name(&self) -> &str {
@@ -94,6 +113,11 @@ impl Characteristics {
     pub fn is_outbound_only(&self) -> bool {
         self.address == OUTBOUND_ONLY_ADDRESS
     }
+}
+
+fn named_host(rack: &str) -> Option<&str> {
+    let word = rack.rsplit(' ').next()?;
+    word.strip_prefix(HOST_PREFIX).filter(|name| !name.is_empty())
 }
 
 /// Whether a device can be read and written.

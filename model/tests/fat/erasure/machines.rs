@@ -17,7 +17,7 @@ use ullage_model::fat::site::Site;
 use ullage_model::fat::trust::{Limits, TrustCommand};
 use ullage_model::fat::{machines, margin, placement, query};
 use ullage_model::ids::{Digest, VendorId};
-use ullage_model::levels::DISKS_LEVEL;
+use ullage_model::levels::{DISKS_LEVEL, HOSTS_LEVEL};
 use ullage_model::reply::Reply;
 
 fn coded(data: u32, parity: u32) -> ClassRow {
@@ -166,6 +166,37 @@ fn chunks_spread_out_only_when_new_machines_protect_them() {
 }
 
 #[test]
+fn hosts_become_machines_when_the_upgrade_is_finalized() {
+    let mut cluster = ClusterFixture::with_disks(class(2, 0), "");
+    raise_to(&mut cluster.world, HOSTS_LEVEL - 1);
+    let register = |number: usize, host: &str| {
+        let mut request = registration(&number.to_string(), "site", vec![device(0, HDD, 1000 << 20)]);
+        request.characteristics.rack = format!("rack host={host}");
+        Command::RegisterVendor(request)
+    };
+    for (number, host) in ["a", "a", "b"].into_iter().enumerate() {
+        let Reply::Vendor(vendor) = cluster.world.decide(&register(number, host)) else {
+            panic!("the vendor was not registered")
+        };
+        cluster.vendors.push(vendor);
+    }
+    cluster.run_scans();
+    let place = cluster.store(&[0, 1]);
+    assert_eq!(cluster.settle(place, 0), "01");
+
+    raise_to(&mut cluster.world, HOSTS_LEVEL);
+    cluster.run_scans();
+    assert_eq!(cluster.settle(place, 1), "ab");
+
+    // Two Pods exchange their hosts.
+    let place = cluster.store(&[0, 2]);
+    cluster.world.decide(&register(2, "a"));
+    cluster.world.decide(&register(1, "b"));
+    cluster.run_scans();
+    assert_eq!(cluster.settle(place, 1), "ab");
+}
+
+#[test]
 fn a_disk_that_joins_the_machine_of_the_other_copy_causes_one_move() {
     let mut cluster = ClusterFixture::with_disks(class(2, 0), "aabb");
     let place = cluster.store(&[0, 2]);
@@ -204,6 +235,7 @@ fn attainable_spread_equals_a_search_of_all_vendors() {
             on_probation: at < 60,
             machine: name,
             is_disk: true,
+            is_on_host: false,
         }));
         assert_eq!(
             machines::attainable(&rule, &pool),

@@ -15,7 +15,7 @@ use crate::error::Error;
 use crate::limits::SPACE_WAIT_TIMEOUT;
 use std::cmp::Reverse;
 use ullage_model::cluster_time::MonotonicTime;
-use ullage_model::fat::machines::has_disks;
+use ullage_model::fat::machines::has_machines;
 use ullage_model::fat::placement;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::fat::trust::Limits;
@@ -184,8 +184,8 @@ pub async fn place(
             return Ok(placements);
         }
         if let Some(error) = lease_pool.cached_rejection(&class.name, engine.context.clock.monotonic()) {
-            let has_disks = has_disks(&plan.session.view().sites(&vendors));
-            let crowded = has_disks.then(|| try_place(engine, plan, space, needed, Leases::Final));
+            let has_machines = has_machines(&plan.session.view().sites(&vendors));
+            let crowded = has_machines.then(|| try_place(engine, plan, space, needed, Leases::Final));
             return crowded.flatten().ok_or(error);
         }
         if plan.session.has_ended() {

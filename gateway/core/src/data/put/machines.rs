@@ -3,13 +3,14 @@
 //!
 //! Whole copies cover the machines that are up. A stripe must survive the loss of a machine if the store's disks
 //! allow that for its width, and gets fewer data shards while too few of them take data. Otherwise its shards go
-//! anywhere, because narrow stripes could never be widened. Vendors that are not disks are unaffected.
+//! anywhere, because narrow stripes could never be widened. Vendors that are neither disks nor on a named host
+//! are unaffected.
 
 use super::select::CopiesNeeded;
 use super::snapshot::Snapshot;
 use crate::cluster::session::ClusterView;
 use ullage_model::fat::machines::{
-    attainable, count_beside, has_disks, losses_survived, share, spread, turns, within_shares,
+    attainable, count_beside, has_machines, losses_survived, share, spread, turns, within_shares,
 };
 use ullage_model::fat::placement;
 use ullage_model::fat::rows::{ClassRow, VendorRow, VendorState};
@@ -31,7 +32,7 @@ pub(super) fn order(
     failed: &[Site<'_>],
 ) -> Vec<usize> {
     let mut order: Vec<usize> = (0..candidates.len()).collect();
-    if has_disks(held) || has_disks(candidates) {
+    if has_machines(held) || has_machines(candidates) {
         let sites = [held, candidates].concat();
         let helps = !rule.is_stripe() || spread(&sites, share(rule)) >= held.len() + copies;
         let turns = turns(&sites);
@@ -54,7 +55,7 @@ pub(super) fn new_lease_helps(
 ) -> bool {
     let view = &*snapshot.view;
     let held = view.sites(holders);
-    if !has_disks(&held) {
+    if !has_machines(&held) {
         return false;
     }
     let reached = spread(&held, share(rule));
@@ -95,7 +96,7 @@ pub(super) fn is_safe(
 ) -> bool {
     let view = &*snapshot.view;
     let mut sites = view.sites(holders);
-    if !has_disks(&sites) || rule.copies == 1 || survives(rule, &sites) {
+    if !has_machines(&sites) || rule.copies == 1 || survives(rule, &sites) {
         return true;
     }
     if rule.is_stripe() {
@@ -128,7 +129,7 @@ pub(super) fn width_max(snapshot: &Snapshot, rule: &ClassRow, failed: &[VendorId
 fn stripe_sites<'a>(snapshot: &'a Snapshot, rule: &ClassRow, failed: &[VendorId]) -> Option<Vec<Site<'a>>> {
     let view = &*snapshot.view;
     let leased = view.sites(&snapshot.leased);
-    if !rule.is_stripe() || !has_disks(&leased) || spread(&leased, 1) < 2 {
+    if !rule.is_stripe() || !has_machines(&leased) || spread(&leased, 1) < 2 {
         return None;
     }
     let fits = |sites: &[Site<'_>]| attainable(rule, sites) >= rule.copies as usize;
