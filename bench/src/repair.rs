@@ -172,7 +172,7 @@ async fn remove_vendor(cluster: &mut Cluster, admin: &Admin, vendor: usize) -> a
     ensure!(bytes > 0, "{name} stores no data");
     cluster.agents[vendor].kill()?;
     let started = Instant::now();
-    admin.run(&["vendor", "remove", &name, "--force"])?;
+    admin.run(&["vendor", "remove", &name, "--force", "--yes"])?;
     ullage_integration::settle::until(REPAIR_TIMEOUT, async || {
         let vendors = admin.vendors()?;
         let left = vendors

@@ -44,7 +44,7 @@ def availability() -> None:
             lose_volume(store, "ullage-metad-1")
             wait("ullage-metad-1 as a voter", 120, lambda: "ullage-metad-1" in voters(store))
         with under_load("a vendor loses its volume"):
-            store.admin("vendor", "revoke", "ullage-vendor-1")
+            store.admin("vendor", "revoke", "--yes", "ullage-vendor-1")
             lose_volume(store, "ullage-vendor-1")
 
 

@@ -123,7 +123,8 @@ impl<'a> Subject<'a> {
         let (sent_before, used_before) = (self.sent_bytes(lost)?, self.used_bytes()?);
         self.cluster.agents[lost].kill()?;
         let started = Instant::now();
-        self.admin.run(&["vendor", "remove", &vendor.name, "--force"])?;
+        self.admin
+            .run(&["vendor", "remove", &vendor.name, "--force", "--yes"])?;
         self.runtime.block_on(settle::until(TIMEOUT, async || {
             let others = self.admin.vendors()?.into_iter();
             let others = others.filter(|other| other.name != vendor.name);

@@ -126,7 +126,7 @@ async fn measure(options: &Options, scenario: Scenario) -> anyhow::Result<Repair
 
     let before = vendors.counts()?;
     let started = Instant::now();
-    admin.run(&["vendor", "remove", &lost.name, "--force"])?;
+    admin.run(&["vendor", "remove", &lost.name, "--force", "--yes"])?;
     let mut client = Latencies::default();
     let mib_per_second = tokio::select! {
         rate = write_rate(&vendors, before, lost.room.used) => rate?,

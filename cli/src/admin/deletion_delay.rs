@@ -17,7 +17,7 @@ pub(super) enum DelayCommand {
         /// A duration of up to 30 days, such as 24h or 7d. With 0, deleted data is erased at once.
         #[arg(value_name = "DURATION", value_parser = parse_delay)]
         delay_ms: u64,
-        /// On a terminal, shorten the delay without asking.
+        /// Shorten the delay without asking.
         #[arg(long)]
         yes: bool,
     },
@@ -29,14 +29,15 @@ pub(super) async fn run(client: &Client, command: &DelayCommand, out: Printer) -
         DelayCommand::Set { delay_ms, yes } => {
             let current_ms = client.call(&GetDeletionDelay {}).await?.total.delay_ms;
             let [current, new] = [current_ms, delay_ms].map(|ms| Unit::Milliseconds.format(ms));
-            eprintln!("Changing the deletion delay from {current} to {new}.");
-            if delay_ms < current_ms && !yes && out.is_interactive() {
+            if delay_ms < current_ms && !yes {
                 print::confirm(&format!(
-                    "Data that was deleted more than {new} ago will be erased permanently."
+                    "Shortening the deletion delay from {current} to {new} permanently erases the data that was deleted more than {new} ago."
                 ))?;
             }
             let body = NewDeletionDelay { delay_ms };
-            client.call_raw(&SetDeletionDelay { body }).await?
+            let changed = client.call_raw(&SetDeletionDelay { body }).await?;
+            eprintln!("Changed the deletion delay from {current} to {new}.");
+            changed
         }
     };
     let mut table = table(&delay.typed.total);

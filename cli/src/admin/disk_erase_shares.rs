@@ -1,8 +1,7 @@
 //! `ullage admin disk erase-shares`.
 
-use super::print::{self, Printer};
-use crate::BadConfiguration;
-use anyhow::{Context as _, bail};
+use super::print;
+use anyhow::Context as _;
 use std::path::PathBuf;
 use ullage_node::disk::share_file;
 
@@ -18,16 +17,12 @@ pub struct Options {
     yes: bool,
 }
 
-pub fn run(options: &Options, out: Printer) -> anyhow::Result<()> {
+pub fn run(options: &Options) -> anyhow::Result<()> {
     for path in &options.paths {
         share_file::check_erasable(path).context("no share was erased")?;
     }
-    match (options.yes, out.is_interactive()) {
-        (true, _) => {}
-        (false, true) => print::confirm(CONSEQUENCE)?,
-        (false, false) => bail!(BadConfiguration(format!(
-            "no share was erased. {CONSEQUENCE}\nWhat to do: add --yes to confirm"
-        ))),
+    if !options.yes {
+        print::confirm(CONSEQUENCE)?;
     }
     for path in &options.paths {
         let shown = path.display();

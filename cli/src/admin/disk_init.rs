@@ -1,11 +1,11 @@
 //! `ullage admin disk init`.
 
-use super::print::{self, Printer};
+use super::print;
 use anyhow::Context as _;
 use std::path::{Path, PathBuf, absolute};
 use ullage_files::mounts::{Kind, Location};
 use ullage_node::disk;
-use ullage_node::disk::identity::Owner;
+use ullage_node::disk::identity::{Identity, Owner};
 use ullage_node::disk::init::{ConfirmRemoval, initialize, parse_owner};
 
 #[derive(Debug, clap::Args)]
@@ -17,20 +17,27 @@ pub struct Options {
     /// The user that the node runs as [default: for root, the owner of PATH, or else the user ullage, or else the user who ran sudo].
     #[arg(long, value_name = "USER|UID[:GID]", value_parser = parse_owner)]
     owner: Option<Owner>,
-    /// On a terminal, use an ordinary directory without asking.
+    /// Erase a removed disk, or use an ordinary directory, without asking.
     #[arg(long)]
     yes: bool,
 }
 
-pub fn run(options: &Options, out: Printer, confirm_removal: ConfirmRemoval<'_>) -> anyhow::Result<()> {
-    if out.is_interactive() && !options.yes {
+pub fn run(options: &Options, confirm_removal: ConfirmRemoval<'_>) -> anyhow::Result<()> {
+    if print::is_interactive() && !options.yes {
         options
             .paths
             .iter()
             .try_for_each(|path| confirm_directory(&absolute(path)?))?;
     }
+    let confirm_erasure = |path: &Path, identity: &Identity| -> anyhow::Result<()> {
+        confirm_removal(path, identity)?;
+        if !options.yes {
+            print::confirm(&format!("The removed disk at {} will be erased.", path.display()))?;
+        }
+        Ok(())
+    };
     for path in &options.paths {
-        let outcome = initialize(&absolute(path)?, options.owner, confirm_removal);
+        let outcome = initialize(&absolute(path)?, options.owner, &confirm_erasure);
         let outcome = outcome.with_context(|| format!("cannot initialise {}", path.display()))?;
         println!("{}: {outcome}", path.display());
     }

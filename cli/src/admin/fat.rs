@@ -2,7 +2,7 @@
 
 use super::client::Client;
 use super::names::{self, Names};
-use super::print::{Cell, Column, Printer, Table, ToCell as _};
+use super::print::{self, Cell, Column, Printer, Table, ToCell as _};
 use super::units::Unit;
 use super::{fat_summary, parse_object_path, proof, vendors, what_if, why};
 use crate::progress::{Measure, Progress};
@@ -52,8 +52,8 @@ pub(super) enum FatCommand {
     /// Permanently delete the object versions that `fat lost` lists as `lost`, except locked ones. In a versioned
     /// bucket, the previous version becomes the current one.
     DeleteLost {
-        /// Confirm the deletion.
-        #[arg(long, required = true)]
+        /// Do not ask for confirmation.
+        #[arg(long)]
         yes: bool,
         /// Delete them even while vendors or devices that may hold their data are offline.
         #[arg(long)]
@@ -121,7 +121,14 @@ pub(super) async fn run(client: &Client, command: &FatCommand, out: Printer) -> 
             columns.push(("STATE", |object| object.state.cell()));
             out.table(&objects.json, &Table::rows(&objects.typed, &columns))
         }
-        FatCommand::DeleteLost { force, .. } => delete_lost(client, *force, out).await,
+        FatCommand::DeleteLost { force, yes } => {
+            if !yes {
+                print::confirm(
+                    "The object versions that `ullage admin fat lost` lists as lost will be deleted permanently.",
+                )?;
+            }
+            delete_lost(client, *force, out).await
+        }
         FatCommand::History { object, version } => {
             let (bucket, key) = parse_object_path(object)?;
             let request = GetHistory {

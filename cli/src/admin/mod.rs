@@ -281,13 +281,11 @@ pub fn run(mut options: Options) -> anyhow::Result<()> {
         return result;
     }
     if let Some(Command::Disk(disks::DiskCommand::EraseShares(erase))) = &options.command {
-        return disk_erase_shares::run(erase, out);
+        return disk_erase_shares::run(erase);
     }
     if let Some(Command::Disk(disks::DiskCommand::Init(init))) = &options.command {
         // It needs a store and credentials only to erase a disk.
-        return disk_init::run(init, out, &|path, disk| {
-            disk_removal::confirm(&options, path, disk)
-        });
+        return disk_init::run(init, &|path, disk| disk_removal::confirm(&options, path, disk));
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("cannot start the async runtime")?;

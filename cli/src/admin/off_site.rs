@@ -6,7 +6,7 @@ use super::print::{self, Cell, Printer, Table, ToCell as _};
 use super::suggestion;
 use crate::escape;
 use crate::progress::{Measure, Progress};
-use anyhow::{bail, ensure};
+use anyhow::bail;
 use clap::{Args, Subcommand};
 use std::time::Duration;
 use ullage_admin_api::off_site::{
@@ -132,10 +132,6 @@ pub(super) async fn run(client: &Client, command: &OffSiteCommand, out: Printer)
         }
         OffSiteCommand::Abandon { yes } => {
             if !yes {
-                ensure!(
-                    out.is_interactive(),
-                    "{ABANDON_WARNING}\nWhat to do: add --yes to accept that"
-                );
                 print::confirm(ABANDON_WARNING)?;
             }
             client.call_raw(&AbandonOffSitePoint {}).await?

@@ -72,11 +72,6 @@ impl Printer {
         !self.is_json && std::io::stdout().is_terminal()
     }
 
-    /// Returns whether a person can answer [`confirm`].
-    pub fn is_interactive(self) -> bool {
-        self.is_terminal() && std::io::stdin().is_terminal()
-    }
-
     /// Units are the default only on a terminal, because scripts cut plain numbers out of the columns.
     pub fn numbers(self) -> Numbers {
         if !self.is_exact && (self.is_human || std::io::stdout().is_terminal()) {
@@ -115,8 +110,19 @@ impl Printer {
     }
 }
 
-/// Shows `consequence` and asks whether to continue. Fails unless the operator agrees.
+/// Returns whether a person can answer [`confirm`].
+pub fn is_interactive() -> bool {
+    std::io::stdin().is_terminal() && std::io::stdout().is_terminal()
+}
+
+/// Shows `consequence` and asks whether to continue. Fails unless the operator agrees, and always without a terminal. Every command that
+/// erases or overwrites data calls this before it changes anything, unless it was given `--yes`.
 pub fn confirm(consequence: &str) -> anyhow::Result<()> {
+    if !is_interactive() {
+        anyhow::bail!(crate::BadConfiguration(format!(
+            "confirmation is required, but there is no terminal. {consequence}\nWhat to do: add --yes to accept that"
+        )));
+    }
     crate::output::out(format_args!("{consequence}\nContinue? [y/N] "));
     let mut answer = String::new();
     std::io::stdin().read_line(&mut answer)?;

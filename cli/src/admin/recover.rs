@@ -39,7 +39,7 @@ pub(super) struct Recover {
     /// Also replace objects that were written after that time.
     #[arg(long)]
     overwrite: bool,
-    /// On a terminal, overwrite without asking.
+    /// Overwrite without asking.
     #[arg(long)]
     yes: bool,
 }
@@ -99,7 +99,7 @@ async fn run_steps(
     let mut request = RecoverBucket {
         bucket: options.bucket.clone(),
         body: RecoveryOptions {
-            at: confirm_time(options, out)?,
+            at: confirm_time(options)?,
             prefix: options.prefix.clone().unwrap_or_default(),
             to: options.to.clone(),
             dry_run: options.dry_run,
@@ -126,7 +126,7 @@ async fn run_steps(
 }
 
 /// Shows how `--at` was understood, and asks before objects are overwritten. Returns the time to send.
-fn confirm_time(options: &Recover, out: Printer) -> anyhow::Result<String> {
+fn confirm_time(options: &Recover) -> anyhow::Result<String> {
     let now = UnixMs(u64::try_from(SystemTime::UNIX_EPOCH.elapsed()?.as_millis())?);
     let at = parse_time_span(&options.at, now)
         .map_err(anyhow::Error::msg)?
@@ -142,7 +142,7 @@ fn confirm_time(options: &Recover, out: Printer) -> anyhow::Result<String> {
     if parse_time_span(&zoned, now).is_ok_and(|it| it.first != at) {
         eprintln!("If you meant local time, use --at {}.", escape::for_shell(&zoned));
     }
-    if !options.overwrite || options.dry_run || options.yes || !out.is_interactive() {
+    if !options.overwrite || options.dry_run || options.yes {
         // The gateway resolves a relative time, because its clock has dated the changes.
         return Ok(options.at.clone());
     }

@@ -1,7 +1,7 @@
 //! `ullage admin target` and `ullage admin replication`.
 
 use super::client::Client;
-use super::print::{Printer, Table, ToCell as _};
+use super::print::{self, Printer, Table, ToCell as _};
 use crate::{BadConfiguration, text_file};
 use clap::{Args, Subcommand, ValueEnum};
 use std::path::{Path, PathBuf};
@@ -23,6 +23,9 @@ pub(super) enum TargetCommand {
         /// Remove the target even if it is in use. Queued events are lost, and queued replications fail.
         #[arg(long)]
         force: bool,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
     },
     /// Send a test event now, or check that an S3 target's bucket has versioning enabled. Exits with status 1
     /// on failure.
@@ -56,6 +59,9 @@ pub(super) struct NewTarget {
     /// Replace the existing target with this name, keeping its queue. All options must be given again.
     #[arg(long)]
     replace: bool,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    yes: bool,
     /// NATS: the subject on which events are published. Required for NATS.
     #[arg(long, required_if_eq("kind", "nats"))]
     subject: Option<String>,
@@ -107,8 +113,19 @@ pub(super) enum ReplicationCommand {
 pub(super) async fn run(client: &Client, command: &TargetCommand, out: Printer) -> anyhow::Result<()> {
     let response = match command {
         TargetCommand::List => return list(client, out).await,
-        TargetCommand::Add(new) => client.call_raw(&new.request()?).await?.json,
-        TargetCommand::Remove { name, force } => {
+        TargetCommand::Add(new) => {
+            let request = new.request()?;
+            if new.replace && !new.yes {
+                print::confirm(
+                    "All settings of the target will be overwritten, including those that this command omits.",
+                )?;
+            }
+            client.call_raw(&request).await?.json
+        }
+        TargetCommand::Remove { name, force, yes } => {
+            if *force && !yes {
+                print::confirm("The target's queued events and replications will be discarded.")?;
+            }
             let (name, force) = (name.clone(), *force);
             client.call_raw(&RemoveTarget { name, force }).await?.json
         }

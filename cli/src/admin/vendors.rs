@@ -22,6 +22,9 @@ use ullage_model::fat::names::{self, VendorIdentifiers};
 use ullage_model::ids::VendorId;
 use ullage_model::units::{format_bytes, parse_milliseconds};
 
+const FORCED_REMOVAL_WARNING: &str =
+    "The vendor can never return, and objects that cannot be read without its copies will be lost.";
+
 /// Lists the vendors without a call to each of them.
 pub(super) const LIST_WITHOUT_PATHS: ListVendors = ListVendors {
     device_paths: Some(false),
@@ -95,19 +98,25 @@ pub(super) enum VendorCommand {
         /// may have quarantined copies.
         #[arg(long)]
         force: bool,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
     },
     /// Permanently revoke a vendor: nothing more is written to it or read from it, and its chunks are
     /// re-replicated to other vendors. Equivalent to `remove --force`.
     Revoke {
         /// The vendor's name or number.
         vendor: String,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
     },
     /// Delete the quarantined copies on all vendors: copies that have not been in the metadata since a restore,
     /// rollback or crash. Data that a newer backup might still refer to is then lost.
     #[command(alias = "erase-quarantined")]
     DeleteQuarantined {
-        /// Confirm the deletion.
-        #[arg(long, required = true)]
+        /// Do not ask for confirmation.
+        #[arg(long)]
         yes: bool,
         /// Delete them even while chunks are lost, or vendors have not checked their copies since the restore. The
         /// last copies of some chunks may be among the deleted ones.
@@ -201,8 +210,11 @@ pub(super) async fn run(client: &Client, command: &VendorCommand, out: Printer) 
             }
             return scrub::run_on_disks(client, &vendors, *wait, out).await;
         }
-        VendorCommand::Revoke { vendor } => {
+        VendorCommand::Revoke { vendor, yes } => {
             let vendor = number_or_name(client, vendor).await?;
+            if !yes {
+                print::confirm(FORCED_REMOVAL_WARNING)?;
+            }
             client.call_raw(&RevokeVendor { vendor }).await?.json
         }
         VendorCommand::Drain { vendor, force, wait } => {
@@ -246,11 +258,19 @@ pub(super) async fn run(client: &Client, command: &VendorCommand, out: Printer) 
                 None => facts,
             }
         }
-        VendorCommand::Remove { vendor, force } => {
+        VendorCommand::Remove { vendor, force, yes } => {
             let (vendor, body) = (name_or_number(client, vendor).await?, forced(*force));
+            if *force && !yes {
+                print::confirm(FORCED_REMOVAL_WARNING)?;
+            }
             client.call_raw(&RemoveVendor { vendor, body }).await?.json
         }
-        VendorCommand::DeleteQuarantined { force, .. } => {
+        VendorCommand::DeleteQuarantined { force, yes } => {
+            if !yes {
+                print::confirm(
+                    "The quarantined copies will be erased, and a newer backup can then no longer restore their objects.",
+                )?;
+            }
             let facts = client.call_raw(&EndQuarantine { forced: *force }).await?.json;
             let note = "The quarantined copies are being deleted in the background. `ullage admin status --all` shows what remains.\n";
             return out.report(&facts, "", &Table::facts(&facts), note);

@@ -99,7 +99,7 @@ pub(super) const LAYOUTS: &[Layout] = &[
     },
     Layout {
         commands: &["ullage admin target add"],
-        common: "account secret-file replace subject bucket access-key",
+        common: "account secret-file replace yes subject bucket access-key",
         groups: &[TARGET],
     },
 ];

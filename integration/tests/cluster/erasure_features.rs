@@ -423,7 +423,9 @@ async fn quarantined_shards_are_protected_while_a_former_vendor_hides_the_loss_o
         ensure!(format!("{rejection:#}").contains(reason), "{rejection:#}");
     }
 
-    fixture.admin.run(&["vendor", "remove", &holders[0], "--force"])?;
+    fixture
+        .admin
+        .run(&["vendor", "remove", &holders[0], "--force", "--yes"])?;
     let s3 = fixture.cluster.s3(0);
     settle::during(Fault::Restore, settle::deadline(), async || {
         fixture.admin.run(&["vendor", "delete-quarantined", "--yes"])?;

@@ -391,7 +391,7 @@ async fn only_repair_exceeds_the_zone_limit_and_only_until_another_zone_is_avail
     expect_in_zone_a(1).await?;
 
     cluster.agents[3].kill()?;
-    admin.run(&["vendor", "remove", &last, "--force"])?;
+    admin.run(&["vendor", "remove", &last, "--force", "--yes"])?;
     settle::until(TIMEOUT, async || expect_in_zone_a(2).await).await?;
 
     let new = cluster.add_agent(&AgentPlan {

@@ -215,7 +215,7 @@ async fn restored_import_advises_cancel_and_deletes_only_after_confirmation() ->
     expect_withheld_deletions(&admin, "restored during the import")?;
     copy.get(BUCKET, "moved").await?.expect(200)?;
     assert_eq!(&copy.get(BUCKET, "reused").await?.body[..], b"the only copy");
-    admin.run(&["import", "finish", "old", "--allow-deletions"])?;
+    admin.run(&["import", "finish", "old", "--allow-deletions", "--yes"])?;
     copy.get(BUCKET, "moved").await?.expect(404)?;
     assert_eq!(&copy.get(BUCKET, "reused").await?.body[..], b"other data");
     Ok(())

@@ -90,7 +90,7 @@ async fn friend_joins_default_nodes_and_affects_health_only_while_the_store_depe
     friend.kill()?;
     wait_for_verdict(&admin, "vendor_offline", true).await?;
     // Two others are enough for writes, but not for the backup.
-    admin.run(&["vendor", "revoke", "node-3"])?;
+    admin.run(&["vendor", "revoke", "--yes", "node-3"])?;
     wait_for_verdict(&admin, "vendor_offline", false).await?;
 
     let _friend = join(&nodes, &token)?;

@@ -218,7 +218,7 @@ async fn lost_copy_is_repaired_through_a_gateway_that_knew_neither_vendor() -> a
     admin.wait_until_replicated(settle::deadline()).await?;
     let holder = admin.fullest_vendor()?;
     make_large(&mut cluster, "").await?;
-    admin.run(&["vendor", "revoke", &holder.name])?;
+    admin.run(&["vendor", "revoke", "--yes", &holder.name])?;
     settle::until(settle::deadline(), async || {
         let vendors = admin.vendors_without_paths()?;
         let alive = vendors.iter().filter(|vendor| vendor.state == "alive");
@@ -266,7 +266,7 @@ async fn leader_sends_each_caller_only_what_it_needs() -> anyhow::Result<()> {
     let address = silent.local_addr()?.to_string();
     let (ids, admin) = (make_large(&mut cluster, &address).await?, cluster.admin(0));
     let (used, unreachable, revoked) = (ids[50], ids[60], ids[70]);
-    admin.run(&["vendor", "revoke", &revoked.0.to_string()])?;
+    admin.run(&["vendor", "revoke", "--yes", &revoked.0.to_string()])?;
 
     let vendor = Caller::new(&cluster, Some(Identity::Vendor(unreachable)))?;
     let heartbeat = Heartbeat {

@@ -265,7 +265,7 @@ async fn repair_obeys_its_pause_and_limit_but_not_those_of_rebalancing() -> anyh
         cluster.agents[index].restart().await?;
     }
     cluster.agents[0].kill()?;
-    run(&admin, &["vendor", "remove", "vendor-1", "--force"]).await?;
+    run(&admin, &["vendor", "remove", "vendor-1", "--force", "--yes"]).await?;
     wait_for_finding(&admin, "repair_paused", Some("with only one copy left: 14")).await?;
     tokio::time::sleep(STABLE).await;
     let paused = moves(&admin, "repair").await?;

@@ -172,7 +172,7 @@ async fn vendor_that_lost_all_disks_rejoins_under_same_name() -> anyhow::Result<
 
     // A removed vendor's agent reports what it needs to rejoin, with or without its data directory.
     cluster.agents[2].kill()?;
-    admin.run(&["vendor", "remove", "vendor-3", "--force"])?;
+    admin.run(&["vendor", "remove", "vendor-3", "--force", "--yes"])?;
     let devices = cluster.devices(2);
     let device = devices[0].display().to_string();
     for _ in 0..2 {

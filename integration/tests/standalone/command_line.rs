@@ -323,7 +323,7 @@ async fn vendor_names_in_new_store_match_their_ids() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn store_starts_without_revoked_vendor_and_keeps_its_files() -> anyhow::Result<()> {
     let mut store = store_with_data().await?;
-    check(&mut admin_for(&store, "vendor revoke v1")?, 0, &[])?;
+    check(&mut admin_for(&store, "vendor revoke v1 --yes")?, 0, &[])?;
     store.stop().await?;
     let directory = store.data().join("vendors/v1");
     let files = || std::fs::read_dir(directory.join("d1")).map(Iterator::count);

@@ -10,7 +10,7 @@ mod verify;
 use super::Options;
 use super::client::Client;
 use super::interrupt::Interrupts;
-use super::print::{Printer, Table};
+use super::print::{self, Printer, Table};
 use crate::BadConfiguration;
 use anyhow::{Context, anyhow, bail};
 use clap::{Args, Subcommand};
@@ -24,7 +24,7 @@ use ullage_admin_api::backups::{
 };
 use ullage_metad::backup::Header;
 use ullage_model::units::parse_duration;
-use ullage_node::backups::encryption::BackupKey;
+use ullage_node::backups::encryption::{BackupKey, read_up_to};
 use ullage_node::backups::file::NewFile;
 use ullage_node::backups::name::{BackupName, KeepNewest};
 use ullage_node::backups::place::{Destination, IDLE_TIMEOUT, Place};
@@ -34,6 +34,9 @@ use ullage_node::backups::upload::parse_part_size;
 const KEK_REMINDER: &str = "\nKeep a copy of the key-encryption key (KEK), and store it separately from this backup: a restore \
  needs it. For `ullage node`, keep its secret_file. Otherwise it is the file in the gateways' kek_file setting, or DIR/kek in a \
  standalone store. Separate services also need the cluster secret (cluster_secret_file).\n";
+
+/// The start of every backup, whether it is encrypted or not.
+const FILE_PREFIX: &[u8] = b"ullage ";
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
@@ -63,6 +66,9 @@ pub(super) struct Backup {
     /// For s3:// targets, the size of each part of the upload. One part is held in memory, and a backup can have 10,000 parts.
     #[arg(long, value_name = "SIZE", default_value = "96MiB", value_parser = parse_part_size)]
     part_size: usize,
+    /// Overwrite a file that is not a backup without asking.
+    #[arg(long)]
+    yes: bool,
     #[command(subcommand)]
     command: Option<BackupCommand>,
 }
@@ -77,8 +83,8 @@ enum BackupCommand {
     Enable,
     /// Stop backing the metadata up to the store's own vendors, and delete that backup.
     Disable {
-        /// Confirm that the vendors' disks alone can then no longer restore the store.
-        #[arg(long, required = true)]
+        /// Do not ask for confirmation.
+        #[arg(long)]
         yes: bool,
     },
 }
@@ -123,6 +129,11 @@ pub(super) async fn run(client: &Client, options: &Backup, out: Printer) -> anyh
         client.call(&ClearBackupProgress {}).await?;
         return out.facts(&json!({"monitored": false}));
     }
+    if let Some(BackupCommand::Disable { yes: false }) = options.command {
+        print::confirm(
+            "The backup on the vendors will be deleted, and their disks alone can then no longer restore the store.",
+        )?;
+    }
     if let Some(command @ (BackupCommand::Enable | BackupCommand::Disable { .. })) = &options.command {
         let enabled = matches!(command, BackupCommand::Enable);
         let body = VendorBackupSetting { enabled };
@@ -136,6 +147,12 @@ pub(super) async fn run(client: &Client, options: &Backup, out: Printer) -> anyh
             "{flag} requires a directory or an s3:// prefix, but {target} is not a directory; create it first"
         )));
     }
+    if options.targets_file() && !options.yes && is_other_file(options.target()) {
+        let target = options.target().display();
+        print::confirm(&format!(
+            "The file {target} is not a backup, and will be overwritten."
+        ))?;
+    }
     if options.follow {
         return Box::pin(follow::run(client, options)).await;
     }
@@ -148,6 +165,13 @@ pub(super) async fn run(client: &Client, options: &Backup, out: Printer) -> anyh
         facts["retained"] = json!(retained);
     }
     out.report(&facts, "", &table, KEK_REMINDER)
+}
+
+/// Returns whether `path` is a file with other contents than a backup, such as the secret file.
+fn is_other_file(path: &Path) -> bool {
+    let has_contents = path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0);
+    let start = || std::fs::File::open(path).and_then(|mut file| read_up_to(&mut file, FILE_PREFIX.len()));
+    has_contents && !start().is_ok_and(|start| start == FILE_PREFIX)
 }
 
 /// Creates a backup. Returns its description, and the older backups that could not be deleted, with the

@@ -71,6 +71,9 @@ pub(super) struct Checkout {
     /// Overwrite the file if it exists.
     #[arg(long)]
     overwrite: bool,
+    /// Overwrite without asking.
+    #[arg(long)]
+    yes: bool,
     /// Wait indefinitely until every vendor has signed its deletion receipt. By default, the command waits 30
     /// seconds.
     #[arg(long)]
@@ -114,6 +117,9 @@ async fn check_out(client: &Client, options: &Checkout) -> anyhow::Result<Checko
         version: options.version.as_deref(),
     };
     let files = CheckoutFiles::new(&options.file, &key)?;
+    if options.overwrite && !options.yes && files.file.exists() {
+        super::print::confirm(&format!("The file {} will be overwritten.", files.file.display()))?;
+    }
     let store = options.place.store(client).await?;
     let checkpoint = download_and_release(&store, &files, object, options.overwrite).await?;
     let id = checkpoint.release_id();

@@ -63,6 +63,7 @@ impl MockS3 {
             file: file.to_owned(),
             version: None,
             overwrite: false,
+            yes: false,
             wait: true,
             place: S3Options {
                 s3: Some(self.url.clone()),

@@ -6,7 +6,7 @@ mod show;
 mod wait;
 
 use super::client::{Client, Raw};
-use super::print::Printer;
+use super::print::{self, Printer};
 use super::targets::read_flag_file;
 use anyhow::{bail, ensure};
 use clap::{Args, Subcommand};
@@ -76,6 +76,9 @@ pub(super) enum ImportCommand {
         /// Delete the versions that the source no longer has, even after a restore or if they are most of a bucket.
         #[arg(long)]
         allow_deletions: bool,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
     },
     /// End an import for good, without a final pass. Its buckets keep what was copied, and accept writes.
     Cancel(Named),
@@ -187,7 +190,11 @@ pub(super) async fn run(client: &Client, command: &ImportCommand, out: Printer) 
             name,
             accept_problems,
             allow_deletions,
+            yes,
         } => {
+            if *allow_deletions && !yes {
+                print::confirm("The imported versions that the source no longer has will be deleted.")?;
+            }
             let request = FinishImport {
                 name: name.clone(),
                 accept_problems: *accept_problems,

@@ -42,7 +42,7 @@ pub async fn run(store: &mut Store, load: &Load) -> anyhow::Result<()> {
     for node in 0..NODES {
         store.run(&format!("vendor drain node-{node}")).await?;
     }
-    store.run("deletion-delay set 30s").await?;
+    store.run("deletion-delay set 30s --yes").await?;
     for node in 0..NODES {
         store.run(&format!("vendor remove node-{node}")).await?;
     }

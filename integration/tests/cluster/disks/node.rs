@@ -36,7 +36,7 @@ fn run(command: &mut Command) -> anyhow::Result<()> {
 
 fn init(path: &Path) -> anyhow::Result<Command> {
     let mut command = ullage(&[])?;
-    command.args(["admin", "disk", "init"]).arg(path);
+    command.args(["admin", "disk", "init", "--yes"]).arg(path);
     Ok(command)
 }
 
@@ -271,7 +271,9 @@ async fn only_mounted_file_systems_are_taken_into_use() -> anyhow::Result<()> {
     let script = format!(r#"mount --bind {} /etc/fstab && exec "$0" "$@""#, fstab.display());
     let mut with_fstab = ullage(&["unshare", "--mount", "sh", "-c", &script].map(str::to_owned))?;
     ensure_rejected(
-        with_fstab.args(["admin", "disk", "init"]).arg(store.path(0, 2)),
+        with_fstab
+            .args(["admin", "disk", "init", "--yes"])
+            .arg(store.path(0, 2)),
         "nothing is mounted on it",
     )?;
 

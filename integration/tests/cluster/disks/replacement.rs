@@ -34,7 +34,8 @@ async fn checkout_ends_and_scrub_dates_remain_after_a_replacement_and_a_restore(
     store.stop(0).await?;
     store.disk(0, 0).replace(Medium::Directory)?;
     let mut init = ullage(&[])?;
-    init.args(["admin", "disk", "init"]).arg(store.path(0, 0));
+    init.args(["admin", "disk", "init", "--yes"])
+        .arg(store.path(0, 0));
     let output = output_within(&mut init, ready_deadline())?;
     ensure!(output.status.success(), "{output:?}");
     store.start().await?;

@@ -68,7 +68,7 @@ async fn remove_and_revoke_repair_immediately_and_only_force_discards_last_copy(
         .context("after the removal")?;
 
     let revoked = store.holders(&store.keys[0])?.pop_first().context("no copy")?;
-    store.run(&["vendor", "revoke", &revoked]).await?;
+    store.run(&["vendor", "revoke", "--yes", &revoked]).await?;
     store.store_during(Fault::VendorOutage, 2).await?;
     store
         .wait_for_holders(|holders| holders.len() == 2 && !holders.contains(&revoked))
@@ -110,7 +110,9 @@ async fn lose_last_copy(store: &mut Fixture) -> anyhow::Result<()> {
         .expect_rejection(&["vendor", "remove", &holder], "no other copy")
         .await?;
 
-    store.run(&["vendor", "remove", &holder, "--force"]).await?;
+    store
+        .run(&["vendor", "remove", &holder, "--force", "--yes"])
+        .await?;
     settle::during(Fault::Kill, TIMEOUT, async || {
         let lost = lost_keys(&store.admin)?;
         ensure!(lost == [key.as_str()], "{lost:?}");

@@ -88,7 +88,7 @@ async fn vendors_removed_since_the_backup_return_and_can_be_removed_again() -> a
     store.cluster.agents[intact_agent].kill()?;
     remove(&store, &intact, &[]).await?;
     store.cluster.agents[gone_agent].kill()?;
-    remove(&store, &gone, &["--force"]).await?;
+    remove(&store, &gone, &["--force", "--yes"]).await?;
 
     let node = &mut store.cluster.metads[0];
     node.kill()?;
@@ -113,7 +113,7 @@ async fn vendors_removed_since_the_backup_return_and_can_be_removed_again() -> a
     store
         .expect_rejection(&["vendor", "remove", &gone], "no other copy")
         .await?;
-    remove(&store, &gone, &["--force"]).await?;
+    remove(&store, &gone, &["--force", "--yes"]).await?;
     store.cluster.agents[intact_agent].kill()?;
     remove(&store, &intact, &[]).await?;
 

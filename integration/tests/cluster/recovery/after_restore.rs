@@ -164,7 +164,8 @@ async fn restores_in_place_only_once_and_replaces_a_disk_again() -> anyhow::Resu
     store.kill(0)?;
     store.disk(0, 0).replace(Medium::Directory)?;
     let mut init = ullage(&[])?;
-    init.args(["admin", "disk", "init"]).arg(store.path(0, 0));
+    init.args(["admin", "disk", "init", "--yes"])
+        .arg(store.path(0, 0));
     let output = output_within(&mut init, ready_deadline())?;
     ensure!(output.status.success(), "{output:?}");
     store.start().await?;

@@ -239,7 +239,7 @@ async fn recovers_every_kind_of_object_after_a_kek_rotation_under_load() -> anyh
             report["objects"][0]["key"] == "kms" && report["objects"][0]["result"] == "newer",
             "{report}"
         );
-        expect_counts(&recover(&operator, &at, &["--overwrite"])?, [1, 6, 0])?;
+        expect_counts(&recover(&operator, &at, &["--overwrite", "--yes"])?, [1, 6, 0])?;
         expect_counts(&recover(&operator, &at, &["--to", "second"])?, [7, 0, 0])?;
         expect_refusal(recover(&operator, "2d ago", &[]), "backup")
     });

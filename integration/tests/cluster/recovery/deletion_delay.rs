@@ -123,7 +123,7 @@ async fn retained_data_survives_a_lost_vendor_and_drains_until_it_expires() -> a
     .await?;
     let s3 = cluster.s3(0);
     let admin = cluster.admin(0);
-    admin.run(&["deletion-delay", "set", "1h"])?;
+    admin.run(&["deletion-delay", "set", "--yes", "1h"])?;
     s3.create_bucket(BUCKET).await?;
     for _ in 0..12 {
         s3.put(BUCKET, "key", Body::Content(Content::new(seed, "key", 100_000)))
@@ -181,7 +181,7 @@ async fn retained_data_survives_a_lost_vendor_and_drains_until_it_expires() -> a
     admin.run(&["vendor", "drain", &stuck, "--force"])?;
     wait_until_moved(&stuck, kept.retained_bytes / 2).await?;
 
-    admin.run(&["deletion-delay", "set", "1s"])?;
+    admin.run(&["deletion-delay", "set", "--yes", "1s"])?;
     settle::until(TIMEOUT, async || {
         let now = admin.call(&GetDeletionDelay {}).await?.total;
         ensure!(

@@ -27,7 +27,7 @@ async fn disk_of_a_trial_restore_is_outvoted_and_a_tie_is_refused() -> anyhow::R
     let spare = store.add_disk(0, Medium::Directory)?;
     let mut init = ullage_integration::daemon::ullage(&[])?;
     ensure!(
-        init.args(["admin", "disk", "init"])
+        init.args(["admin", "disk", "init", "--yes"])
             .arg(store.path(0, spare))
             .status()?
             .success()

@@ -30,9 +30,9 @@ async fn three_nodes_get_deleted_objects_back_and_tolerate_erased_retained_data(
     let at = until.iso8601();
 
     // The restored metadata will list retained copies that no vendor has any longer.
-    admin.run(&["deletion-delay", "set", "0"])?;
+    admin.run(&["deletion-delay", "set", "--yes", "0"])?;
     wait_for_deleted_data(&admin, |it| it.retained_bytes == 0).await?;
-    admin.run(&["deletion-delay", "set", "1h"])?;
+    admin.run(&["deletion-delay", "set", "--yes", "1h"])?;
     for key in &keys {
         s3.delete(BUCKET, key).await?;
     }

@@ -277,7 +277,9 @@ pub(super) fn directories(machines: usize, disks: usize) -> anyhow::Result<DiskS
 fn init(store: &DiskStore, disk: usize) -> anyhow::Result<Command> {
     let machine = &store.nodes.machines[0];
     let mut command = ullage(&[])?;
-    command.args(["admin", "disk", "init"]).arg(store.path(0, disk));
+    command
+        .args(["admin", "disk", "init", "--yes"])
+        .arg(store.path(0, disk));
     command.arg(format!(
         "--endpoint={}:{}",
         machine.ip,
@@ -289,9 +291,13 @@ fn init(store: &DiskStore, disk: usize) -> anyhow::Result<Command> {
 
 /// Removes a disk without draining it, and waits until the disk records that.
 async fn remove(store: &DiskStore, disk: usize) -> anyhow::Result<()> {
-    store
-        .admin(0)
-        .run(&["vendor", "remove", "--force", &store.vendor(0, disk)?.name])?;
+    store.admin(0).run(&[
+        "vendor",
+        "remove",
+        "--force",
+        "--yes",
+        &store.vendor(0, disk)?.name,
+    ])?;
     settle::until(settle::deadline(), async || {
         let identity = fs::read_to_string(store.path(0, disk).join("ullage-disk/identity-copy"))?;
         ensure!(identity.contains(r#""is_removed":true"#), "{identity}");

@@ -51,7 +51,13 @@ impl Degraded {
             let new = cluster.add_agent(&agent)?;
             cluster.agents[new].restart().await?;
             cluster.agents[index].kill()?;
-            admin.run(&["vendor", "remove", &format!("vendor-{}", index + 1), "--force"])?;
+            admin.run(&[
+                "vendor",
+                "remove",
+                &format!("vendor-{}", index + 1),
+                "--force",
+                "--yes",
+            ])?;
         }
         settle::until(settle::deadline(), async || {
             let online = admin

@@ -77,7 +77,7 @@ async fn stores_reads_and_repairs_between_vendors_behind_different_routers() -> 
     };
     let index = cluster.agent_named(&lost.name)?;
     cluster.agents[index].kill()?;
-    admin.run(&["vendor", "remove", &lost.name, "--force"])?;
+    admin.run(&["vendor", "remove", &lost.name, "--force", "--yes"])?;
     settle::until(settle::deadline(), async || {
         for key in keys {
             let copies = admin.fat_show(BUCKET, key)?.chunks.remove(0).copies;
@@ -125,7 +125,7 @@ async fn check_repair_to_private_address(
     router.block(cluster.agents[inside].address.ip())?;
     cluster.agents[inside].restart().await?;
     let admin = cluster.admin(0);
-    admin.run(&["vendor", "remove", lost, "--force"])?;
+    admin.run(&["vendor", "remove", lost, "--force", "--yes"])?;
     settle::until(settle::deadline(), async || {
         let mut vendors = admin.vendors()?.into_iter();
         let target = vendors.find(|vendor| vendor.name == cluster.agents[inside].name);

@@ -107,8 +107,12 @@ async fn server_that_is_destroyed_during_a_prune_returns_to_the_announced_time()
         .with_env("RESTIC_REPOSITORY", &format!("s3:http://{}/restic", s3.address()))
         .with_env("RESTIC_PASSWORD", "cellar");
     let run = |arguments: &[&str]| restic.run(work.path(), &[&["--no-cache"], arguments].concat());
-    home.admin()
-        .run(&["deletion-delay", "set", &format!("{DELETION_DELAY_MS}ms")])?;
+    home.admin().run(&[
+        "deletion-delay",
+        "set",
+        "--yes",
+        &format!("{DELETION_DELAY_MS}ms"),
+    ])?;
     run(&["init"])?;
     write_tree(work.path(), seed, "first")?;
     run(&["backup", "tree"])?;
@@ -238,7 +242,8 @@ async fn restore_without_a_lost_friend_returns_the_rest_and_reports_the_loss() -
     ensure!(lost.contains("lost") && !lost.contains("kept"), "{lost}");
 
     // The deleted objects stay on the lost disks for two weeks, which must not keep the restore from ending.
-    home.admin().run(&["vendor", "remove", NAMES[1], "--force"])?;
+    home.admin()
+        .run(&["vendor", "remove", NAMES[1], "--force", "--yes"])?;
     // Both commands are refused while the chunks are being counted.
     for command in [
         &["fat", "delete-lost", "--yes", "--force"][..],
@@ -340,7 +345,8 @@ async fn restore_stops_waiting_for_removed_friends_once_a_current_one_connects()
     home.wait_until_safe().await?;
     for (index, name) in NAMES.into_iter().enumerate() {
         home.friends[index].daemon.kill()?;
-        home.admin().run(&["vendor", "remove", name, "--force"])?;
+        home.admin()
+            .run(&["vendor", "remove", name, "--force", "--yes"])?;
     }
     home.invite("dora", "1GiB", &["--off-site"]).await?;
     home.put("new", 100_000).await?;
@@ -381,7 +387,8 @@ async fn restore_from_a_removed_friend_is_reported_and_can_be_repeated() -> anyh
     home.put("old", 100_000).await?;
     home.wait_until_safe().await?;
     home.friends[0].daemon.kill()?;
-    home.admin().run(&["vendor", "remove", NAMES[0], "--force"])?;
+    home.admin()
+        .run(&["vendor", "remove", NAMES[0], "--force", "--yes"])?;
     home.invite(NAMES[1], "1GiB", &["--off-site"]).await?;
     home.put("new", 100_000).await?;
     home.wait_until_safe().await?;

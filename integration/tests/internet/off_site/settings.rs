@@ -110,7 +110,7 @@ async fn full_friend_keeps_the_announced_state_until_the_operator_abandons_it() 
     home.invite(NAMES[0], SMALL, &["--off-site"]).await?;
     let admin = home.admin();
     admin.run(&["class", "update", "STANDARD", "--off-site"])?;
-    admin.run(&["deletion-delay", "set", "0"])?;
+    admin.run(&["deletion-delay", "set", "--yes", "0"])?;
     home.put("a", LENGTH).await?;
     home.wait_until_safe().await?;
     // One write replaces the object, so no state in between can be announced.
@@ -153,7 +153,7 @@ async fn drained_friend_hands_over_its_part_and_a_lost_one_is_replaced() -> anyh
     admin.run(&["off-site", "check"])?;
 
     home.friends[1].daemon.kill()?;
-    admin.run(&["vendor", "remove", NAMES[1], "--force"])?;
+    admin.run(&["vendor", "remove", NAMES[1], "--force", "--yes"])?;
     let status = home.status().await?;
     ensure!(status.safe_until_ms.is_none(), "{status:#?}");
     home.invite("carl", "1GiB", &["--off-site"]).await?;

@@ -103,7 +103,7 @@ async fn outbound_only_vendors_store_serve_and_repair() -> anyhow::Result<()> {
     let admin = cluster.admin(1 - down);
     let removed = admin.fullest_vendor()?;
     let removed_id = VendorId(removed.vendor.0.parse()?);
-    admin.run(&["vendor", "remove", &removed.name, "--force"])?;
+    admin.run(&["vendor", "remove", &removed.name, "--force", "--yes"])?;
     settle::until(settle::deadline(), async || {
         let copies = admin.fat_show(BUCKET, "object")?.chunks.remove(0).copies;
         let good = copies

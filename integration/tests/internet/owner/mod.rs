@@ -268,7 +268,7 @@ async fn join_unreachable_and_get_revoked(cluster: &Cluster, taken_name: &str) -
     ensure!(has_problem(&status, "no_gateway_port"), "{status:#}");
     ensure!(status["backup"]["stored_bytes"].is_u64(), "{status:#}");
     ensure!(status["probation_audits_left"].as_u64() > Some(0), "{status:#}");
-    cluster.admin(0).run(&["vendor", "revoke", name])?;
+    cluster.admin(0).run(&["vendor", "revoke", "--yes", name])?;
     machine
         .expect_removal("was revoked by the cluster's operator")
         .await
@@ -414,7 +414,7 @@ async fn revoked_agent_stops_and_outbound_only_vendor_serves_its_data() -> anyho
     })
     .await?;
     let mut machine = join_outbound_only(&cluster).await?;
-    cluster.admin(0).run(&["vendor", "revoke", "vendor-1"])?;
+    cluster.admin(0).run(&["vendor", "revoke", "--yes", "vendor-1"])?;
     let agent = &mut cluster.agents[0];
     for is_running in [true, false] {
         if !is_running {

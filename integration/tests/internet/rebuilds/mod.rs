@@ -50,7 +50,7 @@ async fn outbound_only_vendor_rebuilds_from_outbound_only_sources() -> anyhow::R
     let copies = admin.fat_show(BUCKET, "object")?.chunks.remove(0).copies;
     let mut holders = admin.vendors()?;
     holders.retain(|row| copies.iter().any(|copy| copy.vendor == row.vendor));
-    admin.run(&["vendor", "remove", &holders[0].name, "--force"])?;
+    admin.run(&["vendor", "remove", &holders[0].name, "--force", "--yes"])?;
     settle::until(settle::deadline(), async || {
         let copies = admin.fat_show(BUCKET, "object")?.chunks.remove(0).copies;
         let good = copies

@@ -1,4 +1,4 @@
-//! Commands that overwrite or erase data show what they have understood, and ask first, but only on a terminal.
+//! Commands that overwrite or erase data show what they have understood, and ask first. Without a terminal, they need `--yes`.
 
 use std::time::{Duration, SystemTime};
 
@@ -12,31 +12,81 @@ use ullage_s3_protocol::time::UnixMs;
 use super::{expect, shell, terminal};
 
 const QUESTION: &str = "Continue? [y/N]";
+const REFUSAL: &str = "add --yes";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn shorter_deletion_delay_needs_consent_on_a_terminal() -> anyhow::Result<()> {
+async fn commands_that_erase_or_overwrite_need_yes_without_a_terminal() -> anyhow::Result<()> {
+    let server = SingleServer::start(&[]).await?;
+    let (s3, admin) = (server.s3(), server.admin());
+    s3.create_bucket("cellar").await?;
+    s3.put("cellar", "key", Body::Bytes(b"wine")).await?;
+    admin.run(&["target", "add", "webhook", "hook", "http://hook.invalid/"])?;
+    let file = tempfile::NamedTempFile::new()?;
+    std::fs::write(&file, "precious")?;
+    let run = |arguments: &str, code, parts: &[&str]| {
+        let mut command = shell(
+            server.data(),
+            &format!(r#"ullage admin --data "$DATA" {arguments}"#),
+        )?;
+        expect(command.env("FILE", file.path()), code, parts)
+    };
+    for arguments in [
+        r#"backup "$FILE""#,
+        r#"checkout cellar/key "$FILE" --overwrite"#,
+        "backup disable",
+        "bucket recover cellar --at now --overwrite",
+        "deletion-delay set 0",
+        "fat delete-lost",
+        "import finish old --allow-deletions",
+        "off-site abandon",
+        "target add webhook hook http://other.invalid/ --replace",
+        "target remove hook --force",
+        "vendor delete-quarantined",
+        "vendor remove id:1 --force",
+        "vendor revoke id:1",
+    ] {
+        run(arguments, 2, &[REFUSAL])?;
+    }
+    assert_eq!(std::fs::read(&file)?, b"precious");
+    assert_eq!(s3.get("cellar", "key").await?.text(), "wine");
+    run("target list", 0, &["hook.invalid"])?;
+    ensure!(admin.vendors()?.iter().all(|vendor| vendor.state != "revoked"));
+
+    run(r#"backup "$FILE" --yes"#, 0, &[])?;
+    // A nightly job replaces its previous backup.
+    run(r#"backup "$FILE""#, 0, &[])?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn shorter_deletion_delay_needs_consent() -> anyhow::Result<()> {
     let server = SingleServer::start(&[]).await?;
     let line = |arguments| format!(r#"ullage admin --data "$DATA" deletion-delay set {arguments}"#);
-    for (arguments, answer, understood, is_asked, minutes) in [
-        ("1m", "\n", "from 14 d to 1 min", true, 20_160),
-        ("1m", "no\n", "from 14 d to 1 min", true, 20_160),
-        ("20d", "", "from 14 d to 20 d", false, 28_800),
-        ("3h", "y\n", "from 20 d to 3 h", true, 180),
-        ("2h --yes", "", "from 3 h to 2 h", false, 120),
-        ("1h | cat", "", "from 2 h to 1 h", false, 60),
-        ("1m < /dev/null", "", "from 1 h to 1 min", false, 1),
+    server.admin().run(&["deletion-delay", "set", "30d"])?;
+    let mut previous = 43_200;
+    for (arguments, answer, code, printed, minutes) in [
+        ("1m", "\n", 1, QUESTION, 43_200),
+        ("1m", "no\n", 1, "from 30 d to 1 min", 43_200),
+        ("31d", "", 1, "at most 30 days", 43_200),
+        ("3h", "y\n", 0, QUESTION, 180),
+        ("2d", "", 0, "from 3 h to 2 d", 2880),
+        ("2h --yes", "", 0, "from 2 d to 2 h", 120),
+        ("1h > /dev/null", "", 2, REFUSAL, 120),
+        ("1m < /dev/null", "", 2, REFUSAL, 120),
     ] {
-        let code = i32::from(is_asked && answer != "y\n");
         let text = expect(
             &mut terminal(server.data(), &line(arguments), answer)?,
             code,
-            &[understood],
+            &[printed],
         )?;
         let delay: DeletionDelay = server.admin().get("/v1/deletion-delay")?;
         ensure!(
-            text.contains(QUESTION) == is_asked && delay.total.delay_ms == minutes * 60_000,
+            text.contains(QUESTION) != answer.is_empty()
+                && text.contains("Chang") == (minutes != previous)
+                && delay.total.delay_ms == minutes * 60_000,
             "{arguments}: {delay:?}: {text}"
         );
+        previous = minutes;
     }
     Ok(())
 }
@@ -57,13 +107,17 @@ async fn recovery_shows_the_local_time_and_needs_consent_to_overwrite() -> anyho
         ("--dry-run", "", false, "new"),
         ("", "yes\n", true, "old"),
         ("--yes", "", false, "old"),
-        ("| cat", "", false, "old"),
+        ("< /dev/null", "", false, "new"),
     ] {
         s3.put("cellar", "key", Body::Bytes(b"new")).await?;
         let line = format!("{recover} --at {at} --overwrite {arguments}");
         let text = expect(
             &mut terminal(data, &line, answer)?,
-            i32::from(answer == "n\n"),
+            if arguments == "< /dev/null" {
+                2
+            } else {
+                i32::from(answer == "n\n")
+            },
             &[],
         )?;
         ensure!(text.contains(QUESTION) == is_asked, "{line}: {text}");

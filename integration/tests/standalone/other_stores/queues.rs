@@ -61,6 +61,7 @@ impl Source {
             "far",
             &url,
             "--replace",
+            "--yes",
             "--bucket",
             minio::BUCKET,
         ];

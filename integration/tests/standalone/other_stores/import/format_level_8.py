@@ -15,9 +15,9 @@ for option in OPTIONS:
 first_pass()
 for option in OPTIONS:
     fails(f"import resume old {key_flags(ROOT_KEYS)} {option}", TOO_OLD)
-fails("import finish old --allow-deletions", TOO_OLD)
+fails("import finish old --allow-deletions --yes", TOO_OLD)
 assert status()["state"] == "paused"
 
 admin("upgrade finalize")
 admin("import resume old --opaque-etags")
-admin("import finish old --allow-deletions")
+admin("import finish old --allow-deletions --yes")
