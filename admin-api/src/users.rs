@@ -111,6 +111,9 @@ pub struct NewUser {
     /// Its secret key.
     pub secret_key: String,
     /// `readwrite`, `readonly`, `none`, or a policy document as an object.
+    // An omitted policy becomes null, which the gateway rejects with the choices.
+    #[serde(default)]
+    #[cfg_attr(test, schemars(!default))]
     pub policy: Box<RawValue>,
 }
 

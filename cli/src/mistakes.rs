@@ -108,7 +108,7 @@ fn known_command(path: &str, unknown: &str, after: &[String]) -> Option<String> 
             "scrape /metrics on the admin port, which needs no token unless metrics_token_file is set"
         }
         ("ullage admin user", "add") => {
-            "run `ullage admin user create NAME`, which generates the keys. To choose them, add \
+            "run `ullage admin user create NAME --bucket BUCKET`, which generates the keys. To choose them, add \
              `--access-key KEY --secret-key SECRET`"
         }
         ("ullage admin vendor", "add" | "create") => {

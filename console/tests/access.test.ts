@@ -37,6 +37,10 @@ test("a user is created with only the keyboard; its secret can be copied without
       await enter(page, create);
       await page.getByRole("dialog").waitFor();
       await page.keyboard.type(" ann \n");
+      // The browser rejects the form and moves the focus, because no access is preselected.
+      await page.getByLabel("Base access").and(page.locator(":focus:invalid")).waitFor();
+      await page.keyboard.press("ArrowDown");
+      await enter(page, page.getByRole("dialog").getByRole("button", { name: "Create", exact: true }));
       const ann = await shownKeys(page);
       await page.keyboard.press("Escape");
       await checkAppearance(page, "secret");

@@ -74,7 +74,7 @@ for (const [activity, code] of [
 test("the environment variables for a new key are enough to sign an S3 request", () =>
   visit(store, "#/access/users", async (page) => {
     await press(page, "Create user");
-    await fill(page, { Name: "reader" });
+    await fill(page, { Name: "reader", "Base access": { label: "Read all buckets" } });
     await submit(page, "Create");
     await page.getByText("Environment variables for the AWS CLI and SDKs").click();
     const variables = await page.locator("dialog details .copy-block code").innerText();

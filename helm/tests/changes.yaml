@@ -23,7 +23,7 @@ classes.STANDARD.zones: 1
 classes.STANDARD.copies: 3
 buckets: [{name: changed}]
 policies: [{name: changed, statements: []}]
-users: [{accessKey: changed, existingSecret: changed}]
+users: [{accessKey: changed, existingSecret: changed, policy: none}]
 backup.target: s3://changed/too
 backup.endpoint: https://changed
 metrics.prometheusRule.disabled: {DataLost: true}

@@ -33,6 +33,7 @@
 - {values: {backup: {enabled: true, target: "s3://a/b"}}, mentions: [backup.existingSecret]}
 - {values: {image: {digest: latest}}, mentions: [image.digest]}
 - {values: {users: [{accessKey: ann}]}, mentions: [users.0, existingSecret]}
+- {values: {users: [{accessKey: ann, existingSecret: ann}]}, mentions: [users.0.policy, readonly]}
 - {values: {metrics: {prometheusRule: {enabled: true, disabled: {DataLots: true}}}}, mentions: [DataLots, DataLost]}
 - {values: {fullnameOverride: My_Store}, mentions: [fullnameOverride]}
 - {values: {fullnameOverride: a-name-that-has-more-than-the-forty-letters-that-fit}, mentions: [fullnameOverride, 40]}

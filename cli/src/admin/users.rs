@@ -15,9 +15,17 @@ use ullage_admin_api::users::{
     ListUsers, NewPolicy, NewRights, SetUserPolicy, SetUserRights,
 };
 
+const POLICY_CHOICES: &str = "a new user needs a policy
+What to do: add one of these flags:
+  --bucket NAME        read, write and delete the objects of one bucket; with --read-only, only read them
+  --policy readonly    read every bucket
+  --policy readwrite   read, write, delete and publish in every bucket
+  --policy none        only what bucket policies, ACLs and IAM policies grant
+  --policy FILE        what a policy document allows";
+
 #[derive(Debug, Subcommand)]
 pub(super) enum UserCommand {
-    /// Create a user with an access key, for all buckets or for one.
+    /// Create a user with an access key. Choose its rights with --bucket, --policy or --admin.
     Create(NewUser),
     /// Delete a user with its access keys and policies. Fails while the user owns buckets or reservations.
     Delete {
@@ -47,7 +55,7 @@ pub(super) enum UserCommand {
 pub(super) struct NewUser {
     /// The user's name.
     pub(super) name: String,
-    /// Limit the key to this bucket, create the bucket if necessary, and print the settings for a client [default: all buckets].
+    /// Limit the key to this bucket, create the bucket if necessary, and print the settings for a client [default: none].
     #[arg(long, conflicts_with_all = ["account", "policy", "admin"])]
     bucket: Option<String>,
     /// With --bucket, allow only listing and reading.
@@ -59,9 +67,9 @@ pub(super) struct NewUser {
     #[command(flatten)]
     pub(super) keys: NewKeys,
     /// `readwrite`, `readonly`, `none` (only the access that buckets grant), or a file that contains a policy
-    /// document. With admin rights, the default is `none`.
-    #[arg(long, default_value = "readwrite", default_value_ifs = [("admin", "full", "none"), ("admin", "readonly", "none")])]
-    policy: String,
+    /// document [default: `none` with admin rights; otherwise this or --bucket is required].
+    #[arg(long)]
+    policy: Option<String>,
     /// Rights to `ullage admin` and the console: `full`, `readonly` or `none`.
     #[arg(
         long,
@@ -174,13 +182,18 @@ pub(super) async fn keys(client: &Client, command: &KeyCommand, out: Printer) ->
 
 /// Returns the response with the user's rights added, and with the secret key if it was generated.
 async fn create(client: &Client, user: &NewUser) -> anyhow::Result<Value> {
+    let policy = match (&user.policy, user.admin) {
+        (Some(policy), _) => policy.as_str(),
+        (None, AdminAccess::None) => anyhow::bail!(crate::BadConfiguration(POLICY_CHOICES.to_owned())),
+        (None, _) => "none",
+    };
     let keys = user.keys.pair()?;
     let body = api::NewUser {
         account: user.account.clone(),
         name: user.name.clone(),
         access_key: keys.access_key.clone(),
         secret_key: keys.secret_key.clone(),
-        policy: load_policy(&user.policy)?,
+        policy: load_policy(policy)?,
     };
     let mut created = client.call_raw(&CreateUser { body }).await?.json;
     if user.admin != AdminAccess::None {
@@ -194,7 +207,7 @@ async fn create(client: &Client, user: &NewUser) -> anyhow::Result<Value> {
             "the user was created, but granting its admin rights failed; delete it before you retry",
         )?;
     }
-    let (policy, rights) = match user.policy.as_str() {
+    let (policy, rights) = match policy {
         "readwrite" => ("readwrite", "every S3 action on every bucket of its account"),
         "readonly" => ("readonly", "read and list every bucket of its account"),
         "none" => ("none", "only what bucket policies and ACLs grant"),

@@ -59,19 +59,22 @@ export function BaseAccessFields({
   value,
   onChange,
 }: {
-  value: BaseAccess;
+  /** A new user has none, so that it gets no rights that the operator did not choose. */
+  value: BaseAccess | undefined;
   onChange: (value: BaseAccess) => void;
 }) {
+  const choices = Object.entries(BASE_ACCESS) as [BaseAccess["kind"] | "", string][];
   return (
     <>
       <SelectField
         label="Base access"
         hint={DESCRIPTION}
-        value={value.kind}
-        options={Object.entries(BASE_ACCESS) as [BaseAccess["kind"], string][]}
-        onChange={(kind) => onChange({ ...value, kind })}
+        required
+        value={value?.kind ?? ""}
+        options={value ? choices : [["", "Choose…"], ...choices]}
+        onChange={(kind) => kind && onChange({ document: "", ...value, kind })}
       />
-      {value.kind === "document" && (
+      {value?.kind === "document" && (
         <PolicyEditor
           s3Only
           value={value.document}

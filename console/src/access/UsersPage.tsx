@@ -36,7 +36,7 @@ export function UsersPage() {
 
 function StoreUsersPage() {
   const users = useLoad(listStoreUsers, []);
-  const [draft, setDraft] = useState<{ name: string; access: BaseAccess }>();
+  const [draft, setDraft] = useState<{ name: string; access?: BaseAccess }>();
   const [keys, setKeys] = useState<KeyPair>();
   return (
     <>
@@ -45,17 +45,18 @@ function StoreUsersPage() {
         resource={users}
         columns={COLUMNS}
         searchText={(user) => [user.name, ...user.keys].join("\n")}
-        onCreate={() => setDraft({ name: "", access: { kind: "readonly", document: "" } })}
+        onCreate={() => setDraft({ name: "" })}
       />
       {draft && (
         <FormDialog
           title="Create user"
           action="Create"
-          wide={draft.access.kind === "document"}
+          wide={draft.access?.kind === "document"}
           onClose={() => setDraft(undefined)}
-          onSubmit={() =>
-            createStoreUser(draft.name.trim(), draft.access).then(setKeys).finally(users.reload)
-          }
+          onSubmit={async () => {
+            if (!draft.access) throw new Error("Choose the user's base access.");
+            await createStoreUser(draft.name.trim(), draft.access).then(setKeys).finally(users.reload);
+          }}
         >
           <TextField
             label="Name"

@@ -70,6 +70,11 @@ async fn created_users_have_the_permissions_of_their_policies() {
             .status,
         400
     );
+    let without_policy = json!({"name": "x", "access_key": "xxx", "secret_key": "long enough"}).to_string();
+    let refused = admin
+        .send("POST", "/v1/users", &[], without_policy.as_bytes())
+        .await;
+    assert!(refused.expect(400).text().contains("readwrite, readonly, none"));
     let names = admin.send("GET", "/v1/users", &[], b"").await.expect(200).json();
     assert_eq!(names.as_array().map(Vec::len), Some(2), "{names}");
 

@@ -30,6 +30,13 @@
   {{- fail (printf "the account number under %s in a policy has lost its leading zeros: put it in quotes" (regexFind `^"[^"]*"` .)) }}
 {{- end }}
 
+{{- /* In an upgrade, the user may exist already, and then keeps its rights. The apply job refuses a new one. */}}
+{{- range $number, $user := .Values.users }}
+  {{- if and $.Release.IsInstall (not (or $user.policy $user.policies $user.groups)) (eq ($user.admin | default "none") "none") }}
+    {{- fail (printf "users.%d.policy is missing: set it to readonly (every bucket), readwrite (every bucket), none, or the name of an entry in policies" $number) }}
+  {{- end }}
+{{- end }}
+
 {{- $metad := .Values.metad }}
 {{- range $component, $settings := pick .Values (empty (.Values.node).enabled | ternary "metad" "node") }}
   {{- $spare := div (sub (int $settings.replicas) 1) 2 | int }}

@@ -38,7 +38,15 @@ async fn account_manages_its_users_roles_and_sessions() -> anyhow::Result<()> {
 
     let aws = with_keys(
         aws,
-        &admin.run(&["--json", "user", "create", "cooper", "--account", "winery"])?,
+        &admin.run(&[
+            "--json",
+            "user",
+            "create",
+            "cooper",
+            "--policy=readwrite",
+            "--account",
+            "winery",
+        ])?,
     )?;
     assert!(
         work.run(&aws, &["sts", "get-caller-identity"])?

@@ -101,7 +101,9 @@ async fn deletes_users(cluster: &Cluster) -> anyhow::Result<()> {
     )
     .await?;
     for (name, account) in [("ann", "root"), ("000000000001/ann", "acme")] {
-        let create = format!("user create ann --account {account} --access-key ANNKEY --secret-key {SECRET}");
+        let create = format!(
+            "user create ann --policy readwrite --account {account} --access-key ANNKEY --secret-key {SECRET}"
+        );
         succeeds(&admin, &create).await?;
         let keys = Credentials {
             access_key: "ANNKEY".to_owned(),

@@ -988,6 +988,7 @@ async fn admin_api_requires_root_except_for_user_routes(cluster: &Cluster) -> an
         "user",
         "create",
         "vintner",
+        "--policy=readwrite",
         "--access-key",
         &user.access_key,
         "--secret-key",

@@ -33,6 +33,11 @@ pub(super) fn create(cluster: &Cluster, name: &str, rights: &str) -> anyhow::Res
         SECRET,
         "--admin",
         rights,
+        if rights == "none" {
+            "--policy=readwrite"
+        } else {
+            "--policy=none"
+        },
     ])?;
     Ok(keys(name))
 }

@@ -184,7 +184,7 @@ async fn reserved_space_survives_full_store_and_node_failures() -> anyhow::Resul
         secret_key: "a secret long enough".to_owned(),
     };
     let keys = ["--access-key", &anna.access_key, "--secret-key", &anna.secret_key];
-    admin.run(&[&["user", "create", "anna"][..], &keys].concat())?;
+    admin.run(&[&["user", "create", "anna", "--policy=readwrite"][..], &keys].concat())?;
     let client = |cluster: &Cluster, gateway: usize| S3::new(cluster.gateways[gateway].address, anna.clone());
     let (first, second) = (client(&cluster, 0), client(&cluster, 1));
 

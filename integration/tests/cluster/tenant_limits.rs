@@ -103,6 +103,7 @@ async fn tenant_cannot_take_all_space() -> anyhow::Result<()> {
         "user",
         "create",
         "ann",
+        "--policy=readwrite",
         "--account",
         "acme",
         "--access-key",

@@ -71,7 +71,7 @@ code, output = admin("user", "policy", "cid", "bad.json")
 assert code != 0 and "s3:Everything" in output, output
 code, output = admin("user", "policy", "ann")
 assert code == 0 and json.loads(output)["policy"]["Version"] == "2012-10-17", output
-code, output = admin("user", "create", "eve")
+code, output = admin("user", "create", "eve", "--policy=readwrite")
 created = json.loads(output)
 eve = {"aws_access_key_id": created["access_key"], "aws_secret_access_key": created["secret_key"]}
 boto3.client("s3", **eve).list_buckets()

@@ -183,7 +183,7 @@ async fn tables_show_standard_terms_and_json_keeps_the_released_names() -> anyho
         )?;
     }
     // Only enumerated values are translated, not names.
-    let user = check(&mut admin(&store, "user create stay")?, 0, &[])?;
+    let user = check(&mut admin(&store, "user create stay --policy readwrite")?, 0, &[])?;
     assert!(user.contains(" stay\n"), "{user}");
     Ok(())
 }

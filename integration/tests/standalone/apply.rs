@@ -36,6 +36,7 @@ users:
     policy: reads-cellar
   - name: Vintner
     access_key: VINTNER
+    policy: readwrite
     secret_key: the secret of the vintner
 buckets:
   - name: cellar
@@ -166,7 +167,7 @@ async fn applies_document_idempotently() -> anyhow::Result<()> {
         "class EUROPE made: copies regions max_latency_ms min_availability",
         "class STANDARD changed: copies",
         "user reader made: policy",
-        "user Vintner made: ",
+        "user Vintner made: policy",
         "bucket cellar made: versioning policy quota",
         "bucket attic made: ",
     ];

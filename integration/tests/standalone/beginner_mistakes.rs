@@ -79,7 +79,7 @@ fn commands_of_other_tools_are_answered_with_the_right_command() -> anyhow::Resu
         ("standalone --console-address :9001", "use --admin-listen"),
         (
             "admin user add myminio ann hush-hush",
-            "`ullage admin user create NAME`",
+            "`ullage admin user create NAME --bucket BUCKET`",
         ),
         ("admin --data disk user rm ann", "`ullage admin user delete`"),
         ("admin user ls", "`ullage admin user list`"),

@@ -70,7 +70,7 @@ async fn store_with_data() -> anyhow::Result<Standalone> {
         Body::Content(Content::new(1, "large", 1 << 20)),
     )
     .await?;
-    json(&store, &format!("user create ann {ANN}"))?;
+    json(&store, &format!("user create ann --policy readwrite {ANN}"))?;
     Ok(store)
 }
 

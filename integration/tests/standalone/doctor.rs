@@ -150,6 +150,7 @@ async fn reports_each_fault_with_its_remedy() -> anyhow::Result<()> {
         "user",
         "create",
         "alice",
+        "--policy=readwrite",
         "--access-key",
         "ALICE",
         "--secret-key",

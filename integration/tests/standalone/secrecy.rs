@@ -57,6 +57,7 @@ async fn disks_hold_no_plaintext_or_secrets_and_vendors_no_object_names() -> any
         "user",
         "create",
         "vintner",
+        "--policy=readwrite",
         "--access-key",
         "VINTNERKEY0000000001",
         "--secret-key",

@@ -176,6 +176,11 @@ async fn permissions_are_reported_and_never_granted_by_empty_value() -> anyhow::
     let store = Standalone::start(Options::single()).await?;
     let user = format!("users:\n  - access_key: ann\n    secret_key: {SECRET}\n");
     for (document, fragments) in [
+        (user.clone(), ["user ann", "its `policy`: readonly"]),
+        (
+            format!("{user}    admin: none\n"),
+            ["user ann", "its `policy`: readonly"],
+        ),
         (
             format!("{user}    policy:\n"),
             ["line 4, column 5", "`policy` is empty"],
@@ -212,13 +217,20 @@ async fn permissions_are_reported_and_never_granted_by_empty_value() -> anyhow::
     ] {
         assert_rejected(&apply(&store, &document)?, &fragments);
     }
+    for flag in ["--json", "--admin=none", "--account=0"] {
+        let refused = admin(&store, &["user", "create", "guest", flag])?;
+        assert_rejected(&refused, &["--bucket NAME", "--policy readonly"]);
+    }
     assert_eq!(json_of(&admin(&store, &["--json", "user", "list"])?)?, json!([]));
 
+    json_of(&apply(&store, &format!("{user}    policy: readwrite\n"))?)?;
+    // An existing user keeps its rights.
+    assert_eq!(json_of(&apply(&store, &user)?)?["changes"], json!([]));
     assert_eq!(
-        json_of(&apply(&store, &user)?)?["changes"][0]["policy"],
+        json_of(&admin(&store, &["--json", "user", "list"])?)?[0]["policy"],
         "readwrite"
     );
-    let printed = String::from_utf8(admin(&store, &["user", "create", "bob"])?.stdout)?;
+    let printed = String::from_utf8(admin(&store, &["user", "create", "bob", "--policy=readwrite"])?.stdout)?;
     assert!(
         printed.contains("readwrite") && printed.contains("every S3 action"),
         "{printed}"

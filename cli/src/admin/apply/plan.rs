@@ -272,14 +272,9 @@ async fn plan_user_change(
     let policy = document.user_policy(user).map_err(BadConfiguration)?;
     let secret_key = user.secret_key()?;
     let is_operator = user.admin.is_some_and(|it| it != users::AdminAccess::None);
-    let default_policy = if user.has_iam_settings() || is_operator {
-        "none"
-    } else {
-        "readwrite"
-    };
     let policy_name = policy
         .as_ref()
-        .map_or(default_policy, |policy| policy.as_str().unwrap_or("document"));
+        .map_or("none", |policy| policy.as_str().unwrap_or("document"));
     let policy_name = policy_name.to_owned();
     let change = |settings, is_new, requests| {
         let mut change = Change::new("user", name, is_new, settings, requests);
@@ -299,9 +294,15 @@ async fn plan_user_change(
                 "user {name} does not exist yet, so the document must specify its secret_key or secret_key_file"
             ))
         })?;
+        if policy.is_none() && !user.has_iam_settings() && !is_operator {
+            bail!(BadConfiguration(format!(
+                "user {name} does not exist yet, so the document must specify its `policy`: readonly (every bucket), readwrite (every \
+                 bucket), none, an entry of `policies`, or a policy document"
+            )));
+        }
         let settings = policy.iter().map(|_| "policy").collect();
         // A user's policy and its IAM settings must take effect together.
-        let (initial, deferred) = match user.has_iam_settings() && policy_name != default_policy {
+        let (initial, deferred) = match user.has_iam_settings() && policy_name != "none" {
             true => (Some(in_progress_policy()), policy),
             false => (policy, None),
         };
@@ -310,7 +311,7 @@ async fn plan_user_change(
             name: name.to_owned(),
             access_key: access_key.to_owned(),
             secret_key,
-            policy: to_raw_value(&initial.unwrap_or_else(|| default_policy.into()))?,
+            policy: to_raw_value(&initial.unwrap_or_else(|| "none".into()))?,
         };
         let mut requests = vec![CreateUser { body }.encode()?];
         requests.extend(deferred.map(|policy| set_policy(name, &policy)).transpose()?);

@@ -55,7 +55,9 @@ async fn old_version_is_proven_as_long_as_one_vendor_signs() -> anyhow::Result<(
     ensure!(with_new.status.code() == Some(1), "{with_new:?}");
 
     // The document contains the data key, so only the root user may request it.
-    let user = store.run(&["user", "create", "alice"]).await?;
+    let user = store
+        .run(&["user", "create", "alice", "--policy=readwrite"])
+        .await?;
     let field = |name: &str| user[name].as_str().map(str::to_owned).context("no key");
     let alice = Credentials {
         access_key: field("access_key")?,

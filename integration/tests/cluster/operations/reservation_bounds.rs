@@ -88,7 +88,9 @@ async fn check_limits(store: &Fixture) -> anyhow::Result<()> {
 
 /// Creates a user, who then creates reservations until the limit of 100 per user is reached.
 async fn reserve_100(store: &Fixture, user: u32) -> anyhow::Result<()> {
-    let created = store.run(&["user", "create", &format!("user-{user}")]).await?;
+    let created = store
+        .run(&["user", "create", &format!("user-{user}"), "--policy=readwrite"])
+        .await?;
     let field = |name: &str| created[name].as_str().map(str::to_owned).context("no key");
     let credentials = Credentials {
         access_key: field("access_key")?,

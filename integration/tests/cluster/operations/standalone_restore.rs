@@ -40,7 +40,7 @@ async fn standalone_store_is_restored_to_the_state_of_its_backup() -> anyhow::Re
     for key in ["kept", "deleted"] {
         s3.put(BUCKET, key, Body::Content(content(key))).await?;
     }
-    let created = json(&admin, &["user", "create", "alice"])?;
+    let created = json(&admin, &["user", "create", "alice", "--policy=readwrite"])?;
     let field = |name: &str| created[name].as_str().map(str::to_owned).context("no key");
     let alice = Credentials {
         access_key: field("access_key")?,

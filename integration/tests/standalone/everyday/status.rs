@@ -115,7 +115,9 @@ async fn suggested_commands_work_in_another_shell_and_have_no_secrets() -> anyho
         )?;
         ensure!(!text.contains(&keys.secret_key), "{text}");
         let suggested = commands(&text).pop().context("no command was suggested")?;
-        server.admin().run(&["user", "create", &format!("user-{code}")])?;
+        server
+            .admin()
+            .run(&["user", "create", &format!("user-{code}"), "--policy=readwrite"])?;
         expect(&mut shell(server.data(), suggested)?, 0, &[result])?;
         let output = command.env("ULLAGE_ADMIN_ENDPOINT", endpoint).output()?;
         let text = String::from_utf8(output.stdout)?;

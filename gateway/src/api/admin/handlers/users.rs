@@ -181,6 +181,11 @@ pub(super) async fn parse_policy(call: &Call, text: &str) -> Result<UserPolicy> 
         r#""readwrite""# => return Ok(UserPolicy::ReadWrite),
         r#""readonly""# => return Ok(UserPolicy::ReadOnly),
         r#""none""# => return Ok(UserPolicy::None),
+        "null" => {
+            return Err(AdminError::invalid(
+                "`policy` is required: specify readwrite, readonly, none, or a policy document",
+            ));
+        }
         _ if text.starts_with('"') => {
             return Err(AdminError::invalid(format!(
                 "{text} is not a valid policy: expected readwrite, readonly, none, or a policy document"

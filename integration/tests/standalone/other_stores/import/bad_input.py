@@ -46,7 +46,7 @@ for name in ("_old", "ü", "x" * 64):
 for command in ("status", "problems", "pause", "resume", "verify", "finish", "cancel", "remove"):
     fails(f"import {command} old", "does not exist")
 USER = "--access-key application --secret-key application-secret"
-admin(f"user create application {USER}")
+admin(f"user create application --policy readwrite {USER}")
 for line in (start_line(), "import status"):
     fails(f"{USER} {line}", "root")
 assert_equal((admin("import status"), store.list_buckets()["Buckets"]), ([], []))
