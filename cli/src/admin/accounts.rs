@@ -3,14 +3,14 @@
 use super::Credentials;
 use super::client::Client;
 use super::print::{Cell, Printer, Table, ToCell as _};
-use super::units::Unit;
+use super::units::{Limit, Unit};
 use clap::{Args, Subcommand};
 use serde_json::Value;
 use ullage_admin_api::accounts::{
     AccountQuota, AccountRateLimit, AccountUsage, CreateAccount, DeleteAccount, ListAccounts, NewAccount,
     NewRootKey, ReplaceAccountKey, SetAccountQuota, SetAccountRateLimit,
 };
-use ullage_model::units::{parse_bytes, parse_rate};
+use ullage_model::units::parse_bytes;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AccountCommand {
@@ -39,16 +39,16 @@ pub(super) enum AccountCommand {
         #[arg(long, conflicts_with = "bytes")]
         none: bool,
     },
-    /// Limit an account's S3 traffic at each gateway. This replaces both of its previous limits.
+    /// Limit an account's S3 traffic at each gateway.
     RateLimit {
         /// The account's number or name.
         account: String,
-        /// Requests per second. Further requests fail with SlowDown (503) [default: no limit].
-        #[arg(long, value_name = "N", required_unless_present_any = ["bytes", "none"])]
-        requests: Option<u64>,
-        /// Uploads plus downloads, such as 50MiB/s or 1Gbit/s. Faster transfers are delayed [default: no limit].
-        #[arg(long, value_name = "RATE", value_parser = parse_rate)]
-        bytes: Option<u64>,
+        /// Requests per second, or `none`. Further requests fail with SlowDown (503) [default: unchanged].
+        #[arg(long, value_name = "N", value_parser = Limit::count, required_unless_present_any = ["bytes", "none"])]
+        requests: Option<Limit>,
+        /// Uploads plus downloads, such as 50MiB/s or 1Gbit/s, or `none`. Faster transfers are delayed [default: unchanged].
+        #[arg(long, value_name = "RATE", value_parser = Limit::rate)]
+        bytes: Option<Limit>,
         /// Remove both limits.
         #[arg(long, conflicts_with_all = ["requests", "bytes"])]
         none: bool,
@@ -112,12 +112,17 @@ pub(super) async fn run(client: &Client, command: &AccountCommand, out: Printer)
             account,
             requests,
             bytes,
-            ..
+            none,
         } => {
+            let accounts = client.call(&ListAccounts {}).await?;
+            let stored = accounts
+                .into_iter()
+                .find(|stored| !none && is_named(stored, account))
+                .unwrap_or_default();
             let body = AccountRateLimit {
                 account: account.clone(),
-                requests_per_second: *requests,
-                bytes_per_second: *bytes,
+                requests_per_second: Limit::or_stored(*requests, stored.requests_per_second),
+                bytes_per_second: Limit::or_stored(*bytes, stored.bytes_per_second),
             };
             client.call_raw(&SetAccountRateLimit { body }).await?.json
         }
@@ -146,6 +151,11 @@ pub(super) async fn run(client: &Client, command: &AccountCommand, out: Printer)
         }
     };
     out.facts(&response)
+}
+
+pub(super) fn is_named(account: &AccountUsage, name_or_number: &str) -> bool {
+    let identity = &account.identity;
+    identity.account == name_or_number || identity.name.eq_ignore_ascii_case(name_or_number)
 }
 
 async fn list(client: &Client, out: Printer) -> anyhow::Result<()> {

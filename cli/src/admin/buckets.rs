@@ -3,9 +3,9 @@
 use super::client::Client;
 use super::print::{Cell, Printer, Table, ToCell as _};
 use super::recover::{self, Recover};
+use super::units::Limit;
 use clap::{Args, Subcommand};
 use ullage_admin_api::buckets::{Bucket, BucketQuota, GetBucket, ListBuckets, SetBucketQuota};
-use ullage_model::units::parse_bytes;
 
 /// Subcommands of `ullage admin bucket`.
 #[derive(Debug, Subcommand)]
@@ -17,7 +17,7 @@ pub(super) enum BucketCommand {
         /// The bucket's name.
         bucket: String,
     },
-    /// Set a bucket's quota. Any limit that is omitted is removed. Writes that exceed the quota fail with
+    /// Set a bucket's quota. Writes that exceed the quota fail with
     /// QuotaExceeded (403); existing objects are kept.
     Quota(NewQuota),
     /// Bring back objects that were deleted or overwritten within the deletion delay. Exits with 1 if any were skipped.
@@ -29,14 +29,14 @@ pub(super) enum BucketCommand {
 pub(super) struct NewQuota {
     /// The bucket's name.
     bucket: String,
-    /// Maximum total size, such as 500MB or 2GiB. It covers objects, noncurrent versions and parts of
-    /// incomplete uploads [default: no limit].
-    #[arg(long, value_name = "SIZE", value_parser = parse_bytes, required_unless_present_any = ["objects", "none"])]
-    bytes: Option<u64>,
-    /// Maximum number of objects. Each noncurrent version counts as one [default: no limit].
-    #[arg(long)]
-    objects: Option<u64>,
-    /// Remove the quota.
+    /// Maximum total size, such as 500MB or 2GiB, or `none`. It covers objects, noncurrent versions and parts of
+    /// incomplete uploads [default: unchanged].
+    #[arg(long, value_name = "SIZE", value_parser = Limit::size, required_unless_present_any = ["objects", "none"])]
+    bytes: Option<Limit>,
+    /// Maximum number of objects, or `none`. Each noncurrent version counts as one [default: unchanged].
+    #[arg(long, value_parser = Limit::count)]
+    objects: Option<Limit>,
+    /// Remove both limits.
     #[arg(long, conflicts_with_all = ["bytes", "objects"])]
     none: bool,
 }
@@ -50,15 +50,19 @@ pub(super) async fn run(client: &Client, command: &BucketCommand, out: Printer) 
             client.call_raw(&GetBucket { bucket }).await?
         }
         BucketCommand::Quota(quota) => {
-            let request = SetBucketQuota {
-                bucket: quota.bucket.clone(),
-                // With --none, both limits are `None`.
-                body: BucketQuota {
-                    bytes: quota.bytes,
-                    objects: quota.objects,
-                },
-            };
-            client.call_raw(&request).await?
+            let bucket = quota.bucket.clone();
+            let mut body = BucketQuota::default();
+            if !quota.none {
+                let stored = client
+                    .call(&GetBucket {
+                        bucket: bucket.clone(),
+                    })
+                    .await?
+                    .bucket;
+                body.bytes = Limit::or_stored(quota.bytes, stored.quota_bytes);
+                body.objects = Limit::or_stored(quota.objects, stored.quota_objects);
+            }
+            client.call_raw(&SetBucketQuota { bucket, body }).await?
         }
     };
     // The policy is a document, so only --json prints it.

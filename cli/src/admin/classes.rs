@@ -202,38 +202,51 @@ pub(super) async fn show(client: &Client, name: &str, out: Printer) -> anyhow::R
     print_class(&Raw { json, typed }, out)
 }
 
-/// Creates a class, or replaces its rule.
+/// Creates a class, or sets its layout. The API replaces a rule as a whole, so omitted settings are sent with their stored values.
 pub(super) async fn set(client: &Client, rule: &ClassRule, out: Printer) -> anyhow::Result<()> {
     let (settings, constraints) = (&rule.settings, &rule.settings.bounds);
-    settings.redundancy()?;
+    let redundancy = settings.redundancy()?;
     let classes = client.call(&ListClasses {}).await?;
-    // The gateway keeps this limit unless the request includes it. Gateways that do not list the field reject
-    // it.
-    let send_owner_limit = constraints.max_copies_per_owner.is_some()
-        || classes.iter().any(|class| class.max_copies_per_owner.is_some());
+    let stored = classes.iter().find(|class| class.name == rule.name);
+    // A write quorum that was chosen for one layout has a different meaning in another.
+    let same_layout = stored.filter(|class| Some(class.redundancy()) == redundancy);
+    let chosen_quorum = same_layout.filter(|class| class.least != class.redundancy().default_write_quorum());
+    let stored_zones = stored.map_or(0, |class| class.zones);
     let zones = match settings.zones {
         Some(zones) => zones,
-        None if settings.data_shards.is_some() => default_zones_for_shards(client).await?,
-        None => 0,
+        None if stored_zones == 0 && settings.data_shards.is_some() => {
+            default_zones_for_shards(client).await?
+        }
+        None => stored_zones,
     };
     let body = api::ClassRule {
         copies: settings.copies,
         data_shards: settings.data_shards,
         parity_shards: settings.parity_shards,
-        least: settings.write_quorum,
+        least: settings.write_quorum.or_else(|| Some(chosen_quorum?.least)),
         zones,
-        device_class: settings.device_class.clone(),
-        max_price: settings.max_price,
-        pieces: settings.pieces.unwrap_or(1),
-        chunk_bytes: settings.chunk_bytes.unwrap_or(CHUNK_BYTES_DEFAULT),
-        regions: constraints.given_regions(),
-        max_latency_ms: constraints.max_latency,
-        min_availability: constraints.min_availability,
-        max_copies_per_owner: send_owner_limit.then_some(constraints.max_copies_per_owner),
+        device_class: settings
+            .device_class
+            .clone()
+            .or_else(|| stored?.device_class.clone()),
+        max_price: settings.max_price.or_else(|| stored?.max_price),
+        pieces: settings.pieces.unwrap_or(stored.map_or(1, |class| class.pieces)),
+        chunk_bytes: settings
+            .chunk_bytes
+            .unwrap_or(stored.map_or(CHUNK_BYTES_DEFAULT, |class| class.chunk_bytes)),
+        regions: constraints
+            .given_regions()
+            .or_else(|| Some(stored?.regions.clone())),
+        max_latency_ms: constraints
+            .max_latency
+            .or_else(|| stored?.max_latency_ms.map(u64::from)),
+        min_availability: constraints.min_availability.or_else(|| stored?.min_availability),
+        // The gateway keeps this limit unless the request includes it.
+        max_copies_per_owner: constraints.max_copies_per_owner.map(Some),
     };
     let name = rule.name.clone();
     let class = client.call_raw(&SetClass { name, body }).await?;
-    match classes.iter().find(|class| class.name == rule.name) {
+    match stored {
         Some(before) => eprint!("{}", differences(before, &class.typed)),
         None => eprintln!(
             "Created class {}. S3 clients select it by using its name as the storage class.",
@@ -346,7 +359,7 @@ fn announce_conversion(before: &[Class], after: &Class) {
 
 /// Returns a line for each setting that `class set` removed, changed or added.
 fn differences(before: &Class, after: &Class) -> String {
-    let (mut lines, mut has_dropped) = (String::new(), false);
+    let mut lines = String::new();
     let (old, new) = (before.redundancy(), after.redundancy());
     let is_converted = old.needs_conversion_to(new);
     if is_converted {
@@ -355,21 +368,11 @@ fn differences(before: &Class, after: &Class) -> String {
     for ((flag, old), (_, new)) in flag_values(before).into_iter().zip(flag_values(after)) {
         let line = match (old, new) {
             (old, new) if old == new || (is_converted && flag == "--copies") => continue,
-            (Some(old), None) => {
-                has_dropped = true;
-                format!("Dropped {flag} {old}")
-            }
+            (Some(old), None) => format!("Dropped {flag} {old}"),
             (Some(old), Some(new)) => format!("Changed {flag} from {old} to {new}"),
             (None, new) => format!("Added {flag} {}", new.unwrap_or_default()),
         };
         lines.extend([&*crate::escape::line(&line), "\n"]);
-    }
-    if has_dropped {
-        lines.push_str(
-            "Note: `class set` replaces the whole rule, so copies may now be placed on vendors that \
-             were excluded before. Use `ullage admin class update` to restore a constraint and keep the \
-             other settings.\n",
-        );
     }
     lines
 }

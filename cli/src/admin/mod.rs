@@ -247,7 +247,7 @@ enum ClassCommand {
         /// The name of the class.
         name: String,
     },
-    /// Create a class, or replace its entire rule.
+    /// Create a class, or set its layout. An existing class keeps the settings that are omitted.
     Set(classes::ClassRule),
     /// Change the given settings of a class, and keep all others.
     Update(classes::ClassUpdate),

@@ -1,8 +1,8 @@
 //! Formats the admin API's numbers with human-readable units. Where a table lists every field of a response,
-//! the field's name determines its unit.
+//! the field's name determines its unit. Also parses limits.
 
 use serde_json::Value;
-use ullage_model::units::format_bytes;
+use ullage_model::units::{format_bytes, parse_bytes, parse_rate};
 use ullage_s3_protocol::time::UnixMs;
 
 /// Fields that count bytes although their names do not end in `_bytes`.
@@ -43,6 +43,39 @@ impl Unit {
             Self::Microseconds => duration(number),
             Self::Milliseconds => duration(number.saturating_mul(1000)),
             Self::Seconds => duration(number.saturating_mul(1_000_000)),
+        }
+    }
+}
+
+/// The new value of a limit on the command line. It is `None` if the operator has typed `none`.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Limit(Option<u64>);
+
+impl Limit {
+    pub(super) fn count(text: &str) -> Result<Self, String> {
+        Self::parse(text, |text| {
+            text.parse()
+                .map_err(|_| "expected a number, or `none`".to_owned())
+        })
+    }
+
+    pub(super) fn size(text: &str) -> Result<Self, String> {
+        Self::parse(text, parse_bytes)
+    }
+
+    pub(super) fn rate(text: &str) -> Result<Self, String> {
+        Self::parse(text, parse_rate)
+    }
+
+    /// Returns the limit to send to a route that replaces all limits, so that an omitted flag keeps the `stored` one.
+    pub(super) fn or_stored(given: Option<Self>, stored: Option<u64>) -> Option<u64> {
+        given.map_or(stored, |Self(limit)| limit)
+    }
+
+    fn parse(text: &str, number: fn(&str) -> Result<u64, String>) -> Result<Self, String> {
+        match text.trim() {
+            "none" => Ok(Self(None)),
+            text => Ok(Self(Some(number(text)?))),
         }
     }
 }

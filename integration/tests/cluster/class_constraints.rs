@@ -32,6 +32,7 @@ const VENDORS: [(&str, u64, u64); 6] = [
 ];
 /// The index of the vendor that was offline for a while.
 const LOW_AVAILABILITY_VENDOR: usize = 5;
+const CLEAR_CONSTRAINTS: &str = "--clear=regions,max-price,max-latency,min-availability,zones,device-class";
 
 /// Each class with its constraints as command-line flags, and the vendors that may store its copies.
 const CLASSES: [(&str, &[&str], &[usize]); 5] = [
@@ -219,6 +220,8 @@ async fn check_unsatisfiable_constraints(s3: &S3, admin: &Admin, seed: u64) -> a
         ),
     ] {
         let rule = ["class", "set", "NOWHERE", "--copies", "2"];
+        admin.run(&rule)?;
+        admin.run(&["class", "update", "NOWHERE", CLEAR_CONSTRAINTS])?;
         admin.run(&[&rule[..], constraints].concat())?;
         // A rejection is cached for half a second, including one that was caused by the previous constraints.
         settle::until(settle::deadline(), async || {
@@ -286,7 +289,7 @@ async fn check_what_if_predictions(admin: &Admin, names: &[String]) -> anyhow::R
 
     // With looser constraints, all chunks can be moved, and a real drain confirms it.
     for class in ["STRICT", "NOWHERE"] {
-        admin.run(&["class", "set", class, "--copies", "2", "--chunk", "1MiB"])?;
+        admin.run(&["class", "update", class, "--chunk", "1MiB", CLEAR_CONSTRAINTS])?;
     }
     println!("{}", admin.run(&without)?);
     let prediction = run_json(admin, &without)?;

@@ -190,13 +190,16 @@ async fn updates_classes(cluster: &Cluster) -> anyhow::Result<()> {
         let output = admin.output(&split_arguments(&format!("{command} --regions eu-*")))?;
         has_line(&String::from_utf8_lossy(&output.stderr), &["inline_bytes = 0"])?;
     }
-    let output = admin.output(&split_arguments("class set EU --copies 2 --zones 2"))?;
+    let output = admin.output(&split_arguments("class set EU --copies 2"))?;
     let notes = String::from_utf8_lossy(&output.stderr);
     ensure!(
         output.status.success() && !notes.contains("--zones from"),
         "{notes}"
     );
-    has_line(&notes, &["Dropped --regions eu-*"])?;
+    let class = succeeds(&admin, "class show EU").await?;
+    for field in ["zones", "pieces", "chunk_bytes", "regions", "min_availability"] {
+        ensure!(class[field] == expected[field], "{field} was not kept: {class}");
+    }
     has_line(&notes, &["Changed --copies from 3 to 2"])
 }
 

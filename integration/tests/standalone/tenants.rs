@@ -181,7 +181,15 @@ async fn rate_limits_apply_to_one_account_and_survive_a_restart() -> anyhow::Res
         ) > Some(0.0)
     );
 
-    admin.run(&["account", "rate-limit", "heavy", "--requests", "1"])?;
+    admin.run(&[
+        "account",
+        "rate-limit",
+        "heavy",
+        "--requests",
+        "1",
+        "--bytes",
+        "none",
+    ])?;
     store.stop().await?;
     store.restart().await?;
     let list = async |s3: &S3| Ok(begin(s3, &Request::list_buckets(), 0).await?.1);

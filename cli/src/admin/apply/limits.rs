@@ -2,6 +2,7 @@
 //! that the same document creates. Accounts must already exist.
 
 use super::plan::Change;
+use crate::admin::accounts::is_named;
 use crate::admin::client::Client;
 use anyhow::Context as _;
 use serde::de::Error as _;
@@ -81,10 +82,7 @@ impl Limits {
         if !self.accounts.is_empty() {
             let accounts = client.call(&ListAccounts {}).await?;
             for (name_or_number, limits) in &self.accounts {
-                let is_match = |it: &&AccountUsage| {
-                    it.identity.account == *name_or_number
-                        || it.identity.name.eq_ignore_ascii_case(name_or_number)
-                };
+                let is_match = |it: &&AccountUsage| is_named(it, name_or_number);
                 let account = accounts.iter().find(is_match).with_context(|| {
                     format!("limits: account {name_or_number:?} does not exist; create it first with `ullage admin account create`")
                 })?;

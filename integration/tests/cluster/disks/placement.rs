@@ -85,7 +85,10 @@ async fn machines_of_one_zone_stop_in_turn_while_stripes_narrow_and_widen() -> a
         return Ok(());
     };
     let mut ledger = start(&mut store, "machines_of_one_zone_stop_in_turn").await?;
-    run(&store, "class set STANDARD --data-shards 4 --parity-shards 2")?;
+    run(
+        &store,
+        "class set STANDARD --data-shards 4 --parity-shards 2 --chunk 4MiB",
+    )?;
     run(&store, "repair pause")?;
     for (length, expected) in [(SMALL, [1, 1, 1]), (LARGE, [2, 2, 2])].repeat(2) {
         let key = ledger.put(&store.s3(0), length).await?;
@@ -140,14 +143,17 @@ async fn two_machines_separate_copies_and_store_stripes_that_need_both() -> anyh
         return Ok(());
     };
     let mut ledger = start(&mut store, "two_machines_separate_copies").await?;
-    run(&store, "class set STANDARD --copies 2")?;
+    run(&store, "class set STANDARD --copies 2 --chunk 4MiB")?;
     run(&store, "repair pause")?;
     for length in [SMALL, LARGE].repeat(3) {
         let key = ledger.put(&store.s3(0), length).await?;
         assert_eq!(layout(&store, &key)?, [1, 1]);
     }
     run(&store, "repair resume")?;
-    run(&store, "class set STANDARD --data-shards 4 --parity-shards 2")?;
+    run(
+        &store,
+        "class set STANDARD --data-shards 4 --parity-shards 2 --chunk 4MiB",
+    )?;
     let key = ledger.put(&store.s3(0), LARGE).await?;
     assert_eq!(layout(&store, &key)?, [3, 3]);
     store.admin(0).wait_until_converted(settle::deadline()).await?;

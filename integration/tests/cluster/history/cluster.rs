@@ -355,7 +355,9 @@ async fn grow() -> anyhow::Result<(DiskStore, Ledger, Snapshot)> {
     }
     store.start().await?;
     wait_for_three_voters(&store).await?;
-    store.admin(1).run(&["class", "set", "STANDARD", "--copies=3"])?;
+    store
+        .admin(1)
+        .run(&["class", "set", "STANDARD", "--copies=3", "--chunk=4MiB"])?;
     write(&store, 1, &mut ledger).await?;
     settle::until(settle::deadline(), async || {
         let disks: Vec<serde_json::Value> = store.admin(1).get("/v1/disks")?;

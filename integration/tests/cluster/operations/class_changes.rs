@@ -90,7 +90,10 @@ async fn copies_move_after_a_class_change_as_what_if_predicts() -> anyhow::Resul
     }
 
     // One vendor leaves the region of the class, and another enters it.
-    store.run(&in_the_west).await?;
+    let constraints = "max-price,device-class,max-latency,min-availability";
+    store
+        .run(&["class", "update", "STANDARD", "--clear", constraints])
+        .await?;
     for (index, from, to) in [(1, "eu-west", "uk-south"), (3, "us-east", "eu-west")] {
         let agent = &mut store.cluster.agents[index];
         agent.kill()?;

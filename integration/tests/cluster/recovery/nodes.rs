@@ -193,7 +193,14 @@ async fn disk_init_keeps_a_disk_whose_removal_a_restore_can_undo() -> anyhow::Re
     let mut store = directories(1, 3)?;
     store.start().await?;
     let admin = store.admin(0);
-    admin.run(&["class", "set", "STANDARD", "--copies=2"])?;
+    admin.run(&[
+        "class",
+        "set",
+        "STANDARD",
+        "--copies=2",
+        "--write-quorum=2",
+        "--chunk=4MiB",
+    ])?;
     let mut ledger = write_objects(&store.s3(0), seed).await?;
     wait_for_backup(&admin)?;
     // A restore may leave out the writes of the last two seconds before its time.

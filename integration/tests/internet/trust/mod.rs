@@ -267,7 +267,7 @@ fn check_limit_changes(store: &Store) -> anyhow::Result<()> {
         ("class update STANDARD --clear max-copies-per-owner", Value::Null),
         (&format!("apply {}", document.display()), json!(2)),
         ("class update STANDARD --pieces 1", json!(2)),
-        ("class set STANDARD --copies 2", Value::Null),
+        ("class set STANDARD --copies 2", json!(2)),
         ("class set STANDARD --copies 2 --max-copies-per-owner 1", json!(1)),
     ] {
         store.run(command)?;

@@ -1,6 +1,7 @@
 //! The commands that the owner of a single server types, on a terminal and in cron.
 
 mod bucket_user;
+mod mistakes;
 mod questions;
 mod status;
 
