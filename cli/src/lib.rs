@@ -39,7 +39,7 @@ struct Arguments {
 const VALUE_FORMATS_HELP: &str = "SIZE is a number of bytes, or a value such as 2GiB, 1.5 TiB or 500MB (KiB, MiB, GiB and TiB, or K, M, \
  G and T for short, are powers of 1024; KB, MB, GB and TB are powers of 1000). RATE is a value such as \
  50MiB/s, 50MB/s or 400Mbit/s. TIME includes a unit: \
- 500ms, 90s, 30 min, 1h30m, 7d; a bare number uses the unit at the end of the flag's name. An address \
+ 500ms, 90s, 30 min, 1h30m, 7d; a bare number is accepted only if the flag's name ends in its unit. An address \
  may start with http:// or https:// if that is the protocol it uses. In configuration files, strings \
  must be quoted: capacity = \"2GiB\".";
 

@@ -275,7 +275,7 @@ settings! {
         /// See [restoring a backup](../operating/backup.md#restore).
         #[setting(Place, standalone, shown_default = "none")]
         pub restore_from: Option<PathBuf>,
-        /// Restores the state at this time, such as 2026-12-20T14:00:00+01:00. A time without a zone is in UTC.
+        /// Restores the state at this time, such as 2026-12-20T14:00:00+01:00. The zone may be omitted only on a machine in UTC.
         ///
         /// See [point-in-time recovery](../operating/backup.md#restore-to-an-earlier-time).
         #[setting(Timestamp, standalone, shown_default = "the latest state")]

@@ -10,9 +10,9 @@ use crate::limits::{
 };
 pub use human_readable::{
     Amount, bytes, count, format_bytes, milliseconds, money, parse_bytes, parse_duration, parse_milliseconds,
-    parse_seconds, seconds,
+    parse_seconds, reject_forgotten_unit, seconds,
 };
-pub use rate::{byte_rate, byte_rate_warning, format_rate, parse_byte_rate, parse_rate, rate};
+pub use rate::{format_rate, parse_byte_rate, parse_rate, rate};
 pub use share::{PARTS, as_share, parse_share, percent, share};
 use std::time::Duration;
 

@@ -26,6 +26,7 @@ pub mod services;
 pub mod standalone;
 pub mod supervisor;
 pub mod text_file;
+pub mod time_zone;
 pub mod toml_file;
 pub mod vendor;
 

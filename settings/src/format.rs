@@ -54,7 +54,7 @@ formats! {
     /// The speed of a network link in bytes per second, such as `5Mbit/s`.
     Rate = "RATE", Rate, [T: Amount] T => units::rate;
     /// The speed of work on a disk in bytes per second, such as `64MiB/s`.
-    ByteRate = "RATE", ByteRate, [T: Amount] T => units::byte_rate;
+    ByteRate = "RATE", ByteRate, [T: Amount] T => byte_rate;
     /// A duration that is stored in seconds.
     Seconds = "TIME", Seconds, [T: Amount] T => units::seconds;
     /// A duration that is stored in milliseconds.
@@ -84,6 +84,18 @@ fn domains<'de, D: Deserializer<'de>>(value: D) -> Result<Vec<String>, D::Error>
         .filter(|text| !text.trim().is_empty())
         .map(|text| address::domain(text).map(str::to_owned).map_err(D::Error::custom))
         .collect()
+}
+
+/// Parses a number as text too, so that a forgotten unit is noticed.
+fn byte_rate<'de, D: Deserializer<'de>, T: Amount>(value: D) -> Result<T, D::Error> {
+    let text = match toml::Value::deserialize(value)? {
+        toml::Value::String(text) => text,
+        toml::Value::Integer(number) => number.to_string(),
+        toml::Value::Float(number) => number.to_string(),
+        _ => return Err(D::Error::custom("expected a rate such as \"50MiB/s\"")),
+    };
+    let bytes = units::parse_byte_rate(&text).map_err(D::Error::custom)?;
+    T::of(Some(bytes)).ok_or_else(|| D::Error::custom("the rate is too large"))
 }
 
 fn timestamp<'de, D: Deserializer<'de>>(value: D) -> Result<Option<String>, D::Error> {

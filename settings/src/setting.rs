@@ -63,7 +63,7 @@ pub enum Syntax {
     Size,
     /// Bytes per second, with an optional unit.
     Rate,
-    /// Like `Rate`, but any size means bytes. The text is kept for [`Setting::warning`].
+    /// Like `Rate`, but any size means bytes. The text is kept, because a small number is valid only with its unit.
     ByteRate,
     /// Seconds, or a duration with units.
     Seconds,
@@ -162,20 +162,6 @@ impl Setting {
     pub fn shown_default<T: Display>(mut self, value: T) -> Self {
         self.default = Some(with_unit(value.to_string(), self.syntax));
         self
-    }
-
-    /// Returns a warning if this setting's value in `table` is valid, but may not mean what the operator intended.
-    #[must_use]
-    pub fn warning(&self, table: &toml::Table) -> Option<String> {
-        let text = table.get(self.key)?.as_str()?;
-        match self.syntax {
-            Syntax::ByteRate => Some(format!(
-                "{} = {}",
-                self.key,
-                ullage_model::units::byte_rate_warning(text)?
-            )),
-            _ => None,
-        }
     }
 
     /// Returns this setting under its old name, if it was renamed.

@@ -4,7 +4,7 @@ use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer};
 use std::fmt;
 use std::str::FromStr;
-use ullage_model::units::{PARTS, parse_bytes, parse_share};
+use ullage_model::units::{PARTS, parse_bytes, parse_share, reject_forgotten_unit};
 
 /// By default, the size of the file system divided by this number stays free.
 const DEFAULT_SHARE: u64 = 20;
@@ -39,6 +39,7 @@ impl FromStr for KeepFree {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
+        reject_forgotten_unit(text, ["GiB", "%"]).map_err(|error| format!("keep_free {error}"))?;
         let parsed = match text.trim_end().ends_with('%') {
             true => parse_share(text).map(Self::Share),
             false => parse_bytes(text).map(Self::Bytes),
@@ -65,7 +66,7 @@ impl Visitor<'_> for SizeOrPercent {
     }
 
     fn visit_u64<E: Error>(self, bytes: u64) -> Result<KeepFree, E> {
-        Ok(KeepFree::Bytes(bytes))
+        self.visit_str(&bytes.to_string())
     }
 
     fn visit_i64<E: Error>(self, bytes: i64) -> Result<KeepFree, E> {
@@ -87,7 +88,7 @@ mod tests {
         assert_eq!(bytes("2KiB"), Ok(2048));
         assert_eq!(bytes("12.5 %"), Ok(125));
         assert_eq!(bytes("0"), Ok(0));
-        for invalid in ["", "101%", "-1", "much"] {
+        for invalid in ["", "10", "101%", "-1", "much"] {
             assert!(bytes(invalid).is_err(), "{invalid}");
         }
         assert_eq!(KeepFree::Default.bytes_of(1000), 50);

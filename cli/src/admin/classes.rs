@@ -125,7 +125,7 @@ pub(super) struct PlacementConstraints {
     #[arg(long, value_delimiter = ',', value_name = "REGION")]
     pub(super) regions: Vec<String>,
     /// Maximum round-trip time between the writing gateway and a vendor, such as 40ms [default: no limit].
-    #[arg(long, value_name = "TIME", value_parser = units::parse_milliseconds)]
+    #[arg(long, value_name = "TIME", value_parser = super::units::duration_ms)]
     pub(super) max_latency: Option<u64>,
     /// Minimum availability of a vendor over the last 7 days, such as 99.9% [default: no minimum].
     #[arg(long, value_name = "SHARE", value_parser = share)]

@@ -2,10 +2,9 @@
 
 use super::client::Client;
 use super::print::{self, Cell, Printer, Table, ToCell as _};
-use super::units::Unit;
+use super::units::{Unit, duration_ms};
 use clap::Subcommand;
 use ullage_admin_api::deletion_delay::{DeletedData, GetDeletionDelay, NewDeletionDelay, SetDeletionDelay};
-use ullage_model::units::{parse_duration, parse_milliseconds};
 use ullage_s3_protocol::time::UnixMs;
 
 #[derive(Debug, Subcommand)]
@@ -15,7 +14,7 @@ pub(super) enum DelayCommand {
     /// Set the delay. A shorter delay permanently erases the data that was deleted longer ago.
     Set {
         /// A duration of up to 30 days, such as 24h or 7d. With 0, deleted data is erased at once.
-        #[arg(value_name = "DURATION", value_parser = parse_delay)]
+        #[arg(value_name = "DURATION", value_parser = duration_ms)]
         delay_ms: u64,
         /// Shorten the delay without asking.
         #[arg(long)]
@@ -66,12 +65,4 @@ pub(super) fn table(deleted: &DeletedData) -> Table {
     }
     table.push(vec!["retained".cell(), Cell::bytes(deleted.retained_bytes)]);
     table
-}
-
-/// Requires a unit, because `24` read as milliseconds would erase all deleted data.
-fn parse_delay(text: &str) -> Result<u64, String> {
-    if text != "0" {
-        parse_duration(text)?;
-    }
-    parse_milliseconds(text)
 }

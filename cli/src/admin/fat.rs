@@ -34,9 +34,8 @@ pub(super) enum FatCommand {
         /// A version ID, or `null` [default: the current version].
         #[arg(long)]
         version: Option<String>,
-        /// Show the placement at an earlier time: "2026-12-20 14:00", "yesterday 9:30", 2h. A time without a
-        /// zone is in UTC [default: now].
-        #[arg(long, value_name = "TIME")]
+        /// Show the placement at an earlier time: 2026-12-20T14:00:00+01:00, "yesterday 9:30Z", 2h [default: now].
+        #[arg(long, value_name = "TIME", value_parser = ullage_node::time_zone::unambiguous)]
         at: Option<String>,
     },
     /// List the FAT entries of all objects that a user has stored, including old versions.

@@ -50,7 +50,7 @@ mod targets;
 mod terms;
 mod trace;
 mod undo;
-mod units;
+pub(crate) mod units;
 mod upgrade;
 mod users;
 mod vendor_limits;

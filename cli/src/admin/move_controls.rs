@@ -6,7 +6,7 @@ use clap::Subcommand;
 use ullage_admin_api::moves::{
     GetConversion, GetRebalance, GetRepair, MoveChange, MoveControl, SetConversion, SetRebalance, SetRepair,
 };
-use ullage_model::units::{byte_rate_warning, format_bytes};
+use ullage_model::units::format_bytes;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ControlCommand {
@@ -30,10 +30,7 @@ impl ControlCommand {
             Self::Status => return None,
             Self::Pause => (Some(true), None),
             Self::Resume => (Some(false), None),
-            Self::Limit { rate } => {
-                warn_if_read_as_bytes(rate);
-                (None, Some(rate.clone()))
-            }
+            Self::Limit { rate } => (None, Some(rate.clone())),
         };
         Some(MoveChange { paused, limit })
     }
@@ -68,12 +65,6 @@ pub(super) async fn conversion(
     };
     let note = "Chunks keep their present layout, and are still repaired.";
     show("Conversion", note, &state.typed.control, &state, out)
-}
-
-pub(super) fn warn_if_read_as_bytes(rate: &str) {
-    if let Some(warning) = byte_rate_warning(rate) {
-        eprintln!("ullage: warning: {warning}");
-    }
 }
 
 /// `while_paused` states the consequence of a pause.

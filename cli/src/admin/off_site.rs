@@ -1,9 +1,9 @@
 //! `ullage admin off-site`.
 
 use super::client::Client;
-use super::move_controls::warn_if_read_as_bytes;
 use super::print::{self, Cell, Printer, Table, ToCell as _};
 use super::suggestion;
+use super::units::Limit;
 use crate::escape;
 use crate::progress::{Measure, Progress};
 use anyhow::bail;
@@ -126,7 +126,8 @@ pub(super) async fn run(client: &Client, command: &OffSiteCommand, out: Printer)
         OffSiteCommand::Status => client.call_raw(&GetOffSite {}).await?,
         OffSiteCommand::Check { samples } => return check(client, *samples, out).await,
         OffSiteCommand::Limit { rate } => {
-            warn_if_read_as_bytes(rate);
+            // The gateway would read `8M` as a size, but this is the speed of a link, which providers quote in bits.
+            Limit::rate(rate).map_err(crate::BadConfiguration)?;
             let body = OffSiteLimit { limit: rate.clone() };
             client.call_raw(&SetOffSiteLimit { body }).await?
         }

@@ -24,8 +24,8 @@ const UNAVAILABLE_TIMEOUT: Duration = Duration::from_secs(120);
 pub(super) struct Recover {
     /// The bucket's name. It may have been deleted.
     bucket: String,
-    /// A time at which the objects still existed, such as 2026-12-20T14:00:00Z or "10m ago". A time without a zone is in UTC.
-    #[arg(long, value_name = "TIME")]
+    /// A time at which the objects still existed, such as 2026-12-20T14:00:00Z or "10m ago".
+    #[arg(long, value_name = "TIME", value_parser = ullage_node::time_zone::unambiguous)]
     at: String,
     /// Recover only the keys that start with this [default: all keys].
     #[arg(long)]
@@ -137,11 +137,6 @@ fn confirm_time(options: &Recover) -> anyhow::Result<String> {
         "--at means {} UTC, which is {local} in this machine's time zone.",
         utc.format("%F %T")
     );
-    // Only a time without a zone still parses with one appended.
-    let zoned = format!("{}{}", options.at, utc.with_timezone(&Local).format("%:z"));
-    if parse_time_span(&zoned, now).is_ok_and(|it| it.first != at) {
-        eprintln!("If you meant local time, use --at {}.", escape::for_shell(&zoned));
-    }
     if !options.overwrite || options.dry_run || options.yes {
         // The gateway resolves a relative time, because its clock has dated the changes.
         return Ok(options.at.clone());

@@ -11,7 +11,7 @@ use reqwest::StatusCode;
 use std::io::{ErrorKind, Write as _};
 use std::time::{Duration, Instant};
 use ullage_admin_api::trace::{ReadTrace, RequestRecord, TracePage};
-use ullage_model::units::{count, parse_milliseconds};
+use ullage_model::units::count;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Shorter than the trace's TTL, so that it survives a gateway that hangs behind a load balancer.
@@ -28,7 +28,7 @@ pub(super) struct Trace {
     #[arg(long)]
     bucket: Option<String>,
     /// Show only requests that took longer than this, such as 500ms or 2s [default: all].
-    #[arg(long, value_name = "DURATION", value_parser = parse_milliseconds)]
+    #[arg(long, value_name = "DURATION", value_parser = super::units::duration_ms)]
     slower_than: Option<u64>,
 }
 

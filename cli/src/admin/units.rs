@@ -1,8 +1,10 @@
 //! Formats the admin API's numbers with human-readable units. Where a table lists every field of a response,
-//! the field's name determines its unit. Also parses limits.
+//! the field's name determines its unit. Also parses limits and durations.
 
 use serde_json::Value;
-use ullage_model::units::{format_bytes, parse_bytes, parse_rate};
+use ullage_model::units::{
+    format_bytes, parse_bytes, parse_duration, parse_milliseconds, parse_rate, parse_seconds,
+};
 use ullage_s3_protocol::time::UnixMs;
 
 /// Fields that count bytes although their names do not end in `_bytes`.
@@ -78,6 +80,23 @@ impl Limit {
             text => Ok(Self(Some(number(text)?))),
         }
     }
+}
+
+/// Parses the duration of a flag whose name has no unit.
+pub(crate) fn duration_ms(text: &str) -> Result<u64, String> {
+    require_unit(text).and_then(parse_milliseconds)
+}
+
+/// Like [`duration_ms`], for whole seconds.
+pub(crate) fn duration_s(text: &str) -> Result<u64, String> {
+    require_unit(text).and_then(parse_seconds)
+}
+
+fn require_unit(text: &str) -> Result<&str, String> {
+    if text.trim() != "0" {
+        parse_duration(text)?;
+    }
+    Ok(text)
 }
 
 /// Formats the number in the field at `path` (`/room/free`, `room.free`) with its unit. Returns `None` if it

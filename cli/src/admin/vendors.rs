@@ -2,7 +2,7 @@
 
 use super::client::Client;
 use super::print::{self, Cell, Printer, Table, ToCell as _};
-use super::units::Unit;
+use super::units::{Unit, duration_ms};
 use super::{drain, scrub, vendor_limits};
 use anyhow::{Context as _, bail};
 use clap::Subcommand;
@@ -20,7 +20,7 @@ use ullage_admin_api::trust::{ListAudits, NewOwner, NewProbation, SetOwner, SetP
 use ullage_admin_api::vendors::{ListVendors, RevokeVendor, Vendor};
 use ullage_model::fat::names::{self, VendorIdentifiers};
 use ullage_model::ids::VendorId;
-use ullage_model::units::{format_bytes, parse_milliseconds};
+use ullage_model::units::format_bytes;
 
 const FORCED_REMOVAL_WARNING: &str =
     "The vendor can never return, and objects that cannot be read without its copies will be lost.";
@@ -75,7 +75,7 @@ pub(super) enum VendorCommand {
         /// The vendor's name or number.
         vendor: String,
         /// Duration of the maintenance, counted from now.
-        #[arg(long = "for", value_name = "TIME", value_parser = parse_milliseconds)]
+        #[arg(long = "for", value_name = "TIME", value_parser = duration_ms)]
         for_ms: u64,
     },
     /// Change a vendor's settings.

@@ -3,7 +3,6 @@
 
 use super::classes::{PlacementConstraints, with_shown_default};
 use super::client::Client;
-use super::move_controls::warn_if_read_as_bytes;
 use super::print::{self, Cell, Printer, Table, ToCell as _};
 use crate::progress;
 use clap::Args;
@@ -51,9 +50,6 @@ pub(super) struct WhatIf {
 }
 
 pub(super) async fn run(client: &Client, options: &WhatIf, out: Printer) -> anyhow::Result<()> {
-    if let Some(rate) = &options.rate {
-        warn_if_read_as_bytes(rate);
-    }
     let bounds = &options.bounds;
     let not_empty = |text: String| Some(text).filter(|text| !text.is_empty());
     let request = GetWhatIf {

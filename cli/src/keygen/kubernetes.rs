@@ -14,7 +14,6 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
-use ullage_model::units::parse_seconds;
 use ullage_node::credentials::Credentials;
 use ullage_node::secrets::generate_secret;
 
@@ -83,7 +82,7 @@ pub(super) struct Options {
     )]
     label: Vec<Label>,
     /// How long to retry while the API server is unavailable; 0 disables retries.
-    #[arg(long = "wait", value_name = "TIME", value_parser = parse_seconds, default_value = "2m", requires = "kubernetes", conflicts_with = "file")]
+    #[arg(long = "wait", value_name = "TIME", value_parser = crate::admin::units::duration_s, default_value = "2m", requires = "kubernetes", conflicts_with = "file")]
     wait_s: u64,
     /// Directory with the service account's token, ca.crt and namespace.
     #[arg(

@@ -35,9 +35,6 @@ pub fn merge<C: Declared + DeserializeOwned>(
     let mut table = file.map(read::<C>).transpose()?.unwrap_or_default();
     resolve_aliases(&mut table, &C::settings());
     apply_overrides(&mut table, overrides);
-    for warning in C::settings().iter().filter_map(|setting| setting.warning(&table)) {
-        tracing::warn!("{warning}");
-    }
     Ok(table)
 }
 

@@ -253,7 +253,7 @@ async fn repair_obeys_its_pause_and_limit_but_not_those_of_rebalancing() -> anyh
         ensure!(error.to_string().contains(cause), "{error}");
     }
     run(&admin, &["rebalance", "pause"]).await?;
-    run(&admin, &["rebalance", "limit", "1"]).await?;
+    run(&admin, &["rebalance", "limit", "1B/s"]).await?;
     run(&admin, &["repair", "limit", "2MiB"]).await?;
     let printed = run(&admin, &["repair", "pause"]).await?;
     ensure!(

@@ -27,7 +27,7 @@ const OBJECTS: u64 = 12;
 const BLOCK_BYTES: usize = 4096;
 /// At this rate the first copy takes 10 minutes, so a scrub makes no progress until the agent restarts with
 /// [`FAST`].
-const SLOW: &str = "urgent_scrub_rate = 100\n";
+const SLOW: &str = "urgent_scrub_rate = '100B/s'\n";
 const FAST: &str = "urgent_scrub_rate = \"64MiB\"\n";
 
 /// Two vendors with one device each, so that each device has a copy of every object.
@@ -296,7 +296,7 @@ async fn damaged_records_found_at_startup_are_repaired_before_store_is_healthy()
 #[tokio::test(flavor = "multi_thread")]
 async fn periodic_scrub_continues_from_its_position_after_a_crash() -> anyhow::Result<()> {
     // A copy takes 4 s, so the position is first saved after three copies.
-    const CRAWLING: &str = "scrub_rate = 15000\nscrub_pause_s = 1\n";
+    const CRAWLING: &str = "scrub_rate = '15000B/s'\nscrub_pause_s = 1\n";
     let mut cluster = Cluster::start(plan(1, FAST)).await?;
     store(&cluster, seed::announce("periodic_scrub_continues")).await?;
     let agent = &mut cluster.agents[0];
@@ -475,7 +475,7 @@ async fn scrub_finds_a_bad_sector_a_deleted_segment_and_damage_in_compacted_copi
 
 #[tokio::test(flavor = "multi_thread")]
 async fn periodic_scrub_is_reported_when_late_and_rests_when_ahead() -> anyhow::Result<()> {
-    const CRAWLING: &str = "scrub_rate = 100\nscrub_pause_s = 1\n";
+    const CRAWLING: &str = "scrub_rate = '100B/s'\nscrub_pause_s = 1\n";
     const DAY_S: u64 = 86_400;
     let mut cluster = Cluster::start(plan(1, CRAWLING)).await?;
     store(&cluster, seed::announce("periodic_scrub_is_reported_when_late")).await?;

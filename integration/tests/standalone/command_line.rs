@@ -241,47 +241,54 @@ async fn tables_show_units_and_handle_unusual_names() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn warns_about_rates_that_look_like_bits_but_mean_bytes() -> anyhow::Result<()> {
-    const WARNING: &str = "not bits. Write 50MB/s for bytes, or 50Mbit/s for bits";
+async fn rejects_rates_that_look_like_bits_or_lack_a_unit() -> anyhow::Result<()> {
+    let mistakes = [
+        ("50Mb/s", "Write 50Mbit/s for bits, or 50MB/s for bytes"),
+        ("8", "8 has no unit"),
+    ];
     let store = Standalone::start_default().await?;
-    for command in [
-        "repair limit",
-        "rebalance limit",
-        "conversion limit",
-        "fat what-if --rate",
-    ] {
-        check(
-            &mut admin_for(&store, &format!("{command} 50Mb/s"))?,
-            0,
-            &[WARNING],
-        )?;
-    }
-    for (rate, bytes) in [("50Mb/s", 50_000_000), ("50Mbit/s", 6_250_000)] {
-        assert_eq!(
-            json(&store, &format!("repair limit {rate}"))?["limit_bytes_per_second"],
-            bytes
-        );
-    }
-
     let directory = tempfile::tempdir()?;
-    std::fs::write(directory.path().join("agent.toml"), "scrub_rate = '50Mb'")?;
-    let arguments = "vendor-agent --check-config --config agent.toml --data data --device disk --name v1 \
-                     --metad 127.0.0.1:9310 --compact-rate 50Mb/s";
-    let mut agent = ullage(&[])?;
-    agent
-        .current_dir(&directory)
-        .args(arguments.split(' '))
-        .env("ULLAGE_URGENT_SCRUB_RATE", "1Gb/s");
-    check(
-        &mut agent,
-        0,
-        &[
-            WARNING,
-            " scrub_rate = ",
-            "compact_rate = ",
-            "urgent_scrub_rate = ",
-        ],
-    )?;
+    for (rate, problem) in mistakes {
+        for command in [
+            "repair limit",
+            "rebalance limit",
+            "conversion limit",
+            "fat what-if --rate",
+        ] {
+            check(
+                &mut admin_for(&store, &format!("{command} {rate}"))?,
+                1,
+                &[problem],
+            )?;
+        }
+        let value = if rate == "8" {
+            rate.to_owned()
+        } else {
+            format!("'{rate}'")
+        };
+        std::fs::write(
+            directory.path().join("agent.toml"),
+            format!("scrub_rate = {value}"),
+        )?;
+        for source in ["--config=agent.toml", &format!("--compact-rate={rate}")] {
+            let arguments =
+                "vendor-agent --check-config --data data --device disk --name v1 --metad 127.0.0.1:9310";
+            let mut agent = ullage(&[])?;
+            agent
+                .current_dir(&directory)
+                .args(arguments.split(' '))
+                .arg(source);
+            check(&mut agent, 2, &[problem])?;
+        }
+    }
+    assert_eq!(
+        json(&store, "repair status")?["limit_bytes_per_second"],
+        Value::Null
+    );
+    assert_eq!(
+        json(&store, "repair limit 50Mbit/s")?["limit_bytes_per_second"],
+        6_250_000
+    );
     Ok(())
 }
 

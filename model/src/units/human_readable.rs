@@ -8,6 +8,7 @@ use std::time::Duration;
 
 const KIB: u64 = 1 << 10;
 const KB: u64 = 1000;
+const PLAIN_BYTES_MIN: u64 = 64 * KIB;
 
 /// Parses a size in bytes. Accepts a plain number, binary units (KiB, MiB and so on, or K, M, G, T, P for
 /// short) and decimal units (KB, MB and so on).
@@ -39,6 +40,21 @@ pub fn parse_bytes(text: &str) -> Result<u64, String> {
         format!("{text:?} is not a valid number of bytes. Write it like 1000000, 500MB or 1.5GiB")
     })?;
     u64::try_from(bytes).map_err(|_| format!("{text:?} is too large"))
+}
+
+/// For rates and sizes that are never only a few kilobytes: rejects a small number without a unit, except 0. Programs may still pass
+/// plain bytes.
+///
+/// # Errors
+/// Returns a message for the user that suggests the `units`.
+pub fn reject_forgotten_unit(text: &str, units: [&str; 2]) -> Result<(), String> {
+    let [first, second] = units;
+    match text.trim().parse::<u64>() {
+        Ok(number @ 1..PLAIN_BYTES_MIN) => Err(format!(
+            "{number} has no unit. Write it like {number}{first} or {number}{second}"
+        )),
+        _ => Ok(()),
+    }
 }
 
 /// Parses a duration made of numbers with units, such as `90s`, `30 min`, `1h30m` or `1.5 h`.

@@ -1,11 +1,13 @@
 //! Parsing and formatting of network link speeds. Providers quote bits per second and programs show bytes per
 //! second, so a spelling that could mean either is rejected instead of being wrong by a factor of eight.
 //!
-//! The rates of moves, scrubs and compaction were released as sizes, whose units ignore case. They keep that meaning, so `50Mb/s`
-//! is 50 megabytes per second there, and causes a warning.
+//! The rates of moves, scrubs and compaction may also be sizes, whose units ignore case. `50Mb/s` is rejected there, because it would
+//! be megabytes as a size and megabits as a link speed.
 
-use super::human_readable::{Amount, deserialize, parse_bytes};
+use super::human_readable::{Amount, deserialize, parse_bytes, reject_forgotten_unit};
 use serde::Deserializer;
+
+const RATE_EXAMPLES: [&str; 2] = ["Mbit/s", "MB/s"];
 
 /// Parses a rate and returns bytes per second. Accepts `5Mbit`, `5 Mbit/s`, `500kbps`, `2MiB/s`, `2MB/s`, or
 /// a plain number of bytes per second. Prefixes are powers of 1000 unless they have an `i`.
@@ -14,6 +16,7 @@ use serde::Deserializer;
 /// Fails if the text is not a rate, or could mean either bits or bytes.
 pub fn parse_rate(text: &str) -> Result<u64, String> {
     let text = text.trim();
+    reject_forgotten_unit(text, RATE_EXAMPLES)?;
     let invalid = || format!("{text:?} is not a rate. Write it like 5Mbit/s, 500kbps or 2MiB/s");
     let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
     let lower = unit.to_ascii_lowercase();
@@ -56,26 +59,19 @@ pub fn rate<'de, D: Deserializer<'de>, T: Amount>(deserializer: D) -> Result<T, 
 /// Parses a size with an optional `/s`, or else a rate in the format of [`parse_rate`], and returns bytes per second.
 ///
 /// # Errors
-/// Fails if the text is neither.
+/// Fails if the text is neither, or is a size that looks like bits.
 pub fn parse_byte_rate(text: &str) -> Result<u64, String> {
-    parse_bytes(size_per_second(text)).or_else(|_| parse_rate(text))
-}
-
-/// For `deserialize_with`: accepts a number of bytes per second, or a string in the format of [`parse_byte_rate`].
-pub fn byte_rate<'de, D: Deserializer<'de>, T: Amount>(deserializer: D) -> Result<T, D::Error> {
-    let expected = "a number of bytes per second, or a string like \"50MiB/s\"";
-    deserialize(deserializer, expected, parse_byte_rate)
-}
-
-/// Returns a warning if `text` looks like bits per second, but [`parse_byte_rate`] reads it as bytes.
-#[must_use]
-pub fn byte_rate_warning(text: &str) -> Option<String> {
     let size = size_per_second(text);
-    let amount = size.strip_suffix('b')?.to_ascii_uppercase();
-    let is_misleading = !amount.ends_with('I') && parse_bytes(size).is_ok_and(|bytes| bytes > 0);
-    is_misleading.then(|| {
-        format!("{text:?} is read as bytes per second, not bits. Write {amount}B/s for bytes, or {amount}bit/s for bits")
-    })
+    reject_forgotten_unit(size, RATE_EXAMPLES)?;
+    let Ok(bytes) = parse_bytes(size) else {
+        return parse_rate(text);
+    };
+    match size.strip_suffix('b').map(str::to_ascii_uppercase) {
+        Some(amount) if bytes > 0 && !amount.ends_with('I') => Err(format!(
+            "{text:?} may mean bits or bytes per second. Write {amount}bit/s for bits, or {amount}B/s for bytes"
+        )),
+        _ => Ok(bytes),
+    }
 }
 
 fn size_per_second(text: &str) -> &str {
@@ -101,23 +97,26 @@ pub fn format_rate(bytes_per_second: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{byte_rate_warning, format_rate, parse_byte_rate, parse_rate};
+    use super::{format_rate, parse_byte_rate, parse_rate};
 
     #[test]
-    fn byte_rates_keep_their_released_meaning_and_warn_if_they_look_like_bits() {
-        for (text, bytes, warns) in [
-            ("50Mb/s", 50_000_000, true),
-            ("50 mb", 50_000_000, true),
-            ("1.5Gb/s ", 1_500_000_000, true),
-            ("50MB/s", 50_000_000, false),
-            ("50M", 50 << 20, false),
-            ("50mib/s", 50 << 20, false),
-            ("50Mbit/s", 6_250_000, false),
-            ("50Mbps", 6_250_000, false),
-            ("0", 0, false),
+    fn byte_rates_accept_sizes_unless_they_look_like_bits_or_lack_a_unit() {
+        for (text, bytes) in [
+            ("50Mb/s", None),
+            ("50 mb", None),
+            ("1.5Gb/s ", None),
+            ("8", None),
+            ("8/s", None),
+            ("8B/s", Some(8)),
+            ("1048576", Some(1 << 20)),
+            ("50MB/s", Some(50_000_000)),
+            ("50M", Some(50 << 20)),
+            ("50mib/s", Some(50 << 20)),
+            ("50Mbit/s", Some(6_250_000)),
+            ("50Mbps", Some(6_250_000)),
+            ("0", Some(0)),
         ] {
-            assert_eq!(parse_byte_rate(text), Ok(bytes), "{text}");
-            assert_eq!(byte_rate_warning(text).is_some(), warns, "{text}");
+            assert_eq!(parse_byte_rate(text).ok(), bytes, "{text}");
         }
     }
 

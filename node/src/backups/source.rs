@@ -86,7 +86,7 @@ fn check_in_place(until: Option<(&str, UnixMs)>) -> Result<(), BadConfiguration>
     let needed = match until {
         None => "restore_from and restore_until".to_owned(),
         Some((_, time)) if time.seconds() > system_time().seconds() => format!(
-            "a restore_until in the past, but {} is in the future. A time without a zone is in UTC",
+            "a restore_until in the past, but {} is in the future",
             time.iso8601()
         ),
         Some((text, time)) if !parse_time_span(text, UnixMs(0)).is_ok_and(|span| span.first.0 == time.0) => {
@@ -109,7 +109,7 @@ fn is_keyword(location: &Path, keyword: &str) -> bool {
 }
 
 pub fn parse_time(text: &str) -> Result<UnixMs, String> {
-    Ok(parse_time_span(text, system_time())?.first)
+    Ok(parse_time_span(&crate::time_zone::unambiguous(text)?, system_time())?.first)
 }
 
 impl BackupSource for Source {

@@ -80,12 +80,11 @@ pub(super) struct Class {
     #[serde(alias = "chunkBytes", deserialize_with = "units::bytes")]
     pub(super) chunk_bytes: Option<u64>,
     pub(super) regions: Option<Vec<String>>,
-    #[serde(
-        alias = "maxLatency",
-        alias = "max_latency_ms",
-        deserialize_with = "units::milliseconds"
-    )]
+    #[serde(alias = "maxLatency", deserialize_with = "duration")]
     pub(super) max_latency: Option<u64>,
+    /// The name in the admin API, which may be a plain number.
+    #[serde(deserialize_with = "units::milliseconds")]
+    pub(super) max_latency_ms: Option<u64>,
     #[serde(alias = "minAvailability", deserialize_with = "units::share")]
     pub(super) min_availability: Option<u32>,
     #[serde(alias = "maxCopiesPerOwner")]
@@ -205,6 +204,11 @@ impl Document {
         for (name, class) in &self.classes {
             check_name("class", name)?;
             class.redundancy(name)?;
+            if class.max_latency.is_some() && class.max_latency_ms.is_some() {
+                return Err(format!(
+                    "class {name}: set only one of max_latency and max_latency_ms"
+                ));
+            }
         }
         for policy in &self.policies {
             if BUILT_IN.contains(&policy.name.as_str()) {
@@ -404,6 +408,18 @@ fn whole<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::E
     whole
         .map(Some)
         .ok_or_else(|| D::Error::custom(format!("{number} is not a non-negative integer")))
+}
+
+/// Deserializes a duration with a unit into milliseconds.
+fn duration<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+    let text = match Value::deserialize(deserializer)? {
+        Value::Null => return Ok(None),
+        Value::String(text) => text,
+        other => other.to_string(),
+    };
+    crate::admin::units::duration_ms(&text)
+        .map(Some)
+        .map_err(D::Error::custom)
 }
 
 /// Accepts `enabled`, `suspended`, `off` or a boolean.

@@ -19,7 +19,6 @@ use reqwest::StatusCode;
 use serde_json::json;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use ullage_model::units::parse_seconds;
 
 /// How long to wait before retrying when the store is unavailable.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -33,7 +32,7 @@ pub(super) struct Apply {
     /// for standard input.
     file: PathBuf,
     /// How long to wait for the store to become available. 0 disables waiting.
-    #[arg(long = "wait", value_name = "TIME", value_parser = parse_seconds, default_value = "5m")]
+    #[arg(long = "wait", value_name = "TIME", value_parser = super::units::duration_s, default_value = "5m")]
     wait_s: u64,
     /// Show what would change, without changing anything.
     #[arg(long)]

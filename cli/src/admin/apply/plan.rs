@@ -226,7 +226,7 @@ fn plan_class_change(
         ),
         max_latency_ms: changed.merge(
             "max_latency_ms",
-            desired.max_latency,
+            desired.max_latency.or(desired.max_latency_ms),
             existing.and_then(|it| it.max_latency_ms).map(u64::from),
         ),
         min_availability: changed.merge(

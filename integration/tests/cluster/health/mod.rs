@@ -166,7 +166,7 @@ async fn reports_file_system_filled_by_other_files() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn reports_damage_found_by_read() -> anyhow::Result<()> {
     // At this rate the scrub, and with it the finding, lasts until the agent restarts without the setting.
-    const SLOW_SCRUB: &str = "urgent_scrub_rate = 100";
+    const SLOW_SCRUB: &str = "urgent_scrub_rate = '100B/s'";
     let mut plan = plan(1, 2);
     plan.agents[0].settings = SLOW_SCRUB.to_owned();
     let mut cluster = Cluster::start(plan).await?;

@@ -53,7 +53,7 @@ async fn copies_move_after_a_class_change_as_what_if_predicts() -> anyhow::Resul
 
     for (constraints, vendors, moved) in CHANGES {
         let options: Vec<&str> = constraints.split(' ').collect();
-        let what_if = ["fat", "what-if", "--rate", "1000"];
+        let what_if = ["fat", "what-if", "--rate", "1000B/s"];
         // The prediction excludes a vendor while its heartbeat is late.
         settle::until(TIMEOUT, async || {
             let prediction = json(&store.admin, &[&what_if[..], &options].concat())?;

@@ -107,13 +107,15 @@ fn commands_in(page: &str) -> Vec<String> {
     commands.map(without_shell_syntax).collect()
 }
 
+const QUOTED_SPACE: &str = "\u{2423}";
+
 /// Replaces the spaces inside double quotes, so that a quoted value remains one argument.
 fn join_quoted_words(command: &str) -> String {
     let parts = command.split('"').enumerate();
     parts
         .map(|(index, part)| match index % 2 {
             0 => part.to_owned(),
-            _ => part.replace(' ', "_"),
+            _ => part.replace(' ', QUOTED_SPACE),
         })
         .collect()
 }
@@ -130,7 +132,10 @@ fn parse(command: &str) -> anyhow::Result<()> {
     for sample in SAMPLE_VALUES {
         let words = command.split(' ').skip(1);
         let arguments = words.map(|word| if is_placeholder(word) { sample } else { word });
-        let output = output_within(ullage(&[])?.args(arguments).arg("--help"), TIMEOUT)?;
+        let mut help = ullage(&[])?;
+        help.args(arguments.map(|word| word.replace(QUOTED_SPACE, " ")));
+        // The manual omits the zone of a time, as a machine in UTC may.
+        let output = output_within(help.arg("--help").env("TZ", "UTC"), TIMEOUT)?;
         message = String::from_utf8_lossy(&output.stderr).into_owned();
         if output.status.success() || message.contains(&missing_value) {
             return Ok(());

@@ -3,6 +3,67 @@
 use serde_json::{Value, json};
 use ullage_integration::single_server::SingleServer;
 
+use super::{expect, shell};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn numbers_without_a_unit_are_refused() -> anyhow::Result<()> {
+    const DURATION: &str = "is not a valid duration";
+    let server = SingleServer::start(&[]).await?;
+    for (arguments, problem) in [
+        ("off-site limit 8", "8 has no unit"),
+        ("off-site limit 8M", "bits or bytes"),
+        ("vendor maintenance id:1 --for 2", DURATION),
+        ("class update STANDARD --max-latency 1", DURATION),
+        ("apply /dev/null --wait 5", DURATION),
+        (
+            "apply - <<END\nclasses: {STANDARD: {max_latency: 1}}\nEND",
+            DURATION,
+        ),
+        ("trace --slower-than 2", DURATION),
+    ] {
+        let line = format!(r#"ullage admin --data "$DATA" {arguments}"#);
+        expect(&mut shell(server.data(), &line)?, 2, &[problem])?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn time_without_a_zone_is_refused_unless_the_machine_is_in_utc() -> anyhow::Result<()> {
+    let server = SingleServer::start(&[]).await?;
+    let directory = tempfile::tempdir()?;
+    for command in [
+        r#"admin --data "$DATA" bucket recover cellar --at"#,
+        r#"admin --data "$DATA" fat show cellar/key --at"#,
+        "admin backup verify . --until",
+        "node --check-config --data data --secret-file secret --disk disk --restore-from vendors --restore-until",
+    ] {
+        for (zone, time, suggestion) in [
+            ("EST5", "2020-01-01 23:52", Some("2020-01-01T23:52:00-05:00")),
+            ("EST5", "2020-01-01", Some("2020-01-01T00:00:00-05:00")),
+            ("EST5", "2020-01-01 23:52Z", None),
+            ("EST5", "2020-01-01 23:52-05:00", None),
+            ("EST5", "3h ago", None),
+            ("UTC0", "2020-01-01 23:52", None),
+        ] {
+            let mut command = shell(server.data(), &format!("TZ={zone} ullage {command} '{time}'"))?;
+            let output = command.current_dir(&directory).output()?;
+            let error = String::from_utf8(output.stderr)?;
+            assert_eq!(
+                error.contains("has no time zone"),
+                suggestion.is_some(),
+                "{command:?}: {error}"
+            );
+            if let Some(suggestion) = suggestion {
+                assert!(
+                    output.status.code() == Some(2) && error.contains(suggestion),
+                    "{command:?}: {error}"
+                );
+            }
+        }
+    }
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn omitted_flags_keep_their_settings() -> anyhow::Result<()> {
     let server = SingleServer::start(&[]).await?;

@@ -123,15 +123,12 @@ async fn recovery_shows_the_local_time_and_needs_consent_to_overwrite() -> anyho
         ensure!(text.contains(QUESTION) == is_asked, "{line}: {text}");
         assert_eq!(s3.get("cellar", "key").await?.text(), content, "{line}: {text}");
     }
-    let understood = "2020-01-01 23:52:00 UTC, which is 2020-01-01 18:52:00 -05:00";
+    let local = &mut shell(data, &format!("{recover} --at '2020-01-01 18:52-05:00'"))?;
     expect(
-        &mut shell(data, &format!("{recover} --at '2020-01-01 23:52'"))?,
+        local,
         1,
-        &[understood, "use --at '2020-01-01 23:52-05:00'"],
+        &["2020-01-01 23:52:00 UTC, which is 2020-01-01 18:52:00 -05:00"],
     )?;
-    let local = &mut shell(data, &format!("{recover} --at '2020-01-01 23:52-05:00'"))?;
-    let text = expect(local, 1, &["which is 2020-01-01 23:52:00 -05:00"])?;
-    ensure!(!text.contains("local time"), "{text}");
     Ok(())
 }
 
