@@ -40,9 +40,8 @@ class GettingStarted(ManualTest):
         self.assertEqual({address for address in listening if not address.startswith("127.")}, {"*:9000"})
 
         nas.sh("sudo sed -i 's/^root_secret_key = .*/root_secret_key = x/' /etc/ullage/node.secret")
-        nas.sh("sudo systemctl restart ullage-node")
-        wait_until_healthy(nas)
-        self.assertIn("is easy to guess", nas.sh("sudo journalctl --unit ullage-node"))
+        nas.run("sudo systemctl restart ullage-node")
+        nas.sh("until sudo journalctl --unit ullage-node | grep -- '--secret-file.*is easy to guess'; do sleep 0.1; done")
 
     @follows_pages
     def test_admin_command_explains_a_missing_sudo_and_a_failed_start(self) -> None:

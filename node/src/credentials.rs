@@ -5,6 +5,8 @@ use anyhow::Context as _;
 use rand::TryRng;
 use rand::rngs::SysRng;
 use std::path::Path;
+use ullage_admin_api::users::SECRET_BYTES_MIN;
+use ullage_transport::secret_file::is_quoted;
 
 /// Name of the credentials file in a standalone store's data directory.
 pub const CREDENTIALS_FILE: &str = "credentials";
@@ -51,6 +53,30 @@ impl Credentials {
             (None, Some(_)) => (SECRET_KEY_VARIABLE, ACCESS_KEY_VARIABLE),
         };
         Err(BadConfiguration(format!("{set} is set, but {unset} is not: set both or neither")).into())
+    }
+
+    /// Rejects new root keys that cannot be meant. The message never contains a key.
+    pub(crate) fn check_new(&self) -> Result<(), String> {
+        if is_quoted(&self.access_key) || is_quoted(&self.secret_key) {
+            return Err(
+                "the quotation marks around a root key would be part of the key: remove them".to_owned(),
+            );
+        }
+        if self.secret_key.len() < SECRET_BYTES_MIN {
+            return Err(format!(
+                "the root secret key is easy to guess: use at least {SECRET_BYTES_MIN} random characters"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::check_new`], for the result of [`Self::from_variables`].
+    pub(crate) fn check_new_variables(&self) -> Result<(), BadConfiguration> {
+        self.check_new().map_err(|problem| {
+            BadConfiguration(format!(
+                "{ACCESS_KEY_VARIABLE} and {SECRET_KEY_VARIABLE}: {problem}"
+            ))
+        })
     }
 
     /// Reads the root keys from the secret file of a node.

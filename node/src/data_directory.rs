@@ -14,6 +14,7 @@ use ullage_files::{fsync, whole_file};
 
 /// The copy of the Raft log's high-water mark that is kept outside `metad/`.
 pub const HIGH_WATER_FILE: &str = "metad-high-water";
+pub const ROOT_KEYS_CHECKED_FILE: &str = "root-keys-checked";
 /// Subdirectories in which volumes may be mounted before the first start.
 const VOLUMES: [&str; 4] = ["metad", "vendor", "vendors", "device"];
 
@@ -49,6 +50,8 @@ pub fn reject_foreign_files(root: &Path, configured: &[PathBuf]) -> anyhow::Resu
         "store.new",
         ENDPOINT_FILE,
         "endpoint.new",
+        ROOT_KEYS_CHECKED_FILE,
+        "root-keys-checked.new",
     ];
     for entry in entries {
         let name = entry

@@ -5,8 +5,8 @@
 //! because Kubernetes can mount several Secrets in one directory, but cannot join them into one file.
 //!
 //! A root key may contain `#` and spaces. A line in which a comment cannot be told from the key is rejected, because a
-//! wrong guess would silently change the key. Only double quotes are removed from it. Other quotes cause a warning, but remain part
-//! of the key, because clients may already use it that way.
+//! wrong guess would silently change the key. Only double quotes are removed from it. Other quotes remain part of the key, because
+//! clients of an existing store may use it that way. A node refuses them in a new key.
 //!
 //! Docker mounts secrets read-only with mode 444, which the container cannot change. Such a file is accepted with a warning. A read-only
 //! file system alone is not enough, because a systemd sandbox makes `/etc` read-only for the service but not private.
@@ -80,12 +80,6 @@ pub fn read_named(path: &Path, name: &str) -> Result<Zeroizing<String>, String> 
         true => values(&text, name),
         false => single_value(text, name),
     };
-    if name.starts_with("root_") && secret.as_ref().is_ok_and(|it| is_quoted(it.trim())) {
-        warn_once(format!(
-            "{}: the quotation marks around {name} are part of the key, so clients must include them. If that is not intended, remove them",
-            path.display()
-        ));
-    }
     secret.map_err(|reason| format!("{}: {reason}", path.display()))
 }
 

@@ -6,6 +6,7 @@
 //! DIR/gateway/         the gateway's id
 //! DIR/metad/           the metadata node, if the node is one of the peers
 //! DIR/metad-high-water how far its log was synced, which reveals an older copy of DIR/metad
+//! DIR/root-keys-checked  empty; from now on, weak root keys are refused
 //! DIR/vendor/          the vendor's key and index
 //! DIR/vendor-name      the node's name, which it keeps when the address changes
 //! DIR/device/          the default device

@@ -17,13 +17,13 @@ mod lost_secret;
 mod main_vendor;
 mod protection;
 mod restore;
+mod root_keys;
 pub mod settings;
 mod start;
 mod vendor_port;
 
 use crate::BadConfiguration;
-use crate::credentials::Credentials;
-use crate::secrets::{create_for_node, from_variable, read_keks};
+use crate::secrets::{create_for_node, read_keks};
 use crate::services::signals;
 use anyhow::bail;
 use disks::{Roster, Survey};
@@ -31,12 +31,10 @@ use settings::NodeConfig;
 use start::{Parts, start};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use ullage_admin_api::users::SECRET_BYTES_MIN;
 use ullage_files::directory_lock::DirectoryLock;
 use ullage_metad::config::{MetadFile, Surroundings};
 use ullage_model::health::HealthReport;
 use ullage_protocol::protection::ProtectionReport;
-use ullage_s3_protocol::limits::ACCESS_KEY_BYTES_MAX;
 use ullage_transport::certificate_authority::TrustError;
 use ullage_transport::cluster_cas::ClusterCas;
 use ullage_transport::secret_file;
@@ -93,7 +91,7 @@ impl Checked {
                 })?),
             };
         if cas.is_none() {
-            chosen_root_keys()?;
+            root_keys::chosen()?;
         }
         config
             .gateway
@@ -140,11 +138,12 @@ impl Checked {
         let cas = match cas {
             Some(cas) => cas,
             None => {
-                create_for_node(&config.secret_file, chosen_root_keys()?)?;
+                create_for_node(&config.secret_file, root_keys::chosen()?)?;
                 notify(Notice::SecretCreated(&config.secret_file));
                 load_secrets(&mut config)?
             }
         };
+        root_keys::record_check(&config)?;
         let devices = restore::devices(&config, survey.as_ref())?;
         restore::report_backups(&config, &devices);
         let roster = survey
@@ -187,44 +186,10 @@ impl Node {
 
 fn load_secrets(config: &mut NodeConfig) -> anyhow::Result<ClusterCas> {
     let cas = check_secrets(&config.secret_file)?;
-    let root = Credentials::from_secret_file(&config.secret_file)?;
-    // The variables may be meant for `ullage admin`, so they never stop the start of an existing store.
-    let ignored = match Credentials::from_variables(from_variable) {
-        Ok(given) => given.filter(|it| *it != root).map(|_| "they differ".to_owned()),
-        Err(error) => Some(error.to_string()),
-    };
-    if let Some(reason) = ignored {
-        tracing::warn!(
-            "ignoring ULLAGE_ROOT_ACCESS_KEY and ULLAGE_ROOT_SECRET_KEY, and using the root keys in {}: {reason}. To change the keys, \
-             edit that file",
-            config.secret_file.display()
-        );
-    }
-    if root.secret_key.len() < SECRET_BYTES_MIN {
-        let file = config.secret_file.display();
-        tracing::warn!(
-            "root_secret_key in {file} is easy to guess: replace it with at least {SECRET_BYTES_MIN} random characters"
-        );
-    }
+    let root = root_keys::load(config)?;
     config.gateway.root_access_key = Some(root.access_key);
     config.gateway.root_secret_key = Some(root.secret_key.into());
     Ok(cas)
-}
-
-/// Returns the root keys in the environment, provided that the secret file can store them and clients can sign with them.
-fn chosen_root_keys() -> anyhow::Result<Option<Credentials>> {
-    let keys = Credentials::from_variables(from_variable)?;
-    let is_storable = |key: &str| !key.contains(['"', '\n', '\r']) && !secret_file::is_quoted(key);
-    let can_sign = |key: &str| !key.contains(',') && key.len() <= ACCESS_KEY_BYTES_MAX;
-    if let Some(keys) = &keys
-        && !(is_storable(&keys.access_key) && is_storable(&keys.secret_key) && can_sign(&keys.access_key))
-    {
-        bail!(BadConfiguration(format!(
-            "ULLAGE_ROOT_ACCESS_KEY or ULLAGE_ROOT_SECRET_KEY is invalid: remove any quotation marks and line breaks from the values. The \
-             access key may have at most {ACCESS_KEY_BYTES_MAX} bytes, and no comma"
-        )));
-    }
-    Ok(keys)
 }
 
 /// Validates the keys before the data directory is changed.

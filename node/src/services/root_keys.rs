@@ -3,8 +3,9 @@
 //! Kubernetes updates the files of a mounted Secret in place. `ullage admin` in the same container and every new Job read the
 //! new keys, so a gateway that kept the old ones would reject them until its next restart. The two files cannot be read
 //! atomically, so a new pair is used only after two consecutive polls have returned it. While a file is unreadable or empty,
-//! the current keys stay in use.
+//! or a new key is easy to guess or quoted, the current keys stay in use.
 
+use crate::credentials::Credentials;
 use crate::secrets::secret;
 use futures::FutureExt as _;
 use std::path::{Path, PathBuf};
@@ -68,9 +69,16 @@ impl RootKeyFiles {
     fn read(&self, in_use: &RootKeys) -> anyhow::Result<RootKeys> {
         let access_key = secret("root_access_key", None, self.access_key.as_deref())?;
         let secret_key = secret("root_secret_key", None, self.secret_key.as_deref())?;
-        Ok(RootKeys {
+        let keys = Credentials {
             access_key: access_key.unwrap_or_else(|| in_use.access_key.clone()),
-            secret_key: secret_key.map_or_else(|| in_use.secret_key.clone(), Into::into),
+            secret_key: secret_key.unwrap_or_else(|| in_use.secret_key.as_str().to_owned()),
+        };
+        if keys.access_key != in_use.access_key || keys.secret_key != in_use.secret_key.as_str() {
+            keys.check_new().map_err(anyhow::Error::msg)?;
+        }
+        Ok(RootKeys {
+            access_key: keys.access_key,
+            secret_key: keys.secret_key.into(),
         })
     }
 }

@@ -53,7 +53,11 @@ impl Layout {
         let source = crate::backups::source::from_settings(&settings.metad)?;
         let settings = &settings.store;
         crate::ownership::check(&settings.data, None, Vec::new())?;
-        Credentials::from_variables(secret)?;
+        if let Some(given) = Credentials::from_variables(secret)?
+            && !Credentials::read(&settings.data.join(CREDENTIALS_FILE)).is_ok_and(|stored| stored == given)
+        {
+            given.check_new_variables()?;
+        }
         // A store that is already running also holds its ports, but the directory is the cause to report.
         if settings.data.join("lock").exists() {
             lock(&settings.data)?;

@@ -12,7 +12,9 @@ use ullage_integration::clients::{find, skip};
 use ullage_integration::credentials::Credentials;
 use ullage_integration::daemon::{Daemon, output_within, ready_deadline, ullage};
 use ullage_integration::disks::{DiskStore, Ledger, Medium};
+use ullage_integration::http1::Body;
 use ullage_integration::nodes::{ADMIN_PORT, root_credentials};
+use ullage_integration::s3::Request;
 use ullage_integration::settle;
 
 const USER: &str = "1234";
@@ -126,6 +128,7 @@ async fn root_keys_come_from_variables_only_for_a_new_secret_file() -> anyhow::R
     let access_key = "ULLAGE_ROOT_ACCESS_KEY=owner";
     for (variable, expected) in [
         ("ULLAGE_LOG=warn", "set both or neither"),
+        ("ULLAGE_ROOT_SECRET_KEY=x", "easy to guess"),
         ("ULLAGE_ROOT_SECRET_KEY='hush'", "quotation marks"),
         ("ULLAGE_ROOT_SECRET_KEY=hush\nkek = 00", "line breaks"),
     ] {
@@ -134,21 +137,18 @@ async fn root_keys_come_from_variables_only_for_a_new_secret_file() -> anyhow::R
         ensure!(!file.exists() && fs::read_dir(store.path(0, 0))?.count() == 0);
     }
 
-    store.machine(0).wrapper = words(&["env", access_key, "ULLAGE_ROOT_SECRET_KEY=hush #1"]);
+    store.machine(0).wrapper = words(&["env", access_key, "ULLAGE_ROOT_SECRET_KEY=hush-hush #1"]);
     store.nodes.credentials = Credentials {
         access_key: "owner".to_owned(),
-        secret_key: "hush #1".to_owned(),
+        secret_key: "hush-hush #1".to_owned(),
     };
     store.start().await?;
     store.stop(0).await?;
     ensure!(!store.log(0)?.contains("ignoring"), "{}", store.log(0)?);
 
     store.machine(0).wrapper = words(&["env", access_key, "ULLAGE_ROOT_SECRET_KEY=hush-2"]);
-    store.start().await?;
-    store.wait_for_log(0, "ignoring ULLAGE_ROOT_ACCESS_KEY").await?;
-    ensure!(!store.log(0)?.contains("hush"));
+    ensure_rejected(&mut store.machine(0).command()?, "differ from the root keys")?;
     // A single variable may be meant for `ullage admin`.
-    store.stop(0).await?;
     store.machine(0).wrapper = words(&["env", access_key]);
     let warnings = run(store.machine(0).command()?.arg("--check-config"))?;
     ensure!(warnings.contains("set both or neither"), "{warnings}");
@@ -162,12 +162,12 @@ async fn root_access_key_with_an_umlaut_works_in_the_command_line_and_the_consol
     let variables = [
         "env",
         "ULLAGE_ROOT_ACCESS_KEY=jürgen",
-        "ULLAGE_ROOT_SECRET_KEY=hush #1",
+        "ULLAGE_ROOT_SECRET_KEY=hush-hush #1",
     ];
     store.machine(0).wrapper = words(&variables);
     store.nodes.credentials = Credentials {
         access_key: "jürgen".to_owned(),
-        secret_key: "hush #1".to_owned(),
+        secret_key: "hush-hush #1".to_owned(),
     };
     store.start().await?;
     store.admin(0).run(&["user", "list"])?;
@@ -277,31 +277,38 @@ async fn disk_of_the_store_may_have_any_name_even_while_it_is_missing() -> anyho
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn quoted_root_key_keeps_its_quotes_and_causes_a_warning() -> anyhow::Result<()> {
+async fn weak_root_key_is_refused_unless_an_earlier_release_has_used_it() -> anyhow::Result<()> {
     let mut store = directories(1)?;
     let file = store.nodes.secret_file.clone();
-    let quote = |line: &str| match line.split_once(" = ") {
-        Some((name, value)) if name != "root_access_key" => format!("{name} = '{value}'\n"),
-        _ => format!("{line}\n"),
-    };
-    fs::write(
-        &file,
-        String::from_iter(fs::read_to_string(&file)?.lines().map(quote)),
-    )?;
+    let (good_text, good_keys) = (fs::read_to_string(&file)?, root_credentials(&file)?);
+    let set_secret = |secret: &str| fs::write(&file, good_text.replace(&good_keys.secret_key, secret));
+    let mistakes = [("x", "easy to guess"), ("'long enough'", "quotation marks")];
+    for (secret, problem) in mistakes {
+        set_secret(secret)?;
+        ensure_rejected(&mut store.machine(0).command()?, problem)?;
+        ensure!(fs::read_dir(store.path(0, 0))?.count() == 0);
+    }
+
+    set_secret(&good_keys.secret_key)?;
+    store.start().await?;
+    for (secret, problem) in mistakes {
+        set_secret(secret)?;
+        store.wait_for_log(0, problem).await?;
+        store
+            .s3(0)
+            .send(&Request::list_buckets(), Body::Empty)
+            .await?
+            .expect(200)?;
+    }
+    store.stop(0).await?;
+    ensure_rejected(&mut store.machine(0).command()?, "quotation marks")?;
+
+    // Earlier releases did not write this file.
+    fs::remove_file(store.machine(0).data.join("root-keys-checked"))?;
     store.nodes.credentials = root_credentials(&file)?;
     ensure!(store.nodes.credentials.secret_key.starts_with('\''));
     store.start().await?;
-    let log = store.log(0)?;
-    assert_eq!(
-        log.matches("quotation marks around root_secret_key").count(),
-        1,
-        "{log}"
-    );
-    let mut admin = ullage(&[])?;
-    admin
-        .args(["admin", "disk", "list", "--data"])
-        .arg(&store.machine(0).data);
-    ensure!(!run(&mut admin)?.contains("quotation marks"));
+    store.admin(0).run(&["user", "list"])?;
     Ok(())
 }
 
