@@ -1,7 +1,7 @@
 //! Tells the user what to type instead of a command line that comes from habits with other tools, mostly `minio`
 //! and `mc`. The other arguments are not repeated, because `mc admin user add` has a secret key among them.
 
-use crate::{Arguments, escape};
+use crate::{Arguments, BadConfiguration, escape};
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Command, CommandFactory as _};
 
@@ -9,21 +9,45 @@ use clap::{Command, CommandFactory as _};
 const OTHER_VARIABLES: &str = "LOG LOG_FORMAT ROOT_ACCESS_KEY ROOT_ACCESS_KEY_FILE ROOT_SECRET_KEY ROOT_SECRET_KEY_FILE \
                                ADMIN_ENDPOINT ADMIN_CA BACKUP_KEY_FILE";
 
-/// Warns of `ULLAGE_` variables that the subcommand with the flags `Options` does not read. They are not errors, because an environment may
-/// serve several programs. Their values may be secrets, and are not shown.
-pub fn warn_of_unused_variables<Options: clap::Args>() {
-    let command = Options::augment_args(Command::new("ullage"));
-    let flags = Vec::from_iter(command.get_arguments().filter_map(clap::Arg::get_env));
+/// Checks the `ULLAGE_` variables that the subcommand with the flags `Options` does not read. One that was clearly meant as a setting of the
+/// store is refused: a misspelling, or a setting of the other subcommand, `Other`. The rest only cause a warning, because Kubernetes adds
+/// such variables for a Service named ullage. Their values may be secrets, and are not shown.
+pub fn check_unused_variables<Options: clap::Args, Other: clap::Args>() -> Result<(), BadConfiguration> {
+    let mut used = variables::<Options>();
+    used.extend(
+        OTHER_VARIABLES
+            .split(' ')
+            .map(|suffix| format!("ULLAGE_{suffix}")),
+    );
+    let of_other = variables::<Other>();
     for (variable, _) in std::env::vars_os() {
-        let name = variable.to_string_lossy();
-        let is_other = |suffix| OTHER_VARIABLES.split(' ').any(|it| it == suffix);
-        let is_used = flags.contains(&&*variable) || name.strip_prefix("ULLAGE_").is_some_and(is_other);
-        if name.to_uppercase().starts_with("ULLAGE_") && !is_used {
-            tracing::warn!(
-                "ignoring the variable {name}, because this command has no such setting; --help lists the variables"
-            );
+        let name = variable.to_string_lossy().into_owned();
+        let upper = name.to_uppercase();
+        if !upper.starts_with("ULLAGE_") || used.contains(&name) {
+            continue;
         }
+        let is_similar = |known: &&String| known.trim_end_matches('S') == upper.trim_end_matches('S');
+        if let Some(known) = used.iter().find(is_similar) {
+            return Err(BadConfiguration(format!(
+                "there is no variable {name}\nWhat to do: rename it to {known}"
+            )));
+        }
+        if of_other.contains(&name) {
+            return Err(BadConfiguration(format!(
+                "the variable {name} has no effect on this command\nWhat to do: remove it; --help lists the variables"
+            )));
+        }
+        tracing::warn!(
+            "ignoring the variable {name}, because this command has no such setting; --help lists the variables"
+        );
     }
+    Ok(())
+}
+
+fn variables<Options: clap::Args>() -> Vec<String> {
+    let command = Options::augment_args(Command::new("ullage"));
+    let names = command.get_arguments().filter_map(clap::Arg::get_env);
+    names.map(|name| name.to_string_lossy().into_owned()).collect()
 }
 
 /// Returns a message that replaces `error`, if the process's arguments are a known mistake.

@@ -40,7 +40,7 @@ impl Options {
 
 /// Runs `ullage node`.
 pub fn run(options: Options) -> anyhow::Result<()> {
-    mistakes::warn_of_unused_variables::<Options>();
+    mistakes::check_unused_variables::<Options, crate::standalone::Options>()?;
     let intent = Intent {
         checks_only: options.common.check_config,
         recovers: options.recovery.recover_alone,

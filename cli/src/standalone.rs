@@ -42,7 +42,7 @@ impl Options {
 
 /// Runs `ullage standalone`.
 pub fn run(options: &Options) -> anyhow::Result<()> {
-    mistakes::warn_of_unused_variables::<Options>();
+    mistakes::check_unused_variables::<Options, crate::node::Options>()?;
     let settings = options.settings()?;
     standalone::check(&settings)?;
     if options.accept_loss {
@@ -181,7 +181,10 @@ mod tests {
         let path = file.to_string_lossy().into_owned();
         std::fs::write(&file, "data = \"there\"\nvendors = 5\ncopies = 3\n")?;
         let settings = resolve(&["--config", &path, "--copies", "1"])?;
-        assert_eq!((settings.store.vendors, settings.store.copies), (Some(5), 1));
+        assert_eq!(
+            (settings.store.vendors, settings.store.copies),
+            (Some(5), Some(1))
+        );
         assert_eq!(settings.store.data.to_str(), Some("there"));
         for (text, key) in [
             ("data = \"d\"\nbrightness = 11\n", "brightness"),

@@ -272,7 +272,12 @@ pub fn command(
     command.arg("standalone").arg("--data").arg(data);
     command.args(["--vendors", &options.vendors.to_string()]);
     command.args(["--devices-per-vendor", &options.devices_per_vendor.to_string()]);
-    command.args(["--copies", &options.copies.to_string()]);
+    // A store refuses to start with another number than its own, which a test may have changed.
+    if options.copies != Options::default().copies
+        && (options.vendors == 1 || !data.join("store.toml").exists())
+    {
+        command.args(["--copies", &options.copies.to_string()]);
+    }
     if let Some(bytes) = options.device_capacity {
         command.args(["--device-capacity", &bytes.to_string()]);
     }

@@ -180,6 +180,7 @@ fn standalone_rejects_shards_that_its_vendors_cannot_hold() -> anyhow::Result<()
             "each shard of a chunk needs a separate vendor",
         ),
         ("--data-shards 2", "needs both"),
+        ("--copies 3 --data-shards 2 --parity-shards 1", "not both"),
     ] {
         let line = format!("standalone --data store --listen 127.0.0.1:0 --admin-listen 127.0.0.1:0 {flags}");
         check(command(&line)?.current_dir(&directory), 2, &[problem])?;
@@ -196,8 +197,10 @@ async fn start_with_two_data_shards() -> anyhow::Result<Standalone> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn standalone_shard_settings_apply_only_to_a_new_store() -> anyhow::Result<()> {
+async fn standalone_refuses_a_layout_that_differs_from_the_stores() -> anyhow::Result<()> {
     let mut store = start_with_two_data_shards().await?;
+    store.stop().await?;
+    store.restart().await?;
     assert_eq!(layout(&store, "STANDARD")?, json!([3, 2, 1, 3]));
     run(
         &store,
@@ -205,8 +208,16 @@ async fn standalone_shard_settings_apply_only_to_a_new_store() -> anyhow::Result
         &["from 2+1 shards to 2 copies"],
     )?;
     store.stop().await?;
-    store.restart().await?;
-    assert_eq!(layout(&store, "STANDARD")?, json!([2, null, null, 2]));
+    for flags in ["--copies 3", "--data-shards 2 --parity-shards 1"] {
+        let line = format!("standalone --data . --listen 127.0.0.1:0 --admin-listen 127.0.0.1:0 {flags}");
+        check(
+            command(&line)?.current_dir(store.data()),
+            2,
+            &["of this store has 2 copies"],
+        )?;
+    }
+    let without_flags = Standalone::start(Options::default().at(store.data())).await?;
+    assert_eq!(layout(&without_flags, "STANDARD")?, json!([2, null, null, 2]));
     Ok(())
 }
 

@@ -16,6 +16,8 @@ use ullage_vendor_agent::{Config as AgentConfig, DeviceConfig};
 pub(super) const VENDORS: u32 = 3;
 /// The default number of devices per vendor in a new store.
 pub(super) const DEVICES_PER_VENDOR: u32 = 2;
+/// The default number of copies in a new store.
+const COPIES: u32 = 2;
 pub(super) const VENDORS_MAX: u32 = 64;
 pub(super) const DEVICES_MAX: u32 = 16;
 /// A smaller device could not hold one segment in addition to those that it keeps in reserve.
@@ -35,9 +37,9 @@ settings! {
         #[setting(Count, shown_default = format!("{DEVICES_PER_VENDOR}, or as many as the store has"))]
         pub devices_per_vendor: Option<u32>,
         /// Copies of each chunk in the class STANDARD of a new store, each on a different vendor. `ullage admin class set` changes it
-        /// later.
-        #[setting(Count)]
-        pub copies: u32 = 2,
+        /// later. An existing store does not start with another number than its own.
+        #[setting(Count, shown_default = format!("{COPIES}, or as many as the store has"))]
+        pub copies: Option<u32>,
         /// Data shards of each chunk in the class STANDARD of a new store, which then uses erasure coding instead of `copies`. Requires
         /// `parity_shards`.
         #[setting(Count, shown_default = "none")]
@@ -54,13 +56,17 @@ settings! {
 impl StoreSettings {
     /// Returns the layout of the class STANDARD in a new store.
     pub(super) fn redundancy(&self) -> Result<Redundancy, BadConfiguration> {
-        match Redundancy::from_settings(None, self.data_shards, self.parity_shards) {
-            Ok(shards) => Ok(shards.unwrap_or(Redundancy::Copies(self.copies))),
-            Err(error) => Err(BadConfiguration(format!(
-                "--data-shards and --parity-shards: {}",
+        Ok(self.given_redundancy()?.unwrap_or(Redundancy::Copies(COPIES)))
+    }
+
+    /// Returns the layout that the operator has specified, if any.
+    pub(super) fn given_redundancy(&self) -> Result<Option<Redundancy>, BadConfiguration> {
+        Redundancy::from_settings(self.copies, self.data_shards, self.parity_shards).map_err(|error| {
+            BadConfiguration(format!(
+                "--copies, --data-shards and --parity-shards: {}",
                 error.0
-            ))),
-        }
+            ))
+        })
     }
 }
 
@@ -117,7 +123,7 @@ impl Settings {
         let bad = |text: String| Err(BadConfiguration(text));
         let vendors = self.store.vendors.unwrap_or(VENDORS);
         let devices = self.store.devices_per_vendor.unwrap_or(DEVICES_PER_VENDOR);
-        let copies = self.store.copies;
+        let copies = self.store.copies.unwrap_or(COPIES);
         if !(1..=VENDORS_MAX).contains(&vendors) {
             return bad(format!(
                 "--vendors {vendors}: must be between 1 and {VENDORS_MAX}"
@@ -132,7 +138,8 @@ impl Settings {
             return bad(format!("--copies {copies}: must be between 1 and {COPIES_MAX}"));
         }
         let redundancy = self.store.redundancy()?;
-        if redundancy.vendors() > vendors {
+        // An existing store has its own vendors and layout, and the start compares the settings with those.
+        if redundancy.vendors() > vendors && !self.store.data.join("store.toml").exists() {
             let needs = match redundancy {
                 Redundancy::Copies(_) => format!("--copies {copies}: each copy"),
                 Redundancy::Shards { data, parity } => {

@@ -35,6 +35,8 @@ use ullage_metad::http::StandaloneCalls;
 use ullage_metad::node::{DEFAULT_CLASS, Metad};
 use ullage_model::admin::AdminCommand;
 use ullage_model::admin::class_update::ClassChange;
+use ullage_model::fat::layout::is_new_store;
+use ullage_model::fat::query;
 use ullage_model::ids::ClusterId;
 use ullage_transport::network::bind;
 use ullage_vendor_agent::storage::local_fat::{IndexBackend, IndexMemory};
@@ -82,6 +84,12 @@ pub(super) async fn start(
         vendors::follow_restore(layout, &metad, started.0).map_err(explain)?;
     }
 
+    let class = query::class(&**metad.rows(), DEFAULT_CLASS).map_err(|error| explain(error.into()))?;
+    let is_new = is_new_store(&**metad.rows()).map_err(|error| explain(error.into()))?;
+    if !is_new {
+        check_layout(settings, class.as_ref().map(Redundancy::of))?;
+    }
+
     let mut services = Services::new(stop);
     let agents = DirectAgents::default();
     let calls = StandaloneCalls::new(&metad).map_err(|error| explain(error.into()))?;
@@ -95,7 +103,7 @@ pub(super) async fn start(
         .await
         .with_context(|| format!("cannot start the gateway with the key in {}", kek_file.display()))
         .map_err(explain)?;
-    if metad.bootstrapped_cluster() {
+    if is_new || metad.bootstrapped_cluster() {
         set_first_shards(settings, &gateway.store).await?;
     }
     gateway.start(&mut services, listeners, server_settings);
@@ -158,6 +166,17 @@ fn listen(flag: &str, address: SocketAddr) -> anyhow::Result<TcpListener> {
             address.port()
         ),
         bound => bound.with_context(|| format!("{flag} {address}: cannot listen on this address")),
+    }
+}
+
+/// Rejects a layout in the settings that an existing store would not use.
+fn check_layout(settings: &Settings, stored: Option<Redundancy>) -> Result<(), BadConfiguration> {
+    match settings.store.given_redundancy()?.zip(stored) {
+        Some((given, stored)) if given != stored => Err(BadConfiguration(format!(
+            "the settings specify {given}, but the class {DEFAULT_CLASS} of this store has {stored}\nWhat to do: start without --copies, \
+             --data-shards and --parity-shards. To change the layout, then run `ullage admin class set {DEFAULT_CLASS}` with these flags"
+        ))),
+        _ => Ok(()),
     }
 }
 

@@ -185,7 +185,7 @@ async fn root_access_key_with_an_umlaut_works_in_the_command_line_and_the_consol
 #[test]
 fn unused_variables_are_named_without_their_values() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    let unused = ["ULLAGE_DISKS", "ULLAGE_COPIES", "ULLAGE_LOG_FILE", "ullage_zone"];
+    let unused = ["ULLAGE_SERVICE_HOST", "ULLAGE_LOG_FILE"];
     let mut node = check_config(directory.path())?;
     node.envs([
         ("ULLAGE_DISK", "a"),
@@ -201,9 +201,16 @@ fn unused_variables_are_named_without_their_values() -> anyhow::Result<()> {
         );
     }
     ensure!(!warnings.contains("hush"), "{warnings}");
+    for (name, expected) in [
+        ("ULLAGE_DISKS", "rename it to ULLAGE_DISK"),
+        ("ullage_zone", "rename it to ULLAGE_ZONE"),
+        ("ULLAGE_COPIES", "ULLAGE_COPIES has no effect"),
+    ] {
+        ensure_rejected(check_config(directory.path())?.env(name, "a"), expected)?;
+    }
     let mut standalone = ullage(&[])?;
     standalone.arg("standalone").env("ULLAGE_DISK", "a");
-    ensure_rejected(&mut standalone, "ignoring the variable ULLAGE_DISK,")
+    ensure_rejected(&mut standalone, "ULLAGE_DISK has no effect")
 }
 
 #[test]
