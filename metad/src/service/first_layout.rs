@@ -8,12 +8,14 @@ use super::unavailable;
 use crate::leader::leadership::Leadership;
 use crate::node::{DEFAULT_CLASS, FORWARD_CHANNEL, Metad};
 use futures::future::join_all;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use ullage_model::command::Command;
 use ullage_model::fat::layout::{self, Disk, Layout};
-use ullage_model::fat::rows::VendorRow;
+use ullage_model::fat::rows::{DeviceState, VendorRow};
 use ullage_model::fat::{placement, query};
+use ullage_model::ids::VendorId;
 use ullage_model::levels::DISKS_LEVEL;
 use ullage_model::reply::Reply;
 use ullage_protocol::calls;
@@ -62,6 +64,7 @@ impl Metad {
             return Ok(());
         }
         let mut vendors = query::vendor_rows(&**self.stale()).map_err(unavailable)?;
+        let mut unknown_sizes = BTreeSet::new();
         for row in &mut vendors {
             match leadership.soft.last_heartbeat(row.vendor) {
                 None => row.devices.clear(),
@@ -74,7 +77,7 @@ impl Metad {
                         .len()
                         > 1 =>
                 {
-                    row.devices.iter_mut().for_each(|device| device.capacity = 0);
+                    unknown_sizes.insert(row.vendor);
                 }
                 Some(_) => {}
             }
@@ -87,7 +90,7 @@ impl Metad {
             }
             tracing::warn!("timed out waiting for {awaited}; choosing the layout from the known disks");
         }
-        let disks = expected_disks(&reports, &vendors);
+        let disks = expected_disks(&reports, &vendors, &unknown_sizes);
         let class = query::class(&**self.stale(), DEFAULT_CLASS).map_err(unavailable)?;
         let Some(class) = class.filter(|_| !reports.is_empty()) else {
             return Ok(());
@@ -178,13 +181,29 @@ fn awaited(peers: &[Option<bool>], reports: &[Arc<MachineReport>], vendors: &[Ve
     })
 }
 
-fn expected_disks<'a>(reports: &'a [Arc<MachineReport>], vendors: &'a [VendorRow]) -> Vec<Disk<'a>> {
-    let capacity = |row: &VendorRow| row.devices.iter().map(|device| device.capacity).sum::<u64>();
-    let mut sizes: Vec<u64> = vendors.iter().map(capacity).filter(|bytes| *bytes > 0).collect();
+fn expected_disks<'a>(
+    reports: &'a [Arc<MachineReport>],
+    vendors: &'a [VendorRow],
+    unknown_sizes: &BTreeSet<VendorId>,
+) -> Vec<Disk<'a>> {
+    // A working disk offers nothing if it is too small for its reserves.
+    let capacity = |row: &VendorRow| {
+        let is_working = row
+            .devices
+            .iter()
+            .any(|device| device.state == DeviceState::Healthy);
+        (is_working && !unknown_sizes.contains(&row.vendor))
+            .then(|| row.devices.iter().map(|device| device.capacity).sum::<u64>())
+    };
+    let mut sizes: Vec<u64> = vendors
+        .iter()
+        .filter_map(capacity)
+        .filter(|bytes| *bytes > 0)
+        .collect();
     sizes.sort_unstable();
     // If no size is known, it only matters that all are equal.
     let typical = sizes.get(sizes.len() / 2).copied().unwrap_or(1 << 40);
-    let size = |row: Option<&VendorRow>| row.map(capacity).filter(|bytes| *bytes > 0).unwrap_or(typical);
+    let size = |row: Option<&VendorRow>| row.and_then(capacity).unwrap_or(typical);
     let mut disks = Vec::new();
     for report in reports {
         let zone = report

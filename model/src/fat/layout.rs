@@ -39,6 +39,8 @@ const CANDIDATES: [(u32, u32); 14] = [
     (6, 4),
     (8, 4),
 ];
+/// A disk with less capacity gets no lease, or is full after a chunk or two.
+const DISK_BYTES_MIN: u64 = 3 * CHUNK_BYTES_DEFAULT;
 const DISKS_PER_PARITY_SHARD: usize = 3;
 /// Each shard costs a request and a seek, so the chunks of stripes grow until their shards have this size.
 const SHARD_BYTES_MIN: u64 = 2 << 20;
@@ -211,9 +213,12 @@ impl Domains {
     }
 }
 
-/// Returns `class` with the layout, write quorum, zones and chunk size that suit `disks`.
+/// Returns `class` with the layout, write quorum, zones and chunk size that suit `disks`. Those that are too small to hold data do not
+/// count, unless all are.
 #[must_use]
 pub fn recommend(class: &ClassRow, disks: &[Disk<'_>]) -> ClassRow {
+    let usable = Vec::from_iter(disks.iter().copied().filter(|disk| disk.bytes >= DISK_BYTES_MIN));
+    let disks = if usable.is_empty() { disks } else { &usable[..] };
     let across_sites = Domains::sites(disks).and_then(|sites| {
         let layout = sites.best_layout();
         (sites.losses_survived(layout) > 0).then_some(layout)

@@ -32,6 +32,8 @@ fn recommends_the_documented_layouts() {
         ("4", "1 copy", 1, 4),
         ("44", "2 copies", 1, 4),
         ("19", "2 copies", 1, 4),
+        ("044", "2 copies", 1, 4),
+        ("04444", "3+1 shards", 4, 8),
         ("444", "2+1 shards", 3, 4),
         ("4444", "3+1 shards", 4, 8),
         ("44444", "3+1 shards", 4, 8),

@@ -174,6 +174,18 @@ async fn first_write_has_the_layout_of_all_peers_although_the_leader_has_no_disk
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn disk_that_is_too_small_for_data_does_not_count() -> anyhow::Result<()> {
+    let Some(mut store) = DiskStore::plan(1, &[64, 220, 220].map(|mib| Medium::Ext4 { mib }))? else {
+        return Ok(());
+    };
+    store.start().await?;
+    assert_eq!(standard_layout(&store).await?, "2 copies");
+    let mut ledger = Ledger::create(&store.s3(0), 1).await?;
+    ledger.put(&store.s3(0), 5 << 20).await?;
+    ledger.check(&store.s3(0)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn suggestion_keeps_the_zones_and_the_copy_of_another_owner() -> anyhow::Result<()> {
     let mut store = DiskStore::plan(3, &[Medium::Directory; 2])?.context("directories need no privileges")?;
     store.start().await?;
