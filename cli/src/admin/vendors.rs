@@ -213,7 +213,7 @@ pub(super) async fn run(client: &Client, command: &VendorCommand, out: Printer) 
         VendorCommand::Revoke { vendor, yes } => {
             let vendor = number_or_name(client, vendor).await?;
             if !yes {
-                print::confirm(FORCED_REMOVAL_WARNING)?;
+                confirm_removal(client, vendor, true).await?;
             }
             client.call_raw(&RevokeVendor { vendor }).await?.json
         }
@@ -260,8 +260,8 @@ pub(super) async fn run(client: &Client, command: &VendorCommand, out: Printer) 
         }
         VendorCommand::Remove { vendor, force, yes } => {
             let (vendor, body) = (name_or_number(client, vendor).await?, forced(*force));
-            if *force && !yes {
-                print::confirm(FORCED_REMOVAL_WARNING)?;
+            if !yes {
+                confirm_removal(client, vendor, *force).await?;
             }
             client.call_raw(&RemoveVendor { vendor, body }).await?.json
         }
@@ -303,6 +303,17 @@ pub(super) async fn run(client: &Client, command: &VendorCommand, out: Printer) 
         }
     };
     out.facts(&facts)
+}
+
+/// Asks before a removal that is forced, or that the off-site copy would suffer from.
+async fn confirm_removal(client: &Client, vendor: VendorId, is_forced: bool) -> anyhow::Result<()> {
+    let off_site_loss = super::off_site::loss_without(client, vendor).await?;
+    let forced_loss = is_forced.then_some(FORCED_REMOVAL_WARNING);
+    let losses = Vec::from_iter(off_site_loss.as_deref().into_iter().chain(forced_loss));
+    match losses.is_empty() {
+        true => Ok(()),
+        false => print::confirm(&losses.join(" ")),
+    }
 }
 
 /// Returns the ID of the vendor with this name or, if there is none, with this number.

@@ -562,9 +562,9 @@ async fn make_friends() -> anyhow::Result<()> {
         let token = admin.run(&["invite", "vendor", "--owner", name, "--off-site"])?;
         agents.push(Friend::join(name, store.nodes.ip(host), token.trim(), &["--capacity", "1GiB"]).await?);
     }
-    admin.run(&["class", "update", "STANDARD", "--off-site"])?;
     admin.run(&["class", "set", friends::HOME_CLASS, "--copies", "2"])?;
     admin.run(&["class", "update", friends::HOME_CLASS, "--off-site=false"])?;
+    admin.run(&["class", "update", "STANDARD", "--off-site"])?;
     s3.create_bucket(friends::BUCKET).await?;
     for (key, length) in friends::objects().chain([("deleted".to_owned(), 9000)]) {
         s3.put(friends::BUCKET, &key, Body::Content(content(&key, length)))
