@@ -126,6 +126,12 @@ export interface BackupHolder {
   vendor: Id;
 }
 
+/** The keys for one file of a backup. */
+export interface BackupKeys {
+  /** Maps the ID of each secret to the key that is derived from it. Both are hexadecimal. */
+  keys: Record<string, string>;
+}
+
 /** The progress of a continuous backup. */
 export interface BackupProgress {
   /** Whether the last attempt to take a full backup, or to delete expired files, failed. */
@@ -380,6 +386,12 @@ export interface CompletedBackup {
   time_ms: number;
 }
 
+/** The result of confirming the date. */
+export interface ConfirmedDate {
+  /** The Unix time that lifecycle rules now trust, in milliseconds. */
+  time_ms: number;
+}
+
 /** The settings and progress of converting chunks to the layout of their class. */
 export interface ConversionState {
   /** The chunks that are not yet in the layout of their class. */
@@ -400,6 +412,14 @@ export interface CreatedUser {
   name: string;
   /** The user's ID. */
   user: Id;
+}
+
+/** The operator's statement about the date. */
+export interface DateConfirmation {
+  /** Whether the time for which the store was stopped counts towards the age of its objects. Overdue objects then expire at once. */
+  count_downtime?: boolean;
+  /** Today's date in any time zone, such as 2027-01-31. The request fails if the gateway's clock shows another day. */
+  today: string;
 }
 
 /** The result of a deletion. */
@@ -1051,7 +1071,7 @@ export interface LeaseVendor {
 export interface LifecycleStatus {
   /** Buckets that have rules. */
   buckets: number;
-  /** How far the lifecycle clock lags behind the leader's clock, in milliseconds. */
+  /** How far the date that lifecycle rules trust lags behind the leader's clock, in milliseconds. */
   clock_behind_ms: number;
   /** The length of a lifecycle day in milliseconds. */
   day_ms: number;
@@ -2091,6 +2111,8 @@ export interface Status {
   surveying?: boolean;
   /** The Raft term. */
   term: number;
+  /** How far back a deletion or an overwrite can be undone. Absent if the leader cannot report it. */
+  undo?: Undo | null;
   /** The bytes of large objects that still fit in `STANDARD`. Absent in a store with disks, which has them in `protection`. */
   usable_bytes?: number | null;
   /** The backup of the metadata on the store's own vendors. Absent while it is disabled. */
@@ -2184,6 +2206,18 @@ export interface Traffic {
   upload_rate: number | null;
 }
 
+/** How far back `bucket recover` finds every object. */
+export interface Undo {
+  /** The deletion delay, which is the longest possible reach. */
+  delay_ms: number;
+  /** What ends the reach: the `delay`, the `history` of the metadata backup, or the `erasure` of deleted data. */
+  limited_by: string;
+  /** How long ago that was, in milliseconds. */
+  reach_ms: number;
+  /** The earliest time that can be recovered completely, in milliseconds since 1970. Null if none can. */
+  since_ms: number | null;
+}
+
 /** The progress of an upgrade. */
 export interface Upgrade {
   /** The cluster's format level. */
@@ -2194,6 +2228,8 @@ export interface Upgrade {
   members: MemberRelease[];
   /** The gateways and vendors that are not known to support `known_by_all`. */
   older_services: OlderService[];
+  /** The deletion delay that finalizing sets, or has just set, because the store had the earlier default of one day. Absent otherwise. */
+  raised_deletion_delay_ms?: number | null;
 }
 
 /** A user. */
@@ -2517,6 +2553,13 @@ export interface Routes {
     body: CompletedBackup;
     response: RecordedBackup;
   };
+  /** Returns the keys that encrypt one file of an external backup */
+  "GET /v1/backup/keys": {
+    query: {
+      salt: string;
+    };
+    response: BackupKeys;
+  };
   /** Returns one segment of the committed log, or an empty body if the log does not have the requested entries */
   "GET /v1/backup/log": {
     query: {
@@ -2593,6 +2636,11 @@ export interface Routes {
   "PUT /v1/conversion": {
     body: MoveChange;
     response: ConversionState;
+  };
+  /** Confirms that the store's clock shows the right date, so that lifecycle rules follow it */
+  "PUT /v1/date": {
+    body: DateConfirmation;
+    response: ConfirmedDate;
   };
   /** Returns the deletion delay and the space that deleted data occupies */
   "GET /v1/deletion-delay": {
