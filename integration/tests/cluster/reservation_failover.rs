@@ -176,6 +176,7 @@ async fn start(cluster: &mut Cluster) -> anyhow::Result<Admin> {
     cluster.start_all().await?;
     cluster.s3(0).create_bucket(BUCKET).await?;
     let admin = cluster.admin(0);
+    admin.run(&["class", "update", "STANDARD", "--clear", "regions"])?;
     set_class(&admin, &["--max-price", "5"])?;
     Ok(admin)
 }
@@ -202,6 +203,7 @@ async fn reserved_space_moves_off_vendor_that_dies_or_leaves() -> anyhow::Result
     reserved
         .assert_fails_over("the class excludes its region")
         .await?;
+    admin.run(&["class", "update", "STANDARD", "--clear", "regions"])?;
     set_class(&admin, &["--max-price", "5"])?;
 
     let reserved = TestReservation::create(&cluster).await?;

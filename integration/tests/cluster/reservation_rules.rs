@@ -97,7 +97,7 @@ async fn reservations_follow_the_documented_rules() -> anyhow::Result<()> {
     ])?;
     admin.run(&["class", "set", "ANY", "--copies", "2"])?;
     cluster.s3(0).create_bucket(BUCKET).await?;
-    let anna = client(&cluster, "user", "anna", &[])?;
+    let anna = client(&cluster, "user", "anna", &["--policy=readwrite"])?;
 
     check_only_owner_and_root_have_access(&cluster, &anna).await?;
     check_only_stored_chunks_consume_reservation(&admin, &anna).await?;
@@ -107,7 +107,7 @@ async fn reservations_follow_the_documented_rules() -> anyhow::Result<()> {
 }
 
 async fn check_only_owner_and_root_have_access(cluster: &Cluster, anna: &S3) -> anyhow::Result<()> {
-    let bert = client(cluster, "user", "bert", &[])?;
+    let bert = client(cluster, "user", "bert", &["--policy=readwrite"])?;
     let reader = client(cluster, "user", "reader", &["--policy", "readonly"])?;
     expect_response(&reserve(&reader, "1MiB").await?, 403, "AccessDenied")?;
     let name = id(reserve(anna, "4MiB").await?)?;
