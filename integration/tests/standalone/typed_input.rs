@@ -219,7 +219,12 @@ async fn permissions_are_reported_and_never_granted_by_empty_value() -> anyhow::
     }
     for flag in ["--json", "--admin=none", "--account=0"] {
         let refused = admin(&store, &["user", "create", "guest", flag])?;
-        assert_rejected(&refused, &["--bucket NAME", "--policy readonly"]);
+        let choices = String::from_utf8(refused.stderr)?;
+        assert_eq!(refused.status.code(), Some(2), "{choices}");
+        assert!(
+            choices.contains("--bucket NAME") && choices.contains("--policy readonly"),
+            "{choices}"
+        );
     }
     assert_eq!(json_of(&admin(&store, &["--json", "user", "list"])?)?, json!([]));
 

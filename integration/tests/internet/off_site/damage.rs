@@ -157,12 +157,15 @@ async fn no_time_is_announced_until_the_scrub_of_a_damaged_disk_has_ended() -> a
     friend.daemon.stop().await?;
     let (segment, block) = &blocks[blocks.len() / 2];
     faults::flip_bit(segment, *block, 0)?;
-    // A scrub reads 4 MiB at a time, so it now takes much longer than the repair and a round.
+    // Only a scrub reads segments with this call, 4 MiB at a time, so it now takes much longer than the repair and a round.
     let agent = friend.command(&["run"])?;
     let mut slow = daemon::isolated_command(&[], &strace);
     slow.args(
-        "-D -f --seccomp-bpf -qq -o /dev/null -e trace=preadv2 -e inject=preadv2:delay_enter=4s".split(' '),
+        "-D -f --seccomp-bpf -qq -o /dev/null -e trace=pread64 -e inject=pread64:delay_enter=4s".split(' '),
     );
+    for segment in layout::segment_files(&friend.disk) {
+        slow.arg("-P").arg(segment);
+    }
     slow.arg(agent.get_program()).args(agent.get_args());
     friend.daemon.spawn(slow)?;
     settle::until(settle::deadline(), async || {
