@@ -51,6 +51,14 @@ impl Metad {
         })
     }
 
+    /// Sends a read of objects to the only voter, because no other node knows whether a mirror has the last change.
+    pub(crate) fn redirect_to_sole_voter(&self) -> Result<(), MetadError> {
+        match self.group.follows_sole_voter() {
+            true => Err(self.not_leader().into()),
+            false => Ok(()),
+        }
+    }
+
     /// Fails if a read that has just been evaluated may have seen a change that a rebuild from the mirror could lose.
     pub(crate) fn check_read_is_protected(&self) -> Result<(), MetadError> {
         let is_pending = {

@@ -32,6 +32,7 @@ impl Metad {
     pub async fn query(self: &Arc<Self>, query: Query) -> Result<QueryReply, MetadError> {
         let is_object_read = reads_objects(&query);
         if is_object_read {
+            self.redirect_to_sole_voter()?;
             self.check_history().await?;
         }
         let index = self.group.applied_index();
@@ -74,6 +75,7 @@ impl Metad {
     ) -> Result<QueryManyReply, MetadError> {
         let object_reads: Vec<bool> = request.queries.iter().map(reads_objects).collect();
         if object_reads.contains(&true) {
+            self.redirect_to_sole_voter()?;
             self.wait_for_witnesses().await?;
         }
         let index = self.group.applied_index();

@@ -271,6 +271,29 @@ async fn write_that_no_mirror_has_is_never_read() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn write_that_no_mirror_has_is_not_read_from_a_second_machine() -> anyhow::Result<()> {
+    let Some(mut store) = DiskStore::plan(1, &[Medium::MOUNT; 2])? else {
+        return Ok(());
+    };
+    store.start().await?;
+    let mut ledger = Ledger::create(&store.s3(0), 1).await?;
+    store.stop(0).await?;
+    let peers = store.nodes.peers();
+    store.set_flag(0, "--peers", peers);
+    store.add_machine(&[Medium::MOUNT])?;
+    store.start().await?;
+    let (voter, learner) = (store.s3(0), store.s3(1));
+    wait_for_mirrors(&store, 1, None).await?;
+    ledger.put(&voter, INLINE_BYTES).await?;
+    ledger.check(&learner).await?;
+    (0..2).try_for_each(|disk| store.disk(0, disk).die())?;
+    assert!(voter.put(BUCKET, "interrupted", Body::Bytes(b"x")).await.is_err());
+    store.wait_for_finding(0, "metadata_mirror_unreachable").await?;
+    assert_eq!(learner.get(BUCKET, "interrupted").await?.status(), 503);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn renews_a_mirror_on_a_full_disk() -> anyhow::Result<()> {
     let Some(mut store) = DiskStore::plan(1, &[Medium::Ext4 { mib: 256 }])? else {
         return Ok(());

@@ -253,6 +253,13 @@ impl Group {
             && voters.next().is_none()
     }
 
+    /// Whether another node is the only voter.
+    pub(crate) fn follows_sole_voter(&self) -> bool {
+        let server = self.core.server.borrow_watched();
+        let mut voters = server.membership_config.membership().voter_ids();
+        voters.next().is_some_and(|voter| voter != self.core.me.node) && voters.next().is_none()
+    }
+
     /// Returns the address under which the membership lists `node`.
     pub(crate) fn address_of(&self, node: u64) -> Option<String> {
         self.core
