@@ -1,8 +1,9 @@
 //! The copy is used when local disks fail, and is repaired when friends fail.
 
 use super::{Home, MIB, NAMES, STANDSTILL};
-use anyhow::ensure;
-use std::process::Command;
+use anyhow::{Context as _, ensure};
+use std::io::{BufRead as _, BufReader};
+use std::process::{Command, Stdio};
 use ullage_integration::clients::{find, skip};
 use ullage_integration::cluster::EmulatedLink;
 use ullage_integration::disks::{Ledger, Medium};
@@ -153,25 +154,20 @@ async fn no_time_is_announced_until_the_scrub_of_a_damaged_disk_has_ended() -> a
     home.put("rest", 48 * MIB).await?;
     home.wait_until_safe().await?;
 
-    let friend = &mut home.friends[0];
-    friend.daemon.stop().await?;
     let (segment, block) = &blocks[blocks.len() / 2];
     faults::flip_bit(segment, *block, 0)?;
-    // Only a scrub reads segments with this call, 4 MiB at a time, so it now takes much longer than the repair and a round.
-    let agent = friend.command(&["run"])?;
+    // A scrub reads 4 MiB at a time, so it now takes much longer than the repair and a round. strace ends with the agent.
+    let agent = home.friends[0].daemon.pid()?;
     let mut slow = daemon::isolated_command(&[], &strace);
-    slow.args(
-        "-D -f --seccomp-bpf -qq -o /dev/null -e trace=pread64 -e inject=pread64:delay_enter=4s".split(' '),
-    );
-    for segment in layout::segment_files(&friend.disk) {
+    slow.args("-f -o /dev/null -e trace=pread64 -e inject=pread64:delay_enter=4s".split(' '));
+    for segment in layout::segment_files(&home.friends[0].disk) {
         slow.arg("-P").arg(segment);
     }
-    slow.arg(agent.get_program()).args(agent.get_args());
-    friend.daemon.spawn(slow)?;
-    settle::until(settle::deadline(), async || {
-        admin.run(&["vendor", "scrub", NAMES[0]])
-    })
-    .await?;
+    let mut slow = slow.arg(format!("-p{agent}")).stderr(Stdio::piped()).spawn()?;
+    let mut messages = BufReader::new(slow.stderr.take().context("strace has no pipe")?).lines();
+    let attached = messages.next().context("strace has printed nothing")??;
+    ensure!(attached.contains("attached"), "{attached}");
+    admin.run(&["vendor", "scrub", NAMES[0]])?;
     home.store.wait_for_finding(0, "device_damaged").await?;
     home.wait_for_status(|it| it.safe_until_ms.is_none()).await?;
 
@@ -181,6 +177,8 @@ async fn no_time_is_announced_until_the_scrub_of_a_damaged_disk_has_ended() -> a
         findings.iter().all(|it| it.code != "device_damaged"),
         "{findings:#?}"
     );
+    slow.kill()?;
+    slow.wait()?;
     Ok(())
 }
 
