@@ -29,7 +29,8 @@ class Compose(ManualTest):
 
         page = self.page("tasks/compose.md")
         page.replace("docker compose run --rm keygen", f"sudo {AS_IMAGE_USER} /usr/bin/ullage {keygen}")
-        page.replace("docker compose up --detach --wait", f"sudo systemd-run --property=SyslogIdentifier=ullage {ullage} {serve}")
+        up = f"sudo systemd-run --unit=container --collect --property=SyslogIdentifier=ullage {ullage} {serve}"
+        page.replace("docker compose up --detach --wait", up)
         page.replace("docker compose exec node ullage", f"sudo {ullage}")
         page.follow(nas, "1. Prepare the disks")
         page.run(nas)
@@ -47,3 +48,6 @@ class Compose(ManualTest):
             setup.blocks.popleft()
         setup.follow(nas)
         self.assertIn("Ullage", nas.sh("curl --silent --fail http://127.0.0.1:9001/console/"))
+
+        nas.sh(f"sudo systemctl stop container && sudo find /var/lib/ullage -mindepth 1 -delete && {up}")
+        wait_until("the deleted volume is rebuilt", lambda: "hello.txt" in nas.run("aws s3 ls s3://photos").output)
