@@ -4,7 +4,7 @@ use super::class_capacity::capacity_shortfall;
 use super::client::{Client, Raw};
 use super::doctor::fault::Fault;
 use super::off_site::{self, OffSiteFlag};
-use super::print::{Cell, Printer, Table, ToCell as _};
+use super::print::{self, Cell, Printer, Table, ToCell as _};
 use super::units::Unit;
 use super::vendors::LIST_WITHOUT_PATHS;
 use crate::BadConfiguration;
@@ -40,6 +40,9 @@ pub(super) struct ClassRule {
     name: String,
     #[command(flatten)]
     settings: Settings,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    yes: bool,
 }
 
 #[derive(Debug, Args)]
@@ -207,6 +210,9 @@ pub(super) async fn set(client: &Client, rule: &ClassRule, out: Printer) -> anyh
     let (settings, constraints) = (&rule.settings, &rule.settings.bounds);
     let redundancy = settings.redundancy()?;
     let classes = client.call(&ListClasses {}).await?;
+    if !rule.yes {
+        confirm_loss_of_redundancy(client, &classes, &rule.name, redundancy).await?;
+    }
     let stored = classes.iter().find(|class| class.name == rule.name);
     // A write quorum that was chosen for one layout has a different meaning in another.
     let same_layout = stored.filter(|class| Some(class.redundancy()) == redundancy);
@@ -280,6 +286,9 @@ pub(super) async fn update(client: &Client, update: &ClassUpdate, out: Printer) 
         Some(_) => client.call(&ListClasses {}).await?,
         None => Vec::new(),
     };
+    if !update.off_site.yes {
+        confirm_loss_of_redundancy(client, &classes, &update.name, settings.redundancy()?).await?;
+    }
     if update.off_site.needs_confirmation() {
         off_site::confirm_opt_out(client, &update.name).await?;
     }
@@ -338,12 +347,37 @@ pub(super) async fn delete(client: &Client, name: &str, out: Printer) -> anyhow:
     out.facts(&crate::progress::during("Checking that the class is unused", deleting).await?)
 }
 
+/// Returns the layout that the objects of class `name` have now.
+fn layout_of(classes: &[Class], name: &str) -> Option<Redundancy> {
+    let find = |name: &str| classes.iter().find(|class| class.name == name);
+    // Objects of a built-in class follow the default class until it is defined.
+    let inherited = || find(DEFAULT_CLASS).filter(|_| BUILT_IN.contains(&name));
+    find(name).or_else(inherited).map(Class::redundancy)
+}
+
+/// Asks before stored data is reduced to a single copy.
+async fn confirm_loss_of_redundancy(
+    client: &Client,
+    classes: &[Class],
+    name: &str,
+    new: Option<Redundancy>,
+) -> anyhow::Result<()> {
+    let old = layout_of(classes, name).filter(|old| old.losses_survived() > 0);
+    let Some(old) = old.filter(|_| new == Some(Redundancy::Copies(1))) else {
+        return Ok(());
+    };
+    let vendors = client.call(&LIST_WITHOUT_PATHS).await?;
+    if vendors.iter().all(|vendor| vendor.room.used == 0) {
+        return Ok(());
+    }
+    print::confirm(&format!(
+        "The objects of class {name} will be reduced from {old} to a single copy. The failure of any one disk then loses data."
+    ))
+}
+
 /// Reports that existing data will be rewritten, if the layout of `after` differs from the one in `before`.
 fn announce_conversion(before: &[Class], after: &Class) {
-    let find = |name: &str| before.iter().find(|class| class.name == name);
-    // Objects of a built-in class follow the default class until it is defined.
-    let inherited = || find(DEFAULT_CLASS).filter(|_| BUILT_IN.contains(&after.name.as_str()));
-    let Some(old) = find(&after.name).or_else(inherited).map(Class::redundancy) else {
+    let Some(old) = layout_of(before, &after.name) else {
         return;
     };
     let new = after.redundancy();

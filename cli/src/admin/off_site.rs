@@ -51,9 +51,9 @@ pub(super) struct OffSiteFlag {
     /// friend. `--off-site=false` opts a class out or ends the role, and deletes or moves the copies [default: unchanged].
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(super) off_site: Option<bool>,
-    /// Do not ask before `--off-site=false` gives up off-site copies.
+    /// Do not ask for confirmation.
     #[arg(long)]
-    yes: bool,
+    pub(super) yes: bool,
 }
 
 impl OffSiteFlag {

@@ -17,7 +17,7 @@ async fn lifecycle_expiry_and_transitions_survive_crash() -> anyhow::Result<()> 
     };
     let (admin, work, script) = (store.admin(), WorkDir::new()?, script("features/lifecycle.py"));
     admin.run(&["class", "set", "STANDARD_IA", "--copies", "4"])?;
-    admin.run(&["class", "set", "GLACIER", "--copies", "1"])?;
+    admin.run(&["class", "set", "GLACIER", "--copies", "1", "--yes"])?;
     work.run(&python, &[&script.to_string_lossy(), "prepare"])?;
     store.daemon_mut().kill()?;
     store.restart().await?;

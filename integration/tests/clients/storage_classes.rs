@@ -51,7 +51,7 @@ async fn glacier_objects_download_and_follow_standard_until_the_class_is_defined
     .await?;
     admin.run(&["class", "set", "STANDARD", "--copies", "3"])?;
     has_copies(3).await?;
-    admin.run(&["class", "set", "GLACIER", "--copies", "1"])?;
+    admin.run(&["class", "set", "GLACIER", "--copies", "1", "--yes"])?;
     has_copies(1).await?;
 
     s3("s3 sync --force-glacier-transfer s3://cold synced")?;

@@ -422,9 +422,14 @@ fn content(key: &str) -> Content {
 async fn store_only_in_cloned_region(nodes: &Nodes) -> anyhow::Result<()> {
     // Only the gateway that receives the change applies it at once.
     for index in 0..nodes.machines.len() {
-        nodes
-            .admin(index)
-            .run(&["class", "set", "STANDARD", "--copies=1", "--regions=cloned"])?;
+        nodes.admin(index).run(&[
+            "class",
+            "set",
+            "STANDARD",
+            "--yes",
+            "--copies=1",
+            "--regions=cloned",
+        ])?;
     }
     nodes.s3(0).create_bucket(BUCKET).await?;
     Ok(())

@@ -177,7 +177,12 @@ async fn updates_classes(cluster: &Cluster) -> anyhow::Result<()> {
         "either set it or clear it",
     )
     .await?;
-    expect_rejection(&admin, "class update EU --copies 1", "the write quorum must be").await?;
+    expect_rejection(
+        &admin,
+        "class update EU --copies 1 --yes",
+        "the write quorum must be",
+    )
+    .await?;
     expect_rejection(
         &admin,
         "class update NONE --copies 1",

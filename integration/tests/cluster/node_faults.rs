@@ -93,7 +93,7 @@ async fn only_copy_is_readable_as_soon_as_its_node_returns_at_another_address() 
     set_flag(&mut nodes.machines[3], "--vendor-region", "new");
     nodes.start(4).await?;
     let (s3, admin) = (nodes.s3(0), nodes.admin(0));
-    admin.run(&["class", "set", "STANDARD", "--copies=1", "--regions=new"])?;
+    admin.run(&["class", "set", "STANDARD", "--yes", "--copies=1", "--regions=new"])?;
     s3.create_bucket(BUCKET).await?;
     write(&s3, "moved").await?;
     let moved = &mut nodes.machines[3];

@@ -546,7 +546,7 @@ async fn nodes_rotate_and_an_offline_node_needs_only_the_new_file() -> anyhow::R
     nodes.machines[3].arguments.push("--vendor-region=far".to_owned());
     nodes.start(4).await?;
     let (admin, file) = (nodes.admin(0), nodes.secret_file.clone());
-    admin.run(&["class", "set", "STANDARD", "--copies=1", "--regions=far"])?;
+    admin.run(&["class", "set", "STANDARD", "--yes", "--copies=1", "--regions=far"])?;
     nodes.s3(0).create_bucket(BUCKET).await?;
     write(&nodes.s3(0), "only copy").await?;
     let old = fs::read_to_string(&file)?;

@@ -115,7 +115,7 @@ async fn unpacked_package_runs_working_store() -> anyhow::Result<()> {
     if let Some(vendor) = services.last_mut() {
         vendor.wait_ready(ready_deadline()).await?;
     }
-    store.admin(&["class", "set", "STANDARD", "--copies", "1"])?;
+    store.admin(&["class", "set", "STANDARD", "--copies", "1", "--yes"])?;
 
     let credentials = Credentials {
         access_key: "root".to_owned(),

@@ -140,7 +140,7 @@ async fn class_controls_placement_and_unsatisfiable_writes_are_rejected() -> any
     }
 
     // After a class is changed, new writes are placed by the new rule.
-    admin.run(&["class", "set", "SPREAD", "--copies", "1", "--zones", "0"])?;
+    admin.run(&["class", "set", "SPREAD", "--yes", "--copies", "1", "--zones", "0"])?;
     let object = store_and_locate(&s3, &admin, "SPREAD", content("again")).await?;
     ensure!(
         object.chunks.iter().all(|chunk| chunk.copies.len() == 1),

@@ -542,7 +542,7 @@ async fn node_moves_from_devices_to_disks_on_the_same_paths() -> anyhow::Result<
     store.nodes.start_until_joined(1).await?;
     store.nodes.wait_until_serving([0]).await?;
     let admin = store.admin(0);
-    admin.run(&["class", "set", "STANDARD", "--copies=1"])?;
+    admin.run(&["class", "set", "STANDARD", "--yes", "--copies=1"])?;
     let mut ledger = one_object(&store).await?;
     store.stop(0).await?;
 

@@ -246,7 +246,9 @@ async fn disks_of_a_booting_machine_are_reported_only_if_they_stay_away() -> any
     let first = format!("{}:{}", store.nodes.ip(1), NODE_PORT);
     store.set_flag_on_all("--peers", first);
     store.start().await?;
-    store.admin(0).run(&["class", "set", "STANDARD", "--copies=1"])?;
+    store
+        .admin(0)
+        .run(&["class", "set", "STANDARD", "--yes", "--copies=1"])?;
     let mut ledger = Ledger::create(&store.s3(1), seed::announce("booting_machine")).await?;
     let its_disks = [store.vendor(1, 0)?.vendor, store.vendor(1, 1)?.vendor];
     settle::until(settle::deadline(), async || {

@@ -80,7 +80,7 @@ async fn object_that_enters_a_covered_class_is_sent_although_a_copy_shares_its_d
     let (admin, s3) = (home.admin(), home.s3());
     home.invite(NAMES[0], "1GiB", &["--off-site"]).await?;
     // This class survives fewer losses than STANDARD, so it cannot take over a shared chunk.
-    admin.run(&["class", "set", "GLACIER", "--copies=1"])?;
+    admin.run(&["class", "set", "GLACIER", "--copies=1", "--yes"])?;
     admin.run(&["class", "update", "STANDARD", "--off-site=false"])?;
     admin.run(&["class", "update", "GLACIER", "--off-site"])?;
     home.put("kept", MIB).await?;

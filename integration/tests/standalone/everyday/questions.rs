@@ -59,6 +59,33 @@ async fn commands_that_erase_or_overwrite_need_yes_without_a_terminal() -> anyho
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn single_copy_of_stored_data_needs_consent() -> anyhow::Result<()> {
+    let server = SingleServer::start(&[]).await?;
+    let (s3, admin) = (server.s3(), server.admin());
+    let run = |arguments: &str, code, parts: &[&str]| {
+        let line = format!(r#"ullage admin --data "$DATA" class {arguments}"#);
+        expect(&mut shell(server.data(), &line)?, code, parts)
+    };
+    run("set GLACIER --copies 1", 0, &[])?;
+    s3.create_bucket("cellar").await?;
+    s3.put("cellar", "key", Body::Bytes(&vec![7; 1 << 20])).await?;
+    let before = admin.run(&["class", "list"])?;
+    for arguments in ["set STANDARD", "update STANDARD", "set STANDARD_IA"] {
+        run(&format!("{arguments} --copies 1"), 2, &[REFUSAL, "single copy"])?;
+    }
+    assert_eq!(admin.run(&["class", "list"])?, before);
+    for arguments in [
+        "set GLACIER",
+        "set SCRATCH",
+        "set STANDARD_IA --yes",
+        "update STANDARD --yes",
+    ] {
+        run(&format!("{arguments} --copies 1"), 0, &[])?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn shorter_deletion_delay_needs_consent() -> anyhow::Result<()> {
     let server = SingleServer::start(&[]).await?;
     let line = |arguments| format!(r#"ullage admin --data "$DATA" deletion-delay set {arguments}"#);

@@ -95,7 +95,7 @@ put("encrypted", "kms")
 put("encrypted", "kms-checksum", 100_000, ChecksumAlgorithm="SHA256")
 put_parts("encrypted", "kms-parts", {1: 100_000})
 
-admin("class set REDUCED_REDUNDANCY --copies 1")
+admin("class set REDUCED_REDUNDANCY --copies 1 --yes")
 first_pass(keys=minio_user("reader"))
 assert_problems(*((f"encrypted{key}", "ullage admin kms create") for key in ("", "/kms", "/kms-checksum", "/kms-parts")))
 fails("import finish old", "--accept-problems")
