@@ -15,7 +15,7 @@ mod recording;
 mod wire;
 
 /// The commits of the recorded releases, which name their directories.
-const RELEASES: &[&str] = &["18f8af2", "816675d", "0a861b6"];
+const RELEASES: &[&str] = &["18f8af2", "816675d", "0a861b6", "141126b"];
 /// The number of differences that a failing test prints.
 const PRINTED_MAX: usize = 10;
 
