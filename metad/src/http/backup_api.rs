@@ -1,7 +1,7 @@
 //! Streams metadata backups and log segments to a gateway. Any node can serve them from its own state.
 
 use super::State;
-use super::handlers::without_redirect;
+use super::handlers::without_empty_redirect;
 use futures::future::FutureExt;
 use futures::stream::{self, StreamExt as _};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ pub(super) fn add(api: Api<State>) -> Api<State> {
                 return *refused;
             }
             let metad = Arc::clone(&state.metad);
-            let result = metad.backup().await.map_err(without_redirect);
+            let result = metad.backup().await.map_err(without_empty_redirect);
             state.metrics.record_result(route.path, &result);
             match result {
                 Ok(bytes) => streaming_response(bytes),
@@ -39,7 +39,11 @@ fn add_log(api: Api<State>) -> Api<State> {
                 Ok(request) => request.after,
                 Err(refused) => return *refused,
             };
-            let result = state.metad.backup_log(after).await.map_err(without_redirect);
+            let result = state
+                .metad
+                .backup_log(after)
+                .await
+                .map_err(without_empty_redirect);
             state.metrics.record_result(route.path, &result);
             match result {
                 Ok(segment) => streaming_response(stream::iter(segment.map(std::io::Result::Ok)).boxed()),

@@ -6,7 +6,7 @@
 //! progress does not depend on the caller, whose future holds no reference to the replica and cannot keep its databases open.
 
 use super::caller::CallContext;
-use super::handlers::{Handler, without_redirect};
+use super::handlers::{Handler, without_empty_redirect};
 use super::request_ids::LogLine;
 use super::{State, upgrade_api};
 use futures::future::{BoxFuture, FutureExt as _};
@@ -95,7 +95,7 @@ impl DirectCalls {
             (Ok(result), ServedBy::Leader) => {
                 result.inspect(|_| upgrade_api::record_level(metad, path, context))
             }
-            (Ok(result), ServedBy::Receiver) => result.map_err(without_redirect),
+            (Ok(result), ServedBy::Receiver) => result.map_err(without_empty_redirect),
             (Err(_), _) if spec.retry == RetryPolicy::ReadOnly => {
                 Err(MetadError::Unavailable("the request timed out".to_owned()))
             }

@@ -148,16 +148,16 @@ impl State {
             Ok(context) => (handler.run)(Arc::clone(&self.metad), context, request).await,
             Err(rejection) => Err(rejection),
         };
-        let result = result.map_err(without_redirect);
+        let result = result.map_err(without_empty_redirect);
         self.metrics.record_result(spec.route.path, &result);
         result
     }
 }
 
-/// Converts `NotLeader` to `Unavailable`, because a call that any node can serve does not need to be redirected to the leader.
-pub(super) fn without_redirect(error: MetadError) -> MetadError {
+/// Converts `NotLeader` to `Unavailable` if it names no leader that the caller could try.
+pub(super) fn without_empty_redirect(error: MetadError) -> MetadError {
     match error {
-        MetadError::NotLeader { .. } => MetadError::Unavailable("no leader is known".to_owned()),
+        MetadError::NotLeader { leader: None } => MetadError::Unavailable("no leader is known".to_owned()),
         error => error,
     }
 }

@@ -1,4 +1,4 @@
-//! Handles the queries of gateways, which are linearizable reads that any node can serve.
+//! Handles the queries of gateways, which are linearizable reads. Any node serves them, except that a sole voter serves all reads of objects.
 //!
 //! A query that waits for the disk must delay no other. Each short query is therefore first evaluated against the cache, on the
 //! caller's task. After a miss it is evaluated again on a thread of its own. A batch has only one response, so it leaves out the
