@@ -285,10 +285,19 @@ async fn write_that_no_mirror_has_is_not_read_from_a_second_machine() -> anyhow:
     let (voter, learner) = (store.s3(0), store.s3(1));
     wait_for_mirrors(&store, 1, None).await?;
     ledger.put(&voter, INLINE_BYTES).await?;
+    let replica = &store.nodes.machines[1].daemon;
     let redirects = |page: String| metrics::sum(&page, "ullage_metad_calls_total", "not_leader");
-    let before = redirects(store.machine(1).daemon.metrics().await?);
-    ledger.check(&learner).await?;
-    assert!(redirects(store.machine(1).daemon.metrics().await?) > before);
+    let before = redirects(replica.metrics().await?);
+    // A gateway avoids its own replica for a while after the errors of its start.
+    settle::until(settle::deadline(), async || {
+        ledger.check(&learner).await?;
+        ensure!(
+            redirects(replica.metrics().await?) > before,
+            "no read was redirected"
+        );
+        Ok(())
+    })
+    .await?;
     (0..2).try_for_each(|disk| store.disk(0, disk).die())?;
     assert!(voter.put(BUCKET, "interrupted", Body::Bytes(b"x")).await.is_err());
     store.wait_for_finding(0, "metadata_mirror_unreachable").await?;
