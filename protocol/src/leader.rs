@@ -3,7 +3,7 @@
 //! the caller makes the actual calls.
 //!
 //! Any node may be called. A follower serves queries itself and forwards everything else, so a client works
-//! with any address. The leader's address is the fastest, and the client learns it through
+//! with any address, except that reads of objects are redirected to a sole voter. The leader's address is the fastest, and the client learns it through
 //! [`MetadAddresses::learn`].
 //!
 //! After a failure, the client immediately tries the leader that the response named, or else the next
