@@ -56,10 +56,15 @@ fn json_of(output: &Output) -> anyhow::Result<Value> {
 /// parser internals.
 #[track_caller]
 fn assert_rejected(output: &Output, fragments: &[&str]) {
+    assert_rejected_in_lines(output, 1, fragments);
+}
+
+#[track_caller]
+fn assert_rejected_in_lines(output: &Output, lines: usize, fragments: &[&str]) {
     let message = String::from_utf8_lossy(&output.stderr);
     assert_eq!(
         (output.status.code(), message.lines().count()),
-        (Some(2), 1),
+        (Some(2), lines),
         "{message}"
     );
     for fragment in fragments {
@@ -219,12 +224,7 @@ async fn permissions_are_reported_and_never_granted_by_empty_value() -> anyhow::
     }
     for flag in ["--json", "--admin=none", "--account=0"] {
         let refused = admin(&store, &["user", "create", "guest", flag])?;
-        let choices = String::from_utf8(refused.stderr)?;
-        assert_eq!(refused.status.code(), Some(2), "{choices}");
-        assert!(
-            choices.contains("--bucket NAME") && choices.contains("--policy readonly"),
-            "{choices}"
-        );
+        assert_rejected_in_lines(&refused, 7, &["--bucket NAME", "--policy readonly"]);
     }
     assert_eq!(json_of(&admin(&store, &["--json", "user", "list"])?)?, json!([]));
 
