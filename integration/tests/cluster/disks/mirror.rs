@@ -290,7 +290,7 @@ async fn write_that_no_mirror_has_is_not_read_from_a_second_machine() -> anyhow:
     let before = redirects(replica.metrics().await?);
     // A gateway avoids its own replica for a while after the errors of its start.
     settle::until(settle::deadline(), async || {
-        ledger.check(&learner).await?;
+        ledger.check(&learner).await.expect("every read must succeed");
         ensure!(
             redirects(replica.metrics().await?) > before,
             "no read was redirected"
