@@ -67,7 +67,7 @@ pub struct AccountUsage {
     /// The account's ID and names.
     #[serde(flatten)]
     pub identity: Account,
-    /// The plaintext bytes of all versions and parts in its buckets. Null before format level 7.
+    /// The plaintext bytes of all versions and parts in its buckets.
     pub bytes: Option<u64>,
     /// The limit on `bytes`, or null for no limit.
     pub quota_bytes: Option<u64>,

@@ -27,7 +27,7 @@ routes! {
 
     /// Records the progress of the continuous backup, so that its lag can be monitored.
     RecordBackupProgress = PUT "/v1/backup/progress", Root, query(
-        /// Names the backup's destination in up to 4,096 bytes. From format level 8, each place is monitored separately.
+        /// Names the backup's destination in up to 4,096 bytes. Each place is monitored separately.
         place: Option<String> = backup_place,
     ), body(BackupProgress = json) -> RecordedBackup;
 
@@ -98,7 +98,7 @@ pub struct VendorBackupState {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct RecordedBackup {
-    /// False if the cluster's format level is too old to record backups.
+    /// Always true.
     pub noted: bool,
 }
 

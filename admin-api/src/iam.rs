@@ -79,10 +79,10 @@ pub struct DesiredUserAccess {
     /// Whether each of these access keys is active.
     #[serde(default)]
     pub keys: BTreeMap<String, bool>,
-    /// The user's own policy: `readwrite`, `readonly`, `none`, or a policy document. Requires format level 8.
+    /// The user's own policy: `readwrite`, `readonly`, `none`, or a policy document.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub policy: Option<Box<RawValue>>,
-    /// A new secret key for each of these access keys. Requires format level 8.
+    /// A new secret key for each of these access keys.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub secrets: BTreeMap<String, String>,
     /// Whether to only report what would change. The user, policies and groups do not have to exist yet.
@@ -100,6 +100,6 @@ pub struct AppliedChanges {
     /// The settings that differed: `statements`, `policies`, `groups`, `boundary`, `tags` or `enabled`. `policy` and `secret_key`
     /// are listed whenever the request sets them.
     pub settings: Vec<String>,
-    /// Whether all changes of a request take effect together, as they do from format level 8.
+    /// Always true: all changes of a request take effect together.
     pub atomic: bool,
 }

@@ -3,11 +3,11 @@
 use crate::format::timestamp;
 use crate::health::Finding;
 use crate::route::routes;
-use crate::summary::{SummaryInputs, Verdict, fallback_for_chunks, fallback_for_vendor, summary, time_left};
+use crate::summary::{SummaryInputs, Verdict, summary, time_left};
 use serde::{Deserialize, Serialize};
 use ullage_model::cluster_time::{ClusterTime, WallTime};
 use ullage_model::fat::rows::{ChunkCounts, SpaceRow, StandingRow, VendorPlan, VendorRow, VendorState};
-use ullage_model::health::{HealthReport, Unreadable};
+use ullage_model::health::Unreadable;
 use ullage_model::ids::VendorId;
 use ullage_model::units::{self, format_bytes};
 use ullage_protocol::repair::ShutdownApproval;
@@ -216,8 +216,7 @@ impl RepairOverview {
         standings: &[(VendorId, StandingRow)],
         now: (ClusterTime, WallTime),
     ) -> Self {
-        let reported = reply.health.take();
-        let mut fallback = fallback_for_chunks(reply.chunks.unwrap_or_default());
+        let mut report = reply.health.take().unwrap_or_default();
         let (mut vendor_count, mut statuses) = (0, Vec::new());
         let (mut used, mut capacity) = (0, 0);
         let has_vendor_scan = |vendor| report_of(&reply, vendor).is_some_and(|it| it.plan.scan.is_some());
@@ -231,7 +230,6 @@ impl RepairOverview {
             }
             let is_distrusted =
                 row.state != VendorState::Revoked && standing(row.vendor).distrusted.is_some();
-            let is_unaudited = row.state != VendorState::Revoked && standing(row.vendor).no_part.is_some();
             if is_distrusted {
                 distrusted.push(row.name.clone());
             }
@@ -242,7 +240,6 @@ impl RepairOverview {
             if row.state != VendorState::Revoked && !row.characteristics.is_off_site() {
                 vendor_count += 1;
                 are_disks &= row.characteristics.disk().is_some();
-                fallback.extend(fallback_for_vendor(&row, stored > 0, is_distrusted));
                 used += stored;
                 capacity += spaces.iter().map(|(_, space)| space.capacity).sum::<u64>();
             }
@@ -256,20 +253,8 @@ impl RepairOverview {
                     note => format!("failed repeated audits; {note}"),
                 };
             }
-            if is_unaudited {
-                let separator = if vendor.note.is_empty() { "" } else { "; " };
-                vendor.note.push_str(separator);
-                vendor.note.push_str("does not support audits: upgrade its agent");
-            }
             statuses.push(vendor);
         }
-        let mut report = reported.unwrap_or(HealthReport {
-            unreadable: Unreadable {
-                chunks: 0,
-                scanning: !fallback.is_empty(),
-            },
-            findings: fallback,
-        });
         for (finding, annotation) in report.findings.iter_mut().zip(reply.annotations) {
             finding.annotation = annotation;
         }
@@ -280,7 +265,7 @@ impl RepairOverview {
             capacity,
             checking: reply.scanning || is_scanning_vendor,
             report: &report,
-            chunks: reply.chunks,
+            chunks: reply.chunks.unwrap_or_default(),
         };
         let (summary, verdict) = summary(&inputs);
         let mut quarantined = QuarantineUsage::default();

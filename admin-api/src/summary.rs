@@ -1,10 +1,8 @@
-//! Summarizes the leader's health report in one sentence, and provides fallback findings for leaders of older
-//! releases, which report none.
+//! Summarizes the leader's health report in one sentence.
 
 use crate::health::group;
-use ullage_model::fat::rows::DeviceState;
-use ullage_model::fat::rows::{ChunkCounts, VendorRow, VendorState};
-use ullage_model::health::{Code, Finding, HealthReport, Severity, Subject};
+use ullage_model::fat::rows::ChunkCounts;
+use ullage_model::health::{Code, Finding, HealthReport, Severity};
 use ullage_model::units::count;
 use ullage_model::units::format_bytes;
 
@@ -25,8 +23,7 @@ pub(crate) struct SummaryInputs<'a> {
     /// A placement scan is running, because a vendor, a class or the format level has changed.
     pub(crate) checking: bool,
     pub(crate) report: &'a HealthReport,
-    /// `None` at format levels that do not count chunks.
-    pub(crate) chunks: Option<ChunkCounts>,
+    pub(crate) chunks: ChunkCounts,
 }
 
 /// Whether the cluster needs the operator's attention.
@@ -67,14 +64,11 @@ pub(crate) fn summary(inputs: &SummaryInputs<'_>) -> (String, Verdict) {
         causes if causes.is_empty() => causes,
         causes => format!("; warning: {causes}"),
     };
-    let Some(chunks) = inputs.chunks else {
-        return (format!("healthy: {store}{warnings}"), Verdict::Healthy);
-    };
     if inputs.checking {
         let line = format!("checking copy placement: {store}{warnings}");
         return (line, Verdict::Checking);
     }
-    let moving = match chunks.misplaced {
+    let moving = match inputs.chunks.misplaced {
         0 => String::new(),
         misplaced => format!("; {} to be moved to another vendor", count(misplaced, "chunk")),
     };
@@ -109,44 +103,6 @@ pub(crate) fn time_left(bytes: u64, rate: u64) -> Option<String> {
     })
 }
 
-/// Returns findings about chunks, for use when the leader reports none.
-pub(crate) fn fallback_for_chunks(chunks: ChunkCounts) -> Vec<Finding> {
-    let kinds = [
-        (Code::DataLost, chunks.lost, "no readable copy"),
-        (Code::DataOnLastCopy, chunks.last, "only one copy"),
-        (Code::DataUnderReplicated, chunks.degraded, "too few copies"),
-    ];
-    let next_step = "Bring back the vendors and devices that `ullage admin vendor list` shows as offline.";
-    kinds
-        .into_iter()
-        .filter(|(_, number, _)| *number > 0)
-        .map(|(code, number, condition)| {
-            let cause = format!("{} with {condition}", count(number, "chunk"));
-            Finding::new(code, Subject::Cluster, cause, next_step)
-        })
-        .collect()
-}
-
-/// Returns the finding for a vendor that has not been removed, for use when the leader reports none.
-pub(crate) fn fallback_for_vendor(row: &VendorRow, has_copies: bool, is_distrusted: bool) -> Option<Finding> {
-    let has_failed_device = row.devices.iter().any(|device| device.state == DeviceState::Gone);
-    let (code, condition) = if row.state != VendorState::Healthy {
-        (Code::VendorOffline, "is offline")
-    } else if has_copies && has_failed_device {
-        (Code::DeviceFailed, "has a failed device")
-    } else if is_distrusted {
-        (Code::VendorDistrusted, "failed repeated storage audits")
-    } else {
-        return None;
-    };
-    Some(Finding::new(
-        code,
-        Subject::Vendor(row.vendor, row.name.clone()),
-        format!("vendor {} {condition}", row.name),
-        "Check the vendor's machine, its disks and its log.",
-    ))
-}
-
 #[cfg(test)]
 mod tests {
     use super::{SummaryInputs, Verdict, format_bytes, summary, time_left};
@@ -167,7 +123,7 @@ mod tests {
             capacity: 40 << 40,
             checking,
             report: &report,
-            chunks: Some(ChunkCounts::default()),
+            chunks: ChunkCounts::default(),
         })
     }
 

@@ -32,7 +32,7 @@ pub struct TracePage {
     pub total: u64,
     /// The gateways that record for this trace.
     pub covered: Vec<String>,
-    /// The gateways that do not: they have not learned of the trace yet, are unreachable, or run an older release.
+    /// The gateways that do not: they have not learned of the trace yet, or are unreachable.
     pub uncovered: Vec<String>,
 }
 

@@ -44,7 +44,7 @@ pub struct VendorAudits {
     pub last_wrong_ago_s: Option<u64>,
     /// Whether it failed so many audits that its copies are moved to other vendors.
     pub distrusted: bool,
-    /// Whether it is auditable. Agents of old releases are not.
+    /// Always true, because every agent takes part in audits.
     pub takes_part: bool,
 }
 
@@ -65,7 +65,7 @@ impl VendorAudits {
             last_ago_s: standing_row.map(|standing_row| ago(standing_row.last)),
             last_wrong_ago_s: standing.last_wrong.map(ago),
             distrusted: standing.distrusted.is_some(),
-            takes_part: standing.no_part.is_none(),
+            takes_part: true,
         }
     }
 }

@@ -113,8 +113,7 @@ impl Upgrade {
 
 impl From<MembersReply> for Upgrade {
     fn from(reply: MembersReply) -> Self {
-        // The first release reports no level, and supports only level 1.
-        let level = reply.format_level.unwrap_or(1);
+        let level = reply.format_level.unwrap_or_default();
         let supported = reply
             .members
             .iter()

@@ -149,7 +149,7 @@ pub struct Estimate {
     pub vendors: Vec<EstimatedVendor>,
     /// The moves of existing copies that the change would cause.
     pub moves: EstimatedMoves,
-    /// Usable space, fault tolerance, repair traffic and conversion. Null below format level 7.
+    /// Usable space, fault tolerance, repair traffic and conversion.
     pub layout: Option<EstimatedLayout>,
 }
 
@@ -207,7 +207,7 @@ impl Estimate {
     pub fn new(
         query: &WhatIf,
         simulation: WhatIfResult,
-        effects: Option<&LayoutEffects>,
+        effects: &LayoutEffects,
         rows: &[VendorRow],
         rate: Option<u64>,
     ) -> Self {
@@ -277,16 +277,14 @@ impl Estimate {
             summary.push(format!("Class {}: {rule_text}.", class.name));
         }
         summary.extend(shortage);
-        let layout = effects.map(|effects| EstimatedLayout::new(class, effects));
-        let converts = layout.as_ref().is_some_and(|it| it.conversion.chunks > 0);
+        let layout = EstimatedLayout::new(class, effects);
+        let converts = layout.conversion.chunks > 0;
         // "No copy would have to be moved" would be misleading next to a conversion.
         let mut sentences = describe_moves(&simulation.moves, !without.is_empty(), rate.zip(seconds));
         sentences.retain(|sentence| !(converts && sentence == NO_MOVES));
         summary.extend(sentences);
-        if let Some(layout) = &layout {
-            let largest_share = vendors.iter().map(|it| it.room).max().unwrap_or(0);
-            summary.extend(layout.describe(largest_share));
-        }
+        let largest_share = vendors.iter().map(|it| it.room).max().unwrap_or(0);
+        summary.extend(layout.describe(largest_share));
         let moves = simulation.moves;
         Self {
             summary,
@@ -296,7 +294,7 @@ impl Estimate {
             room: space,
             month_micro: month,
             vendors,
-            layout,
+            layout: Some(layout),
             moves: EstimatedMoves {
                 copies: moves.copies,
                 bytes: moves.bytes,

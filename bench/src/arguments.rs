@@ -180,7 +180,6 @@ pub enum Commands {
     },
     /// Measure client latency while a lost vendor's chunks are re-replicated, and the repair rate without
     /// client load. Uses a cluster of five vendors and kills two of them.
-    #[command(alias = "upkeep")]
     Repair {
         /// Data directory for the cluster.
         #[arg(long)]
@@ -202,7 +201,6 @@ pub enum Commands {
     Vendors(crate::vendors::Options),
     /// Measure writes and reads with vendors on emulated Internet links, and fail if a goal is missed.
     /// Requires root. Measures the binary at ULLAGE_BIN, or the one in this program's directory.
-    #[command(alias = "lines")]
     Links(Links),
     /// Measure raw disk performance: append and fdatasync at the table's object sizes.
     Disk {
@@ -213,7 +211,6 @@ pub enum Commands {
         output: Output,
     },
     /// Run a plain in-memory HTTP server until interrupted, as an upper bound for comparison.
-    #[command(alias = "bound")]
     Baseline {
         /// Address to listen on.
         #[arg(long, default_value = "127.0.0.1:9999")]

@@ -29,7 +29,6 @@ use ullage_gateway_core::limits::{
     CONNECT_TIMEOUT, END_SESSION_TIMEOUT, STARTUP_LOG_INTERVAL, STARTUP_RETRY_DELAY,
 };
 use ullage_gateway_core::metrics::Metrics;
-use ullage_model::levels::DISKS_LEVEL;
 use ullage_model::rejection::Rejection;
 use ullage_protocol::calls;
 use ullage_protocol::machine::MachineReport;
@@ -194,10 +193,12 @@ pub fn run(
         let store_task = run_store(opening, secret_check, &slot, &ready, &stop, &stop_serving);
         // Keep the connections to the other services alive until all requests have finished.
         let background = connections.run_background(served.clone());
-        let reporting =
-            OptionFuture::from(environment.machine.clone().map(|reports| {
-                served.run_until_cancelled(report_machine(&*connections.metad, &slot, reports))
-            }));
+        let reporting = OptionFuture::from(
+            environment
+                .machine
+                .clone()
+                .map(|reports| served.run_until_cancelled(report_machine(&*connections.metad, reports))),
+        );
         let (served, store_result, (), _) = tokio::join!(serving, store_task, background, reporting);
         // All requests have finished, so the session can be closed.
         if let Some(store) = slot.get() {
@@ -254,19 +255,10 @@ async fn listen_for_vendors(
 }
 
 /// Sends the node's report to the leader after each change, and periodically. Never returns.
-async fn report_machine(
-    metad: &(dyn MetadClient + 'static),
-    slot: &StoreSlot,
-    mut reports: watch::Receiver<MachineReport>,
-) {
+async fn report_machine(metad: &(dyn MetadClient + 'static), mut reports: watch::Receiver<MachineReport>) {
     loop {
         let report = reports.borrow_and_update().clone();
-        // The level is unknown without a session, and a new store opens none until it has the reports.
-        if slot
-            .get()
-            .is_none_or(|store| store.view().format_level >= DISKS_LEVEL)
-            && let Err(error) = metad.call(calls::MACHINE_REPORT, report).await
-        {
+        if let Err(error) = metad.call(calls::MACHINE_REPORT, report).await {
             tracing::debug!(%error, "cannot report this node's disks to the metadata service; retrying");
         }
         tokio::select! {

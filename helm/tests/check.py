@@ -117,7 +117,7 @@ def check_resizing(chart: Chart) -> Iterator[str]:
             yield "metadata nodes are removed before the vendors are checked to be empty"
         nodes = [f"{RELEASE}-ullage-metad-{number}.{cluster.DOMAIN}:9310" for number in (4, 3)]
         for name, expected in {
-            "metad": ["admin", "metad", "remove", *nodes, "--if-there"],
+            "metad": ["admin", "metad", "remove", *nodes, "--if-exists"],
             "vendor": ["admin", "vendor", "check-empty", f"{RELEASE}-ullage-vendor-", "--from", "3"],
         }.items():
             job = jobs.get(f"{RELEASE}-ullage-shrink-{name}", {"containers": [{"args": None}]})

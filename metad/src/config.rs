@@ -107,8 +107,8 @@ pub struct MetadConfig {
     pub first_deletion_delay_ms: u64,
     /// The most chunks that may be retained beyond one for each live chunk. The leader lowers it to suit its disk.
     pub retained_allowance_max: u64,
-    /// Whether a new cluster is raised to this release's format level automatically. Only tests of earlier levels disable it.
-    pub raise_first_level: bool,
+    /// The format level of a new cluster. Only tests of the previous release's level lower it.
+    pub first_level: u32,
     /// The heartbeat interval that vendor agents are instructed to use.
     pub heartbeat_ms: u64,
     /// The time without a heartbeat after which no new space is leased on a vendor.
@@ -200,7 +200,7 @@ impl MetadConfig {
             inline_budget_bytes_max: 16 * 1024 * 1024 * 1024,
             first_deletion_delay_ms: 0,
             retained_allowance_max: u64::MAX,
-            raise_first_level: true,
+            first_level: ullage_model::codec::FORMAT_LEVEL,
             heartbeat_ms: VENDOR_HEARTBEAT_MS_DEFAULT,
             stale_ms: STALE_MS_DEFAULT,
             dead_ms: DEAD_MS_DEFAULT,
@@ -355,7 +355,7 @@ settings! {
         /// its data with the new node at its address.
         ///
         /// With `false`, only `ullage admin metad` promotes and replaces nodes.
-        #[setting(Bool, shown_default = AUTO_PROMOTION_DEFAULT, alias = "seats")]
+        #[setting(Bool, shown_default = AUTO_PROMOTION_DEFAULT)]
         pub auto_promotion: Option<bool>,
         /// Whether the first of the peers creates a new cluster when all of them are empty.
         ///
@@ -384,7 +384,7 @@ settings! {
         #[setting(Milliseconds, shown_default = DEAD_MS_DEFAULT)]
         pub dead_ms: Option<u64>,
         /// Time without a heartbeat after which a vendor is declared lost and its chunks are re-replicated.
-        #[setting(Milliseconds, shown_default = LOST_AFTER_MS_DEFAULT, alias = "give_up_ms")]
+        #[setting(Milliseconds, shown_default = LOST_AFTER_MS_DEFAULT)]
         pub lost_after_ms: Option<u64>,
         /// How often per day, on average, each vendor must prove that it stores a copy; 0 = never.
         #[setting(Count, value_name = "NUMBER", shown_default = AUDITS_PER_DAY_DEFAULT)]

@@ -114,6 +114,9 @@ pub enum Error {
     /// A recovery was rejected. Nothing was changed.
     #[error("cannot recover the metadata because of {}: {reason}", path.display())]
     Recovery { path: PathBuf, reason: String },
+    /// The metadata of an older release could not be raised to a level at which this one serves. The leader tries again.
+    #[error("cannot upgrade the metadata of an older release: {reason}")]
+    Upgrade { reason: String },
     /// A row could not be read, or the state machine failed.
     #[error(transparent)]
     Store(#[from] StoreError),

@@ -13,6 +13,9 @@ use std::cell::Cell;
 /// The highest format level that this release supports, for both layouts and the behaviour of `decide`.
 /// docs/internals/formats.md lists what each level introduced.
 pub const FORMAT_LEVEL: u32 = 10;
+/// The previous release's level. It is the lowest at which this release serves, and the lowest that a peer must support. Older
+/// metadata is replayed and then raised to it ([`crate::command::raise`]), so only this crate knows older levels.
+pub const OLDEST_SERVED_LEVEL: u32 = FORMAT_LEVEL - 1;
 
 /// A type whose encoding starts with a layout version.
 pub trait Versioned: Serialize + DeserializeOwned {

@@ -5,6 +5,7 @@
 //! and choices such as which vendors' space to lock. `decide` only validates and applies them.
 
 mod imported;
+pub mod raise;
 mod requested;
 mod session;
 

@@ -238,8 +238,8 @@ codes! {
     BackupFailing = "backup_failing", Warning, unhealthy: false;
     /// The metadata has never been backed up.
     BackupMissing = "backup_missing", Info, unhealthy: false;
-    /// The cluster serves at the first format level, so it has no backup on its vendors and no deletion delay.
-    FormatLevelInitial = "format_level_initial", Warning, unhealthy: false;
+    /// A vendor runs a release that is too old to work with this one.
+    ReleaseTooOld = "release_too_old", Warning, unhealthy: false;
     /// The store runs this release at an earlier format level, so it lacks some protections.
     UpgradeUnfinalized = "upgrade_unfinalized", Warning, unhealthy: false;
     /// The metadata is not backed up to the store's own vendors.
@@ -258,8 +258,6 @@ codes! {
     OffSiteBehind = "off_site_behind", Warning, unhealthy: false;
     /// It is not known yet whether the restored objects have their chunks.
     RestoreChecking = "restore_checking", Warning, unhealthy: true;
-    /// The restored metadata is at a format level at which it rejects writes that send events.
-    RestoreNeedsUpgrade = "restore_needs_upgrade", Warning, unhealthy: true;
     /// A restore or recovery has undone changes that the operator may have to repeat.
     RestoreNeedsReview = "restore_needs_review", Info, unhealthy: false;
     /// A metadata node still has `restore_until`, so its next restore would omit all later writes.

@@ -180,7 +180,9 @@ pub const SESSIONS_MAX: usize = 4096;
 /// Vendors that have ever registered. Their rows are never removed.
 pub const VENDORS_MAX: u64 = 32_768;
 /// [`VENDORS_MAX`] below format level 7.
-pub const VENDORS_MAX_BEFORE_LEVEL_7: u64 = 4096;
+pub(crate) const VENDORS_MAX_BEFORE_LEVEL_7: u64 = 4096;
+/// Up to this many vendors, listings and metrics have the details of each by default.
+pub const VENDORS_LISTED_IN_FULL: u64 = 4096;
 /// The most vendors that one placement, heartbeat or step of a task normally considers. A cluster in which
 /// more have registered is *large*: see docs/internals/decisions/many-vendors.md.
 pub const SMALL_CLUSTER_VENDORS: usize = 128;

@@ -4,15 +4,12 @@
 mod response;
 
 use crate::cluster_time::WallTime;
-use crate::codec::versioned;
+use crate::codec::{OLDEST_SERVED_LEVEL, versioned};
 use crate::fat::legacy::WhatIf1;
 use crate::fat::rows::{CheckoutId, ChunkLocation, HistorySubject};
 use crate::fat::what_if::WhatIf;
 use crate::ids::{BucketId, CopyId, ManifestId, ReservationId, UploadRef, UserId, VendorId, VersionName};
-use crate::levels::{
-    ADMIN_LEVEL, ERASURE_LEVEL, FEATURES_LEVEL, IMPORT_LEVEL, LIMITS_LEVEL, MOVE_CONTROLS_LEVEL,
-    RATE_LIMITS_LEVEL, RESERVATION_LEVEL, TRUST_LEVEL, UNREADABLE_LEVEL,
-};
+use crate::levels::STORE_WIDE_OFF_SITE_LEVEL;
 use crate::namespace::encryption::EncryptionQuery;
 use crate::namespace::grants::GrantsQuery;
 use crate::namespace::identity::IdentityQuery;
@@ -25,7 +22,6 @@ use crate::namespace::outbox::OutboxQuery;
 use crate::namespace::reports::ReportsQuery;
 use crate::namespace::rows::BucketDocumentKind;
 use crate::namespace::tenant_limits::LimitsQuery;
-use crate::rejection::{Rejection, check_level};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -125,22 +121,22 @@ pub enum Query {
     },
     /// Whether a user exists for each of at most `limits::LIST_PAGE_KEYS_MAX` names.
     UsersNamed(Vec<String>),
-    /// The most recent moves of at most `limits::LOCATE_PAGE_CHUNKS` chunks. From format level 3 on.
+    /// The most recent moves of at most `limits::LOCATE_PAGE_CHUNKS` chunks.
     Moves(Vec<ChunkLocation>),
     /// Counts the copies on a vendor that are currently their chunk's only readable copy. Each query scans
-    /// one page of copies. From format level 3 on.
+    /// one page of copies.
     SoleCopies {
         vendor: VendorId,
         /// Only copies after this one.
         after: Option<CopyId>,
     },
-    /// A checkout record, with a page of its receipts. From format level 5 on.
+    /// A checkout record, with a page of its receipts.
     Checkout {
         id: CheckoutId,
         /// Where to continue in the receipts.
         after: Option<u64>,
     },
-    /// Reservations, including those that ended recently. From format level 5 on.
+    /// Reservations, including those that ended recently.
     Reservations {
         /// Only this user's reservations.
         owner: Option<UserId>,
@@ -148,7 +144,7 @@ pub enum Query {
         only: Option<ReservationId>,
     },
     /// A page of vendor ledgers: the closed periods that were opened in the range from `from` to `to`. The
-    /// last page also contains all open periods. From format level 5 on.
+    /// last page also contains all open periods.
     Settled {
         /// Inclusive.
         from: WallTime,
@@ -158,20 +154,19 @@ pub enum Query {
         after: Option<Bytes>,
         limit: usize,
     },
-    /// How the vendors were selected for at most `limits::LOCATE_PAGE_CHUNKS` chunks. From format level 5 on.
+    /// How the vendors were selected for at most `limits::LOCATE_PAGE_CHUNKS` chunks.
     Selections(Vec<ChunkLocation>),
-    /// Like `Upload`, but with the complete row. From format level 5 on.
+    /// Like `Upload`, but with the complete row.
     WholeUpload {
         bucket: BucketId,
         key: String,
         upload: UploadRef,
     },
-    /// Evaluates a what-if scenario without storing anything. From format level 5 on.
+    /// Evaluates a what-if scenario without storing anything.
     WhatIf(Box<WhatIf1>),
-    /// The audit records of vendors. From format level 5 on.
+    /// The audit records of vendors.
     Standings,
-    /// A page of the object versions that have a chunk with no readable copy, ordered by bucket and key. From
-    /// format level 5 on.
+    /// A page of the object versions that have a chunk with no readable copy, ordered by bucket and key.
     LostObjects {
         /// Where to continue.
         after: Option<UserObjectsCursor>,
@@ -179,105 +174,61 @@ pub enum Query {
         limit: usize,
     },
     /// The placement history of at most `limits::HISTORY_SUBJECTS_PER_QUERY` chunks and vendors. Each history
-    /// starts at the event with the given log index, or at the latest event. From format level 5 on.
+    /// starts at the event with the given log index, or at the latest event.
     PlacementHistory(Vec<(HistorySubject, Option<u64>)>),
-    /// All vendors with their space by device class. From format level 5 on.
+    /// All vendors with their space by device class.
     Space,
-    /// About accounts and their users, groups, roles and policies. From format level 6 on.
+    /// About accounts and their users, groups, roles and policies.
     Identity(IdentityQuery),
-    /// About owners and access control lists. From format level 6 on.
+    /// About owners and access control lists.
     Grants(GrantsQuery),
-    /// About keys and object encryption. From format level 6 on.
+    /// About keys and object encryption.
     Encryption(EncryptionQuery),
-    /// About lifecycle rules. From format level 6 on.
+    /// About lifecycle rules.
     Lifecycle(LifecycleQuery),
-    /// About notifications and replication. From format level 6 on.
+    /// About notifications and replication.
     Outbox(OutboxQuery),
-    /// About access logs and inventories. From format level 6 on.
+    /// About access logs and inventories.
     Reports(ReportsQuery),
-    /// About tenants' limits. From format level 7 on.
+    /// About tenants' limits.
     Limits(LimitsQuery),
-    /// Returns `QueryResponse::MoveControls`. From format level 7 on.
+    /// Returns `QueryResponse::MoveControls`.
     MoveControls,
-    /// Like `LostObjects`, but also includes versions with a chunk whose copies are all offline. From format
-    /// level 7 on.
+    /// Like `LostObjects`, but also includes versions with a chunk whose copies are all offline.
     UnreadableObjects {
         /// Where to continue.
         after: Option<UserObjectsCursor>,
         /// The maximum number of rows to scan.
         limit: usize,
     },
-    /// Vendors' unapproved price increases. From format level 7 on.
+    /// Vendors' unapproved price increases.
     Prices,
-    /// About assigned owners, probation and limits per owner. From format level 7 on.
+    /// About assigned owners, probation and limits per owner.
     Trust(TrustQuery),
-    /// The state of the conversion queue, and its next chunks. From format level 7 on.
+    /// The state of the conversion queue, and its next chunks.
     Conversions {
         after: Option<ChunkLocation>,
         /// At most `limits::LOCATE_PAGE_CHUNKS` are returned.
         limit: usize,
     },
-    /// About imports. From format level 7 on.
+    /// About imports.
     Import(ImportQuery),
-    /// The deletion delay and the retained space. Requires format level 8.
+    /// The deletion delay and the retained space.
     DeletionDelay,
-    /// The settings and the progress of the off-site copy. Requires format level 9.
+    /// The settings and the progress of the off-site copy.
     OffSite,
     /// See [`crate::fat::at_home::bytes`]. Requires format level 10.
     BytesAtHome,
 }
 
 impl Query {
-    /// Returns the cluster format level from which all nodes support this query. It is 0 for queries that
-    /// predate this check, because nodes of the first release do not report their level.
-    const fn level(&self) -> u32 {
+    /// Returns the format level from which all metadata nodes know this query.
+    #[must_use]
+    pub const fn level(&self) -> u32 {
         match self {
-            Self::Checkout { .. }
-            | Self::Reservations { .. }
-            | Self::Settled { .. }
-            | Self::Selections(_)
-            | Self::WholeUpload { .. }
-            | Self::WhatIf(_)
-            | Self::Standings
-            | Self::LostObjects { .. }
-            | Self::PlacementHistory(_)
-            | Self::Space => RESERVATION_LEVEL,
-            Self::OffSite => crate::levels::OFF_SITE_LEVEL,
-            Self::BytesAtHome => crate::levels::STORE_WIDE_OFF_SITE_LEVEL,
-            Self::DeletionDelay => crate::levels::DELETION_DELAY_LEVEL,
-            Self::Limits(LimitsQuery::RateLimits) => RATE_LIMITS_LEVEL,
-            Self::Identity(
-                IdentityQuery::AdminRights(_) | IdentityQuery::Operators | IdentityQuery::FirstDate,
-            ) => crate::levels::OPERATORS_LEVEL,
-            Self::Identity(IdentityQuery::NameHolders(_)) => crate::levels::NAME_STAMPS_LEVEL,
-            Self::Identity(IdentityQuery::SignOuts(_)) => crate::levels::SIGN_OUTS_LEVEL,
-            Self::Limits(_) | Self::Identity(IdentityQuery::AccessKey(_) | IdentityQuery::Summary(_)) => {
-                LIMITS_LEVEL
-            }
-            Self::UnreadableObjects { .. } => UNREADABLE_LEVEL,
-            Self::Identity(_)
-            | Self::Grants(_)
-            | Self::Encryption(_)
-            | Self::Lifecycle(_)
-            | Self::Outbox(_)
-            | Self::Reports(_) => FEATURES_LEVEL,
-            Self::MoveControls => MOVE_CONTROLS_LEVEL,
-            Self::Import(_) => IMPORT_LEVEL,
-            Self::Prices => ADMIN_LEVEL,
-            Self::Conversions { .. } => ERASURE_LEVEL,
-            Self::Trust(_) => TRUST_LEVEL,
-            Self::BucketDocument { kind, .. } if kind.level() > 1 => kind.level(),
-            _ => 0,
+            Self::BytesAtHome => STORE_WIDE_OFF_SITE_LEVEL,
+            _ => OLDEST_SERVED_LEVEL,
         }
-    }
-
-    /// Checks that a cluster at this format level supports the query.
-    ///
-    /// # Errors
-    /// Returns `Rejection::Invalid` if the query could reach a node of an earlier release, which would not
-    /// understand it.
-    pub fn check_level(&self, level: u32) -> Result<(), Rejection> {
-        check_level(level, self.level())
     }
 
     /// Whether the query must be sent on its own rather than in a batch. A user's policies take few rows, but

@@ -64,7 +64,7 @@ pub struct DeletedCopies {
 /// The signing context that prefixes the signed data of a deletion receipt.
 pub const DELETION_CONTEXT: &[u8] = b"ullage erased v1\0";
 
-/// An agent's periodic report.
+/// An agent's periodic report. It always sets `audits`, `rebuilds`, `compared` and `move_window`; a missing one counts as empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Heartbeat {
     pub vendor: VendorId,
@@ -96,37 +96,34 @@ pub struct Heartbeat {
     /// The incarnation of the metadata that it follows.
     pub incarnation: Option<ClusterIncarnation>,
     /// Responses to [`HeartbeatReply::audits`], repeated until a heartbeat that carries them is acknowledged.
-    /// `None` from vendors that do not support audits.
     pub audits: Option<Vec<AuditResponse>>,
-    /// The file systems that its devices are on. Empty before format level 7.
+    /// The file systems that its devices are on.
     pub disks: DiskReport,
-    /// Its urgent scrubs. Empty before format level 7.
+    /// Its urgent scrubs.
     pub scrubs: ScrubReport,
-    /// Its owner's traffic limits, and its usage. Empty before format level 7.
+    /// Its owner's traffic limits, and its usage.
     pub traffic: TrafficReport,
-    /// The state of its network link, and the progress of its moves. Empty before format level 7.
+    /// The state of its network link, and the progress of its moves.
     pub line: LinkReport,
-    /// Its rebuilds of shards. `None` from agents before format level 7, which cannot rebuild.
+    /// Its rebuilds of shards.
     pub rebuilds: Option<RebuildReport>,
-    /// The epoch in which its last complete comparison with the FAT began, or epoch 0 before the first. `None`
-    /// before format level 7.
+    /// The epoch in which its last complete comparison with the FAT began, or epoch 0 before the first.
     pub compared: Option<Epoch>,
-    /// The agent rejects reads and writes, for example because it is still starting. False before format level 7.
+    /// The agent rejects reads and writes, for example because it is still starting.
     pub is_unready: bool,
-    /// Why devices are unusable. Empty before format level 8.
+    /// Why devices are unusable.
     pub faults: DeviceFaultReport,
-    /// When each device was last scrubbed. Empty before format level 8.
+    /// When each device was last scrubbed.
     pub scrub_ages: ScrubAges,
-    /// What it has seen of the metadata's history. Empty before format level 8.
+    /// What it has seen of the metadata's history.
     pub witness: WitnessReport,
-    /// Distinguishes the agent from its clones. `None` in a standalone store, and before format level 8.
+    /// Distinguishes the agent from its clones. `None` in a standalone store.
     pub instance: Option<AgentInstance>,
-    /// The backups of the metadata that it stores. Empty before format level 8.
+    /// The backups of the metadata that it stores.
     pub backup: BackupReport,
     /// The bytes of batched moves that it can have in flight in each direction, or 0 on a slow or limited link.
-    /// `None` before format level 8; such a vendor cannot rebuild shards for other vendors either.
     pub move_window: Option<u64>,
-    /// It has started or a device has returned, and it has yet to report the copies that it lacks. False before format level 9.
+    /// It has started or a device has returned, and it has yet to report the copies that it lacks.
     pub is_uncompared: bool,
 }
 
@@ -193,13 +190,12 @@ pub struct HeartbeatReply {
     pub deletions: Vec<CopyId>,
     /// The time until the next heartbeat in ms, unless the agent has something to report sooner.
     pub interval_ms: u64,
-    /// The leader's node id, or 0 if it is not reported, as at format level 1. Two nodes may lead in the same
+    /// The leader's node id. Two nodes may lead in the same
     /// term, the one with the greater id second, because openraft orders leaders by (term, node).
     pub leader: u64,
     /// Copies to send to other vendors; at most `limits::BATCHED_MOVES_MAX`.
     pub send: Vec<SendOrder>,
-    /// Whether the vendor may shut down, if it requested approval. Nodes that do not support the request
-    /// return `None`.
+    /// Whether the vendor may shut down, if it requested approval.
     pub leave: Option<ShutdownApproval>,
     /// Copies from epochs before this one may be deleted once the metadata service confirms that the FAT does
     /// not list them.
@@ -226,16 +222,16 @@ pub struct HeartbeatReply {
     pub lost_chunks: u64,
     /// How much longer than [`COMPARE_INTERVAL_MS`] the vendor waits between comparisons with the FAT, in ms.
     pub compare_delay_ms: u64,
-    /// What the vendor must remember of the metadata's history. Empty before format level 8.
+    /// What the vendor must remember of the metadata's history.
     pub witness: WitnessOrders,
-    /// The vendor's part in the backup of the metadata. Empty before format level 8.
+    /// The vendor's part in the backup of the metadata.
     pub backup: BackupOrders,
-    /// How to schedule the moves. Empty before format level 8.
+    /// How to schedule the moves.
     pub moves: MoveHints,
 }
 
 versioned!(
-    RegisterReply,
+    Heartbeat = 7, HeartbeatReply = 7, RegisterReply,
     DeletedCopies as "ErasedList",
     Directory,
 );

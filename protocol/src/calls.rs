@@ -198,7 +198,7 @@ calls! {
             VENDOR | METAD, VENDOR_BYTES, 9 s, Idempotent, Leader;
         HEARTBEAT "/v1/vendor/heartbeat": Heartbeat => HeartbeatReply,
             VENDOR | METAD, HEARTBEAT_BYTES, 9 s, Idempotent, Leader;
-        /// A vendor that is not a disk sends it until it can register. Releases before level 9 return 404.
+        /// A vendor that is not a disk sends it until it can register.
         INDEXING "/v1/vendor/indexing": Indexing => EmptyMessage,
             VENDOR | METAD, SMALL_BYTES, 9 s, Idempotent, Leader;
         EVALUATE_COPIES "/v1/vendor/judge": CopyVerdictRequest => CopyVerdictReply,
@@ -228,10 +228,6 @@ calls! {
         /// Requests that the leader commit the caller's member row.
         MEMBER_PUBLISH "/v1/member/publish": Command => EmptyMessage,
             METAD, SMALL_BYTES, 5 s, Never, Receiver;
-        /// Returns `MetadError::NoSpace` while the receiver's disk is full.
-        MEMBER_DISK "/v1/member/disk": EmptyMessage => EmptyMessage,
-            METAD, SMALL_BYTES, 2 s, Never, Receiver;
-        /// Replaces `MEMBER_DISK` from `MEMBER_SPACE_LEVEL` on.
         MEMBER_SPACE "/v1/member/space": EmptyMessage => MemberSpace,
             METAD, SMALL_BYTES, 2 s, Never, Receiver;
         MEMBER_HAS_DISKS "/v1/member/has-disks": EmptyMessage => HasDisks,
@@ -260,7 +256,7 @@ calls! {
         SHARD_READ "/v1/shard/read": GATEWAY | VENDOR, SMALL_BYTES;
         /// `ProveRequest` → `ProveReply`. The agent reads the copies in full before it responds.
         CHUNK_PROVE "/v1/chunk/prove": GATEWAY, SMALL_BYTES;
-        /// `DownloadConfirmation` → `EmptyMessage`. Releases before level 8 return 404.
+        /// `DownloadConfirmation` → `EmptyMessage`.
         CONFIRM_DOWNLOADS "/v1/downloads/confirm": GATEWAY, SMALL_BYTES;
         /// `ListCopiesRequest` → `ListCopiesReply`.
         COPIES "/v1/copies": GATEWAY, SMALL_BYTES;

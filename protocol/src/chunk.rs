@@ -23,7 +23,7 @@ pub enum TokenAction {
     },
     /// Read any copy.
     Read,
-    /// Read all of one shard, in order to rebuild another. Since format level 7.
+    /// Read all of one shard, in order to rebuild another.
     ReadShard {
         copy: CopyId,
         /// The only vendor that may present the token.
@@ -213,8 +213,8 @@ pub enum HopReport {
         from: Option<VendorId>,
         refusal: ChunkRejection,
     },
-    /// `vendor` is still receiving the chunk. It sends this about once a second if more bytes have arrived,
-    /// and only to callers of at least `PROGRESS_LEVEL`. The count is not signed and may be false.
+    /// `vendor` is still receiving the chunk. It sends this about once a second if more bytes have arrived.
+    /// The count is not signed and may be false.
     Progress {
         /// The receiving hop.
         vendor: VendorId,

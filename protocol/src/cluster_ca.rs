@@ -71,7 +71,7 @@ impl ServiceKind {
 /// How a service's CAs relate to the cluster's newest one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CaUsage {
-    /// It has not reported to this leader, for example because it is offline or runs an older release.
+    /// It has not reported to this leader, for example because it is offline.
     Unknown,
     /// It lacks the newest CA.
     Old,

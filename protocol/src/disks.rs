@@ -36,7 +36,7 @@ pub struct DeviceDisk {
 /// What a vendor reports about its file systems with each heartbeat.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskReport {
-    /// One entry for each device that is online. Empty from a vendor of a release before format level 7.
+    /// One entry for each device that is online.
     pub devices: Vec<DeviceDisk>,
 }
 

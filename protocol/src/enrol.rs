@@ -75,7 +75,7 @@ pub struct InviteRequest {
 pub struct InviteReply {
     /// The token to give to the vendor's operator.
     pub token: JoinToken,
-    /// The gateways that have a session. `None` below `INVITATION_PORTS_LEVEL`.
+    /// The gateways that have a session.
     pub gateways: Option<Vec<GatewayPort>>,
 }
 
@@ -182,6 +182,8 @@ pub struct VendorCertificates {
 }
 
 ullage_model::codec::versioned!(
+    EnrolReply = 2,
+    InviteReply = 2,
     VendorCertificates,
     JoinToken,
     EnrolRequest,

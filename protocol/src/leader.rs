@@ -286,7 +286,7 @@ impl Attempts {
                     let message = format!("{address} returned HTTP {status}: {message}");
                     return self.fail(MetadError::Refused(Rejection::Invalid(message)));
                 }
-                // The request was not accepted: an older release lacks the route, or the node is too busy.
+                // The request was not accepted: the previous release lacks the route, or the node is too busy.
                 404 | 429 | 503 => format!("{address} returned HTTP {status}: {message}"),
                 // The service failed while it was processing the request.
                 _ => {

@@ -1,9 +1,20 @@
-//! The layouts that peers of earlier releases send and expect, with their conversions. They never change.
-//! `ullage_model::codec` selects one by the peer's format level, so the services use only the newest layouts.
+//! The layouts that peers of the previous release send and expect, with their conversions. `ullage_model::codec` selects one by the
+//! peer's format level, so the services use only the newest layouts.
 
-pub mod cluster;
-pub mod heartbeat;
-pub mod machine;
-pub mod session;
-mod untyped_rejections;
-pub mod vendor_backup;
+use crate::vendor_backup::{BackupPoll, FinishedOrder};
+use serde::{Deserialize, Serialize};
+use ullage_model::codec::{extends, follows, versioned};
+use ullage_model::ids::VendorId;
+use ullage_model::levels::KEY_PROOF_LEVEL;
+
+/// [`BackupPoll`] at format level 9.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupPoll1 {
+    pub vendor: VendorId,
+    pub name: String,
+    pub finished: Option<FinishedOrder>,
+}
+
+versioned!(BackupPoll1 as "BackupPoll");
+extends!(BackupPoll1 { vendor, name, finished } by BackupPoll { key_proof: None });
+follows!(BackupPoll after BackupPoll1, level KEY_PROOF_LEVEL);

@@ -67,7 +67,7 @@ pub struct Indexing {
     pub seconds_left: u64,
 }
 
-versioned!(Indexing);
+versioned!(MachineReport = 2, Indexing);
 
 /// Whether a `--disk` path is in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

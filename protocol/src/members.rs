@@ -39,7 +39,7 @@ pub struct Member {
     pub issuer: Option<PublicKey>,
     /// The highest format level that it supports, once it has reported it.
     pub format_level: Option<u32>,
-    /// The software release that it runs. Empty if it has not reported one, or at format level 1.
+    /// The software release that it runs. Empty if it has not reported one.
     pub release: String,
 }
 
@@ -69,4 +69,4 @@ pub struct MemberSpace {
     pub headroom_bytes: u64,
 }
 
-versioned!(MembersRequest, HasDisks, MemberSpace);
+versioned!(MembersReply = 2, MembersRequest, HasDisks, MemberSpace);

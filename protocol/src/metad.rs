@@ -211,7 +211,7 @@ pub struct QueryManyReply {
     /// The log index at which the state was read.
     pub index: u64,
     /// One result for each query, in request order. `Overloaded` means that the query has to wait for the disk,
-    /// and must be sent alone. Only gateways that support `levels::DEFERRED_QUERIES_LEVEL` get it.
+    /// and must be sent alone.
     pub responses: Vec<Result<QueryResponse, MetadError>>,
 }
 
@@ -292,8 +292,7 @@ pub enum MetadError {
         /// The leader's address, if known.
         leader: Option<String>,
     },
-    /// Too few vendors are online for the class's write quorum. Returned from format level 3 on; lower levels
-    /// return [`MetadError::NoSpace`].
+    /// Too few vendors are online for the class's write quorum.
     #[error("too few vendors are online: {0}")]
     VendorsOffline(String),
     /// Another agent has registered with the caller's key. After a heartbeat, the caller must register again;
@@ -303,7 +302,7 @@ pub enum MetadError {
 }
 
 versioned!(
-    OpenSessionRequest,
+    MetadError, SubmitReply, SubmitManyReply, RenewSessionRequest = 2, RenewSessionReply = 4, ReserveRequest = 2, OpenSessionRequest,
     OpenSessionReply,
     AllocateRequest,
     AllocateReservedRequest,

@@ -1,4 +1,4 @@
-//! The requests that a vendor's owner can send to the metadata service, from format level 7 on.
+//! The requests that a vendor's owner can send to the metadata service.
 //!
 //! No request names a vendor: the caller's certificate identifies it. No response contains anything about
 //! another vendor.

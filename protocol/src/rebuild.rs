@@ -16,7 +16,7 @@ use ullage_model::fat::rows::{ErasureCode, StripeShape};
 use ullage_model::ids::{CopyId, Digest, SessionId, VendorId};
 
 /// As [`RebuildOrder::shard`], it orders the vendor to store all data shards as one copy. A replicated chunk counts as a stripe with
-/// one data shard, of which each copy is another source. From format level 9.
+/// one data shard, of which each copy is another source.
 pub const WHOLE_CHUNK: u8 = u8::MAX;
 
 /// The leader's order to rebuild one shard and store it. The order is repeated in every heartbeat reply until

@@ -12,7 +12,7 @@ pub enum RecoveryResponse {
     Plan(Plan),
     /// Repeating the request does not help. The message says what does.
     Failed(String),
-    /// Replaces [`Plan::Page`] from `RECOVERY_ESTIMATE_LEVEL` on.
+    /// A [`Plan::Page`], with the number of versions from which the remaining work is estimated.
     CountedPage {
         page: Box<Page>,
         /// The object versions that the whole bucket had at that time.
@@ -31,7 +31,7 @@ pub enum Preparation {
         /// Of the log that follows it.
         segments: u64,
     },
-    /// Replaces `Loading` from `RECOVERY_ESTIMATE_LEVEL` on, once the rate is known.
+    /// Replaces `Loading` once the rate is known.
     Estimated { bytes: u64, segments: u64, left_s: u64 },
 }
 

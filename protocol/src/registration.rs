@@ -1,9 +1,8 @@
 //! Identifies the agent that acts as a vendor, because a clone of its data directory has the same key.
 
 use serde::{Deserialize, Serialize};
-use ullage_model::codec::follows;
+use ullage_model::codec::versioned;
 use ullage_model::fat::vendor::RegisterRequest;
-use ullage_model::levels::LINEAGE_LEVEL;
 
 /// One of the agents that may have a vendor's key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,23 +17,8 @@ pub struct AgentInstance {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Registration {
     pub request: RegisterRequest,
-    /// `None` before format level 8.
+    /// `None` in a standalone store.
     pub instance: Option<AgentInstance>,
 }
 
-impl From<RegisterRequest> for Registration {
-    fn from(request: RegisterRequest) -> Self {
-        Self {
-            request,
-            instance: None,
-        }
-    }
-}
-
-impl From<&Registration> for RegisterRequest {
-    fn from(registration: &Registration) -> Self {
-        registration.request.clone()
-    }
-}
-
-follows!(Registration after RegisterRequest, level LINEAGE_LEVEL);
+versioned!(Registration = 2 as "RegisterRequest");

@@ -162,7 +162,7 @@ pub struct MoveStatistics {
 /// The status of repair and rebalancing, which the leader returns at `routes::REPAIR_STATUS`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RepairStatusReply {
-    /// The chunk counts by health. `None` before format level 3, when chunks are not counted.
+    /// The chunk counts by health. Always set.
     pub chunks: Option<ChunkCounts>,
     /// A scan is in progress, so the counts are incomplete.
     pub scanning: bool,
@@ -177,7 +177,7 @@ pub struct RepairStatusReply {
     pub oldest_ms: Option<u64>,
     /// When the last backup of the metadata started, if there was one.
     pub backup: Option<WallTime>,
-    /// The health of the store. `None` from a leader of a release before format level 7.
+    /// The health of the store. Always set.
     pub health: Option<HealthReport>,
     /// The actual space of vendors.
     pub space: SpaceReport,
@@ -195,10 +195,10 @@ pub struct RepairStatusReply {
     pub vendor_backup: Option<crate::backup::VendorBackupStatus>,
     /// The estimated time until no chunk is under-replicated, in ms. `None` unless a repair is making progress.
     pub repair_time_left_ms: Option<u64>,
-    /// One for each finding in `health`, in the same order. Empty before format level 9.
+    /// One for each finding in `health`, in the same order.
     pub annotations: Vec<Annotation>,
     /// `None` if the store has neither an off-site class nor a friend.
     pub off_site: Option<crate::off_site::OffSiteStatus>,
 }
 
-versioned!(OfferRequest, OfferReply,);
+versioned!(RepairStatusReply = 5 as "UpkeepReply", OfferRequest, OfferReply,);

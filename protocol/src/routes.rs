@@ -5,12 +5,12 @@ pub use crate::calls::paths::*;
 /// The header in which a metadata node passes on the identity URI of the caller whose call it forwards. It is
 /// trusted only from metadata nodes. A forwarded call is never forwarded again.
 pub const FORWARDED_FOR: &str = "x-ullage-forwarded-for";
-/// Accompanies [`FORWARDED_FOR`] with the original caller's [`FORMAT_LEVEL`]. Releases before level 8 omit it.
+/// Accompanies [`FORWARDED_FOR`] with the original caller's [`FORMAT_LEVEL`].
 pub const FORWARDED_LEVEL: &str = "x-ullage-forwarded-level";
 /// The header with the caller's timeout in ms. The server stops working on the call by that time.
 pub const DEADLINE_MS: &str = "x-ullage-deadline-ms";
 /// The header, in every request and response, with the highest format level (`codec::FORMAT_LEVEL`) that the
-/// sender supports. Its peer never sends it a newer layout. A missing header means level 1.
+/// sender supports. Its peer never sends it a newer layout.
 pub const FORMAT_LEVEL: &str = "x-ullage-format-level";
 /// The header with the IDs of the S3 requests that a call serves, for logs only: 16 hexadecimal digits each, separated by
 /// commas.

@@ -70,7 +70,7 @@ pub enum ScrubResponse {
     Started(u64),
     /// The vendor did not confirm the request in time.
     Offline,
-    /// The vendor runs a release without urgent scrubs.
+    /// The vendor has not reported a rate for urgent scrubs.
     Unsupported,
     /// The vendor's `urgent_scrub_rate` is 0.
     Disabled,

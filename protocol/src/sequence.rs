@@ -1,7 +1,6 @@
 //! A chunk's position in its upload, with which a vendor stores the upload's chunks contiguously and syncs them together.
 //!
-//! It is only advice, and never affects what a receipt promises. It is sent in the HTTP header [`crate::routes::SEQUENCE`],
-//! which older releases neither send nor read.
+//! It is only advice, and never affects what a receipt promises. It is sent in the HTTP header [`crate::routes::SEQUENCE`].
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 #[display("{index},{}", wait_for.name())]

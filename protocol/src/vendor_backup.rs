@@ -1,4 +1,4 @@
-//! The messages with which metadata nodes store backups of the metadata on vendors, from format level 8 on.
+//! The messages with which metadata nodes store backups of the metadata on vendors.
 //!
 //! A vendor stores append-only files whose content it cannot read. Outbound-only vendors accept no connections,
 //! so the vendor polls: each [`BackupPoll`] carries the outcome of the previous order, and its response carries
@@ -30,7 +30,7 @@ pub const POLL_HOLD: Duration = Duration::from_secs(5);
 pub enum BackupKind {
     Full,
     Log,
-    /// An empty file on a friend, whose name states that the off-site copy is complete at `first_index`. From format level 9.
+    /// An empty file on a friend, whose name states that the off-site copy is complete at `first_index`.
     Point,
 }
 

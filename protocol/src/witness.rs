@@ -11,7 +11,7 @@ const POSITION_CONTEXT: &[u8] = b"ullage history position 1\0";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WitnessReport {
-    /// False if the heartbeat was sent or forwarded in an older layout, which omits this report.
+    /// Always true. Leaders of release 0.4.0 suspend deletions without it.
     pub is_present: bool,
     pub seen: Option<SignedPosition>,
     /// The number of quarantined copies from the current epoch.
@@ -28,7 +28,7 @@ pub struct WitnessReport {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WitnessOrders {
-    /// The random ID of the leadership. `None` if the leader runs an older release.
+    /// The random ID of the leadership.
     pub leadership: Option<u64>,
     /// The leader's history is contradicted or not checked yet, so the vendor must delete nothing.
     pub suspends_deletion: bool,

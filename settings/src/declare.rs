@@ -14,10 +14,6 @@
 /// text. Further paragraphs appear only in `docs/reference/settings.md`, so links are relative to that file. The attribute names the
 /// [`Format`](crate::Format), followed by options, which are builder methods of [`Setting`](crate::Setting). A field without
 /// `= VALUE` has the default of its type. Fields that are not settings go into a block `internal { … }` after the struct.
-///
-/// The option `alias = "OLD"` keeps the released name of a setting that has been renamed. Flags override
-/// variables and variables override the file, whichever name each uses. Among flags, and among variables, the new name wins. A
-/// file that contains both names is rejected.
 #[macro_export]
 macro_rules! settings {
     (@default) => { ::std::default::Default::default() };

@@ -6,7 +6,6 @@ use crate::setting::{Declared, Setting};
 use serde::de::{DeserializeSeed, Error as _, MapAccess, Visitor};
 use serde::{Deserialize as _, Deserializer};
 use std::fmt;
-use toml::{Table, Value};
 
 /// Returns the defaults of `C`, overridden by the entries of `table`.
 ///
@@ -14,18 +13,6 @@ use toml::{Table, Value};
 /// A key is unknown, a value is invalid, or a required setting is missing.
 pub fn deserialize<'de, C: Declared, D: Deserializer<'de>>(table: D) -> Result<C, D::Error> {
     table.deserialize_map(TableVisitor(C::default()))
-}
-
-/// Replaces the old names of renamed settings in `table` with the new ones, so that another table can override them.
-pub fn resolve_aliases(table: &mut Table, settings: &[Setting]) {
-    for setting in settings {
-        if let Some(value) = setting.alias.and_then(|alias| table.remove(alias)) {
-            table.entry(setting.key).or_insert(value);
-        }
-        if let Some(Value::Table(section)) = table.get_mut(setting.key) {
-            resolve_aliases(section, &setting.children);
-        }
-    }
 }
 
 struct TableVisitor<C>(C);
@@ -40,7 +27,7 @@ impl<'de, C: Declared> Visitor<'de> for TableVisitor<C> {
     fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<C, A::Error> {
         let (mut config, settings) = (self.0, C::settings());
         let mut given = Vec::new();
-        while let Some(field) = entries.next_key_seed(KeySeed(&settings, &given))? {
+        while let Some(field) = entries.next_key_seed(KeySeed(&settings))? {
             entries.next_value_seed(ValueSeed(&mut config, field))?;
             given.push(field);
         }
@@ -52,29 +39,22 @@ impl<'de, C: Declared> Visitor<'de> for TableVisitor<C> {
     }
 }
 
-/// Accepts the key or the alias of one of these settings, and returns its key. The second list has the keys that are already set.
-struct KeySeed<'a>(&'a [Setting], &'a [&'static str]);
+/// Accepts the key of one of these settings.
+struct KeySeed<'a>(&'a [Setting]);
 
 impl<'de> DeserializeSeed<'de> for KeySeed<'_> {
     type Value = &'static str;
 
     fn deserialize<D: Deserializer<'de>>(self, key: D) -> Result<&'static str, D::Error> {
         let key = String::deserialize(key)?;
-        let Self(settings, given) = self;
-        let is_match = |setting: &&Setting| setting.key == key || setting.alias == Some(&key);
-        let Some(setting) = settings.iter().find(is_match) else {
+        let Self(settings) = self;
+        let Some(setting) = settings.iter().find(|setting| setting.key == key) else {
             let expected = Vec::from_iter(settings.iter().map(|setting| setting.key)).join("`, `");
             return Err(D::Error::custom(format!(
                 "unknown field `{key}`, expected one of `{expected}`"
             )));
         };
-        match setting.alias {
-            Some(alias) if given.contains(&setting.key) => Err(D::Error::custom(format!(
-                "`{alias}` is the old name of `{}`: set only one of them",
-                setting.key
-            ))),
-            _ => Ok(setting.key),
-        }
+        Ok(setting.key)
     }
 }
 

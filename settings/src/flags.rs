@@ -53,13 +53,7 @@ impl<C> FromArgMatches for Flags<C> {
 }
 
 fn arguments(settings: &[Setting]) -> Vec<Arg> {
-    let mut arguments = Vec::new();
-    for setting in settings.iter().flat_map(Setting::flagged) {
-        arguments.push(argument(setting));
-        // An argument has only one variable, so an alias needs an argument of its own.
-        arguments.extend(setting.under_alias().map(|old| argument(&old).hide(true)));
-    }
-    arguments
+    settings.iter().flat_map(Setting::flagged).map(argument).collect()
 }
 
 /// The type that each parser produces must be the one that [`value`] requests.
@@ -106,7 +100,7 @@ fn table(matches: &ArgMatches, settings: &[Setting]) -> Result<Table, Error> {
 }
 
 fn value(matches: &ArgMatches, setting: &Setting) -> Option<Result<Value, Error>> {
-    let id = &effective_id(matches, setting);
+    let id = &setting.path();
     match setting.syntax {
         Syntax::Text | Syntax::Checked(_) | Syntax::ByteRate => {
             matches.get_one::<String>(id).map(Value::try_from)
@@ -120,15 +114,6 @@ fn value(matches: &ArgMatches, setting: &Setting) -> Option<Result<Value, Error>
         Syntax::Bool | Syntax::Switch => matches.get_one::<bool>(id).map(Value::try_from),
         Syntax::Tables(_) => matches.get_many::<Entries>(id).map(array),
         Syntax::Section => Some(table(matches, &setting.children).map(Value::Table)),
-    }
-}
-
-/// Returns the ID of the argument whose value applies: the alias's only if it comes from a stronger source than the new name's.
-fn effective_id(matches: &ArgMatches, setting: &Setting) -> String {
-    let id = setting.path();
-    match setting.under_alias().map(|old| old.path()) {
-        Some(old) if matches.value_source(&old) > matches.value_source(&id) => old,
-        _ => id,
     }
 }
 

@@ -14,6 +14,6 @@ mod setting;
 #[cfg(test)]
 mod tests;
 
-pub use deserialize::{deserialize, resolve_aliases};
+pub use deserialize::deserialize;
 pub use flags::Flags;
 pub use setting::{Declared, Format, Setting, Syntax};

@@ -80,8 +80,6 @@ pub enum Syntax {
 pub struct Setting {
     /// The TOML key.
     pub key: &'static str,
-    /// The key under which an earlier release knew this setting. It is still accepted.
-    pub alias: Option<&'static str>,
     /// The key of the table that contains this setting, unless it is at the top level.
     pub parent: Option<&'static str>,
     /// The settings inside this one.
@@ -108,7 +106,6 @@ impl Setting {
         }
         Self {
             key,
-            alias: None,
             parent: None,
             children,
             default: None,
@@ -125,13 +122,6 @@ impl Setting {
     #[must_use]
     pub fn required(mut self) -> Self {
         self.is_required = true;
-        self
-    }
-
-    /// Keeps the name that an earlier release used valid as a key, a flag and a variable.
-    #[must_use]
-    pub fn alias(mut self, old_key: &'static str) -> Self {
-        self.alias = Some(old_key);
         self
     }
 
@@ -162,16 +152,6 @@ impl Setting {
     pub fn shown_default<T: Display>(mut self, value: T) -> Self {
         self.default = Some(with_unit(value.to_string(), self.syntax));
         self
-    }
-
-    /// Returns this setting under its old name, if it was renamed.
-    #[must_use]
-    pub fn under_alias(&self) -> Option<Self> {
-        Some(Self {
-            key: self.alias?,
-            alias: None,
-            ..self.clone()
-        })
     }
 
     /// Returns the settings that have a flag: this one, or those inside it if it is a section.

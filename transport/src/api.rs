@@ -11,7 +11,7 @@ use http::{HeaderMap, Request, Response, StatusCode, header};
 use http_body::Body as _;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use std::sync::Arc;
-use ullage_model::codec::{self, DecodeError, FORMAT_LEVEL, Versioned};
+use ullage_model::codec::{self, DecodeError, FORMAT_LEVEL, OLDEST_SERVED_LEVEL, Versioned};
 use ullage_protocol::routes;
 use ullage_protocol::sequence::Sequence;
 
@@ -135,7 +135,13 @@ fn guarded(route: Route, handler: Arc<StreamHandler>) -> MethodRouter {
             let peer = request.extensions().get::<Peer>().copied();
             let peer = peer.unwrap_or(Peer::Anonymous);
             if peer.is_among(route.callers) {
-                return handler(peer, request).await;
+                return match too_old(request.headers()) {
+                    // Every release logs the text of a 503, and keeps its data and retries.
+                    Some(reason) => {
+                        text_response(StatusCode::SERVICE_UNAVAILABLE, &format!("the caller {reason}"))
+                    }
+                    None => handler(peer, request).await,
+                };
             }
             let status = match peer {
                 Peer::Anonymous => StatusCode::UNAUTHORIZED,
@@ -186,6 +192,14 @@ pub fn level_of(headers: &HeaderMap) -> u32 {
         .get(routes::FORMAT_LEVEL)
         .and_then(|header| header.to_str().ok());
     header.and_then(|header| header.parse().ok()).unwrap_or(1)
+}
+
+/// Returns what to do if the sender of `headers` runs a release that this one does not work with.
+pub(crate) fn too_old(headers: &HeaderMap) -> Option<String> {
+    (level_of(headers) < OLDEST_SERVED_LEVEL).then(|| {
+        let release = env!("CARGO_PKG_VERSION");
+        format!("runs a release of Ullage that is too old to work with {release}; install {release} on it")
+    })
 }
 
 /// Returns the header for a chunk's position in its upload, if it has one.

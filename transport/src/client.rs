@@ -9,7 +9,7 @@ mod pool;
 mod tests;
 mod watch;
 
-use crate::api::level_of;
+use crate::api::{level_of, too_old};
 use crate::credentials::Credentials;
 use crate::flow_control::{STREAM_WINDOW_BYTES, STREAMS};
 use crate::identity::Expect;
@@ -29,7 +29,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::sync::oneshot;
-use ullage_model::codec::{self, FORMAT_LEVEL, Versioned};
+use ullage_model::codec::{self, FORMAT_LEVEL, OLDEST_SERVED_LEVEL, Versioned};
 use ullage_protocol::routes;
 
 pub use body::IncomingBody;
@@ -211,20 +211,16 @@ impl Client {
     {
         // An older layout omits fields, so a server whose level is not known yet gets the newest. A server
         // that cannot decode a request responds with 400 and its level, and has not executed it.
-        let mut level = match Req::LEVEL {
-            1 => 1,
-            _ => self.pool.level(target).unwrap_or(FORMAT_LEVEL),
+        let mut level = match Req::LEVEL > OLDEST_SERVED_LEVEL {
+            true => self.pool.level(target).unwrap_or(FORMAT_LEVEL),
+            false => OLDEST_SERVED_LEVEL,
         };
         let result = loop {
             let bytes = codec::encode_at(request, level);
             let headers = headers.clone();
             match self.call_bytes(target, path, headers, bytes, deadline).await {
-                Err(CallError::Status { status: 400, .. }) if level > 1 => {
-                    level = self
-                        .pool
-                        .level(target)
-                        .filter(|reported| *reported < level)
-                        .unwrap_or(1);
+                Err(CallError::Status { status: 400, .. }) if level > OLDEST_SERVED_LEVEL => {
+                    level = OLDEST_SERVED_LEVEL
                 }
                 result => break result,
             }
@@ -238,11 +234,11 @@ impl Client {
         }
     }
 
-    /// Returns the format level to use for messages to `target`: 1 until it has reported a higher one. This
+    /// Returns the format level to use for messages to `target`: the oldest until it has reported a higher one. This
     /// is for messages that start a stream; [`Client::call`] negotiates the level automatically.
     #[must_use]
     pub fn level(&self, target: &Target) -> u32 {
-        self.pool.level(target).unwrap_or(1)
+        self.pool.level(target).unwrap_or(OLDEST_SERVED_LEVEL)
     }
 
     /// Forces the next call to `target` to open a new connection. Use this to find out which server is at the
@@ -334,7 +330,7 @@ impl Client {
             }
         };
         let status = response.status();
-        slot.record_level(level_of(response.headers()));
+        accept_level(target, &response, &slot)?;
         let body = IncomingBody::new(response.into_body(), slot, None);
         if status != StatusCode::OK && status != StatusCode::CONFLICT {
             return Err(CallError::Status {
@@ -407,7 +403,7 @@ impl Client {
         }
         match response.await {
             Ok(response) => {
-                slot.record_level(level_of(response.headers()));
+                accept_level(target, &response, &slot)?;
                 Ok(response.map(|stream| IncomingBody::new(stream, slot, Some(alive))))
             }
             Err(error) => Err(failure(target, !was_not_processed(&error), error.to_string())),
@@ -433,6 +429,23 @@ async fn send_and_await_response(
         () = body::send(body, &mut stream, &activity) => {}
     }
     response.await
+}
+
+/// Records the level of the server that sent `response`. Fails if its release is too old, so that nothing it says or stores counts.
+fn accept_level<E>(
+    target: &Target,
+    response: &Response<RecvStream>,
+    slot: &StreamSlot,
+) -> Result<(), CallError<E>> {
+    // The response to an unknown path has no level.
+    if response.status() == StatusCode::NOT_FOUND {
+        return Ok(());
+    }
+    if let Some(reason) = too_old(response.headers()) {
+        return Err(failure(target, true, format!("the server {reason}")));
+    }
+    slot.record_level(level_of(response.headers()));
+    Ok(())
 }
 
 /// Builds an `Unknown` error if the call may have been executed, and `NotSent` otherwise.

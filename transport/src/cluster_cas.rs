@@ -16,8 +16,7 @@ use ullage_protocol::cluster_ca::CaReport;
 #[derive(Debug)]
 pub struct ClusterCas {
     configured: Vec<Fingerprint>,
-    /// The CAs that are not retired; never empty. The current one is first, because older releases check only the first
-    /// certificate.
+    /// The CAs that are not retired; never empty. The current one is first.
     active: Mutex<Vec<Arc<CertificateAuthority>>>,
 }
 

@@ -97,7 +97,7 @@ impl MetadNodes {
     }
 
     /// Reports this service's CAs to the node that is tried first. A failure is only logged, and one on the network does not affect
-    /// which node other calls use, because reports are periodic and older releases lack the route.
+    /// which node other calls use, because reports are periodic.
     pub async fn report_cas(&self, report: &CaReport) -> Option<CaReply> {
         let result = self.call_once(None, self.channel, calls::CA_REPORT, report).await;
         result

@@ -132,7 +132,7 @@ settings! {
         /// at once.
         ///
         /// See [restarts and maintenance](../operating/maintenance.md).
-        #[setting(Seconds, alias = "shutdown_patience_s")]
+        #[setting(Seconds)]
         pub shutdown_timeout_s: u64 = 30,
     }
     internal {

@@ -77,7 +77,6 @@ enum Row {
     /// Conversion from 4+2 to 3+2 on one node with six disks.
     Convert,
     /// Flushes per PUT of 16 MiB on a single disk, and seeks per cold GET of those objects.
-    #[value(alias = "put")]
     Get,
     /// The same, with Ullage's metadata on the modelled disk too.
     OneDisk,

@@ -9,7 +9,6 @@ use super::units::Unit;
 use super::vendors::LIST_WITHOUT_PATHS;
 use crate::BadConfiguration;
 use anyhow::Context as _;
-use clap::builder::PossibleValue;
 use clap::{Arg, Args};
 use std::collections::BTreeSet;
 use ullage_admin_api::classes::{self as api, Class, DeleteClass, ListClasses, SetClass, UpdateClass};
@@ -21,7 +20,7 @@ use ullage_model::fat::rows::majority;
 use ullage_model::limits::CHUNK_BYTES_DEFAULT;
 use ullage_model::units::{self, parse_bytes};
 
-/// The values of `--clear`, with their names in the admin API, which are accepted as aliases.
+/// The values of `--clear`, with their names in the admin API.
 const CONSTRAINTS: [(&str, &str); 8] = [
     ("write-quorum", "least"),
     ("zones", "zones"),
@@ -63,7 +62,7 @@ pub(super) struct ClassUpdate {
         long,
         value_delimiter = ',',
         value_name = "CONSTRAINT",
-        value_parser = CONSTRAINTS.map(|(flag, field)| PossibleValue::new(flag).alias(field))
+        value_parser = CONSTRAINTS.map(|(flag, _)| flag)
     )]
     clear: Vec<String>,
 }
@@ -86,7 +85,7 @@ struct Settings {
     /// Write quorum: the number of copies or shards that a write must store to succeed while vendors are offline.
     /// The others are created later. Converting a class resets it [default: a majority of the copies, or K plus half
     /// of M, rounded up].
-    #[arg(long, alias = "least", value_name = "COPIES")]
+    #[arg(long, value_name = "COPIES")]
     write_quorum: Option<u32>,
     /// Minimum number of distinct zones that the copies must span [default: 0, or 1 for shards on disks that are
     /// all in one zone].

@@ -10,7 +10,7 @@ use serde_json::json;
 use std::path::Path;
 use std::time::Duration;
 use ullage_admin_api::disks::{Disk, DrainDisk, ForgetDisk, ListDisks};
-use ullage_admin_api::repair::{CancelVendorPlan, RemoveVendor, VendorPlanOptions};
+use ullage_admin_api::repair::{CancelVendorPlan, VendorPlanOptions};
 use ullage_model::fat::names;
 use ullage_model::ids::VendorId;
 
@@ -98,31 +98,11 @@ pub(super) async fn run(client: &Client, command: &DiskCommand, out: Printer) ->
                 location(disk),
                 names::argument(vendor, &disk.name)
             );
-            let options = || VendorPlanOptions {
+            let body = VendorPlanOptions {
                 forced: *force,
                 for_ms: None,
             };
-            if let Err(error) = client
-                .call(&ForgetDisk {
-                    vendor,
-                    body: options(),
-                })
-                .await
-            {
-                // A gateway of release 0.3 lacks the route.
-                if error
-                    .downcast_ref::<AdminApiError>()
-                    .is_none_or(|error| error.status != 404)
-                {
-                    return Err(error);
-                }
-                client
-                    .call(&RemoveVendor {
-                        vendor,
-                        body: options(),
-                    })
-                    .await?;
-            }
+            client.call(&ForgetDisk { vendor, body }).await?;
             (
                 disk,
                 "removed",

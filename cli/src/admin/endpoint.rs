@@ -35,7 +35,7 @@ pub(super) fn service_data(options: &Options) -> Option<PathBuf> {
     }
 }
 
-/// Returns `None` if the file is invalid or missing. Stores from earlier releases do not write it.
+/// Returns `None` if the file is invalid or missing.
 pub(super) fn read_saved(data: &Path) -> Option<SavedEndpoint> {
     let file = data.join(ENDPOINT_FILE);
     let cause = match text_file::read(&file).map(|text| toml::from_str::<SavedEndpoint>(&text)) {

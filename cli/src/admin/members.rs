@@ -53,7 +53,7 @@ pub(super) struct RemoveOptions {
     #[arg(required = true, value_name = "NODE", value_parser = MemberSelector::parse)]
     nodes: Vec<MemberSelector>,
     /// Do not fail if a node is not a member or was already removed.
-    #[arg(long, alias = "if-there")]
+    #[arg(long)]
     if_exists: bool,
 }
 
@@ -108,7 +108,7 @@ pub(super) enum InviteCommand {
 #[derive(Debug, Args)]
 pub(super) struct Invitation {
     /// How long the token is valid, such as 90m, 24h or 7d.
-    #[arg(long, alias = "life", value_name = "TIME", default_value = "24h", value_parser = ttl)]
+    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = ttl)]
     ttl: Duration,
     /// The vendor's owner, for placement and billing. It overrides the owner in the vendor's own settings
     /// [default: none].

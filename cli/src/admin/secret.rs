@@ -98,7 +98,7 @@ async fn wait(
         ensure!(
             changed.elapsed() < STALL_TIMEOUT,
             "the step is in effect, but some services have not completed it. `ullage admin secret status` lists them; check their \
-             logs, and upgrade those that run an older release"
+             logs"
         );
         progress.set_position_with_note(
             vendors_done(&status.typed),

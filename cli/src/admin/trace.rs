@@ -141,8 +141,7 @@ impl Gaps {
                 return;
             }
             let names = page.uncovered.join(", ");
-            coverage =
-                format!("{coverage} Not covered (unreachable, starting or an older release): {names}.");
+            coverage = format!("{coverage} Not covered (unreachable or starting): {names}.");
         }
         if coverage != self.coverage {
             eprintln!("{}", escape::line(&coverage));

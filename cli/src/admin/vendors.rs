@@ -113,7 +113,6 @@ pub(super) enum VendorCommand {
     },
     /// Delete the quarantined copies on all vendors: copies that have not been in the metadata since a restore,
     /// rollback or crash. Data that a newer backup might still refer to is then lost.
-    #[command(alias = "erase-quarantined")]
     DeleteQuarantined {
         /// Do not ask for confirmation.
         #[arg(long)]

@@ -5,7 +5,7 @@ use serde::de::DeserializeOwned;
 use std::path::Path;
 use toml::{Table, Value};
 use ullage_node::{BadConfiguration, missing_setting, text_file, toml_file};
-use ullage_settings::{Declared, Flags, resolve_aliases};
+use ullage_settings::{Declared, Flags};
 
 /// Returns the settings that were set by flags and environment variables.
 ///
@@ -33,7 +33,6 @@ pub fn merge<C: Declared + DeserializeOwned>(
     overrides: Table,
 ) -> Result<Table, BadConfiguration> {
     let mut table = file.map(read::<C>).transpose()?.unwrap_or_default();
-    resolve_aliases(&mut table, &C::settings());
     apply_overrides(&mut table, overrides);
     Ok(table)
 }

@@ -12,8 +12,8 @@ export interface Session {
   person?: { name: string; subject: string; role: string | null };
   /** True only for the root user of the whole store, not for an account's root user. */
   root: boolean;
-  /** The rights to the admin API. Gateways of older releases omit them. */
-  admin?: AdminAccess;
+  /** The rights to the admin API. */
+  admin: AdminAccess;
   token: string;
   expires_in_seconds: number;
   region: string;

@@ -20,9 +20,7 @@ export const ssoError = new Observable<unknown>(undefined);
 
 /** Returns the console URL to which the provider redirects, or null if single sign-on is not configured. */
 export async function ssoConsoleUrl(signal: AbortSignal): Promise<string | null> {
-  const response = await send(SSO_URL, { signal });
-  // Gateways of earlier releases require a session for unknown routes.
-  return response.status === 401 ? null : (await parse(response)).console_url;
+  return (await parse(await send(SSO_URL, { signal }))).console_url;
 }
 
 /** Navigates to the provider. With `switchAccount`, the provider shows its form even if it has a session. */

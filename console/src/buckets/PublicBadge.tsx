@@ -31,9 +31,7 @@ export function usePublicStatus(bucket: string): Resource<PublicStatus> {
       const { headers } = await s3("HEAD", { bucket }, { signal });
       const value = headers.get("x-ullage-public");
       if (!value)
-        throw new Error(
-          "The gateway did not report whether this bucket is public. It may run an older release.",
-        );
+        throw new Error("The response does not say whether this bucket is public.");
       return {
         cause: value === "no" ? "" : value.replace("acl", "ACL").replace(",", " and "),
         objectsCanBePublic: headers.get("x-ullage-public-acls") !== "false",

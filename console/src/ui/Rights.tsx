@@ -26,10 +26,9 @@ export function useCanWrite(bucket?: string): boolean {
   const { canView, canChange } = useAdminRights();
   const applies = canView && !canChange;
   const url = `api/read-only${queryString({ bucket })}`;
-  const { data, error } = useLoad<boolean>(
+  const { data } = useLoad<boolean>(
     async (signal) => applies && (await request(url, { method: "GET", signal })).json(),
     [applies && url],
   );
-  // Gateways of older releases do not have the route.
-  return !applies || data === false || Boolean(error);
+  return !applies || data === false;
 }

@@ -59,7 +59,7 @@ classes:
   STANDARD: {copies: 3, zones: 3, writeQuorum: 2}
   CODED: {copies: 2, dataShards: 2, parityShards: 1}
   COLD: {copies: 2, write_quorum: 2, deviceClass: hdd, chunkBytes: 16MiB}
-  EUROPE: {copies: 2, least: 2, regions: [eu-*, uk], maxLatency: 40ms, minAvailability: 99.9%, maxPrice: 5}
+  EUROPE: {copies: 2, writeQuorum: 2, regions: [eu-*, uk], maxLatency: 40ms, minAvailability: 99.9%, maxPrice: 5}
 buckets: [{name: backups, versioning: enabled, quota: {bytes: 2TiB, objects: 1000000}}]
 policies: [{name: reader, statements: [{effect: Allow, actions: ["s3:GetObject"], resources: ["*"]}]}]
 users:

@@ -17,11 +17,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-use ullage_model::levels::MEMBER_SPACE_LEVEL;
 use ullage_protocol::calls;
 use ullage_protocol::members::{Member, MemberSpace, MembersReply};
-use ullage_protocol::metad::{EmptyMessage, MetadError};
-use ullage_transport::client::{CallError, Target};
+use ullage_protocol::metad::EmptyMessage;
+use ullage_transport::client::Target;
 use ullage_transport::identity::{Expect, Identity};
 use ullage_transport::startup::Step;
 
@@ -141,7 +140,7 @@ async fn poll_disks(metad: &Metad, leadership: &Leadership) -> Option<Member> {
     best
 }
 
-/// Returns `None` if the node does not respond, or runs a release without this route.
+/// Returns `None` if the node does not respond.
 async fn poll_disk(metad: &Metad, member: &Member) -> Option<MemberSpace> {
     let target = Target {
         address: member.address.clone(),
@@ -149,24 +148,11 @@ async fn poll_disk(metad: &Metad, member: &Member) -> Option<MemberSpace> {
         channel: FORWARD_CHANNEL,
     };
     let client = metad.client()?;
-    let without_size = |is_full| MemberSpace {
-        is_full,
-        is_filling: false,
-        headroom_bytes: if is_full { 0 } else { u64::MAX },
-    };
-    let response = if metad.has_level(MEMBER_SPACE_LEVEL) {
-        client
-            .call_metad(&target, calls::MEMBER_SPACE, &EmptyMessage)
-            .await
-    } else {
-        let response = client
-            .call_metad(&target, calls::MEMBER_DISK, &EmptyMessage)
-            .await;
-        response.map(|EmptyMessage| without_size(false))
-    };
-    match response {
+    match client
+        .call_metad(&target, calls::MEMBER_SPACE, &EmptyMessage)
+        .await
+    {
         Ok(space) => Some(space),
-        Err(CallError::Application(MetadError::NoSpace(_))) => Some(without_size(true)),
         Err(error) => {
             tracing::debug!(%error, node = member.address, "cannot poll the disk of a metadata node");
             None

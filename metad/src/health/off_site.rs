@@ -147,8 +147,8 @@ fn blocked(status: &OffSiteStatus) -> Option<Finding> {
             "Have a friend offer more space, or invite another with {INVITE}. If deleted data fills the friends, `ullage admin off-site \
              abandon --yes` frees it, but nothing is promised until the copy has caught up."
         ),
-        OffSiteObstacle::OldRelease => "Have the friends upgrade Ullage.".to_owned(),
         OffSiteObstacle::Offline
+        | OffSiteObstacle::OldRelease
         | OffSiteObstacle::Replacing
         | OffSiteObstacle::Unreadable
         | OffSiteObstacle::Newcomers

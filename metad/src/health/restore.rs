@@ -10,7 +10,6 @@ use ullage_model::fat::rows::{VendorRow, VendorState};
 use ullage_model::fat::{names, off_site, query, vendor_backup};
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::ids::Epoch;
-use ullage_model::levels::{RESTORE_CHECK_LEVEL, RESTORED_INDEX_LEVEL};
 use ullage_model::namespace::encryption::kek;
 use ullage_model::store::{Read, StoreError};
 use ullage_model::units::count;
@@ -25,24 +24,11 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
     let (Some(restored), Some(cluster)) = (restore::last(rows)?, query::cluster(rows)?) else {
         return Ok(());
     };
-    let level = cluster.format_level;
-    if level < RESTORED_INDEX_LEVEL {
-        findings.push(Finding::new(
-            Code::RestoreNeedsUpgrade,
-            Subject::Cluster,
-            format!("the restored metadata is at format level {level}, which rejects new targets and every write that would send an event"),
-            "When all services run this release, run `ullage admin upgrade finalize`. You cannot roll back to an earlier release afterwards.",
-        ));
-    }
     let stage = *inputs.leadership.restore_stage.lock();
     let lost = query::chunk_counts(rows)?.lost;
-    let is_finished = stage == RestoreStage::Finished
-        && level < RESTORE_CHECK_LEVEL
-        // `rows` may be older than the end of the check.
-        && lost >= query::chunk_counts(&**inputs.metad.stale())?.lost;
     let data_lost = findings.iter_mut().find(|finding| finding.is(Code::DataLost));
     let is_open = query::quarantine_ends(rows)? < cluster.epoch;
-    if restore::needs_check(rows)? && !is_finished {
+    if restore::needs_check(rows)? {
         if let Some(finding) = data_lost {
             *finding = Finding::new(
                 Code::DataUnreadable,
@@ -53,10 +39,9 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         }
         findings.insert(0, progress(inputs, stage)?);
     } else if let Some(finding) = data_lost.filter(|_| is_open) {
-        let deletion = match level < RESTORE_CHECK_LEVEL {
-            true => "delete them with an S3 client",
+        let deletion = match is_from_off_site(rows, &restored)? {
             // The old disks never report, so the command cannot confirm that they lack the chunks.
-            false if is_from_off_site(rows, &restored)? => {
+            true => {
                 "run `ullage admin fat delete-lost --yes --force`, but only while all friends and all of the new disks are online"
             }
             false => "run `ullage admin fat delete-lost --yes`",

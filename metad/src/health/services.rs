@@ -9,7 +9,7 @@ use ullage_model::fat::query;
 use ullage_model::fat::rows::{SessionRow, SessionState, VendorState};
 use ullage_model::fat::{backup_progress, vendor_backup};
 use ullage_model::health::{Code, Finding, Subject};
-use ullage_model::levels::{FIRST_FORMAT_LEVEL, RUNNING_AGE_LEVEL};
+use ullage_model::levels::RUNNING_AGE_LEVEL;
 use ullage_model::limits::{MOVER_INSTANCE, SESSION_MS};
 use ullage_model::namespace::{lifecycle, outbox, reports};
 use ullage_model::store::{Read, StoreError};
@@ -110,10 +110,8 @@ fn lifecycle_clock(rows: &impl Read) -> Result<Option<Finding>, StoreError> {
     Ok(Some(Finding::new(code, Subject::Cluster, cause, next_step)))
 }
 
-/// A cluster at the first level has its own finding.
 fn unfinalized_upgrade(rows: &impl Read) -> Result<Option<Finding>, StoreError> {
-    let level = query::cluster(rows)?.map_or(FIRST_FORMAT_LEVEL, |row| row.format_level);
-    Ok((level > FIRST_FORMAT_LEVEL && level < FORMAT_LEVEL).then(|| {
+    Ok(query::cluster(rows)?.filter(|row| row.format_level < FORMAT_LEVEL).map(|_| {
         Finding::new(
             Code::UpgradeUnfinalized,
             Subject::Cluster,

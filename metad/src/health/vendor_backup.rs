@@ -6,7 +6,6 @@ use crate::leader::vendor_backup::{Failure, HolderCopy};
 use std::time::Duration;
 use ullage_model::fat::{query, retained, vendor_backup};
 use ullage_model::health::{Advice, Code, Finding, Subject};
-use ullage_model::levels::{FIRST_FORMAT_LEVEL, VENDOR_BACKUP_LEVEL};
 use ullage_model::store::{Read, StoreError};
 
 /// A problem is reported once this leader has seen it for so long, which outlasts a start, an election or a vendor's restart.
@@ -16,7 +15,6 @@ const NEXT_STEP: &str = "Check that the holders in `ullage admin status` are onl
 
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
     if !vendor_backup::get(inputs.rows)?.enabled {
-        findings.extend(initial_level(inputs)?);
         findings.push(disabled(inputs.rows)?);
         return Ok(());
     }
@@ -93,32 +91,15 @@ fn reason(copy: &HolderCopy) -> &str {
     }
 }
 
-/// Once a new cluster is in use, only the process that created it can distinguish it from an upgraded one, and raise its level.
-fn initial_level(inputs: &Inputs<'_, impl Read>) -> Result<Option<Finding>, StoreError> {
-    let is_stuck = query::cluster(inputs.rows)?.is_some_and(|row| row.format_level == FIRST_FORMAT_LEVEL)
-        && inputs.metad.is_first_level_overdue(inputs.leadership);
-    Ok(is_stuck.then(|| {
-        Finding::new(
-            Code::FormatLevelInitial,
-            Subject::Cluster,
-            "the cluster is still at format level 1, so it has no backup on its vendors, no deletion delay and no erasure coding",
-            "Start or remove any unreachable metadata node. If this finding remains and all services run this release, run \
-             `ullage admin upgrade finalize`, `ullage admin backup enable` and `ullage admin deletion-delay set 14d`. Finalizing cannot be undone.",
-        )
-    }))
-}
-
 fn disabled(rows: &impl Read) -> Result<Finding, StoreError> {
     let enable = Advice::new(&["backup", "enable"]);
-    let is_supported = query::cluster(rows)?.is_some_and(|row| row.format_level >= VENDOR_BACKUP_LEVEL);
-    let next_step = match is_supported {
-        true if !retained::state(rows)?.was_enabled() => {
+    let next_step = match retained::state(rows)?.was_enabled() {
+        false => {
             format!(
                 "Run {enable}. To keep deleted data recoverable, also run `ullage admin deletion-delay set 14d`."
             )
         }
         true => format!("Run {enable}."),
-        false => format!("When the upgrade is finalized, run {enable}."),
     };
     Ok(Finding::new(
         Code::VendorBackupDisabled,
@@ -126,5 +107,5 @@ fn disabled(rows: &impl Read) -> Result<Finding, StoreError> {
         "the store does not back up its own metadata, so its data disks alone cannot restore it",
         next_step,
     )
-    .with_command(is_supported.then_some(enable)))
+    .with_command(Some(enable)))
 }

@@ -8,6 +8,7 @@ use crate::leader::disks::{describe_indexing, noun};
 use crate::leader::machines::REPORT_TTL;
 use std::time::Duration;
 use ullage_model::cluster_time::ClusterTime;
+use ullage_model::codec::OLDEST_SERVED_LEVEL;
 use ullage_model::fat::lost_after::{self, LostAfter, Timeouts};
 use ullage_model::fat::names;
 use ullage_model::fat::rows::{StandingRow, VendorPlan, VendorRow, VendorState};
@@ -26,6 +27,23 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         }
         let plan = query::vendor_plan(inputs.rows, row.vendor)?;
         audits(row, &query::standing(inputs.rows, row.vendor)?, findings);
+        if inputs
+            .leadership
+            .service_levels
+            .of_vendor(row.vendor)
+            .is_some_and(|level| level < OLDEST_SERVED_LEVEL)
+        {
+            let release = env!("CARGO_PKG_VERSION");
+            let next_step = format!(
+                "Install Ullage {release} on its machine, or have its owner do so. Its data stays on its disk meanwhile."
+            );
+            findings.push(vendor_finding(
+                row,
+                Code::ReleaseTooOld,
+                "runs a release that is too old for this store",
+                next_step,
+            ));
+        }
         // A vendor that leaves at its owner's request is removed without the operator.
         let awaits_operator = plan.drain.is_some() && departure::get(inputs.rows, row.vendor)?.is_none();
         if awaits_operator
@@ -196,15 +214,6 @@ fn audits(row: &VendorRow, standing: &StandingRow, findings: &mut Vec<Finding>) 
             row,
             Code::VendorDistrusted,
             "failed repeated storage audits",
-            next_step,
-        ));
-    }
-    if standing.no_part.is_some() {
-        let next_step = "Upgrade its agent.".to_owned();
-        findings.push(vendor_finding(
-            row,
-            Code::VendorNotAudited,
-            "does not respond to storage audits",
             next_step,
         ));
     }

@@ -2,7 +2,7 @@
 
 use http::HeaderMap;
 use std::time::Duration;
-use ullage_model::codec::FORMAT_LEVEL;
+use ullage_model::codec::{FORMAT_LEVEL, OLDEST_SERVED_LEVEL};
 use ullage_model::ids::VendorId;
 use ullage_model::rejection::Rejection;
 use ullage_protocol::metad::MetadError;
@@ -24,8 +24,8 @@ pub(super) struct CallContext {
     pub(super) principal: Peer,
     /// Whether another metadata node forwarded the call. Such a call is not forwarded again.
     pub(super) forwarded: bool,
-    /// The highest format level that the original caller supports. `None` if an older node forwarded the call.
-    pub(super) format_level: Option<u32>,
+    /// The highest format level that the original caller supports.
+    pub(super) format_level: u32,
     pub(super) timeout: Duration,
     /// Whether the caller specified the timeout.
     has_explicit_timeout: bool,
@@ -51,9 +51,11 @@ impl CallContext {
         }
         let format_level = if forwarded {
             let header = caller.headers.get(FORWARDED_LEVEL);
-            header.and_then(|value| value.to_str().ok()?.parse().ok())
+            header
+                .and_then(|value| value.to_str().ok()?.parse().ok())
+                .unwrap_or(OLDEST_SERVED_LEVEL)
         } else {
-            Some(level_of(&caller.headers))
+            level_of(&caller.headers)
         };
         Ok(Self {
             principal,
@@ -69,7 +71,7 @@ impl CallContext {
         Self {
             principal: Peer::Authenticated(caller),
             forwarded: false,
-            format_level: Some(FORMAT_LEVEL),
+            format_level: FORMAT_LEVEL,
             timeout,
             has_explicit_timeout: true,
         }

@@ -168,9 +168,10 @@ impl State {
 fn headers(context: CallContext, left_ms: u128) -> HeaderMap {
     let mut headers = HeaderMap::new();
     super::request_ids::forward(&mut headers);
-    if let Some(level) = context.format_level {
-        headers.insert(HeaderName::from_static(FORWARDED_LEVEL), level.into());
-    }
+    headers.insert(
+        HeaderName::from_static(FORWARDED_LEVEL),
+        context.format_level.into(),
+    );
     // Both values are plain ASCII, so the conversions cannot fail.
     if let Ok(value) = HeaderValue::from_str(&context.forwarded_for()) {
         headers.insert(HeaderName::from_static(FORWARDED_FOR), value);

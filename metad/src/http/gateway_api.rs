@@ -74,7 +74,7 @@ fn queries(handlers: Handlers) -> Handlers {
             if batch.queries.len() > QUERIES_PER_BATCH {
                 return Err(invalid_call("too many queries in one batch"));
             }
-            let result = timeout(context.timeout, metad.query_many(batch, context.format_level)).await;
+            let result = timeout(context.timeout, metad.query_many(batch)).await;
             result.unwrap_or_else(|_| Err(unavailable("the queries timed out")))
         })
         .add(calls::STATUS, |metad, _, _| async move { metad.status() })

@@ -16,9 +16,6 @@ pub(super) fn add(handlers: Handlers) -> Handlers {
     handlers
         .add_network_only(calls::MEMBERS, serve_members)
         .add_direct_only(calls::MEMBERS, members)
-        .add_network_only(calls::MEMBER_DISK, |state, _, _| async move {
-            state.metad.check_own_disk().map(|()| EmptyMessage)
-        })
         .add_network_only(calls::MEMBER_SPACE, |state, _, _| async move {
             Ok(state.metad.space().report())
         })

@@ -15,6 +15,7 @@ mod join;
 mod local_callers;
 mod member_api;
 mod metrics;
+mod old_releases;
 mod owner_api;
 mod request_ids;
 mod standalone;
@@ -80,6 +81,7 @@ pub(crate) fn servers(
     let services = owner_api::add_observed_address(backup_api::add(network))
         .into_router()
         .layer(from_fn_with_state(Arc::clone(metad), cloned_gateways::reject))
+        .layer(from_fn_with_state(Arc::clone(metad), old_releases::note))
         .layer(from_fn_with_state(Arc::clone(&state.admission), admission::admit));
     // Raft's routes bypass admission control, so that they never wait behind other calls.
     let peers = peer_api(Api::new(Arc::clone(metad)), |metad: &Arc<Metad>| {

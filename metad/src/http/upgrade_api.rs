@@ -19,19 +19,18 @@ const RECORDED_ROUTES: [&str; 5] = [
 pub(super) fn record_level(metad: &Metad, path: &str, context: CallContext) {
     if RECORDED_ROUTES.contains(&path)
         && let Some(service) = context.principal.identity()
-        && let Some(level) = context.format_level
         && let Some(leadership) = metad.active_leadership()
     {
         leadership
             .service_levels
-            .record(service, level, metad.clock().now());
+            .record(service, context.format_level, metad.clock().now());
     }
 }
 
 /// Rejects finalization through an older gateway, which may not have checked any service.
 pub(super) fn check_finalizer(command: &Command, context: CallContext) -> Result<(), MetadError> {
     match (command, context.format_level) {
-        (Command::RaiseFormat { to }, Some(level)) if level < *to => Err(invalid_call(format!(
+        (Command::RaiseFormat { to }, level) if level < *to => Err(invalid_call(format!(
             "this gateway supports only format level {level}, so it cannot finalize the upgrade to level {to}. \
              Upgrade it, then finalize again"
         ))),

@@ -9,7 +9,7 @@
 //! this state is replicated, so open audits are forgotten when the leader changes.
 
 use parking_lot::{Mutex, MutexGuard};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::damage::DamagedCopy;
 use ullage_model::fat::rows::AuditOutcome;
@@ -52,8 +52,6 @@ pub(crate) struct FinishedAudit {
 struct Inner {
     /// The open audit of each vendor, or `None` for a vendor that supports audits and has no open one.
     vendors: BTreeMap<VendorId, Option<OpenAudit>>,
-    /// The vendors that report that they do not support audits.
-    unsupported: BTreeSet<VendorId>,
     /// The outcomes to commit, oldest first. There is at most one per vendor and response.
     finished: VecDeque<FinishedAudit>,
     /// For each vendor, a copy that another vendor claims to be wrong.
@@ -84,11 +82,9 @@ impl Audits {
         self.lock().requested.remove(&vendor)
     }
 
-    /// Returns whether `vendor` supports audits, or `None` if it has not reported to this leader.
-    pub(crate) fn supports_audits(&self, vendor: VendorId) -> Option<bool> {
-        let inner = self.lock();
-        let is_unsupported = inner.unsupported.contains(&vendor);
-        (is_unsupported || inner.vendors.contains_key(&vendor)).then_some(!is_unsupported)
+    /// Whether `vendor` has reported to this leader.
+    pub(crate) fn has_reported(&self, vendor: VendorId) -> bool {
+        self.lock().vendors.contains_key(&vendor)
     }
 
     /// Returns the open audit of `vendor`.
@@ -101,23 +97,10 @@ impl Audits {
         self.open(vendor).map(|open| open.order).into_iter().collect()
     }
 
-    /// Processes a vendor's audit responses, which are `None` if it does not support audits. Returns true if
-    /// an audit ended.
-    pub(crate) fn record_responses(&self, vendor: VendorId, responses: Option<Vec<AuditResponse>>) -> bool {
-        let Some(responses) = responses else {
-            // A vendor that drops support while an audit is open has not provided the proof.
-            let open = self.open(vendor);
-            if let Some(open) = open {
-                self.end(vendor, &open, AuditOutcome::Inconclusive);
-            }
-            self.lock().unsupported.insert(vendor);
-            return open.is_some();
-        };
+    /// Processes a vendor's audit responses. Returns true if an audit ended.
+    pub(crate) fn record_responses(&self, vendor: VendorId, responses: Vec<AuditResponse>) -> bool {
         let mut any_ended = false;
-        let mut inner = self.lock();
-        inner.unsupported.remove(&vendor);
-        inner.vendors.entry(vendor).or_insert(None);
-        drop(inner);
+        self.lock().vendors.entry(vendor).or_insert(None);
         for response in responses {
             let open = self
                 .open(vendor)
@@ -238,20 +221,5 @@ mod tests {
             assert!(audits.open(vendor).is_none());
             assert_eq!(audits.take_finished().is_some(), outcome == AuditOutcome::Wrong);
         }
-    }
-
-    #[test]
-    fn dropping_audit_support_during_an_audit_is_inconclusive() {
-        let (audits, vendor) = (Audits::default(), VendorId(1));
-        assert_eq!(audits.supports_audits(vendor), None);
-        assert!(!audits.record_responses(vendor, Some(Vec::new())));
-        assert_eq!(audits.supports_audits(vendor), Some(true));
-        audits.begin(vendor, open(7));
-        assert!(audits.record_responses(vendor, None) && !audits.record_responses(vendor, None));
-        assert_eq!(audits.supports_audits(vendor), Some(false));
-        let outcome = audits.take_finished().map(|audit| audit.outcome);
-        assert_eq!(outcome, Some(AuditOutcome::Inconclusive));
-        audits.record_responses(vendor, Some(Vec::new()));
-        assert_eq!(audits.supports_audits(vendor), Some(true));
     }
 }

@@ -81,9 +81,6 @@ impl FreeSpace {
         dead: Duration,
     ) -> Vec<DeviceReport> {
         let mut devices = reported.devices.to_vec();
-        if reported.disks.devices.is_empty() {
-            subtract_foreign_files(&mut devices, reported.space_rows);
-        }
         let disks: BTreeMap<DeviceId, &DeviceDisk> = reported
             .disks
             .devices
@@ -214,27 +211,6 @@ fn share(sharers: &BTreeMap<VendorId, Claim>, own: Claim) -> u64 {
     let rest = total.saturating_sub(sum(promised()));
     let demands = sharers.values().map(|claim| claim.free - claim.promised);
     first + (own.free - own.promised).min(fair_share::limit(rest, demands))
-}
-
-/// Vendors of releases before format level 7 count the owner's files as part of their capacity. Any space
-/// that is neither free nor accounted for in the FAT is taken to be such files.
-fn subtract_foreign_files(devices: &mut [DeviceReport], space_rows: &[(String, SpaceRow)]) {
-    let occupied = |device: &DeviceReport| device.capacity.saturating_sub(device.free);
-    for (class, row) in space_rows {
-        let total = sum(devices.iter().filter(|it| it.class == *class).map(occupied));
-        let foreign = total.saturating_sub(row.taken().saturating_add(row.leased));
-        for device in devices.iter_mut().filter(|it| it.class == *class && foreign > 0) {
-            let part = u128::from(occupied(device)) * u128::from(foreign) / u128::from(total);
-            device.capacity -= u64::try_from(part).unwrap_or(0);
-        }
-    }
-    // If a device class has no row, the FAT has no data on its devices.
-    for device in devices
-        .iter_mut()
-        .filter(|it| space_rows.iter().all(|(class, _)| it.class != *class))
-    {
-        device.capacity = device.capacity.min(device.free);
-    }
 }
 
 #[cfg(test)]

@@ -124,15 +124,11 @@ impl Leadership {
         })
     }
 
-    /// Whether a quarantine is in effect, and the vendor has not compared its copies with the restored FAT. A
-    /// vendor that does not report comparisons only has to be online.
+    /// Whether a quarantine is in effect, and the vendor has not compared its copies with the restored FAT.
     pub(crate) fn awaits_comparison(&self, rows: &dyn Read, row: &VendorRow) -> Result<bool, StoreError> {
         let epoch = query::incarnation(rows)?.epoch;
         let report = self.soft.last_heartbeat(row.vendor);
-        let has_compared = report.is_some_and(|report| match report.compared {
-            Some(compared) => compared == epoch,
-            None => row.state == VendorState::Healthy,
-        });
+        let has_compared = report.is_some_and(|report| report.compared == epoch);
         Ok(!has_compared && query::quarantine_ends(rows)? < epoch)
     }
 

@@ -48,12 +48,12 @@ pub(crate) fn reconnect_deadline(
 }
 
 /// Whether the vendor's next heartbeat may be delayed. A vendor that has finished moves or requests an offload is
-/// about to get orders. An agent before format level 7 does not call when it lacks an address.
+/// about to get orders.
 pub(crate) fn may_wait(heartbeat: &Heartbeat) -> bool {
     heartbeat
         .rebuilds
         .as_ref()
-        .is_some_and(|rebuilds| rebuilds.finished.is_empty())
+        .is_none_or(|rebuilds| rebuilds.finished.is_empty())
         && heartbeat.sent.is_empty()
         && heartbeat.offload.is_none()
         && !heartbeat.leaving

@@ -47,8 +47,8 @@ impl Leadership {
                 true
             } else {
                 self.soft.last_heartbeat(row.vendor).is_some_and(|report| {
-                    let must_search = search.is_some() && report.can_search && report.quarantined.copies > 0;
-                    report.compared == Some(epoch) && (!must_search || report.searched == search)
+                    let must_search = search.is_some() && report.quarantined.copies > 0;
+                    report.compared == epoch && (!must_search || report.searched == search)
                 })
             };
             if !is_checked {

@@ -12,7 +12,6 @@ use ullage_model::fat::moves::Vendors;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{SessionState, VendorState};
 use ullage_model::ids::VendorId;
-use ullage_model::levels::REACHABILITY_LEVEL;
 use ullage_model::limits::{MOVER_INSTANCE, SMALL_CLUSTER_VENDORS};
 use ullage_model::store::{Read, StoreError};
 use ullage_model::traffic::TrafficState;
@@ -109,10 +108,8 @@ impl Roster {
 
 /// Whether any gateway checks which vendors it can connect to.
 pub(crate) fn has_reporting_gateways(rows: &impl Read) -> Result<bool, StoreError> {
-    let level = query::cluster(rows)?.map_or(0, |row| row.format_level);
     let mut sessions = query::sessions(rows)?.into_iter();
     // Instance 0 is a gateway in this process, whose vendors need no network.
     let is_remote = |instance| instance != 0 && instance != MOVER_INSTANCE;
-    Ok(level >= REACHABILITY_LEVEL
-        && sessions.any(|row| row.state == SessionState::Live && is_remote(row.instance)))
+    Ok(sessions.any(|row| row.state == SessionState::Live && is_remote(row.instance)))
 }

@@ -25,7 +25,7 @@ pub(crate) struct ServiceLevels {
 }
 
 impl ServiceLevels {
-    /// The caller must have checked that a vendor is registered, which bounds the number of entries.
+    /// A vendor needs a certificate of this cluster, which bounds the number of entries.
     pub(crate) fn record(&self, service: Identity, level: u32, now: MonotonicTime) {
         match service {
             Identity::Gateway(instance) => {

@@ -47,13 +47,11 @@ pub struct LastVendorReport {
     /// The quarantined copies from earlier epochs.
     pub quarantined: QuarantineUsage,
     /// The epoch for which the vendor has reported all of its missing copies, if its release reports that.
-    pub compared: Option<Epoch>,
+    pub compared: Epoch,
     /// See [`Heartbeat::is_uncompared`]. It is also true between a registration and the next heartbeat.
     pub is_uncompared: bool,
     /// The last search that the vendor has completed.
     pub searched: Option<u64>,
-    /// False if the vendor runs an earlier release, which ignores search requests.
-    pub can_search: bool,
     /// The first of the consecutive heartbeats in which the vendor reported that it rejects reads and writes.
     pub unready_since: Option<MonotonicTime>,
     /// The file systems that hold the vendor's devices.
@@ -61,7 +59,6 @@ pub struct LastVendorReport {
     pub faults: DeviceFaultReport,
     /// The vendor's urgent scrubs.
     pub scrubs: ScrubReport,
-    /// Empty if the vendor runs an earlier release.
     pub scrub_ages: ScrubAges,
     /// When it last reported a corrupted copy. It starts the scrub only after the response to that heartbeat.
     pub corruption_at: Option<MonotonicTime>,
@@ -188,13 +185,11 @@ impl SoftState {
             quarantined: self.quarantined_of(heartbeat),
             is_uncompared: heartbeat.is_uncompared,
             searched: heartbeat.witness.searched,
-            can_search: heartbeat.witness.is_present,
             // The losses in this heartbeat are not committed yet, and more may follow.
-            compared: if heartbeat.damaged.is_empty() {
-                heartbeat.compared
-            } else {
-                Some(Epoch::default())
-            },
+            compared: heartbeat
+                .compared
+                .filter(|_| heartbeat.damaged.is_empty())
+                .unwrap_or_default(),
             unready_since: heartbeat.is_unready.then(|| {
                 let before = self.last_heartbeat(heartbeat.vendor);
                 before.and_then(|before| before.unready_since).unwrap_or(at)

@@ -17,7 +17,7 @@ pub(crate) struct Witnesses {
     pub(crate) stamps: BTreeMap<VendorId, Option<Stamp>>,
     /// The stamps of another cluster with this secret, in which the IDs mean different vendors.
     pub(crate) of_other_clusters: BTreeMap<VendorId, Stamp>,
-    /// A rollback that a vendor has proven. Below format level 8 it cannot be replicated.
+    /// A rollback that a vendor has proven. It counts even before it has been replicated.
     pub(crate) rollback: Option<RollbackRow>,
     /// The leases that were closed when the operator last ended the quarantine. The order is not replicated, so
     /// that it cannot outlive the history that the operator was looking at.

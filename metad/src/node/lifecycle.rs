@@ -121,6 +121,7 @@ impl Metad {
             token_signer: Arc::new(token_signer),
             leadership: parking_lot::Mutex::default(),
             taking_over: Mutex::default(),
+            is_saved_before_raise: Arc::default(),
             bootstrapped_cluster: AtomicBool::new(false),
             cluster_id: OnceLock::new(),
             client,

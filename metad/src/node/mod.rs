@@ -3,9 +3,9 @@
 
 mod checkpoint;
 mod comparisons;
-mod first_level;
 mod lifecycle;
 mod pending_changes;
+mod raise;
 mod rollback;
 mod roster;
 mod scrapes;
@@ -15,7 +15,6 @@ mod task_states;
 mod vendor_backups;
 mod verdict;
 
-pub(crate) use first_level::FirstLevel;
 pub use lifecycle::MetadParts;
 
 use crate::access_tokens::AccessTokenSigner;
@@ -79,6 +78,8 @@ pub struct Metad {
     token_signer: Arc<AccessTokenSigner>,
     leadership: parking_lot::Mutex<Option<Arc<Leadership>>>,
     taking_over: Mutex<()>,
+    /// Whether this process has saved the state that it is about to raise. It is locked while the file is written.
+    is_saved_before_raise: Arc<Mutex<bool>>,
     bootstrapped_cluster: AtomicBool,
     /// The cluster id, cached once the cluster's row exists.
     cluster_id: OnceLock<ClusterId>,
@@ -118,8 +119,7 @@ pub struct Metad {
 }
 
 impl Metad {
-    /// Whether this process bootstrapped the cluster. If so, no earlier release has ever run it, and its
-    /// format level can be raised automatically.
+    /// Whether this process bootstrapped the cluster. If so, no vendor can know a later history.
     pub fn bootstrapped_cluster(&self) -> bool {
         self.bootstrapped_cluster.load(Ordering::Relaxed)
     }
@@ -331,12 +331,6 @@ impl Metad {
             ));
         }
         Ok(())
-    }
-
-    /// Whether all services understand the messages of format `level`. If that cannot be read, the older messages are safe.
-    pub(crate) fn has_level(&self, level: u32) -> bool {
-        let cluster = ullage_model::fat::query::cluster(&**self.stale());
-        cluster.is_ok_and(|row| row.is_some_and(|row| row.format_level >= level))
     }
 
     pub(crate) fn space(&self) -> &Space {

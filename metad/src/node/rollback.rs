@@ -14,7 +14,6 @@ use tokio::time::{Instant, sleep};
 use ullage_model::command::Command;
 use ullage_model::fat::lineage::{self, LineageChange, RollbackRow};
 use ullage_model::fat::query;
-use ullage_model::levels::LINEAGE_LEVEL;
 use ullage_model::store::StoreError;
 use ullage_protocol::metad::MetadError;
 
@@ -110,10 +109,6 @@ impl Metad {
             leadership,
             witnessed_term,
         };
-        Ok((!is_recorded && self.records_lineage()?).then_some(Command::ChangeLineage(change)))
-    }
-
-    pub(crate) fn records_lineage(&self) -> Result<bool, StoreError> {
-        Ok(query::cluster(&**self.stale())?.is_some_and(|row| row.format_level >= LINEAGE_LEVEL))
+        Ok((!is_recorded).then_some(Command::ChangeLineage(change)))
     }
 }

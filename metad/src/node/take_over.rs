@@ -14,11 +14,10 @@ use crate::leader::soft_state::SoftState;
 use std::sync::Arc;
 use std::time::Duration;
 use ullage_model::codec::FORMAT_LEVEL;
-use ullage_model::command::Command;
+use ullage_model::command::{Command, raise};
 use ullage_model::fat::ledger::{self, DAY_MS};
 use ullage_model::fat::query;
 use ullage_model::fat::rows::MemberRow;
-use ullage_model::levels::{LEDGER_LEVEL, MEMBERS_LEVEL};
 use ullage_model::reply::Reply;
 
 /// How long a call waits for a newly elected node to take over.
@@ -99,6 +98,7 @@ impl Metad {
         // acknowledged earlier.
         self.reads.linearizable().await?;
         self.initialise().await?;
+        self.raise_to_served_level().await?;
         self.load_saved_time().await?;
         let id = crate::history::leadership_id(self.random(), self.group.is_sole_voter_and_leader());
         if let Some(command) = self.lineage_update(id, term)? {
@@ -154,45 +154,24 @@ impl Metad {
 
     /// Returns the command that updates this node's member row, if the row is missing or out of date.
     pub(crate) fn own_row_update(&self) -> Result<Option<Command>, Error> {
-        let (node, issuer) = (self.node(), self.token_signer().issuer());
-        let address = self.config().advertise.clone();
-        let state = self.stale();
-        let desired = MemberRow {
-            node,
-            address,
-            issuer,
+        Ok(raise::member_update(&**self.stale(), &self.own_row())?)
+    }
+
+    pub(super) fn own_row(&self) -> MemberRow {
+        MemberRow {
+            node: self.node(),
+            address: self.config().advertise.clone(),
+            issuer: self.token_signer().issuer(),
             format_level: FORMAT_LEVEL,
             left: None,
             release: env!("CARGO_PKG_VERSION").to_owned(),
-        };
-        let stored = query::member(&**state, node)?;
-        let level = query::cluster(&**state)?.map_or(1, |row| row.format_level);
-        if level >= MEMBERS_LEVEL {
-            return Ok((stored.as_ref() != Some(&desired)).then_some(Command::SetMemberRow(desired)));
         }
-        let is_up_to_date = stored.is_some_and(|stored| {
-            MemberRow {
-                release: desired.release.clone(),
-                ..stored
-            } == desired
-        });
-        let command = Command::SetMember {
-            node,
-            address: desired.address,
-            issuer,
-            format_level: desired.format_level,
-        };
-        Ok((!is_up_to_date).then_some(command))
     }
 
-    /// Returns the command that sets the cluster's wall clock to this node's, if the two differ and the
-    /// format level supports it.
+    /// Returns the command that sets the cluster's wall clock to this node's, if the two differ.
     pub(crate) fn clock_update(&self) -> Result<Option<Command>, Error> {
         let state = self.stale();
         let rows = &**state;
-        if query::cluster(rows)?.is_none_or(|row| row.format_level < LEDGER_LEVEL) {
-            return Ok(None);
-        }
         let now = self.clock().wall();
         let replicated = ledger::now(rows, query::cluster_time(rows)?)?;
         let drift = replicated.map_or(DRIFT_MS, |replicated| replicated.0.abs_diff(now.0));

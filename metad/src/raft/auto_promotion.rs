@@ -20,16 +20,13 @@ use super::membership::{Change, LAG_MAX, change_rejected};
 use super::status::OFFLINE_AFTER;
 use crate::error::Error;
 use futures::future::join_all;
-use next_change::{
-    AutomaticChange, MemberView, MemberViews, blocked_by_earlier_release, next_change, promotion_delay_reason,
-};
+use next_change::{AutomaticChange, MemberView, MemberViews, next_change, promotion_delay_reason};
 use openraft::async_runtime::WatchReceiver as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use ullage_model::address;
-use ullage_model::fat::query;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long another node must respond at a member's address before the member is replaced. A member that has
@@ -134,13 +131,6 @@ impl Core {
         let Some(due) = next_change(&members, &displaced, &promotable) else {
             return Ok(promotion_delay_reason(&members, &promotable));
         };
-        let state = self.states.current();
-        // Members do not publish their format levels until the cluster has its first rows.
-        if query::cluster(&**state)?.is_some()
-            && let Some(reason) = blocked_by_earlier_release(&query::members(&**state)?, &members, &due)
-        {
-            return Ok(reason);
-        }
         // If the lock is held, another membership change is in progress.
         let Ok(_guard) = self.membership_lock.try_lock() else {
             return Ok(String::new());

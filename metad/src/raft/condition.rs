@@ -201,7 +201,7 @@ impl Core {
         }
     }
 
-    /// Returns `None` if `node` does not respond at `address`, or runs a release before format level 8.
+    /// Returns `None` if `node` does not respond at `address`.
     pub(super) async fn condition_at(&self, node: u64, address: &str) -> Option<Condition> {
         let link = self.link.as_ref()?;
         let mut target = link.target(node, address, ConnectionKind::Other);
@@ -241,13 +241,6 @@ impl Core {
             {
                 tracing::warn!(%error, "the damaged replica cannot hand over the leadership");
             }
-        }
-        // Members of an earlier release report no condition.
-        if staying.is_empty()
-            && self.leads()
-            && let Err(error) = self.hand_over(None, HAND_OVER_TIMEOUT).await
-        {
-            tracing::debug!(%error, "the damaged replica cannot hand over the leadership");
         }
         let has_majority = |set: &BTreeSet<u64>| {
             2 * set.iter().filter(|node| staying.contains_key(node)).count() > set.len()

@@ -28,7 +28,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 use tokio::sync::oneshot;
 use ullage_model::fat::lineage::{self, LineageRow, RollbackRow};
-use ullage_transport::client::{CallError, Target};
+use ullage_transport::client::Target;
 
 /// The members that have committed entries which this node lacks.
 #[derive(Default)]
@@ -97,8 +97,6 @@ impl Link {
         let request = self.send(self.head(node), target, COMMITTED, body, self.idle);
         let theirs: Committed = match request.await {
             Ok(theirs) => theirs,
-            // An older release lacks the route.
-            Err(CallError::Status { status: 404, .. }) => return Ok(PeerHistory::Compatible),
             Err(error) => return Err(failed(error.to_string())),
         };
         let unless_cloned = |history| match theirs.is_leader_cloned {

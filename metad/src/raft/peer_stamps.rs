@@ -9,7 +9,7 @@ use crate::history::{Incarnation, Report, Stamp};
 use crate::store::Identity;
 use std::collections::BTreeSet;
 use ullage_model::ids::ClusterId;
-use ullage_transport::client::{CallError, Client, Target};
+use ullage_transport::client::{Client, Target};
 use ullage_transport::identity::{self, Expect};
 
 pub(crate) struct PeerProbe {
@@ -37,10 +37,10 @@ impl PeerProbe {
         };
         if !peer.initialised && self.includes_disks {
             let timeout = SCAN_TIMEOUT + IDENTIFY_TIMEOUT;
-            let call = self
-                .client
-                .call(&target, DISK_STAMP.path, &self.incarnation, timeout);
-            return call.await.unwrap_or_else(|error| report_of_failure(&error));
+            let call =
+                self.client
+                    .call::<_, _, PeerError>(&target, DISK_STAMP.path, &self.incarnation, timeout);
+            return call.await.unwrap_or(Report::Absent);
         }
         // A peer with this replica's ID is its clone, which `displacement` handles.
         if !peer.initialised || peer.node == self.replica.node || self.ignored.contains(&peer.node) {
@@ -82,15 +82,7 @@ impl PeerProbe {
                 incarnation: self.incarnation,
                 position: committed.position,
             }),
-            Err(error) => report_of_failure(&error),
+            Err(_) => Report::Absent,
         }
-    }
-}
-
-fn report_of_failure(error: &CallError<PeerError>) -> Report {
-    match error {
-        // An older release lacks the route.
-        CallError::Status { status: 404, .. } => Report::Blank,
-        _ => Report::Absent,
     }
 }

@@ -41,8 +41,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use ullage_model::address;
 use ullage_model::cluster_time::WallTime;
-use ullage_model::fat::epoch;
 use ullage_model::fat::restore::{self, RestoreOrigin};
+use ullage_model::fat::{cluster_ca, epoch, query};
 use ullage_model::namespace::import;
 use ullage_protocol::vendor_backup::BackupMark;
 
@@ -127,6 +127,25 @@ pub fn applied_position(state: &StateSnapshot<'_>) -> Result<BackupPosition, Err
         leader: leader.node_id,
         changes: position.digest,
     })
+}
+
+/// Describes a backup of `rows` that is taken now. `own_ca` is this node's CA, or `None` in a standalone store.
+///
+/// # Errors
+/// Fails if the cluster has not been created yet, or the rows cannot be read.
+pub fn backup_header(rows: &StateSnapshot<'_>, own_ca: Option<[u8; 32]>) -> Result<Header, Error> {
+    let cluster = query::cluster(rows)?.ok_or(Error::LeaderNotReady)?;
+    // This node's own CA follows a rotation a moment after the stored one.
+    let stored = cluster_ca::get(rows)?;
+    let ca = own_ca.map(|own| stored.map_or(own, |row| row.current.0));
+    let founded = WallTime(query::incarnation(rows)?.founded);
+    Ok(Header::new(
+        &cluster,
+        founded,
+        &applied_position(rows)?,
+        ca,
+        wall_time(),
+    ))
 }
 
 /// Loads the configured backup into the store of an empty group. Nothing is restored if no backup is

@@ -267,7 +267,7 @@ pub(super) enum SnapshotReceiverMessage {
 }
 
 versioned!(
-    Addressed<VoteRequest> as "a vote request",
+    PeerInfo = 2 as "who listens", Addressed<VoteRequest> as "a vote request",
     PeerResponse<VoteResponse<TypeConfig>> as "a vote",
     Addressed<AppendBytes> as "a heartbeat",
     PeerResponse<StreamAppendResult<TypeConfig>> as "a heartbeat's answer",

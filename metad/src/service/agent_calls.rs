@@ -77,8 +77,7 @@ impl Metad {
         command: &Command,
     ) -> Result<RegisterReply, MetadError> {
         let leadership = self.leading().await?;
-        // The wait's error names a metadata node, which an anonymous caller must not learn. Without an invitation,
-        // the vendor is either rejected below or already registered, so it has nothing to wait for.
+        // Without an invitation, the vendor is either rejected below or already registered.
         let is_invited = match command {
             Command::EnrolVendor { invite: None, .. } => false,
             Command::EnrolVendor {
@@ -88,10 +87,7 @@ impl Metad {
                 .is_some(),
             _ => true,
         };
-        if is_invited {
-            self.wait_for_first_level(&leadership).await?;
-        }
-        self.check_registration_level(command)?;
+        self.check_disk_claim(command)?;
         let _registering = leadership.soft.registering(key);
         let increase = self.price_increase(&key)?;
         // A clone that renews its certificate must not replace the registration of the running agent.
@@ -175,7 +171,6 @@ impl Metad {
         let mut all_accepted = true;
         let awaits_check = self.awaits_check(&leadership, &row)?;
         let may_wait = pacing::may_wait(&heartbeat) && (!offline || awaits_check);
-        let needs_all_peers = heartbeat.rebuilds.is_none();
         if let Some(devices) = self.devices_to_commit(&leadership, &row, &heartbeat)? {
             all_accepted &= self
                 .propose_from_report(vendor, Command::UpdateDevices { vendor, devices })
@@ -223,7 +218,10 @@ impl Metad {
         {
             self.rebuilt(&leadership, vendor, rebuilds.finished).await?;
         }
-        if leadership.audits.record_responses(vendor, heartbeat.audits) {
+        if leadership
+            .audits
+            .record_responses(vendor, heartbeat.audits.unwrap_or_default())
+        {
             self.wake();
         }
         self.record_vendor_release(&row, heartbeat.release).await?;
@@ -232,7 +230,7 @@ impl Metad {
                 &leadership,
                 (&row, has_device_fault),
                 &heartbeat.traffic,
-                (heartbeat.directory, needs_all_peers),
+                heartbeat.directory,
             )
             .await?;
         if heartbeat.quarantined.copies > 0 || reply.scrubs.request > 0 {
@@ -354,7 +352,7 @@ impl Metad {
         self.admitted_vendor(request.vendor)?;
         let mut reply = query::evaluate_copies(&state.snapshot(), &request).map_err(unavailable)?;
         if reply.verdicts.contains(&CopyVerdict::Delete) {
-            // An agent of an older release deletes on this verdict alone.
+            // The verdict is final only if no vendor knows a later history.
             self.wait_for_witnesses().await?;
         }
         if self.rollback().map_err(unavailable)?.is_some() {
@@ -386,17 +384,8 @@ impl Metad {
     /// Records the vendor's software release if it has changed.
     async fn record_vendor_release(&self, row: &VendorRow, release: String) -> Result<(), MetadError> {
         let vendor = row.vendor;
-        let has_changed = || -> Result<bool, StoreError> {
-            let state = self.stale();
-            let level = query::cluster(&**state)?.map_or(0, |row| row.format_level);
-            let command = Command::SetVendorRelease {
-                vendor,
-                release: String::new(),
-            };
-            Ok(level >= command.level()
-                && query::vendor_release(&**state, vendor)?.as_ref() != Some(&release))
-        };
-        if !release.is_empty() && has_changed().map_err(unavailable)? {
+        let stored = query::vendor_release(&**self.stale(), vendor).map_err(unavailable)?;
+        if !release.is_empty() && stored.as_ref() != Some(&release) {
             self.propose_from_report(vendor, Command::SetVendorRelease { vendor, release })
                 .await?;
         }
@@ -499,7 +488,7 @@ impl Metad {
         leadership: &Leadership,
         (row, has_device_fault): (&VendorRow, bool),
         traffic: &TrafficReport,
-        (known, needs_all_peers): (u64, bool),
+        known: u64,
     ) -> Result<(HeartbeatReply, bool), MetadError> {
         let vendor = row.vendor;
         let shared = self.shared_heartbeat_state(leadership).await?;
@@ -528,15 +517,8 @@ impl Metad {
         let busy =
             deletions.len() == COPIES_PER_BATCH && !has_device_fault || close.len() == CLOSES_PER_REPLY;
         let orders = leadership.moves.orders(vendor);
-        let directory = directory_for(
-            &rows,
-            &common,
-            row,
-            traffic,
-            (&orders.send, &orders.rebuild),
-            needs_all_peers,
-        )
-        .map_err(unavailable)?;
+        let directory = directory_for(&rows, &common, row, traffic, (&orders.send, &orders.rebuild))
+            .map_err(unavailable)?;
         let reply = HeartbeatReply {
             epoch: common.incarnation.epoch,
             term: leadership.term,

@@ -27,7 +27,6 @@ use ullage_model::fat::rows::{LeaseRow, LeaseState, LeaseVendorRow, VendorRow, V
 use ullage_model::fat::shortage::Shortage;
 use ullage_model::fat::{placement, query, reservation, retained};
 use ullage_model::ids::{LeaseId, ReservationId, SessionId, UserId};
-use ullage_model::levels::REPAIR_LEVEL;
 use ullage_model::limits::{LEASE_MS, SESSION_MS};
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
@@ -273,18 +272,13 @@ impl Metad {
         Ok(true)
     }
 
-    /// Returns the error for a gateway that got no lease. Gateways of earlier releases know only
-    /// [`MetadError::NoSpace`].
+    /// Returns the error for a gateway that got no lease.
     fn shortage_error(&self, shortage: &Shortage) -> MetadError {
-        let level = query::cluster(&**self.stale())
-            .ok()
-            .flatten()
-            .map_or(0, |row| row.format_level);
         let reason = match self.vendor_noun() {
             Ok(noun) => shortage.describe(noun),
             Err(error) => return unavailable(error),
         };
-        match shortage.is_caused_by_offline_vendors() && level >= REPAIR_LEVEL {
+        match shortage.is_caused_by_offline_vendors() {
             true => MetadError::VendorsOffline(reason),
             false => MetadError::NoSpace(reason),
         }

@@ -3,10 +3,9 @@
 
 use super::unavailable;
 use crate::backup::{Encoder, Header, HistoryMark, LogSegment, LogSegmentHeader};
-use crate::clock::wall_time;
 use crate::error::Error;
 use crate::node::Metad;
-use crate::raft::applied_position;
+use crate::raft::backup_header;
 use crate::store::{OpenState, StateSnapshot, run_blocking};
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
@@ -14,9 +13,8 @@ use futures::{FutureExt, TryStreamExt};
 use std::io;
 use std::ops::Range;
 use std::sync::{Arc, mpsc};
-use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::lineage::{self, LineageRow};
-use ullage_model::fat::{cluster_ca, query};
+use ullage_model::fat::query;
 use ullage_protocol::metad::MetadError;
 
 /// The bytes of a backup. The backup is incomplete if the stream yields an error or ends without the digest.
@@ -50,7 +48,7 @@ impl Metad {
         let read = self.group.log_reader();
         let start = move || {
             snapshot_blocks(state, move |rows| {
-                let mut header = describe(rows, ca)?;
+                let mut header = backup_header(rows, ca)?;
                 let lineage = lineage::get(rows).map_err(unavailable)?;
                 header.history = mark(&lineage, header.log_index, &read)?;
                 Ok(header)
@@ -94,7 +92,7 @@ impl Metad {
         let state = self.reads.linearizable().await?;
         let header = {
             let rows = state.snapshot();
-            let state = describe(&rows, self.backup_ca())?;
+            let state = backup_header(&rows, self.backup_ca())?;
             LogSegmentHeader {
                 after: after.unwrap_or(state.log_index),
                 time_ms: state.time_ms,
@@ -118,10 +116,6 @@ impl Metad {
             Ok(Some(segment))
         };
         run_blocking(state.blocks(), collect).await?
-    }
-
-    fn backup_ca(&self) -> Option<[u8; 32]> {
-        self.issuing().map(|issuing| issuing.ca.fingerprint().0)
     }
 }
 
@@ -174,20 +168,4 @@ fn mark(
             .first()
             .map(|entry| blake3::hash(entry).to_string()),
     })
-}
-
-fn describe(rows: &StateSnapshot<'_>, ca: Option<[u8; 32]>) -> Result<Header, MetadError> {
-    let cluster = query::cluster(rows).map_err(unavailable)?;
-    let cluster = cluster.ok_or_else(|| unavailable("the cluster has not been created yet"))?;
-    let founded_ms = WallTime(query::incarnation(rows).map_err(unavailable)?.founded);
-    // This node's own CA follows a rotation a moment after the stored one.
-    let stored = cluster_ca::get(rows).map_err(unavailable)?;
-    let ca = ca.map(|own| stored.map_or(own, |row| row.current.0));
-    Ok(Header::new(
-        &cluster,
-        founded_ms,
-        &applied_position(rows)?,
-        ca,
-        wall_time(),
-    ))
 }

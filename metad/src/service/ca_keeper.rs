@@ -17,7 +17,6 @@ use ullage_model::command::Command;
 use ullage_model::fat::cluster_ca::{self, CaChange, CaRow, Fingerprint};
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{OUTBOUND_ONLY_ADDRESS, VendorState};
-use ullage_model::levels::CA_LEVEL;
 use ullage_protocol::calls;
 use ullage_protocol::cluster_ca::{CaReply, REPORT_INTERVAL_MS};
 use ullage_transport::ca_probe::{CaProbe, PROBE_INTERVAL};
@@ -106,11 +105,9 @@ impl CaKeeper {
         Ok(())
     }
 
-    /// Creates the row, if this node is the leader and the format level allows it.
+    /// Creates the row, if this node is the leader.
     async fn replicate(&self, ca: Fingerprint) -> Result<(), Error> {
-        let cluster = query::cluster(&**self.metad.stale())?;
-        if self.metad.active_leadership().is_some() && cluster.is_some_and(|row| row.format_level >= CA_LEVEL)
-        {
+        if self.metad.active_leadership().is_some() {
             let command = Command::ChangeCa(CaChange::Record(ca));
             let outcome = timeout(CALL_TIMEOUT, self.metad.propose(&command)).await;
             // The next round repeats this if the row is still missing.

@@ -113,7 +113,7 @@ metrics! {
         vendors: IntGaugeVec,
         /// Always 1; the labels give a vendor's location, owner and software version.
         ///
-        /// It omits revoked vendors. `version` is empty before format level 4.
+        /// It omits revoked vendors.
         #[metric("ullage_metad_vendor_info", labels("vendor", "zone", "region", "owner", "version"))]
         vendor_info: IntGaugeVec,
         /// 1 for a vendor's current state, 0 for the other states.

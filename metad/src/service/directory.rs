@@ -14,14 +14,12 @@ use ullage_protocol::rebuild::RebuildOrder;
 use ullage_protocol::repair::SendOrder;
 
 /// Returns the directory for `vendor`, which reports `traffic` and receives these orders in the same response.
-/// An agent before format level 7 `needs_all_peers`, because it does not request an address that it lacks.
 pub(super) fn directory_for(
     rows: &impl Read,
     common: &HeartbeatState,
     vendor: &VendorRow,
     traffic: &TrafficReport,
     (sends, rebuilds): (&[SendOrder], &[RebuildOrder]),
-    needs_all_peers: bool,
 ) -> Result<Directory, StoreError> {
     let forwarded = rebuilds.iter().flat_map(|order| &order.header.route);
     let hops = sends
@@ -34,7 +32,7 @@ pub(super) fn directory_for(
         .flat_map(|order| &order.sources)
         .map(|source| source.vendor);
     let in_orders: BTreeSet<_> = hops.chain(sources).collect();
-    let (trust, others) = match common.leases.as_ref().filter(|_| !needs_all_peers) {
+    let (trust, others) = match common.leases.as_ref() {
         None => (query::trust_rules(rows)?, query::vendor_rows(rows)?),
         // The chain peers, if there are any, include the vendor itself.
         Some(leases) => {

@@ -16,7 +16,6 @@ use ullage_model::fat::layout::{self, Disk, Layout};
 use ullage_model::fat::rows::{DeviceState, VendorRow};
 use ullage_model::fat::{placement, query};
 use ullage_model::ids::VendorId;
-use ullage_model::levels::DISKS_LEVEL;
 use ullage_model::reply::Reply;
 use ullage_protocol::calls;
 use ullage_protocol::machine::{MachineReport, PathReport, PathState};
@@ -41,10 +40,7 @@ impl Metad {
     /// # Errors
     /// `Unavailable` while peers or disks are starting.
     pub(super) async fn set_first_layout(&self, leadership: &Leadership) -> Result<(), MetadError> {
-        let cluster = query::cluster(&**self.stale()).map_err(unavailable)?;
-        if cluster.is_none_or(|row| row.format_level < DISKS_LEVEL)
-            || !layout::is_new_store(&**self.stale()).map_err(unavailable)?
-        {
+        if !layout::is_new_store(&**self.stale()).map_err(unavailable)? {
             return Ok(());
         }
         let mut members = self.group.status().members;

@@ -17,10 +17,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use ullage_model::codec::decode;
 use ullage_model::command::{Command, SessionCommand};
+use ullage_model::fat::query;
 use ullage_model::fat::rows::SessionState;
-use ullage_model::fat::{placement, query};
 use ullage_model::ids::{Epoch, KekId, SessionId};
-use ullage_model::levels::DATED_TICK_LEVEL;
 use ullage_model::limits::SESSION_MS;
 use ullage_model::namespace::grants::GrantsCommand;
 use ullage_model::namespace::lifecycle::LifecycleCommand;
@@ -58,7 +57,6 @@ impl Metad {
         instance: u64,
     ) -> Result<OpenSessionReply, MetadError> {
         let leadership = self.leading().await?;
-        self.wait_for_first_level(&leadership).await?;
         let OpenSessionRequest {
             gateway,
             kek,
@@ -127,11 +125,9 @@ impl Metad {
         if !leadership.renewals.renew(session, now, self.clock().now()) {
             return Err(MetadError::Refused(Rejection::SessionGone));
         }
-        let cluster = query::cluster(&**self.stale()).map_err(unavailable)?;
         // A proposal in flight may be stuck on a hung disk. The renewal then fails too, and the gateway stops being ready.
-        let needs_commit = row.forgotten_below < acknowledged_below
-            || self.group.metrics().proposals_in_flight.get() > 0
-            || cluster.is_none_or(|row| row.format_level < DATED_TICK_LEVEL);
+        let needs_commit =
+            row.forgotten_below < acknowledged_below || self.group.metrics().proposals_in_flight.get() > 0;
         if (needs_commit && now.since(row.renewed) >= RENEWAL_INTERVAL_MS)
             || window_used >= ullage_model::limits::SESSION_WINDOW / 4
         {
@@ -171,17 +167,13 @@ impl Metad {
                 row,
             };
             let level = query::cluster(&rows)?.map_or(0, |row| row.format_level);
-            let mut classes = query::classes(&rows)?;
-            for class in &mut classes {
-                class.write_quorum = placement::write_quorum(class, level);
-            }
             Ok(RenewSessionReply {
                 unconverted: query::unconverted_count(&rows)?,
                 cluster_time: now,
                 index,
                 leases: query::session_leases(&rows, session)?,
                 vendors: selected.vendors.into_iter().map(info).collect(),
-                classes,
+                classes: query::classes(&rows)?,
                 inline: query::inline(&rows)?,
                 traffic: selected.traffic,
                 format_level: level,

@@ -6,7 +6,6 @@ use ullage_model::fat::query;
 use ullage_model::fat::rows::{ClassRow, VendorRow, VendorState};
 use ullage_model::fat::site::TrustRules;
 use ullage_model::ids::{SessionId, VendorId};
-use ullage_model::levels::ADMIN_LEVEL;
 use ullage_model::limits::SESSION_MS;
 use ullage_model::store::{Read, StoreError};
 use ullage_model::traffic::TrafficReport;
@@ -93,12 +92,9 @@ fn group(vendors: &[VendorId], size: usize, turn: u64) -> &[VendorId] {
         .unwrap_or_default()
 }
 
-/// Below format level 7, the next leader may not support lookups. For a class with a latency constraint, a
+/// For a class with a latency constraint, a
 /// gateway must probe all vendors to find the near ones.
 fn allows_partial_views(rows: &impl Read) -> Result<bool, StoreError> {
     let limits_latency = |class: &ClassRow| class.bounds.max_latency_ms.is_some();
-    Ok(
-        query::cluster(rows)?.is_some_and(|row| row.format_level >= ADMIN_LEVEL)
-            && !query::classes(rows)?.iter().any(limits_latency),
-    )
+    Ok(!query::classes(rows)?.iter().any(limits_latency))
 }

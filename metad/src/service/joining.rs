@@ -5,13 +5,10 @@ use super::member_calls::enrolment_unsupported;
 use super::unavailable;
 use crate::node::Metad;
 use std::sync::Arc;
-use ullage_model::command::Command;
 use ullage_model::fat::query;
-use ullage_model::fat::vendor::RegisterRequest;
-use ullage_model::levels::ADMIN_LEVEL;
 use ullage_model::rejection::Rejection;
 use ullage_model::signature::PublicKey;
-use ullage_protocol::enrol::{InviteRequest, JOIN_MS, JoinReply, JoinToken};
+use ullage_protocol::enrol::{InviteRequest, JOIN_MS, JoinReply};
 use ullage_protocol::metad::MetadError;
 use ullage_transport::identity::{Identity, Peer};
 use ullage_transport::join_key::{JoinKey, Proof};
@@ -53,19 +50,6 @@ impl Metad {
                 .is_none();
         let founded = query::incarnation(&**state).map_err(unavailable)?.founded;
         Ok(is_unknown && founded > 0 && leadership.soft.may_rejoin(vendor, key))
-    }
-
-    /// Returns the command that registers a vendor that [`Metad::may_join_again`].
-    pub(super) async fn readmission(&self, register: RegisterRequest) -> Result<Command, MetadError> {
-        let cluster = query::cluster(&**self.stale()).map_err(unavailable)?;
-        if cluster.is_some_and(|row| row.format_level >= ADMIN_LEVEL) {
-            return Ok(Command::ReadmitVendor(register));
-        }
-        let invited = self.invite(InviteRequest { ttl_ms: JOIN_MS }).await?;
-        Ok(Command::EnrolVendor {
-            register,
-            invite: Some(JoinToken::digest_of(&invited.token.secret)),
-        })
     }
 
     /// Creates an invitation for a vendor that has proven the join key to this node, or to the node that

@@ -99,7 +99,7 @@ impl Metad {
         } = request;
         let (name, key) = (register.name.clone(), register.public_key);
         let command = match secret {
-            None if self.may_join_again(caller, &key).await? => self.readmission(register).await?,
+            None if self.may_join_again(caller, &key).await? => Command::ReadmitVendor(register),
             secret => Command::EnrolVendor {
                 register,
                 invite: secret.as_ref().map(JoinToken::digest_of),

@@ -9,7 +9,6 @@ use ullage_model::fat::adopt::OfferedCopy;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::fat::{chunks, query};
 use ullage_model::ids::VendorId;
-use ullage_model::levels::BACKUP_LEVEL;
 use ullage_model::limits::{CHUNKS_PER_SCAN_STEP, COPIES_PER_BATCH};
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
@@ -18,8 +17,7 @@ use ullage_protocol::metad::MetadError;
 use ullage_protocol::repair::{OfferReply, OfferRequest};
 
 impl Metad {
-    /// Adopts the offered copies that are needed, and returns further chunks that lack copies. None are
-    /// returned below the format level that introduced backups.
+    /// Adopts the offered copies that are needed, and returns further chunks that lack copies.
     ///
     /// # Errors
     /// Fails if too many copies are offered, the vendor is unknown, offline or revoked, this node is not the
@@ -51,12 +49,8 @@ impl Metad {
         }
         let state = self.confirmed(&leadership).await?;
         let rows = state.snapshot();
-        let level = query::cluster(&rows)
-            .map_err(unavailable)?
-            .map_or(0, |row| row.format_level);
-        let limit = if level < BACKUP_LEVEL { 0 } else { COPIES_PER_BATCH };
         let (lacking, next) =
-            query::under_replicated(&rows, vendor, request.after, limit).map_err(unavailable)?;
+            query::under_replicated(&rows, vendor, request.after, COPIES_PER_BATCH).map_err(unavailable)?;
         Ok(OfferReply {
             incarnation: query::incarnation(&rows).map_err(unavailable)?,
             lacking,

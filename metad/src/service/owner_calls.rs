@@ -10,8 +10,7 @@ use ullage_model::fat::ledger::EarningsPage;
 use ullage_model::fat::rows::{VendorRow, VendorState};
 use ullage_model::fat::{move_controls, query};
 use ullage_model::ids::VendorId;
-use ullage_model::levels::{DEPARTURE_LEVEL, REACHABILITY_LEVEL};
-use ullage_model::rejection::{Rejection, check_level};
+use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::store::{Read, StoreError};
 use ullage_protocol::address_check::{
@@ -107,15 +106,13 @@ impl Metad {
     /// Starts or cancels the departure of `vendor`, and returns its resulting status.
     ///
     /// # Errors
-    /// Fails if this node is not the leader, the vendor is unknown or revoked, or the format level is too
-    /// low.
+    /// Fails if this node is not the leader, or the vendor is unknown or revoked.
     pub(crate) async fn change_departure(
         &self,
         vendor: VendorId,
         request: DepartureRequest,
     ) -> Result<OwnStatus, MetadError> {
         self.leading().await?;
-        self.require_level(DEPARTURE_LEVEL)?;
         let row = self.admitted_vendor(vendor)?;
         let current = departure::get(&**self.stale(), vendor).map_err(unavailable)?;
         if current.is_some() != request.leave {
@@ -152,8 +149,8 @@ impl Metad {
     /// Starts or polls a check of the addresses at which `vendor` may be reachable.
     ///
     /// # Errors
-    /// Fails if this node is not the leader, the vendor is unknown or revoked, the request exceeds the
-    /// limits, or the format level is too low.
+    /// Fails if this node is not the leader, the vendor is unknown or revoked, or the request exceeds the
+    /// limits.
     pub(crate) async fn check_addresses(
         &self,
         vendor: VendorId,
@@ -167,7 +164,6 @@ impl Metad {
             return Err(Rejection::Invalid(limit).into());
         }
         let leadership = self.leading().await?;
-        self.require_level(REACHABILITY_LEVEL)?;
         let now = self.clock().now();
         // A vendor that has just enrolled sends no heartbeats until the check has ended. It has registered no
         // devices and gets no writes, so it need not be reported as offline meanwhile.
@@ -189,10 +185,5 @@ impl Metad {
         let leadership = self.leading().await?;
         let checks = &leadership.soft.address_checks;
         Ok(checks.exchange(gateway, report, self.clock().now()))
-    }
-
-    fn require_level(&self, needed: u32) -> Result<(), MetadError> {
-        let cluster = query::cluster(&**self.stale()).map_err(unavailable)?;
-        Ok(check_level(cluster.map_or(0, |row| row.format_level), needed)?)
     }
 }

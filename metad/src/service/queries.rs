@@ -13,7 +13,6 @@ use futures::future::join_all;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
-use ullage_model::levels::DEFERRED_QUERIES_LEVEL;
 use ullage_model::query::{Query, QueryResponse, evaluate};
 use ullage_model::rejection::Rejection;
 use ullage_model::store::{Read, StoreError};
@@ -64,15 +63,11 @@ impl Metad {
         Ok(QueryReply { index, response })
     }
 
-    /// Runs a batch of linearizable queries for a gateway that supports the format level `gateway_level`.
+    /// Runs a batch of linearizable queries.
     ///
     /// # Errors
     /// Fails if the read cannot be confirmed.
-    pub async fn query_many(
-        &self,
-        request: QueryManyRequest,
-        gateway_level: Option<u32>,
-    ) -> Result<QueryManyReply, MetadError> {
+    pub async fn query_many(&self, request: QueryManyRequest) -> Result<QueryManyReply, MetadError> {
         let object_reads: Vec<bool> = request.queries.iter().map(reads_objects).collect();
         if object_reads.contains(&true) {
             self.redirect_to_sole_voter()?;
@@ -81,17 +76,13 @@ impl Metad {
         let index = self.group.applied_index();
         let state = &self.reads.linearizable().await?;
         let cached = self.evaluate_batch_cached(state, &request.queries);
-        let may_defer = gateway_level >= Some(DEFERRED_QUERIES_LEVEL);
         let mut responses = Vec::with_capacity(cached.len());
         let mut disk_reads = Vec::new();
         for (position, (query, result)) in request.queries.into_iter().zip(cached).enumerate() {
-            if result.is_none() && !(may_defer && self.is_disk_slow.load(Ordering::Relaxed)) {
+            if result.is_none() && !self.is_disk_slow.load(Ordering::Relaxed) {
                 disk_reads.push(async move {
                     let read = self.evaluate_from_disk(Arc::clone(state), query);
-                    let result = match may_defer {
-                        true => tokio::time::timeout(BATCH_DISK_WAIT, read).await.ok(),
-                        false => Some(read.await),
-                    };
+                    let result = tokio::time::timeout(BATCH_DISK_WAIT, read).await.ok();
                     result.map(|result| (position, result))
                 });
             }

@@ -13,7 +13,6 @@ use ullage_model::fat::prices::IncreaseState;
 use ullage_model::fat::query::{self, VendorWithSpace};
 use ullage_model::fat::rows::{VendorRow, VendorState};
 use ullage_model::ids::VendorId;
-use ullage_model::levels::{DISKS_LEVEL, OUTBOUND_ONLY_LEVEL};
 use ullage_model::rejection::Rejection;
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::reachability::ReachabilityReport;
@@ -105,9 +104,8 @@ impl Metad {
         Ok((is_same && self.awaits_check(leadership, &row)?).then_some(row.vendor))
     }
 
-    /// Rejects the registration of a disk or an outbound-only vendor while the cluster may have services that do not
-    /// support it, and of a vendor that only claims to be a disk.
-    pub(super) fn check_registration_level(&self, command: &Command) -> Result<(), MetadError> {
+    /// Rejects the registration of a vendor that only claims to be a disk.
+    pub(super) fn check_disk_claim(&self, command: &Command) -> Result<(), MetadError> {
         let (Command::RegisterVendor(register)
         | Command::ReadmitVendor(register)
         | Command::EnrolVendor { register, .. }) = command
@@ -126,18 +124,7 @@ impl Metad {
                  control characters from its `rack`".to_owned(),
             )));
         }
-        let (setting, needed) = match &register.characteristics {
-            it if it.disk().is_some() => ("--disk", DISKS_LEVEL),
-            it if it.is_outbound_only() => ("outbound_only", OUTBOUND_ONLY_LEVEL),
-            _ => return Ok(()),
-        };
-        if self.awaits_first_level()? {
-            return Err(MetadError::Unavailable(
-                "the cluster is still being created".to_owned(),
-            ));
-        }
-        let cluster = query::cluster(&**self.stale()).map_err(unavailable)?;
-        allows(setting, needed, cluster.map_or(0, |row| row.format_level))
+        Ok(())
     }
 
     /// Removes the unreachable vendors from `vendors`. Only the leader knows which they are, so other nodes
@@ -147,27 +134,5 @@ impl Metad {
             vendors.retain(|(row, _)| leadership.soft.reachability.verdict(row).is_none());
         }
         vendors
-    }
-}
-
-fn allows(setting: &str, needed: u32, level: u32) -> Result<(), MetadError> {
-    if level >= needed {
-        return Ok(());
-    }
-    Err(MetadError::Refused(Rejection::Invalid(format!(
-        "{setting} needs format level {needed}, but the cluster is at level {level}. Its operator must \
-         upgrade all services and run `ullage admin upgrade finalize`"
-    ))))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{OUTBOUND_ONLY_LEVEL, allows};
-
-    #[test]
-    fn rejects_outbound_only_vendors_below_level_7() {
-        let allows_outbound_only = |level| allows("outbound_only", OUTBOUND_ONLY_LEVEL, level);
-        assert!(allows_outbound_only(7).is_ok());
-        assert!(allows_outbound_only(6).is_err_and(|error| error.to_string().contains("upgrade finalize")));
     }
 }

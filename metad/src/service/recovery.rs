@@ -19,7 +19,6 @@ use ullage_model::cluster_time::WallTime;
 use ullage_model::command::Command;
 use ullage_model::fat::retained::RetainedCommand;
 use ullage_model::fat::{query, vendor_backup};
-use ullage_model::levels::RECOVERY_ESTIMATE_LEVEL;
 use ullage_model::limits::CHECKOUT_KEPT_MS;
 use ullage_model::namespace::query::usage;
 use ullage_model::namespace::recovery::{self, Past, Plan, PlanError};
@@ -67,7 +66,6 @@ impl Metad {
             let live = self.reads.linearizable().await?;
             let permit = self.long_query()?;
             let now = self.clock().wall();
-            let has_estimates = self.has_level(RECOVERY_ESTIMATE_LEVEL);
             let work = move || {
                 let past = Past {
                     rows: seed.rows(),
@@ -77,7 +75,7 @@ impl Metad {
                 drop(permit);
                 let is_last = matches!(&plan, Plan::Page(page) if page.next.is_none());
                 let response = match plan {
-                    Plan::Page(page) if has_estimates => RecoveryResponse::CountedPage {
+                    Plan::Page(page) => RecoveryResponse::CountedPage {
                         bucket_versions: usage(seed.rows(), &[page.batch.source])?
                             .iter()
                             .map(|usage| usage.versions)
@@ -209,11 +207,10 @@ impl Metad {
     }
 
     async fn load_scratch(&self, wanted: Wanted, owner: &mut Option<Arc<Seed>>) -> ScratchState {
-        let has_estimates = self.has_level(RECOVERY_ESTIMATE_LEVEL);
         let mut progress = |done: &Replayed| {
             let bytes = done.full.bytes;
             let segments = done.segments;
-            let loading = match done.time_left.filter(|_| has_estimates) {
+            let loading = match done.time_left {
                 Some(left) => Preparation::Estimated {
                     bytes,
                     segments,

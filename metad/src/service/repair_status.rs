@@ -11,7 +11,6 @@ use ullage_model::fat::lost_after::{self, LostAfter, Timeouts};
 use ullage_model::fat::rows::{ChunkCounts, Health, VendorPlan};
 use ullage_model::fat::{move_controls, query};
 use ullage_model::ids::VendorId;
-use ullage_model::levels::REPAIR_LEVEL;
 use ullage_model::store::{Read, StoreError};
 use ullage_model::traffic::TrafficReport;
 use ullage_protocol::metad::MetadError;
@@ -75,7 +74,6 @@ impl Metad {
             }
         };
         let read = || -> Result<RepairStatusReply, StoreError> {
-            let level = query::cluster(&rows)?.map_or(0, |row| row.format_level);
             let (mut vendors, mut quarantine_holders) = (Vec::new(), Vec::new());
             let offline_copies = crate::health::devices::offline_copies(leadership, &rows)?;
             let at_risk = leadership.health.unreadable.lock().at_risk(offline_copies);
@@ -105,7 +103,7 @@ impl Metad {
                 at_risk.last + weakened.last,
             );
             Ok(RepairStatusReply {
-                chunks: (level >= REPAIR_LEVEL).then_some(online),
+                chunks: Some(online),
                 scanning: query::placement_scan(&rows)?.is_some() || !uncompared.is_empty(),
                 vendors: vendors.into_iter().map(vendor_status).collect(),
                 moves: leadership.moves.done(),

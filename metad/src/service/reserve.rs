@@ -19,7 +19,6 @@ use ullage_model::fat::rows::{ClassRow, VendorState};
 use ullage_model::fat::shortage::Shortage;
 use ullage_model::fat::{capacity, placement, query, retained};
 use ullage_model::ids::{LeaseId, ReservationId, UserId, VendorId};
-use ullage_model::levels::SHORT_LEVEL;
 use ullage_model::rejection::{Rejection, ReservationProblem};
 use ullage_model::session;
 use ullage_model::step::TransitionError;
@@ -231,17 +230,13 @@ impl Metad {
         // Leases that are closing cannot be recalled, but their space will be returned too.
         let returns = state.left_bytes > 0
             && suffices_with_leases(&rows, leadership, request, &state).map_err(unavailable)?;
-        let level = query::cluster(&rows)
-            .map_err(unavailable)?
-            .map_or(0, |row| row.format_level);
-        let is_short = state.short_bytes > 0;
         Ok(if is_recallable || returns {
             MetadError::Unavailable(format!(
                 "the remaining space of {id} is leased to gateways; it becomes available when their uploads finish or their leases end, or when deleted data has been erased from it"
             ))
-        } else if is_short && level >= SHORT_LEVEL {
+        } else if state.short_bytes > 0 {
             MetadError::Refused(ReservationProblem::Short.of(id))
-        } else if is_short || (shortage.is_caused_by_offline_vendors() && state.left_bytes > 0) {
+        } else if shortage.is_caused_by_offline_vendors() && state.left_bytes > 0 {
             MetadError::VendorsOffline(format!("{id}: {shortage}"))
         } else {
             MetadError::Refused(ReservationProblem::UsedUp.of(id))

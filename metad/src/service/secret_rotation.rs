@@ -8,7 +8,6 @@ use crate::node::Metad;
 use ullage_model::command::Command;
 use ullage_model::fat::cluster_ca::{self, CaChange, CaRow};
 use ullage_model::fat::query;
-use ullage_model::levels::CA_LEVEL;
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_protocol::cluster_ca::{CAS_MAX, CaReply, CaReport, RotationRequest, RotationStatus, ServiceKind};
@@ -141,12 +140,6 @@ impl Metad {
 
     fn recorded_ca(&self) -> Result<CaRow, MetadError> {
         let state = self.stale();
-        let cluster = query::cluster(&**state).map_err(unavailable)?;
-        if cluster.is_none_or(|row| row.format_level < CA_LEVEL) {
-            return Err(rejected(format!(
-                "rotating the cluster secret needs format level {CA_LEVEL}; upgrade all services, and run `ullage admin upgrade finalize`"
-            )));
-        }
         let row = cluster_ca::get(&**state).map_err(unavailable)?;
         row.ok_or_else(|| {
             unavailable("the cluster secret has not been confirmed yet; at least one vendor must be online")

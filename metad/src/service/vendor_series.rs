@@ -7,7 +7,7 @@ use ullage_model::fat::moves::{VendorView, Vendors};
 use ullage_model::fat::query;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::ids::VendorId;
-use ullage_model::limits::VENDORS_MAX_BEFORE_LEVEL_7;
+use ullage_model::limits::VENDORS_LISTED_IN_FULL;
 use ullage_model::store::{Read, StoreError};
 
 /// The label under which the space and the ledgers of the remaining vendors are summed.
@@ -24,7 +24,7 @@ impl VendorSeries {
     /// The choice depends only on the FAT, so that all metadata nodes export the same series.
     pub(super) fn read(metad: &Metad, rows: &impl Read) -> Result<Self, StoreError> {
         let configured = metad.config().metrics_vendors;
-        let all_up_to = configured.map_or(VENDORS_MAX_BEFORE_LEVEL_7, u64::from);
+        let all_up_to = configured.map_or(VENDORS_LISTED_IN_FULL, u64::from);
         if query::count_vendors(rows, all_up_to + 1)? <= all_up_to {
             return Ok(Self(None));
         }
@@ -58,11 +58,10 @@ impl VendorSeries {
     }
 }
 
-/// By default, no series is omitted at the cluster sizes that earlier releases supported.
 fn limit(configured: Option<u32>, admitted: usize) -> usize {
     match configured {
         Some(limit) => limit as usize,
-        None if admitted as u64 <= VENDORS_MAX_BEFORE_LEVEL_7 => usize::MAX,
+        None if admitted as u64 <= VENDORS_LISTED_IN_FULL => usize::MAX,
         None => DEFAULT_LIMIT,
     }
 }

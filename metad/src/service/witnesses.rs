@@ -139,7 +139,7 @@ impl Metad {
             reply.deletions.clear();
         }
         reply.witness.leadership = Some(leadership.id);
-        reply.witness.suspends_deletion = !is_trusted || !report.is_present;
+        reply.witness.suspends_deletion = !is_trusted;
         if !reply.witness.suspends_deletion {
             reply.witness.position = self.signed_position(leadership)?;
             if report.unknown_copies > 0 || report.leftover_bytes > 0 || report.knows_lost_leases {

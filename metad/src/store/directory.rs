@@ -38,12 +38,14 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use ullage_files::directory_lock::{DirectoryLock, LOCK_FILE};
 use ullage_files::vfs::Vfs;
-use ullage_model::levels::LOG_OVERFLOW_LEVEL;
+use ullage_model::codec::FORMAT_LEVEL;
 use ullage_protocol::machine::MachineReport;
 
 /// The backup file in the data directory that a recovered node starts from. It is deleted once the group is
 /// bootstrapped.
 pub(crate) const RECOVERED: &str = "recovered.ullage-backup";
+/// The backup from before the metadata of an older release was raised.
+pub(crate) const BEFORE_UPGRADE: &str = "before-upgrade.ullage-backup";
 
 /// An open data directory. The lock is held until it is dropped.
 #[derive(Debug)]
@@ -176,12 +178,7 @@ impl DataDirectory {
                 .ok_or_else(in_use)?
                 .add_copy(copy)?;
         }
-        // An earlier release would ignore the overflow file.
-        let format = self.marker().format;
-        self.log_overflow = match surroundings.log_overflow {
-            LogOverflow::InUse if format < LOG_OVERFLOW_LEVEL => LogOverflow::Unused,
-            requested => requested,
-        };
+        self.log_overflow = surroundings.log_overflow;
         self.disks.clone_from(&surroundings.disks);
         self.mirror_vfs.clone_from(&surroundings.mirror_vfs);
         self.cluster_data = surroundings.cluster_data.clone().or(self.cluster_data);
@@ -246,7 +243,7 @@ impl DataDirectory {
     }
 
     /// Durably records that the content has format level `to`, so that releases without support for that
-    /// level reject the directory. The level never decreases.
+    /// level reject the directory. The level never decreases. The newest level ends the upgrade, and its backup is deleted.
     pub fn raise_format(&self, to: u32) -> Result<(), Error> {
         let mut marker = self.marker();
         if marker.format < to {
@@ -256,6 +253,12 @@ impl DataDirectory {
             };
             write_marker(&self.path, raised)?;
             *marker = raised;
+        }
+        if to == FORMAT_LEVEL {
+            let backup = self.path.join(BEFORE_UPGRADE);
+            Vfs::default()
+                .remove_if_present(&backup)
+                .map_err(Error::io("remove", &backup))?;
         }
         Ok(())
     }

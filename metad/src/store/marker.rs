@@ -4,7 +4,6 @@ use super::files::{read_text, replace};
 use crate::error::Error;
 use std::path::Path;
 use ullage_model::codec::FORMAT_LEVEL;
-use ullage_model::levels::FIRST_FORMAT_LEVEL;
 
 pub(super) const MARKER: &str = "ullage-metad";
 /// Begins the marker's last line. Releases before format level 8 ignore that line and do not write it.
@@ -78,8 +77,8 @@ pub(super) fn create_marker(
         group,
         node: u64::from_be_bytes(for_node),
     };
-    let format = FIRST_FORMAT_LEVEL;
-    let marker = Marker { format, identity };
+    // The marker follows the level of the state once there is one.
+    let marker = Marker { format: 1, identity };
     write_marker(path, marker)?;
     Ok(marker)
 }

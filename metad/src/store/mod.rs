@@ -44,7 +44,7 @@ pub use bulk_load::BulkLoad;
 pub use checksums::Checksums;
 pub use databases::Databases;
 pub use directory::DataDirectory;
-pub(crate) use directory::RECOVERED;
+pub(crate) use directory::{BEFORE_UPGRADE, RECOVERED};
 pub use high_water::{HighWater, LogMark, Mark};
 pub(crate) use in_place::before_restore;
 pub use in_place::prepare_restore_in_place;

@@ -27,7 +27,6 @@ use ullage_model::fat::chunks;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{AuditOutcome, ChunkRow, Contents, VendorRow, VendorState};
 use ullage_model::ids::{CopyId, VendorId};
-use ullage_model::levels::AUDITS_LEVEL;
 use ullage_model::reply::Reply;
 use ullage_model::store::{Read, StoreError};
 use ullage_model::units;
@@ -56,9 +55,8 @@ impl Task for AuditScheduler {
         }
         let state = context.metad.stale();
         let rows = state.snapshot();
-        let level = query::cluster(&rows)?.map_or(0, |row| row.format_level);
         let per_day = context.metad.config().audits_per_day;
-        if level < AUDITS_LEVEL || per_day == 0 {
+        if per_day == 0 {
             return Ok(TaskAction::Idle);
         }
         let Some(vendors) = self.pages.current(context, &rows)? else {
@@ -95,7 +93,7 @@ impl AuditScheduler {
         let now = metad.clock().now();
         let last = self.last_requested.get(&vendor);
         let is_too_soon = last.is_some_and(|at| now.since(*at) < REQUESTED_AUDIT_INTERVAL);
-        if is_too_soon || audits.supports_audits(vendor) != Some(true) {
+        if is_too_soon || !audits.has_reported(vendor) {
             return Ok(());
         }
         let Some(copy) = audits.take_request(vendor) else {
@@ -164,8 +162,9 @@ impl AuditScheduler {
         }
         let plan = query::vendor_plan(rows, vendor)?;
         let is_expected_online = !plan.declared_lost && !plan.in_maintenance(query::cluster_time(rows)?);
-        let supports_audits = audits.supports_audits(vendor);
-        if row.state == VendorState::Revoked || !is_expected_online || is_online && supports_audits.is_none()
+        if row.state == VendorState::Revoked
+            || !is_expected_online
+            || is_online && !audits.has_reported(vendor)
         {
             return Ok(false);
         }
@@ -173,14 +172,11 @@ impl AuditScheduler {
             return Ok(false);
         };
         let open = challenge(context, copy, &contents);
-        match (is_online, supports_audits) {
-            (false, _) => audits.end(vendor, &open, AuditOutcome::Offline),
-            // Record only once that the vendor does not support audits.
-            (true, Some(false)) if query::standing(rows, vendor)?.no_part.is_some() => return Ok(false),
-            (true, Some(false)) => audits.end(vendor, &open, AuditOutcome::NoPart),
-            (true, _) => audits.begin(vendor, open),
+        match is_online {
+            true => audits.begin(vendor, open),
+            false => audits.end(vendor, &open, AuditOutcome::Offline),
         }
-        Ok(!is_online || supports_audits == Some(false))
+        Ok(!is_online)
     }
 }
 

@@ -18,7 +18,6 @@ use ullage_model::cluster_time::{ClusterTime, MonotonicTime};
 use ullage_model::command::Command;
 use ullage_model::decide::tick_has_work;
 use ullage_model::fat::query;
-use ullage_model::levels::DATED_TICK_LEVEL;
 use ullage_transport::ticks::Ticks;
 
 const NAME: &str = "cluster_time";
@@ -82,7 +81,6 @@ impl ClusterClock {
         let committed = query::committed_time(&**state)?;
         state.forget_time_up_to(committed);
         let has_ticked = std::mem::replace(&mut self.committed, committed) != committed;
-        let may_idle = query::cluster(&**state)?.is_some_and(|row| row.format_level >= DATED_TICK_LEVEL);
         let has_quorum = metad.group.leader().is_some() && !metad.lacks_quorum.load(Ordering::Relaxed);
         let Some(leadership) = metad.active_leadership() else {
             if has_ticked || !has_quorum {
@@ -95,7 +93,7 @@ impl ClusterClock {
                 if metad.group.leader_term().is_none() {
                     state.forget_time_up_to(ClusterTime(u64::MAX));
                 }
-            } else if may_idle && has_quorum {
+            } else if has_quorum {
                 self.counted = self.counted.plus(step_ms);
                 state.advance_time(self.counted);
             }
@@ -112,9 +110,7 @@ impl ClusterClock {
         }
         self.counted = now.plus(step_ms);
         self.needs_tick |= metad.proposer.take_undated() || !has_quorum;
-        if !may_idle {
-            metad.propose(&Command::Tick { to: self.counted }).await?;
-        } else if self.needs_tick {
+        if self.needs_tick {
             metad.proposer.propose_tick(self.counted).await?;
             self.needs_tick = false;
         } else if self.has_work(metad)? {

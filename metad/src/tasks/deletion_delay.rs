@@ -16,7 +16,6 @@ use ullage_model::fat::query;
 use ullage_model::fat::retained::{self, RetainedCommand, accounts, count, erasing};
 use ullage_model::fat::rows::{ChunkLocation, SpaceRow};
 use ullage_model::ids::{AccountId, VendorId};
-use ullage_model::levels::RETAINED_ACCOUNTS_LEVEL;
 use ullage_model::limits::CHUNKS_PER_SCAN_STEP;
 use ullage_model::store::Read;
 
@@ -78,9 +77,7 @@ impl Task for DeletionDelay {
         }
         self.idle = None;
         let permit = context.leadership.deletion_permit(&rows, now)?;
-        let level = query::cluster(&rows)?.map_or(0, |row| row.format_level);
-        // Below that level, all retained data belongs to the first account.
-        let command = match is_early && level >= RETAINED_ACCOUNTS_LEVEL {
+        let command = match is_early {
             true => RetainedCommand::Erase { permit, places },
             false => RetainedCommand::Expire { permit, is_early },
         };

@@ -10,12 +10,10 @@ pub(super) struct Lineage;
 impl Task for Lineage {
     fn next(&mut self, context: &TaskContext<'_>) -> Result<TaskAction, Error> {
         let TaskContext { metad, leadership } = context;
-        let has_level = metad.records_lineage()?;
-        if !metad.is_witnessed() && (!has_level || metad.evaluate_vendors(leadership)?) {
+        if !metad.is_witnessed() && metad.evaluate_vendors(leadership)? {
             metad.set_witnessed();
         }
-        if has_level
-            && let Some(rollback) = metad.rollback()?
+        if let Some(rollback) = metad.rollback()?
             && lineage::rollback(&**metad.stale())?.as_ref() != Some(&rollback)
         {
             let change = LineageChange::RecordRollback(rollback);

@@ -114,7 +114,7 @@ fn all() -> Vec<(&'static str, Box<dyn Task>)> {
         ("checkouts", Box::new(checkouts::CheckoutExpiry)),
         ("past", Box::new(history_expiry::HistoryExpiry)),
         ("reservations", Box::<reservations::Reservations>::default()),
-        ("members", Box::<members::Members>::default()),
+        ("members", Box::new(members::Members)),
         ("deletion_delay", Box::<deletion_delay::DeletionDelay>::default()),
         ("reclaim", Box::<reclaim::SpaceReclaimer>::default()),
         ("inline_budget", Box::<inline_budget::InlineBudget>::default()),
@@ -193,7 +193,7 @@ async fn current_leadership(metad: &Metad) -> Option<Arc<Leadership>> {
             }
             Err(error) => tracing::debug!(%error, "cannot publish this node's member record yet; retrying"),
         },
-        Err(error @ (Error::Members { .. } | Error::Store(_))) => {
+        Err(error @ (Error::Members { .. } | Error::Store(_) | Error::Upgrade { .. })) => {
             tracing::error!(%error, "this node cannot take over as leader");
         }
         Err(error) => {

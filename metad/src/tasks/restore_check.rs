@@ -9,7 +9,6 @@ use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::command::Command;
 use ullage_model::fat::rows::{ChunkLocation, Health};
 use ullage_model::fat::{chunks, off_site, query, restore, salvage};
-use ullage_model::levels::{ERASURE_LEVEL, RESTORE_CHECK_LEVEL};
 use ullage_model::store::{Read, StoreError};
 
 /// The number of lost chunks that one poll examines.
@@ -40,10 +39,9 @@ impl Task for RestoreCheck {
         if !restore::needs_check(rows)? {
             return Ok(TaskAction::Idle);
         }
-        let level = query::cluster(rows)?.map_or(1, |row| row.format_level);
         let mut stage = *leadership.restore_stage.lock();
         if stage != RestoreStage::Finished {
-            stage = self.evaluate(context, rows, level)?;
+            stage = self.evaluate(context, rows)?;
             if stage == RestoreStage::Finished {
                 tracing::info!(
                     lost_chunks = self.lost,
@@ -52,18 +50,13 @@ impl Task for RestoreCheck {
             }
             *leadership.restore_stage.lock() = stage;
         }
-        let is_due = stage == RestoreStage::Finished && level >= RESTORE_CHECK_LEVEL;
+        let is_due = stage == RestoreStage::Finished;
         Ok(TaskAction::maybe(is_due.then_some(Command::FinishRestoreCheck)))
     }
 }
 
 impl RestoreCheck {
-    fn evaluate(
-        &mut self,
-        context: &TaskContext<'_>,
-        rows: &dyn Read,
-        level: u32,
-    ) -> Result<RestoreStage, StoreError> {
+    fn evaluate(&mut self, context: &TaskContext<'_>, rows: &dyn Read) -> Result<RestoreStage, StoreError> {
         let TaskContext { metad, leadership } = *context;
         let vendors = query::vendors(rows)?;
         if !leadership.unchecked_vendors(rows, &vendors, None)?.is_empty() {
@@ -77,10 +70,6 @@ impl RestoreCheck {
         // The friends may have copies that were sent after the restored state.
         if lost == 0 && off_site::get(rows)?.waiting_chunks == 0 {
             return Ok(RestoreStage::Finished);
-        }
-        if level < ERASURE_LEVEL {
-            // Converted chunks cannot be found until the operator has raised the level.
-            return Ok(RestoreStage::Converting);
         }
         let search = *self.search.get_or_insert_with(|| metad.random());
         // Vendors that joined after the backup are not listed, so they get time to rejoin.

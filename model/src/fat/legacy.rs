@@ -1,16 +1,15 @@
-//! The earlier layouts of the FAT's rows and requests, with their conversions. They never change, because
-//! stored data, released commands and older peers use them.
+//! The earlier layouts of the FAT's rows, with their conversions. They never change, because stored data and released
+//! commands use them.
 
 use crate::cluster_time::ClusterTime;
 use crate::codec::{extends, follows, versioned};
-use crate::fat::query::{CompareRequest, CopyVerdict, CopyVerdictReply};
 use crate::fat::rows::{
     ChunkRow, ClassRow, Health, InviteRow, MemberRow, MoveRecord, PlacementConstraints, SalvageSource,
     Selection, SpaceRow, StoredChunk, Terms, majority,
 };
-use crate::ids::{CopyId, Digest, VendorId};
+use crate::ids::VendorId;
 use crate::levels::{
-    BACKUP_LEVEL, BOUNDS_LEVEL, DELETION_DELAY_LEVEL, DISKS_LEVEL, ERASURE_LEVEL, MEMBERS_LEVEL, NOTES_LEVEL,
+    BOUNDS_LEVEL, DELETION_DELAY_LEVEL, DISKS_LEVEL, ERASURE_LEVEL, MEMBERS_LEVEL, NOTES_LEVEL,
     OFF_SITE_LEVEL, REPAIR_LEVEL, RESERVATION_LEVEL, TRUST_LEVEL,
 };
 use crate::signature::PublicKey;
@@ -22,8 +21,6 @@ versioned!(
     SpaceRow1 as "RoomRow",
     ClassRow1 as "ClassRow",
     ChunkRow,
-    CopyVerdictReply1 as "JudgeReply",
-    CompareRequest1 as "CompareRequest",
 );
 
 /// [`PlacementConstraints`] at format levels 5 and 6.
@@ -288,29 +285,6 @@ follows!(StoredChunk2 after ChunkRow, level REPAIR_LEVEL);
 follows!(StoredChunk3 after StoredChunk2, level NOTES_LEVEL);
 follows!(StoredChunk4 after StoredChunk3, level ERASURE_LEVEL);
 follows!(StoredChunk after StoredChunk4, level DISKS_LEVEL);
-
-/// [`CopyVerdictReply`] at format level 1.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CopyVerdictReply1 {
-    /// See [`CopyVerdictReply::verdicts`].
-    pub verdicts: Vec<CopyVerdict>,
-}
-
-extends!(CopyVerdictReply1 { verdicts } by CopyVerdictReply { incarnation: None });
-follows!(CopyVerdictReply after CopyVerdictReply1, level BACKUP_LEVEL);
-
-/// [`CompareRequest`] before format level 4.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CompareRequest1 {
-    pub vendor: VendorId,
-    pub after: Option<CopyId>,
-    pub until: Option<CopyId>,
-    pub copies: u64,
-    pub digest: Digest,
-}
-
-extends!(CompareRequest1 { vendor, after, until, copies, digest } by CompareRequest { open: false });
-follows!(CompareRequest after CompareRequest1, level BACKUP_LEVEL);
 
 /// [`WhatIf`] at format levels 5 and 6.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

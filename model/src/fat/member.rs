@@ -116,7 +116,7 @@ pub fn raise_format(step: &mut Step<'_>, to: u32) -> Result<Reply, TransitionErr
 /// # Errors
 /// Fails if this release does not support that level. This happens with a snapshot or a data directory
 /// written by a newer release.
-pub(crate) fn supported_level(rows: &dyn Read) -> Result<u32, StoreError> {
+pub fn supported_level(rows: &dyn Read) -> Result<u32, StoreError> {
     match query::cluster(rows)? {
         Some(row) if row.format_level > FORMAT_LEVEL => Err(StoreError::Inconsistent(format!(
             "the cluster is at format level {}, but this release supports levels up to {FORMAT_LEVEL}. \

@@ -144,8 +144,7 @@ async fn start_vendors(
         .await?;
         started.push(has_reached);
     }
-    let all_ready =
-        || Ok(!metad.awaits_first_level()? && started.iter().all(|has_reached| has_reached(Agent::is_ready)));
+    let all_ready = || Ok(started.iter().all(|has_reached| has_reached(Agent::is_ready)));
     wait_until(metad, services, all_ready).await?;
     vendors::mark_others_offline(metad, &agents.all()).await
 }

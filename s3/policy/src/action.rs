@@ -165,7 +165,6 @@ actions! {
     ReplicateTags Object;
     ObjectOwnerOverrideToBucketOwner Object;
 
-    // The following actions require format level 6.
     RenameObject Object;
     UpdateObjectEncryption Object;
     InitiateReplication Object;
@@ -173,7 +172,6 @@ actions! {
     UntagResource Bucket;
     ListTagsForResource Bucket;
 
-    // The following actions require format level 9.
     GetBucketDefaultStorageClass Bucket;
     PutBucketDefaultStorageClass Bucket;
 }
@@ -257,16 +255,6 @@ impl Actions {
 
     pub(super) fn includes_s3(&self) -> bool {
         self.s3_bits != 0
-    }
-
-    /// Returns whether all of these actions are unknown to releases before format level 6.
-    pub(super) fn requires_level_6(&self) -> bool {
-        self.s3_bits & (Action::RenameObject.bit() - 1) == 0
-    }
-
-    /// Returns whether all of these actions are unknown to releases before format level 9.
-    pub(super) fn requires_level_9(&self) -> bool {
-        self.includes_s3() && self.s3_bits & (Action::GetBucketDefaultStorageClass.bit() - 1) == 0
     }
 
     /// Returns whether at least one of these actions supports conditions on object tags.

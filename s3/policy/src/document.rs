@@ -250,37 +250,6 @@ impl Policy {
             }
         }
     }
-
-    /// Returns whether a bucket or user policy names an action that releases before format level 9 reject.
-    pub fn requires_level_9(&self) -> bool {
-        let mut entries = self.statements.iter().flat_map(|it| &it.actions.entries);
-        entries.any(Actions::requires_level_9)
-    }
-
-    /// Returns whether a bucket or user policy names a condition key that releases before format level 7
-    /// reject.
-    pub fn requires_level_7(&self) -> bool {
-        let mut keys = self.statements.iter().flat_map(Statement::keys);
-        keys.any(|key| matches!(key, ConditionKey::Other(_)))
-    }
-
-    /// Returns whether the policy uses anything that releases before format level 6 cannot parse. Their
-    /// gateways would deny all requests.
-    pub fn requires_level_6(&self) -> bool {
-        let is_older = |named: &PrincipalEntry| {
-            matches!(
-                named,
-                PrincipalEntry::Wildcard
-                    | PrincipalEntry::Canonical(_)
-                    | PrincipalEntry::Member(_, Member::Root | Member::User(_))
-            )
-        };
-        self.statements.iter().any(|statement| {
-            statement.keys().any(ConditionKey::requires_level_6)
-                || statement.actions.entries.iter().any(Actions::requires_level_6)
-                || !statement.principals.entries().iter().all(is_older)
-        })
-    }
 }
 
 /// Validates the policy's `Version`, and returns whether it supports policy variables.

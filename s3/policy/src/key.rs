@@ -207,7 +207,6 @@ keys! {
     /// The keys of the tags that the request sets.
     RequestObjectTagKeys "s3:RequestObjectTagKeys" Set;
 
-    // The following keys require format level 6.
     /// The caller's account.
     PrincipalAccount "aws:PrincipalAccount" Text;
     /// The caller's principal type.
@@ -372,15 +371,6 @@ impl ConditionKey {
             _ if self.is_request_wide() => 8,
             _ => 32,
         }
-    }
-
-    /// Returns whether the key is unknown to releases before format level 6.
-    pub(super) fn requires_level_6(&self) -> bool {
-        let mut older = Self::NAMED
-            .iter()
-            .take_while(|(_, key, _)| *key != Self::PrincipalAccount);
-        !matches!(self, Self::RequestObjectTag(_) | Self::ExistingObjectTag(_))
-            && !older.any(|(_, key, _)| key == self)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Lets several vendors serve on one port, and join and leave it at any time.
 //!
 //! A client names the vendor that it expects in its TLS handshake, and gets that vendor's certificate and routes. The name only
-//! selects: the client still checks the identity in the certificate. Clients before format level 8 send no name, and reach the
+//! selects: the client still checks the identity in the certificate. A client that sends no known name reaches the
 //! default endpoint.
 
 use super::{Endpoint, ServerLimits, accept_connections};

@@ -114,7 +114,7 @@ impl Backups {
                 Ok(BackupPollReply::Idle) => {}
                 Ok(BackupPollReply::NotNeeded) => break,
                 Err(error) => {
-                    // Heartbeats report an unreachable service, and older releases lack the route.
+                    // Heartbeats report an unreachable service.
                     tracing::debug!(node, %error, "cannot poll a metadata node for backup orders");
                     break;
                 }

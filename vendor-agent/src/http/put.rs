@@ -10,7 +10,6 @@ use http::StatusCode;
 use std::sync::Arc;
 use ullage_model::codec;
 use ullage_model::ids::Digest;
-use ullage_model::levels::PROGRESS_LEVEL;
 use ullage_model::units;
 use ullage_protocol::calls;
 use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRejection};
@@ -49,7 +48,7 @@ pub(super) async fn put(agent: Arc<Agent>, peer: Peer, request: StreamRequest) -
     let bytes = units::stored_bytes(header.plaintext_bytes);
     match agent.data_path.ingest.begin_chunk(header).await {
         Ok(pending) => {
-            let reports = pending.receive(parts(reader, bytes), level >= PROGRESS_LEVEL);
+            let reports = pending.receive(parts(reader, bytes));
             streaming_response(reports.map(move |report| Ok(framed(&codec::encode_at(&report, level)))))
         }
         Err(rejection) => error_response(&rejection, level),

@@ -22,7 +22,7 @@ const SHORT_DIVISOR: u64 = 10;
 
 #[derive(Default)]
 pub(crate) struct Leftovers {
-    /// `None` while all leaders have run an older release, which can neither report nor release leftovers.
+    /// `None` until a leader has responded.
     pub(super) leadership: Option<u64>,
     pub(super) is_suspended: bool,
     pub(super) released: ClosedLeases,

@@ -15,8 +15,7 @@ pub(super) async fn changes(client: &Client, document: &Document) -> anyhow::Res
     for user in &document.users {
         let Some(admin) = user.admin else { continue };
         let existing = stored.iter().find(|it| it.name == user.name());
-        // Older gateways omit the field.
-        let current = existing.map(|it| it.admin.as_str()).filter(|it| !it.is_empty());
+        let current = existing.map(|it| it.admin.as_str());
         if admin.name() != current.unwrap_or("none") {
             let body = NewRights {
                 user: user.name().to_owned(),

@@ -69,7 +69,7 @@ pub(super) struct Class {
     pub(super) data_shards: Option<u32>,
     #[serde(alias = "parityShards")]
     pub(super) parity_shards: Option<u32>,
-    #[serde(alias = "writeQuorum", alias = "least")]
+    #[serde(alias = "writeQuorum")]
     pub(super) write_quorum: Option<u32>,
     pub(super) zones: Option<u32>,
     #[serde(alias = "deviceClass")]

@@ -84,12 +84,6 @@ pub(super) async fn user_change(client: &Client, user: &User) -> anyhow::Result<
     plan(client, "user", user.name(), |dry_run| user_request(user, dry_run)).await
 }
 
-/// Returns whether the store supports [`atomic_user_change`]. Older gateways would reject its fields.
-pub(super) async fn is_atomic(client: &Client, user: &User) -> anyhow::Result<bool> {
-    let planned = client.call(&user_request(user, true)).await;
-    Ok(planned.with_context(|| format!("user {}", user.name()))?.atomic)
-}
-
 /// Returns one request that sets an existing user's IAM settings together with a new policy or secret.
 pub(super) async fn atomic_user_change(
     client: &Client,

@@ -5,7 +5,7 @@ use super::document::{Bucket, Class, Document, User};
 use super::iam;
 use crate::BadConfiguration;
 use crate::admin::client::{AdminApiError, Client};
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, bail};
 use reqwest::StatusCode;
 use serde::Serialize;
 use serde_json::value::to_raw_value;
@@ -76,18 +76,15 @@ impl Change {
         Self::new(kind, name, false, vec![setting], vec![request])
     }
 
-    /// Combines a change to a user's own policy with one to its IAM settings. Each may restrict the other, as a boundary or an
-    /// expiry date does, so neither order is safe. The first request therefore leaves the user without access, and the policy is
-    /// set last. For a new user, that first request is the one that creates it. An existing user needs this only below format level 8.
-    fn with_iam_settings(mut self, iam: Option<Self>) -> serde_json::Result<Self> {
-        let Some(iam) = iam else { return Ok(self) };
-        if self.description.change != "made" {
-            self.requests
-                .insert(0, set_policy(&self.description.name, &in_progress_policy())?);
+    /// Adds the IAM settings to the creation of a user. They and the user's own policy may restrict each other, as a boundary or
+    /// an expiry date does, so neither order is safe. The first request therefore creates the user without access, and the
+    /// policy is set last.
+    fn with_iam_settings(mut self, iam: Option<Self>) -> Self {
+        if let Some(iam) = iam {
+            self.requests.splice(1..1, iam.requests);
+            self.description.settings.extend(iam.description.settings);
         }
-        self.requests.splice(1..1, iam.requests);
-        self.description.settings.extend(iam.description.settings);
-        Ok(self)
+        self
     }
 
     pub(super) async fn execute(self, client: &Client) -> anyhow::Result<()> {
@@ -234,7 +231,6 @@ fn plan_class_change(
             desired.min_availability.map(units::as_share),
             existing.and_then(|it| it.min_availability),
         ),
-        // Older gateways reject this field, so it is omitted if there is no limit.
         max_copies_per_owner: changed
             .merge(
                 "max_copies_per_owner",
@@ -316,7 +312,7 @@ async fn plan_user_change(
         let mut requests = vec![CreateUser { body }.encode()?];
         requests.extend(deferred.map(|policy| set_policy(name, &policy)).transpose()?);
         let iam = iam::user_change(client, user).await?;
-        return Ok(Some(change(settings, true, requests).with_iam_settings(iam)?));
+        return Ok(Some(change(settings, true, requests).with_iam_settings(iam)));
     };
     if owner != Some(existing.user) {
         bail!(
@@ -336,22 +332,21 @@ async fn plan_user_change(
         _ => None,
     };
     let needs_atomic = new_secret.is_some() || (new_policy.is_some() && user.has_iam_settings());
-    if needs_atomic && iam::is_atomic(client, user).await? {
+    if needs_atomic {
         let mut planned = iam::atomic_user_change(client, user, new_policy, new_secret).await?;
         if let Some(planned) = &mut planned {
             planned.description.policy = new_policy.map(|_| policy_name.clone());
         }
         return Ok(planned);
     }
-    ensure!(
-        new_secret.is_none(),
-        "user {name}: access key {access_key} is inactive or has another secret key, and replacing a secret key \
-         requires format level 8. Run `ullage admin upgrade finalize`, or omit the secret key from the document"
-    );
-    let iam = iam::user_change(client, user).await?;
-    let Some(policy) = new_policy else { return Ok(iam) };
-    let own = change(vec!["policy"], false, vec![set_policy(name, policy)?]);
-    Ok(Some(own.with_iam_settings(iam)?))
+    match new_policy {
+        Some(policy) => Ok(Some(change(
+            vec!["policy"],
+            false,
+            vec![set_policy(name, policy)?],
+        ))),
+        None => iam::user_change(client, user).await,
+    }
 }
 
 /// Returns the policy that a user has until both its IAM settings and its own policy have been set.

@@ -20,7 +20,7 @@ enum Operand {
     Text,
     /// YAML's `yes` and `no` mean `true` and `false`.
     Boolean,
-    /// `1e+06` is written out, because gateways before format level 7 cannot read an exponent in a string.
+    /// `1e+06` is written out.
     Number,
 }
 

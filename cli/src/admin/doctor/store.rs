@@ -137,10 +137,6 @@ fn health(status: &Raw<Status>, report: &mut Report) -> anyhow::Result<()> {
         report.warn("the metadata leader did not report the store's health", next_step)?;
     } else if repair_status.is_some_and(|it| it.healthy || it.checking) {
         report.pass(&summary)?;
-    } else if !findings.iter().any(|it| findings::is_fault(it)) {
-        // A gateway of an older release returns only the summary.
-        let remedy = "`ullage admin status` and `ullage admin vendor list` show the details";
-        report.fail(&Fault::new(summary, remedy))?;
     }
     findings.iter().try_for_each(|finding| report.finding(finding))
 }

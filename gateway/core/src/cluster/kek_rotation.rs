@@ -9,7 +9,6 @@ use crate::limits::SESSION_MAINTENANCE_INTERVAL;
 use std::sync::Arc;
 use ullage_model::command::SessionCommand;
 use ullage_model::ids::KekId;
-use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::encryption::EncryptionCommand;
 use ullage_model::namespace::encryption::kek::KekHistory;
 use ullage_model::rejection::Rejection;
@@ -47,13 +46,18 @@ pub(super) async fn load_history(kek: &Kek, session: &Session, current: KekId) -
         current,
         earlier: Vec::new(),
     };
-    kek.adopt(&history(session).await?.unwrap_or(never_rotated))
+    kek.adopt(
+        &session
+            .read(encryption_query::KekHistory)
+            .await?
+            .unwrap_or(never_rotated),
+    )
 }
 
 /// Switches to the cluster's current KEK if it has changed.
 pub(crate) async fn catch_up(kek: &Kek, session: &Session) -> Result<(), Error> {
     // Only ever switch forward, because responses can arrive out of order.
-    if let Some(history) = history(session).await?
+    if let Some(history) = session.read(encryption_query::KekHistory).await?
         && Some(history.current) == kek.next_id()
     {
         kek.adopt(&history)?;
@@ -82,7 +86,7 @@ pub(crate) async fn follow_rotation(kek: Kek, keeper: Arc<SessionKeeper>) {
                 catch_up(&kek, &session).await?;
             }
             let next = kek.next_id();
-            if announced != Some((session.id, next)) && session.view().format_level >= FEATURES_LEVEL {
+            if announced != Some((session.id, next)) {
                 announce(&session, next).await?;
                 announced = Some((session.id, next));
             }
@@ -93,11 +97,4 @@ pub(crate) async fn follow_rotation(kek: Kek, keeper: Arc<SessionKeeper>) {
         }
         tokio::time::sleep(SESSION_MAINTENANCE_INTERVAL).await;
     }
-}
-
-async fn history(session: &Session) -> Result<Option<KekHistory>, Error> {
-    if session.view().format_level < FEATURES_LEVEL {
-        return Ok(None);
-    }
-    session.read(encryption_query::KekHistory).await
 }

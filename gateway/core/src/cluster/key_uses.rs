@@ -13,7 +13,6 @@ use std::time::Duration;
 use ullage_model::cluster_time::{MonotonicTime, WallTime};
 use ullage_model::command::SessionCommand;
 use ullage_model::ids::UserId;
-use ullage_model::levels::LIMITS_LEVEL;
 use ullage_model::namespace::identity::{KEY_USES_PER_COMMAND, KeyUseRow};
 
 #[derive(Debug)]
@@ -69,12 +68,9 @@ impl KeyUses {
                 return;
             }
             state.last_report = monotonic;
-            // Below this format level nothing is reported, so unreported entries of deleted keys would
-            // otherwise stay forever.
-            let can_report = session.view().format_level >= LIMITS_LEVEL;
             state
                 .by_key
-                .retain(|_, entry| entry.is_recent(wall) || (can_report && !entry.reported));
+                .retain(|_, entry| entry.is_recent(wall) || !entry.reported);
         }
         if let Err(error) = self.report(session).await {
             tracing::warn!(%error, "cannot store the last use of access keys; will retry");
@@ -94,9 +90,6 @@ impl KeyUses {
     /// # Errors
     /// When the metadata service does not store them; they then stay for the next report.
     pub async fn report(&self, session: &Session) -> Result<(), Error> {
-        if session.view().format_level < LIMITS_LEVEL {
-            return Ok(());
-        }
         for batch in self.unreported().chunks(KEY_USES_PER_COMMAND) {
             session
                 .submit(SessionCommand::RecordKeyUses(batch.to_vec()))

@@ -10,15 +10,13 @@ use crate::error::Error;
 use std::sync::Arc;
 use ullage_model::command::SessionCommand;
 use ullage_model::ids::LeaseId;
-use ullage_model::levels::ADMIN_LEVEL;
 use ullage_model::rejection::Rejection;
 use ullage_protocol::metad::{MetadError, RenewSessionRequest, VendorSelection};
 
 /// Shrinks the recalled leases of `session`.
 pub(super) async fn poll(context: &GatewayContext, session: &Arc<Session>) -> Result<(), MetadError> {
     let has_unused_space = session.lease_pools().iter().any(|pool| pool.totals().1 > 0);
-    // Below this level, the leader may not support lookups.
-    if !has_unused_space || session.view().format_level < ADMIN_LEVEL {
+    if !has_unused_space {
         return Ok(());
     }
     let request = RenewSessionRequest {

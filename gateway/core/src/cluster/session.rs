@@ -52,7 +52,6 @@ use ullage_model::fat::rows::{ClassRow, InlineRow, VendorState};
 use ullage_model::fat::site::Site;
 use ullage_model::fat::site::TrustRules;
 use ullage_model::ids::{BlobId, ClusterId, Epoch, LeaseId, SessionId, VendorId};
-use ullage_model::levels::BUILT_IN_LEVEL;
 use ullage_model::limits::LEASE_MS;
 use ullage_model::namespace::rows::WrappedKey;
 use ullage_model::query::Query;
@@ -103,9 +102,7 @@ impl ClusterView {
     #[must_use]
     pub fn of(mut reply: RenewSessionReply, requested_at: MonotonicTime, received_at: MonotonicTime) -> Self {
         let mut undefined_classes = Vec::new();
-        if reply.format_level >= BUILT_IN_LEVEL
-            && let Some(standard) = reply.classes.iter().find(|it| it.name == STANDARD).cloned()
-        {
+        if let Some(standard) = reply.classes.iter().find(|it| it.name == STANDARD).cloned() {
             for name in BUILT_IN {
                 if reply.classes.iter().all(|it| it.name != name) {
                     reply.classes.push(built_in(name, &standard));

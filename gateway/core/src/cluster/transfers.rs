@@ -12,7 +12,6 @@ use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::command::SessionCommand;
 use ullage_model::fat::ledger::Transfers;
 use ullage_model::ids::{SessionId, VendorId};
-use ullage_model::levels::LEDGER_LEVEL;
 use ullage_model::limits::TRANSFERS_PER_REPORT;
 
 /// Bytes written to and read from the devices of one class.
@@ -88,10 +87,6 @@ impl TransferCounters {
     /// Sends a report if one is due.
     pub async fn report_if_due(&self, session: &Session, now: MonotonicTime) {
         let due = self.take_due(now);
-        if session.view().format_level < LEDGER_LEVEL {
-            // Vendor ledgers do not exist below this format level.
-            return;
-        }
         for transfers in due.chunks(TRANSFERS_PER_REPORT) {
             let result = session
                 .submit(SessionCommand::NoteTransfers(transfers.to_vec()))

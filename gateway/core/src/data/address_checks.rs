@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep_until;
 use ullage_model::ids::VendorId;
-use ullage_model::levels::REACHABILITY_LEVEL;
 use ullage_protocol::address_check::{AddressCheck, AddressCheckReport};
 use ullage_protocol::calls;
 
@@ -20,9 +19,6 @@ pub async fn run(engine: Arc<Engine>) {
     loop {
         if report.results.is_empty() {
             sleep_until(engine.keeper.next_tick(POLL_INTERVAL)).await;
-        }
-        if engine.keeper.session().view().format_level < REACHABILITY_LEVEL {
-            continue;
         }
         // If the report is lost, the leader orders the same checks again.
         let previous = std::mem::take(&mut report);

@@ -24,7 +24,6 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::SessionCommand;
 use ullage_model::fat::conversion::{ConversionCommand, ConversionPage, QueuedChunk, Recode};
 use ullage_model::fat::rows::{ChunkLocation, VendorState};
@@ -267,7 +266,9 @@ async fn read(
     let offered = salvage::offered_layouts(row, &chunk.salvage);
     let rule = |session: &Session| session.view().classes.get(class).cloned();
     // The queue may already reflect a change of the class that this gateway has not seen yet.
-    if rule(session).is_none_or(|rule| rule.has_layout(FORMAT_LEVEL, row) && row.is_locally_readable()) {
+    if rule(session)
+        .is_none_or(|rule| rule.has_layout(session.view().format_level, row) && row.is_locally_readable())
+    {
         engine.keeper.refresh().await?;
     }
     let rule = rule(session).ok_or_else(|| Rejection::NoSuchClass(class.to_owned()))?;

@@ -14,7 +14,6 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 use ullage_model::fat::rows::VendorRow;
 use ullage_model::ids::VendorId;
-use ullage_model::levels::REACHABILITY_LEVEL;
 use ullage_protocol::calls;
 use ullage_protocol::reachability::{FailedChecks, ReachabilityReport, expects_connections};
 
@@ -94,7 +93,7 @@ async fn keep_checking(engine: &Engine, results: &Mutex<Results>) {
 fn vendors_to_check(engine: &Engine) -> BTreeMap<VendorId, String> {
     let view = engine.keeper.session().view();
     let rows = view.vendors.values().map(|info| &info.row);
-    rows.filter(|row| view.format_level >= REACHABILITY_LEVEL && expects_connections(row))
+    rows.filter(|row| expects_connections(row))
         .map(|row| (row.vendor, row.characteristics.address.clone()))
         .collect()
 }
@@ -138,10 +137,7 @@ async fn keep_reporting(engine: &Engine, results: &Mutex<Results>) {
         let mut report = report(&results.lock());
         report.vendor_port = engine.context.agents.vendor_port();
         // Even an empty report is sent, because it shows that this gateway has no vendor port.
-        let level = engine.keeper.session().view().format_level;
-        if level >= REACHABILITY_LEVEL
-            && let Err(error) = engine.context.metad.call(calls::REACHABILITY, report).await
-        {
+        if let Err(error) = engine.context.metad.call(calls::REACHABILITY, report).await {
             tracing::debug!(%error, "cannot report vendor reachability to the metadata service");
         }
         sleep_until(engine.keeper.next_tick(REPORT_INTERVAL)).await;

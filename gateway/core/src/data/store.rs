@@ -407,21 +407,13 @@ impl Store {
         self.engine.keeper.renew().await
     }
 
-    /// Returns whether the cluster has reached format level `needed`. A view that shows a lower level is
+    /// Rejects a request that needs format level `needed`, if the cluster is below it. A view that shows a lower level is
     /// refreshed first, because another gateway may have just finalized the upgrade.
-    pub async fn has_level(&self, needed: u32) -> Result<bool, Error> {
+    async fn require_level(&self, needed: u32) -> Result<(), Error> {
         if self.view().format_level < needed {
             Box::pin(self.refresh()).await?;
         }
-        Ok(self.view().format_level >= needed)
-    }
-
-    /// Like [`Store::has_level`], but returns a rejection below that level.
-    async fn require_level(&self, needed: u32) -> Result<(), Error> {
-        if !self.has_level(needed).await? {
-            check_level(self.view().format_level, needed)?;
-        }
-        Ok(())
+        Ok(check_level(self.view().format_level, needed)?)
     }
 
     /// Queries the replicated state, if the cluster's format level supports the query.
@@ -431,14 +423,8 @@ impl Store {
 
     fn query_untyped(&self, query: Query) -> BoxFuture<'_, Result<QueryResponse, Error>> {
         Box::pin(async move {
-            let mut session = self.engine.keeper.live_session().await?;
-            if query.check_level(session.view().format_level).is_err() {
-                // The upgrade may have been finalized since this gateway last refreshed its view.
-                self.refresh().await?;
-                session = self.engine.keeper.live_session().await?;
-                let level = session.view().format_level;
-                query.check_level(level).map_err(Error::Rejected)?;
-            }
+            self.require_level(query.level()).await?;
+            let session = self.engine.keeper.live_session().await?;
             Ok(session.query(query).await?.response)
         })
     }

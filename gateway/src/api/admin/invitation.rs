@@ -4,7 +4,6 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
-use ullage_model::levels::OUTBOUND_ONLY_LEVEL;
 use ullage_protocol::enrol::{InviteReply, VendorPortState};
 
 /// How many names or addresses one warning lists.
@@ -33,7 +32,7 @@ pub(super) fn addresses(reply: &InviteReply) -> Vec<String> {
 }
 
 /// Returns each obstacle with its remedy, in complete sentences.
-pub(super) fn warnings(reply: &InviteReply, format_level: u32) -> Vec<String> {
+pub(super) fn warnings(reply: &InviteReply) -> Vec<String> {
     let mut warnings = Vec::new();
     for (scope, vendor, kind) in [
         (Scope::Machine, "on another machine", "loopback"),
@@ -53,18 +52,7 @@ pub(super) fn warnings(reply: &InviteReply, format_level: u32) -> Vec<String> {
             ));
         }
     }
-    let Some(gateways) = reply
-        .gateways
-        .as_ref()
-        .filter(|_| format_level >= OUTBOUND_ONLY_LEVEL)
-    else {
-        warnings.push(
-            "A vendor behind NAT needs a vendor port on every gateway, which cannot be checked at the cluster's format level. \
-             Upgrade all services, and run `ullage admin upgrade finalize`."
-                .to_owned(),
-        );
-        return warnings;
-    };
+    let gateways = reply.gateways.as_deref().unwrap_or_default();
     let named =
         |state: VendorPortState| list(gateways.iter().filter(|it| it.port == state).map(|it| &it.name));
     if let Some(list) = named(VendorPortState::Closed) {

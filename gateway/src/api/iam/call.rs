@@ -15,7 +15,6 @@ use crate::api::trace;
 use crate::proxies::Peer;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use http::StatusCode;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 use ullage_gateway_core::data::settings::{BuiltinPolicy, SessionKind, User};
@@ -65,18 +64,6 @@ impl Request<'_> {
         xml.close("ResponseMetadata");
         xml.close(&root);
         xml.finish()
-    }
-
-    pub(super) async fn require_level(&self) -> Result<()> {
-        if self.store.has_identities().await? {
-            return Ok(());
-        }
-        let message = "IAM and STS cannot be used until the cluster upgrade is finalized: run `ullage admin upgrade finalize`.";
-        Err(IamError::new(
-            StatusCode::NOT_IMPLEMENTED,
-            "NotImplemented",
-            message,
-        ))
     }
 
     /// Generates a key pair in Amazon's format: an access key of `prefix` followed by 80 random bits, and a

@@ -311,7 +311,6 @@ async fn dispatch(call: &Call<'_>) -> Result<String> {
         ActionKind::Session(credentials) => Box::pin(sts::credentials(call, credentials)),
     };
     call.check_credentials()?;
-    call.require_level().await?;
     work.await
 }
 

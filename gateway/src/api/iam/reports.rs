@@ -4,7 +4,6 @@
 use super::call::{Call, not_authorized};
 use super::error::{IamError, Result};
 use super::views;
-use http::StatusCode;
 use ullage_model::ids::AccountId;
 use ullage_model::ids::UserId;
 use ullage_model::namespace::identity::{AccountSummary, KeyUseRow, Kind, Rights, quota};
@@ -27,17 +26,6 @@ pub(super) enum Report {
 }
 
 pub(super) async fn report(call: &Call<'_>, report: Report) -> Result<String> {
-    if !call.store.has_limits().await? {
-        let message = format!(
-            "{} cannot be used until the cluster upgrade is finalized: run `ullage admin upgrade finalize`.",
-            call.action
-        );
-        return Err(IamError::new(
-            StatusCode::NOT_IMPLEMENTED,
-            "NotImplemented",
-            message,
-        ));
-    }
     match report {
         Report::KeyLastUsed => key_last_used(call).await,
         Report::KeyInfo => key_info(call).await,

@@ -164,7 +164,6 @@ pub(super) async fn verify(request: &Request<'_>) -> Result<Claims> {
 }
 
 pub(super) async fn assume(request: &Request<'_>, claims: &Claims) -> Result<String> {
-    request.require_level().await?;
     let name = claims.iss.split_once("://").map_or("", |(_, name)| name);
     let provider_arn = Arn {
         kind: Kind::Provider,

@@ -4,7 +4,6 @@
 
 use super::call::access_records::{self, CompletedRequest};
 use super::call::authorize::{Authorization, Caller, RequestFacts};
-use super::call::level::CachedFormatLevel;
 use super::call::progress::{Progress, wait_or_respond_early};
 use super::call::{Call, OperationResponse};
 use super::operations::internal_request::InternalRequestContext;
@@ -64,7 +63,6 @@ pub(crate) struct S3Api {
     documents: Budget,
     /// A separate document memory budget for unauthenticated callers and for forms.
     anonymous_documents: Budget,
-    level: CachedFormatLevel,
     /// The `x-amz-id-2` header of every response.
     host_id: String,
 }
@@ -77,7 +75,6 @@ impl S3Api {
             metrics,
             documents: document_memory(),
             anonymous_documents: anonymous_memory(),
-            level: CachedFormatLevel::default(),
             host_id,
         }
     }
@@ -167,7 +164,6 @@ impl S3Api {
             let origin = InternalRequestContext {
                 shared: &self.shared,
                 store,
-                level: &self.level,
                 peer,
                 request_id,
                 progress,
@@ -212,7 +208,6 @@ impl S3Api {
             let form = operations::FormUpload {
                 shared: &self.shared,
                 store,
-                level: &self.level,
                 head: &head,
                 peer,
                 realm: self.realm(),
@@ -242,7 +237,6 @@ impl S3Api {
             operation: request.operation.name,
             shared: &self.shared,
             store,
-            level: &self.level,
             caller,
             access_key: authenticated.access_key(),
             needs: request.typed.needs(),

@@ -20,9 +20,8 @@ const ABSENCE_MAX: Duration = Duration::from_secs(4 * 3600);
 /// The problem that every unhealthy finding implies.
 const UNHEALTHY: &str = "unhealthy";
 /// Warnings about the owner's choice of hardware or layout, which may be permanent, and those that only follow from other problems.
-const NOT_PROBLEMS: [Code; 9] = [
+const NOT_PROBLEMS: [Code; 8] = [
     Code::DisksShareDrive,
-    Code::FormatLevelInitial,
     Code::UpgradeUnfinalized,
     Code::LayoutSaferAvailable,
     Code::LayoutUnprotected,

@@ -44,7 +44,6 @@ use ullage_gateway_core::cluster::session::importing;
 use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::error::Error;
 use ullage_model::ids::ImportId;
-use ullage_model::levels::IMPORT_LEVEL;
 use ullage_model::namespace::import::{Import, ImportCommand, JobRow, PassKind, Run};
 use ullage_model::rejection::{ImportProblem, Rejection};
 use ullage_transport::ticks;
@@ -65,11 +64,7 @@ pub(crate) async fn run_workers(shared: Arc<WorkerContext>) {
     let mut workers = Workers::new();
     let mut interval = POLL_INTERVAL;
     loop {
-        let Some(store) = shared
-            .host
-            .serving()
-            .filter(|it| it.view().format_level >= IMPORT_LEVEL)
-        else {
+        let Some(store) = shared.host.serving() else {
             sleep(POLL_INTERVAL).await;
             continue;
         };

@@ -8,11 +8,10 @@ use super::report_metrics::ReportMetrics;
 use report::ReportOutcome;
 use std::time::Duration;
 use tokio::sync::Notify;
-use tokio::time::timeout;
+use tokio::time::sleep;
 use tracing::{debug, info, warn};
 use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::error::Error;
-use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::reports::FAILURE_BYTES_MAX;
 use ullage_model::reply::ReportsReply;
 
@@ -22,9 +21,11 @@ const POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// Generates reports until the future is dropped.
 pub(super) async fn run(shared: &WorkerContext, due: &Notify, metrics: &ReportMetrics) {
     loop {
-        let was_set = timeout(POLL_INTERVAL, due.notified()).await.is_ok();
+        tokio::select! {
+        () = due.notified() => {}
+        () = sleep(POLL_INTERVAL) => {}
+        }
         if let Some(store) = shared.host.serving()
-            && (was_set || store.view().format_level >= FEATURES_LEVEL)
             && let Err(error) = generate_all_due(shared, metrics, store).await
         {
             debug!(%error, "cannot claim or finish an inventory; it remains due");

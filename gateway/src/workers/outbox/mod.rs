@@ -22,7 +22,6 @@ use tracing::debug;
 use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::error::Error;
 use ullage_model::ids::TargetId;
-use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::outbox::{OutboxCommand, Target};
 use ullage_transport::ticks;
 
@@ -46,8 +45,8 @@ pub(crate) fn run_workers(
     Ok(Box::pin(async move {
         loop {
             let pause = match queues.shared.host.serving().cloned() {
-                Some(store) if store.view().format_level >= FEATURES_LEVEL => queues.poll(&store).await,
-                _ => Ok(QUEUE_POLL_INTERVAL),
+                Some(store) => queues.poll(&store).await,
+                None => Ok(QUEUE_POLL_INTERVAL),
             };
             // Debug level is enough, because the session keeper already logs an unavailable metadata service.
             let pause = pause.inspect_err(|error| debug!(%error, "cannot poll the outbox queues"));

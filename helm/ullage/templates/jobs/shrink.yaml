@@ -12,7 +12,7 @@ removed are empty. The second removes metadata nodes from the cluster one at a t
 {{- $removed = printf "%s-metad-%d.%s" (include "ullage.fullname" $) . $domain | prepend $removed }}
 {{- end }}
 {{- /* Older images do not accept the flag's new name, --if-exists. */}}
-{{- $_ := concat (list "metad" "remove") $removed (list "--if-there") | set $commands "metad" }}
+{{- $_ := concat (list "metad" "remove") $removed (list "--if-exists") | set $commands "metad" }}
 {{- end }}
 {{- if include "ullage.removedReplicas" (list . "vendor") | int }}
 {{- $prefix := printf "%s-vendor-" (include "ullage.fullname" .) }}

@@ -66,7 +66,7 @@ impl Meter {
 #[derive(Debug, Default)]
 struct VendorLink {
     is_distant: bool,
-    move_window: Option<u64>,
+    move_window: u64,
     traffic: TrafficReport,
     sent: Meter,
     received: Meter,
@@ -116,18 +116,13 @@ impl VendorLinks {
         let link = self.0.entry(heartbeat.vendor).or_default();
         link.is_distant = heartbeat.line.allowance() >= DISTANT_ALLOWANCE;
         link.traffic = heartbeat.traffic;
-        link.move_window = heartbeat.move_window;
+        link.move_window = heartbeat.move_window.unwrap_or_default();
     }
 
     /// Returns the bytes that `vendor` may have in flight in each direction, if its moves can be batched.
     pub(crate) fn window(&self, vendor: VendorId) -> Option<u64> {
-        let bytes = self.0.get(&vendor)?.move_window?;
+        let bytes = self.0.get(&vendor)?.move_window;
         (bytes > 0).then_some(bytes.min(WINDOW_BYTES_MAX))
-    }
-
-    /// Whether the release of `vendor` can rebuild shards for other vendors.
-    pub(crate) fn can_forward(&self, vendor: VendorId) -> bool {
-        self.0.get(&vendor).is_some_and(|link| link.move_window.is_some())
     }
 
     /// Records that another `bytes` have arrived for a move that was planned at `since`.

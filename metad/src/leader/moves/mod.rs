@@ -3,7 +3,7 @@
 //! The moves task plans a move and takes space for it from a lease of the leader's session (`leases.rs`). The
 //! order is repeated in every heartbeat response to the source vendor until that vendor reports the result.
 //! The leader then verifies the target's receipt (`service/moves/`), and commits the new copy with
-//! `Command::AddSelectedCopy` (`Command::AddCopy` below format level 5). A chunk has at most one move in
+//! `Command::AddSelectedCopy`. A chunk has at most one move in
 //! flight, or one for each shard that is rebuilt from the same read.
 //!
 //! A move that stalls is aborted (`progress.rs`), and after a failure that pair of vendors is avoided
@@ -391,9 +391,7 @@ impl Moves {
                 in_flight: count_in_flight(reason),
             }
         });
-        // Gateways of earlier releases cannot decode that reason.
-        done.filter(|it| it.reason != MoveReason::OffSite || it.copies + it.failed + it.in_flight > 0)
-            .collect()
+        done.collect()
     }
 
     /// Finds the move for the result `sent` that `vendor` reported. Returns `None` if the move was aborted or

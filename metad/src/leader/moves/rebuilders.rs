@@ -18,8 +18,8 @@ const AVOID_FOR: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Default)]
 pub(crate) struct Rebuilders {
-    /// The vendors whose last heartbeat showed that their release understands rebuild orders.
-    capable: BTreeSet<VendorId>,
+    /// The vendors that have reported to this leader. Only they are chosen.
+    reporting: BTreeSet<VendorId>,
     /// The number of consecutive failures of a vendor, and the time of the last one.
     failures: BTreeMap<VendorId, (u32, MonotonicTime)>,
     /// When a vendor last failed to rebuild a shard of a chunk.
@@ -27,16 +27,12 @@ pub(crate) struct Rebuilders {
 }
 
 impl Rebuilders {
-    pub(super) fn set_capable(&mut self, vendor: VendorId, is_capable: bool) {
-        if is_capable {
-            self.capable.insert(vendor);
-        } else {
-            self.capable.remove(&vendor);
-        }
+    pub(super) fn record_heartbeat(&mut self, vendor: VendorId) {
+        self.reporting.insert(vendor);
     }
 
-    pub(crate) fn is_capable(&self, vendor: VendorId) -> bool {
-        self.capable.contains(&vendor)
+    pub(crate) fn has_reported(&self, vendor: VendorId) -> bool {
+        self.reporting.contains(&vendor)
     }
 
     pub(crate) fn succeeded(&mut self, vendor: VendorId) {

@@ -2,8 +2,6 @@
 //! I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
-use ullage_model::fat::rows::MemberRow;
-use ullage_model::levels::AUTO_PROMOTION_LEVEL;
 
 /// The leader's view of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,31 +55,6 @@ pub(super) fn next_change(
     (!ready.is_empty()).then_some(AutomaticChange::Promote(ready))
 }
 
-/// Returns why the change must wait, if a remaining member's row shows a release without automatic promotion.
-/// The reason is empty if a member has not published its release yet.
-pub(super) fn blocked_by_earlier_release(
-    rows: &[MemberRow],
-    members: &MemberViews,
-    due: &AutomaticChange,
-) -> Option<String> {
-    let is_removed = |node: u64| matches!(due, AutomaticChange::Replace { old, .. } | AutomaticChange::RemoveLearner(old) if *old == node);
-    let remaining = members
-        .iter()
-        .filter(|(node, seen)| seen.online && !is_removed(**node));
-    let levels = remaining.map(|(node, _)| {
-        let row = rows.iter().find(|row| row.node == *node);
-        (node, row.map(|row| row.format_level))
-    });
-    let (node, level) = levels.min_by_key(|(_, level)| *level)?;
-    match level {
-        Some(level) if level >= AUTO_PROMOTION_LEVEL => None,
-        Some(_) => Some(format!(
-            "node {node:016x} runs an earlier release; automatic promotion and replacement resume once it is upgraded"
-        )),
-        None => Some(String::new()),
-    }
-}
-
 /// Explains why caught-up learners are not promoted yet.
 pub(super) fn promotion_delay_reason(members: &MemberViews, promotable: &BTreeSet<u64>) -> String {
     let Some(node) = promotable.first() else {
@@ -98,11 +71,8 @@ pub(super) fn promotion_delay_reason(members: &MemberViews, promotable: &BTreeSe
 
 #[cfg(test)]
 mod tests {
-    use super::{
-        AutomaticChange, MemberRow, MemberView, MemberViews, blocked_by_earlier_release, next_change,
-    };
+    use super::{AutomaticChange, MemberView, MemberViews, next_change};
     use std::collections::{BTreeMap, BTreeSet};
-    use ullage_model::signature::PublicKey;
 
     /// Returns `voters` voters with ids from 1, and `learners` caught-up learners with ids from 11.
     fn members(voters: u64, learners: u64) -> MemberViews {
@@ -179,42 +149,5 @@ mod tests {
     fn voter_at_another_voters_address_does_not_replace_it() {
         let displaced = BTreeMap::from([(2, 3)]);
         assert_eq!(next_change(&members(3, 0), &displaced, &empty()), None);
-    }
-
-    #[test]
-    fn waits_while_member_runs_earlier_release() {
-        let row = |node: u64, format_level: u32| MemberRow {
-            node,
-            address: format!("metad-{node}:9310"),
-            issuer: PublicKey([0; 32]),
-            format_level,
-            left: None,
-            release: String::new(),
-        };
-        let mut members = members(3, 1);
-        let replace = AutomaticChange::Replace { old: 2, new: 11 };
-        let blocked =
-            |members: &MemberViews, rows: &[MemberRow]| blocked_by_earlier_release(rows, members, &replace);
-        let all = [row(1, 4), row(2, 3), row(3, 4), row(11, 4)];
-        assert_eq!(
-            blocked(&members, &all),
-            None,
-            "the member with the earlier release is the one being replaced"
-        );
-        let one_is_old = [row(1, 4), row(2, 3), row(3, 3), row(11, 4)];
-        assert!(blocked(&members, &one_is_old).is_some_and(|reason| reason.contains("earlier release")));
-        assert_eq!(
-            blocked(&members, &all[..3]),
-            Some(String::new()),
-            "the new node has not published its release yet"
-        );
-        if let Some(seen) = members.get_mut(&3) {
-            seen.online = false;
-        }
-        assert_eq!(
-            blocked(&members, &one_is_old),
-            None,
-            "the member with the earlier release is offline"
-        );
     }
 }

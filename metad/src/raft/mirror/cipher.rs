@@ -8,8 +8,6 @@ use crate::backup::vendors::{SecretKeys, WrappingKey, decrypt, encrypt};
 use serde::{Deserialize, Serialize};
 use std::io;
 use ullage_model::fat::cluster_ca::{self, Fingerprint};
-use ullage_model::fat::query;
-use ullage_model::levels::HISTORY_LEVEL;
 use ullage_model::store::{Read, StoreError};
 use zeroize::Zeroizing;
 
@@ -87,25 +85,17 @@ impl MirrorKey {
         Some(self.root.as_ref()?.derive(&[file.as_bytes()]))
     }
 
-    /// Whether the mirror has to be rewritten under `wanted`. It never returns to plaintext.
-    pub(super) fn is_outdated(&self, wanted: Option<&SecretKeys>) -> bool {
-        wanted.is_some_and(|keys| {
-            keys.len() != self.secrets.len() || keys.iter().any(|(ca, _)| !self.secrets.contains(ca))
-        })
+    /// Whether the mirror has to be rewritten under `keys`. That includes an unencrypted mirror of an old store.
+    pub(super) fn is_outdated(&self, keys: &SecretKeys) -> bool {
+        keys.len() != self.secrets.len() || keys.iter().any(|(ca, _)| !self.secrets.contains(ca))
     }
 }
 
-/// Returns the keys for a new mirror of `rows`, or `None` while the previous release must be able to read it.
-pub(super) fn wanted_keys(
-    configured: &SecretKeys,
-    rows: &dyn Read,
-) -> Result<Option<SecretKeys>, StoreError> {
-    if query::cluster(rows)?.is_none_or(|row| row.format_level < HISTORY_LEVEL) {
-        return Ok(None);
-    }
+/// Returns the keys for a new mirror of `rows`.
+pub(super) fn wanted_keys(configured: &SecretKeys, rows: &dyn Read) -> Result<SecretKeys, StoreError> {
     let retired = cluster_ca::get(rows)?.map(|row| row.retired).unwrap_or_default();
     let active = configured.iter().filter(|(ca, _)| !retired.contains(ca));
-    Ok(Some(active.cloned().collect()))
+    Ok(active.cloned().collect())
 }
 
 #[cfg(test)]

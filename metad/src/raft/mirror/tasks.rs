@@ -167,8 +167,7 @@ impl Tasks {
         let is_due =
             |vendor: &VendorId| state.disks[vendor].is_running && state.disks[vendor].mirror_retry.is_due();
         let due = state.choose(&data_drives).into_iter().filter(|vendor| {
-            is_due(vendor)
-                && (state.log_space(*vendor) == 0 || state.writers[vendor].key.is_outdated(keys.as_ref()))
+            is_due(vendor) && (state.log_space(*vendor) == 0 || state.writers[vendor].key.is_outdated(&keys))
         });
         let due = due
             .min_by_key(|vendor| state.writers.contains_key(vendor))

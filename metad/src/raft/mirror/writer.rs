@@ -5,11 +5,10 @@ use super::disk::{BACKGROUND_TIMEOUT, COMMIT_TIMEOUT};
 use super::files::Files;
 use super::format::{BATCH_BYTES, Base, Batch, ENCRYPTED, Extent, FULL, LOG, Mirror, encode_record, frame};
 use crate::backup::{self, Header};
-use crate::clock::wall_time;
 use crate::error::Error;
 use crate::history::Stamp;
 use crate::raft::log_check::{StoredEnds, corrupt};
-use crate::raft::restore::applied_position;
+use crate::raft::restore::backup_header;
 use crate::raft::state_machine::{APPLIED_ROW, MEMBERSHIP_ROW};
 use crate::raft::types::{Vote, decode, encode};
 use crate::store::{LogDatabase, LogEntry, Pace, StateSnapshot};
@@ -19,8 +18,7 @@ use std::io;
 use std::time::Duration;
 use tokio::time::Instant;
 use ullage_files::detached::Worker;
-use ullage_model::cluster_time::WallTime;
-use ullage_model::fat::{cluster_ca, query};
+use ullage_model::fat::cluster_ca;
 
 type Request = Box<dyn FnOnce(&mut Files) -> io::Result<()> + Send>;
 
@@ -83,27 +81,24 @@ impl Writer {
     ) -> Result<Self, Fault> {
         let (header, base) = describe(rows)?;
         let mut writer = Self::open(mirror, MirrorKey::default(), Extent::default(), written_bytes);
-        if let Some(keys) = wanted_keys(&writer.mirror.keys, rows).map_err(Error::from)? {
-            let wrapped = MirrorKey::wrap(rand::random(), &keys)?;
-            writer.key = MirrorKey::open(&wrapped, &keys)?;
-            writer.append(
-                [ENCRYPTED, &encode_record(&wrapped)?].concat(),
-                header.log_index,
-                false,
-            );
-        }
+        let keys = wanted_keys(&writer.mirror.keys, rows).map_err(Error::from)?;
+        let wrapped = MirrorKey::wrap(rand::random(), &keys)?;
+        writer.key = MirrorKey::open(&wrapped, &keys)?;
+        writer.append(
+            [ENCRYPTED, &encode_record(&wrapped)?].concat(),
+            header.log_index,
+            false,
+        );
         writer.append(writer.next_record(&base)?, header.log_index, false);
         let cipher = writer.key.cipher(FULL);
-        backup::write(&header, rows, &mut |mut block: Bytes| {
+        backup::write(&header, rows, &mut |plain: Bytes| {
             pace.step().map_err(io::Error::other)?;
-            if cipher.is_some() {
-                let mut records = Vec::new();
-                for part in block.chunks(BATCH_BYTES) {
-                    let offset = writer.extent.full_bytes + records.len() as u64;
-                    records.extend(frame(cipher.as_ref(), offset, part)?);
-                }
-                block = records.into();
+            let mut records = Vec::new();
+            for part in plain.chunks(BATCH_BYTES) {
+                let offset = writer.extent.full_bytes + records.len() as u64;
+                records.extend(frame(cipher.as_ref(), offset, part)?);
             }
+            let block = Bytes::from(records);
             writer.extent.full_bytes += block.len() as u64;
             writer.written_bytes.inc_by(block.len() as u64);
             writer.send(Box::new(move |files| files.append_full(&block)));
@@ -237,14 +232,7 @@ pub(super) fn store(batch: &Batch, log: &LogDatabase) -> Result<(), Error> {
 }
 
 fn describe(rows: &StateSnapshot<'_>) -> Result<(Header, Base), Error> {
-    let cluster = query::cluster(rows)?.ok_or(Error::LeaderNotReady)?;
-    let header = Header::new(
-        &cluster,
-        WallTime(query::incarnation(rows)?.founded),
-        &applied_position(rows)?,
-        cluster_ca::get(rows)?.map(|row| row.current.0),
-        wall_time(),
-    );
+    let header = backup_header(rows, cluster_ca::get(rows)?.map(|row| row.current.0))?;
     let base = Base {
         position: decode(&rows.raft_row(APPLIED_ROW)?.unwrap_or_default()).map_err(corrupt)?,
         membership: decode(&rows.raft_row(MEMBERSHIP_ROW)?.unwrap_or_default()).map_err(corrupt)?,

@@ -21,7 +21,6 @@ use ullage_model::fat::copies::AddCopy;
 use ullage_model::fat::rows::{CopyKind, MoveReason};
 use ullage_model::fat::{chunks, query};
 use ullage_model::ids::VendorId;
-use ullage_model::levels::NOTES_LEVEL;
 use ullage_model::reply::Reply;
 use ullage_protocol::chunk::{ChunkRejection, SignedReceipts};
 use ullage_protocol::receipt_verifier::{SentCopy, VerifiedBatch};
@@ -166,7 +165,6 @@ impl Metad {
             reason: copy.reason,
             instead_of: copy.instead_of,
         };
-        let level = query::cluster(&**self.stale())?.map_or(0, |row| row.format_level);
         let selection = copy.selection.clone();
         let command = if copy.is_rebuild() || copy.is_forward() {
             Command::AddRebuiltShard {
@@ -174,10 +172,8 @@ impl Metad {
                 selection,
                 other_sources,
             }
-        } else if level >= NOTES_LEVEL {
-            Command::AddSelectedCopy(add, selection)
         } else {
-            Command::AddCopy(add)
+            Command::AddSelectedCopy(add, selection)
         };
         Ok(match self.propose(&command).await? {
             Reply::Done => Ok(()),

@@ -23,7 +23,6 @@ use ullage_model::fat::moves;
 use ullage_model::fat::rows::{ChunkLocation, ClassRow, Health, MoveReason, StoredChunk, VendorState};
 use ullage_model::fat::{chunks, placement, query};
 use ullage_model::ids::{CopyId, VendorId};
-use ullage_model::levels::MOVE_CONTROLS_LEVEL;
 use ullage_model::store::Read;
 use ullage_model::units::{max_disk_space, stored_bytes};
 
@@ -223,11 +222,8 @@ impl MovePlanner {
             || inner
                 .in_flight()
                 .any(|copy| !matches!(copy.reason, MoveReason::Balance | MoveReason::OffSite));
-        // Below this format level, the operator cannot pause rebalancing.
-        let level = query::cluster(inputs.rows)?.map_or(0, |row| row.format_level);
         if is_busy
             || inputs.now < self.balance_paused_until
-            || level < MOVE_CONTROLS_LEVEL
             || self.controls.rebalance.paused
             || !self.rebalance_throttle.allows()
         {

@@ -49,7 +49,6 @@ use ullage_model::fat::query;
 use ullage_model::fat::rows::{ChunkLocation, Health, MoveReason, VendorState};
 use ullage_model::fat::tolerance::may_have_shards;
 use ullage_model::ids::{LeaseId, SessionId, VendorId};
-use ullage_model::levels::REPAIR_LEVEL;
 use ullage_model::limits::{CHUNKS_PER_SCAN_STEP, LEASE_MS, SESSION_MS};
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
@@ -195,9 +194,6 @@ impl Task for MovePlanner {
         self.idle = None;
         let state = context.metad.stale();
         let rows = state.snapshot();
-        if query::cluster(&rows)?.is_none_or(|row| row.format_level < REPAIR_LEVEL) {
-            return Ok(TaskAction::Idle);
-        }
         let timeouts = context.metad.config().vendor_timeouts();
         let roster = match context.leadership.roster() {
             Some(roster) => roster,

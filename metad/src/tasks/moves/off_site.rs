@@ -20,7 +20,6 @@ use ullage_model::fat::off_site_queue as queue;
 use ullage_model::fat::rows::{ChunkLocation, ErasureCode, MoveReason, StoredChunk, StripeShape};
 use ullage_model::fat::{chunks, placement, query, restore};
 use ullage_model::ids::VendorId;
-use ullage_model::levels::OFF_SITE_LEVEL;
 use ullage_model::limits::CHUNKS_PER_SCAN_STEP;
 use ullage_model::store::Read;
 use ullage_model::units::max_disk_space;
@@ -264,9 +263,9 @@ fn friends_for(
     );
     let has_copy = |view: &VendorView| chunk.row.copies.iter().any(|copy| copy.vendor == view.row.vendor);
     let leadership = inputs.context.leadership;
-    // A new leader does not know the release of a friend that has yet to report, although the FAT still lists it as online.
+    // The FAT still lists a friend as online that has yet to report to a new leader.
     let has_reported = |view: &VendorView| leadership.soft.last_contact(view.row.vendor).is_some();
-    let conditions: [Condition<'_>; 5] = [
+    let conditions: [Condition<'_>; 4] = [
         (
             &|view| placement::check_price_and_region(&rule, &view.row).is_ok() && view.plan.drain.is_none(),
             OffSiteObstacle::NoFriend,
@@ -279,10 +278,6 @@ fn friends_for(
         (
             &|view| view.takes_copies(inputs.vendors.now) && has_reported(view),
             OffSiteObstacle::Offline,
-        ),
-        (
-            &|view| leadership.service_levels.of_vendor(view.row.vendor) >= Some(OFF_SITE_LEVEL),
-            OffSiteObstacle::OldRelease,
         ),
     ];
     for (condition, obstacle) in conditions {

@@ -13,10 +13,8 @@ use crate::error::Error;
 use crate::leader::moves::{Candidate, InFlight, Inner, Order, Progress};
 use std::collections::{BTreeMap, BTreeSet};
 use ullage_model::fat::moves::{self, Need};
-use ullage_model::fat::query;
 use ullage_model::fat::rows::{ChunkLocation, CopyState, Health, MoveReason, StoredChunk, VendorState};
 use ullage_model::ids::{CopyId, VendorId};
-use ullage_model::levels::FORWARDED_SHARDS_LEVEL;
 use ullage_model::store::Read;
 use ullage_model::traffic::TrafficState;
 use ullage_protocol::chunk::TokenAction;
@@ -156,10 +154,6 @@ impl MovePlanner {
     ) -> Result<Result<Vec<(u8, Destination)>, SendOutcome>, Error> {
         let rebuilder = first.placed.vendor;
         let mut forwarded: Vec<(u8, Destination)> = Vec::new();
-        let level = query::cluster(inputs.rows)?.map_or(0, |row| row.format_level);
-        if level < FORWARDED_SHARDS_LEVEL || !inner.links.can_forward(rebuilder) {
-            return Ok(Ok(forwarded));
-        }
         // Each further target is chosen as if the earlier shards had been committed.
         let mut planned = chunk.clone();
         assume_committed(&mut planned, first_shard, first);
@@ -260,7 +254,7 @@ fn free_targets(
 ) -> Result<Vec<VendorId>, SendOutcome> {
     let or_else = |targets: &[VendorId], outcome| if targets.is_empty() { Err(outcome) } else { Ok(()) };
     or_else(&targets, SendOutcome::NoSpace)?;
-    targets.retain(|to| inner.rebuilders.is_capable(*to));
+    targets.retain(|to| inner.rebuilders.has_reported(*to));
     or_else(&targets, SendOutcome::NoRebuilder)?;
     targets.retain(|to| !inner.has_failed(*to, *to, inputs.now));
     inner.rebuilders.keep_reliable(&mut targets, place, inputs.now);

@@ -56,7 +56,7 @@ pub struct CopyVerdictReply {
     pub incarnation: Option<ClusterIncarnation>,
 }
 
-versioned!(CopyVerdictRequest as "JudgeRequest");
+versioned!(CopyVerdictRequest as "JudgeRequest", CopyVerdictReply = 2 as "JudgeReply");
 
 /// A lease with its rows by vendor.
 pub type LeaseWithRows = (LeaseRow, Vec<(VendorId, LeaseVendorRow)>);

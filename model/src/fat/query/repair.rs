@@ -68,7 +68,7 @@ pub enum CompareReply {
     These(Vec<CopyId>),
 }
 
-versioned!(CompareReply);
+versioned!(CompareRequest = 2, CompareReply);
 
 /// Returns the digest that both sides compare: BLAKE3 of the copy ids in order.
 #[must_use]

@@ -22,7 +22,6 @@ use ullage_files::mounts::Mount;
 use ullage_files::spin_up;
 use ullage_files::vfs::Vfs;
 use ullage_metad::history::{DiskHistory, LocalReplica};
-use ullage_model::levels::DISKS_LEVEL;
 use ullage_model::limits::NAME_BYTES_MAX;
 use ullage_protocol::machine::PathState;
 use ullage_transport::ticks;
@@ -345,12 +344,9 @@ impl DiskSlot {
             AgentError::Enrol(reason) if disk.has_joined() => Unusable::failed(format!(
                 "the store rejects the disk, which may belong to another store: {reason}"
             )),
-            // A new cluster also rejects disks for a moment, until it has raised its level.
             AgentError::Enrol(reason) => Unusable {
                 state: PathState::Starting,
-                cause: format!(
-                    "the store does not accept the disk yet ({reason}). Disks need format level {DISKS_LEVEL}: check `ullage admin upgrade status`"
-                ),
+                cause: format!("the store does not accept the disk yet: {reason}"),
             },
             AgentError::Cloned { marker, .. } => Unusable::failed(format!(
                 "a clone of the disk is in use on another machine. Take one of them out; if this is the original, then delete {}",

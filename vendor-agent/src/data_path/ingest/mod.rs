@@ -66,20 +66,19 @@ pub(crate) struct PendingChunk {
 
 impl PendingChunk {
     /// Receives and stores the chunk's bytes. The returned stream yields one report per hop as it becomes
-    /// available, and the work continues if it is dropped. If `with_progress` is set, progress reports
-    /// precede them.
-    pub(crate) fn receive(self, parts: ChunkParts, with_progress: bool) -> HopReports {
+    /// available, and the work continues if it is dropped. Progress reports precede them.
+    pub(crate) fn receive(self, parts: ChunkParts) -> HopReports {
         let parts = self
             .ingest
             .traffic
             .pace_download(self.admitted.header.chunk, parts);
-        self.store(parts, with_progress)
+        self.store(parts)
     }
 
     /// Like [`PendingChunk::receive`], without the owner's download rate.
-    fn store(self, parts: ChunkParts, with_progress: bool) -> HopReports {
+    fn store(self, parts: ChunkParts) -> HopReports {
         let Self { ingest, admitted } = self;
-        let (reports, stream) = Reports::new(admitted.header.route.len(), with_progress);
+        let (reports, stream) = Reports::new(admitted.header.route.len());
         tokio::spawn(async move {
             let vendor = admitted.local_vendor;
             let request_id = admitted.header.request_id;
@@ -131,7 +130,7 @@ impl Ingest {
             match ingest.begin_chunk(header).await {
                 Ok(mut pending) => {
                     pending.admitted.sender = sender;
-                    pending.receive(parts, true)
+                    pending.receive(parts)
                 }
                 Err(refusal) => {
                     let vendor = ingest.membership.vendor().unwrap_or_default();
@@ -179,7 +178,9 @@ impl Ingest {
         digest: Digest,
     ) -> Result<SignedReceipts, ChunkRejection> {
         let parts = futures::stream::iter([Ok(ChunkPart::Data(shard)), Ok(ChunkPart::End(digest))]);
-        let mut reports = self.begin_chunk(header).await?.store(parts.boxed(), false);
+        let reports = self.begin_chunk(header).await?.store(parts.boxed());
+        let mut reports =
+            reports.filter(|report| std::future::ready(!matches!(report, HopReport::Progress { .. })));
         match reports.next().await {
             Some(HopReport::Stored { receipts, .. }) => Ok(receipts),
             Some(HopReport::Failed { refusal, .. }) => Err(refusal),

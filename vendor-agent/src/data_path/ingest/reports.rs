@@ -10,19 +10,14 @@ use ullage_protocol::chunk::HopReport;
 #[derive(Clone)]
 pub(super) struct Reports {
     sender: mpsc::Sender<HopReport>,
-    /// Whether the caller wants progress reports. Older releases cannot decode them.
-    with_progress: bool,
 }
 
 impl Reports {
     /// Creates both ends for a route of `hops` vendors.
-    pub(super) fn new(hops: usize, with_progress: bool) -> (Self, HopReports) {
+    pub(super) fn new(hops: usize) -> (Self, HopReports) {
         let (sender, mut receiver) = mpsc::channel(2 * hops.max(1));
         let stream = futures::stream::poll_fn(move |context| receiver.poll_recv(context));
-        let reports = Self {
-            sender,
-            with_progress,
-        };
+        let reports = Self { sender };
         (reports, stream.boxed())
     }
 
@@ -39,7 +34,7 @@ impl Reports {
 
     /// Reports progress without waiting. Half of the queue stays free for outcomes.
     pub(super) fn progress(&self, vendor: VendorId, received_bytes: u64) {
-        if self.with_progress && self.sender.capacity() > self.sender.max_capacity() / 2 {
+        if self.sender.capacity() > self.sender.max_capacity() / 2 {
             // A lost report does no harm, because the next one contains the total.
             let _ = self.sender.try_send(HopReport::Progress {
                 vendor,

@@ -6,8 +6,8 @@
 //! the sockets, so it includes everything.
 //!
 //! The leader and the gateways avoid a vendor according to its [`TrafficState`]. The agent enforces the same
-//! rules itself, because their information is a heartbeat old and older releases ignore it. It uses errors
-//! that every release understands, and that count neither as damage nor as a failure.
+//! rules itself, because their information is a heartbeat old. It uses errors
+//! that count neither as damage nor as a failure.
 
 mod meter;
 mod pacer;

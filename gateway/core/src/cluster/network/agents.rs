@@ -206,8 +206,7 @@ impl AgentClient for NetworkAgents {
                 )
                 .await;
             match response {
-                // An earlier release does not have the route, so a retry would not help.
-                Ok(_) | Err(CallError::Status { status: 404, .. }) => Ok(()),
+                Ok(_) => Ok(()),
                 Err(error) => Err(ChunkRejection::Link(error.to_string())),
             }
         }

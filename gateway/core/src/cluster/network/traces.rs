@@ -7,7 +7,7 @@ use ullage_transport::client::CallError;
 use ullage_transport::metad_call::Message;
 use ullage_transport::metad_nodes::MetadNodes;
 
-/// Calls only the node that is tried first. Older releases lack the routes, so a failure must not make other calls fail
+/// Calls only the node that is tried first. A trace is not essential, so its failure must not make other calls fail
 /// over. Records use another connection than commands and queries, which would otherwise wait behind them.
 pub(super) async fn call<Req: Message + Clone, Resp: Message>(
     nodes: &MetadNodes,
@@ -23,13 +23,6 @@ pub(super) async fn call<Req: Message + Clone, Resp: Message>(
     let response = nodes.call_once(None, channel, call, request);
     response.await.map_err(|error| match error {
         CallError::Application(error) => error,
-        CallError::Status {
-            status: 403 | 404,
-            address,
-            ..
-        } => MetadError::Unavailable(format!(
-            "the metadata node {address} cannot relay traces; upgrade it"
-        )),
         error => MetadError::Unavailable(error.to_string()),
     })
 }

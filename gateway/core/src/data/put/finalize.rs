@@ -12,7 +12,6 @@ use ullage_model::cluster_time::WallTime;
 use ullage_model::command::SessionCommand;
 use ullage_model::ids::UploadRef;
 use ullage_model::ids::VersionName;
-use ullage_model::levels::NOTES_LEVEL;
 use ullage_model::namespace::request::{
     Actor, Body, BucketRef, Conditions, FinalizeObject, FinalizePart, SliceCommand,
 };
@@ -206,26 +205,13 @@ impl Content {
                 plaintext_bytes,
                 first,
                 chunks,
-            } if supports_notes(plan) => Body::NotedChunks {
+            } => Body::NotedChunks {
                 blob: plan.blob,
                 plaintext_bytes: *plaintext_bytes,
                 chunk_bytes: plan.class.chunk_bytes,
                 first: *first,
                 chunks: chunks.iter().map(|chunk| chunk.row().clone()).collect(),
                 notes: chunks.iter().map(|chunk| chunk.note().clone()).collect(),
-                key: plan.key.clone(),
-                class: (plan.class.name.clone(), plan.class.settings_version),
-            },
-            Self::Chunks {
-                plaintext_bytes,
-                first,
-                chunks,
-            } => Body::Chunks {
-                blob: plan.blob,
-                plaintext_bytes: *plaintext_bytes,
-                chunk_bytes: plan.class.chunk_bytes,
-                first: *first,
-                chunks: chunks.iter().map(|chunk| chunk.row().clone()).collect(),
                 key: plan.key.clone(),
                 class: (plan.class.name.clone(), plan.class.settings_version),
             },
@@ -246,11 +232,6 @@ impl Content {
             Self::Chunks { .. } => "vendors",
         }
     }
-}
-
-/// Whether the cluster's format level supports notes, which are stored in addition to the chunks' rows.
-fn supports_notes(plan: &Plan) -> bool {
-    plan.session.view().format_level >= NOTES_LEVEL
 }
 
 /// Makes the body visible. After `Error::StaleSettings` the caches are fresh, and the caller may authorize
@@ -308,13 +289,8 @@ pub async fn commit_slice(
             chunks: chunks.iter().map(|chunk| chunk.row().clone()).collect(),
             class: (plan.class.name.clone(), plan.class.settings_version),
         };
-        let command = match supports_notes(plan) {
-            true => SessionCommand::NotedSlice {
-                slice,
-                notes: chunks.iter().map(|chunk| chunk.note().clone()).collect(),
-            },
-            false => SessionCommand::Slice(slice),
-        };
+        let notes = chunks.iter().map(|chunk| chunk.note().clone()).collect();
+        let command = SessionCommand::NotedSlice { slice, notes };
         match plan.session.submit(command).await {
             Ok(_) => {
                 chunks.into_iter().for_each(ValidatedChunk::committed);

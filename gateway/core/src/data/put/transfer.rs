@@ -4,7 +4,7 @@
 //! take any time as long as it makes progress. It is overdue when the vendor's link as a whole is idle or
 //! below the minimum rate, or when this one transfer makes no progress on a link that is otherwise moving.
 //!
-//! Vendors of older releases send no progress reports, and neither does any vendor in the first second. Until
+//! A vendor sends no progress reports in the first second. Until
 //! the first report, the only sign of progress is that the connection accepts more bytes. That ends megabytes
 //! before the vendor has them all, so the timeout then also covers the time that the chunk needs at the
 //! link's rate.

@@ -4,7 +4,6 @@
 use super::SettingsCache;
 use crate::error::Error;
 use ullage_model::ids::AccountId;
-use ullage_model::levels::LIMITS_LEVEL;
 use ullage_model::namespace::tenant_limits::AccountQuotaRow;
 use ullage_model::typed::limits_query;
 
@@ -13,9 +12,6 @@ impl SettingsCache {
     /// is trusted only when the bytes fit, so a write right after a delete is not rejected.
     pub async fn account_shortage(&self, account: AccountId, wanted: u64) -> Result<Option<u64>, Error> {
         let session = self.keeper.session();
-        if session.view().format_level < LIMITS_LEVEL {
-            return Ok(None);
-        }
         let shortage =
             |row: &Option<AccountQuotaRow>| row.map(|it| it.available()).filter(|left| *left < wanted);
         let (name, now) = (account.to_string(), self.context.clock.monotonic());

@@ -6,7 +6,6 @@ use super::user::non_root_unique_id;
 use crate::error::Error;
 use std::collections::BTreeSet;
 use ullage_model::ids::AccountId;
-use ullage_model::levels::NAME_STAMPS_LEVEL;
 use ullage_model::namespace::identity::{NameHolder, NamesInPolicy, PolicyOwner};
 use ullage_model::typed::identity_query;
 use ullage_s3_policy::Policy;
@@ -24,7 +23,7 @@ impl SettingsCache {
     ) -> Result<BTreeSet<String>, Error> {
         let names = policy.names_to_bind(account);
         let session = self.keeper.session();
-        if names.is_empty() || session.view().format_level < NAME_STAMPS_LEVEL {
+        if names.is_empty() {
             return Ok(BTreeSet::new());
         }
         let query = identity_query::NameHolders(Box::new(NamesInPolicy::new(owner, text, names.clone())));

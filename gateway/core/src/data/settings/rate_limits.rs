@@ -11,7 +11,6 @@ use std::sync::Arc;
 use tracing::warn;
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::ids::AccountId;
-use ullage_model::levels::RATE_LIMITS_LEVEL;
 use ullage_model::namespace::tenant_limits::RateLimitRow;
 use ullage_model::typed::limits_query;
 
@@ -44,9 +43,6 @@ impl SettingsCache {
     pub fn reload_rate_limits(&self) -> BoxFuture<'_, Result<Vec<RateLimitRow>, Error>> {
         Box::pin(async {
             let session = self.keeper.session();
-            if session.view().format_level < RATE_LIMITS_LEVEL {
-                return Ok(Vec::new());
-            }
             let started = self.context.clock.monotonic();
             let limits = session.read(limits_query::RateLimits).await?;
             let mut throttles = self.throttles.lock();

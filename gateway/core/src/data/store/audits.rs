@@ -4,16 +4,11 @@ use super::Store;
 use crate::error::Error;
 use ullage_model::fat::rows::StandingRow;
 use ullage_model::ids::VendorId;
-use ullage_model::levels::AUDITS_LEVEL;
 use ullage_model::typed::query;
 
 impl Store {
-    /// Returns the audit standing of every vendor that has been audited. The list is empty below the format
-    /// level that supports audits.
+    /// Returns the audit standing of every vendor that has been audited.
     pub async fn audit_standings(&self) -> Result<Vec<(VendorId, StandingRow)>, Error> {
-        if self.view().format_level < AUDITS_LEVEL {
-            return Ok(Vec::new());
-        }
         self.query(query::Standings).await
     }
 }

@@ -10,7 +10,6 @@ use ullage_model::cluster_time::WallTime;
 use ullage_model::codec::{decode, encode};
 use ullage_model::ids::AccountId;
 use ullage_model::ids::UserId;
-use ullage_model::levels::{ATOMIC_UPDATE_LEVEL, FEATURES_LEVEL};
 use ullage_model::namespace::identity::{
     AccountName, AccountRow, Entity, EntityUpdate, IdentityCommand, Kind, NewKey,
 };
@@ -18,30 +17,19 @@ use ullage_model::reply::IdentityReply;
 use ullage_model::typed::{admin_command, identity_query, session_command};
 
 impl Store {
-    /// Returns whether the cluster's format level supports accounts and IAM.
-    pub async fn has_identities(&self) -> Result<bool, Error> {
-        self.has_level(FEATURES_LEVEL).await
-    }
-
     /// Returns the creation date of the root user and the built-in policies: the first date that the store
     /// recorded, or 0 if it is unknown.
     pub async fn first_date(&self) -> Result<WallTime, Error> {
-        if self.view().format_level < ullage_model::levels::OPERATORS_LEVEL {
-            return Ok(WallTime(0));
-        }
         Ok(self
             .query(identity_query::FirstDate)
             .await?
             .unwrap_or(WallTime(0)))
     }
 
-    /// Looks up an account through the cache. Works at every format level.
+    /// Looks up an account through the cache.
     pub async fn account(&self, name: AccountName) -> Result<Option<AccountRow>, Error> {
         if name.is_first() {
             return Ok(Some(AccountRow::first()));
-        }
-        if !self.has_identities().await? {
-            return Ok(None);
         }
         Ok(self
             .engine
@@ -51,27 +39,12 @@ impl Store {
             .map(|row| (*row).clone()))
     }
 
-    /// Returns all accounts, ordered by number. Works at every format level.
+    /// Returns all accounts, ordered by number.
     pub async fn all_accounts(&self) -> Result<Vec<AccountRow>, Error> {
-        if !self.has_identities().await? {
-            return Ok(vec![AccountRow::first()]);
-        }
         self.query(identity_query::Accounts(None)).await
     }
 
-    /// Returns whether an account has a user or role called `name`. Works at every format level.
-    pub async fn has_principal(&self, account: AccountId, kind: Kind, name: &str) -> Result<bool, Error> {
-        if self.has_identities().await? {
-            return Ok(self
-                .entity(account, kind, name)
-                .await?
-                .is_some_and(|it| it.row.name == name));
-        }
-        Ok((account, kind) == (AccountId::FIRST, Kind::User)
-            && self.unknown_user_names(vec![name.to_owned()]).await?.is_empty())
-    }
-
-    /// Looks up an entity by name, bypassing the cache. See [`Store::query_identities`] for errors.
+    /// Looks up an entity by name, bypassing the cache.
     pub async fn entity(
         &self,
         account: AccountId,
@@ -82,7 +55,7 @@ impl Store {
             .await
     }
 
-    /// Looks up an entity by ID, bypassing the cache. See [`Store::query_identities`] for errors.
+    /// Looks up an entity by ID, bypassing the cache.
     pub async fn entity_by_id(&self, id: UserId) -> Result<Option<Box<Entity>>, Error> {
         self.query(identity_query::ById(id)).await
     }
@@ -114,11 +87,6 @@ impl Store {
             IdentityReply::Created(id) => Ok(id),
             _ => Err(Error::UnexpectedResponse("create identity")),
         }
-    }
-
-    /// Returns whether the cluster's format level supports [`Store::update_entity`].
-    pub async fn has_atomic_updates(&self) -> Result<bool, Error> {
-        self.has_level(ATOMIC_UPDATE_LEVEL).await
     }
 
     /// Like [`Store::change_identities`], for several changes by the operator that take effect together.

@@ -2,7 +2,6 @@
 
 use super::Store;
 use crate::error::Error;
-use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::lifecycle::{BucketLifecycle, LifecycleStatus};
 use ullage_model::namespace::request::{Actor, BucketRef};
 use ullage_model::typed::{lifecycle_command, lifecycle_query};
@@ -28,9 +27,6 @@ impl Store {
 
     /// Returns the progress of lifecycle processing, or `None` if no bucket has ever had rules.
     pub async fn lifecycle_status(&self) -> Result<Option<LifecycleStatus>, Error> {
-        if self.view().format_level < FEATURES_LEVEL {
-            return Ok(None);
-        }
         self.query(lifecycle_query::Status).await
     }
 }

@@ -7,7 +7,6 @@ use crate::limits::PARTS_CHANGED_RETRIES;
 use ullage_model::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind, Etag};
 use ullage_model::ids::UploadRef;
 use ullage_model::ids::{BucketId, ReservationId};
-use ullage_model::levels::RESERVATION_LEVEL;
 use ullage_model::limits::EXTENTS_PER_PAGE;
 use ullage_model::namespace::lookup::{UploadedPart, UploadsReply, UploadsRequest};
 use ullage_model::namespace::request::{
@@ -86,18 +85,13 @@ impl Store {
         }
     }
 
-    /// Returns an upload, with the fields that a cluster at format level `level` provides.
+    /// Returns an upload, if it exists.
     pub async fn upload(
         &self,
         bucket: BucketId,
         key: String,
         upload: UploadRef,
-        level: u32,
     ) -> Result<Option<UploadRow>, Error> {
-        if level < RESERVATION_LEVEL {
-            let row = self.query(query::Upload { bucket, key, upload }).await?;
-            return Ok(row.map(UploadRow::from));
-        }
         self.query(query::WholeUpload { bucket, key, upload }).await
     }
 

@@ -6,18 +6,15 @@ use crate::error::Error;
 use futures::future::BoxFuture;
 use ullage_model::command::Command;
 use ullage_model::fat::off_site::{OffSiteCommand, OffSiteRow};
-use ullage_model::levels::{OFF_SITE_LEVEL, STORE_WIDE_OFF_SITE_LEVEL};
+use ullage_model::levels::STORE_WIDE_OFF_SITE_LEVEL;
 use ullage_model::namespace::off_site_check::Sample;
 use ullage_model::rejection::Rejection;
 use ullage_model::typed::query;
 use ullage_protocol::off_site::{CheckRequest, CheckResponse};
 
 impl Store {
-    /// Returns the settings, which are empty below the required format level.
+    /// Returns the settings of the off-site copy.
     pub async fn off_site(&self) -> Result<OffSiteRow, Error> {
-        if self.view().format_level < OFF_SITE_LEVEL {
-            return Ok(OffSiteRow::default());
-        }
         self.query(query::OffSite).await
     }
 
@@ -29,11 +26,8 @@ impl Store {
         self.query(query::BytesAtHome).await
     }
 
-    /// # Errors
-    /// Rejected below the required format level.
     pub fn change_off_site(&self, command: OffSiteCommand) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
-            self.require_level(OFF_SITE_LEVEL).await?;
             self.operate(Command::OffSite(command), "change the off-site copy")
                 .await
         })
@@ -41,10 +35,7 @@ impl Store {
 
     /// Returns the leader's part of the next step of a check.
     pub fn check_off_site(&self, request: CheckRequest) -> BoxFuture<'_, Result<CheckResponse, Error>> {
-        Box::pin(async move {
-            self.require_level(OFF_SITE_LEVEL).await?;
-            Ok(self.engine.context.metad.check_off_site(request).await?)
-        })
+        Box::pin(async move { Ok(self.engine.context.metad.check_off_site(request).await?) })
     }
 
     /// Reads a chunk from its friend, and verifies its digest and that the store's keys open its data key. A damaged copy is reported.

@@ -5,27 +5,19 @@ use crate::cluster::metad_client::BackupBytes;
 use crate::error::Error;
 use bytes::Bytes;
 use ullage_model::cluster_time::WallTime;
-use ullage_model::codec::Versioned as _;
 use ullage_model::command::Command;
 use ullage_model::fat::backup_progress::BackupProgressRow;
 use ullage_model::fat::departure::DepartureChange;
-use ullage_model::fat::legacy::{ClassRow1, ClassRow2, ClassRow3, SpaceRow1, SpaceRow2, WhatIf1};
 use ullage_model::fat::rows::{
-    ChunkLocation, ClassRow, LeaseRow, LeaseVendorRow, MoveRecord, PlacementConstraints, Selection, SpaceRow,
-    VendorRow, VendorState,
+    ChunkLocation, ClassRow, LeaseRow, LeaseVendorRow, Selection, SpaceRow, VendorRow, VendorState,
 };
 use ullage_model::fat::vendor_backup::VendorBackupChange;
-use ullage_model::fat::what_if::{LayoutEffects, WhatIf, WhatIfResult};
+use ullage_model::fat::what_if::{Prediction, WhatIf};
 use ullage_model::ids::{CopyId, UserId, VendorId};
-use ullage_model::levels::{
-    ALERT_LEASE_LEVEL, BOUNDS_LEVEL, DISKS_LEVEL, HISTORY_LEVEL, OPERATORS_LEVEL, TRUST_LEVEL,
-    UNREADABLE_LEVEL,
-};
-use ullage_model::limits::LIST_PAGE_KEYS_MAX;
 use ullage_model::namespace::lookup::UserObjectsCursor;
 use ullage_model::namespace::objects::UnreadableObject;
 use ullage_model::namespace::rows::{BucketRow, Quota, UserPolicy, UserRow, VersionRow};
-use ullage_model::rejection::{Rejection, check_level};
+use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::typed::{query, session_command, trust_query};
 use ullage_protocol::alerts::AlertLease;
@@ -56,18 +48,8 @@ impl Store {
     ) -> Result<UserId, Error> {
         let name = name.to_owned();
         let key = self.new_access_key(access_key, secret);
-        if self.has_level(OPERATORS_LEVEL).await? {
-            return self
-                .submit(session_command::CreateDatedUser { name, policy, key }, None)
-                .await;
-        }
-        let command = session_command::CreateUser {
-            name,
-            policy,
-            access_key: key.access_key,
-            sealed_secret: key.sealed_secret,
-        };
-        self.submit(command, None).await
+        self.submit(session_command::CreateDatedUser { name, policy, key }, None)
+            .await
     }
 
     /// Changes a user's policy. It takes effect immediately on this gateway and for writes on all gateways.
@@ -100,17 +82,6 @@ impl Store {
         self.query(query::Users).await
     }
 
-    /// Returns those of `names` that do not belong to a user. Accepts any number of names.
-    pub async fn unknown_user_names(&self, names: Vec<String>) -> Result<Vec<String>, Error> {
-        let mut unknown = Vec::new();
-        for names in names.chunks(LIST_PAGE_KEYS_MAX) {
-            let known = self.query(query::UsersNamed(names.to_vec())).await?;
-            let named = names.iter().zip(known);
-            unknown.extend(named.filter(|(_, known)| !known).map(|(name, _)| name.clone()));
-        }
-        Ok(unknown)
-    }
-
     /// Returns all access keys with their users.
     pub async fn access_keys(&self) -> Result<Vec<(String, UserId)>, Error> {
         self.query(query::AccessKeys).await
@@ -124,7 +95,7 @@ impl Store {
     /// Returns all vendors with their space by device class. A vendor that is not healthy is reported as
     /// having no free space.
     pub async fn vendors(&self) -> Result<Vec<(VendorRow, Vec<(String, SpaceRow)>)>, Error> {
-        let mut vendors = self.vendors_in_fat().await?;
+        let mut vendors = self.query(query::Space).await?;
         for (vendor, spaces) in &mut vendors {
             if vendor.state != VendorState::Healthy {
                 spaces.iter_mut().for_each(|(_, space)| space.discard_free());
@@ -132,17 +103,6 @@ impl Store {
             }
         }
         Ok(vendors)
-    }
-
-    async fn vendors_in_fat(&self) -> Result<Vec<(VendorRow, Vec<(String, SpaceRow)>)>, Error> {
-        if self.view().format_level >= SpaceRow2::LEVEL {
-            return self.query(query::Space).await;
-        }
-        // The query may be served by a metadata node that runs an earlier release.
-        let vendors = self.query(query::Vendors).await?;
-        let convert = |(name, space): (String, SpaceRow1)| (name, SpaceRow::from(space));
-        let convert = |(row, rooms): (VendorRow, Vec<_>)| (row, rooms.into_iter().map(convert).collect());
-        Ok(vendors.into_iter().map(convert).collect())
     }
 
     /// Returns all classes that have been defined.
@@ -191,24 +151,13 @@ impl Store {
         self.query(query::UserObjects { user, after, limit }).await
     }
 
-    /// Returns a page of object versions that have a chunk with no currently readable copy. Below
-    /// [`UNREADABLE_LEVEL`], only versions with lost chunks are found.
+    /// Returns a page of object versions that have a chunk with no currently readable copy.
     pub async fn unreadable_objects(
         &self,
         after: Option<UserObjectsCursor>,
         limit: usize,
     ) -> Result<(Vec<UnreadableObject>, Option<UserObjectsCursor>), Error> {
-        if self.view().format_level >= UNREADABLE_LEVEL {
-            return self.query(query::UnreadableObjects { after, limit }).await;
-        }
-        let lost = |(bucket, key, version)| UnreadableObject {
-            bucket,
-            key,
-            version,
-            is_lost: true,
-        };
-        let (rows, next) = self.query(query::LostObjects { after, limit }).await?;
-        Ok((rows.into_iter().map(lost).collect(), next))
+        self.query(query::UnreadableObjects { after, limit }).await
     }
 
     /// Returns the copies after `after` that the FAT assigns to a vendor, ordered by ID, and whether there
@@ -234,42 +183,14 @@ impl Store {
         self.query(query).await
     }
 
-    /// Creates or changes a class, and refreshes this gateway's view.
-    ///
-    /// If the cluster's format level does not support write quorums yet, the class is rejected if
-    /// `has_write_quorum` is set, and otherwise stored without one. Unsupported placement constraints are
-    /// always rejected.
-    pub async fn set_class(&self, class: ClassRow, has_write_quorum: bool) -> Result<(), Error> {
-        let command = match self.repair_status().await?.chunks {
-            // The format level may have been raised too recently for this gateway's view to show it.
-            Some(_)
-                if self.view().format_level >= BOUNDS_LEVEL
-                    || class.bounds != PlacementConstraints::default() =>
-            {
-                Command::SetClassBounds(ClassRow3::from(&class))
-            }
-            Some(_) => Command::SetClassRow(ClassRow2::from(&class)),
-            None if class.bounds != PlacementConstraints::default() => {
-                let reason = "region, latency and availability constraints require the format level of this release; run `ullage admin upgrade finalize`";
-                return Err(Error::Rejected(Rejection::Invalid(reason.to_owned())));
-            }
-            None if has_write_quorum => {
-                let reason = "a write quorum requires the format level of this release; run `ullage admin upgrade finalize`";
-                return Err(Error::Rejected(Rejection::Invalid(reason.to_owned())));
-            }
-            None => Command::SetClass(ClassRow1::from(&class)),
-        };
-        self.operate(command, "set class").await
-    }
-
     /// Returns the status of repair and rebalancing.
     pub async fn repair_status(&self) -> Result<RepairStatusReply, Error> {
         Ok(self.engine.context.metad.repair_status().await?)
     }
 
-    /// Requests the lease to send alerts. Returns `None` if no leader responds, or if a metadata node may lack the route.
+    /// Requests the lease to send alerts. Returns `None` if no leader responds.
     pub async fn take_alert_lease(&self, request: AlertLease) -> Option<AlertLease> {
-        let metad = (self.view().format_level >= ALERT_LEASE_LEVEL).then_some(&self.engine.context.metad)?;
+        let metad = &self.engine.context.metad;
         metad.call(calls::ALERT_LEASE, request).await.ok()
     }
 
@@ -308,8 +229,6 @@ impl Store {
     /// Enables or disables the backup of the metadata on the store's own vendors.
     pub async fn set_vendor_backup(&self, enabled: bool) -> Result<(), Error> {
         let command = Command::ChangeVendorBackup(VendorBackupChange::SetEnabled(enabled));
-        Box::pin(self.refresh()).await?;
-        ullage_model::rejection::check_level(self.view().format_level, command.level())?;
         self.operate_without_refresh(command, "set the backup on vendors")
             .await
     }
@@ -326,41 +245,19 @@ impl Store {
             .await
     }
 
-    /// Returns the most recent moves of each chunk, in request order. Accepts at most
-    /// `limits::LOCATE_PAGE_CHUNKS` chunks.
-    pub async fn moves(&self, places: Vec<ChunkLocation>) -> Result<Vec<Vec<MoveRecord>>, Error> {
-        self.query(query::Moves(places)).await
-    }
-
     /// Returns how the vendors of each chunk were selected, in request order. Accepts at most
     /// `limits::LOCATE_PAGE_CHUNKS` chunks.
     pub async fn selections(&self, places: Vec<ChunkLocation>) -> Result<Vec<Vec<Selection>>, Error> {
-        match self.view().format_level >= TRUST_LEVEL {
-            true => self.query(trust_query::Selections(places)).await,
-            false => self.query(query::Selections(places)).await,
-        }
+        self.query(trust_query::Selections(places)).await
     }
 
     /// Simulates a placement without storing anything.
     ///
     /// # Errors
     /// `Rejected` if the class is invalid.
-    pub async fn what_if(&self, request: WhatIf) -> Result<(WhatIfResult, Option<LayoutEffects>), Error> {
-        let (level, class) = (self.view().format_level, &request.class);
-        if level >= TRUST_LEVEL || class.bounds.max_copies_per_owner.is_some() || class.data_shards.is_some()
-        {
-            check_level(level, TRUST_LEVEL)?;
-            let result = self.query(trust_query::WhatIf(Box::new(request))).await?;
-            let prediction = *result?;
-            return Ok((prediction.result, Some(prediction.layout)));
-        }
-        let query = query::WhatIf(Box::new(WhatIf1 {
-            class: ClassRow3::from(&request.class),
-            bytes: request.bytes,
-            without: request.without,
-        }));
-        let result = self.query(query).await?;
-        Ok((*result?, None))
+    pub async fn what_if(&self, request: WhatIf) -> Result<Prediction, Error> {
+        let result = self.query(trust_query::WhatIf(Box::new(request))).await?;
+        Ok(*result?)
     }
 
     /// Starts or cancels the drain of a vendor.
@@ -383,13 +280,10 @@ impl Store {
             .await
     }
 
-    /// Declares a disk lost, and has the leader remove it once its data has been rebuilt. Below [`HISTORY_LEVEL`], it is revoked at once.
+    /// Declares a disk lost, and has the leader remove it once its data has been rebuilt.
     pub async fn forget_disk(&self, vendor: VendorId) -> Result<(), Error> {
         let change = DepartureChange::Forget;
-        let command = match self.has_level(HISTORY_LEVEL).await? {
-            true => Command::ChangeDeparture { vendor, change },
-            false => Command::RevokeVendor { vendor },
-        };
+        let command = Command::ChangeDeparture { vendor, change };
         match self.operate(command, "forget disk").await {
             // An earlier request has completed.
             Err(Error::Rejected(Rejection::VendorRevoked(_))) => Ok(()),
@@ -399,9 +293,6 @@ impl Store {
 
     /// Lists the disks of all nodes.
     pub async fn disks(&self) -> Result<Vec<DiskStatus>, Error> {
-        if !self.has_level(DISKS_LEVEL).await? {
-            return Ok(Vec::new());
-        }
         Ok(self
             .engine
             .context
@@ -421,20 +312,12 @@ impl Store {
     }
 
     /// Sets how long a vendor may be offline before it is declared lost. 0 restores the cluster's default.
-    ///
-    /// # Errors
-    /// Rejected below the required format level.
     pub async fn set_lost_after(&self, vendor: VendorId, offline_ms: u64) -> Result<(), Error> {
         let command = Command::SetLostAfter { vendor, offline_ms };
-        Box::pin(self.refresh()).await?;
-        ullage_model::rejection::check_level(self.view().format_level, command.level())?;
         self.operate(command, "set vendor's lost-after time").await
     }
 
     /// Records the completion of a backup that started at `time`.
-    ///
-    /// # Errors
-    /// Rejected below format level 4.
     pub async fn record_backup(&self, time: WallTime) -> Result<(), Error> {
         self.operate(Command::NoteBackup { time }, "record backup").await
     }
@@ -442,7 +325,7 @@ impl Store {
     /// Allows vendors to delete copies from earlier epochs that the FAT does not refer to.
     ///
     /// # Errors
-    /// Rejected below format level 4, and while chunks are lost unless `forced` is set.
+    /// Rejected while chunks are lost unless `forced` is set.
     pub async fn end_quarantine(&self, forced: bool) -> Result<(), Error> {
         let command = Command::EndQuarantine { forced };
         self.operate(command, "end quarantine").await

@@ -4,46 +4,24 @@ use super::Store;
 use crate::error::Error;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::history::HistoryPage;
-use ullage_model::fat::rows::{CopyState, HistorySubject};
-use ullage_model::levels::PLACEMENT_HISTORY_LEVEL;
+use ullage_model::fat::rows::HistorySubject;
 use ullage_model::limits::{HISTORY_PAGE_EVENTS, HISTORY_SUBJECTS_PER_QUERY};
 use ullage_model::typed::query;
 
 impl Store {
-    /// Returns the time since which the history is complete, or `None` if the cluster's format level does not
-    /// record it.
+    /// Returns the time since which the history is complete, or `None` if it has not begun yet.
     pub async fn history_since(&self) -> Result<Option<WallTime>, Error> {
-        match self.view().format_level >= PLACEMENT_HISTORY_LEVEL {
-            true => Ok(self.query_history(Vec::new()).await?.1),
-            false => Ok(None),
-        }
+        Ok(self.query_history(Vec::new()).await?.1)
     }
 
     /// Returns the history of each chunk or vendor in request order, back to at least `time`. Each history
-    /// consists of the current state and all events since then, newest first. Below the required format
-    /// level, only the most recent moves of chunks are available.
+    /// consists of the current state and all events since then, newest first.
     pub async fn placement_history(
         &self,
         of: &[HistorySubject],
         time: WallTime,
     ) -> Result<Vec<HistoryPage>, Error> {
         let mut histories = Vec::with_capacity(of.len());
-        if self.view().format_level < PLACEMENT_HISTORY_LEVEL {
-            for of in of {
-                let moves = match of {
-                    HistorySubject::Chunk(place) => self.moves(vec![*place]).await?.pop(),
-                    HistorySubject::Vendor(_) => None,
-                };
-                histories.push(HistoryPage {
-                    copies: Vec::new(),
-                    moves: moves.unwrap_or_default(),
-                    counts_as: CopyState::Good,
-                    events: Vec::new(),
-                    next: None,
-                });
-            }
-            return Ok(histories);
-        }
         for of in of.chunks(HISTORY_SUBJECTS_PER_QUERY) {
             let first = histories.len();
             let requests = of.iter().map(|of| (*of, None)).collect();

@@ -6,7 +6,6 @@ use crate::error::Error;
 use futures::future::BoxFuture;
 use std::time::Duration;
 use tokio::time::Instant;
-use ullage_model::levels::RECOVERY_LEVEL;
 use ullage_model::namespace::encryption::rewrap::Subject;
 use ullage_model::namespace::recovery::{Cursor, Item, Page, Plan, Report};
 use ullage_model::recovery_outcome::{Outcome, Skip};
@@ -39,7 +38,6 @@ impl Store {
         mut request: RecoveryRequest,
     ) -> BoxFuture<'_, Result<RecoveryProgress, Error>> {
         Box::pin(async move {
-            self.require_level(RECOVERY_LEVEL).await?;
             let started = Instant::now();
             let mut progress = RecoveryProgress {
                 next: Some(request.cursor.clone()),

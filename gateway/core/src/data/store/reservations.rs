@@ -34,7 +34,7 @@ impl Store {
     /// # Errors
     /// `Error::NoSpace` if the vendors do not have enough space.
     pub async fn reserve(&self, reserve: ReserveSpaceRequest) -> Result<ReservationId, Error> {
-        let by_operator = reserve.by_operator && self.has_limits().await?;
+        let by_operator = reserve.by_operator;
         let new = NewReservation {
             owner: reserve.owner,
             class: reserve.class,

@@ -1,7 +1,7 @@
 //! Stores and looks up console sign-outs.
 //!
-//! A sign-out takes effect in this gateway's memory first, so it also works without a metadata quorum and
-//! below [`SIGN_OUTS_LEVEL`]. A background task then stores it as soon as that is possible. The gateway also
+//! A sign-out takes effect in this gateway's memory first, so it also works without a metadata quorum.
+//! A background task then stores it as soon as that is possible. The gateway also
 //! remembers the rows that it has read, so that it still rejects those sessions during an outage.
 
 use super::Store;
@@ -15,7 +15,6 @@ use tokio::sync::Notify;
 use tracing::{debug, warn};
 use ullage_model::command::SessionCommand;
 use ullage_model::ids::{AccountId, UserId};
-use ullage_model::levels::SIGN_OUTS_LEVEL;
 use ullage_model::namespace::identity::{ConsoleSessionId, Kind, SignOutsRow, quota};
 use ullage_model::typed::identity_query;
 
@@ -78,7 +77,7 @@ impl Store {
         });
         // Notify first, because the client may disconnect and cancel this request.
         known.retry.notify_one();
-        if can_store(engine) {
+        if engine.keeper.reaches_quorum() {
             let stored = tokio::time::timeout(STORE_TIMEOUT, Box::pin(store(engine, known, user))).await;
             if !matches!(stored, Ok(Ok(()))) {
                 warn!(result = ?stored, "cannot store a console sign-out for the other gateways; will retry");
@@ -86,11 +85,9 @@ impl Store {
         }
     }
 
-    /// Reads the user's sign-outs from the metadata service, if the format level supports them.
+    /// Reads the user's sign-outs from the metadata service.
     pub async fn load_sign_outs(&self, user: UserId) -> Result<(), Error> {
-        if self.view().format_level >= SIGN_OUTS_LEVEL
-            && let Some(row) = self.query(identity_query::SignOuts(user)).await?
-        {
+        if let Some(row) = self.query(identity_query::SignOuts(user)).await? {
             self.sign_outs.update(user, |entry| entry.row.merge(&row));
         }
         Ok(())
@@ -105,10 +102,6 @@ impl Store {
             .and_then(|users| users.get(&user));
         entry.is_some_and(|it| it.row.contains(session))
     }
-}
-
-fn can_store(engine: &Engine) -> bool {
-    engine.keeper.reaches_quorum() && engine.keeper.session().view().format_level >= SIGN_OUTS_LEVEL
 }
 
 async fn store(engine: &Engine, known: &KnownSignOuts, user: UserId) -> Result<(), Error> {
@@ -127,7 +120,7 @@ pub(super) async fn retry_pending(engine: Arc<Engine>, known: Arc<KnownSignOuts>
     loop {
         known.retry.notified().await;
         tokio::time::sleep(RETRY_INTERVAL).await;
-        if !can_store(&engine) {
+        if !engine.keeper.reaches_quorum() {
             known.retry.notify_one();
             continue;
         }

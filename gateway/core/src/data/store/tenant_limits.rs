@@ -4,23 +4,16 @@ use super::Store;
 use crate::error::Error;
 use ullage_model::ids::AccountId;
 use ullage_model::ids::UserId;
-use ullage_model::levels::LIMITS_LEVEL;
 use ullage_model::namespace::rows::LimitScope;
 use ullage_model::namespace::tenant_limits::{LimitsCommand, ReservationLimit};
 use ullage_model::typed::{limits_query, session_command};
 
 impl Store {
-    /// Returns whether the cluster's format level supports these features.
-    pub async fn has_limits(&self) -> Result<bool, Error> {
-        self.has_level(LIMITS_LEVEL).await
-    }
-
     /// Changes a limit. The caller must have checked that the operator requested it.
     ///
     /// # Errors
-    /// Rejected below the required format level, and for an unknown account or user.
+    /// Rejected for an unknown account or user.
     pub async fn change_limits(&self, command: LimitsCommand) -> Result<(), Error> {
-        self.require_level(command.level()).await?;
         let reply = self
             .submit(session_command::Limits(Box::new(command)), None)
             .await;

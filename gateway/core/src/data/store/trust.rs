@@ -6,18 +6,12 @@ use ullage_model::admin::AdminCommand;
 use ullage_model::fat::rows::{Terms, TrustRow};
 use ullage_model::fat::trust::TrustCommand;
 use ullage_model::ids::VendorId;
-use ullage_model::levels::TRUST_LEVEL;
-use ullage_model::rejection::check_level;
 use ullage_model::typed::trust_query;
 use ullage_protocol::enrol::{InviteReply, JoinToken};
 
 impl Store {
-    /// Returns the vendors that have an assigned owner or are on probation. There are none below the required
-    /// format level.
+    /// Returns the vendors that have an assigned owner or are on probation.
     pub async fn vendors_trust(&self) -> Result<Vec<(VendorId, TrustRow)>, Error> {
-        if self.view().format_level < TRUST_LEVEL {
-            return Ok(Vec::new());
-        }
         self.query(trust_query::Vendors).await
     }
 
@@ -25,14 +19,12 @@ impl Store {
     /// vendor can join without them.
     ///
     /// # Errors
-    /// Rejected if the terms are invalid, or if there are any terms below the required format level.
+    /// Rejected if the terms are invalid.
     pub async fn invite_with(&self, ttl_ms: u64, terms: Terms) -> Result<InviteReply, Error> {
         if terms == Terms::default() {
             return self.invite(ttl_ms).await;
         }
         terms.check()?;
-        Box::pin(self.refresh()).await?;
-        check_level(self.view().format_level, TRUST_LEVEL)?;
         let reply = self.invite(ttl_ms).await?;
         let command = TrustCommand::SetTerms(JoinToken::digest_of(&reply.token.secret), terms);
         self.administer(AdminCommand::Trust(command)).await?;

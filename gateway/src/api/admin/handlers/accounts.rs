@@ -30,12 +30,9 @@ pub(super) const HANDLERS: &[Handler] = &[
 ];
 
 async fn list(call: &Call, _: ListAccounts) -> Result<Vec<AccountUsage>> {
-    let usage = match call.store.has_limits().await? {
-        true => Some(usage(call).await?),
-        false => None,
-    };
+    let usage = usage(call).await?;
     let accounts = call.store.all_accounts().await?.into_iter();
-    Ok(accounts.map(|row| with_usage(row, usage.as_ref())).collect())
+    Ok(accounts.map(|row| with_usage(row, &usage)).collect())
 }
 
 async fn set_quota(call: &Call, request: SetAccountQuota) -> Result<AccountUsage> {
@@ -47,7 +44,7 @@ async fn set_quota(call: &Call, request: SetAccountQuota) -> Result<AccountUsage
     let command = LimitsCommand::SetAccountQuota(row.account, bytes);
     let change = async { Ok(call.store.change_limits(command).await?) };
     line.during(change, |error: &AdminError| error.code).await?;
-    Ok(with_usage(row, Some(&usage(call).await?)))
+    Ok(with_usage(row, &usage(call).await?))
 }
 
 async fn set_rate_limit(call: &Call, request: SetAccountRateLimit) -> Result<AccountUsage> {
@@ -74,7 +71,7 @@ async fn set_rate_limit(call: &Call, request: SetAccountRateLimit) -> Result<Acc
     let change = async { Ok(call.store.change_limits(command).await?) };
     line.during(change, |error: &AdminError| error.code).await?;
     // Reading the usage also applies the new limits to this gateway.
-    Ok(with_usage(row, Some(&usage(call).await?)))
+    Ok(with_usage(row, &usage(call).await?))
 }
 
 /// The stored bytes and limits of the accounts that have any.
@@ -95,14 +92,11 @@ async fn usage(call: &Call) -> Result<Usage> {
     Ok(all)
 }
 
-fn with_usage(row: AccountRow, usage: Option<&Usage>) -> AccountUsage {
-    let own = usage
-        .and_then(|all| all.get(&row.account))
-        .cloned()
-        .unwrap_or_default();
+fn with_usage(row: AccountRow, usage: &Usage) -> AccountUsage {
+    let own = usage.get(&row.account).cloned().unwrap_or_default();
     AccountUsage {
         identity: row.into(),
-        bytes: usage.map(|_| own.bytes.unwrap_or(0)),
+        bytes: Some(own.bytes.unwrap_or(0)),
         ..own
     }
 }
@@ -117,11 +111,6 @@ async fn create(call: &Call, request: CreateAccount) -> Result<Account> {
     let secret = Zeroizing::new(secret_key);
     check_names(&name, email.as_deref())?;
     check_keys(call, &access_key, &secret)?;
-    if !call.store.has_identities().await? {
-        return Err(AdminError::conflict(
-            "accounts cannot be created until the cluster upgrade is finalized: run `ullage admin upgrade finalize`",
-        ));
-    }
     let key = call.store.new_access_key(&access_key, &secret);
     let command = IdentityCommand::CreateAccount {
         name: name.clone(),

@@ -13,8 +13,6 @@ use ullage_admin_api::{ReceivedRequest, Request as _};
 use ullage_gateway_core::backup_keys::Salt;
 use ullage_gateway_core::cluster::metad_client::BackupBytes;
 use ullage_model::fat::backup_progress::BackupProgressRow;
-use ullage_model::levels::{BACKUP_LEVEL, BACKUP_PROGRESS_LEVEL, PLACE_PROGRESS_LEVEL};
-use ullage_protocol::members::MembersRequest;
 
 pub(super) const HANDLERS: &[Handler] = &[
     Handler {
@@ -82,26 +80,17 @@ async fn set_progress(
     place: Option<String>,
     progress: Option<BackupProgressRow>,
 ) -> Result<RecordedBackup> {
-    let members = call.store.members(MembersRequest::List).await?;
-    let noted = members
-        .format_level
-        .is_some_and(|level| level >= BACKUP_PROGRESS_LEVEL);
-    let place = place.filter(|_| members.format_level >= Some(PLACE_PROGRESS_LEVEL));
     if let Some((place, row)) = place.zip(progress) {
         call.store.set_place_progress(place, row).await?;
-    } else if noted {
+    } else {
         call.store.set_backup_progress(progress).await?;
     }
-    Ok(RecordedBackup { noted })
+    Ok(RecordedBackup { noted: true })
 }
 
 async fn record(call: &Call, request: RecordBackup) -> Result<RecordedBackup> {
-    let members = call.store.members(MembersRequest::List).await?;
-    let noted = members.format_level.is_some_and(|level| level >= BACKUP_LEVEL);
-    if noted {
-        call.store.record_backup(request.body.time_ms).await?;
-    }
-    Ok(RecordedBackup { noted })
+    call.store.record_backup(request.body.time_ms).await?;
+    Ok(RecordedBackup { noted: true })
 }
 
 async fn set_vendor_backup(call: &Call, request: SetVendorBackup) -> Result<VendorBackupState> {

@@ -18,7 +18,6 @@ use ullage_gateway_core::data::settings::{Bucket as Settings, bucket_ref};
 use ullage_gateway_core::error::Error;
 use ullage_gateway_core::limits::STALE_SETTINGS_RETRIES;
 use ullage_model::ids::AccountId;
-use ullage_model::levels::DEFAULT_CLASS_LEVEL;
 use ullage_model::namespace::rows::{BucketAccess, BucketDocumentKind, BucketRow, Quota};
 use ullage_model::rejection::Rejection;
 use ullage_s3_protocol::S3Error;
@@ -91,12 +90,6 @@ async fn set(call: &Call, request: SetBucket) -> Result<BucketDetails> {
         Some(class) => default_class::validate(&call.store, class).await?,
         None => None,
     };
-    let supports_class = storage_class.is_some() && call.store.has_level(DEFAULT_CLASS_LEVEL).await?;
-    if class_document.is_some() && !supports_class {
-        return Err(AdminError::invalid(
-            "a bucket cannot have a default storage class until the cluster upgrade is finalized: run `ullage admin upgrade finalize`",
-        ));
-    }
     // The generic audit record for the request lacks these values, because they are in the body.
     let line = AuditLine::new(|outcome| {
         let policy = policy.is_some();
@@ -105,7 +98,7 @@ async fn set(call: &Call, request: SetBucket) -> Result<BucketDetails> {
     let set = async {
         create_if_missing(call, name).await?;
         let (store, actor) = (&call.store, call.caller.actor);
-        if supports_class {
+        if storage_class.is_some() {
             let (kind, document) = (BucketDocumentKind::StorageClass, &class_document);
             let set = |bucket: Arc<Settings>| async move {
                 let set = store.set_bucket_document(actor, bucket_ref(&bucket), kind, document.clone());

@@ -15,7 +15,6 @@ use ullage_model::fat::layout::Layout;
 use ullage_model::fat::off_site::OffSiteCommand;
 use ullage_model::fat::placement;
 use ullage_model::fat::rows::{ClassRow, VendorRow, VendorState};
-use ullage_model::levels::{ERASURE_LEVEL, TRUST_LEVEL};
 use ullage_s3_protocol::limits::STORAGE_CLASS_BYTES_MAX;
 
 pub(super) const HANDLERS: &[Handler] = &[
@@ -64,23 +63,15 @@ async fn set(call: &Call, SetClass { name, body: rule }: SetClass) -> Result<Cla
             "a class name must be 1 to {STORAGE_CLASS_BYTES_MAX} characters long and contain only letters, digits, _ and -"
         )));
     }
-    let (sets_write_quorum, has_owner_limit) = (rule.least.is_some(), rule.max_copies_per_owner.is_some());
+    let has_owner_limit = rule.max_copies_per_owner.is_some();
     let mut row = rule.into_row(name)?;
-    check_format_level(call, Redundancy::of(&row)).await?;
-    let stored = call.store.class(&row.name).await?;
-    // The commands of earlier format levels cannot express shards, so they can neither add nor remove them.
-    let involves_shards =
-        row.data_shards.is_some() || stored.as_ref().is_some_and(|it| it.data_shards.is_some());
-    if involves_shards && !has_owner_limit {
+    if !has_owner_limit {
+        let stored = call.store.class(&row.name).await?;
         row.bounds.max_copies_per_owner = stored.and_then(|it| it.bounds.max_copies_per_owner);
     }
-    let can_have_limit = call.store.view().format_level >= TRUST_LEVEL;
-    if involves_shards || row.bounds.max_copies_per_owner.is_some() || (has_owner_limit && can_have_limit) {
-        let command = AdminCommand::SetClass(Box::new(row.clone()));
-        call.store.administer(command).await?;
-    } else {
-        call.store.set_class(row.clone(), sets_write_quorum).await?;
-    }
+    call.store
+        .administer(AdminCommand::SetClass(Box::new(row.clone())))
+        .await?;
     let rows = call.store.classes().await?;
     let set = rows.into_iter().find(|known| known.name == row.name);
     with_off_site(call, set.unwrap_or(row)).await
@@ -97,7 +88,6 @@ async fn update(call: &Call, UpdateClass { name, body }: UpdateClass) -> Result<
     let (redundancy, off_site) = (body.redundancy()?, body.off_site);
     let mut changes = body.changes()?;
     if let Some(redundancy) = redundancy {
-        check_format_level(call, redundancy).await?;
         let stored = call.store.class(&name).await?;
         let is_converted = stored.is_some_and(|it| Redundancy::of(&it).needs_conversion_to(redundancy));
         // A write quorum that was chosen for one layout has a different meaning in another.
@@ -119,23 +109,6 @@ async fn update(call: &Call, UpdateClass { name, body }: UpdateClass) -> Result<
     let row = call.store.class(&name).await?;
     let deleted = || AdminError::not_found(format!("class {name} was deleted after this update"));
     with_off_site(call, row.ok_or_else(deleted)?).await
-}
-
-/// Rejects erasure coding in a cluster whose upgrade has not been finalized.
-async fn check_format_level(call: &Call, redundancy: Redundancy) -> Result<()> {
-    if redundancy.data_shards().is_none() {
-        return Ok(());
-    }
-    // The format level may have been raised too recently for this gateway's view to show it.
-    Box::pin(call.store.refresh()).await?;
-    let level = call.store.view().format_level;
-    if level < ERASURE_LEVEL {
-        return Err(AdminError::invalid(format!(
-            "erasure coding requires format level {ERASURE_LEVEL}, but the cluster is at level {level}; upgrade all \
-             services, then run `ullage admin upgrade finalize`"
-        )));
-    }
-    Ok(())
 }
 
 /// Deletes an unused class. In a large store, one request may only make progress towards that.

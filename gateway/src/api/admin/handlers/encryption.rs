@@ -12,7 +12,6 @@ use ullage_admin_api::encryption::{
 };
 use ullage_model::ids::AccountId;
 use ullage_model::ids::KmsKeyId;
-use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::encryption::kek::KekStatus;
 use ullage_model::namespace::encryption::kms::{KmsKey, KmsKeyName};
 use ullage_model::namespace::encryption::rewrap::RewrapProgress;
@@ -35,14 +34,12 @@ pub(super) const HANDLERS: &[Handler] = &[
 ];
 
 async fn keys(call: &Call, _: ListKmsKeys) -> Result<Vec<KeyView>> {
-    require_level(call).await?;
     let mut keys = call.store.kms_keys().await?;
     keys.sort_by(|a, b| (a.account, &a.alias).cmp(&(b.account, &b.alias)));
     Ok(keys.iter().map(|key| key_view(call, key)).collect())
 }
 
 async fn change_key(call: &Call, ChangeKmsKey { body: request }: ChangeKmsKey) -> Result<KeyView> {
-    require_level(call).await?;
     let account = match &request.account {
         Some(name_or_id) => accounts::find(call, name_or_id).await?.account,
         None => AccountId::FIRST,
@@ -90,13 +87,11 @@ fn new_alias(given: &str) -> Result<&str> {
 }
 
 async fn kek(call: &Call, _: GetKek) -> Result<Kek> {
-    require_level(call).await?;
     Ok(kek_view(call, call.store.kek_status().await?))
 }
 
 /// Advances the current rotation by a few steps, or starts one if none is in progress.
 async fn rotate_kek(call: &Call, _: RotateKek) -> Result<Kek> {
-    require_level(call).await?;
     let store = &call.store;
     Box::pin(wait_for_backup(call)).await?;
     if unfinished(&store.kek_status().await?).is_none() && !Box::pin(store.switch_kek()).await? {
@@ -177,13 +172,4 @@ fn kek_view(call: &Call, status: KekStatus) -> Kek {
         keys_damaged: progress.damaged,
         gateways: gateways.collect(),
     }
-}
-
-async fn require_level(call: &Call) -> Result<()> {
-    if !call.store.has_level(FEATURES_LEVEL).await? {
-        return Err(AdminError::conflict(
-            "keys cannot be managed until the cluster upgrade is finalized: run `ullage admin upgrade finalize`",
-        ));
-    }
-    Ok(())
 }

@@ -50,7 +50,7 @@ async fn low_availability_vendors(call: &Call, class: Option<&ClassRow>) -> Resu
         bytes: 0,
         without: Vec::new(),
     };
-    let (result, _) = call.store.what_if(query).await?;
+    let result = call.store.what_if(query).await?.result;
     let found = result.vendors.into_iter();
     Ok(found
         .filter_map(|(vendor, exclusion)| match exclusion {

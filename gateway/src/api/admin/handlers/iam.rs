@@ -1,8 +1,7 @@
 //! Makes the first account's managed policies, groups and users match a desired state.
 //!
 //! A partial update can allow more than both the old and the new state: an Allow may be attached before the Deny that limits it.
-//! All changes to an entity are therefore one command. Below format level 8, they are separate commands that run under an inline
-//! policy that denies everything. If such an update is interrupted, that policy stays until the request is repeated.
+//! All changes to an entity are therefore one command.
 
 use super::users::{check_keys, parse_policy};
 use crate::api::admin::call::{Call, Handler, handler};
@@ -28,8 +27,8 @@ use ullage_model::namespace::identity::{
 use ullage_model::namespace::rows::{ROOT_USER, UserPolicy};
 use ullage_s3_policy::{Policy, PolicyKind};
 
+/// An interrupted update of a release before 0.3.0 may have left this inline policy, which denies everything.
 const GUARD_NAME: &str = "ullage-apply-in-progress";
-const GUARD_DOCUMENT: &str = r#"{"Statement":{"Effect":"Deny","Action":"*","Resource":"*"}}"#;
 
 pub(super) const HANDLERS: &[Handler] = &[
     handler!(ApplyManagedPolicy => policy),
@@ -97,11 +96,11 @@ async fn user(call: &Call, ApplyUserAccess { body }: ApplyUserAccess) -> Result<
     }
     update.set_tags(&body)?;
     update.set_key_status(&body)?;
-    update.set_policy_and_secrets(&body).await?;
+    update.set_policy_and_secrets(&body)?;
     update.commit().await
 }
 
-/// The changes to one entity. They are all validated before the first one is submitted.
+/// The changes to one entity.
 struct Update<'a> {
     call: &'a Call,
     /// The stored entity, or a new one whose ID is a placeholder.
@@ -115,16 +114,11 @@ struct Update<'a> {
 
 impl<'a> Update<'a> {
     async fn begin(call: &'a Call, new: EntityRow, dry_run: bool) -> Result<Self> {
-        if !call.store.has_identities().await? {
-            return Err(AdminError::invalid(
-                "the cluster's format level does not support groups and managed policies; run `ullage admin upgrade finalize`",
-            ));
-        }
         let stored = call.store.entity(AccountId::FIRST, new.kind(), &new.name).await?;
         let result = AppliedChanges {
             created: stored.is_none(),
             settings: Vec::new(),
-            atomic: call.store.has_atomic_updates().await?,
+            atomic: true,
         };
         Ok(Self {
             call,
@@ -235,14 +229,9 @@ impl<'a> Update<'a> {
         Ok(())
     }
 
-    async fn set_policy_and_secrets(&mut self, desired: &DesiredUserAccess) -> Result<()> {
-        if !self.result.atomic && (desired.policy.is_some() || !desired.secrets.is_empty()) {
-            return Err(AdminError::invalid(
-                "the cluster's format level does not support `policy` and `secrets`; run `ullage admin upgrade finalize`",
-            ));
-        }
+    fn set_policy_and_secrets(&mut self, desired: &DesiredUserAccess) -> Result<()> {
         if let Some(policy) = &desired.policy {
-            self.policy = Some(parse_policy(self.call, policy.get()).await?);
+            self.policy = Some(parse_policy(policy.get())?);
             self.result.settings.push("policy".to_owned());
         }
         for (access_key, secret) in &desired.secrets {
@@ -257,13 +246,8 @@ impl<'a> Update<'a> {
     }
 
     async fn commit(mut self) -> Result<AppliedChanges> {
-        let remove_guard = Change::DeleteInline(GUARD_NAME.to_owned());
         if self.row.inline.contains_key(GUARD_NAME) {
-            self.add("policies", [remove_guard]);
-        } else if !self.result.atomic && self.changes.len() > 1 && self.row.kind() != Kind::Policy {
-            let (name, document) = (GUARD_NAME.to_owned(), GUARD_DOCUMENT.to_owned());
-            self.changes.insert(0, Change::PutInline { name, document });
-            self.changes.push(remove_guard);
+            self.add("policies", [Change::DeleteInline(GUARD_NAME.to_owned())]);
         }
         if !self.dry_run && (self.result.created || !self.result.settings.is_empty()) {
             let line = AuditLine::new(|outcome| {
@@ -293,26 +277,14 @@ impl<'a> Update<'a> {
             }
             false => self.row.id,
         };
-        if self.result.atomic && !self.result.settings.is_empty() {
+        if !self.result.settings.is_empty() {
             let update = EntityUpdate {
                 entity,
                 changes: self.changes.clone(),
                 policy: self.policy.clone(),
                 secrets: self.secrets.clone(),
             };
-            return Ok(store.update_entity(update).await?);
-        }
-        for change in &self.changes {
-            // Changes to tags and to the boundary raise the revision.
-            let current = store.entity_by_id(entity).await?;
-            let current = current.ok_or_else(|| missing(self.row.kind(), &self.row.name))?;
-            let command = IdentityCommand::Change {
-                actor,
-                entity,
-                revision: current.row.revision,
-                change: change.clone(),
-            };
-            store.change_identities(command).await?;
+            store.update_entity(update).await?;
         }
         Ok(())
     }

@@ -12,10 +12,9 @@ use ullage_admin_api::imports::{
     ListImports, PauseImport, RemoveImport, ResumeImport, StartImport, VerifyImport,
 };
 use ullage_gateway_core::error::Error;
-use ullage_model::levels::IMPORT_OPTIONS_LEVEL;
 use ullage_model::namespace::import::{Control, Import, ImportCommand, ImportRow, PassKind, ReportList};
 use ullage_model::namespace::rows::{BucketUsageRow, ROOT_USER, WrappedKey};
-use ullage_model::rejection::{ImportProblem, Rejection, check_level};
+use ullage_model::rejection::{ImportProblem, Rejection};
 use ullage_model::units::parse_rate;
 
 const REGION_DEFAULT: &str = "us-east-1";
@@ -106,9 +105,6 @@ fn seal(call: &Call, name: &str, url: &str, secret: &SourceSecret<'_>) -> Result
         return Err(AdminError::invalid(
             "the session token must be a single non-empty line",
         ));
-    }
-    if secret.session_token.is_some() || secret.opaque_etags {
-        check_level(call.store.view().format_level, IMPORT_OPTIONS_LEVEL).map_err(Error::Rejected)?;
     }
     Ok(call.store.seal_import_secret(name, url, &secret.to_text()))
 }

@@ -38,7 +38,7 @@ async fn set_rebalance(call: &Call, request: SetRebalance) -> Result<MoveState> 
 }
 
 async fn conversion(call: &Call, _: GetConversion) -> Result<ConversionState> {
-    Ok(call.store.conversion().await?.map(Into::into).unwrap_or_default())
+    Ok(call.store.conversion().await?.into())
 }
 
 async fn set_conversion(call: &Call, request: SetConversion) -> Result<ConversionState> {

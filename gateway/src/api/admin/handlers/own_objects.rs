@@ -8,7 +8,7 @@
 //! - A page ends after [`ADMIN_PAGE_OBJECTS`] of the caller's own objects, or after a random number of rows.
 //!   With a fixed number, the page on which one of the caller's objects appears would reveal how many foreign
 //!   keys sort before it.
-//! - A plain position (`bucket/version/key`, which the console and older gateways use) never decides where a
+//! - A plain position (`bucket/version/key`, which the console uses) never decides where a
 //!   page ends. If it did, the presence of `next` would allow a binary search for foreign keys. Such a
 //!   request returns the caller's versions of that one key, and a cursor that scans from the first bucket and
 //!   omits everything up to the position.

@@ -110,7 +110,7 @@ async fn parse_history_time(call: &Call, text: &str) -> Result<WallTime> {
         )));
     }
     let Some(since) = call.store.history_since().await? else {
-        let message = "placement history is not recorded until the cluster upgrade is finalized: run `ullage admin upgrade finalize`";
+        let message = "the placement history has not begun yet; try again in a few seconds";
         return Err(AdminError::conflict(message));
     };
     if at.0 < since.0 {

@@ -9,9 +9,8 @@ use ullage_admin_api::prices::{
 };
 use ullage_model::admin::AdminCommand;
 use ullage_model::ids::VendorId;
-use ullage_model::levels::ADMIN_LEVEL;
 use ullage_model::rejection::AdminProblem;
-use ullage_model::rejection::{Rejection, check_level};
+use ullage_model::rejection::Rejection;
 
 pub(super) const HANDLERS: &[Handler] = &[
     handler!(ApprovePrice => approve),
@@ -44,8 +43,6 @@ async fn approve(call: &Call, ApprovePrice { vendor, body }: ApprovePrice) -> Re
 async fn only_requested_price(call: &Call, vendor: VendorId) -> Result<u64> {
     let rejected =
         |rejection: Rejection| AdminError::from(ullage_gateway_core::error::Error::Rejected(rejection));
-    call.store.refresh().await?;
-    check_level(call.store.view().format_level, ADMIN_LEVEL).map_err(rejected)?;
     let increases = call.store.prices().await?.increases;
     match increases.into_iter().find(|row| row.vendor == vendor) {
         None => Err(rejected(Rejection::Admin(AdminProblem::NoPriceIncrease(vendor)))),

@@ -116,10 +116,7 @@ fn id(name: &str) -> Result<ReservationId> {
 }
 
 async fn limits(call: &Call, _: ListReservationLimits) -> Result<Vec<Limit>> {
-    let mut limits = match call.store.has_limits().await? {
-        true => call.store.reservation_limits().await?,
-        false => Vec::new(),
-    };
+    let mut limits = call.store.reservation_limits().await?;
     if limits
         .first()
         .is_none_or(|(scope, _)| *scope != LimitScope::Default)

@@ -27,8 +27,7 @@ async fn start(call: &Call, StartScrub { vendor }: StartScrub) -> Result<Started
             ScrubResponse::Offline => Err(AdminError::conflict(format!(
                 "vendor {name} is offline, so it cannot be scrubbed: start its agent and try again"
             ))),
-            ScrubResponse::Unsupported => Err(unsupported(&name)),
-            ScrubResponse::Disabled => Err(disabled(&name)),
+            ScrubResponse::Unsupported | ScrubResponse::Disabled => Err(disabled(&name)),
         }
     };
     line.during(started, |error: &AdminError| error.code).await
@@ -50,27 +49,15 @@ async fn show(call: &Call, GetScrub { vendor }: GetScrub) -> Result<Scrub> {
     Ok(Scrub::new(row, &report))
 }
 
-/// Returns the vendor and its last report. Fails if the vendor was removed, or if the leader's release does
-/// not support urgent scrubs.
+/// Returns the vendor and its last report. Fails if the vendor was removed.
 async fn last_report(call: &Call, vendor: VendorId) -> Result<(VendorRow, Option<ScrubReport>)> {
     let mut rows = call.store.vendors().await?.into_iter().map(|(row, _)| row);
     let row = rows.find(|row| row.vendor == vendor && row.state != VendorState::Revoked);
     let missing = || AdminError::not_found(format!("vendor {} does not exist or was removed", vendor.0));
     let row = row.ok_or_else(missing)?;
     let reply = call.store.repair_status().await?;
-    if reply.health.is_none() {
-        return Err(AdminError::conflict(
-            "the metadata service runs an older release that cannot start scrubs: upgrade all its nodes first",
-        ));
-    }
     let report = reply.scrubs.into_iter().find(|(of, _)| *of == vendor);
     Ok((row, report.map(|(_, report)| report)))
-}
-
-fn unsupported(name: &str) -> AdminError {
-    AdminError::conflict(format!(
-        "vendor {name} runs an older release that cannot scrub on request: upgrade its agent first"
-    ))
 }
 
 fn disabled(name: &str) -> AdminError {

@@ -6,16 +6,11 @@ use crate::api::admin::error::{AdminError, Result};
 use bytes::Bytes;
 use ullage_admin_api::settlement::{ListSettlement, SettlementLine, SettlementPage};
 use ullage_model::cluster_time::WallTime;
-use ullage_model::levels::LEDGER_LEVEL;
 use ullage_s3_protocol::time::human::parse_time_span;
 
 pub(super) const HANDLERS: &[Handler] = &[handler!(ListSettlement => ledgers)];
 
 async fn ledgers(call: &Call, request: ListSettlement) -> Result<SettlementPage> {
-    if call.store.view().format_level < LEDGER_LEVEL {
-        let message = "vendor ledgers are not recorded until the cluster upgrade is finalized: run `ullage admin upgrade finalize`";
-        return Err(AdminError::conflict(message));
-    }
     let when = |name: &str, text: Option<String>| {
         let when = text.map(|text| parse_time_span(&text, call.now)).transpose();
         when.map_err(|error| AdminError::invalid(format!("invalid `{name}`: {error}")))

@@ -12,7 +12,6 @@ use ullage_admin_api::vendors::SpaceByState;
 use ullage_model::fat::cluster::STANDARD;
 use ullage_model::fat::query::VendorWithSpace;
 use ullage_model::fat::usable;
-use ullage_model::levels::FEATURES_LEVEL;
 
 pub(super) const HANDLERS: &[Handler] = &[handler!(GetStatus => status)];
 
@@ -26,7 +25,7 @@ async fn status(call: &Call, _: GetStatus) -> Result<Status> {
         room: SpaceByState::total(&vendors),
         ..reply.into()
     };
-    // During a rolling upgrade, older metadata nodes cannot provide this.
+    // Only the leader provides this.
     match repair::build_overview(call, vendors.clone(), now).await {
         Ok(overview) => {
             status.usable_bytes = usable_bytes(call, vendors, &overview);
@@ -43,7 +42,7 @@ async fn status(call: &Call, _: GetStatus) -> Result<Status> {
         .map_err(AdminError::from_status_query)?;
     (status.repair, status.rebalance) = (controls.repair.into(), controls.rebalance.into());
     let conversion = store.conversion().await.map_err(AdminError::from_status_query)?;
-    status.conversion = conversion.filter(|page| page.state.queued > 0).map(Into::into);
+    status.conversion = (conversion.state.queued > 0).then(|| conversion.into());
     let deleted = store
         .deletion_delay()
         .await
@@ -56,10 +55,8 @@ async fn status(call: &Call, _: GetStatus) -> Result<Status> {
         .await
         .map_err(AdminError::from_status_query)?;
     status.lifecycle = lifecycle.map(Into::into);
-    if store.view().format_level >= FEATURES_LEVEL {
-        status.outbox = OutboxStatus::new(&store.outbox().await?);
-        status.inventories = Some(store.inventory_backlog().await?.into());
-    }
+    status.outbox = OutboxStatus::new(&store.outbox().await?);
+    status.inventories = Some(store.inventory_backlog().await?.into());
     Ok(status)
 }
 

@@ -9,7 +9,6 @@ use tokio::time::Instant;
 use tracing::info;
 use ullage_admin_api::upgrade::{FinalizeUpgrade, GetUpgrade, Upgrade};
 use ullage_model::fat::retained::raised_delay_ms;
-use ullage_model::levels::SERVICE_LEVELS_LEVEL;
 use ullage_protocol::members::{MembersReply, MembersRequest};
 
 /// If a metadata node has been unresponsive for longer than this, the release that it runs is treated as
@@ -72,10 +71,8 @@ async fn finalize(call: &Call, request: FinalizeUpgrade) -> Result<Upgrade> {
 
 async fn with_services(call: &Call, members: MembersReply) -> Result<Upgrade> {
     let mut upgrade = Upgrade::from(members);
-    if upgrade.known_by_all >= SERVICE_LEVELS_LEVEL {
-        for service in call.store.older_services().await?.services {
-            upgrade.add_service(service);
-        }
+    for service in call.store.older_services().await?.services {
+        upgrade.add_service(service);
     }
     if upgrade.is_pending() {
         let delay_ms = call.store.deletion_delay().await?.delay_ms;

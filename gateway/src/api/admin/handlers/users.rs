@@ -4,7 +4,6 @@ use super::accounts;
 use crate::api::admin::call::{Call, Handler, handler};
 use crate::api::admin::error::{AdminError, Result};
 use crate::api::audit::{AUDIT, AuditLine};
-use crate::api::s3::operations::check_policy_level;
 use http::StatusCode;
 use tracing::info;
 use ullage_admin_api::users::{
@@ -48,7 +47,7 @@ async fn create(call: &Call, CreateUser { body: new }: CreateUser) -> Result<Cre
     let secret = zeroize::Zeroizing::new(new.secret_key);
     check_name(&new.name)?;
     check_keys(call, &new.access_key, &secret)?;
-    let policy = parse_policy(call, new.policy.get()).await?;
+    let policy = parse_policy(new.policy.get())?;
     if matches!(new.name.as_str(), ROOT_NAME | ANONYMOUS_NAME) {
         return Err(reserved_by_system());
     }
@@ -121,7 +120,7 @@ pub(super) async fn find(call: &Call, name: &str) -> Result<UserRow> {
 }
 
 async fn set_policy(call: &Call, SetUserPolicy { body: new }: SetUserPolicy) -> Result<UserPolicyView> {
-    let policy = parse_policy(call, new.policy.get()).await?;
+    let policy = parse_policy(new.policy.get())?;
     let row = find(call, &new.user).await?;
     let line = AuditLine::new(|outcome| {
         info!(target: AUDIT, user = call.name, of = row.name, outcome, "user policy change");
@@ -176,7 +175,7 @@ async fn set_rights(call: &Call, SetUserRights { body: new }: SetUserRights) -> 
 /// # Errors
 /// 400 for an unknown name or a document that is not fully understood; 501 for a document that needs a higher
 /// format level.
-pub(super) async fn parse_policy(call: &Call, text: &str) -> Result<UserPolicy> {
+pub(super) fn parse_policy(text: &str) -> Result<UserPolicy> {
     match text {
         r#""readwrite""# => return Ok(UserPolicy::ReadWrite),
         r#""readonly""# => return Ok(UserPolicy::ReadOnly),
@@ -193,9 +192,8 @@ pub(super) async fn parse_policy(call: &Call, text: &str) -> Result<UserPolicy> 
         }
         _ => {}
     }
-    let policy = Policy::parse(text, PolicyKind::User)
+    Policy::parse(text, PolicyKind::User)
         .map_err(|error| AdminError::invalid(format!("invalid policy: {error}")))?;
-    check_policy_level(&call.store, &policy).await?;
     Ok(UserPolicy::Document(text.to_owned()))
 }
 

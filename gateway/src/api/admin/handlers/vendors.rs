@@ -9,7 +9,7 @@ use ullage_admin_api::vendors::{
 };
 use ullage_model::fat::off_site::OffSiteCommand;
 use ullage_model::fat::rows::{Terms, VendorState};
-use ullage_model::limits::{INVITE_MS_MAX, VENDORS_MAX_BEFORE_LEVEL_7};
+use ullage_model::limits::{INVITE_MS_MAX, VENDORS_LISTED_IN_FULL};
 use ullage_protocol::enrol::{INVITE_MS_DEFAULT, JoinToken};
 
 /// Maximum number of vendors that are queried concurrently for their device paths.
@@ -36,10 +36,9 @@ async fn list(call: &Call, request: ListVendors) -> Result<Vec<Vendor>> {
         .iter()
         .filter(|(row, _)| row.state != VendorState::Revoked)
         .count();
-    // Earlier releases returned the paths at every size that they supported.
     let with_paths = request
         .device_paths
-        .unwrap_or(admitted as u64 <= VENDORS_MAX_BEFORE_LEVEL_7);
+        .unwrap_or(admitted as u64 <= VENDORS_LISTED_IN_FULL);
     let vendors = rows.into_iter().map(|(row, spaces)| async move {
         let paths = match with_paths {
             true => call.local_fats.device_paths(row.vendor).await,
@@ -72,7 +71,7 @@ async fn invite(call: &Call, InviteVendor { body: new }: InviteVendor) -> Result
     };
     let reply = Box::pin(call.store.invite_with(ttl_ms, terms.clone())).await?;
     let view = call.store.view();
-    let mut warnings = invitation::warnings(&reply, view.format_level);
+    let mut warnings = invitation::warnings(&reply);
     // The token is returned only after this, so that no vendor can join without the role.
     if new.off_site {
         let digest = JoinToken::digest_of(&reply.token.secret);

@@ -35,11 +35,11 @@ async fn estimate(call: &Call, request: GetWhatIf) -> Result<Estimate> {
         bytes,
         without,
     };
-    let (outcome, layout) = call.store.what_if(query.clone()).await?;
+    let prediction = call.store.what_if(query.clone()).await?;
     Ok(Estimate::new(
         &query,
-        outcome,
-        layout.as_ref(),
+        prediction.result,
+        &prediction.layout,
         &rows,
         rate.filter(|rate| *rate > 0),
     ))

@@ -4,7 +4,6 @@
 pub(super) mod access_records;
 pub(crate) mod authorize;
 pub(crate) mod errors;
-pub(crate) mod level;
 pub(crate) mod owners;
 pub(super) mod progress;
 pub(crate) mod quota;
@@ -19,7 +18,6 @@ use authorize::{Admission, Caller, RequestFacts};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use level::CachedFormatLevel;
 use progress::Progress;
 use std::sync::OnceLock;
 use tracing::info;
@@ -37,7 +35,6 @@ pub(crate) struct Call<'a> {
     /// The data path.
     pub(crate) store: &'a Store,
     /// The cluster's format level, which determines the available features.
-    pub(crate) level: &'a CachedFormatLevel,
     pub(crate) caller: Caller,
     /// `None` for an anonymous caller.
     pub(crate) access_key: Option<&'a str>,

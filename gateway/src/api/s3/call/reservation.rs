@@ -5,7 +5,6 @@ use crate::api::reservations::{RESERVATION_HEADER, parse_name, show};
 use crate::s3_errors::s3_error;
 use ullage_gateway_core::data::put::plan::ReservationUse;
 use ullage_model::ids::{ReservationId, UserId};
-use ullage_model::levels::RESERVATION_LEVEL;
 use ullage_model::namespace::rows::{ROOT_USER, UploadRow};
 use ullage_s3_protocol::{Result, S3Error};
 
@@ -45,7 +44,7 @@ impl Call<'_> {
     /// later, when space is allocated.
     ///
     /// # Errors
-    /// InvalidArgument for a malformed reservation ID; NotImplemented until the cluster upgrade is finalized.
+    /// InvalidArgument for a malformed reservation ID.
     pub(crate) async fn requested_reservation(&self) -> Result<Option<ReservationUse>> {
         let Some(text) = self.request.head.header(RESERVATION_HEADER)? else {
             return Ok(None);
@@ -58,7 +57,6 @@ impl Call<'_> {
             )
         })?;
         let user = self.user_for(reservation).await?;
-        self.require_level(RESERVATION_LEVEL, "Reservations").await?;
         Ok(Some(ReservationUse {
             reserved: (reservation, user),
             is_explicit: true,

@@ -15,9 +15,8 @@ use http::StatusCode;
 use ullage_gateway_core::data::put::PutError;
 use ullage_gateway_core::data::settings::{Bucket, bucket_ref};
 use ullage_model::ids::AccountId;
-use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::grants::{BucketGrantsRow, SetObjectGrants};
-use ullage_model::namespace::rows::{BucketAccess, CannedAcl, ObjectOwnership, VersionRow};
+use ullage_model::namespace::rows::{BucketAccess, ObjectOwnership, VersionRow};
 use ullage_model::namespace::rows::{Grant, Grantee, OWNER_GRANT};
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::acl::{ACL_HEADER, GROUPS, RequestAcl, name_of, parse_ownership_controls};
@@ -193,7 +192,7 @@ async fn put_bucket_acl(call: &Call<'_>, body: Body<'_>, request: &PutBucketAcl)
     let owners = Owners::of_bucket(call.bucket(&request.bucket).await?.creator);
     let requested = read_acl(body, request.acl.as_ref()).await?;
     let grants = owners.resolve(call, &requested).await?;
-    let stored_acl = requested_acl::to_stored_bucket_acl(call, grants.clone()).await?;
+    let stored_acl = requested_acl::to_stored_bucket_acl(grants.clone());
     set_access(call, &request.bucket, |bucket, access, row| {
         (access.acl, row.list) = stored_acl.clone();
         check_replacement(bucket, &grants)
@@ -233,10 +232,9 @@ async fn put_ownership(call: &Call<'_>, body: Body<'_>, request: &BucketRequest)
 
 /// Deleting the ownership controls re-enables ACLs.
 async fn delete_ownership(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
-    let supports_no_controls = call.has_level(FEATURES_LEVEL).await?;
     set_access(call, &request.bucket, |_, access, row| {
         access.ownership = ObjectOwnership::ObjectWriter;
-        row.without_ownership_controls = supports_no_controls;
+        row.without_ownership_controls = true;
         Ok(())
     })
     .await?;
@@ -267,7 +265,6 @@ async fn put_object_acl(call: &Call<'_>, body: Body<'_>, request: &PutObjectAcl)
     let (bucket, key, version_id) = request.object.as_parts();
     let version = version_name(version_id)?;
     let requested = &read_acl(body, request.acl.as_ref()).await?;
-    let supports_grant_lists = call.has_level(FEATURES_LEVEL).await?;
     let set = call.run_authorized_by_owner(bucket, (key, version), |actor, bucket, found, seen| async move {
         let grants = owners_of(&bucket, &found)
             .resolve(call, requested)
@@ -275,12 +272,6 @@ async fn put_object_acl(call: &Call<'_>, body: Body<'_>, request: &PutObjectAcl)
             .map_err(PutError::Rejected)?;
         check_replacement(&bucket, &grants).map_err(PutError::Rejected)?;
         let (bucket, key) = (bucket_ref(&bucket), key.to_owned());
-        if let Some(canned) = CannedAcl::of(&grants).filter(|_| !supports_grant_lists) {
-            return Ok(call
-                .store
-                .set_object_acl((actor, bucket), (key, version), seen, canned)
-                .await?);
-        }
         let change = SetObjectGrants {
             actor,
             bucket,

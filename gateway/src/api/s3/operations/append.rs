@@ -26,7 +26,7 @@ use ullage_s3_protocol::checksum::{Checksum, ChecksumType, ObjectChecksum};
 use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::convert::{etag, object_checksum, row_checksum, row_object_checksum};
 use ullage_s3_protocol::md5::md5;
-use ullage_s3_protocol::requests::write::{OFFSET, PutObject};
+use ullage_s3_protocol::requests::write::PutObject;
 use ullage_s3_protocol::responses::PutObjectResponse;
 use ullage_s3_protocol::{ErrorCode, Reply, RequiredDigests, Result, S3Error, sse};
 
@@ -39,7 +39,7 @@ pub(super) async fn append(
     offset: u64,
 ) -> Result<Reply> {
     let bucket = call.bucket(&request.bucket).await?;
-    require_editable(call, &bucket, OFFSET).await?;
+    require_editable(&bucket)?;
     let added = body
         .plan
         .decoded_length()
@@ -279,7 +279,7 @@ impl Upload for AppendUpload<'_> {
             conditions: Conditions::default(),
             etag: next_etag(
                 self.old,
-                encryption::stored_etag(self.call, &self.sealing, md5_of(&digests)?),
+                encryption::stored_etag(&self.sealing, md5_of(&digests)?),
             ),
             checksum: checksum
                 .and_then(|it| self.whole_checksum(it))

@@ -31,9 +31,6 @@ pub(super) async fn document(
 ) -> Result<String> {
     let name = &request.bucket;
     let found = call.run_authorized(name, |_, bucket| async move {
-        if !call.has_level(kind.level()).await.map_err(PutError::Rejected)? {
-            return Ok(None);
-        }
         Ok(call.store.bucket_document(&bucket, kind).await?)
     });
     let found = found
@@ -76,12 +73,6 @@ pub(super) async fn set_checked(
     let (document, check) = (&document, &check);
     let result = call.run_authorized(name, |actor, bucket| async move {
         check(&bucket).map_err(PutError::Rejected)?;
-        if document.is_none() && !call.has_level(kind.level()).await.map_err(PutError::Rejected)? {
-            return Ok(());
-        }
-        call.require_level(kind.level(), call.operation)
-            .await
-            .map_err(PutError::Rejected)?;
         let set = call
             .store
             .set_bucket_document(actor, bucket_ref(&bucket), kind, document.clone());

@@ -15,7 +15,6 @@ use ullage_gateway_core::data::settings::Bucket;
 use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::error::Error;
 use ullage_model::ids::AccountId;
-use ullage_model::levels::{DEFAULT_CLASS_LEVEL, FEATURES_LEVEL, GLOBAL_KEYS_LEVEL};
 use ullage_model::namespace::identity::{AccountName, Kind};
 use ullage_model::namespace::request::Actor;
 use ullage_model::namespace::rows::BucketDocumentKind;
@@ -120,19 +119,16 @@ impl BucketPolicy {
     /// Parses and validates a policy for the given account and bucket.
     ///
     /// # Errors
-    /// MalformedPolicy if the policy is invalid or names an unknown principal; NotImplemented if older
-    /// gateways in the cluster could not parse it. Also fails if the metadata service does not respond.
+    /// MalformedPolicy if the policy is invalid or names an unknown principal. Also fails if the metadata service does not respond.
     pub(crate) async fn read(
         store: &Store,
         (account, bucket): (AccountId, &str),
         document: &[u8],
     ) -> Result<Self> {
-        // Strip any byte order mark before storing, because gateways of the first release cannot parse it.
         let text = ullage_model::text::decode(document)
             .map_err(|_| malformed("Policies must be valid JSON in UTF-8."))?
             .into_owned();
         let policy = Policy::parse(&text, PolicyKind::Bucket(bucket))?;
-        check_level(store, &policy).await?;
         let accounts = check_principals(store, account, &policy).await?;
         Ok(Self {
             text,
@@ -153,28 +149,6 @@ impl BucketPolicy {
             .set_bucket_policy(actor, bucket, self.text.clone(), self.accounts.clone())
             .await?)
     }
-}
-
-/// Rejects with NotImplemented a policy that gateways of the previous release cannot parse, as long as the
-/// cluster may still contain such gateways. Also fails if the metadata service does not respond.
-pub(crate) async fn check_level(store: &Store, policy: &Policy) -> Result<()> {
-    let needed = if policy.requires_level_9() {
-        DEFAULT_CLASS_LEVEL
-    } else if policy.requires_level_7() {
-        GLOBAL_KEYS_LEVEL
-    } else if policy.requires_level_6() {
-        FEATURES_LEVEL
-    } else {
-        return Ok(());
-    };
-    if store.has_level(needed).await.map_err(s3_error)? {
-        return Ok(());
-    }
-    Err(S3Error::new(
-        ErrorCode::NotImplemented,
-        "The policy uses a principal, action or condition key that is not available until the cluster \
-         upgrade is finalized. Run `ullage admin upgrade finalize`.",
-    ))
 }
 
 async fn delete_policy(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
@@ -231,9 +205,6 @@ async fn principal_exists(
     kind: Kind,
     path_and_name: &str,
 ) -> std::result::Result<bool, Error> {
-    if !store.has_identities().await? {
-        return store.has_principal(account, kind, path_and_name).await;
-    }
     let found = store
         .entity(
             account,

@@ -16,7 +16,6 @@ use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _, TryStreamExt as
 use ullage_gateway_core::data::put::PutError;
 use ullage_gateway_core::error::Error;
 use ullage_model::ids::AccountId;
-use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::grants::{BucketGrantsRow, NewBucket};
 use ullage_model::namespace::request::Actor;
 use ullage_model::namespace::rows::OWNER_GRANT;
@@ -219,9 +218,6 @@ async fn create_bucket(
                 .create_bucket(actor, name, call.region, new.access)
                 .await?);
         }
-        call.require_level(FEATURES_LEVEL, "Creating a bucket with tags or object lock")
-            .await
-            .map_err(PutError::Rejected)?;
         Ok(call.store.create_bucket_with(new).await?)
     });
     match created.await {
@@ -261,7 +257,7 @@ async fn new_bucket(
         let block = public_access::account_block(call, account).await?;
         public_access::check_acl(block.is_some_and(|it| it.block_public_acls), &grants)?;
     }
-    let (acl, list) = requested_acl::to_stored_bucket_acl(call, grants).await?;
+    let (acl, list) = requested_acl::to_stored_bucket_acl(grants);
     Ok(NewBucket {
         actor,
         name: request.bucket.clone(),

@@ -4,9 +4,7 @@
 use crate::api::s3::call::errors::write_error;
 use crate::api::s3::call::{Body, Call, audited};
 use futures::{FutureExt as _, TryFutureExt as _};
-use ullage_gateway_core::data::put::PutError;
 use ullage_gateway_core::data::settings::bucket_ref;
-use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::reports::{
     CONFIGURATION_BYTES_MAX, ConfigurationKind, Frequency, SetConfiguration,
 };
@@ -86,13 +84,7 @@ pub(super) struct Family {
 
 impl Family {
     /// Parses the body of a PUT, whose `Id` must match the ID in the request.
-    pub(super) async fn parse_body(
-        self,
-        call: &Call<'_>,
-        body: Body<'_>,
-        request: &ConfigurationRequest,
-    ) -> Result<Element> {
-        call.require_level(FEATURES_LEVEL, call.operation).await?;
+    pub(super) async fn parse_body(self, body: Body<'_>, request: &ConfigurationRequest) -> Result<Element> {
         request.check_id()?;
         let root = Element::parse(&body.document().await?, self.root)?;
         if root.required("Id")?.as_str()?.trim() != request.id {
@@ -133,9 +125,6 @@ impl Family {
 
     pub(super) async fn delete(self, call: &Call<'_>, request: &ConfigurationRequest) -> Result<Reply> {
         request.check_id()?;
-        if !call.has_level(FEATURES_LEVEL).await? {
-            return Err(ErrorCode::NoSuchConfiguration.into());
-        }
         set(call, request, self.kind, None, None).await?;
         Ok(deleted())
     }
@@ -150,9 +139,6 @@ pub(super) async fn load(
     limit: usize,
 ) -> Result<Vec<(String, String)>> {
     let found = call.run_authorized(bucket, |_, bucket| async move {
-        if !call.has_level(FEATURES_LEVEL).await.map_err(PutError::Rejected)? {
-            return Ok(Vec::new());
-        }
         Ok(call.store.configurations(&bucket, kind, from, limit).await?)
     });
     found

@@ -129,8 +129,6 @@ impl ObjectCopyAttempt<'_> {
         }
         let source = Source::find(self.call, &self.caller, &self.request.source).await?;
         self.authorize(&source).map_err(PutError::Rejected)?;
-        let requested = self.call.require_checksum(self.request.checksum).await;
-        requested.map_err(PutError::Rejected)?;
         let requested = &self.request.options.encryption;
         let sealing =
             encryption::sealing_of_copy(requested, self.call, &self.target, &source.version.metadata);
@@ -382,7 +380,7 @@ impl Upload for ObjectCopyUpload<'_> {
             bucket: bucket_ref(&self.attempt.target),
             key: request.key.clone(),
             conditions: conditions(&request.condition),
-            etag: encryption::stored_etag(self.attempt.call, &self.attempt.sealing, etag),
+            etag: encryption::stored_etag(&self.attempt.sealing, etag),
             checksum: Some(checksum),
             metadata: self.metadata.clone(),
         })

@@ -277,7 +277,7 @@ impl Upload for PartCopyUpload<'_> {
             key: self.attempt.request.upload.key.clone(),
             upload: self.upload,
             number: self.attempt.request.part_number,
-            etag: encryption::stored_etag(self.attempt.call, &self.attempt.sealing, etag),
+            etag: encryption::stored_etag(&self.attempt.sealing, etag),
             checksum: Some(checksum),
         })
     }

@@ -102,20 +102,6 @@ async fn delete_objects(call: &Call<'_>, body: Body<'_>, request: &BucketRequest
     Ok(with_permit(memory, response.into_reply()))
 }
 
-/// Returns the conditions that the delete command evaluates atomically.
-async fn command_conditions(
-    call: &Call<'_>,
-    condition: &DeleteCondition,
-) -> std::result::Result<Conditions, PutError<S3Error>> {
-    let conditions = delete_conditions(condition);
-    let supported = call.require_level(
-        conditions.level(),
-        "A delete condition on size or modification time",
-    );
-    supported.await.map_err(PutError::Rejected)?;
-    Ok(conditions)
-}
-
 /// Evaluates a delete's condition against the version that it names, and returns the conditions that remain
 /// for the delete command. The command can only evaluate them against the current version.
 async fn conditions_on_version(
@@ -151,7 +137,7 @@ async fn conditions_on_version(
     }
     let is_null = |found: FoundVersion| matches!(found.name, None | Some(VersionName::Null));
     if head(None).await?.is_some_and(is_null) {
-        command_conditions(call, &object.condition).await
+        Ok(delete_conditions(&object.condition))
     } else {
         let name = object.condition.name();
         Err(PutError::Rejected(S3Error::unsupported_header(name)))
@@ -174,7 +160,7 @@ async fn delete(call: &Call<'_>, bucket: &str, object: &ObjectToDelete) -> Resul
             Some(name) if object.condition != DeleteCondition::default() => {
                 conditions_on_version(call, &bucket, object, name).await?
             }
-            _ => command_conditions(call, &object.condition).await?,
+            _ => delete_conditions(&object.condition),
         };
         let delete = DeleteRequest {
             actor,

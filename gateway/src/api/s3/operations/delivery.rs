@@ -9,7 +9,6 @@ use crate::api::context::ApiContext;
 use crate::api::io::request_body::ByteSource;
 use crate::api::s3::call::Call;
 use crate::api::s3::call::authorize::{Authorization, Caller, RequestFacts};
-use crate::api::s3::call::level::CachedFormatLevel;
 use crate::api::s3::call::progress::Progress;
 use crate::proxies::Peer;
 use crate::workers::context::{File, Host, with_retries};
@@ -76,16 +75,11 @@ pub(super) async fn check(call: &Call<'_>, destination: &Destination, key: &str)
 /// Gives the background workers access to the data path, and stores their files.
 pub(crate) struct WorkerHost {
     shared: Arc<ApiContext>,
-    /// The cluster's format level, as last queried by a delivery.
-    level: CachedFormatLevel,
 }
 
 impl WorkerHost {
     pub(crate) fn new(shared: Arc<ApiContext>) -> Self {
-        Self {
-            shared,
-            level: CachedFormatLevel::default(),
-        }
+        Self { shared }
     }
 
     fn context<'a>(
@@ -95,7 +89,6 @@ impl WorkerHost {
         Ok(InternalRequestContext {
             shared: &self.shared,
             store: self.shared.store().ok_or(ErrorCode::ServiceUnavailable)?,
-            level: &self.level,
             peer: Peer {
                 address: Ipv4Addr::UNSPECIFIED.into(),
                 is_proxy: false,

@@ -14,8 +14,6 @@ use ullage_gateway_core::data::settings::Bucket;
 use ullage_gateway_core::data::store::encryption::Sealing;
 use ullage_gateway_core::kek::ObjectKey;
 use ullage_model::checksum::Etag;
-use ullage_model::levels::FEATURES_LEVEL;
-use ullage_model::levels::OPAQUE_ETAGS_LEVEL;
 use ullage_model::namespace::rows::ObjectEncryption;
 use ullage_model::namespace::rows::{Metadata, UploadRow};
 use ullage_model::rejection::EncryptionProblem;
@@ -83,13 +81,11 @@ async fn choose(
     let (name, context, named_by) = match (&requested.method, &rule.kms_key) {
         (Method::Store, _) | (Method::Default, None) => return Ok(Sealing::default()),
         (Method::Customer(customer), _) => {
-            call.require_level(FEATURES_LEVEL, "SSE-C").await?;
             check_not_blocked(bucket, Some(customer))?;
             return Ok(call.store.seal_for_customer(customer));
         }
         (Method::Default, Some(name)) => (name.as_str(), "", bucket.creator),
         (Method::Kms { key, context }, _) => {
-            call.require_level(FEATURES_LEVEL, "SSE-KMS").await?;
             require_signature(call)?;
             (key.as_str(), context.as_str(), call.caller.actor.user)
         }
@@ -175,11 +171,9 @@ pub(super) fn may_show_checksums(call: &Call<'_>, upload: &UploadRow) -> Result<
 
 /// Returns the ETag to store for data with this MD5. Listings show ETags to callers without the SSE-C key, who could confirm a
 /// guess of the content from its MD5. All parts of an upload share the object key, so a retried part keeps its ETag.
-pub(super) fn stored_etag(call: &Call<'_>, sealing: &Sealing, md5: Etag) -> Etag {
+pub(super) fn stored_etag(sealing: &Sealing, md5: Etag) -> Etag {
     match (sealing.encryption(), sealing.key(), md5) {
-        (Some(ObjectEncryption::Customer { .. }), Some(key), Etag::Md5(md5))
-            if call.known_level() >= OPAQUE_ETAGS_LEVEL =>
-        {
+        (Some(ObjectEncryption::Customer { .. }), Some(key), Etag::Md5(md5)) => {
             Etag::Md5(key.conceal_md5(md5))
         }
         _ => md5,
@@ -233,12 +227,11 @@ pub(super) fn unlock(
 }
 
 /// As in S3, a read must not specify an encryption method. The parser rejects the header, which leaves the
-/// query parameter. There `AES256` is ignored, so that URLs presigned for earlier releases keep working.
-pub(super) async fn reject_method_header(call: &Call<'_>) -> Result<()> {
+/// query parameter. There `AES256` is ignored, because some clients add it to every presigned URL.
+pub(super) fn reject_method_header(call: &Call<'_>) -> Result<()> {
     if let Ok(Some(method)) = call.request.head.amz(METHOD)
         && !method.is_empty()
         && !method.eq_ignore_ascii_case(AES256)
-        && call.has_level(FEATURES_LEVEL).await?
     {
         return Err(S3Error::argument(
             METHOD,

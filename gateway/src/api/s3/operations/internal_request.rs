@@ -4,7 +4,6 @@
 use crate::api::context::ApiContext;
 use crate::api::s3::call::Call;
 use crate::api::s3::call::authorize::{Authorization, Caller, RequestFacts};
-use crate::api::s3::call::level::CachedFormatLevel;
 use crate::api::s3::call::progress::Progress;
 use crate::proxies::Peer;
 use http::request::{Builder, Parts};
@@ -20,7 +19,6 @@ use ullage_s3_protocol::{ErrorCode, Head, Result, S3Error};
 pub(crate) struct InternalRequestContext<'a> {
     pub(crate) shared: &'a ApiContext,
     pub(crate) store: &'a Store,
-    pub(crate) level: &'a CachedFormatLevel,
     pub(crate) peer: Peer,
     pub(crate) request_id: u64,
     pub(crate) progress: &'a Progress,
@@ -40,7 +38,6 @@ impl<'a> InternalRequestContext<'a> {
             operation,
             shared: self.shared,
             store: self.store,
-            level: self.level,
             caller,
             access_key: None,
             needs,

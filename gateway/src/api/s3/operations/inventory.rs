@@ -30,7 +30,7 @@ const INVENTORY: Family = Family {
 };
 
 async fn put(call: &Call<'_>, body: Body<'_>, request: &ConfigurationRequest) -> Result<Reply> {
-    let root = INVENTORY.parse_body(call, body, request).await?;
+    let root = INVENTORY.parse_body(body, request).await?;
     let inventory = Inventory::read(&root)?;
     // A disabled inventory writes nothing, so it can be disabled even if its destination has become unusable.
     if inventory.frequency.is_some() {

@@ -10,10 +10,8 @@ use crate::api::s3::call::{Body, Call, audited};
 use crate::api::s3::route::Verb::{Delete, Get, Post, Put};
 use futures::{FutureExt as _, TryFutureExt as _};
 use http::StatusCode;
-use ullage_gateway_core::data::put::PutError;
 use ullage_gateway_core::data::settings::{Bucket, bucket_ref};
 use ullage_model::cluster_time::WallTime;
-use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::lifecycle::{BucketLifecycle, Day, SmallObjects, Subject};
 use ullage_model::namespace::rows::VersionRow;
 use ullage_model::rejection::LifecycleProblem;
@@ -105,8 +103,6 @@ fn minimum_size(small_objects: SmallObjects) -> &'static str {
 }
 
 async fn put(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result<Reply> {
-    call.require_level(FEATURES_LEVEL, "A lifecycle configuration")
-        .await?;
     let small_objects = match call
         .request
         .head
@@ -137,12 +133,9 @@ async fn put(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result
 
 async fn configure(call: &Call<'_>, request: &BucketRequest, rules: Option<&BucketLifecycle>) -> Result<()> {
     let result = call.run_authorized(&request.bucket, |actor, bucket| async move {
-        // Below this format level, a bucket cannot have any rules to delete.
-        if call.has_level(FEATURES_LEVEL).await.map_err(PutError::Rejected)? {
-            call.store
-                .configure_lifecycle(actor, bucket_ref(&bucket), rules.cloned())
-                .await?;
-        }
+        call.store
+            .configure_lifecycle(actor, bucket_ref(&bucket), rules.cloned())
+            .await?;
         Ok(())
     });
     let result = result.map_err(|error| write_error(error, &WriteCondition::Always));

@@ -47,7 +47,6 @@ const KIND: BucketDocumentKind = BucketDocumentKind::Logging;
 const BODY_BYTES_MAX: u64 = 32 * 1024;
 
 async fn put(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result<Reply> {
-    call.require_level(KIND.level(), call.operation).await?;
     let logging = Logging::parse(&body.document().await?)?;
     if let Some(logging) = &logging {
         check_target(call, &request.bucket, logging).await?;

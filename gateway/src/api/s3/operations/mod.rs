@@ -52,7 +52,7 @@ pub(crate) mod website;
 pub(super) mod website_endpoint;
 pub(super) mod write;
 
-pub(crate) use bucket_policy::{BucketPolicy, check_level as check_policy_level};
+pub(crate) use bucket_policy::BucketPolicy;
 pub(crate) use cors::{add_headers as add_cors_headers, preflight};
 pub(crate) use delivery::WorkerHost;
 pub use headers::RejectedHeader;

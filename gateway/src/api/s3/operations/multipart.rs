@@ -112,10 +112,6 @@ async fn create(call: &Call<'_>, request: &CreateMultipartUpload) -> Result<Repl
         async move {
             let applied = object_options::apply(&request.options, call, &caller, &bucket, &mut new.metadata);
             applied.await.map_err(PutError::Rejected)?;
-            let requested = request.checksum.map(|(algorithm, _)| algorithm);
-            call.require_checksum(requested)
-                .await
-                .map_err(PutError::Rejected)?;
             let requested = &request.options.encryption;
             let sealing = encryption::sealing(requested, call, &bucket)
                 .await
@@ -254,9 +250,7 @@ async fn find_upload(
     (key, upload): (&str, UploadRef),
     upload_id: &str,
 ) -> Result<UploadRow> {
-    let row = call
-        .store
-        .upload(bucket.bucket, key.to_owned(), upload, call.known_level());
+    let row = call.store.upload(bucket.bucket, key.to_owned(), upload);
     row.await
         .map_err(s3_error)?
         .ok_or_else(|| no_such_upload(upload_id))

@@ -9,10 +9,8 @@ use crate::api::s3::route::Verb::{Get, Put};
 use crate::s3_errors::s3_error;
 use futures::{FutureExt as _, TryFutureExt as _};
 use http::StatusCode;
-use ullage_gateway_core::data::put::PutError;
 use ullage_gateway_core::data::settings::bucket_ref;
 use ullage_model::cluster_time::WallTime;
-use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::outbox::{
     Configuration, ConfigurationKind, DOCUMENT_BYTES_MAX, OutboxCommand, Rules,
 };
@@ -64,7 +62,6 @@ async fn get(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
 }
 
 async fn put(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result<Reply> {
-    call.require_level(FEATURES_LEVEL, call.operation).await?;
     let skip = call.request.head.amz("x-amz-skip-destination-validation")?;
     let test =
         (!skip.is_some_and(|it| it.eq_ignore_ascii_case("true"))).then_some(WallTime(call.request.now.0));
@@ -101,9 +98,6 @@ pub(super) async fn load_document(
     kind: ConfigurationKind,
 ) -> Result<Option<String>> {
     let found = call.run_authorized(&request.bucket, |_, bucket| async move {
-        if !call.has_level(FEATURES_LEVEL).await.map_err(PutError::Rejected)? {
-            return Ok(None);
-        }
         let found = call.store.outbox_configuration(bucket.bucket, kind).await?;
         if found.is_none() {
             call.store.settings_cache().confirm_bucket(&bucket).await?;

@@ -15,7 +15,6 @@ use futures::{FutureExt as _, TryFutureExt as _};
 use http::StatusCode;
 use ullage_gateway_core::data::put::PutError;
 use ullage_gateway_core::data::settings::{Bucket, bucket_ref};
-use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::lock::{ChangeLock, LockChange, Removal, Retention};
 use ullage_model::namespace::request::Actor;
 use ullage_model::namespace::rows::{Extras, Metadata};
@@ -204,7 +203,6 @@ async fn get_configuration(call: &Call<'_>, request: &BucketRequest) -> Result<R
 }
 
 async fn put_configuration(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result<Reply> {
-    call.require_level(FEATURES_LEVEL, "Object lock").await?;
     let lock = parse_configuration(&body.document().await?)?;
     let result = call.run_authorized(&request.bucket, |actor, bucket| async move {
         Ok(call
@@ -255,7 +253,6 @@ async fn parse_update(
     root: &str,
 ) -> Result<Element> {
     call.require_bucket(&request.bucket).await?;
-    call.require_level(FEATURES_LEVEL, "Object lock").await?;
     let document = body.document().await?;
     Element::parse(&document, &format!("ObjectLock{root}")).or_else(|_| Element::parse(&document, root))
 }
@@ -322,7 +319,6 @@ pub(super) async fn apply(
     metadata: &mut Metadata,
 ) -> Result<()> {
     if lock.locks() {
-        call.require_level(FEATURES_LEVEL, "Object lock").await?;
         require_enabled(call, bucket).await?;
         check_future(call, UNTIL, lock.retention)?;
     } else if bucket.features.lock.is_none() {

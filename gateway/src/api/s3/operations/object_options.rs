@@ -5,7 +5,6 @@ use super::{lifecycle, object_lock, requested_acl};
 use crate::api::s3::call::Call;
 use crate::api::s3::call::authorize::Caller;
 use ullage_gateway_core::data::settings::Bucket;
-use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::rows::{Metadata, VersionRow};
 use ullage_s3_protocol::metadata::Headers;
 use ullage_s3_protocol::requests::object_options::{ObjectOptions, REDIRECT};
@@ -36,13 +35,6 @@ pub(super) async fn apply(
     object_lock::apply(&options.lock, call, bucket, metadata).await?;
     if options.redirect.is_some() {
         metadata.change_extras(|it| it.redirect.clone_from(&options.redirect));
-    }
-    if metadata.extras.is_some() {
-        call.require_level(
-            FEATURES_LEVEL,
-            "An option of this request (such as an ACL, encryption, object lock or a redirect)",
-        )
-        .await?;
     }
     Ok(())
 }

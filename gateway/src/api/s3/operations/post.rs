@@ -11,7 +11,6 @@ use crate::api::io::form::{FORM_MEMORY, Form, boundary};
 use crate::api::io::request_body::RequestBody;
 use crate::api::s3::accepted;
 use crate::api::s3::call::authorize::{Authorization, Caller, RequestFacts};
-use crate::api::s3::call::level::CachedFormatLevel;
 use crate::api::s3::call::progress::Progress;
 use crate::api::s3::call::{Call, access_records};
 use crate::api::s3::route::Verb::Post;
@@ -50,7 +49,6 @@ pub(crate) struct FormUpload<'a> {
     pub(crate) shared: &'a ApiContext,
     pub(crate) store: &'a Store,
     /// The cluster's format level.
-    pub(crate) level: &'a CachedFormatLevel,
     /// The request head. It specifies the destination; the object's options come from the form fields.
     pub(crate) head: &'a Head<'a>,
     pub(crate) peer: Peer,
@@ -90,7 +88,6 @@ pub(crate) async fn post_object(upload: &FormUpload<'_>, body: &mut RequestBody)
         operation: POST_OBJECT.name,
         shared,
         store,
-        level: upload.level,
         caller: signer.caller,
         access_key: authenticated.and_then(Authenticated::access_key),
         needs: request.needs(),

@@ -14,7 +14,6 @@ use futures::{FutureExt as _, TryFutureExt as _};
 use http::StatusCode;
 use ullage_gateway_core::data::settings::Bucket;
 use ullage_model::ids::AccountId;
-use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::rows::Grant;
 use ullage_model::namespace::rows::PublicAccessBlock;
 use ullage_s3_policy::{Action, Policy};
@@ -149,9 +148,6 @@ fn require_own_account(call: &Call<'_>, account: AccountId) -> Result<()> {
 
 /// Returns the account-level settings, if there are any.
 pub(super) async fn account_block(call: &Call<'_>, account: AccountId) -> Result<Option<PublicAccessBlock>> {
-    if !call.has_level(FEATURES_LEVEL).await? {
-        return Ok(None);
-    }
     call.store.account_block(account).await.map_err(s3_error)
 }
 
@@ -173,11 +169,6 @@ async fn set_account_block(
     block: Option<PublicAccessBlock>,
 ) -> Result<Reply> {
     require_own_account(call, account)?;
-    if block.is_none() && !call.has_level(FEATURES_LEVEL).await? {
-        return Ok(deleted());
-    }
-    call.require_level(FEATURES_LEVEL, "An account-level public access block")
-        .await?;
     let result = call.run_authorized_without_bucket(call.needs(), |actor| async move {
         Ok(call.store.set_account_block(actor, account, block).await?)
     });

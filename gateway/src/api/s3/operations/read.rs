@@ -93,7 +93,7 @@ pub(super) async fn get(call: &Call<'_>, request: &ReadObject) -> Result<Operati
         .await
         .map_err(|error| write_error(error, &WriteCondition::Always))?;
     let mut object = found(object, "GET", &request.key, version_id)?;
-    encryption::reject_method_header(call).await?;
+    encryption::reject_method_header(call)?;
     let encryption_headers = encryption::unlock(call, &mut object, request.customer_key.as_ref())?;
     let option_headers = object_options::describe(call, &bucket, &request.key, &object.version);
     let info = object_info(&mut object.version, object.part.as_ref());
@@ -134,7 +134,7 @@ pub(super) async fn head(call: &Call<'_>, request: &ReadObject) -> Result<Reply>
         request.version_id.as_deref(),
     );
     let (mut found, bucket) = lookup_version(call, "HEAD", named, request.part_number).await?;
-    encryption::reject_method_header(call).await?;
+    encryption::reject_method_header(call)?;
     encryption::check_read(call, &found.version.metadata, request.customer_key.as_ref())?;
     let encryption_headers = sse::describe(&found.version.metadata, request.customer_key.as_ref());
     let option_headers = object_options::describe(call, &bucket, &request.key, &found.version);

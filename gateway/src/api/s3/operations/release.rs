@@ -22,7 +22,6 @@ use ullage_gateway_core::data::store::Offer;
 use ullage_gateway_core::error::Error;
 use ullage_model::fat::query::CheckoutPage;
 use ullage_model::ids::{CopyId, VendorId};
-use ullage_model::levels::CHECKOUT_LEVEL;
 use ullage_model::namespace::rows::{BucketRow, VersionRow, Versioning};
 use ullage_model::rejection::Rejection;
 use ullage_s3_protocol::checksum::{Checksum, ChecksumHasher};
@@ -87,7 +86,6 @@ async fn check_may_release(
     (versioning, version): (Versioning, &str),
 ) -> Result<()> {
     call.require_identity()?;
-    call.require_level(CHECKOUT_LEVEL, "Releasing an object").await?;
     let needs = [delete_permission(names, versioning, version)];
     let allowed = call.run_authorized_for(names.0, &needs, |_, _| async { Ok(()) });
     allowed
@@ -121,7 +119,6 @@ pub(super) async fn offer(
 
 async fn release(call: &Call<'_>, request: &ReleaseObject) -> Result<Reply> {
     call.require_identity()?;
-    call.require_level(CHECKOUT_LEVEL, "Releasing an object").await?;
     let user = call.caller.actor.user;
     let offer = call
         .store
@@ -245,7 +242,6 @@ async fn compute_digest(
 
 async fn get_receipts(call: &Call<'_>, request: &GetReleaseReceipts) -> Result<Reply> {
     call.require_identity()?;
-    call.require_level(CHECKOUT_LEVEL, "Releasing an object").await?;
     let found = call
         .store
         .checkout(request.id, request.after)

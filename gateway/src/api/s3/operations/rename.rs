@@ -17,7 +17,6 @@ use std::sync::Arc;
 use ullage_gateway_core::data::put::PutError;
 use ullage_gateway_core::data::settings::{Bucket, bucket_ref};
 use ullage_gateway_core::error::Error;
-use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::limits::KEY_BYTES_MAX;
 use ullage_model::namespace::edit::{RENAMES_MAX, Rename, RenameEntry, fingerprint};
 use ullage_model::namespace::lookup::ListRequest;
@@ -49,10 +48,8 @@ pub(super) const OPERATIONS: &[Operation] = &[Operation {
 
 type Attempt<T> = std::result::Result<T, PutError<S3Error>>;
 
-/// Checks that objects in this bucket can be renamed and appended to. `feature` names the requested feature
-/// in the error message.
-pub(super) async fn require_editable(call: &Call<'_>, bucket: &Bucket, feature: &str) -> Result<()> {
-    call.require_level(FEATURES_LEVEL, feature).await?;
+/// Checks that objects in this bucket can be renamed and appended to.
+pub(super) fn require_editable(bucket: &Bucket) -> Result<()> {
     if bucket.versioning == Versioning::Off {
         Ok(())
     } else {
@@ -114,9 +111,7 @@ struct RenameAttempt<'a> {
 impl RenameAttempt<'_> {
     async fn attempt(self) -> Attempt<()> {
         let (call, request) = (self.call, self.request);
-        require_editable(call, &self.bucket, call.operation)
-            .await
-            .map_err(PutError::Rejected)?;
+        require_editable(&self.bucket).map_err(PutError::Rejected)?;
         let digest = request_digest(request, &self.caller).filter(|_| !request.is_prefix);
         if digest.is_some()
             && self

@@ -8,7 +8,6 @@ use crate::api::s3::call::{Body, Call};
 use crate::api::s3::route::Verb::{Delete, Get, Put};
 use http::StatusCode;
 use ullage_gateway_core::cluster::session::origin;
-use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::outbox::{Configuration, ConfigurationKind, Rules};
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::replication::{REPLICA, STATUS, parse_replication, replication_rules};
@@ -60,9 +59,7 @@ pub(super) async fn admit_replica(call: &Call<'_>) -> Result<()> {
         _ => return Ok(()),
     };
     let head = call.request.head;
-    if let (Some(REPLICA), Some(name), Some(key)) = (head.amz(STATUS)?, head.bucket(), head.key())
-        && call.has_level(FEATURES_LEVEL).await?
-    {
+    if let (Some(REPLICA), Some(name), Some(key)) = (head.amz(STATUS)?, head.bucket(), head.key()) {
         let bucket = call.bucket(name).await?;
         call.require(
             &call.caller,
@@ -82,20 +79,15 @@ async fn get(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
 }
 
 async fn delete(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
-    if call.has_level(FEATURES_LEVEL).await? {
-        let none = Configuration {
-            rules: Rules::Replication(Vec::new()),
-            document: String::new(),
-        };
-        configure(call, request, &none, None).await?;
-    } else {
-        call.bucket(&request.bucket).await?;
-    }
+    let none = Configuration {
+        rules: Rules::Replication(Vec::new()),
+        document: String::new(),
+    };
+    configure(call, request, &none, None).await?;
     Ok(Reply::empty(StatusCode::NO_CONTENT))
 }
 
 async fn put(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result<Reply> {
-    call.require_level(FEATURES_LEVEL, call.operation).await?;
     let mut root = parse_replication(&body.document().await?)?;
     let targets = targets(call, request, ConfigurationKind::Replication).await?;
     let rules = replication_rules(&mut root, &targets, &|| call.shared.random.number())?;

@@ -46,7 +46,6 @@ const REQUESTER: &str = "Requester";
 const OWNER: &str = "BucketOwner";
 
 async fn put(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result<Reply> {
-    call.require_level(KIND.level(), call.operation).await?;
     let root = Element::parse(&body.document().await?, ROOT)?;
     let payer = root.only(&["Payer"])?.required("Payer")?;
     let requester_pays = payer.one_of(&[(REQUESTER, true), (OWNER, false)])?;

@@ -7,7 +7,6 @@ use crate::s3_errors::s3_error;
 use ullage_gateway_core::data::settings::Bucket;
 use ullage_model::ids::AccountId;
 use ullage_model::ids::UserId;
-use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::identity::AccountName;
 use ullage_model::namespace::rows::{CannedAcl, Metadata, ObjectOwnership};
 use ullage_model::namespace::rows::{Grant, Grantee, OWNER_GRANT};
@@ -15,8 +14,6 @@ use ullage_s3_protocol::acl::{BUCKET_OWNER_FULL_CONTROL, RequestAcl, RequestGran
 use ullage_s3_protocol::owners::{canonical_user, parse_canonical_id};
 use ullage_s3_protocol::requests::object_options::NewObjectAcl;
 use ullage_s3_protocol::{ErrorCode, Result, S3Error};
-
-const NOT_CANNED: &str = "An ACL other than private, public-read, public-read-write or authenticated-read";
 
 /// The users that [`Grantee::Owner`] and [`Grantee::BucketOwner`] refer to in one ACL.
 #[derive(Clone, Copy, Debug)]
@@ -45,7 +42,7 @@ impl Owners {
     ///
     /// # Errors
     /// InvalidArgument or UnresolvableGrantByEmailAddress for an unknown grantee; AccessDenied if the ACL
-    /// names a different owner; NotImplemented if the cluster's format level cannot store the ACL.
+    /// names a different owner.
     pub(super) async fn resolve(self, call: &Call<'_>, requested: &RequestAcl) -> Result<Vec<Grant>> {
         let mut resolved = Vec::new();
         match requested {
@@ -64,9 +61,6 @@ impl Owners {
                     resolved.push((self.grantee(call, named).await?, *permission));
                 }
             }
-        }
-        if CannedAcl::of(&resolved).is_none() {
-            call.require_level(FEATURES_LEVEL, NOT_CANNED).await?;
         }
         Ok(resolved)
     }
@@ -96,7 +90,6 @@ impl Owners {
 
 /// Returns the account root, or the user of the first account, that has this canonical ID.
 async fn user_by_canonical_id(call: &Call<'_>, id: &str) -> Result<UserId> {
-    call.require_level(FEATURES_LEVEL, NOT_CANNED).await?;
     let unknown = || S3Error::argument("CanonicalUser/ID", id, "Invalid id");
     let user = parse_canonical_id(id).ok_or_else(unknown)?;
     let account = AccountId::of(user);
@@ -126,19 +119,14 @@ pub(super) fn check(bucket: &Bucket, grants: &[Grant]) -> Result<()> {
     public_access::check_acl(bucket.blocks(|it| it.block_public_acls), grants)
 }
 
-/// Converts a bucket's ACL to its stored form. `public-read-write` is stored as explicit grants if the format
-/// level allows it, because the canned ACL keeps the narrower meaning that it had before format level 6.
-pub(super) async fn to_stored_bucket_acl(
-    call: &Call<'_>,
-    grants: Vec<Grant>,
-) -> Result<(CannedAcl, Option<Vec<Grant>>)> {
-    Ok(match CannedAcl::of(&grants) {
-        Some(canned @ CannedAcl::PublicReadWrite) => {
-            (canned, call.has_level(FEATURES_LEVEL).await?.then_some(grants))
-        }
+/// Converts a bucket's ACL to its stored form. `public-read-write` is stored with explicit grants, because the canned ACL alone
+/// keeps the narrower meaning that it has in old buckets.
+pub(super) fn to_stored_bucket_acl(grants: Vec<Grant>) -> (CannedAcl, Option<Vec<Grant>>) {
+    match CannedAcl::of(&grants) {
+        Some(canned @ CannedAcl::PublicReadWrite) => (canned, Some(grants)),
         Some(canned) => (canned, None),
         None => (CannedAcl::Private, Some(grants)),
-    })
+    }
 }
 
 /// Sets the object's owner and ACL. Objects written by the cluster's root user, a service or an anonymous

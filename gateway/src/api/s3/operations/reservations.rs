@@ -13,7 +13,6 @@ use documents::{reservation, reservation_list};
 use ullage_gateway_core::data::store::ReserveSpaceRequest;
 use ullage_gateway_core::error::Error;
 use ullage_model::ids::ReservationId;
-use ullage_model::levels::RESERVATION_LEVEL;
 use ullage_model::rejection::Rejection;
 use ullage_model::units::parse_bytes;
 use ullage_s3_policy::Action;
@@ -159,7 +158,6 @@ fn parse_id(head: &Head<'_>) -> Result<ReservationId> {
 
 async fn create(call: &Call<'_>, request: &CreateReservationRequest) -> Result<Reply> {
     let owner = call.authenticated_user()?;
-    call.require_level(RESERVATION_LEVEL, "Reservations").await?;
     let reserve = ReserveSpaceRequest {
         owner,
         class: request.class.clone(),

@@ -8,7 +8,6 @@ use super::operation::{Handler, Operation, Work, document, respond, respond_with
 use crate::api::s3::call::{Body, Call};
 use crate::api::s3::route::Verb::{Get, Put};
 use http::StatusCode;
-use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::reports::ConfigurationKind;
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::configurations::{
@@ -89,19 +88,19 @@ const TIERING: Family = Family {
 const ACCELERATE: &str = "AccelerateConfiguration";
 
 async fn put_metrics(call: &Call<'_>, body: Body<'_>, request: &ConfigurationRequest) -> Result<Reply> {
-    let root = METRICS.parse_body(call, body, request).await?;
+    let root = METRICS.parse_body(body, request).await?;
     check_metrics(&root)?;
     store_configuration(call, request, METRICS, &root).await
 }
 
 async fn put_analytics(call: &Call<'_>, body: Body<'_>, request: &ConfigurationRequest) -> Result<Reply> {
-    let root = ANALYTICS.parse_body(call, body, request).await?;
+    let root = ANALYTICS.parse_body(body, request).await?;
     check_analytics(&root)?;
     store_configuration(call, request, ANALYTICS, &root).await
 }
 
 async fn put_tiering(call: &Call<'_>, body: Body<'_>, request: &ConfigurationRequest) -> Result<Reply> {
-    let root = TIERING.parse_body(call, body, request).await?;
+    let root = TIERING.parse_body(body, request).await?;
     check_tiering(&root)?;
     store_configuration(call, request, TIERING, &root).await
 }
@@ -117,7 +116,6 @@ async fn store_configuration(
 }
 
 async fn put_accelerate(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result<Reply> {
-    call.require_level(FEATURES_LEVEL, call.operation).await?;
     let root = Element::parse(&body.document().await?, ACCELERATE)?;
     root.only(&["Status"])?
         .required("Status")?

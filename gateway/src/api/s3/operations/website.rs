@@ -56,7 +56,6 @@ pub(super) const OPERATIONS: &[Operation] = &[
 const KIND: BucketDocumentKind = BucketDocumentKind::Website;
 
 async fn put(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result<Reply> {
-    call.require_level(KIND.level(), call.operation).await?;
     let root = Element::parse(&body.document().await?, ROOT)?;
     Website::read(&root)?;
     bucket_documents::set(call, request, KIND, Some(root.to_document())).await?;

@@ -120,8 +120,6 @@ pub(super) async fn store_object<S: ByteSource>(
     let bucket = call.bucket(&request.bucket).await?;
     let mut metadata = row_metadata(request.headers.clone(), request.tags.clone());
     object_options::apply(&request.options, call, &call.caller, &bucket, &mut metadata).await?;
-    call.require_checksum(plan.declared_checksum().algorithm())
-        .await?;
     // A conditional write skips the early quota check, because a failed condition must be reported first.
     if matches!(request.condition, WriteCondition::Always) {
         quota::check(call, &bucket, &request.key, plan.decoded_length()).await?;
@@ -175,8 +173,6 @@ async fn upload_part(call: &Call<'_>, body: Body<'_>, request: &UploadPart) -> R
     let upload_algorithm = row.checksum.map(|(named, _)| algorithm(named));
     let checksum = row.checksum.map(|(named, of)| (algorithm(named), kind(of)));
     body.plan.check_upload_checksum(checksum)?;
-    call.require_checksum(body.plan.declared_checksum().algorithm())
-        .await?;
     let customer_key = request.customer_key.as_ref();
     encryption::check_not_blocked(&bucket, customer_key)?;
     let sealing = encryption::sealing_of_existing(call, &row.metadata, customer_key).await?;
@@ -278,7 +274,7 @@ impl<S: ByteSource> Upload for ObjectUpload<'_, S> {
             bucket: bucket_ref(&self.bucket),
             key: self.request.key.clone(),
             conditions: conditions(&self.request.condition),
-            etag: encryption::stored_etag(self.call, &self.sealing, md5_of(&digests)?),
+            etag: encryption::stored_etag(&self.sealing, md5_of(&digests)?),
             checksum: digests.checksum.as_ref().map(row_checksum),
             metadata: self.metadata.clone(),
         })
@@ -325,7 +321,7 @@ impl Upload for PartUpload<'_> {
             key: self.key.clone(),
             upload: self.upload,
             number: self.number,
-            etag: encryption::stored_etag(self.call, &self.sealing, md5_of(&digests)?),
+            etag: encryption::stored_etag(&self.sealing, md5_of(&digests)?),
             checksum: digests.checksum.as_ref().map(row_checksum),
         })
     }

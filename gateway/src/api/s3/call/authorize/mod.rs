@@ -234,9 +234,7 @@ impl Call<'_> {
         else {
             return Ok(None);
         };
-        let row = self
-            .store
-            .upload(bucket.bucket, key.to_owned(), upload, self.known_level());
+        let row = self.store.upload(bucket.bucket, key.to_owned(), upload);
         row.await.map_err(s3_error)
     }
 

@@ -9,7 +9,6 @@ use crate::api::s3::operations::operation::{
 use crate::api::s3::route::Verb::{Delete, Get, Put};
 use http::StatusCode;
 use ullage_gateway_core::data::settings::Bucket;
-use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::rows::BucketDocumentKind::Encryption;
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::requests::BucketRequest;
@@ -77,10 +76,8 @@ async fn get(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
 }
 
 async fn put(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result<Reply> {
-    let (rule, document) = read_rule(&body.document().await?)?;
-    // A rule that equals the built-in default is accepted even before the upgrade is finalized.
-    let should_store = rule != DEFAULT_RULE || call.has_level(FEATURES_LEVEL).await?;
-    bucket_documents::set(call, request, Encryption, should_store.then_some(document)).await?;
+    let (_, document) = read_rule(&body.document().await?)?;
+    bucket_documents::set(call, request, Encryption, Some(document)).await?;
     Ok(Reply::empty(StatusCode::OK))
 }
 

@@ -12,7 +12,6 @@ use crate::api::s3::route::Verb::Put;
 use http::StatusCode;
 use ullage_gateway_core::data::put::PutError;
 use ullage_gateway_core::data::settings::bucket_ref;
-use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::encryption::UpdateEncryption;
 use ullage_model::namespace::request::ObservedVersion;
 use ullage_model::namespace::rows::ObjectEncryption;
@@ -45,7 +44,6 @@ fn need(request: &ObjectRequest) -> RequiredPermission {
 }
 
 async fn update(call: &Call<'_>, body: Body<'_>, request: &ObjectRequest) -> Result<Reply> {
-    call.require_level(FEATURES_LEVEL, "SSE-KMS").await?;
     let (kms_key, bucket_key) = &read_update(&body.document().await?)?;
     let (name, key, version_id) = request.as_parts();
     let (version, needs) = (version_name(version_id)?, [need(request)]);
