@@ -447,7 +447,7 @@ networkPolicy:
 # A class can also constrain vendor location and quality: `{copies: 2, regions: [eu-*], maxLatency: 40ms, minAvailability: 99.9%}`.
 # For erasure coding, give shards: `{dataShards: 4, parityShards: 2}` needs six vendors, and takes precedence over `copies`.
 # `copies: auto` means 2. With `node.enabled`, it leaves STANDARD to the store, which chooses a layout for its machines and disks.
-# -- Storage classes: `copies` (the replication factor), or `dataShards` and `parityShards` (erasure coding), and the number of `zones` that the copies must span. Also `writeQuorum` (older images accept only its alias, `least`), `deviceClass`, `maxPrice`, `pieces` and `chunkBytes`
+# -- Storage classes: `copies` (the replication factor), or `dataShards` and `parityShards` (erasure coding), and the number of `zones` that the copies must span. Also `writeQuorum`, `deviceClass`, `maxPrice`, `pieces` and `chunkBytes`
 classes:
   STANDARD: {copies: auto, zones: 0}
 # -- Buckets: `{name: backups, versioning: enabled, quota: {bytes: 2TiB}, policy: …}`

@@ -1,6 +1,6 @@
 //! The table of the calls between services, apart from Raft's. Clients and servers take each call's types, limits and policies from
 //! its row, so a new call of the metadata service needs only a row and a handler. Raft's routes are declared in the same way as an
-//! agent's, but in `metad/src/raft/wire.rs`, because their messages contain openraft's types and this crate must not depend on openraft.
+//! agent's, but in `metad/raft/src/wire.rs`, because their messages contain openraft's types and this crate must not depend on openraft.
 //!
 //! On the network, a call is a `POST` request over HTTP/2 with mutual TLS. A unary call has `codec` bytes in both bodies, and a
 //! service's error is returned with status 409.

@@ -1,7 +1,7 @@
 //! Golden tests for rows and commands as they are stored on disk, and for messages between services. Each
 //! sample must encode to the bytes in `golden/`, and those bytes must decode to the sample for as long as any
 //! disk may hold them or any service may send them. A changed layout gets the next version number and a new
-//! file. Existing files are never changed or deleted.
+//! file. Existing files are never changed. Those of messages are deleted once no supported release sends them.
 //!
 //! `ULLAGE_WRITE_GOLDEN=1` writes the missing files, and only those.
 
@@ -29,8 +29,6 @@ mod device_faults;
 mod encryption;
 #[path = "golden/grants.rs"]
 mod grants;
-#[path = "golden/health.rs"]
-mod health;
 #[path = "golden/identity.rs"]
 mod identity;
 #[path = "golden/imports.rs"]

@@ -464,7 +464,6 @@ fn audits_table(audits: &[VendorAudits]) -> Table {
                 Cell::with_unit(row.last_wrong_ago_s, Unit::Seconds)
             }),
             ("DISTRUSTED", |row| row.distrusted.cell()),
-            ("AUDITABLE", |row| row.takes_part.cell()),
         ],
     )
 }

@@ -24,13 +24,11 @@ const CHART_SERVICES: [(&str, &str, &[&str]); 3] = [
     ("vendor-agent", "vendor", &["_vendors.tpl"]),
 ];
 /// Settings that no Pod needs, because the chart sets others with the same effect.
-const NOT_FOR_PODS: [&str; 6] = [
+const NOT_FOR_PODS: [&str; 5] = [
     "config",
     "join_token_file",
     "root_access_key",
     "root_secret_key",
-    // The templates set one of these two names of the same setting.
-    "shutdown_patience_s",
     "shutdown_timeout_s",
 ];
 
@@ -101,12 +99,7 @@ fn row(setting: &Setting, flag_and_variable: &str) -> String {
     let without_default = if setting.is_required { "required" } else { "–" };
     let default = setting.default.as_deref().unwrap_or(without_default);
     let (key, description) = (setting.path(), setting.description().replace('|', "\\|"));
-    let alias = setting.under_alias().map(|old| {
-        let (key, flag, variable) = (old.path(), old.flag(), old.variable());
-        format!(" The old names `{key}`, `--{flag}` and `{variable}` still work.")
-    });
-    let alias = alias.unwrap_or_default();
-    format!("| `{key}` | {flag_and_variable} | {default} | {description}{alias} |\n")
+    format!("| `{key}` | {flag_and_variable} | {default} | {description} |\n")
 }
 
 fn shared_with_node() -> String {

@@ -43,13 +43,13 @@ const METAD_AND_NODE: &str = r#"
     election_max_ms = "1s"
     snapshot_after_bytes = "32MiB"
     keep_log_bytes = "2GiB"
-    seats = false
+    auto_promotion = false
     bootstrap = false
     [vendors]
     heartbeat_ms = 500
     stale_ms = "3s"
     dead_ms = "30s"
-    give_up_ms = "5min"
+    lost_after_ms = "5min"
     audits_per_day = 24
     metrics_limit = 100
 "#;
@@ -154,16 +154,9 @@ const VENDOR_AGENT_AND_NODE: &str = r#"
     urgent_scrub_rate = "64MiB"
     lost_after_s = 60
     high_water_percent = 80
-    shutdown_patience_s = 0
+    shutdown_timeout_s = 0
     device = [{ path = "disk", capacity = "1TB", class = "hdd", keep_free = "10%" }]
 "#;
-
-/// Settings with two released names, which one file cannot contain together. The samples use the first.
-const ALIASES: [(&str, &str); 3] = [
-    ("seats", "auto_promotion"),
-    ("give_up_ms", "lost_after_ms"),
-    ("shutdown_patience_s", "shutdown_timeout_s"),
-];
 
 #[test]
 fn released_settings_are_accepted_as_keys_flags_and_variables() {
@@ -208,10 +201,6 @@ fn released_flags_without_a_key_are_accepted() {
 fn assert_accepted<C: DeserializeOwned>(service: &str, samples: &[&str]) {
     let file = samples.concat();
     assert_file_accepted::<C>(service, &file);
-    let renamed = ALIASES
-        .iter()
-        .fold(file, |file, (old, new)| file.replace(old, new));
-    assert_file_accepted::<C>(service, &renamed);
 }
 
 fn assert_file_accepted<C: DeserializeOwned>(service: &str, file: &str) {

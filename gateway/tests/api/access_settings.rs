@@ -190,10 +190,6 @@ async fn acls_can_be_read_and_written_as_xml_documents() {
         .expect_error(409, "BucketAlreadyOwnedByYou");
     assert_eq!(get("/private?acl").await.elements("Permission"), ["FULL_CONTROL"]);
 
-    let other = open.text().replace("READ", "READ_ACP");
-    put("/private?acl", &[], &other)
-        .await
-        .expect_error(501, "NotImplemented");
     put("/private?acl", &[], "<AccessControlPolicy>")
         .await
         .expect_error(400, "MalformedACLError");
@@ -206,12 +202,9 @@ async fn acls_can_be_read_and_written_as_xml_documents() {
     put("/private?acl", &[("x-amz-acl", "mine")], "")
         .await
         .expect_error(400, "InvalidArgument");
-    put("/private?acl", &[("x-amz-acl", "log-delivery-write")], "")
-        .await
-        .expect_error(501, "NotImplemented");
     put("/private?acl", &[("x-amz-grant-read", "id=0")], "")
         .await
-        .expect_error(501, "NotImplemented");
+        .expect_error(400, "InvalidArgument");
     put("/private/absent?acl", &[("x-amz-acl", "private")], "")
         .await
         .expect_error(404, "NoSuchKey");

@@ -22,7 +22,7 @@ struct Accounts {
 
 impl Accounts {
     async fn start() -> Self {
-        let gateway = Gateway::start_upgraded().await;
+        let gateway = Gateway::start().await;
         let (owner, guest) = (account(&gateway, "owner").await, account(&gateway, "guest").await);
         let accounts = Self {
             gateway,

@@ -2,10 +2,11 @@
 
 use super::Gateway;
 use super::client::{Client, TestResponse};
+use super::{Agents, Kek, Metad};
 use crate::support::metad::MetadFaults;
 use serde_json::{Value, json};
 use std::time::{SystemTime, UNIX_EPOCH};
-use ullage_model::codec::FORMAT_LEVEL;
+use ullage_model::codec::{FORMAT_LEVEL, OLDEST_SERVED_LEVEL};
 use ullage_protocol::members::Member;
 use ullage_s3_protocol::time::UnixMs;
 
@@ -167,7 +168,7 @@ async fn wildcard_s3_address_is_reported_with_host_that_caller_used() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn maintenance_response_includes_end_time() {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     let admin = gateway.admin_client();
     for seconds in [3600, 86_400] {
         let terms = json!({ "for_ms": seconds * 1000 }).to_string();
@@ -344,7 +345,9 @@ async fn responses_have_the_fields_that_the_cli_reads() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn membership_invitations_and_revocations_require_root_keys() {
-    let gateway = Gateway::start().await;
+    let agents = Agents::new(4, 1 << 30, 1);
+    let metad = Metad::start(&agents, 1, |config| config.first_level = OLDEST_SERVED_LEVEL).await;
+    let gateway = Gateway::start_in_cluster((agents, metad), Kek::new(&[7; 32]), "127.0.0.1:0", |_| {}).await;
     let admin = gateway.admin_client();
     let node = format!("{:016x}", gateway.metad.node());
     let members = admin.send("GET", "/v1/metad", &[], b"").await.expect(200).json();
@@ -383,7 +386,7 @@ async fn membership_invitations_and_revocations_require_root_keys() {
         .json();
     assert_eq!(
         (&before["format_level"], &before["known_by_all"]),
-        (&json!(1), &json!(FORMAT_LEVEL)),
+        (&json!(OLDEST_SERVED_LEVEL), &json!(FORMAT_LEVEL)),
         "{before}"
     );
     gateway.metad.set_faults(MetadFaults {
@@ -395,13 +398,12 @@ async fn membership_invitations_and_revocations_require_root_keys() {
         (rejected.status, &rejected.json()["code"]),
         (409, &json!("NodeSilent"))
     );
-    // The metadata service checks the format level itself, regardless of what the gateway has read. The
-    // cluster is below format level 7, so the rejection has the released wording.
+    // The metadata service checks the format level itself, regardless of what the gateway has read.
     gateway.metad.set_faults(MetadFaults {
         edit_member: Some(|member: &mut Member| member.format_level = Some(FORMAT_LEVEL + 1)),
         ..MetadFaults::default()
     });
-    expect_rejection(post("/v1/upgrade", json!({})).await, "not every member knows");
+    expect_rejection(post("/v1/upgrade", json!({})).await, "format level");
     gateway.metad.set_faults(MetadFaults::default());
     let removed = admin.send("DELETE", &format!("/v1/metad/{node}"), &[], b"").await;
     expect_rejection(removed, "it is the only voter");
@@ -476,7 +478,7 @@ async fn panic_in_handler_fails_only_that_request_with_500() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn error_suggests_account_number_when_user_is_qualified_by_account_name() {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     for (user, has_hint) in [("winery%2Fcooper", true), ("000000000001%2Fcooper", false)] {
         let path = format!("/v1/users/policy?user={user}");
         let rejected = gateway.admin_client().send("GET", &path, &[], b"").await;

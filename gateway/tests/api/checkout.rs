@@ -86,7 +86,7 @@ fn sum(document: &Value, field: &str) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn downloaded_object_is_released_and_vendors_sign_deletion_receipts() {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     let client = gateway.client_with_buckets(&["/cellar"]).await;
     let bytes = content(3 * MIB + 5);
     for algorithm in [
@@ -123,7 +123,7 @@ async fn downloaded_object_is_released_and_vendors_sign_deletion_receipts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn offer_specifies_a_digest_algorithm_that_the_store_has() {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     let client = gateway.client_with_buckets(&["/cellar"]).await;
     client.send("PUT", "/cellar/key", &[], b"red").await.expect(200);
     for method in ["GET", "HEAD"] {
@@ -155,7 +155,7 @@ async fn offer_specifies_a_digest_algorithm_that_the_store_has() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn release_requires_a_valid_token_and_digest() {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     let client = gateway.client_with_buckets(&["/cellar"]).await;
     let bytes = content(100_000);
     let valid_digest = digest(ChecksumAlgorithm::Sha256, &bytes);
@@ -205,7 +205,7 @@ async fn release_requires_a_valid_token_and_digest() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn release_does_not_affect_an_object_replaced_or_deleted_since_the_offer() {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     let client = gateway.client_with_buckets(&["/cellar"]).await;
     let bytes = content(100_000);
     let valid_digest = digest(ChecksumAlgorithm::Md5, &bytes);
@@ -235,7 +235,7 @@ async fn release_does_not_affect_an_object_replaced_or_deleted_since_the_offer()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn offer_expires_after_one_day() {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     let client = gateway.client_with_buckets(&["/cellar"]).await;
     let bytes = content(5000);
     let valid_digest = digest(ChecksumAlgorithm::Md5, &bytes);
@@ -263,7 +263,7 @@ async fn offer_expires_after_one_day() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn offer_requires_delete_permission_and_is_bound_to_its_user() {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     let root = gateway.client_with_buckets(&["/cellar"]).await;
     user(&gateway, "reader", json!("readonly")).await;
     user(&gateway, "writer", json!("readwrite")).await;
@@ -330,7 +330,7 @@ async fn offer_requires_delete_permission_and_is_bound_to_its_user() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn release_deletes_only_the_downloaded_version() {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     let client = gateway.client_with_buckets(&["/cellar"]).await;
     let status = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
     client
@@ -373,7 +373,7 @@ async fn release_deletes_only_the_downloaded_version() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_shared_with_a_copied_object_is_retained_and_reported() {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     let client = gateway.client_with_buckets(&["/cellar"]).await;
     let bytes = content(2 * MIB);
     let token = put_and_get_offer(&client, "/cellar/key", &bytes).await;
@@ -400,7 +400,7 @@ async fn data_shared_with_a_copied_object_is_retained_and_reported() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn multipart_object_is_reread_only_for_a_digest_that_is_not_stored() {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     let client = gateway.client_with_buckets(&["/cellar"]).await;
     let created = client.send("POST", "/cellar/key?uploads", &[], b"").await;
     let upload = created.expect_upload_id();
@@ -442,7 +442,7 @@ async fn multipart_object_is_reread_only_for_a_digest_that_is_not_stored() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn offline_vendor_signs_later_and_false_deletion_receipt_is_detected() {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     let client = gateway.client_with_buckets(&["/cellar"]).await;
     let bytes = content(8 * MIB);
     let token = put_and_get_offer(&client, "/cellar/key", &bytes).await;
@@ -498,14 +498,4 @@ async fn offline_vendor_signs_later_and_false_deletion_receipt_is_detected() {
         is_counted,
         "the metric did not count the deleted copies that were still served"
     );
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn offers_are_rejected_until_the_upgrade_is_finalized() {
-    let gateway = Gateway::start().await;
-    let client = gateway.client_with_buckets(&["/cellar"]).await;
-    client.send("PUT", "/cellar/key", &[], b"red").await.expect(200);
-    let rejected = client.send("GET", "/cellar/key", &[OFFER], b"").await;
-    rejected.expect_error(501, "NotImplemented");
-    client.send("GET", "/cellar/key", &[], b"").await.expect(200);
 }

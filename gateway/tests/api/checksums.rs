@@ -20,8 +20,6 @@ const ALGORITHMS: [&str; 10] = [
     "XXHASH3",
     "XXHASH128",
 ];
-/// The algorithms from this index on are accepted only after the cluster's upgrade has been finalized.
-const FIRST_NEW_ALGORITHM: usize = 5;
 const CHECKSUM_MODE: [(&str, &str); 1] = [("x-amz-checksum-mode", "ENABLED")];
 
 fn header(algorithm: &str) -> String {
@@ -48,7 +46,7 @@ fn checksum_headers<'a>(response: &'a TestResponse, algorithm: &str) -> (Option<
 
 #[tokio::test(flavor = "multi_thread")]
 async fn client_checksum_is_verified_stored_and_returned() {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     let client = gateway.client_with_buckets(&["/first"]).await;
     for algorithm in ALGORITHMS {
         let right = checksum_of(algorithm, b"hello");
@@ -94,7 +92,7 @@ async fn client_checksum_is_verified_stored_and_returned() {
 /// The checksum follows a body of unsigned chunks, which is how the SDKs send it.
 #[tokio::test(flavor = "multi_thread")]
 async fn trailing_checksum_is_equivalent_to_header_checksum() {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     let client = gateway.client_with_buckets(&["/first"]).await;
     for algorithm in ALGORITHMS {
         let right = checksum_of(algorithm, b"hello");
@@ -141,7 +139,7 @@ async fn trailing_checksum_is_equivalent_to_header_checksum() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn multipart_upload_with_checksum_algorithm_rejects_other_or_missing_checksums() {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     let client = gateway.client_with_buckets(&["/first"]).await;
     let requested = [
         ("x-amz-checksum-algorithm", "SHA256"),
@@ -297,7 +295,7 @@ async fn multipart(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn part_checksums_are_combined_into_object_checksum() {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     let client = gateway.client_with_buckets(&["/first"]).await;
     let parts = [vec![7; 5 * MIB], vec![9; 1000]];
     let whole = parts.concat();
@@ -341,49 +339,14 @@ async fn part_checksums_are_combined_into_object_checksum() {
     }
 }
 
-/// Metadata nodes of the previous release could not decode the rows that store these checksums.
 #[tokio::test(flavor = "multi_thread")]
-async fn newer_checksum_algorithms_require_finalized_upgrade() {
+async fn completion_cannot_claim_a_newer_algorithm_than_its_upload() {
     let gateway = Gateway::start().await;
     let client = gateway.client_with_buckets(&["/first"]).await;
-    client
-        .send("PUT", "/first/source", &[], b"hello")
-        .await
-        .expect(200);
     let initiated = client.send("POST", "/first/plain?uploads=", &[], b"").await;
     let upload = initiated.expect_upload_id();
     let part = format!("/first/plain?partNumber=1&uploadId={upload}");
     let whole = format!("/first/plain?uploadId={upload}");
-    let requests = |algorithm: &'static str| {
-        let sent = (header(algorithm), checksum_of(algorithm, b"hello"));
-        let requested = ("x-amz-checksum-algorithm".to_owned(), algorithm.to_owned());
-        let source = ("x-amz-copy-source".to_owned(), "first/source".to_owned());
-        [
-            ("PUT", "/first/key", vec![sent.clone()], "hello"),
-            ("PUT", part.as_str(), vec![sent], "hello"),
-            ("POST", "/first/key?uploads=", vec![requested.clone()], ""),
-            ("PUT", "/first/copy", vec![requested, source], ""),
-        ]
-    };
-    for (status, upgraded) in [(501, false), (200, true)] {
-        if upgraded {
-            gateway.metad.finalize_upgrade().await;
-        }
-        for algorithm in &ALGORITHMS[FIRST_NEW_ALGORITHM..] {
-            for (method, target, headers, body) in requests(algorithm) {
-                let headers: Vec<_> = headers.iter().map(|(name, value)| (&**name, &**value)).collect();
-                let response = client.send(method, target, &headers, body.as_bytes()).await;
-                assert_eq!(
-                    response.status,
-                    status,
-                    "{method} {target} {headers:?}: {}",
-                    response.text()
-                );
-                let has_hint = response.text().contains("ullage admin upgrade finalize");
-                assert_eq!(has_hint, !upgraded, "{}", response.text());
-            }
-        }
-    }
     // The object can have a checksum of a newer algorithm only if the upload was created with that algorithm.
     let sent = client.send("PUT", &part, &[], b"hello").await.expect(200);
     let document = format!(

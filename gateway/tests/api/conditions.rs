@@ -86,7 +86,7 @@ async fn copy(client: &Client, key: &str, target: &str, headers: &[(&str, &str)]
 #[tokio::test(flavor = "multi_thread")]
 async fn every_operation_enforces_the_conditions_it_supports() {
     use Operation::{Complete, CopyFrom, CopyTo, Delete, Get, Head, PartFrom, Put};
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     let client = gateway.client();
     client.send("PUT", "/first", &[], b"").await.expect(200);
     client
@@ -247,10 +247,6 @@ async fn conditional_delete_checks_size_and_modification_time() {
     let put = async || client.send("PUT", "/first/key", &[], b"hello").await.expect(200);
     put().await;
     let by_size = ("x-amz-if-match-size", "5");
-    let rejected = client.send("DELETE", "/first/key", &[by_size], b"").await;
-    rejected.expect_error(501, "NotImplemented");
-    assert!(rejected.text().contains("ullage admin upgrade finalize"));
-    gateway.metad.finalize_upgrade().await;
 
     let modified = async |target: &str| {
         let head = client.send("HEAD", target, &[], b"").await.expect(200);
@@ -316,7 +312,7 @@ async fn conditional_delete_checks_size_and_modification_time() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn conditional_delete_with_version_id_checks_that_version() {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     let client = gateway.client();
     client.send("PUT", "/first", &[], b"").await.expect(200);
     let enabled = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";

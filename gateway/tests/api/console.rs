@@ -10,7 +10,6 @@ use serde_json::json;
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
 use ullage_admin_api::{Access, Route, routes};
 use ullage_gateway::proxies::TrustedProxies;
 use ullage_gateway_core::data::settings::{Parent, Terms, Token};
@@ -240,7 +239,7 @@ async fn temporary_credentials_are_a_session_only_if_from_single_sign_on_and_not
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_route_requires_session_and_every_change_requires_token() {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     let root = Browser::signed_in_as_root(&gateway).await;
     let other_token = Browser::signed_in(&gateway, ACCESS_KEY, SECRET_KEY).await.token;
     let console_routes = [
@@ -362,7 +361,7 @@ async fn second_gateway_accepts_session_and_keeps_its_own_counters() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn user_is_limited_to_what_policies_allow() {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     let root = Browser::signed_in_as_root(&gateway).await;
     user(&gateway, "anna", read_policy("anna/")).await;
     let anna = Browser::signed_in(&gateway, "anna", USER_SECRET).await;
@@ -515,28 +514,4 @@ async fn s3_errors_never_echo_session_cookie() {
         .send("GET", "/", &[("cookie", "other=1")], b"")
         .await
         .expect(200);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn sign_out_before_finalizing_reaches_other_gateways_afterwards() {
-    let first = Gateway::start().await;
-    assert!(first.store.view().format_level < ullage_model::levels::SIGN_OUTS_LEVEL);
-    let mut root = Browser::signed_in(&first, ACCESS_KEY, SECRET_KEY).await;
-    root.request("GET", "v1/status").await.expect(200);
-    root.request("DELETE", "session").await.expect(200);
-    root.request("GET", "session").await.expect(401);
-
-    first.metad.finalize_upgrade().await;
-    first.store.refresh().await.unwrap();
-    let cluster = (Arc::clone(&first.agents), Arc::clone(&first.metad));
-    let second = Gateway::start_in_cluster(cluster, Kek::new(&[7; 32]), "127.0.0.1:0", |_| {}).await;
-    root.client = second.admin_client();
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while root.request("GET", "session").await.json()["code"] != "NoSession" {
-        assert!(
-            Instant::now() < deadline,
-            "the second gateway still accepts the session"
-        );
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
 }

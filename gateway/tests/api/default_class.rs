@@ -32,7 +32,7 @@ async fn assert_class(gateway: &Gateway, key: &str, class: &str) {
 
 /// Starts a gateway whose bucket `first` has the `STANDARD` object `old`, and the default class `GLACIER`.
 async fn start() -> Gateway {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     root(&gateway, "PUT", "/first", &[], "").await.expect(200);
     root(&gateway, "PUT", "/first/old", &[], &"x".repeat(200_000))
         .await
@@ -119,7 +119,7 @@ async fn rejects_unknown_class_and_keeps_the_default() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn default_class_and_its_policy_actions_require_format_level_9() {
+async fn admin_api_sets_the_default_class_which_then_cannot_be_deleted() {
     let gateway = Gateway::start().await;
     root(&gateway, "PUT", "/first", &[], "").await.expect(200);
     let admin = gateway.admin_client();
@@ -133,24 +133,10 @@ async fn default_class_and_its_policy_actions_require_format_level_9() {
         let body = json!({"storage_class": class}).to_string();
         admin.send("PUT", "/v1/buckets/first", &[], body.as_bytes()).await
     };
-    set_default(&gateway, "COLD")
-        .await
-        .expect_error(501, "NotImplemented");
-    root(&gateway, "PUT", "/first?policy", &[], policy)
-        .await
-        .expect_error(501, "NotImplemented");
-    assert!(
-        set_by_admin("COLD")
-            .await
-            .expect(400)
-            .text()
-            .contains("upgrade finalize")
-    );
     set_by_admin("STANDARD").await.expect(200);
     set_default(&gateway, "STANDARD").await.expect(200);
     assert_default(&gateway, "STANDARD").await;
 
-    gateway.metad.finalize_upgrade().await;
     assert_eq!(
         set_by_admin("COLD").await.expect(200).json()["storage_class"],
         "COLD"

@@ -51,7 +51,7 @@ const NONE: Headers<'static> = &[];
 
 /// Starts a gateway with the bucket `vault` and the KMS key `payroll`.
 pub(super) async fn start() -> (Gateway, Client) {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     root(&gateway, "PUT", "/vault", &[], "").await.expect(200);
     kms(&gateway, "create", "payroll").await.expect(200);
     let client = gateway.client();
@@ -244,15 +244,6 @@ async fn rejects_inconsistent_encryption_headers_and_stores_nothing() {
         assert!(!rejected.text().contains(SSE_C[1].1));
     }
     client.send("HEAD", "/vault/k", &[], b"").await.expect(404);
-
-    let old = Gateway::start().await;
-    root(&old, "PUT", "/vault", &[], "").await.expect(200);
-    for headers in [SSE_C, PAYROLL] {
-        root(&old, "PUT", "/vault/k", headers, "")
-            .await
-            .expect_error(501, "NotImplemented");
-    }
-    kms(&old, "create", "payroll").await.expect(409);
 }
 
 #[tokio::test(flavor = "multi_thread")]

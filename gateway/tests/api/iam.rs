@@ -33,13 +33,6 @@ pub async fn account(gateway: &Gateway, name: &str) -> (AccountId, Client) {
         email: Some(format!("{name}@example.com")),
         key: gateway.store.new_access_key(name, SECRET),
     };
-    assert!(
-        gateway
-            .store
-            .has_identities()
-            .await
-            .expect("failed to read the format level")
-    );
     let root = gateway
         .store
         .create_identity(command)
@@ -188,7 +181,7 @@ fn policy(statements: &[Value]) -> String {
 
 /// Starts a gateway with the bucket `cellar`, and returns it with the root keys.
 async fn start() -> (Gateway, Keys) {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     let root = Keys::root(&gateway);
     assert_eq!(root.put("/cellar").await, 200);
     (gateway, root)
@@ -400,7 +393,7 @@ async fn concurrent_changes_to_one_user_are_all_applied() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn users_are_listed_in_case_insensitive_name_order() {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     account(&gateway, "acme").await;
     let root = Keys::new(&gateway, "acme", SECRET);
     for name in ["cy", "Bob", "ann"] {

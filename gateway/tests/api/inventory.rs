@@ -41,7 +41,7 @@ fn document(id: &str) -> String {
 }
 
 async fn start() -> Gateway {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     gateway.store.refresh().await.unwrap();
     prepare(&gateway, SERVICE).await;
     gateway
@@ -380,7 +380,7 @@ async fn configurations_are_limited_paginated_and_deleted_with_bucket() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn other_account_can_opt_in_to_receive_inventories_but_never_access_logs() {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     for (name, bucket) in [("one", "/source"), ("two", "/target")] {
         let new = json!({"name": name, "access_key": name, "secret_key": "long enough"}).to_string();
         gateway

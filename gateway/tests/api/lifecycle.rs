@@ -24,7 +24,7 @@ const DATE: &str = "<Date>2090-01-01T00:00:00.000Z</Date>";
 const SHORT_DAY: Day = Day(60_000);
 
 async fn start() -> Gateway {
-    with_bucket(Gateway::start_upgraded().await).await
+    with_bucket(Gateway::start().await).await
 }
 
 /// Starts a cluster whose lifecycle rules count a minute as a day.
@@ -35,7 +35,6 @@ async fn start_with_short_days() -> Gateway {
         config.tick_ms = 20;
     })
     .await;
-    metad.finalize_upgrade().await;
     with_bucket(Gateway::start_in_cluster((agents, metad), Kek::new(&[7; 32]), "127.0.0.1:0", |_| {}).await)
         .await
 }

@@ -66,7 +66,7 @@ pub(super) async fn log_to(gateway: &Gateway, caller: &str, content: &str) -> Te
 }
 
 async fn start_with_logging(content: &str) -> Gateway {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     prepare(&gateway, SERVICE).await;
     log_to(&gateway, "root", content).await.expect(200);
     gateway
@@ -273,7 +273,6 @@ async fn logs_are_flushed_early_when_buffer_fills_and_on_shutdown() {
     let gateway =
         Gateway::start_with_settings(|settings| settings.access_log_interval = Duration::from_secs(3600))
             .await;
-    gateway.metad.finalize_upgrade().await;
     prepare(&gateway, SERVICE).await;
     log_to(&gateway, "root", TO_TARGET).await.expect(200);
     // A quote takes three bytes in a record, so these requests produce more than 4 MiB.

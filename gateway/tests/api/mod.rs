@@ -161,13 +161,6 @@ impl Gateway {
         Self::start_with_keep_alive(RESPONSE_KEEP_ALIVE_INTERVAL).await
     }
 
-    /// Starts a gateway whose cluster is at the newest format level.
-    async fn start_upgraded() -> Self {
-        let gateway = Self::start().await;
-        gateway.metad.finalize_upgrade().await;
-        gateway
-    }
-
     /// Starts a gateway that begins a slow response after this interval, and then sends whitespace at the
     /// same interval.
     async fn start_with_keep_alive(keep_alive_interval: Duration) -> Self {

@@ -165,7 +165,7 @@ const WRITES: &[&str] = &["ObjectCreated:*", "ObjectRemoved:*", "ObjectTagging:*
 
 /// Starts a gateway with a bucket whose writes are reported to a webhook.
 async fn start(queue_limit: u64) -> (Gateway, Webhook) {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     let hook = Webhook::start(&gateway, queue_limit).await;
     s3(&gateway, "PUT", "/first", "").await.expect(200);
     notify(&gateway, &rule("hook", WRITES, &[])).await.expect(200);
@@ -173,16 +173,12 @@ async fn start(queue_limit: u64) -> (Gateway, Webhook) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn deleting_missing_key_emits_event_from_format_level_7() {
+async fn deleting_missing_key_emits_event() {
     let gateway = Gateway::start().await;
-    gateway.metad.raise_to(6).await;
-    assert!(gateway.store.has_identities().await.unwrap());
     let hook = Webhook::start(&gateway, 100).await;
     s3(&gateway, "PUT", "/first", "").await.expect(200);
     notify(&gateway, &rule("hook", WRITES, &[])).await.expect(200);
-    s3(&gateway, "DELETE", "/first/early", "").await.expect(204);
 
-    gateway.metad.finalize_upgrade().await;
     s3(&gateway, "DELETE", "/first/one", "").await.expect(204);
     let body = b"<Delete><Object><Key>two</Key></Object><Object><Key>three</Key></Object></Delete>";
     let checksum = Checksum::of(ChecksumAlgorithm::Crc32, body).to_base64();
@@ -193,7 +189,6 @@ async fn deleting_missing_key_emits_event_from_format_level_7() {
         .await
         .expect(200);
     wait_for_target_state(&gateway, "hook", "idle").await;
-    assert!(hook.events("early").is_empty());
     for key in ["one", "two", "three"] {
         assert_eq!(hook.events(key), ["ObjectRemoved:Delete"], "{key}");
     }

@@ -12,7 +12,7 @@ const UNTIL: &str = "x-amz-object-lock-retain-until-date";
 const DATE: &str = "2140-01-01T00:00:00.000Z";
 
 async fn start_with_lock_bucket() -> Gateway {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     root(
         &gateway,
         "PUT",

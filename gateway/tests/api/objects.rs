@@ -595,7 +595,7 @@ async fn name_that_is_invalid_for_new_buckets_still_works_for_existing_bucket() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sse_s3_header_is_accepted_only_on_writes() {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     let client = gateway.client_with_buckets(&["/first"]).await;
     for (method, status) in [("PUT", 200), ("GET", 400), ("HEAD", 400)] {
         client

@@ -20,7 +20,7 @@ struct Vault(Gateway);
 
 impl Vault {
     async fn start() -> Self {
-        let gateway = Gateway::start_upgraded().await;
+        let gateway = Gateway::start().await;
         root(&gateway, "PUT", "/vault", &[], "").await.expect(200);
         user(&gateway, "ann", json!("readwrite")).await;
         Self(gateway)

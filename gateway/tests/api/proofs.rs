@@ -18,7 +18,7 @@ const MIB: usize = 1 << 20;
 
 /// Starts a store that holds one object of eight chunks.
 async fn start_with_object() -> Gateway {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     let client = gateway.client();
     client.send("PUT", "/cellar", &[], b"").await.expect(200);
     let bytes: Vec<u8> = (0..8 * MIB).map(|at| (at % 251) as u8).collect();

@@ -11,7 +11,7 @@ use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm};
 const PREFIX: (&str, &str) = ("x-ullage-rename", "prefix");
 
 async fn start_with_objects(keys: &[&str]) -> Gateway {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     root(&gateway, "PUT", "/cellar", &[], "").await.expect(200);
     for key in keys {
         put(&gateway, key, &[], key).await.expect(200);

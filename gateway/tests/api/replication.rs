@@ -15,7 +15,7 @@ const LOCK: &str =
 
 /// Starts two stores. Each has the other as its target `far`.
 async fn start(queue_limit: u64) -> (Gateway, Gateway) {
-    let (near, far) = (Gateway::start_upgraded().await, Gateway::start_upgraded().await);
+    let (near, far) = (Gateway::start().await, Gateway::start().await);
     for (from, to) in [(&near, &far), (&far, &near)] {
         s3(from, "PUT", "/first", "").await.expect(200);
         s3(from, "PUT", "/first?versioning", VERSIONING).await.expect(200);

@@ -14,7 +14,7 @@ const HEADER: &str = "x-ullage-reservation";
 
 /// Starts a gateway with a bucket, the read-write users `anna` and `bert`, and the read-only user `eva`.
 async fn start() -> Gateway {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     gateway
         .client()
         .send("PUT", "/cellar", &[], b"")
@@ -362,21 +362,6 @@ async fn multipart_upload_uses_unreserved_space_when_its_reservation_does_not_ap
         .await
         .expect_error(400, "ReservationEnded");
     begin(&anna, "late").await.expect_error(400, "ReservationEnded");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn reservations_return_not_implemented_before_the_upgrade() {
-    let gateway = Gateway::start().await;
-    let root = gateway.client();
-    root.send("PUT", "/cellar", &[], b"").await.expect(200);
-    let new = "/?ullage-reservation&size=1MiB&for=1h";
-    root.send("POST", new, &[], b"")
-        .await
-        .expect_error(501, "NotImplemented");
-    let reservation_headers = [(HEADER, "reservation-1")];
-    root.send("PUT", "/cellar/a", &reservation_headers, b"x")
-        .await
-        .expect_error(501, "NotImplemented");
 }
 
 #[tokio::test(flavor = "multi_thread")]

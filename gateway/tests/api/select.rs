@@ -243,7 +243,6 @@ async fn account_holding_every_slot_does_not_block_other_accounts() {
     // The clients read nothing, so these selects block on their output and use no CPU.
     let lines = gzip(format!("{}\n", "x".repeat(9999)).repeat(100).as_bytes());
     let gateway = gateway_with(&lines.repeat(1000), LONG_KEEP_ALIVE).await;
-    gateway.metad.finalize_upgrade().await;
     let account = json!({"name": "shop", "access_key": "shop", "secret_key": "long enough"}).to_string();
     gateway
         .admin_client()

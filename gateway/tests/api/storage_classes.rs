@@ -12,7 +12,7 @@ const CLASS: &str = "x-amz-storage-class";
 const GLACIER: [(&str, &str); 1] = [(CLASS, "GLACIER")];
 
 async fn start() -> Gateway {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     root(&gateway, "PUT", "/first", &[], "").await.expect(200);
     gateway
 }
@@ -38,15 +38,9 @@ async fn admin_get(gateway: &Gateway, target: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn amazon_class_names_require_format_level_7_and_others_a_definition() {
+async fn amazon_class_names_are_built_in_and_others_need_a_definition() {
     let gateway = Gateway::start().await;
     root(&gateway, "PUT", "/first", &[], "").await.expect(200);
-    for (method, target) in [("PUT", "/first/k"), ("POST", "/first/k?uploads")] {
-        root(&gateway, method, target, &GLACIER, "")
-            .await
-            .expect_error(400, "InvalidStorageClass");
-    }
-    gateway.metad.finalize_upgrade().await;
     for class in BUILT_IN {
         root(&gateway, "PUT", "/first/k", &[(CLASS, class)], &body())
             .await

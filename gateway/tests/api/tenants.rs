@@ -21,7 +21,7 @@ const NEWEST: &str = "ffffffffffffffffffffffffffffffff";
 
 /// Starts a store with the accounts `clinic` and `shop`. The versioned bucket `clinic` has an object and `markers` delete markers.
 async fn start(markers: usize) -> Gateway {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     for name in [PRIVATE, "shop"] {
         let account = json!({"name": name, "access_key": name, "secret_key": SECRET});
         post(&gateway, "/v1/accounts", account).await;

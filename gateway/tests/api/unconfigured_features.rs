@@ -85,8 +85,6 @@ async fn unconfigured_features_return_s3_defaults_to_authorized_callers() {
         let owner = [("x-amz-expected-bucket-owner", "other-owner")];
         let wrong_owner = root(&gateway, method, &target, &owner, "").await;
         wrong_owner.expect_error(403, "AccessDenied");
-        let set = root(&gateway, "PUT", &target, &[], KMS).await;
-        set.expect_error(501, "NotImplemented");
     }
     let plain = KMS.replace("aws:kms", "AES256");
     set_user_policy(&gateway, "only", "PutEncryptionConfiguration", true).await;

@@ -5,7 +5,7 @@ use super::logging::eventually;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn removal_is_refused_while_another_vendor_compares_its_copies() {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     let (s3, admin) = (gateway.client(), gateway.admin_client());
     s3.send("PUT", "/bucket", &[], b"").await.expect(200);
     s3.send("PUT", "/bucket/key", &[], &vec![7; 100_000])

@@ -19,7 +19,7 @@ pub(super) async fn configure(gateway: &Gateway, bucket: &str, content: &str) ->
 /// Creates the website `site`, in which each object's body is its key. Objects outside `secret/` are publicly
 /// readable, and listing is not allowed.
 async fn site(content: &str) -> Gateway {
-    let gateway = Gateway::start_upgraded().await;
+    let gateway = Gateway::start().await;
     root(&gateway, "PUT", "/site", &[], "").await.expect(200);
     let policy = json!({"Statement": [
         {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::site/*"},

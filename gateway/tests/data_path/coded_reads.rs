@@ -18,7 +18,6 @@ use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::error::Error;
 use ullage_gateway_core::limits::{READ_BLOCK_BYTES, READ_MEMORY};
 use ullage_model::admin::AdminCommand;
-use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::fat::rows::{ChunkRow, ClassRow, CopyState};
 use ullage_model::ids::{CopyId, VendorId};
 use ullage_model::limits::FRAME_BYTES;
@@ -125,16 +124,11 @@ pub struct Coded {
 
 impl Coded {
     pub async fn new(bytes: u64) -> Self {
-        Self::at_level(FORMAT_LEVEL, bytes).await
-    }
-
-    pub async fn at_level(level: u32, bytes: u64) -> Self {
         let writer = Harness::new(Setup {
             vendors: 6,
             ..Setup::default()
         })
         .await;
-        writer.metad.raise_to(level).await;
         set_class(&writer, Some(4)).await;
         sleep(30 * SECOND).await;
         let body = Bytes::new();

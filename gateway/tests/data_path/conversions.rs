@@ -12,7 +12,6 @@ use ullage_model::fat::damage::DamagedCopy;
 use ullage_model::fat::rows::ChunkRow;
 use ullage_model::fat::{conversion, query, salvage};
 use ullage_model::ids::{Digest, Epoch};
-use ullage_model::levels::SHORT_SHARDS_LEVEL;
 use ullage_model::limits::FRAME_BYTES;
 
 const BYTES: u64 = CHUNK - FRAME_BYTES - 1;
@@ -56,31 +55,6 @@ async fn converts_only_from_an_intact_whole_copy() {
         set_class(&coded.writer, Some(2)).await;
         assert_eq!(is_converted(&coded, &row).await, expected, "{wrong}");
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn small_chunks_get_short_shards_after_the_upgrade_but_are_not_rewritten_for_it() {
-    let bytes = 8 * FRAME_BYTES;
-    let mut coded = Coded::at_level(SHORT_SHARDS_LEVEL - 1, bytes).await;
-    let written = coded.row().await;
-    assert_eq!(written.needed(), 2);
-    set_class(&coded.writer, None).await;
-    assert!(is_converted(&coded, &written).await);
-    let copied = coded.row().await;
-    set_class(&coded.writer, Some(4)).await;
-    assert!(is_converted(&coded, &copied).await);
-    let old = coded.row().await;
-    assert_eq!(old.shape(), written.shape());
-
-    coded.writer.metad.raise_to(SHORT_SHARDS_LEVEL).await;
-    set_class(&coded.writer, Some(3)).await;
-    assert!(!is_converted(&coded, &old).await);
-    coded.replace(bytes).await;
-    let new = coded.row().await;
-    assert_eq!(new.needed(), 3);
-    set_class(&coded.writer, Some(4)).await;
-    assert!(is_converted(&coded, &new).await);
-    assert_eq!(coded.row().await.needed(), 4);
 }
 
 /// Starts a new epoch in which the chunk's shards are lost, and their vendors offer them under the ids of a

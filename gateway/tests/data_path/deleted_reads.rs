@@ -86,7 +86,6 @@ impl Download {
 #[tokio::test(start_paused = true)]
 async fn download_continues_while_its_deleted_data_is_retained_and_does_not_pin_it() {
     let harness = Harness::new(Setup::default()).await;
-    harness.metad.finalize_upgrade().await;
     harness.store.set_deletion_delay(DELAY_MS_DEFAULT).await.unwrap();
     let single = harness.body(4 * CHUNK);
     harness.put("single", &single).await.unwrap();

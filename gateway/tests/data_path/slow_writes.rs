@@ -48,7 +48,6 @@ async fn start_with(
         ..setup
     };
     let mut harness = Harness::new(Setup { ..setup }).await;
-    harness.metad.finalize_upgrade().await;
     let class = ClassRow {
         name: CLASS.to_owned(),
         copies,

@@ -110,7 +110,6 @@ async fn slow_reads_give_way_to_another_tenant_without_failing() {
 async fn throttled_transfers_share_the_rate_and_are_not_mistaken_for_slow_clients() {
     const RATE: u64 = 16 << 10;
     let harness = Harness::new(Setup::default()).await;
-    harness.metad.finalize_upgrade().await;
     let account = AccountId::FIRST;
     let limit = RateLimitRow {
         account,

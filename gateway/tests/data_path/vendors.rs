@@ -256,7 +256,6 @@ async fn with_outdated_choices(stale_after_choice: u32) -> Harness {
         ..Setup::default()
     })
     .await;
-    harness.metad.finalize_upgrade().await;
     harness.metad.set_faults(MetadFaults {
         stale_after_choice,
         ..MetadFaults::default()
@@ -346,7 +345,6 @@ async fn write_succeeds_as_soon_as_dead_vendors_return() {
 #[tokio::test(start_paused = true)]
 async fn idle_gateway_returns_recalled_space_while_the_leader_waits() {
     let harness = Harness::new(Setup::default()).await;
-    harness.metad.finalize_upgrade().await;
     harness.put("key", &harness.body(CHUNK)).await.unwrap();
     // After this, the next renewal is a whole interval away.
     harness.store.refresh().await.unwrap();

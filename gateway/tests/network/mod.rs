@@ -320,7 +320,6 @@ async fn submit_with_lost_response_is_resolved_at_any_node_and_never_repeated() 
     assert_eq!(submits.len(), all, "a sequence number was submitted twice");
 }
 
-/// On a new connection the peer's format level is unknown, so messages are encoded for the oldest release.
 #[tokio::test(flavor = "multi_thread")]
 async fn first_request_on_a_connection_carries_the_reservation() {
     let cluster = Cluster::start(3, 1).await;

@@ -20,8 +20,6 @@ use ullage_protocol::agent::{Heartbeat, HeartbeatReply};
 use ullage_protocol::calls::{Call, METAD_CALLS};
 use ullage_protocol::ed25519::SigningKey;
 use ullage_protocol::enrol::{EnrolReply, EnrolRequest, INVITE_MS_DEFAULT, InviteReply, InviteRequest};
-use ullage_protocol::legacy::heartbeat::{Heartbeat5, Heartbeat7, Heartbeat8};
-use ullage_protocol::legacy::session::RenewSessionRequest1;
 use ullage_protocol::metad::{
     EmptyMessage, MetadError, OpenSessionReply, OpenSessionRequest, RenewSessionReply, RenewSessionRequest,
     VendorSelection,
@@ -276,17 +274,6 @@ async fn leader_sends_each_caller_only_what_it_needs() -> anyhow::Result<()> {
     let reply: HeartbeatReply = vendor.call(routes::HEARTBEAT, &heartbeat).await?;
     assert!((90..=112).contains(&reply.interval_ms), "{reply:?}");
     assert_eq!(reply.directory.context("no directory")?.vendors, []);
-    let released: HeartbeatReply = vendor
-        .call(
-            routes::HEARTBEAT,
-            &Heartbeat5::from(&Heartbeat7::from(&Heartbeat8::from(&heartbeat))),
-        )
-        .await?;
-    assert_eq!(released.interval_ms, 10);
-    assert_eq!(
-        released.directory.context("no directory")?.vendors.len(),
-        IDLE_VENDORS - 1
-    );
     let offloading = Heartbeat {
         offload: Some(OffloadRequest {
             reason: VendorPressure::Full,
@@ -307,17 +294,18 @@ async fn leader_sends_each_caller_only_what_it_needs() -> anyhow::Result<()> {
         kek_value: kek.check_value().clone(),
     };
     let OpenSessionReply { session, .. } = gateway.call(routes::SESSION_OPEN, &open).await?;
-    let released = RenewSessionRequest1 {
+    let complete = RenewSessionRequest {
+        vendors: VendorSelection::All,
         session,
         acknowledged_below: 0,
         observed_index: 0,
     };
-    let reply: RenewSessionReply = gateway.call(routes::SESSION_RENEW, &released).await?;
+    let reply: RenewSessionReply = gateway.call(routes::SESSION_RENEW, &complete).await?;
     assert_eq!(reply.vendors.len(), IDLE_VENDORS);
 
     let renewal = RenewSessionRequest {
         vendors: VendorSelection::InUse(vec![used]),
-        ..released.into()
+        ..complete
     };
     let report = ReachabilityReport {
         failed: vec![FailedChecks {

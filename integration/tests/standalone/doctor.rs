@@ -194,7 +194,7 @@ async fn reports_each_fault_with_its_remedy() -> anyhow::Result<()> {
     );
 
     // Too few vendors are reported twice: as a finding, and as a failure to store the test object.
-    admin.run(&["class", "set", "STANDARD", "--copies", "5", "--least", "5"])?;
+    admin.run(&["class", "set", "STANDARD", "--copies", "5", "--write-quorum", "5"])?;
     let found = settle::until(settle::deadline(), async || {
         let found = faults(&mut doctor(&store, &[])?)?;
         ensure!(found.len() == 2, "{found:#?}");

@@ -2,7 +2,6 @@
 //!
 //! The modules share one test binary, because separate binaries would each have to link the same crates.
 
-mod aliases;
 mod apply;
 mod backup_to_s3;
 mod bad_input;
@@ -37,4 +36,5 @@ mod service_config;
 mod slow_reader;
 mod systemd;
 mod tenants;
+mod terms;
 mod typed_input;

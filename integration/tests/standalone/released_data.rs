@@ -7,6 +7,7 @@
 //! with the data of its format level and of earlier ones.
 
 mod friends;
+mod interrupted;
 mod inventory;
 mod lost_system_disk;
 mod make;
@@ -26,11 +27,14 @@ use ullage_integration::daemon::binary;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::standalone::{Options, Standalone};
-use ullage_integration::{seed, settle};
-use ullage_model::levels::{ERASURE_LEVEL, FEATURES_LEVEL, REASONS_LEVEL};
+use ullage_integration::{layout, seed, settle};
+use ullage_model::codec::OLDEST_SERVED_LEVEL;
+use ullage_model::levels::{ERASURE_LEVEL, FEATURES_LEVEL};
 
 /// The prefix of the keys that this test modifies. All other keys must stay unchanged.
 const TODAY: &str = "today/";
+/// The backup that a store saves in its metadata directory before it raises an old format level.
+const BEFORE_UPGRADE: &str = "before-upgrade.ullage-backup";
 /// The minimum size of any part except the last.
 const PART_BYTES: u64 = 5 << 20;
 const SET_CODED_CLASS: [&str; 5] = ["class", "set", "CODED", "--data-shards=2", "--parity-shards=1"];
@@ -57,16 +61,6 @@ struct CompletedUpload {
 fn run_upgrade(admin: &Admin, command: &str) -> anyhow::Result<Upgrade> {
     let output = admin.run(&["--json", "upgrade", command])?;
     Ok(serde_json::from_str(&output)?)
-}
-
-fn expect_class_rejection(admin: &Admin, expected: &str) -> anyhow::Result<()> {
-    let output = admin.output(&["class", "set", "INVALID", "--copies", "1", "--zones", "2"])?;
-    let message = String::from_utf8(output.stderr)?;
-    ensure!(
-        !output.status.success() && message.contains(expected),
-        "{message}"
-    );
-    Ok(())
 }
 
 /// The binary of an earlier release.
@@ -313,7 +307,7 @@ async fn check_release(release: &Path, released: Option<&ReleasedBinary>) -> any
     finish_uploads(&store.s3()?, &golden).await?;
     let mut now = modify_objects(&store, &golden).await?;
     store.stop().await?;
-    if let Some(released) = released.filter(|it| it.format_level >= golden.format_level) {
+    if let Some(released) = released {
         now = roll_back(&released.options(&data), &golden, &now).await?;
     }
     store.restart().await?;
@@ -321,28 +315,17 @@ async fn check_release(release: &Path, released: Option<&ReleasedBinary>) -> any
 
     let upgrade = run_upgrade(&admin, "status")?;
     ensure!(
-        upgrade.format_level == golden.format_level,
-        "the format level was raised without `upgrade finalize`"
+        upgrade.format_level == OLDEST_SERVED_LEVEL,
+        "without `upgrade finalize`, the level must be that of the previous release: {upgrade:?}"
     );
-    // Replicas of two releases must store the same text. From level 7 on, they store a typed reason instead.
-    if golden.format_level < REASONS_LEVEL {
-        expect_class_rejection(&admin, ": more zones than copies")?;
-    } else {
-        expect_class_rejection(&admin, "is invalid: it requires more zones than copies")?;
-    }
-    // A store of level 7 has this class already, so its inventory does not change.
-    let coded = admin.output(&SET_CODED_CLASS)?;
-    let message = String::from_utf8(coded.stderr)?;
-    if golden.format_level < ERASURE_LEVEL {
-        ensure!(
-            message.contains("erasure coding requires format level 7"),
-            "{message}"
-        );
-    } else {
-        ensure!(coded.status.success(), "{message}");
-    }
+    let backup = layout::metad(&data).join(BEFORE_UPGRADE);
+    assert_eq!(backup.exists(), golden.format_level < OLDEST_SERVED_LEVEL);
     let finalized = run_upgrade(&admin, "finalize")?;
-    expect_class_rejection(&admin, "is invalid: it requires more zones than copies")?;
+    settle::until(settle::deadline(), async || {
+        ensure!(!backup.exists(), "finalizing has left the backup");
+        Ok(())
+    })
+    .await?;
     ensure!(
         finalized.format_level == upgrade.known_by_all,
         "`upgrade finalize` did not raise the format level"

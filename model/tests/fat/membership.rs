@@ -2,8 +2,8 @@
 
 use crate::support::{HDD, World, allocate, device, registration};
 use ullage_model::cluster_time::ClusterTime;
-use ullage_model::codec::{FORMAT_LEVEL, encode};
-use ullage_model::command::Command;
+use ullage_model::codec::{FORMAT_LEVEL, OLDEST_SERVED_LEVEL, encode};
+use ullage_model::command::{Command, raise};
 use ullage_model::decide::decide;
 use ullage_model::fat::query::DeletionPermit;
 use ullage_model::fat::rows::{ClusterRow, MemberRow, VendorState};
@@ -338,4 +338,51 @@ fn rows_are_written_in_the_layout_of_the_clusters_format_level() {
         assert_eq!(query::member(&world.rows, 1).unwrap().unwrap().release, release);
         world.decide(&Command::RaiseFormat { to: 2 });
     }
+}
+
+/// Applies the steps that the leader `node` takes, but at most `limit`, and returns the resulting level.
+fn raise_as(world: &mut World, node: u64, limit: usize) -> u32 {
+    let leader = MemberRow {
+        node,
+        address: format!("metad-{node}:9310"),
+        issuer: PublicKey([1; 32]),
+        format_level: FORMAT_LEVEL,
+        left: None,
+        release: "new".to_owned(),
+    };
+    for _ in 0..limit {
+        match raise::next_step_to_serve(&world.rows, &leader, FORMAT_LEVEL).unwrap() {
+            Some(command) => assert_eq!(world.decide(&command), Reply::Done),
+            None => break,
+        }
+    }
+    query::cluster(&world.rows).unwrap().unwrap().format_level
+}
+
+#[test]
+fn another_leader_completes_an_interrupted_raise_from_every_old_level() {
+    for level in 1..OLDEST_SERVED_LEVEL {
+        for steps in 0..=4 {
+            let mut world = World::new(1);
+            for node in 1..=3 {
+                assert_eq!(world.decide(&member(node, level)), Reply::Done);
+            }
+            assert_eq!(world.decide(&Command::RaiseFormat { to: level }), Reply::Done);
+            world.vendor("oak", "a", 100);
+            raise_as(&mut world, 1, steps);
+            assert_eq!(
+                raise_as(&mut world, 2, 4),
+                OLDEST_SERVED_LEVEL,
+                "from level {level} after {steps} steps"
+            );
+        }
+    }
+}
+
+#[test]
+fn new_store_gets_the_newest_level_unless_a_member_runs_the_previous_release() {
+    assert_eq!(raise_as(&mut World::new(1), 1, 2), FORMAT_LEVEL);
+    let mut mixed = World::new(1);
+    assert_eq!(mixed.decide(&member(2, OLDEST_SERVED_LEVEL)), Reply::Done);
+    assert_eq!(raise_as(&mut mixed, 1, 4), OLDEST_SERVED_LEVEL);
 }

@@ -129,7 +129,6 @@ fn rejections() {
 
 #[test]
 fn query() {
-    assert!(Query::Prices.check_level(6).is_err() && Query::Prices.check_level(7).is_ok());
     check("prices", &Query::Prices);
     let response = QueryResponse::Prices(Prices {
         approval_required: true,

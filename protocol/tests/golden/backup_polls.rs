@@ -6,7 +6,7 @@ use ullage_model::cluster_time::WallTime;
 use ullage_model::ids::{ClusterId, ClusterIncarnation, Digest, Epoch, VendorId};
 use ullage_model::signature::Signature;
 use ullage_protocol::enrol::VendorCertificates;
-use ullage_protocol::legacy::vendor_backup::BackupPoll1;
+use ullage_protocol::legacy::BackupPoll1;
 use ullage_protocol::vendor_backup::{
     BackupFile, BackupKind, BackupLeader, BackupListing, BackupMark, BackupName, BackupOrder, BackupOutcome,
     BackupPoll, BackupPollReply, BackupRejection, FinishedOrder, KeptMarks,

@@ -291,7 +291,6 @@ fn atomic_updates_and_name_holders() {
         vec![(ACCOUNT, Kind::User, "ann".into())],
     );
     let query = Query::Identity(IdentityQuery::NameHolders(Box::new(names)));
-    assert!(query.check_level(7).is_err() && query.check_level(8).is_ok());
     check("name-holders", &query);
     let holders = vec![NameHolder::None, NameHolder::Original(ID), NameHolder::Later];
     let response = QueryResponse::Identity(Box::new(IdentityResponse::NameHolders(Some(holders))));

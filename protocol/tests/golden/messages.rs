@@ -8,14 +8,11 @@ use crate::{BLOB, COPY, LEASE, SESSION, check};
 use bytes::Bytes;
 use ullage_model::checksum::{ChecksumAlgorithm, ChecksumKind, Etag};
 use ullage_model::cluster_time::{ClusterTime, WallTime};
-use ullage_model::fat::damage::DamagedCopy;
-use ullage_model::fat::legacy::{ClassRow1, ClassRow2, SpaceRow1};
-use ullage_model::fat::query::ClosedLeases;
+use ullage_model::fat::legacy::{ClassRow1, SpaceRow1};
 use ullage_model::fat::rows::{
-    ChunkCounts, ChunkLocation, InlineRow, LeaseRow, LeaseState, LeaseVendorRow, MoveReason, MoveRecord,
-    VendorPlan, VendorRow, VendorState,
+    ChunkLocation, LeaseRow, LeaseState, LeaseVendorRow, MoveReason, MoveRecord, VendorRow, VendorState,
 };
-use ullage_model::ids::{BucketId, Epoch, ManifestId, UploadId, UploadRef, UserId, VendorId, VersionName};
+use ullage_model::ids::{BucketId, ManifestId, UploadId, UploadRef, UserId, VendorId, VersionName};
 use ullage_model::namespace::legacy::UploadRow3;
 use ullage_model::namespace::lookup::{
     BucketSettings, ByteRange, ListReply, ListRequest, ListedVersion, LocateSource, LocatedObject,
@@ -28,19 +25,7 @@ use ullage_model::namespace::rows::{
     LiveRow, ObjectPart, UploadState, UserPolicy, UserRow, Versioning,
 };
 use ullage_model::query::{Query, QueryResponse};
-use ullage_model::signature::{PublicKey, Signature};
-use ullage_protocol::agent::{CommandOutcome, Directory};
-use ullage_protocol::chunk::AccessToken;
-use ullage_protocol::legacy::cluster::RepairStatusReply2;
-use ullage_protocol::legacy::heartbeat::{Heartbeat4, HeartbeatReply4};
-use ullage_protocol::legacy::session::{RenewSessionReply2, RenewSessionReply3, RenewSessionRequest1};
-use ullage_protocol::metad::{
-    AllocateRequest, QueryReply, RenewSessionReply, RenewSessionRequest, VendorInfo, VendorSelection,
-};
-use ullage_protocol::repair::{
-    MoveStatistics, OffloadRequest, QuarantineUsage, ScrubState, ShutdownApproval, VendorPressure,
-    VendorRepairStatus,
-};
+use ullage_protocol::metad::QueryReply;
 
 const VENDOR: VendorId = VendorId(9);
 const BUCKET: BucketId = BucketId(300);
@@ -156,14 +141,6 @@ fn spans() -> Vec<LocatedSpan> {
             row,
         }),
     ]
-}
-
-fn access_token() -> AccessToken {
-    AccessToken {
-        body: Bytes::from_static(b"body"),
-        issuer: PublicKey([7; 32]),
-        signature: Signature(Bytes::from_static(&[8; 64])),
-    }
 }
 
 #[test]
@@ -431,168 +408,4 @@ fn queries_from_older_gateways() {
     for (sample, query) in queries {
         check(sample, &query);
     }
-}
-
-#[test]
-fn session_lease_and_status_messages_of_older_gateways() {
-    let renewed = RenewSessionReply2 {
-        cluster_time: ClusterTime(60_000),
-        index: 5000,
-        leases: vec![lease()],
-        vendors: vec![VendorInfo {
-            row: vendor(),
-            read_token: access_token(),
-        }],
-        classes: vec![ClassRow2::from(&class(3, 2))],
-        inline: InlineRow {
-            cap_bytes: 4096,
-            budget_bytes: 1 << 30,
-            used_bytes: 5,
-        },
-    };
-    check("sample", &renewed);
-    let released = RenewSessionReply3 {
-        format_level: 6,
-        ..renewed.into()
-    };
-    check("sample", &released);
-    let renewed = RenewSessionReply {
-        traffic: vec![(VENDOR, crate::health::TRAFFIC)],
-        trust: ullage_model::fat::site::TrustRules {
-            on_probation: vec![VENDOR],
-            owner_assigned: vec![VENDOR; 2],
-        },
-        is_partial: true,
-        revoked: vec![VENDOR],
-        ..released.into()
-    };
-    check("sample", &renewed);
-    let released = RenewSessionRequest1 {
-        session: SESSION,
-        acknowledged_below: 300,
-        observed_index: 301,
-    };
-    check("sample", &released);
-    for (name, vendors) in [
-        ("all", VendorSelection::All),
-        ("in_use", VendorSelection::InUse(vec![VENDOR])),
-        ("lookup", VendorSelection::Lookup(vec![VENDOR])),
-    ] {
-        check(
-            name,
-            &RenewSessionRequest {
-                vendors,
-                ..released.clone().into()
-            },
-        );
-    }
-    let allocate = AllocateRequest {
-        session: SESSION,
-        sequence: 300,
-        class: "STANDARD".to_owned(),
-        bytes: 1 << 33,
-        min_bytes: 1 << 20,
-        avoid: vec![VENDOR],
-    };
-    check("sample", &allocate);
-    let scrub = ScrubState {
-        finished_ago_s: Some(300),
-        copies: 5,
-    };
-    let repair_status = RepairStatusReply2 {
-        chunks: Some(ChunkCounts {
-            full: 300,
-            misplaced: 2,
-            degraded: 3,
-            last: 4,
-            lost: 5,
-        }),
-        scanning: true,
-        vendors: vec![VendorRepairStatus {
-            vendor: VENDOR,
-            plan: VendorPlan::default(),
-            bytes_per_second: 300,
-            in_flight: 5,
-            scrub,
-            pressure: Some(VendorPressure::Queue),
-            release: "0.3.0".to_owned(),
-            leaving: Some(ShutdownApproval::NotYet("why".to_owned())),
-            quarantined: QuarantineUsage {
-                copies: 300,
-                bytes: 5,
-            },
-        }],
-        moves: vec![MoveStatistics {
-            reason: MoveReason::Drain,
-            copies: 300,
-            bytes: 5,
-            failed: 6,
-            in_flight: 7,
-        }],
-        waiting: vec![("no room".to_owned(), 300)],
-        oldest_ms: Some(300),
-        backup: Some(TIME),
-    };
-    check("sample", &repair_status);
-}
-
-#[test]
-fn heartbeats_of_older_vendors_and_their_replies() {
-    let report = Heartbeat4 {
-        vendor: VENDOR,
-        devices: vec![device(300, HDD, 1 << 40)],
-        in_flight_bytes: 300,
-        outcomes: vec![CommandOutcome::Deleted {
-            copies: vec![COPY],
-            signature: Signature(Bytes::from_static(&[8; 64])),
-        }],
-        damaged: vec![DamagedCopy {
-            copy: COPY,
-            lost: true,
-        }],
-        found: vec![COPY],
-        directory: 300,
-        sent: Vec::new(),
-        offload: Some(OffloadRequest {
-            reason: VendorPressure::Device,
-            copies: vec![COPY],
-        }),
-        scrub: ScrubState {
-            finished_ago_s: Some(300),
-            copies: 5,
-        },
-        release: "0.3.0".to_owned(),
-        leaving: true,
-        quarantined: QuarantineUsage {
-            copies: 300,
-            bytes: 5,
-        },
-        incarnation: None,
-    };
-    check("sample", &report);
-    let response = HeartbeatReply4 {
-        epoch: Epoch(300),
-        term: 5,
-        cluster_time: ClusterTime(60_000),
-        issuers: vec![PublicKey([7; 32])],
-        revoked: vec![VENDOR],
-        directory: Some(Directory {
-            revision: 300,
-            vendors: vec![(VENDOR, "vendor:9320".to_owned())],
-            metad: vec!["metad-1:9310".to_owned()],
-        }),
-        closed: ClosedLeases {
-            mark: LEASE,
-            open: vec![LEASE],
-        },
-        close: vec![LEASE],
-        deletions: vec![COPY],
-        interval_ms: 300,
-        leader: 1 << 50,
-        send: Vec::new(),
-        leave: Some(ShutdownApproval::Now),
-        quarantine_ends: Epoch(300),
-        founded: 1 << 40,
-    };
-    check("sample", &response);
 }

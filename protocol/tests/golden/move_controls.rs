@@ -42,7 +42,6 @@ fn row_commands_and_messages() {
         assert_eq!(command.level(), 7);
         check(name, &command);
     }
-    assert!(Query::MoveControls.check_level(6).is_err());
     check("move-controls", &Query::MoveControls);
     let response = QueryResponse::MoveControls(CONTROLS);
     check("move-controls", &QueryReply { index: 9, response });

@@ -57,7 +57,6 @@ fn rows_commands_and_queries() {
         ),
     ] {
         let query = Query::Identity(query);
-        assert!(query.check_level(7).is_err() && query.check_level(8).is_ok());
         check(name, &query);
         let response = QueryResponse::Identity(Box::new(response));
         check(

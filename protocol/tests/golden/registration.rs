@@ -1,7 +1,6 @@
-//! The registration of an agent at format level 8.
+//! The registration of an agent.
 
 use crate::check;
-use ullage_model::codec::{decode, encode, encode_at};
 use ullage_model::fat::rows::Characteristics;
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::signature::PublicKey;
@@ -24,7 +23,7 @@ fn registration_with_instance() {
         devices: Vec::new(),
     };
     let registration = Registration {
-        request: request.clone(),
+        request,
         instance: Some(AgentInstance {
             lock_id: 300,
             address: "a:1".into(),
@@ -32,9 +31,4 @@ fn registration_with_instance() {
     };
     check("instance", &registration);
     check("vendor-in-use", &MetadError::VendorInUse("v1".into()));
-    assert_eq!(encode_at(&registration, 7), encode(&request));
-    assert_eq!(
-        decode::<Registration>(&encode(&request)).unwrap(),
-        Registration::from(request)
-    );
 }

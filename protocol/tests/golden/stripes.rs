@@ -153,7 +153,6 @@ fn queries() {
         after: Some(PLACE),
         limit: 300,
     };
-    assert!(query.check_level(6).is_err() && query.check_level(7).is_ok());
     check("conversions", &query);
     let response = QueryResponse::Conversions(Box::new(ConversionPage {
         state: queue(),

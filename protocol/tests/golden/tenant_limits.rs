@@ -3,7 +3,6 @@
 use crate::{SESSION, check};
 use std::num::NonZeroU64;
 use ullage_model::cluster_time::WallTime;
-use ullage_model::codec::{decode, encode_at};
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::reservation::NewReservation;
 use ullage_model::ids::{AccountId, UserId, VendorId};
@@ -18,7 +17,6 @@ use ullage_model::namespace::tenant_limits::{
 use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::{LimitProblem, Rejection};
 use ullage_model::reply::Reply;
-use ullage_protocol::legacy::session::ReserveRequest1;
 use ullage_protocol::metad::{QueryReply, ReserveRequest};
 
 const ACCOUNT: AccountId = AccountId(300);
@@ -162,10 +160,6 @@ fn queries() {
             identity(IdentityResponse::Summary(summary)),
         ),
     ] {
-        assert!(
-            query.check_level(6).is_err() && query.check_level(7).is_ok(),
-            "{name}"
-        );
         check(name, &query);
         check(
             name,
@@ -178,7 +172,7 @@ fn queries() {
 }
 
 #[test]
-fn reservation_request_is_encoded_for_the_readers_format_level() {
+fn reservation_request() {
     let request = ReserveRequest {
         session: SESSION,
         sequence: 300,
@@ -186,17 +180,6 @@ fn reservation_request_is_encoded_for_the_readers_format_level() {
         by_operator: true,
     };
     check("by-operator", &request);
-    assert_eq!(
-        decode::<ReserveRequest>(&encode_at(&request, 7)).unwrap(),
-        request
-    );
-    let older = encode_at(&request, 6);
-    check("sample", &decode::<ReserveRequest1>(&older).unwrap());
-    let by_user = ReserveRequest {
-        by_operator: false,
-        ..request
-    };
-    assert_eq!(decode::<ReserveRequest>(&older).unwrap(), by_user);
 }
 
 #[test]
@@ -215,7 +198,6 @@ fn rate_limits() {
     assert_eq!(command.level(), 8);
     check("set-rate-limit", &command);
     let query = Query::Limits(LimitsQuery::RateLimits);
-    assert!(query.check_level(7).is_err() && query.check_level(8).is_ok());
     check("rate-limits", &query);
     let response = QueryResponse::Limits(Box::new(LimitsResponse::RateLimits(vec![row])));
     check(
@@ -236,7 +218,6 @@ fn sign_outs() {
     assert_eq!(command.level(), 8);
     check("record-sign-outs", &command);
     let query = Query::Identity(IdentityQuery::SignOuts(UserId(3)));
-    assert!(query.check_level(7).is_err() && query.check_level(8).is_ok());
     check("sign-outs", &query);
     let response = QueryResponse::Identity(Box::new(IdentityResponse::SignOuts(Some(row))));
     check(

@@ -100,7 +100,6 @@ fn queries() {
         ("trust-selections", TrustQuery::Selections(vec![place])),
     ] {
         let query = Query::Trust(query);
-        assert!(query.check_level(6).is_err() && query.check_level(7).is_ok());
         check(name, &query);
     }
     let selection = Selection {

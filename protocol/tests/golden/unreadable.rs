@@ -14,7 +14,6 @@ fn unreadable_objects() {
         after: after.clone(),
         limit: 1000,
     };
-    assert!(query.check_level(6).is_err() && query.check_level(7).is_ok());
     check("unreadable-objects", &query);
     let object = UnreadableObject {
         bucket: "logs".to_owned(),

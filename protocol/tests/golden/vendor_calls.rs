@@ -2,7 +2,6 @@
 
 use crate::support::{HDD, device, registration};
 use crate::{COPY, check};
-use ullage_model::fat::legacy::{CompareRequest1, CopyVerdictReply1};
 use ullage_model::fat::query::{
     CompareReply, CompareRequest, CopyVerdict, CopyVerdictReply, CopyVerdictRequest,
 };
@@ -28,7 +27,6 @@ fn copy_verdicts() {
             epoch: Epoch(2),
         }),
     };
-    check("sample", &CopyVerdictReply1::from(&reply));
     check("sample", &reply);
 }
 
@@ -42,7 +40,6 @@ fn copy_comparisons() {
         digest: Digest([7; 32]),
         open: true,
     };
-    check("sample", &CompareRequest1::from(&request));
     check("sample", &request);
     check("same", &CompareReply::Same);
     check("differs", &CompareReply::Differs);

@@ -1,15 +1,13 @@
 //! Scrub requests and the reports of gateways on reachability and disks.
 
 use crate::check;
-use ullage_model::ids::{DeviceId, VendorId};
+use ullage_model::ids::VendorId;
 use ullage_protocol::agent::Heartbeat;
 use ullage_protocol::cluster_ca::ServiceKind;
 use ullage_protocol::enrol::{GatewayPort, InviteReply, JoinToken, VendorPortState};
-use ullage_protocol::legacy::heartbeat::Heartbeat8;
-use ullage_protocol::legacy::machine::{MachineReport8, PathReport8};
-use ullage_protocol::machine::{DiskList, DiskState, DiskStatus, Indexing, MachineReport, PathState};
+use ullage_protocol::machine::{DiskList, DiskState, DiskStatus, Indexing};
 use ullage_protocol::reachability::{FailedChecks, ReachabilityReport};
-use ullage_protocol::scrub::{ScrubAge, ScrubAges, ScrubRequest, ScrubResponse};
+use ullage_protocol::scrub::{ScrubRequest, ScrubResponse};
 use ullage_protocol::upgrade::{OlderServices, ServiceLevel};
 
 #[test]
@@ -60,21 +58,6 @@ fn invitation_with_vendor_ports() {
 }
 
 #[test]
-fn heartbeat_with_scrub_ages() {
-    let age = ScrubAge {
-        device: DeviceId(3),
-        age_s: 2_678_400,
-        was_scrubbed: true,
-        is_late: true,
-    };
-    let heartbeat = Heartbeat {
-        scrub_ages: ScrubAges { devices: vec![age] },
-        ..Heartbeat::new(VendorId(7), Vec::new())
-    };
-    check("scrub-ages", &Heartbeat8::from(&heartbeat));
-}
-
-#[test]
 fn heartbeat_before_the_comparison() {
     let heartbeat = Heartbeat {
         is_uncompared: true,
@@ -85,31 +68,11 @@ fn heartbeat_before_the_comparison() {
 
 #[test]
 fn disks_of_machines() {
-    let path = PathReport8 {
-        path: "/a".to_owned(),
-        state: PathState::Removed,
-        cause: "c".to_owned(),
-        vendor: Some(VendorId(3)),
-        drive: Some("d".to_owned()),
-        errors: 4,
-    };
-    let report = MachineReport8 {
-        machine: "m".to_owned(),
-        metad: Some("e".to_owned()),
-        data_drive: None,
-        disks: vec![path],
-    };
-    check("sample", &report);
-    let mut newer = MachineReport::from(report.clone());
-    assert_eq!(MachineReport8::from(&newer), report);
-    newer.disks[0].is_booting = true;
     let indexing = Indexing {
         vendor: VendorId(3),
         seconds_left: 300,
     };
     check("sample", &indexing);
-    newer.disks[0].indexing = Some(indexing);
-    check("sample", &newer);
     let disk = DiskStatus {
         machine: "m".to_owned(),
         path: "/a".to_owned(),

@@ -16,22 +16,24 @@ mod wire;
 
 /// The commits of the recorded releases, which name their directories.
 const RELEASES: &[&str] = &["18f8af2", "816675d", "0a861b6", "141126b"];
+/// Only the previous release exchanges messages with this one. The logs of all of them are replayed.
+const PREVIOUS: &[&str] = RELEASES.split_at(RELEASES.len() - 1).1;
 /// The number of differences that a failing test prints.
 const PRINTED_MAX: usize = 10;
 
 #[test]
 fn paths_headers_and_signing_contexts_match_the_releases() {
-    check_all(recording::CONSTANTS, wire::check_constant);
+    check_all(PREVIOUS, recording::CONSTANTS, wire::check_constant);
 }
 
 #[test]
 fn released_messages_keep_their_meaning_and_their_bytes() {
-    check_all(recording::MESSAGES, wire::check);
+    check_all(PREVIOUS, recording::MESSAGES, wire::check);
 }
 
 #[test]
 fn released_commands_produce_the_same_replies_and_rows() {
-    check_all(recording::DECISIONS, decisions::check);
+    check_all(RELEASES, recording::DECISIONS, decisions::check);
 }
 
 #[test]
@@ -40,8 +42,12 @@ fn record_release() {
     record::release();
 }
 
-fn check_all<T: serde::de::DeserializeOwned>(file: &str, check: impl Fn(&T) -> Result<(), String>) {
-    for release in RELEASES {
+fn check_all<T: serde::de::DeserializeOwned>(
+    releases: &[&str],
+    file: &str,
+    check: impl Fn(&T) -> Result<(), String>,
+) {
+    for release in releases {
         let records = recording::read::<T>(release, file);
         assert!(!records.is_empty(), "{release}/{file} is empty");
         let differences: Vec<String> = records.iter().filter_map(|record| check(record).err()).collect();

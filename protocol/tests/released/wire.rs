@@ -7,7 +7,7 @@ use crate::generator::Generator;
 use crate::recording::{Sample, json};
 use serde_json::Value;
 use std::collections::BTreeMap;
-use ullage_model::codec::{DecodeError, Versioned, decode, encode_at};
+use ullage_model::codec::{DecodeError, OLDEST_SERVED_LEVEL, Versioned, decode, encode_at};
 use ullage_model::command::Command;
 use ullage_model::fat::ledger::EarningsPage;
 use ullage_model::fat::query::{CompareReply, CompareRequest, copies_digest};
@@ -60,73 +60,10 @@ use ullage_protocol::vendor_backup::{BackupMark, BackupPoll, BackupPollReply, Ke
 
 /// Pairs of a name in a recording and today's name, for fields and variants that were renamed in the source. Another
 /// type may still use the recorded name.
-const RENAMED: &[(&str, &str)] = &[
-    ("AcknowledgeErased", "AcknowledgeDeleted"),
-    ("Away", "Offline"),
-    ("CannotTell", "Inconclusive"),
-    ("Dear", "TooExpensive"),
-    ("DrainReleases", "CollectGarbage"),
-    ("Erase", "Delete"),
-    ("Erased", "Deleted"),
-    ("Erasing", "Deleting"),
-    ("ForgetPast", "ExpireHistory"),
-    ("GiveUpVendor", "DeclareVendorLost"),
-    ("Grant", "AccessToken"),
-    ("Made", "Created"),
-    ("NoRoom", "NoSpace"),
-    ("Past", "PlacementHistory"),
-    ("Relief", "Offload"),
-    ("Rooms", "Space"),
-    ("SettleAccounts", "CloseLedgerPeriods"),
-    ("SurveyChunks", "ScanPlacement"),
-    ("SweepVendor", "ScanVendor"),
-    ("TendChunks", "RemoveSurplusCopies"),
-    ("VendorsAway", "VendorsOffline"),
-    ("answer", "response"),
-    ("answers", "responses"),
-    ("asked", "requested"),
-    ("data_drive", "data_drives"),
-    ("drive", "drives"),
-    ("erase", "deletions"),
-    ("erase_backlog", "deletion_backlog"),
-    ("erasing", "deleting"),
-    ("given_up", "declared_lost"),
-    ("grant", "access_token"),
-    ("heard_ms", "online_ms"),
-    ("judgements", "verdicts"),
-    ("least", "write_quorum"),
-    ("least_bytes", "min_bytes"),
-    ("life", "incarnation"),
-    ("life_ms", "ttl_ms"),
-    ("made", "created"),
-    ("null", "label"),
-    ("read_grant", "read_token"),
-    ("release_backlog", "garbage_backlog"),
-    ("relief", "offload"),
-    ("room", "space"),
-    ("rooms", "spaces"),
-    ("strain", "pressure"),
-    ("surveying", "scanning"),
-    ("sweep", "scan"),
-    ("used_room", "used_space"),
-    ("why", "reason"),
-];
+const RENAMED: &[(&str, &str)] = &[];
 
-/// The same for the types in [`MESSAGES`]. They have their own list, because a variant such as `Reply::Done` can have
-/// the name of a message.
-const RENAMED_MESSAGES: &[(&str, &str)] = &[
-    ("ChunkRefusal", "ChunkRejection"),
-    ("Done", "EmptyMessage"),
-    ("ErasedList", "DeletedCopies"),
-    ("Grant", "AccessToken"),
-    ("GrantBody", "AccessTokenBody"),
-    ("JudgeReply", "CopyVerdictReply"),
-    ("JudgeRequest", "CopyVerdictRequest"),
-    ("UpkeepReply", "RepairStatusReply"),
-];
-
-/// The same for the names in [`constants`].
-const RENAMED_CONSTANTS: &[(&str, &str)] = &[("JUDGE", "EVALUATE_COPIES"), ("UPKEEP", "REPAIR_STATUS")];
+/// The recorded constants that the previous release uses only at levels which this one does not serve.
+const RETIRED_CONSTANTS: &[&str] = &["MEMBER_DISK"];
 
 /// Decodes a message and returns its value and its encodings for the given format levels.
 type Transcode = fn(&[u8], &[u32]) -> Result<(Value, Vec<String>), DecodeError>;
@@ -179,7 +116,7 @@ pub fn constants() -> Vec<(&'static str, String)> {
         SUBMIT_MANY REPAIR_STATUS ADDRESS_CHECKS BACKUP_LOG CA_REPORT CA_ROTATION CHECK_ADDRESSES DEPARTURE OBSERVED_ADDRESS
         OWN_EARNINGS OWN_STATUS REACHABILITY SCRUB SHARD_READ BACKUP_POLL CONFIRM_DOWNLOADS EXTEND_CERTIFICATE FORWARDED_LEVEL
         LIST_DISKS MACHINE_REPORT OFF_SITE_CHECK OLDER_SERVICES RECOVERY_PAGE SEQUENCE TRACE_READ TRACE_REPORT
-        ALERT_LEASE INDEXING LOCAL_REPLICA MEMBER_CAS MEMBER_DISK MEMBER_FINISH_BACKUP MEMBER_HAS_DISKS MEMBER_PUBLISH MEMBER_SPACE
+        ALERT_LEASE INDEXING LOCAL_REPLICA MEMBER_CAS MEMBER_FINISH_BACKUP MEMBER_HAS_DISKS MEMBER_PUBLISH MEMBER_SPACE
     };
     let token = JoinToken {
         authority: [1; 32],
@@ -218,38 +155,38 @@ pub fn constants() -> Vec<(&'static str, String)> {
 /// Checks that a recorded constant has the same value today.
 pub fn check_constant((name, released): &(String, String)) -> Result<(), String> {
     let today = BTreeMap::from_iter(constants());
-    let value = today
-        .get(name.as_str())
-        .or_else(|| today.get(current_name(RENAMED_CONSTANTS, name)));
-    if value == Some(released) {
+    let value = today.get(name.as_str());
+    if value == Some(released) || RETIRED_CONSTANTS.contains(&name.as_str()) {
         Ok(())
     } else {
         Err(format!("{name} was {released:?} and is now {value:?}"))
     }
 }
 
-/// Checks that each layout decodes to the same value, and that it and the newest layout encode to the same bytes.
+/// Checks that each layout of a served level decodes to the same value, and that it and the newest layout encode to the same bytes.
 pub fn check(sample: &Sample) -> Result<(), String> {
     let name = sample.message.as_str();
-    let find = |name| MESSAGES.iter().find(|message| message.name == name);
-    let message = find(name).or_else(|| find(current_name(RENAMED_MESSAGES, name)));
-    let message = message.ok_or_else(|| format!("{name} is missing from MESSAGES and RENAMED_MESSAGES"))?;
+    let message = MESSAGES.iter().find(|message| message.name == name);
+    let message = message.ok_or_else(|| format!("{name} is missing from MESSAGES"))?;
     let newest = sample.encodings.last().unwrap();
-    // Older peers get a typed reason as its message, which may be reworded.
-    let has_reason = newest.value.to_string().contains(r#"{"Reason":"#);
     for encoding in &sample.encodings {
-        for source in [encoding, if has_reason { encoding } else { newest }] {
-            let (value, encoded) =
-                (message.transcode)(&hex::decode(&source.bytes).unwrap(), &encoding.levels)
-                    .map_err(|error| format!("{error}: {}", source.value))?;
+        let levels = Vec::from_iter(
+            encoding
+                .levels
+                .iter()
+                .copied()
+                .filter(|level| *level >= OLDEST_SERVED_LEVEL),
+        );
+        for source in [encoding, newest].into_iter().filter(|_| !levels.is_empty()) {
+            let (value, encoded) = (message.transcode)(&hex::decode(&source.bytes).unwrap(), &levels)
+                .map_err(|error| format!("{error}: {}", source.value))?;
             if !contains(&value, &source.value) {
                 return Err(format!(
                     "{name} {} now decodes as {value}. If only a name has changed, add it to RENAMED.",
                     source.value
                 ));
             }
-            if let Some((level, bytes)) = encoding
-                .levels
+            if let Some((level, bytes)) = levels
                 .iter()
                 .zip(&encoded)
                 .find(|(_, bytes)| **bytes != encoding.bytes)
@@ -275,7 +212,7 @@ fn transcode<T: Versioned>(bytes: &[u8], levels: &[u32]) -> Result<(Value, Vec<S
 fn contains(today: &Value, released: &Value) -> bool {
     match (today, released) {
         (Value::Object(today), Value::Object(released)) => released.iter().all(|(name, released)| {
-            let field = today.get(name).or_else(|| today.get(current_name(RENAMED, name)));
+            let field = today.get(name).or_else(|| today.get(current_name(name)));
             field.is_some_and(|today| contains(today, released))
         }),
         (Value::Array(today), Value::Array(released)) => {
@@ -286,13 +223,7 @@ fn contains(today: &Value, released: &Value) -> bool {
                     .all(|(today, released)| contains(today, released))
         }
         (Value::String(today), Value::String(released)) => {
-            today == released || today == current_name(RENAMED, released)
-        }
-        // The field `null` of a version has become a `VersionLabel` with the same encoding.
-        (Value::String(today), Value::Bool(is_null)) => today == if *is_null { "Null" } else { "Generated" },
-        // The optional drive of a path has become a set.
-        (Value::Object(today), Value::String(_) | Value::Null) if today.contains_key("is_known") => {
-            today["names"] == Value::from_iter(released.as_str())
+            today == released || today == current_name(released)
         }
         // A 128-bit number is read as a float, and serde_json does not round that exactly.
         (Value::Number(today), Value::Number(released)) if released.is_f64() => {
@@ -302,8 +233,8 @@ fn contains(today: &Value, released: &Value) -> bool {
     }
 }
 
-fn current_name<'a>(renamed: &[(&str, &'static str)], released: &'a str) -> &'a str {
-    renamed
+fn current_name(released: &str) -> &str {
+    RENAMED
         .iter()
         .find(|(old, _)| *old == released)
         .map_or(released, |(_, new)| *new)

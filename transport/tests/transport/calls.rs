@@ -11,7 +11,7 @@ use http_body_util::{BodyExt, StreamBody};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
-use ullage_model::codec::{DecodeError, Versioned, decode, encode};
+use ullage_model::codec::{DecodeError, FORMAT_LEVEL, OLDEST_SERVED_LEVEL, Versioned, decode, encode};
 use ullage_protocol::routes;
 use ullage_transport::api::{Api, read_message, unary_response};
 use ullage_transport::client::{CallError, Client, ClientLimits};
@@ -115,13 +115,13 @@ async fn handler_receives_request_headers() {
     server.stop().await;
 }
 
-/// A message at format level 1.
+/// A message at the previous release's format level.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 struct Note1 {
     text: String,
 }
 
-/// The same message at format level 2.
+/// The same message at this release's.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 struct Note {
     text: String,
@@ -134,7 +134,7 @@ impl Versioned for Note1 {
 
 impl Versioned for Note {
     const VERSION: u8 = 2;
-    const LEVEL: u32 = 2;
+    const LEVEL: u32 = FORMAT_LEVEL;
     const NAME: &'static str = "Note";
 
     fn decode_older(bytes: &[u8]) -> Result<Self, DecodeError> {
@@ -186,7 +186,10 @@ async fn messages_are_encoded_for_the_readers_format_level() {
     // The server advertises the new level but cannot decode the new layout. The call therefore had no effect,
     // and is retried with the old layout.
     assert_eq!(call("/old", HeaderMap::new()).await, note("unknown"));
-    let old = HeaderMap::from_iter([(routes::FORMAT_LEVEL.parse().unwrap(), HeaderValue::from(1))]);
+    let old = HeaderMap::from_iter([(
+        routes::FORMAT_LEVEL.parse().unwrap(),
+        HeaderValue::from(OLDEST_SERVED_LEVEL),
+    )]);
     assert_eq!(
         call("/new", old).await,
         note("unknown"),
@@ -195,40 +198,39 @@ async fn messages_are_encoded_for_the_readers_format_level() {
     server.stop().await;
 }
 
-/// A message of format level 3. Its older layouts state the level for which they were written.
-#[derive(serde::Serialize, serde::Deserialize)]
-struct LevelProbe;
-
-impl Versioned for LevelProbe {
-    const VERSION: u8 = 3;
-    const LEVEL: u32 = 3;
-    const NAME: &'static str = "Note";
-
-    fn encode_older(&self, level: u32) -> Bytes {
-        encode(&Note1 {
-            text: format!("level {level}"),
-        })
-    }
-}
-
 #[tokio::test]
-async fn first_request_to_an_older_release_is_retried_at_its_level() {
-    let route = support::route("/level-2", Callers::METAD);
-    let api = Api::new(()).stream(route, |(), _, request| {
-        Box::pin(async move {
-            let mut response = match read_message::<Note1>(request.into_body(), 1024).await {
-                Ok(note) => unary_response(Ok::<Note1, Echo>(note), 1),
-                Err(rejection) => *rejection,
-            };
-            response.headers_mut().insert(routes::FORMAT_LEVEL, 2.into());
-            response
-        })
-    });
+async fn releases_before_the_previous_one_are_refused_as_callers_and_as_servers() {
+    let too_old = HeaderValue::from(OLDEST_SERVED_LEVEL - 1);
+    let level = too_old.clone();
+    let api = notes_api().stream(
+        support::route("/ancient", Callers::METAD),
+        move |(), _, request| {
+            let level = level.clone();
+            Box::pin(async move {
+                let note = read_message::<Note>(request.into_body(), 1024).await.unwrap();
+                let mut response = unary_response(Ok::<Note, Echo>(note), FORMAT_LEVEL);
+                response.headers_mut().insert(routes::FORMAT_LEVEL, level);
+                response
+            })
+        },
+    );
     let cluster = Cluster::new(1);
     let server = cluster.serve(metad(7), api).await;
     let (client, target) = (cluster.client(metad(8)), server.target(Expect::AnyMetad));
-    let received = client.call::<_, Note1, Echo>(&target, "/level-2", &LevelProbe, LONG);
-    assert_eq!(received.await.unwrap().text, "level 2");
+    let as_old_caller = HeaderMap::from_iter([(routes::FORMAT_LEVEL.parse().unwrap(), too_old)]);
+    for (path, headers, expected) in [
+        ("/new", as_old_caller, "the caller runs"),
+        ("/ancient", HeaderMap::new(), "the server runs"),
+    ] {
+        let response: Result<Note, CallError<Echo>> = client
+            .call_with(&target, path, headers, &note("alice"), LONG)
+            .await;
+        let message = format!("{:?}", response.unwrap_err());
+        assert!(
+            message.contains(expected) && message.contains("too old"),
+            "{message}"
+        );
+    }
     server.stop().await;
 }
 

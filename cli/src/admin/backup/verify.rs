@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 use ullage_metad::backup::{Chain, RestoreError};
-use ullage_metad::raft::{Replayed, verify_chain};
+use ullage_metad::recovery::restore::{Replayed, verify_chain};
 use ullage_node::backups::source::{Source, parse_time};
 use ullage_s3_protocol::time::UnixMs;
 

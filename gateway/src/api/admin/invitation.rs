@@ -152,24 +152,21 @@ mod tests {
     fn warns_once_for_each_obstacle() {
         const PUBLIC: &str = "a.example:1";
         let open = |address: &str| VendorPortState::Open(address.to_owned());
-        for (metad, second_port, level, expected) in [
-            (PUBLIC, open("b.example:2"), 8, None),
+        for (metad, second_port, expected) in [
+            (PUBLIC, open("b.example:2"), None),
             (
                 "10.0.0.1:1",
                 open("b.example:2"),
-                8,
                 Some("service at a private address (10.0.0.1:1)"),
             ),
-            (PUBLIC, open("b:2"), 8, Some("port at a private address (b:2)")),
+            (PUBLIC, open("b:2"), Some("port at a private address (b:2)")),
             (
                 PUBLIC,
                 open("a.example:2"),
-                8,
                 Some("share a vendor port (a.example:2)"),
             ),
-            (PUBLIC, VendorPortState::Closed, 8, Some("no vendor port (b)")),
-            (PUBLIC, VendorPortState::Unknown, 8, Some("leader (b)")),
-            (PUBLIC, VendorPortState::Unknown, 6, Some("upgrade finalize")),
+            (PUBLIC, VendorPortState::Closed, Some("no vendor port (b)")),
+            (PUBLIC, VendorPortState::Unknown, Some("leader (b)")),
         ] {
             let gateways = [("a", open("a.example:2")), ("b", second_port)];
             let reply = InviteReply {
@@ -187,7 +184,7 @@ mod tests {
                         .to_vec(),
                 ),
             };
-            let found = warnings(&reply, level);
+            let found = warnings(&reply);
             assert_eq!(found.len(), usize::from(expected.is_some()), "{found:?}");
             assert!(expected.is_none_or(|text| found[0].contains(text)), "{found:?}");
         }

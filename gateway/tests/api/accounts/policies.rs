@@ -1,8 +1,7 @@
 //! Tests of principals and condition keys in bucket policies.
 
 use super::{Accounts, allow};
-use crate::api::Gateway;
-use crate::api::access::{root, user};
+use crate::api::access::user;
 use serde_json::{Value, json};
 
 fn allow_if(condition: Value) -> Value {
@@ -243,29 +242,6 @@ async fn headers_required_by_policy_are_needed_only_when_upload_is_created() {
         "bytes"
     );
     accounts.check("owner", "GET /shared/k?acl", &[], 403).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn policy_elements_unknown_to_older_gateways_require_finalized_upgrade() {
-    let gateway = Gateway::start().await;
-    root(&gateway, "PUT", "/first", &[], "").await.expect(200);
-    for status in [501, 204] {
-        for (element, value) in [
-            ("Principal", json!({"Service": "s3.amazonaws.com"})),
-            ("Action", json!("s3:TagResource")),
-            ("Resource", json!("arn:aws:s3:::first/${aws:PrincipalAccount}")),
-            ("Condition", json!({"Null": {"s3:if-match": "true"}})),
-        ] {
-            let mut policy = json!({"Version": "2012-10-17", "Statement": allow("*")});
-            policy["Statement"][element] = value;
-            root(&gateway, "PUT", "/first?policy", &[], &policy.to_string())
-                .await
-                .expect(status);
-        }
-        if status == 501 {
-            gateway.metad.finalize_upgrade().await;
-        }
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -378,7 +378,6 @@ async fn account_has_its_own_share_of_the_memory_of_the_admin_api() {
 #[tokio::test(flavor = "multi_thread")]
 async fn limits_are_validated_and_only_operator_can_set_them() {
     let gateway = Gateway::start().await;
-    gateway.metad.raise_to(6).await;
     account(&gateway, "acme").await;
     let (quota, limit) = (json!({"account": "acme", "bytes": 1}), json!({"limit": "1GiB"}));
     let tenant = Client::new(gateway.admin, "ullage", "acme", SECRET);
@@ -391,15 +390,8 @@ async fn limits_are_validated_and_only_operator_can_set_them() {
             .send("PUT", path, &[], body.to_string().as_bytes())
             .await
             .expect(403);
-        let early = admin(&gateway, "PUT", path, body).await.expect(400);
-        assert!(early.text().contains("upgrade finalize"), "{}", early.text());
     }
-    let accounts = admin(&gateway, "GET", "/v1/accounts", &Value::Null)
-        .await
-        .expect(200);
-    assert_eq!(accounts.json()[1]["bytes"], Value::Null);
 
-    gateway.metad.finalize_upgrade().await;
     let listed = admin(&gateway, "GET", LIMITS, &Value::Null).await.expect(200);
     assert_eq!(listed.json()[0]["limit"], "none");
     for (path, body, status) in [

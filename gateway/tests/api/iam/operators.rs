@@ -6,8 +6,6 @@ use serde_json::{Value, json};
 use std::ops::ControlFlow;
 use ullage_model::limits::{BUCKETS_PER_USER, RESERVATIONS_PER_USER};
 use ullage_model::namespace::rows::BucketAccess;
-use ullage_model::query;
-use ullage_model::query::{Query, QueryResponse as Told};
 use ullage_model::store::{Column, Direction, KeyRange, Read as _};
 
 /// Sends an admin API request, with a key pair added to its body.
@@ -164,7 +162,7 @@ async fn deleting_account_without_buckets_deletes_everything_in_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn user_created_before_upgrade_keeps_its_permissions_and_gains_none() {
+async fn user_of_the_admin_api_keeps_its_permissions_and_gains_none() {
     let gateway = Gateway::start().await;
     let everything = json!({"Version": "2012-10-17", "Statement": [allow("*", "*")]});
     with_key(
@@ -180,13 +178,7 @@ async fn user_created_before_upgrade_keeps_its_permissions_and_gains_none() {
         old.expect_ok("GetCallerIdentity").await.elements("Arn"),
         [format!("{FIRST_ACCOUNT_ARN}:user/Jo Doe")]
     );
-    root.expect_error("ListUsers", "NotImplemented").await;
-    root.expect_error("GetSessionToken", "NotImplemented").await;
-    with_key(&gateway, ACCOUNTS, "acme", json!({"name": "acme"}))
-        .await
-        .expect(409);
 
-    gateway.metad.finalize_upgrade().await;
     old.expect_error("CreateUser UserName=eve", "AccessDenied").await;
     assert_eq!(root.expect_ok("ListUsers").await.elements("UserName"), ["Jo Doe"]);
     assert_eq!(
@@ -195,15 +187,7 @@ async fn user_created_before_upgrade_keeps_its_permissions_and_gains_none() {
             .elements("member"),
         ["ullage-user-policy"]
     );
-    let earlier_release_gets_secret = || {
-        let reply = gateway
-            .metad
-            .read(|rows| query::evaluate(rows, &Query::AccessKey("old".to_owned())));
-        matches!(reply, Ok(Told::AccessKey(Some((key, _)))) if !key.sealed_secret.bytes.is_empty())
-    };
-    assert!(earlier_release_gets_secret());
     let new = root.get_credentials("CreateAccessKey UserName=Jo+Doe").await;
-    assert!(!earlier_release_gets_secret());
     assert_eq!((old.put("/attic").await, new.put("/attic/key").await), (200, 200));
     let keys = async || {
         root.expect_ok("ListAccessKeys UserName=Jo+Doe")

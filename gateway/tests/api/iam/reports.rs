@@ -1,7 +1,7 @@
 //! Tests of GetAccessKeyLastUsed, GetAccessKeyInfo and GetAccountSummary.
 
 use super::{
-    ADMINISTRATOR, FIRST_ACCOUNT_ARN, Gateway, Keys, SECRET, TestResponse, account, allow, policy, start,
+    ADMINISTRATOR, FIRST_ACCOUNT_ARN, Keys, SECRET, TestResponse, account, allow, policy, start,
     start_another_gateway,
 };
 use crate::api::notifications::until;
@@ -169,13 +169,4 @@ async fn account_summary_counts_only_callers_account() {
         assert_eq!(keys.map(|key| map[key].as_str()), expected);
     }
     ann.expect_error("GetAccountSummary", "AccessDenied").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn reports_require_finalized_upgrade() {
-    let gateway = Gateway::start().await;
-    gateway.metad.raise_to(6).await;
-    let root = Keys::root(&gateway);
-    root.expect_ok("ListUsers").await;
-    root.expect_error(&last_used(&root), "NotImplemented").await;
 }

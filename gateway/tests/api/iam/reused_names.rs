@@ -112,7 +112,7 @@ async fn recreated_role_of_another_account_inherits_no_grants() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn policy_from_before_upgrade_applies_only_to_original_user() {
+async fn policy_applies_only_to_the_original_user_of_the_admin_api() {
     let gateway = Gateway::start().await;
     let root = Keys::root(&gateway);
     assert_eq!(root.put("/cellar").await, 200);
@@ -128,7 +128,6 @@ async fn policy_from_before_upgrade_applies_only_to_original_user() {
         &[statement("Allow", "Principal", "arn:aws:iam:::user/ann", "*")],
     )
     .await;
-    gateway.metad.finalize_upgrade().await;
     root.expect_ok("TagUser UserName=ann Tags.member.1.Key=a Tags.member.1.Value=b")
         .await;
     for expected in [200, 403] {

@@ -108,7 +108,6 @@ async fn id_token_is_accepted_only_if_operator_account_and_role_all_trust_it() {
     let listed = ["/", "/moved", "/split"].map(|path| format!("{}{path}", issuer.url));
     let gateway =
         Gateway::start_with_settings(|settings| settings.config.oidc_issuers = listed.to_vec()).await;
-    gateway.metad.finalize_upgrade().await;
     let root = Keys::root(&gateway);
     let name = issuer.url.trim_start_matches("http://");
     let trust = json!({

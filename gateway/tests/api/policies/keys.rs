@@ -1,8 +1,6 @@
 //! Tests for the condition keys that a policy may use, and for the case sensitivity of tag keys.
 
 use super::{Vault, statement};
-use crate::api::Gateway;
-use crate::api::access::root;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -103,19 +101,4 @@ async fn bucket_policies_accept_global_and_role_condition_keys() {
             .await;
         rejected.expect_error(400, "MalformedPolicy");
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn condition_keys_unknown_at_level_6_require_a_finalized_upgrade() {
-    let vault = Vault(Gateway::start().await);
-    vault.0.metad.raise_to(6).await;
-    root(&vault.0, "PUT", "/vault", &[], "").await.expect(200);
-    let deny = |key: &str| statement("Deny", "s3:*", json!({"StringEquals": {key: "x"}}));
-    vault.set_policy(deny("aws:PrincipalOrgID")).await;
-    vault
-        .try_policy(deny("aws:ResourceOrgID"))
-        .await
-        .expect_error(501, "NotImplemented");
-    vault.0.metad.finalize_upgrade().await;
-    vault.set_policy(deny("aws:ResourceOrgID")).await;
 }

@@ -3,8 +3,8 @@
 //!
 //! It runs only on tokio's timers and starts no thread, so it works in paused time. The leader's background
 //! tasks run as in production, but those that would change a test's placement are disabled: vendors never
-//! time out and are not audited, and repair and rebalancing are paused from format level 7 on. A new cluster
-//! stays at format level 1 until the test raises it. Gateways reach the service through `client`, which
+//! time out and are not audited, and repair and rebalancing are paused. The metadata is
+//! not backed up to the vendors. Gateways reach the service through `client`, which
 //! injects faults.
 
 mod client;
@@ -30,16 +30,15 @@ use ullage_metad::raft::GroupConfig;
 use ullage_metad::store::{Budget, DataDirectory, StateSnapshot};
 use ullage_metad_test_utils::{DiskBehaviour, MemoryDisk};
 use ullage_model::cluster_time::{ClusterTime, MonotonicTime, WallTime};
-use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::Command;
 use ullage_model::fat::legacy::ClassRow1;
 use ullage_model::fat::move_controls::{ControlChange, MoveKind};
 use ullage_model::fat::rows::Characteristics;
 use ullage_model::fat::rows::{ClassRow, PlacementConstraints, VendorState};
 use ullage_model::fat::vendor::RegisterRequest;
+use ullage_model::fat::vendor_backup::VendorBackupChange;
 use ullage_model::fat::{ledger, query};
 use ullage_model::ids::{CopyId, VendorId};
-use ullage_model::levels::MOVE_CONTROLS_LEVEL;
 use ullage_model::limits::FRAME_BYTES;
 use ullage_model::reply::Reply;
 use ullage_model_test_utils::invariants;
@@ -93,7 +92,6 @@ impl Metad {
         let directory = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
         let directory = directory.unwrap();
         let mut config = MetadConfig {
-            raise_first_level: false,
             first_inline_bytes: 4096,
             stale_ms: VENDOR_TIMEOUT_MS,
             dead_ms: 2 * VENDOR_TIMEOUT_MS,
@@ -119,6 +117,16 @@ impl Metad {
         for class in classes() {
             metad.apply(&Command::SetClass(ClassRow1::from(&class))).await;
         }
+        // The in-memory vendors neither send copies to each other nor store backups.
+        for kind in [MoveKind::Repair, MoveKind::Rebalance] {
+            let change = ControlChange::Paused(true);
+            metad.apply(&Command::ControlMoves { kind, change }).await;
+        }
+        metad
+            .apply(&Command::ChangeVendorBackup(VendorBackupChange::SetEnabled(
+                false,
+            )))
+            .await;
         metad
     }
 
@@ -164,22 +172,6 @@ impl Metad {
     async fn declare_stale(&self, vendor: VendorId) {
         let state = VendorState::Stale;
         self.apply(&Command::SetVendorState { vendor, state }).await;
-    }
-
-    /// Raises the cluster to the newest format level.
-    pub async fn finalize_upgrade(&self) {
-        self.raise_to(FORMAT_LEVEL).await;
-    }
-
-    pub async fn raise_to(&self, level: u32) {
-        self.apply(&Command::RaiseFormat { to: level }).await;
-        if level >= MOVE_CONTROLS_LEVEL {
-            // The in-memory vendors do not send copies to each other.
-            for kind in [MoveKind::Repair, MoveKind::Rebalance] {
-                let change = ControlChange::Paused(true);
-                self.apply(&Command::ControlMoves { kind, change }).await;
-            }
-        }
     }
 
     /// Sets how far the leader's wall clock is ahead, and waits until the leader has replicated the new time.

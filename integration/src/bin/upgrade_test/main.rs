@@ -26,15 +26,14 @@ use ullage_integration::history::History;
 use ullage_integration::process::visit_files;
 use ullage_integration::seed::{announce, generator};
 use ullage_integration::{metrics, settle, validate};
-use ullage_model::codec::FORMAT_LEVEL;
-use ullage_model::levels::FIRST_FORMAT_LEVEL;
+use ullage_model::codec::{FORMAT_LEVEL, OLDEST_SERVED_LEVEL};
 
 /// The environment variable with the path of the released binary.
 const RELEASED_VARIABLE: &str = "ULLAGE_RELEASED_BIN";
 /// Number of operations that each client performs between two process replacements.
 const OPERATIONS_PER_STEP: u64 = 4;
 /// Number of log entries between two state digests that the metadata nodes compare
-/// (`metad/src/raft/digest.rs`).
+/// (`metad/raft/src/digest.rs`).
 const DIGEST_INTERVAL_ENTRIES: f64 = 4096.0;
 /// The longest time from such an entry until the leader has compared the digests: its polling interval plus
 /// the response timeout.
@@ -225,7 +224,7 @@ impl Upgrade {
         settle::until(ready_deadline(), async || {
             let levels = self.levels("status")?;
             ensure!(
-                levels.format_level > FIRST_FORMAT_LEVEL,
+                levels.format_level >= OLDEST_SERVED_LEVEL,
                 "the format level has not been raised yet: {levels:?}"
             );
             Ok(levels.format_level)

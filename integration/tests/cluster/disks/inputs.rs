@@ -190,7 +190,7 @@ fn unused_variables_are_named_without_their_values() -> anyhow::Result<()> {
     node.envs([
         ("ULLAGE_DISK", "a"),
         ("ULLAGE_LOG_FORMAT", "text"),
-        ("ULLAGE_RAFT_SEATS", "true"),
+        ("ULLAGE_RAFT_AUTO_PROMOTION", "true"),
     ]);
     assert_eq!(run(&mut node)?, "");
     let warnings = run(node.envs(unused.map(|name| (name, "hush"))))?;

@@ -607,7 +607,7 @@ async fn standalone_store_moves_to_disks() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn disks_wait_until_the_upgrade_is_finalized() -> anyhow::Result<()> {
+async fn store_from_before_disks_existed_accepts_one() -> anyhow::Result<()> {
     let data = tempfile::tempdir()?;
     let archive = clients::repository().join("integration/tests/released/816675d/data.tar.gz");
     run(Command::new("tar")
@@ -622,9 +622,6 @@ async fn disks_wait_until_the_upgrade_is_finalized() -> anyhow::Result<()> {
         .arg(data.path()))?;
     let mut nodes = with_one_disk(data.path())?;
     nodes.machines[0].daemon.wait_ready(ready_deadline()).await?;
-    wait_for_log(&nodes.machines[0].daemon, "needs format level 8").await?;
-    // The archive's vendors never start, but count as online until they time out.
-    nodes.admin(0).run(&["upgrade", "finalize", "--force"])?;
     wait_for_log(&nodes.machines[0].daemon, "disk is in use").await
 }
 

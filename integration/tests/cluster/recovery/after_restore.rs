@@ -17,6 +17,7 @@ use ullage_integration::s3::{Request, content_md5};
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::vendor_backup::wait_for_backup;
 use ullage_integration::{layout, seed, settle};
+use ullage_model::codec::OLDEST_SERVED_LEVEL;
 
 const CHECKING: &str = "restore_checking";
 const REVIEW: &str = "restore_needs_review";
@@ -230,8 +231,9 @@ async fn failed_restore_in_place_can_be_undone_and_repeated() -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn restore_keeps_an_old_format_level_and_reports_one_that_is_too_old() -> anyhow::Result<()> {
-    for (release, level) in [("18f8af2", 6), ("816675d", 7)] {
+async fn backup_from_before_an_upgrade_is_restored_and_raised_without_changing_the_file() -> anyhow::Result<()>
+{
+    for release in ["41c315c", "18f8af2", "816675d"] {
         let directory = tempfile::tempdir()?;
         let archive = repository().join(format!("integration/tests/released/{release}/data.tar.gz"));
         let mut tar = Command::new("tar");
@@ -240,25 +242,27 @@ async fn restore_keeps_an_old_format_level_and_reports_one_that_is_too_old() -> 
         let data = directory.path().join("data");
         let backup = directory.path().join("backup").display().to_string();
         let mut store = Standalone::start(Options::default().at(&data)).await?;
-        Admin::for_standalone(&store)?.run(&["backup", &backup])?;
+        let keys = store.s3()?.list_keys("plain", "").await?;
         store.kill()?;
+        fs::rename(layout::metad(&data).join("before-upgrade.ullage-backup"), &backup)?;
+        let saved = fs::read(&backup)?;
         fs::remove_dir_all(layout::metad(&data))?;
 
         let options = Options {
-            arguments: vec!["--restore-from".to_owned(), backup],
+            arguments: vec!["--restore-from".to_owned(), backup.clone()],
             ..Options::default().at(&data)
         };
         let store = Standalone::start(options).await?;
         let admin = Admin::for_standalone(&store)?;
-        if level == 7 {
-            admin.wait_until_healthy(TIMEOUT).await?;
-        } else {
-            wait_for(&admin, "restore_needs_upgrade").await?;
-        }
+        assert_eq!(store.s3()?.list_keys("plain", "").await?, keys);
+        ensure!(fs::read(&backup)? == saved, "the restore has changed the backup");
         // A background task copies the level to the marker.
         settle::until(TIMEOUT, async || {
             let marker = fs::read_to_string(layout::metad(&data).join("ullage-metad"))?;
-            ensure!(marker.contains(&format!("format {level}\n")), "{marker}");
+            ensure!(
+                marker.contains(&format!("format {OLDEST_SERVED_LEVEL}\n")),
+                "{marker}"
+            );
             Ok(())
         })
         .await?;

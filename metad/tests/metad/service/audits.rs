@@ -38,8 +38,6 @@ enum AuditBehaviour {
     Unavailable,
     /// Sends heartbeats but no audit responses.
     NoResponse,
-    /// Reports that it does not support audits.
-    Unsupported,
 }
 
 /// Returns the stored bytes of a chunk.
@@ -72,7 +70,7 @@ impl AuditBehaviour {
             Self::ReplayFirst => Ok(first.get_or_insert(whole).clone()),
             Self::CopyMissing => Err(AuditReadError::NotHere),
             Self::Unavailable => Err(AuditReadError::NotNow),
-            Self::NoResponse | Self::Unsupported => return None,
+            Self::NoResponse => return None,
         };
         Some(AuditResponse {
             nonce: order.nonce,
@@ -98,8 +96,7 @@ impl AuditedVendor {
             .expect("the heartbeat should succeed");
         let responses = reply.audits.iter();
         let responses = responses.filter_map(|order| self.behaviour.respond(order, &mut self.first));
-        let responses = (self.behaviour != AuditBehaviour::Unsupported).then(|| responses.collect());
-        *self.vendor.audits.lock() = responses;
+        *self.vendor.audits.lock() = Some(responses.collect());
         reply.audits
     }
 }
@@ -297,32 +294,6 @@ async fn audit_of_a_copy_is_repeated_until_the_vendor_proves_it() {
         .await;
         node.stop(&data_dir).await;
     }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn records_which_vendors_do_not_support_audits() {
-    let data_dir = TempDir::new().unwrap();
-    let behaviours = [AuditBehaviour::Honest, AuditBehaviour::Unsupported];
-    let (node, mut vendors, _gateway) = start_audited_cluster(data_dir.path(), 60_000, &behaviours).await;
-    for supports_audits in [false, true] {
-        if supports_audits {
-            vendors[1].behaviour = AuditBehaviour::Honest;
-        }
-        eventually("the leader knows which vendors support audits", async || {
-            for vendor in &mut vendors {
-                vendor.report(&node).await;
-            }
-            let standings = standings(&node).await;
-            let standing_of = |at: usize| standings.get(&vendors[at].vendor.id).copied().unwrap_or_default();
-            let (first, second) = (standing_of(0), standing_of(1));
-            first.no_part.is_none()
-                && second.no_part.is_none() == supports_audits
-                && first.audits.passed > 0
-                && (second.audits.passed > 0) == supports_audits
-        })
-        .await;
-    }
-    node.stop(data_dir.path()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

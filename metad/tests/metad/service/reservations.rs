@@ -9,7 +9,6 @@ use ullage_model::cluster_time::WallTime;
 use ullage_model::command::SessionCommand;
 use ullage_model::fat::reservation::NewReservation;
 use ullage_model::ids::UserId;
-use ullage_model::levels::LIMITS_LEVEL;
 use ullage_model::reply::Reply;
 use ullage_protocol::metad::{AllocateReservedRequest, MetadError, ReserveRequest};
 
@@ -56,14 +55,6 @@ async fn shrink_when_recalled(node: &Node, gateway: &Gateway, vendors: &[Arc<Ven
 async fn recalls_leases_for_a_reservation_but_never_recalls_reserved_leases() {
     let data_dir = TempDir::new().unwrap();
     let (node, vendors, gateway) = cluster(&data_dir).await;
-    eventually("the format level allows reservations", async || {
-        let member = node
-            .metad
-            .members(ullage_protocol::members::MembersRequest::List)
-            .await;
-        member.unwrap().format_level >= Some(LIMITS_LEVEL)
-    })
-    .await;
     gateway.allocate(&node, GIB - (4 << 20)).await;
     let other = Gateway::open(&node).await;
     let began = Instant::now();

@@ -2,7 +2,7 @@
 
 use super::harness::{Cluster, Gateway, Vendor};
 use crate::fakes::{self, eventually};
-use ullage_model::codec::FORMAT_LEVEL;
+use ullage_model::codec::{FORMAT_LEVEL, OLDEST_SERVED_LEVEL};
 use ullage_model::command::Command;
 use ullage_model::reply::Reply;
 use ullage_protocol::agent::{Heartbeat, HeartbeatReply};
@@ -54,4 +54,36 @@ async fn leader_tracks_upgrades_and_rollbacks_of_direct_and_forwarded_callers() 
         })
         .await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn vendor_of_an_older_release_is_told_what_to_install_and_is_reported_until_it_has() {
+    let cluster = Cluster::start(1).await;
+    let address = &cluster.addresses[0];
+    let token = Gateway::new(1).invite(address, 600_000).await;
+    let (vendor, agent) = Vendor::new("one")
+        .try_enrol(address, Some(token.secret))
+        .await
+        .unwrap();
+    let heartbeat = Heartbeat::new(vendor, vec![fakes::device(1 << 30)]);
+    let leader = cluster.leader_as_fake().await;
+    let findings = || leader.metric("ullage_health_finding", &["release_too_old"]);
+
+    let refused: Result<HeartbeatReply, _> = agent
+        .call_at_level(OLDEST_SERVED_LEVEL - 1, address, routes::HEARTBEAT, &heartbeat)
+        .await;
+    let message = refused.unwrap_err().to_string();
+    assert!(
+        message.contains("503") && message.contains(concat!("install ", env!("CARGO_PKG_VERSION"))),
+        "{message}"
+    );
+    eventually("the vendor is reported", async || findings() == Some(1.0)).await;
+
+    let accepted: Result<HeartbeatReply, _> = agent
+        .call_at_level(OLDEST_SERVED_LEVEL, address, routes::HEARTBEAT, &heartbeat)
+        .await;
+    assert_eq!(accepted.unwrap().deletions, []);
+    eventually("the finding is gone", async || findings() == Some(0.0)).await;
+    drop(leader);
+    cluster.stop().await;
 }

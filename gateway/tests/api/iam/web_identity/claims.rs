@@ -21,7 +21,6 @@ async fn start_with_issuer() -> (Gateway, Keys, Issuer) {
     let gateway =
         Gateway::start_with_settings(|settings| settings.config.oidc_issuers = vec![issuer.url.clone()])
             .await;
-    gateway.metad.finalize_upgrade().await;
     let root = Keys::root(&gateway);
     let url = &issuer.url;
     root.expect_ok(&format!(

@@ -4,7 +4,7 @@
 //! needs a process killed or restarted prints the action, and waits for a line on its standard input.
 
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use anyhow::{Context as _, bail, ensure};
 use ullage_integration::clients::{self, Client, repository};
@@ -148,26 +148,6 @@ async fn policy_of_an_unknown_kind_of_source_gets_the_narrower_meaning() -> anyh
 #[tokio::test(flavor = "multi_thread")]
 async fn rejects_bad_input_and_buckets_that_are_in_use() -> anyhow::Result<()> {
     from_minio("bad_input.py", Options::single()).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn requires_format_level_7() -> anyhow::Result<()> {
-    into_released_store("format_level.py", "18f8af2").await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn newer_options_require_format_level_8() -> anyhow::Result<()> {
-    into_released_store("format_level_8.py", "816675d").await
-}
-
-async fn into_released_store(script: &str, release: &str) -> anyhow::Result<()> {
-    let directory = tempfile::tempdir()?;
-    let archive = repository().join(format!("integration/tests/released/{release}/data.tar.gz"));
-    let mut tar = Command::new("tar");
-    tar.args(["--no-same-owner", "-xzf"]).arg(archive);
-    ensure!(tar.current_dir(&directory).status()?.success(), "{tar:?} failed");
-    let options = Options::default().at(&directory.path().join("data"));
-    from_minio(script, options).await
 }
 
 /// A source that the script controls by other means than S3.
