@@ -1,7 +1,8 @@
 //! The clock abstraction. The service receives its clock through its constructor, so that tests can replace
 //! it.
 
-use std::time::{Instant, SystemTime};
+use crate::backup::wall_time;
+use std::time::Instant;
 use ullage_model::cluster_time::{MonotonicTime, WallTime};
 
 /// A monotonic clock.
@@ -28,11 +29,4 @@ impl Clock for SystemClock {
     fn now(&self) -> MonotonicTime {
         MonotonicTime::after_origin(self.0.elapsed())
     }
-}
-
-/// Returns the system's wall-clock time. It is used for dates that users see, and
-/// to distinguish incarnations of a cluster that were restored from the same backup.
-pub(crate) fn wall_time() -> WallTime {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    WallTime(since.map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX)))
 }

@@ -4,6 +4,13 @@
 use crate::backup::BackupSource;
 use crate::backup::vendors::{LocalVendor, SecretKeys, WrappingKey};
 use crate::error::Error;
+use crate::raft::GroupConfig;
+use crate::raft::config::{
+    AUTO_PROMOTION_DEFAULT, ELECTION_MAX_MS_DEFAULT, ELECTION_MIN_MS_DEFAULT, KEEP_LOG_BYTES_DEFAULT,
+    RAFT_HEARTBEAT_MS_DEFAULT, SNAPSHOT_AFTER_BYTES_DEFAULT,
+};
+use crate::recovery::MirrorSite;
+use crate::store::{LogOverflow, Outside};
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -51,13 +58,24 @@ pub struct Surroundings {
     pub startup: ullage_transport::startup::Startup,
 }
 
-/// How a replica uses the file in which its Raft log continues on a full disk.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum LogOverflow {
-    #[default]
-    Unused,
-    Reserved,
-    InUse,
+impl Surroundings {
+    pub(crate) fn outside(&self) -> Outside {
+        Outside {
+            high_water: self.high_water.clone(),
+            cluster_data: self.cluster_data.clone(),
+            log_overflow: self.log_overflow,
+        }
+    }
+
+    #[must_use]
+    pub fn mirror_site(&self) -> MirrorSite {
+        MirrorSite {
+            high_water: self.high_water.clone(),
+            disks: self.disks.clone(),
+            mirror_vfs: self.mirror_vfs.clone(),
+            mirror_keys: self.mirror_keys.clone(),
+        }
+    }
 }
 
 /// Lets a process that is about to stop its own vendors complete the backup on them first.
@@ -109,6 +127,8 @@ pub struct MetadConfig {
     pub retained_allowance_max: u64,
     /// The format level of a new cluster. Only tests of the previous release's level lower it.
     pub first_level: u32,
+    /// Whether the only voter mirrors its metadata, if it has disks.
+    pub mirror: bool,
     /// The heartbeat interval that vendor agents are instructed to use.
     pub heartbeat_ms: u64,
     /// The time without a heartbeat after which no new space is leased on a vendor.
@@ -201,6 +221,7 @@ impl MetadConfig {
             first_deletion_delay_ms: 0,
             retained_allowance_max: u64::MAX,
             first_level: ullage_model::codec::FORMAT_LEVEL,
+            mirror: true,
             heartbeat_ms: VENDOR_HEARTBEAT_MS_DEFAULT,
             stale_ms: STALE_MS_DEFAULT,
             dead_ms: DEAD_MS_DEFAULT,
@@ -318,13 +339,6 @@ settings! {
         pub vendors: VendorsSection,
     }
 }
-
-pub(crate) const RAFT_HEARTBEAT_MS_DEFAULT: u64 = 150;
-pub(crate) const ELECTION_MIN_MS_DEFAULT: u64 = 500;
-pub(crate) const ELECTION_MAX_MS_DEFAULT: u64 = 900;
-pub(crate) const SNAPSHOT_AFTER_BYTES_DEFAULT: u64 = 64 * 1024 * 1024;
-pub(crate) const KEEP_LOG_BYTES_DEFAULT: u64 = 1024 * 1024 * 1024;
-pub(crate) const AUTO_PROMOTION_DEFAULT: bool = true;
 
 settings! {
     /// The `[raft]` section. `None` selects the default.
@@ -578,6 +592,7 @@ impl MetadFile {
     /// Applies the settings that do not depend on whether the node has a process of its own.
     #[must_use]
     pub fn apply_to(&self, mut config: MetadConfig) -> MetadConfig {
+        config.mirror = self.metadata_mirror.unwrap_or(config.mirror);
         config.first_deletion_delay_ms = self.initial_deletion_delay_ms.unwrap_or(DELAY_MS_DEFAULT);
         config.lifecycle_day_ms = self.lifecycle_day_ms;
         config.restore_after_rotation = self.restore_after_rotation;
@@ -592,6 +607,23 @@ impl MetadFile {
         match self.metadata_memory {
             Some(bytes) => config.with_memory(bytes),
             None => config,
+        }
+    }
+}
+
+impl From<&MetadFile> for GroupConfig {
+    fn from(file: &MetadFile) -> Self {
+        let defaults = Self::member(file.advertised().to_owned());
+        let raft = &file.raft;
+        Self {
+            heartbeat_ms: raft.heartbeat_ms.unwrap_or(defaults.heartbeat_ms),
+            election_min_ms: raft.election_min_ms.unwrap_or(defaults.election_min_ms),
+            election_max_ms: raft.election_max_ms.unwrap_or(defaults.election_max_ms),
+            snapshot_after_bytes: raft.snapshot_after_bytes.unwrap_or(defaults.snapshot_after_bytes),
+            keep_log_bytes: raft.keep_log_bytes.unwrap_or(defaults.keep_log_bytes),
+            auto_promotion: raft.auto_promotion.unwrap_or(defaults.auto_promotion),
+            bootstrap: raft.bootstrap.unwrap_or(defaults.bootstrap),
+            ..defaults
         }
     }
 }

@@ -8,10 +8,10 @@
 //! Cluster time advances only in memory while the log is idle (`tasks/clock.rs`). Until that time is committed, every
 //! proposal carries a tick in front of it, so that no command is decided at an earlier time than its caller has seen.
 
-use crate::activity::Activity;
 use crate::clock::{Clock, SystemClock};
 use crate::error::Error;
 use crate::raft::{Group, ProposalPermit, ProposalReplies, ReplyReceiver, proposal_error};
+use crate::store::activity::Activity;
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 use std::sync::Arc;

@@ -253,7 +253,7 @@ impl Node {
                 })?
                 .with_databases(&databases),
             };
-            let data = data.within(&surroundings)?;
+            let data = data.within(&surroundings.outside())?;
             config.surroundings = surroundings;
             if !data.blocks() {
                 // A simulated disk does not fill up.

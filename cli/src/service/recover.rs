@@ -26,7 +26,7 @@ pub struct RecoveryFlags {
 /// Performs the recovery with `accept_loss`. Otherwise only reports what the recovery would do.
 pub fn run(settings: &MetadFile, surroundings: &Surroundings, accept_loss: bool) -> anyhow::Result<()> {
     if !accept_loss {
-        let remains = runtime()?.block_on(recover::inspect(&settings.data, surroundings))?;
+        let remains = runtime()?.block_on(recover::inspect(&settings.data, &surroundings.mirror_site()))?;
         if let Some(reason) = quarantine::reason(&settings.data)? {
             println!("This replica is quarantined: {reason}.");
         }
@@ -76,7 +76,9 @@ pub fn run(settings: &MetadFile, surroundings: &Surroundings, accept_loss: bool)
 /// Continues from what is readable in the metadata directory `data`, and prints what was lost.
 pub fn accept(data: &Path, surroundings: &Surroundings, ca: Option<&ClusterCas>) -> anyhow::Result<()> {
     println!("Verifying and replaying the metadata in {}.", data.display());
-    if let Some(summary) = runtime()?.block_on(recover::recover_alone(data, surroundings, ca))? {
+    if let Some(summary) =
+        runtime()?.block_on(recover::recover_alone(data, &surroundings.mirror_site(), ca))?
+    {
         println!(
             "Recovered the metadata up to log entry {}. {}",
             summary.last_index,

@@ -29,8 +29,11 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("s3/protocol", &["model", "protocol", "s3/policy"]),
     ("s3/translate", &["model", "s3/policy"]),
     ("s3/client", &["protocol", "s3/protocol"]),
-    ("metad", &["model", "protocol", "files", "metrics", "settings", "transport"]),
-    ("metad/test-utils", &["model", "metad"]),
+    ("metad/store", &["model", "protocol", "files", "metrics", "transport"]),
+    ("metad/raft", &["model", "protocol", "files", "metrics", "transport", "metad/store"]),
+    ("metad/recovery", &["model", "protocol", "files", "metrics", "transport", "metad/store", "metad/raft"]),
+    ("metad", &["model", "protocol", "files", "metrics", "settings", "transport", "metad/store", "metad/raft", "metad/recovery"]),
+    ("metad/test-utils", &["model", "metad/store"]),
     ("vendor-agent", &["model", "protocol", "files", "metrics", "settings", "transport"]),
     ("vendor-agent/test-utils", &["model", "protocol", "vendor-agent"]),
     ("gateway/core", &["model", "protocol", "files", "metrics", "transport", "s3/policy", "s3/protocol"]),
@@ -177,8 +180,8 @@ fn transport_and_agent_can_be_simulated() {
 /// The in-memory file system replaces the mirrors' disks.
 #[test]
 fn mirrors_access_files_only_through_the_vfs() {
-    let mut sources = Source::read_crate("metad");
-    sources.retain(|source| source.is_in(&["raft::mirror"]));
+    let mut sources = Source::read_crate("metad/recovery");
+    sources.retain(|source| source.is_in(&["mirror"]));
     let direct = [
         "std::fs",
         "rustix",
@@ -196,10 +199,42 @@ fn mirrors_access_files_only_through_the_vfs() {
 }
 
 #[test]
-fn metad_confines_raft_store_and_http_libraries_to_their_modules() {
-    assert_only_in("metad", &["raft"], &["openraft"]);
-    assert_only_in("metad", &["store"], &["rocksdb"]);
+fn metad_confines_its_raft_database_and_http_libraries() {
+    for krate in ["metad", "metad/store", "metad/recovery"] {
+        assert_only_in(krate, &[], &["openraft"]);
+    }
+    for krate in ["metad", "metad/raft", "metad/recovery"] {
+        assert_only_in(krate, &[], &["rocksdb"]);
+    }
     assert_only_in("metad", &["http"], &["axum"]);
+}
+
+/// A store is raised before it serves, so a service that tested for such a level would have a dead branch.
+#[test]
+fn only_the_model_knows_levels_that_every_store_has() {
+    let table = std::fs::read_to_string(repository().join("model/src/levels.rs")).expect("read levels.rs");
+    let constants = table.lines().filter_map(|line| {
+        line.strip_prefix("pub const ")?
+            .strip_suffix(';')?
+            .split_once(": u32 = ")
+    });
+    let is_reached = |level: &str| {
+        level
+            .parse()
+            .is_ok_and(|level: u32| level <= ullage_model::codec::OLDEST_SERVED_LEVEL)
+    };
+    let names = Vec::from_iter(
+        constants
+            .filter(|(_, level)| is_reached(level))
+            .map(|(name, _)| name),
+    );
+    assert!(names.contains(&"FIRST_FORMAT_LEVEL"), "{names:?}");
+    for krate in workspace()
+        .iter()
+        .filter(|krate| !krate.folder.starts_with("model"))
+    {
+        assert_only_in(&krate.folder, &[], &names);
+    }
 }
 
 #[test]
@@ -207,14 +242,12 @@ fn metad_is_layered() {
     assert_layers(
         "metad",
         &[
-            &["store"],
-            &["raft"],
             &["leader", "propose", "reads"],
             &["node"],
             &["tasks", "health"],
             &["service"],
             &["http"],
-            &["server", "recover"],
+            &["server"],
         ],
     );
 }

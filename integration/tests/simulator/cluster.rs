@@ -21,9 +21,8 @@ use std::path::Path;
 use std::sync::Arc;
 use turmoil::Sim;
 use ullage_metad::node::Metad;
-use ullage_metad::raft::applied_position;
+use ullage_metad::recovery::restore::applied_position;
 use ullage_model::fat::query;
-use ullage_model::levels::REPAIR_LEVEL;
 use ullage_model::store::Read;
 use ullage_model_test_utils::invariants;
 
@@ -78,13 +77,12 @@ impl ClusterScenario {
     }
 }
 
-/// Checks that every chunk is fully replicated again after the faults. At a format level that supports
-/// repair, the placement scan must also have finished.
+/// Checks that every chunk is fully replicated again after the faults.
+/// The placement scan must also have finished.
 fn check_copies(rows: &impl Read) -> anyhow::Result<()> {
-    let level = query::cluster(rows)?.map_or(0, |row| row.format_level);
     let (counts, placement_scan) = (query::chunk_counts(rows)?, query::placement_scan(rows)?);
     ensure!(
-        level < REPAIR_LEVEL || placement_scan.is_none(),
+        placement_scan.is_none(),
         "the placement scan has not counted all chunks yet"
     );
     let missing = counts.lost + counts.last + counts.degraded;

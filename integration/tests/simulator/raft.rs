@@ -202,6 +202,7 @@ async fn run_member(host: MemberHost) -> anyhow::Result<()> {
         ..GroupConfig::member(addresses[host.number].clone())
     };
     let parts = GroupParts {
+        recovery: None,
         data,
         budget: Budget::new(1 << 20, 1 << 20),
         machine: Arc::new(Registers),

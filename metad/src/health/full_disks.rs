@@ -27,7 +27,7 @@ pub(super) async fn watch(metad: Arc<Metad>) {
         while metad.group.leader_term() == Some(leadership.term) {
             match is_backup_out_of_space(&leadership, &**metad.stale()) {
                 Ok(is_out_of_space) => {
-                    let are_full = is_out_of_space || metad.group.mirror_status().is_out_of_space;
+                    let are_full = is_out_of_space || metad.recovery.mirror_status().is_out_of_space;
                     leadership
                         .health
                         .are_data_disks_full

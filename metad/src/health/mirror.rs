@@ -5,7 +5,7 @@ use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::store::Read;
 
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) {
-    let status = inputs.metad.group.mirror_status();
+    let status = inputs.metad.recovery.mirror_status();
     let subject = Subject::MetadataNode(inputs.metad.config().advertise.clone());
     let failure = status
         .last_failure

@@ -265,7 +265,7 @@ fn tolerated_by_metadata(inputs: &Inputs<'_, impl Read>) -> Tolerated {
 }
 
 pub(super) fn tolerated_by_mirrors(metad: &Metad) -> u32 {
-    let mirrors = metad.group.mirror_status().current;
+    let mirrors = metad.recovery.mirror_status().current;
     let disks = metad.config().surroundings.disks.as_ref();
     let other_drives = disks.map_or(0, |report| {
         let report = report.borrow();

@@ -28,6 +28,7 @@ pub use ullage_transport::health::PUBLIC_ROUTES;
 
 use crate::node::Metad;
 use crate::raft::{self, peer_api};
+use crate::recovery::peer_stamps::{DISK_STAMP, serve_disk_stamp};
 use admission::Admission;
 use axum::Router;
 use axum::middleware::from_fn_with_state;
@@ -65,7 +66,11 @@ impl State {
 #[must_use]
 pub fn routes_served() -> Vec<Route> {
     let routes = METAD_CALLS.iter().map(|call| &call.route);
-    routes.chain(raft::PEER_ROUTES).copied().collect()
+    routes
+        .chain(raft::PEER_ROUTES)
+        .chain([&DISK_STAMP])
+        .copied()
+        .collect()
 }
 
 /// Returns the servers for the network and for the same process, which share their limits. Direct calls in flight end when `closed` is
@@ -87,6 +92,7 @@ pub(crate) fn servers(
     let peers = peer_api(Api::new(Arc::clone(metad)), |metad: &Arc<Metad>| {
         Arc::clone(&metad.group)
     });
+    let peers = serve_disk_stamp(peers, Arc::clone(&metad.recovery));
     let calls = DirectCalls {
         state,
         handlers: direct,

@@ -196,9 +196,9 @@ mod tests {
             nonce: 7,
             result: Err(AuditReadError::NotHere),
         };
-        assert!(audits.record_responses(vendor, Some(vec![response.clone()])));
+        assert!(audits.record_responses(vendor, vec![response.clone()]));
         assert!(
-            !audits.record_responses(vendor, Some(vec![response])),
+            !audits.record_responses(vendor, vec![response]),
             "a repeated response is ignored"
         );
         let outcome = audits.take_finished().map(|audit| audit.outcome);

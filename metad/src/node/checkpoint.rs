@@ -5,7 +5,7 @@
 
 use super::Metad;
 use crate::error::Error;
-use crate::raft::SavedTime;
+use crate::recovery::mirror::SavedTime;
 use std::time::Duration;
 use tokio::time::timeout;
 use ullage_model::fat::query;
@@ -19,7 +19,7 @@ impl Metad {
         let Some(reached) = self.proposer.time_to_commit() else {
             return Ok(());
         };
-        if self.group.mirror_status().current.is_empty() {
+        if self.recovery.mirror_status().current.is_empty() {
             return self.proposer.propose_tick(reached).await;
         }
         let committed = query::committed_time(&**self.stale())?;

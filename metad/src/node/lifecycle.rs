@@ -8,8 +8,10 @@ use crate::clock::Clock;
 use crate::config::MetadConfig;
 use crate::error::Error;
 use crate::propose::{ProposalLimits, Proposer};
-use crate::raft::{Group, GroupConfig, GroupParts, Metrics, ModelMachine, Peers, RestoreCa, RestoreFrom};
+use crate::raft::{Group, GroupConfig, GroupParts, Metrics, ModelMachine, Peers};
 use crate::reads::Reads;
+use crate::recovery::restore::{RestoreCa, RestoreFrom};
+use crate::recovery::{Recovery, RecoveryConfig};
 use crate::space::Space;
 use crate::store::{Budget, DataDirectory, Steps};
 use futures::future::BoxFuture;
@@ -80,15 +82,6 @@ impl Metad {
         let space = Arc::new(space.known_full(data.is_full()));
         let token_signer = AccessTokenSigner::open(data.path(), seed)?;
         let metrics = Metrics::register(registry)?;
-        let parts = GroupParts {
-            data,
-            budget,
-            machine: Arc::new(ModelMachine),
-            metrics,
-            steps: Steps::default(),
-            peers,
-            seed: raft_seed,
-        };
         let ca = RestoreCa {
             configured: issuing
                 .iter()
@@ -100,12 +93,27 @@ impl Metad {
         let vendor_backups = VendorBackups::new(&config, random.next_u64());
         let vendors = vendor_backups.restore(&config, issuing.as_ref());
         let restore_from = config.restore_from.clone();
-        let group = GroupConfig {
+        let recovery = RecoveryConfig {
+            site: config.surroundings.mirror_site(),
+            is_mirror_enabled: config.mirror,
             restore_from: restore_from.map(|source| RestoreFrom { source, ca, vendors }),
-            space: space.watch_available(),
-            mirror_keys: config.surroundings.mirror_keys.clone(),
+            local_marks: vendor_backups.local_marks(&config, issuing.as_ref()),
             replica: config.surroundings.replica.clone(),
-            local_marks: Some(vendor_backups.local_marks(&config, issuing.as_ref())),
+            blocks,
+        };
+        let recovery = Arc::new(Recovery::new(recovery, registry)?);
+        let parts = GroupParts {
+            data,
+            budget,
+            machine: Arc::new(ModelMachine),
+            metrics,
+            steps: Steps::default(),
+            peers,
+            recovery: Some(Arc::clone(&recovery) as _),
+            seed: raft_seed,
+        };
+        let group = GroupConfig {
+            space: space.watch_available(),
             ..group
         };
         let group = Arc::new(Group::start(&group, parts).await?);
@@ -116,6 +124,7 @@ impl Metad {
             config,
             tasks: group.tasks.sibling(),
             group,
+            recovery,
             proposer,
             reads,
             token_signer: Arc::new(token_signer),

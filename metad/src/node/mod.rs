@@ -18,7 +18,6 @@ mod verdict;
 pub use lifecycle::MetadParts;
 
 use crate::access_tokens::AccessTokenSigner;
-use crate::activity::Activity;
 use crate::clock::Clock;
 use crate::config::MetadConfig;
 use crate::error::Error;
@@ -26,7 +25,9 @@ use crate::leader::leadership::Leadership;
 use crate::propose::Proposer;
 use crate::raft::Group;
 use crate::reads::Reads;
+use crate::recovery::Recovery;
 use crate::space::Space;
+use crate::store::activity::Activity;
 use crate::store::{OpenState, run_blocking};
 use futures::future::BoxFuture;
 use rand::Rng;
@@ -73,6 +74,7 @@ pub struct EnrolmentIssuer {
 pub struct Metad {
     config: MetadConfig,
     pub(crate) group: Arc<Group>,
+    pub(crate) recovery: Arc<Recovery>,
     pub(crate) proposer: Proposer,
     pub(crate) reads: Reads,
     token_signer: Arc<AccessTokenSigner>,

@@ -65,7 +65,7 @@ impl Metad {
             let counts = self.pending_changes.0.lock();
             counts.in_flight > 0 || (counts.abandoned_at > 0 && counts.abandoned_at >= counts.acknowledged)
         };
-        match is_pending || self.group.has_unmirrored_start() {
+        match is_pending || self.recovery.has_unmirrored_start() {
             true => self.check_mirror(MetadError::Unavailable),
             false => Ok(()),
         }
@@ -74,7 +74,7 @@ impl Metad {
     /// Fails with `error` while a rebuild from the mirror could lose a change. That state may begin while the change is being
     /// committed, so callers check both before they propose it and before they acknowledge it.
     pub(crate) fn check_mirror(&self, error: fn(String) -> MetadError) -> Result<(), MetadError> {
-        match self.group.is_mirror_ambiguous() {
+        match self.recovery.is_mirror_ambiguous() {
             true => Err(error("too few disks are reachable for the metadata mirror; run `ullage admin status` for the next step".to_owned())),
             false => Ok(()),
         }

@@ -6,7 +6,7 @@
 use super::Metad;
 use crate::backup;
 use crate::error::Error;
-use crate::raft::backup_header;
+use crate::recovery::restore::backup_header;
 use crate::store::BEFORE_UPGRADE;
 use std::sync::Arc;
 use std::{fs, io};

@@ -6,7 +6,8 @@ use crate::backup::vendors::{
     BackupKeys, Catalog, Exchange, INVENTORY_TIMEOUT, Inventories, Inventory, LocalMarks, secret_keys,
 };
 use crate::config::MetadConfig;
-use crate::raft::{Replayed, VendorRestore};
+use crate::recovery::restore::vendor_replay;
+use crate::recovery::restore::{Replayed, VendorRestore};
 use crate::store::Seed;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
@@ -132,7 +133,8 @@ impl Metad {
             Some(until) => catalog.plan(self.cluster(), founded, until).await?,
             None => catalog.plan_off_site(self.cluster(), WallTime::MAX)?.1,
         };
-        self.group.replay_vendor_backup(&plan, purpose, progress).await
+        let headroom_bytes = self.space.watch_available().borrow().headroom_bytes;
+        vendor_replay::replay(&plan, self.group.states(), purpose, headroom_bytes, progress).await
     }
 
     /// Compares a vendor's mark of the previous incarnation with what the restore knew.

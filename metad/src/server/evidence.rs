@@ -7,7 +7,9 @@ use crate::error::Error;
 use crate::history::{
     Evidence, History, Incarnation, Mirror, Replica, Report, Restore, Source, Waited, Witness, refutation,
 };
-use crate::raft::{DiskSurvey, FoundMirrors, PeerProbe, StoredReplica};
+use crate::recovery::StoredReplica;
+use crate::recovery::mirror::{DiskSurvey, FoundMirrors};
+use crate::recovery::peer_stamps::PeerProbe;
 use crate::store::{DataDirectory, Databases, Identity, NO_CLUSTER, ca_record, quarantine, run_blocking};
 use futures::future::join_all;
 use std::collections::BTreeSet;
@@ -221,9 +223,9 @@ impl<'a> Collector<'a> {
 
     pub(super) async fn survey(&self, replica: Option<Incarnation>) -> Result<DiskSurvey, Error> {
         let data = self.file.data.clone();
-        let surroundings = self.surroundings.clone();
+        let site = self.surroundings.mirror_site();
         run_blocking(self.databases.blocks(), move || {
-            DiskSurvey::read(&data, &surroundings, replica)
+            DiskSurvey::read(&data, &site, replica)
         })
         .await
     }

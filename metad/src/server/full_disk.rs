@@ -5,9 +5,10 @@
 //! stays closed and is retried, while a node's gateway and vendors continue with the other metadata nodes.
 
 use super::{Environment, run_replica};
-use crate::config::{LogOverflow, MetadFile};
+use crate::config::MetadFile;
 use crate::error::Error;
 use crate::space::query_file_system;
+use crate::store::LogOverflow;
 use crate::store::run_blocking;
 use std::fs::{self, File};
 use std::path::Path;

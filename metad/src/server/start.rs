@@ -11,7 +11,8 @@ use crate::history::{
     self, History, Obstacle, Relation, Replica, Report, Restore, Source, Stamp, Verdict, Waited, Witness,
     evaluate,
 };
-use crate::raft::{MEMBERS, StoredReplica, superseded_by};
+use crate::raft::{MEMBERS, superseded_by};
+use crate::recovery::StoredReplica;
 use crate::store::{DataDirectory, Pace, RECOVERED, before_restore, quarantine, run_blocking};
 use prometheus::Registry;
 use std::sync::Arc;

@@ -5,7 +5,7 @@ use super::unavailable;
 use crate::backup::{Encoder, Header, HistoryMark, LogSegment, LogSegmentHeader};
 use crate::error::Error;
 use crate::node::Metad;
-use crate::raft::backup_header;
+use crate::recovery::restore::backup_header;
 use crate::store::{OpenState, StateSnapshot, run_blocking};
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};

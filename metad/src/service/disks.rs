@@ -81,7 +81,7 @@ impl Metad {
         let rows = state.snapshot();
         let vendors = query::vendors(&rows)?;
         let machines = leadership.soft.machines.current(self.clock().now());
-        let mirrors = self.group.mirror_status();
+        let mirrors = self.recovery.mirror_status();
         let mut list = DiskList::default();
         for disks::Disk { mut status, row, .. } in disks::list(leadership, &rows, &vendors, &machines)? {
             if let Some(row) = row.filter(|_| status.state == DiskState::Draining) {

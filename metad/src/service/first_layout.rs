@@ -106,7 +106,7 @@ impl Metad {
             return Ok(());
         };
         let is_pending = || {
-            let status = self.group.mirror_status();
+            let status = self.recovery.mirror_status();
             let report = machine.borrow();
             let running = report
                 .disks

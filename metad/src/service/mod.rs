@@ -62,7 +62,6 @@ use prometheus::Registry;
 use rand::Rng;
 use std::sync::Arc;
 use std::time::Duration;
-use ullage_model::rejection::Rejection;
 use ullage_protocol::metad::MetadError;
 
 /// How long a single node may take to become the leader.
@@ -96,7 +95,7 @@ impl Metad {
                 random.fill_bytes(bytes)
             })?;
             let parts = MetadParts {
-                data: data.within(&config.surroundings)?,
+                data: data.within(&config.surroundings.outside())?,
                 budget,
                 registry,
                 clock,
@@ -183,16 +182,4 @@ impl Metad {
 /// Returns the error for a failed read of the local state. Nothing was changed.
 pub(crate) fn unavailable(error: impl std::fmt::Display) -> MetadError {
     MetadError::Unavailable(error.to_string())
-}
-
-impl From<Error> for MetadError {
-    fn from(error: Error) -> Self {
-        match error {
-            Error::OutcomeUnknown { reason } => Self::Unknown(reason),
-            Error::Overloaded => Self::Overloaded,
-            Error::NotLeader { leader } => Self::NotLeader { leader },
-            Error::CommandTooLong { .. } => Self::Refused(Rejection::Invalid(error.to_string())),
-            other => Self::Unavailable(other.to_string()),
-        }
-    }
 }

@@ -6,7 +6,7 @@ use super::unavailable;
 use crate::health;
 use crate::node::Metad;
 use crate::node::scratch::{ScratchState, Wanted};
-use crate::raft::Replayed;
+use crate::recovery::restore::Replayed;
 use futures::future::BoxFuture;
 use std::sync::Arc;
 use ullage_model::namespace::off_site_check::{self, SAMPLES_MAX};

@@ -9,7 +9,7 @@ use super::unavailable;
 use crate::backup::format_time;
 use crate::node::Metad;
 use crate::node::scratch::{Scratch, ScratchState, Wanted};
-use crate::raft::Replayed;
+use crate::recovery::restore::Replayed;
 use crate::store::Seed;
 use futures::future::BoxFuture;
 use std::sync::Arc;

@@ -52,7 +52,7 @@ impl Metad {
             self.require_backup_under_new_secret(&leadership)?;
             // `secret retire` recognizes this wording, and retries.
             if self
-                .group
+                .recovery
                 .mirror_status()
                 .secrets
                 .iter()

@@ -5,7 +5,7 @@ use crate::backup::format_time;
 use crate::leader::leadership::Leadership;
 use crate::leader::vendor_backup::{Catalog, HolderCopy, LogPosition, State};
 use crate::node::{FORWARD_CHANNEL, Metad};
-use crate::raft::applied_position;
+use crate::recovery::restore::applied_position;
 use crate::tasks::vendor_backup::key_set;
 use std::collections::BTreeSet;
 use std::sync::Arc;

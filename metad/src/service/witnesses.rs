@@ -13,7 +13,7 @@ use crate::history::{Relation, Stamp};
 use crate::leader::leadership::Leadership;
 use crate::leader::witnesses::{Dispute, VendorWitness};
 use crate::node::Metad;
-use crate::raft::applied_position;
+use crate::recovery::restore::applied_position;
 use std::time::Duration;
 use tokio::time::Instant;
 use ullage_model::fat::lineage;

@@ -7,9 +7,9 @@
 //!
 //! Followers count from the last tick too, so that they serve the current time and a new leader continues from it.
 
-use crate::activity::IDLE_INTERVAL;
 use crate::error::Error;
 use crate::node::Metad;
+use crate::store::activity::IDLE_INTERVAL;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;

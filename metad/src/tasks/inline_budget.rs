@@ -58,7 +58,7 @@ fn affordable_bytes(context: &TaskContext<'_>, rows: &dyn Read, used_bytes: u64)
         .fold(metad.space().available().headroom_bytes, u64::min);
     let mut bytes = headroom_bytes.saturating_add(used_bytes) / HEADROOM_PER_BUDGET;
     let holders = vendor_backup::get(rows)?.holders.chosen;
-    for vendor in holders.iter().chain(&metad.group.mirror_status().current) {
+    for vendor in holders.iter().chain(&metad.recovery.mirror_status().current) {
         let devices = query::vendor(rows, *vendor)?.map(|row| row.devices);
         let capacities = devices.iter().flatten().map(|device| device.capacity);
         let capacity = capacities.fold(0, u64::saturating_add);

@@ -6,7 +6,7 @@
 use super::MemoryDisk;
 use super::log::LogImage;
 use super::state::StateDisk;
-use ullage_metad::store::{Mark, SimulatedDisk, Tail};
+use ullage_metad_store::{Mark, SimulatedDisk, Tail};
 
 /// What was durable on a disk at one moment. The default is an empty disk.
 #[derive(Debug, Default)]

@@ -18,8 +18,8 @@ use state::{MemoryImage, MemoryState, StateDisk};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use ullage_metad::Error;
-use ullage_metad::store::{Image, LogBackend, Mark, SimulatedDisk, SimulatedState, Tail};
+use ullage_metad_store::Error;
+use ullage_metad_store::{Image, LogBackend, Mark, SimulatedDisk, SimulatedState, Tail};
 use ullage_model::store::StoreError;
 
 /// The behaviour of a simulated disk. By default, syncs are instant and nothing is flushed automatically.

@@ -5,8 +5,8 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
-use ullage_metad::Error;
-use ullage_metad::store::{LogBackend, LogChange, Stalls};
+use ullage_metad_store::Error;
+use ullage_metad_store::{LogBackend, LogChange, Stalls};
 
 /// An owned change, which is buffered until it is synced.
 #[derive(Clone, Debug)]

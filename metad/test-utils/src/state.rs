@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::{Arc, Weak};
-use ullage_metad::Error;
-use ullage_metad::store::{Image, SimulatedState, StateWrite};
+use ullage_metad_store::Error;
+use ullage_metad_store::{Image, SimulatedState, StateWrite};
 use ullage_model::store::{Change, Column, Direction, KeyRange, Memory, Read, StoreError, Visit};
 
 /// This Raft row stands for a damaged block. Its value is 1 if a checksum covers the block.

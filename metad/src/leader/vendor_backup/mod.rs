@@ -10,7 +10,7 @@ pub(crate) use catalog::{Catalog, FileChain, is_needed_from};
 pub(crate) use file::{BATCH_BYTES, File, READ_ATTEMPTS, name_of};
 pub(crate) use off_site::{OffSiteFiles, Target};
 
-use crate::activity::Activity;
+use crate::store::activity::Activity;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

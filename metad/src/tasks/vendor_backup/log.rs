@@ -136,7 +136,7 @@ impl Writer<'_> {
     }
 
     async fn read_log(&self, cursor: &mut LogCursor) -> Result<(), WriteError> {
-        let is_mirrored = !self.metad.group.mirror_status().current.is_empty();
+        let is_mirrored = !self.metad.recovery.mirror_status().current.is_empty();
         let next_read = Instant::now()
             + if is_mirrored {
                 MIRRORED_READ_INTERVAL

@@ -179,6 +179,7 @@ impl World {
         self.faults.register_listener(listen_address, number);
         let client = Client::new(Arc::clone(&network), credentials.clone(), self.calls);
         let parts = GroupParts {
+            recovery: None,
             data,
             budget: Budget::new(8 << 20, 16 << 20).with_recent_rows(1 << 20),
             machine: Arc::new(PutMachine),

@@ -1,0 +1,102 @@
+//! Connects the mirrors and the restores with the Raft group of a running replica.
+
+use crate::MirrorSite;
+use crate::backup::vendors::LocalMarks;
+use crate::history::LocalReplica;
+use crate::mirror::{MirrorMetrics, MirrorStatus, Mirrors};
+use crate::restore::{self, RestoreFrom};
+use futures::future::BoxFuture;
+use prometheus::Registry;
+use std::sync::{Arc, OnceLock};
+use ullage_metad_raft::Health;
+use ullage_metad_raft::recovery::{self, FirstState, LogMirror, OpenedReplica};
+use ullage_metad_store::{DataDirectory, Error, LogDatabase};
+use ullage_model::cluster_time::WallTime;
+
+#[derive(Debug)]
+pub struct RecoveryConfig {
+    pub site: MirrorSite,
+    /// Whether the only voter mirrors its metadata, if it has disks.
+    pub is_mirror_enabled: bool,
+    /// The backup to restore if the group is empty and this node bootstraps it.
+    pub restore_from: Option<RestoreFrom>,
+    pub local_marks: LocalMarks,
+    pub replica: LocalReplica,
+    /// Whether reading the disks may block.
+    pub blocks: bool,
+}
+
+#[derive(Debug)]
+pub struct Recovery {
+    pub(crate) config: RecoveryConfig,
+    metrics: MirrorMetrics,
+    /// Set when the group opens, unless the node has never had disks.
+    mirrors: OnceLock<Arc<Mirrors>>,
+}
+
+impl Recovery {
+    /// # Errors
+    /// Fails if `registry` has the mirrors' metrics already.
+    pub fn new(config: RecoveryConfig, registry: &Registry) -> Result<Self, Error> {
+        Ok(Self {
+            config,
+            metrics: MirrorMetrics::register(registry)?,
+            mirrors: OnceLock::new(),
+        })
+    }
+
+    #[must_use]
+    pub fn mirror_status(&self) -> MirrorStatus {
+        self.mirrors
+            .get()
+            .map(|mirrors| mirrors.status())
+            .unwrap_or_default()
+    }
+
+    /// Returns [`MirrorStatus::is_ambiguous`], cheaply enough for every request.
+    #[must_use]
+    pub fn is_mirror_ambiguous(&self) -> bool {
+        self.mirrors.get().is_some_and(|mirrors| mirrors.is_ambiguous())
+    }
+
+    /// Whether the log had entries at the start that were never acknowledged, and that a rebuild from a mirror could still lose.
+    #[must_use]
+    pub fn has_unmirrored_start(&self) -> bool {
+        self.mirrors
+            .get()
+            .is_some_and(|mirrors| mirrors.has_unmirrored_start())
+    }
+}
+
+impl recovery::Recovery for Recovery {
+    fn open_mirror(
+        &self,
+        data: &DataDirectory,
+        log: &LogDatabase,
+        health: Health,
+    ) -> Result<Option<Arc<dyn LogMirror>>, Error> {
+        let RecoveryConfig {
+            site,
+            is_mirror_enabled,
+            ..
+        } = &self.config;
+        let opened = Mirrors::open(data, log, *is_mirror_enabled, site, self.metrics.clone(), health)?;
+        Ok(opened.map(|mirrors| Arc::clone(self.mirrors.get_or_init(|| mirrors)) as Arc<dyn LogMirror>))
+    }
+
+    fn first_state<'a>(&'a self, opened: OpenedReplica<'a>) -> BoxFuture<'a, Result<FirstState, Error>> {
+        Box::pin(restore::first_state(
+            self.config.restore_from.as_ref(),
+            &self.config.local_marks,
+            opened,
+        ))
+    }
+
+    fn restore_until(&self) -> Option<WallTime> {
+        self.config.restore_from.as_ref()?.source.until()
+    }
+
+    fn is_withdrawn(&self) -> bool {
+        self.config.replica.is_withdrawn()
+    }
+}
