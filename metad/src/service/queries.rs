@@ -13,6 +13,8 @@ use futures::future::join_all;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
+use ullage_model::namespace::outbox::OutboxQuery;
+use ullage_model::namespace::reports::ReportsQuery;
 use ullage_model::query::{Query, QueryResponse, evaluate};
 use ullage_model::rejection::Rejection;
 use ullage_model::store::{Read, StoreError};
@@ -30,8 +32,11 @@ impl Metad {
     /// Fails if the read cannot be confirmed or the store fails.
     pub async fn query(self: &Arc<Self>, query: Query) -> Result<QueryReply, MetadError> {
         let is_object_read = reads_objects(&query);
-        if is_object_read {
+        let may_reveal_write = is_object_read || reports_on_objects(&query);
+        if may_reveal_write {
             self.redirect_to_sole_voter()?;
+        }
+        if is_object_read {
             self.check_history().await?;
         }
         let index = self.group.applied_index();
@@ -57,7 +62,7 @@ impl Metad {
                 None => Box::pin(self.evaluate_from_disk(state, query)).await?,
             }
         };
-        if is_object_read {
+        if may_reveal_write {
             self.check_read_is_protected()?;
         }
         Ok(QueryReply { index, response })
@@ -147,4 +152,16 @@ fn evaluate_cached(rows: &impl Read, query: &Query) -> Option<QueryResult> {
         Err(StoreError::NotCached) => None,
         result => Some(result.map_err(unavailable)),
     }
+}
+
+/// Whether the response names objects to an operator or to another system. It must not show a write that could still be lost, but
+/// is served after a rollback. None of these queries is batched.
+fn reports_on_objects(query: &Query) -> bool {
+    matches!(
+        query,
+        Query::UserObjects { .. }
+            | Query::Checkout { .. }
+            | Query::Reports(ReportsQuery::Page(_))
+            | Query::Outbox(OutboxQuery::Entries { .. })
+    )
 }

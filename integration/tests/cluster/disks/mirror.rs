@@ -302,6 +302,13 @@ async fn write_that_no_mirror_has_is_not_read_from_a_second_machine() -> anyhow:
     assert!(voter.put(BUCKET, "interrupted", Body::Bytes(b"x")).await.is_err());
     store.wait_for_finding(0, "metadata_mirror_unreachable").await?;
     assert_eq!(learner.get(BUCKET, "interrupted").await?.status(), 503);
+    for machine in 0..2 {
+        let refusal = store
+            .admin(machine)
+            .run(&["fat", "list"])
+            .expect_err("the listing names the write");
+        assert!(format!("{refusal:#}").contains("metadata mirror"), "{refusal:#}");
+    }
     Ok(())
 }
 
