@@ -279,7 +279,7 @@ impl Vendor {
             off_site: row.characteristics.is_off_site(),
             machine: row.characteristics.disk().map(|disk| disk.machine.to_owned()),
             path: row.characteristics.disk().map(|disk| disk.path.to_owned()),
-            rack: row.characteristics.rack_name().to_owned(),
+            rack: row.characteristics.location.rack().to_owned(),
             address: row.characteristics.address,
             owner: row.characteristics.owner,
             owner_assigned: trust.owner_assigned,

@@ -108,12 +108,11 @@ def outside_vendors_reach_each_pod(chart: Chart) -> Iterator[str]:
 
 
 def vendors_name_their_hosts(chart: Chart) -> Iterator[str]:
-    """Kubernetes expands a variable only if it is defined earlier in the list."""
-    host = {"name": "NODE_NAME", "valueFrom": {"fieldRef": {"fieldPath": "spec.nodeName"}}}
-    for config, rack in (({}, "host=$(NODE_NAME)"), ({"rack": "r1"}, "r1 host=$(NODE_NAME)")):
+    host = {"name": "ULLAGE_MACHINE", "valueFrom": {"fieldRef": {"fieldPath": "spec.nodeName"}}}
+    for config, rack in (({}, []), ({"rack": "r1"}, [{"name": "ULLAGE_RACK", "value": "r1"}])):
         pod = named(chart.objects(values={"vendor": {"config": config}}), "StatefulSet", "vendor")["spec"]["template"]["spec"]
-        found = [entry for entry in pod["containers"][0]["env"] if entry["name"] in ("NODE_NAME", "ULLAGE_RACK")]
-        if found != [host, {"name": "ULLAGE_RACK", "value": rack}]:
+        found = [entry for entry in pod["containers"][0]["env"] if entry["name"] in ("ULLAGE_MACHINE", "ULLAGE_RACK")]
+        if found != [host, *rack]:
             yield f"vendors do not name their hosts: {found}"
 
 

@@ -167,5 +167,5 @@ pub const STORE_WIDE_OFF_SITE_LEVEL: u32 = 10;
 pub const KEY_PROOF_LEVEL: u32 = 10;
 /// Lifecycle rules measure ages in running time, and only the operator confirms a date.
 pub const RUNNING_AGE_LEVEL: u32 = 10;
-/// A vendor's rack can name its host, which is then a failure domain.
+/// A vendor can name its host, which is then a failure domain.
 pub const HOSTS_LEVEL: u32 = 10;

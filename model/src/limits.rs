@@ -61,8 +61,6 @@ pub const BATCHED_MOVES_MAX: usize = 512;
 /// The instance number of the session that the leader uses to move copies. Each new leader's session
 /// therefore ends the previous one. No gateway picks this number.
 pub const MOVER_INSTANCE: u64 = u64::MAX;
-/// The rack that the vendors of a standalone store report after it has become a node of a cluster. Placement ignores racks.
-pub const FORMER_STANDALONE_RACK: &str = "former-standalone-store";
 /// How long a vendor may be unresponsive by default before it is declared lost and its chunks are
 /// re-replicated, in ms of cluster time. This is longer than any restart.
 pub const LOST_AFTER_MS_DEFAULT: u64 = 600_000;

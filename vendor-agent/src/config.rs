@@ -6,7 +6,7 @@ use serde::{Deserialize as _, Deserializer};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use ullage_model::fat::rows::OUTBOUND_ONLY_ADDRESS;
-use ullage_model::fat::rows::{Characteristics, DiskLocation};
+use ullage_model::fat::rows::{Characteristics, DiskLocation, Location};
 use ullage_model::ids::ClusterId;
 use ullage_model::units::parse_bytes;
 use ullage_settings::format::{
@@ -72,9 +72,12 @@ settings! {
         /// Failure zone of the vendor. Vendors that fail together belong to the same zone.
         #[setting(Text, shown_default = "none")]
         pub zone: String,
-        /// Rack of the vendor. If its last word is host=NAME, the vendors with that NAME count as one machine.
+        /// Rack of the vendor.
         #[setting(Text, shown_default = "none")]
         pub rack: String,
+        /// Name of the machine that the vendor shares with other vendors. Chunks are spread over machines.
+        #[setting(Text, shown_default = "none")]
+        pub machine: String,
         /// Price, in millionths of a currency unit per GiB and month.
         #[setting(Number, value_name = "PRICE")]
         pub price: u64 = 0,
@@ -141,6 +144,8 @@ settings! {
         pub cluster: Option<ClusterId>,
         /// Set if the vendor is one disk of a node. It then has exactly one device.
         pub disk: Option<Disk>,
+        /// Set if the vendor belonged to a standalone store that has become a node of a cluster.
+        pub is_former_standalone: bool,
         /// The HOST:PORT at which the owner reaches a metadata node. It replaces the stored addresses and those in the token.
         pub cluster_address: Option<String>,
     }
@@ -221,9 +226,10 @@ impl Config {
             owner: self.owner.clone(),
             region: self.region.clone(),
             zone: self.zone.clone(),
-            rack: match &self.disk {
+            location: match &self.disk {
                 Some(Disk { machine, path }) => DiskLocation { machine, path }.in_rack(&self.rack),
-                None => self.rack.clone(),
+                None if self.is_former_standalone => Location::former_standalone(),
+                None => Location::new(&self.rack, &self.machine),
             },
             price: self.price,
             address: address.to_owned(),

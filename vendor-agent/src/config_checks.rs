@@ -50,6 +50,12 @@ pub(crate) fn check_config(config: &Config, has_devices: bool) -> Result<(), Age
             reason: "must not be empty".to_owned(),
         });
     }
+    if config.machine.contains(' ') {
+        return Err(AgentError::Config {
+            key: "machine",
+            reason: "must not contain spaces".to_owned(),
+        });
+    }
     check_limits(config)?;
     config.configured_ca()?;
     if has_devices {

@@ -64,8 +64,6 @@ fn every_setting_is_a_chart_value_or_set_by_a_template() -> anyhow::Result<()> {
             let text = std::fs::read_to_string(chart.join("templates").join(template))?;
             given.extend(settings_named_in(&text));
         }
-        // The template adds the host to the operator's rack.
-        given.remove("rack");
         let subcommand = command.find_subcommand(service).context(service)?;
         let variables = subcommand
             .get_arguments()

@@ -220,7 +220,7 @@ async fn write_waits_for_slow_copy_needed_for_quorum() {
 async fn write_waits_for_a_slow_disk_beyond_the_quorum() {
     let register_as_disks = async |harness: &Harness| {
         for (mut row, _) in harness.metad.read(|rows| query::vendors(rows).unwrap()) {
-            row.characteristics.rack = DiskLocation {
+            row.characteristics.location = DiskLocation {
                 machine: "server",
                 path: &row.name,
             }

@@ -38,10 +38,8 @@ spec:
           # Kubernetes copies this label from the node. If it does not, the vendor has no zone.
           valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
           {{- end }}
-        - name: NODE_NAME
+        - name: ULLAGE_MACHINE
           valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
-        # The store spreads each chunk over the hosts that these racks name.
-        - {name: ULLAGE_RACK, value: {{ printf "%s host=$(NODE_NAME)" (include "ullage.string" (($settings.config).rack | default "")) | trim | quote }}}
         - {name: ULLAGE_LISTEN, value: ":9320"}
         - {name: ULLAGE_ADMIN_LISTEN, value: ":9321"}
         - {name: ULLAGE_METAD, value: {{ include "ullage.metad.seeds" $root | quote }}}
@@ -52,7 +50,7 @@ spec:
         {{- if $root.Values.metrics.tokenSecret }}
         - {name: ULLAGE_METRICS_TOKEN_FILE, value: /etc/ullage/secrets/metrics-token}
         {{- end }}
-        {{- with include "ullage.env" (dict "config" (omit ($settings.config | default dict) "rack") "extraEnv" $settings.extraEnv) }}{{ . | nindent 8 }}{{ end }}
+        {{- with include "ullage.env" (dict "config" $settings.config "extraEnv" $settings.extraEnv) }}{{ . | nindent 8 }}{{ end }}
       ports:
         - {name: vendor, containerPort: 9320}
         - {name: probe, containerPort: 9320, protocol: UDP}

@@ -192,14 +192,14 @@ async fn writes_are_rejected_while_required_zone_is_offline() -> anyhow::Result<
     Ok(())
 }
 
-/// The vendors are configured as the Helm chart's Pods are: without zones, and with their host in the rack.
+/// The vendors are configured as the Helm chart's Pods are: without zones, and with their host as `machine`.
 #[tokio::test(flavor = "multi_thread")]
 async fn vendors_on_one_host_report_it_and_spread_to_a_second() -> anyhow::Result<()> {
     let seed = seed::announce("vendors_on_one_host_report_it_and_spread_to_a_second");
     let pod = |host: &str| AgentPlan {
         devices: 1,
         zone: Some(String::new()),
-        settings: format!("rack = \"host={host}\"\n"),
+        settings: format!("machine = \"{host}\"\n"),
         ..AgentPlan::default()
     };
     let mut cluster = Cluster::start(Plan {

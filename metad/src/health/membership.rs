@@ -5,7 +5,6 @@ use tokio::time::Instant;
 use ullage_model::fat::names;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::health::{Code, Finding, Subject};
-use ullage_model::limits::FORMER_STANDALONE_RACK;
 use ullage_model::store::Read;
 
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) {
@@ -19,7 +18,7 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
     let rows = inputs.vendors.iter().map(|(row, _)| row);
     for row in rows.filter(|row| row.state != VendorState::Revoked) {
         let name = &row.name;
-        if row.characteristics.rack == FORMER_STANDALONE_RACK {
+        if row.characteristics.is_former_standalone() {
             left_over.push(name.as_str());
         }
         if contested.contains(name) {

@@ -17,7 +17,6 @@ use ullage_model::fat::rows::{ClassRow, SpaceRow, VendorState};
 use ullage_model::fat::site::Site;
 use ullage_model::fat::{capacity, placement, query, usable};
 use ullage_model::ids::VendorId;
-use ullage_model::limits::FORMER_STANDALONE_RACK;
 use ullage_model::store::{Read, StoreError};
 use ullage_protocol::machine::{Drives, PathState};
 use ullage_protocol::protection::ProtectionReport;
@@ -115,7 +114,7 @@ impl<'a> DiskState<'a> {
                 holds_data: spaces.iter().any(|(_, space)| space.used > 0)
                     && (row.state == VendorState::Healthy || offline.affects(vendor)),
                 is_removed: row.state == VendorState::Revoked,
-                is_former_standalone: row.characteristics.rack == FORMER_STANDALONE_RACK,
+                is_former_standalone: row.characteristics.is_former_standalone(),
             });
         }
         disks.retain(|disk| !disk.is_removed || disk.holds_data);

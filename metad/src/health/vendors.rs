@@ -16,7 +16,6 @@ use ullage_model::fat::vendor_backup;
 use ullage_model::fat::{departure, query};
 use ullage_model::health::{Advice, Code, Finding, Subject};
 use ullage_model::ids::DeviceId;
-use ullage_model::limits::FORMER_STANDALONE_RACK;
 use ullage_model::store::{Read, StoreError};
 
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
@@ -184,7 +183,7 @@ fn offline(
 
 /// The vendors of a standalone store have no address, and no agent that the operator could start or reconfigure.
 pub(super) fn is_of_standalone_store(row: &VendorRow) -> bool {
-    row.characteristics.address.is_empty() || row.characteristics.rack == FORMER_STANDALONE_RACK
+    row.characteristics.address.is_empty() || row.characteristics.is_former_standalone()
 }
 
 fn how_to_start(row: &VendorRow) -> String {

@@ -212,7 +212,7 @@ pub(super) fn on_report(
     };
     let is_unchanged = |before: &VendorRow| {
         before.name == now.name
-            && before.characteristics.rack == now.characteristics.rack
+            && before.characteristics.location == now.characteristics.location
             && devices(before) == devices(now)
     };
     if before.is_some_and(is_unchanged) {

@@ -37,7 +37,7 @@ use crate::fat::trust::Limits;
 use crate::fat::{ledger, off_site};
 use crate::ids::VendorId;
 use crate::levels::{ERASURE_LEVEL, REPAIR_LEVEL};
-use crate::limits::{COPIES_MAX, FORMER_STANDALONE_RACK, PIECES_MAX};
+use crate::limits::{COPIES_MAX, PIECES_MAX};
 use crate::rejection::{BadCopyState, ChunkReason, Reason, Rejection, Violation};
 use crate::store::{Read, StoreError};
 use crate::units::frames;
@@ -191,7 +191,7 @@ pub fn machine(vendor: &VendorRow) -> &str {
     let location = &vendor.characteristics;
     match location.disk() {
         Some(disk) => disk.machine,
-        None if location.rack == FORMER_STANDALONE_RACK => &location.zone,
+        None if location.is_former_standalone() => &location.zone,
         None => location.host().unwrap_or(&vendor.name),
     }
 }

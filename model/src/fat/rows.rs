@@ -7,6 +7,7 @@ mod chunk;
 mod class;
 mod device;
 mod ledger;
+mod location;
 mod placement_history;
 mod repair;
 mod reservation;
@@ -27,10 +28,11 @@ pub use checkout::{
 };
 pub use chunk::{ChunkRow, Contents, CopyKind, CopyRow};
 pub use class::{PlacementConstraints, default_write_quorum};
-pub use device::{Characteristics, DeviceReport, DeviceState, DiskLocation, OUTBOUND_ONLY_ADDRESS};
+pub use device::{Characteristics, DeviceReport, DeviceState, OUTBOUND_ONLY_ADDRESS};
 pub use ledger::{
     AuditOutcome, Audits, ClosedPeriodRow, DeviceClassUsage, OpenPeriodRow, Tally, UptimeSample, WallRow,
 };
+pub use location::{DiskLocation, Location};
 pub use placement_history::{EventRow, HistorySubject, PlacementChange, PlacementHistoryRow};
 pub use repair::{
     ChunkCounts, Deletion, Health, Maintenance, MoveReason, MoveRecord, PlacementScanRow, SalvageSource,

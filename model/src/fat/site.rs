@@ -20,7 +20,7 @@ pub struct Site<'a> {
     pub machine: &'a str,
     /// Whether the vendor is one disk of a node.
     pub is_disk: bool,
-    /// Whether `machine` is a host that the vendor's rack names.
+    /// Whether `machine` is a host that the vendor has named.
     pub is_on_host: bool,
 }
 

@@ -304,15 +304,16 @@ fn check_request(request: &RegisterRequest, level: u32) -> Result<(), Rejection>
         Some(disk) => {
             cluster::check_name(Field::VendorCharacteristic, disk.machine)?;
             cluster::check_name(Field::VendorCharacteristic, disk.path)?;
-            characteristics.rack_name()
+            characteristics.location.label()
         }
-        None => &characteristics.rack,
+        // Any other kind contains a control character, so a vendor cannot claim it.
+        None => characteristics.location.encoded(),
     };
     for text in [
         characteristics.owner.as_str(),
         &characteristics.region,
         &characteristics.zone,
-        rack,
+        &rack,
         &characteristics.address,
     ] {
         cluster::check_text(Field::VendorCharacteristic, text)?;

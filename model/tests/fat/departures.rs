@@ -103,7 +103,7 @@ fn vendor_is_removed_only_when_its_copies_are_replaced_and_deleted() {
 fn only_a_new_disk_replaces_an_offline_one_which_stays_while_it_has_a_copy() {
     let mount = |fixture: &mut ClusterFixture, name: &str, path: &str| {
         let mut request = registration(name, "", vec![device(1, HDD, 64 << 20)]);
-        request.characteristics.rack = DiskLocation { machine: "m", path }.in_rack("");
+        request.characteristics.location = DiskLocation { machine: "m", path }.in_rack("");
         let Reply::Vendor(vendor) = fixture.world.decide(&Command::RegisterVendor(request)) else {
             panic!("{name} was rejected");
         };

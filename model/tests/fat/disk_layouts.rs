@@ -111,7 +111,7 @@ fn margins_cover_earlier_chunks_damage_and_moved_disks() {
     };
     for (name, per_machine) in [("v0", 1), ("v1", 2)] {
         let mut request = registration(name, "", vec![device(0, HDD, 64 << 20)]);
-        request.characteristics.rack = DiskLocation {
+        request.characteristics.location = DiskLocation {
             machine: "a",
             path: name,
         }

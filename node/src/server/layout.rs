@@ -36,7 +36,6 @@ use std::path::{Path, PathBuf};
 use ullage_files::directory_lock::DirectoryLock;
 use ullage_metad::backup::vendors::secret_keys;
 use ullage_metad::config::Surroundings;
-use ullage_model::limits::FORMER_STANDALONE_RACK;
 use ullage_transport::cluster_cas::ClusterCas;
 use ullage_transport::secret_file;
 use ullage_vendor_agent::{Config as AgentConfig, DeviceConfig};
@@ -256,7 +255,7 @@ pub(super) fn standalone_vendors(config: &NodeConfig) -> anyhow::Result<Vec<Agen
         let offset = STANDALONE_VENDORS + u16::from(number);
         AgentConfig {
             name: format!("v{number}"),
-            rack: FORMER_STANDALONE_RACK.to_owned(),
+            is_former_standalone: true,
             listen: config.bound.of(offset),
             advertise: config.address.of(offset),
             // These vendors run only until they are drained, so their health checks get no fixed port.

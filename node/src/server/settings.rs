@@ -20,9 +20,10 @@ use ullage_settings::{Declared, Setting, settings};
 use ullage_vendor_agent::{Config as AgentConfig, DeviceConfig, Neighbours};
 
 /// The services' settings that a node derives from its own.
-const DERIVED: [&str; 13] = [
+const DERIVED: [&str; 14] = [
     "data",
     "name",
+    "machine",
     "zone",
     "advertise",
     "metad",

@@ -1,7 +1,7 @@
 //! The registration of an agent.
 
 use crate::check;
-use ullage_model::fat::rows::Characteristics;
+use ullage_model::fat::rows::{Characteristics, Location};
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::signature::PublicKey;
 use ullage_protocol::metad::MetadError;
@@ -16,7 +16,7 @@ fn registration_with_instance() {
             owner: "o".into(),
             region: "r".into(),
             zone: "z".into(),
-            rack: "k".into(),
+            location: Location::new("k", ""),
             price: 3,
             address: "a:1".into(),
         },

@@ -11,7 +11,7 @@ use ullage_model::fat::choice::{self, SpaceRequest, VendorLoad};
 use ullage_model::fat::moves::{self, Need, Obstacle, Vendors};
 use ullage_model::fat::reservation::spread;
 use ullage_model::fat::rows::{
-    ChunkLocation, ClassRow, DeviceState, DiskLocation, Health, MoveReason, Terms, VendorState,
+    ChunkLocation, ClassRow, DeviceState, DiskLocation, Health, Location, MoveReason, Terms, VendorState,
 };
 use ullage_model::fat::site::Site;
 use ullage_model::fat::trust::{Limits, TrustCommand};
@@ -31,7 +31,7 @@ fn coded(data: u32, parity: u32) -> ClassRow {
 fn register(number: usize, machine: &str, path: &str) -> Command {
     let devices = vec![device(0, HDD, (1000 - 10 * number as u64) << 20)];
     let mut request = registration(&format!("disk {number}"), "site", devices);
-    request.characteristics.rack = DiskLocation { machine, path }.in_rack("rack");
+    request.characteristics.location = DiskLocation { machine, path }.in_rack("rack");
     Command::RegisterVendor(request)
 }
 
@@ -171,7 +171,7 @@ fn hosts_become_machines_when_the_upgrade_is_finalized() {
     raise_to(&mut cluster.world, HOSTS_LEVEL - 1);
     let register = |number: usize, host: &str| {
         let mut request = registration(&number.to_string(), "site", vec![device(0, HDD, 1000 << 20)]);
-        request.characteristics.rack = format!("rack host={host}");
+        request.characteristics.location = Location::new("rack", host);
         Command::RegisterVendor(request)
     };
     for (number, host) in ["a", "a", "b"].into_iter().enumerate() {

@@ -39,7 +39,7 @@ impl Cluster {
         let vendor = self.agents[pick(&self.agents, vendor).unwrap()].vendor;
         let mut row = query::vendor(&self.world.rows, vendor).unwrap().unwrap();
         let machine = self.agents[usize::from(machine % 3)].offer.name;
-        row.characteristics.rack = DiskLocation {
+        row.characteristics.location = DiskLocation {
             machine,
             path: "/mnt",
         }

@@ -229,7 +229,7 @@ impl Topology {
                 path: "/disk",
             };
             info.row.vendor = disk.vendor;
-            info.row.characteristics.rack = location.in_rack("");
+            info.row.characteristics.location = location.in_rack("");
             info.row.characteristics.zone = format!("zone-{}", disk.zone);
             info.row.devices.push(DeviceReport {
                 device: DeviceId(1),
