@@ -219,7 +219,10 @@ async fn write_waits_for_slow_copy_needed_for_quorum() {
 #[tokio::test(start_paused = true)]
 async fn write_waits_for_a_slow_disk_beyond_the_quorum() {
     let register_as_disks = async |harness: &Harness| {
-        for (mut row, _) in harness.metad.read(|rows| query::vendors(rows).unwrap()) {
+        for (mut row, _) in harness
+            .metad
+            .read(|rows| query::vendors(rows, query::Kinds::All).unwrap())
+        {
             row.characteristics.location = DiskLocation {
                 machine: "server",
                 path: &row.name,

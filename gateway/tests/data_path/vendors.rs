@@ -264,7 +264,9 @@ async fn with_outdated_choices(stale_after_choice: u32) -> Harness {
 }
 
 fn stale_vendors(harness: &Harness) -> u32 {
-    let vendors = harness.metad.read(|rows| query::vendor_rows(rows).unwrap());
+    let vendors = harness
+        .metad
+        .read(|rows| query::vendor_rows(rows, query::Kinds::All).unwrap());
     vendors
         .iter()
         .filter(|row| row.state == VendorState::Stale)

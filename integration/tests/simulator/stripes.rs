@@ -39,7 +39,7 @@ pub fn check_idle(rows: &impl Read, layout: Layout, down: &[usize]) -> anyhow::R
         "a placement scan is running"
     );
     let mut online = Vec::new();
-    for (vendor, _) in query::vendors(rows)? {
+    for (vendor, _) in query::vendors(rows, query::Kinds::All)? {
         if !down
             .iter()
             .any(|&number| Host::Vendor(number).to_string() == vendor.name)

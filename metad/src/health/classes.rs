@@ -62,7 +62,7 @@ pub(super) fn impaired(
             }
         }
         let machines = leadership.soft.machines.current(metad.clock().now());
-        let noun = crate::leader::disks::noun(&query::vendor_rows(rows)?, &machines);
+        let noun = crate::leader::disks::noun(&query::vendor_rows(rows, query::Kinds::Own)?, &machines);
         impaired.extend(evaluate(&class, &outlook, noun, is_standalone).map(|finding| (class.name, finding)));
     }
     Ok(impaired)

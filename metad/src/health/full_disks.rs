@@ -76,11 +76,8 @@ fn is_backup_out_of_space(leadership: &Leadership, rows: &dyn Read) -> Result<bo
         return Ok(false);
     }
     let reserved_bytes = leadership.backup.lock().reserved_bytes;
-    for row in query::vendor_rows(rows)? {
-        if !holders.contains(&row.vendor)
-            && !row.characteristics.is_off_site()
-            && query::spare_bytes(rows, row.vendor)? > Some(reserved_bytes)
-        {
+    for row in query::vendor_rows(rows, query::Kinds::Own)? {
+        if !holders.contains(&row.vendor) && query::spare_bytes(rows, row.vendor)? > Some(reserved_bytes) {
             missing = missing.saturating_sub(1);
         }
     }

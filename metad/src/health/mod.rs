@@ -104,7 +104,7 @@ impl Metad {
         leadership: &Leadership,
         rows: &impl Read,
     ) -> Result<HealthReport, StoreError> {
-        let vendors = query::vendors(rows)?;
+        let vendors = query::vendors(rows, query::Kinds::All)?;
         let inputs = Inputs {
             metad: self,
             leadership,

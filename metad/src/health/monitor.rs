@@ -155,7 +155,7 @@ fn is_warm(metad: &Metad, leadership: &Leadership, rows: &impl Read) -> Result<b
         return Ok(true);
     }
     let members = metad.group.members().members;
-    let vendors = query::vendor_rows(rows)?;
+    let vendors = query::vendor_rows(rows, query::Kinds::All)?;
     let mut online = vendors.iter().filter(|row| row.state == VendorState::Healthy);
     // Only a node's report shows its unused paths, which of its disks share a drive, and that its offline disks are booting.
     let machines = leadership.soft.machines.current(metad.clock().now());

@@ -143,7 +143,7 @@ impl Metad {
             metad: self,
             leadership,
             rows,
-            vendors: &query::vendors(rows)?,
+            vendors: &query::vendors(rows, query::Kinds::All)?,
             machines: &leadership.soft.machines.current(self.clock().now()),
         };
         let disks = DiskState::read_all(&inputs, &class)?;

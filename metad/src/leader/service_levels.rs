@@ -66,7 +66,7 @@ impl ServiceLevels {
                 });
             }
         }
-        for row in query::vendor_rows(rows)? {
+        for row in query::vendor_rows(rows, query::Kinds::All)? {
             let format_level = self.of_vendor(row.vendor);
             if row.state != VendorState::Revoked && is_older(format_level) {
                 let trust = query::vendor_trust(rows, row.vendor)?;

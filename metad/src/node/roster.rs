@@ -54,10 +54,8 @@ impl Metad {
         if self.client.is_none() {
             return Ok(true);
         }
-        let vendors = query::vendor_rows(&**self.stale())?;
-        let admitted = vendors
-            .iter()
-            .filter(|row| row.state != VendorState::Revoked && !row.characteristics.is_off_site());
+        let vendors = query::vendor_rows(&**self.stale(), query::Kinds::Own)?;
+        let admitted = vendors.iter().filter(|row| row.state != VendorState::Revoked);
         let machines: BTreeSet<_> = admitted
             .map(|row| row.characteristics.disk().map(|disk| disk.machine))
             .collect();

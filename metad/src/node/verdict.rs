@@ -21,7 +21,7 @@ impl Metad {
 
     /// Records a rollback that the vendors prove. Returns false while the leader has to wait for more of them.
     pub(crate) fn evaluate_vendors(&self, leadership: &Leadership) -> Result<bool, Error> {
-        let mut vendors = query::vendor_rows(&**self.stale())?;
+        let mut vendors = query::vendor_rows(&**self.stale(), query::Kinds::All)?;
         let witnesses = self.vendor_witnesses(leadership, &mut vendors)?;
         // The history is read after the stamps, so that none of this leader's own is ahead of it.
         let history = self.history()?.ok_or(Error::LeaderNotReady)?;

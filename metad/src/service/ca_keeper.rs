@@ -122,7 +122,7 @@ impl CaKeeper {
             return Ok(None);
         }
         let (cas, leadership) = (&self.probe.cas, self.metad.active_leadership());
-        let mut vendors = query::vendors(&**self.metad.stale())?;
+        let mut vendors = query::vendors(&**self.metad.stale(), query::Kinds::All)?;
         vendors.retain(|(row, _)| row.state != VendorState::Revoked);
         if vendors.is_empty() {
             return Ok(leadership.map(|_| cas.fingerprint()));

@@ -230,7 +230,7 @@ impl StateMetrics {
     fn read(&self, metad: &Metad, bucket_scan: &mut BucketScan) -> Result<(), StoreError> {
         let state = metad.stale();
         let rows = Throttled::new(state.snapshot(), metad.scan_pause_budget());
-        let mut vendors = query::vendors(&rows)?;
+        let mut vendors = query::vendors(&rows, query::Kinds::All)?;
         for (vendor, spaces) in &mut vendors {
             if matches!(vendor.state, VendorState::Dead | VendorState::Revoked) {
                 spaces.iter_mut().for_each(|(_, space)| space.discard_free());

@@ -33,7 +33,10 @@ pub(super) fn directory_for(
         .map(|source| source.vendor);
     let in_orders: BTreeSet<_> = hops.chain(sources).collect();
     let (trust, others) = match common.leases.as_ref() {
-        None => (query::trust_rules(rows)?, query::vendor_rows(rows)?),
+        None => (
+            query::trust_rules(rows)?,
+            query::vendor_rows(rows, query::Kinds::All)?,
+        ),
         // The chain peers, if there are any, include the vendor itself.
         Some(leases) => {
             let others = query::vendors_by_id(

@@ -79,7 +79,7 @@ impl Metad {
     pub(super) fn read_disks(&self, leadership: &Leadership) -> Result<DiskList, StoreError> {
         let state = self.stale();
         let rows = state.snapshot();
-        let vendors = query::vendors(&rows)?;
+        let vendors = query::vendors(&rows, query::Kinds::Own)?;
         let machines = leadership.soft.machines.current(self.clock().now());
         let mirrors = self.recovery.mirror_status();
         let mut list = DiskList::default();
@@ -120,7 +120,10 @@ impl Metad {
         let machines = machines.unwrap_or_default();
         Ok(match machines.is_empty() {
             true => "vendor",
-            false => disks::noun(&query::vendor_rows(&**self.stale())?, &machines),
+            false => disks::noun(
+                &query::vendor_rows(&**self.stale(), query::Kinds::Own)?,
+                &machines,
+            ),
         })
     }
 }

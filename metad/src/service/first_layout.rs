@@ -59,7 +59,7 @@ impl Metad {
         if reports.is_empty() && !peers.contains(&Some(true)) {
             return Ok(());
         }
-        let mut vendors = query::vendor_rows(&**self.stale()).map_err(unavailable)?;
+        let mut vendors = query::vendor_rows(&**self.stale(), query::Kinds::Own).map_err(unavailable)?;
         let mut unknown_sizes = BTreeSet::new();
         for row in &mut vendors {
             match leadership.soft.last_heartbeat(row.vendor) {

@@ -62,7 +62,7 @@ pub(super) fn select(
         }
         _ => {
             return Ok(GatewayVendors {
-                vendors: query::vendor_rows(rows)?,
+                vendors: query::vendor_rows(rows, query::Kinds::All)?,
                 traffic: leadership.soft.traffic(TrafficReport::has_limits),
                 trust: query::trust_rules(rows)?,
                 is_partial: false,

@@ -78,8 +78,7 @@ impl Metad {
         let mut others = Vec::new();
         let mut lost_with_data = Vec::new();
         let plans: std::collections::BTreeMap<_, _> = query::vendor_plans(&rows)?.into_iter().collect();
-        let mut vendors = query::vendors(&rows)?;
-        vendors.retain(|(other, _)| !other.characteristics.is_off_site());
+        let vendors = query::vendors(&rows, query::Kinds::Own)?;
         for (other, used) in &vendors {
             // Ignore vendors that were removed, declared lost or fully drained, because nothing relies on
             // their copies.
@@ -148,7 +147,7 @@ fn remove_dispensable(
 fn siblings(rows: &dyn Read, row: &VendorRow) -> Result<Vec<VendorId>, StoreError> {
     let trust = query::trust_rules(rows)?;
     let machine = trust.site(row).machine_id();
-    let mut beside = query::vendor_rows(rows)?;
+    let mut beside = query::vendor_rows(rows, query::Kinds::Own)?;
     beside.retain(|other| trust.site(other).machine_id() == machine);
     let has_disks = beside.iter().any(|other| other.characteristics.disk().is_some());
     let vendors = beside.iter().map(|other| other.vendor);

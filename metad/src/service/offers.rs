@@ -77,7 +77,7 @@ fn unchecked_vendor(rows: &impl Read, leadership: &Leadership) -> Result<Option<
     if query::quarantine_ends(rows)? >= query::incarnation(rows)?.epoch {
         return Ok(None);
     }
-    for (row, spaces) in query::vendors(rows)? {
+    for (row, spaces) in query::vendors(rows, query::Kinds::All)? {
         let plan = query::vendor_plan(rows, row.vendor)?;
         let is_checked = if plan.declared_lost || row.state == VendorState::Revoked {
             plan.scan.is_none()

@@ -79,7 +79,7 @@ impl Metad {
             let at_risk = leadership.health.unreadable.lock().at_risk(offline_copies);
             let offline = crate::health::traffic::unavailable(leadership, &rows)?;
             let weakened = leadership.health.unreadable.lock().weakened(&offline);
-            for row in query::vendor_rows(&rows)? {
+            for row in query::vendor_rows(&rows, query::Kinds::All)? {
                 if leadership.may_hold_quarantined(&rows, &row)? {
                     quarantine_holders.push(row.vendor);
                 }
@@ -155,7 +155,7 @@ fn without_copies(counts: ChunkCounts, offline: u64, last: u64) -> ChunkCounts {
 fn own_timeouts(rows: &impl Read, timeouts: Timeouts) -> Result<Vec<(VendorId, LostAfter)>, StoreError> {
     let now = query::cluster_time(rows)?;
     let mut found = Vec::new();
-    for row in query::vendor_rows(rows)? {
+    for row in query::vendor_rows(rows, query::Kinds::All)? {
         let plan = query::vendor_plan(rows, row.vendor)?;
         let setting = lost_after::get(rows, (&row, &plan), timeouts, now)?;
         found.extend(setting.map(|setting| (row.vendor, setting)));

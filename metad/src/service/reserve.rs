@@ -89,7 +89,7 @@ impl Metad {
         let (class, _, now) = choose(&rows, leadership, new, false)?;
         let (_, _, after_recall) = choose(&rows, leadership, new, true)?;
         let mut deleting = 0_u64;
-        for (row, spaces) in query::vendors(&rows).map_err(unavailable)? {
+        for (row, spaces) in query::vendors(&rows, query::Kinds::Own).map_err(unavailable)? {
             for (device_class, space) in spaces {
                 if row.state == VendorState::Healthy
                     && placement::check_row(&class, &row, &device_class).is_ok()

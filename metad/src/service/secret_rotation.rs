@@ -148,7 +148,7 @@ impl Metad {
 
     fn rotation_status(&self, leadership: &Leadership, row: CaRow) -> Result<RotationStatus, MetadError> {
         let state = self.stale();
-        let vendors = query::vendors(&**state).map_err(unavailable)?;
+        let vendors = query::vendors(&**state, query::Kinds::All).map_err(unavailable)?;
         let members = self.group.status().members;
         leadership
             .ca_reports

@@ -40,7 +40,7 @@ impl TrafficMetrics {
         let rows = Throttled::new(state.snapshot(), metad.scan_pause_budget());
         let (timeouts, now) = (metad.config().vendor_timeouts(), query::cluster_time(&rows)?);
         let series = VendorSeries::read(metad, &rows)?;
-        for row in query::vendor_rows(&rows)? {
+        for row in query::vendor_rows(&rows, query::Kinds::All)? {
             if row.state != VendorState::Revoked {
                 let plan = query::vendor_plan(&rows, row.vendor)?;
                 let setting = lost_after::get(&rows, (&row, &plan), timeouts, now)?;

@@ -125,7 +125,7 @@ impl Metad {
 
     fn expects_holders(&self) -> Result<bool, StoreError> {
         let rows = self.stale();
-        let mut vendors = query::vendor_rows(&**rows)?.into_iter();
+        let mut vendors = query::vendor_rows(&**rows, query::Kinds::All)?.into_iter();
         Ok(vendor_backup::get(&**rows)?.enabled && vendors.any(|row| row.state == VendorState::Healthy))
     }
 

@@ -14,7 +14,7 @@ use ullage_model::cluster_time::ClusterTime;
 use ullage_model::command::Command;
 use ullage_model::fat::query;
 use ullage_model::fat::retained::{self, RetainedCommand, accounts, count, erasing};
-use ullage_model::fat::rows::{ChunkLocation, SpaceRow};
+use ullage_model::fat::rows::ChunkLocation;
 use ullage_model::ids::{AccountId, VendorId};
 use ullage_model::limits::CHUNKS_PER_SCAN_STEP;
 use ullage_model::store::Read;
@@ -107,11 +107,9 @@ struct EarlyErasing {
 impl EarlyErasing {
     fn new(rows: &dyn Read) -> Result<Self, Error> {
         let mut totals = Vec::new();
-        for (row, spaces) in query::vendors(rows)? {
-            // Erasing spares most of a friend's copies.
-            let has_data =
-                |(_, space): &&(String, SpaceRow)| space.retained > 0 && !row.characteristics.is_off_site();
-            for (device_class, _) in spaces.iter().filter(has_data) {
+        // Erasing spares most of a friend's copies.
+        for (row, spaces) in query::vendors(rows, query::Kinds::Own)? {
+            for (device_class, _) in spaces.iter().filter(|(_, space)| space.retained > 0) {
                 for (account, bytes) in accounts::totals(rows, (row.vendor, device_class))? {
                     totals.push((Reverse(bytes), account, (row.vendor, device_class.clone())));
                 }

@@ -225,7 +225,7 @@ fn candidates(
     requests: &BTreeMap<VendorId, u64>,
 ) -> Result<Vec<VendorRow>, Error> {
     let Some(roster) = context.leadership.roster() else {
-        return Ok(query::vendor_rows(rows)?);
+        return Ok(query::vendor_rows(rows, query::Kinds::All)?);
     };
     let mut found = Vec::new();
     for view in &roster.vendors.all {

@@ -32,7 +32,7 @@ impl Task for ReplacedDisks {
         }
         let state = metad.stale();
         let rows = state.snapshot();
-        let vendors = query::vendors(&rows)?;
+        let vendors = query::vendors(&rows, query::Kinds::Own)?;
         for disk in disks::list(leadership, &rows, &vendors, &machines)? {
             let Some(row) = disk.row.filter(|_| disk.status.state == DiskState::Replaced) else {
                 continue;

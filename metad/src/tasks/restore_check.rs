@@ -58,7 +58,7 @@ impl Task for RestoreCheck {
 impl RestoreCheck {
     fn evaluate(&mut self, context: &TaskContext<'_>, rows: &dyn Read) -> Result<RestoreStage, StoreError> {
         let TaskContext { metad, leadership } = *context;
-        let vendors = query::vendors(rows)?;
+        let vendors = query::vendors(rows, query::Kinds::All)?;
         if !leadership.unchecked_vendors(rows, &vendors, None)?.is_empty() {
             self.search = None;
             return Ok(RestoreStage::Comparing);

@@ -28,7 +28,7 @@ impl VendorPages {
     ) -> Result<Option<Vec<VendorRow>>, StoreError> {
         let is_due = context.metad.clock().now() >= self.paused_until;
         is_due
-            .then(|| query::vendor_page(rows, VendorId(self.from), PAGE))
+            .then(|| query::vendor_page(rows, query::Kinds::All, VendorId(self.from), PAGE))
             .transpose()
     }
 

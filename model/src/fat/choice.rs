@@ -378,7 +378,7 @@ impl SpaceView<'_> {
             Self::Reserved(reserved) => {
                 query::vendors_by_id(rows, reserved.iter().map(|space| space.vendor))?
             }
-            _ => return query::vendors(rows),
+            _ => return query::vendors(rows, query::Kinds::All),
         };
         let with_space = |row: VendorRow| query::spaces(rows, row.vendor).map(|spaces| (row, spaces));
         listed.into_iter().map(with_space).collect()

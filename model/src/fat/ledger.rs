@@ -113,7 +113,7 @@ fn due_vendors(rows: &dyn Read, now: WallTime) -> Result<Vec<VendorRow>, StoreEr
         return Ok(Vec::new());
     };
     let mut due_vendors = Vec::new();
-    for row in query::vendor_rows(rows)? {
+    for row in query::vendor_rows(rows, query::Kinds::All)? {
         let period = open_period(rows, &wall, &row)?;
         if period.is_some_and(|period| day(wall.corrected_date(period.from, period.opened)) < day(now)) {
             due_vendors.push(row);

@@ -227,7 +227,7 @@ pub(super) fn on_report(
 /// Adopts the hosts that vendors have named before the cluster reached `HOSTS_LEVEL`.
 pub(super) fn adopt_hosts(step: &mut Step<'_>) -> Result<(), StoreError> {
     let mut has_hosts = false;
-    for before in query::vendor_rows(step)? {
+    for before in query::vendor_rows(step, query::Kinds::Own)? {
         let mut now = before.clone();
         now.characteristics.adopt_host();
         if now.characteristics.host().is_some() && now.state != VendorState::Revoked {
@@ -279,7 +279,7 @@ pub(crate) fn refresh(step: &mut Step<'_>) -> Result<(), StoreError> {
 
 pub fn evaluate(rows: &dyn Read) -> Result<SpreadRow, StoreError> {
     let mut vendors = Vec::new();
-    for row in query::vendor_rows(rows)? {
+    for row in query::vendor_rows(rows, query::Kinds::Own)? {
         if query::vendor_plan(rows, row.vendor)?.copy_state(&row) == CopyState::Good {
             vendors.push(row);
         }

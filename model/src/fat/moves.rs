@@ -109,7 +109,7 @@ impl Vendors {
         let distrusted = query::distrusted(rows)?;
         let plans: BTreeMap<_, _> = query::vendor_plans(rows)?.into_iter().collect();
         let trust: BTreeMap<_, _> = query::vendors_trust(rows)?.into_iter().collect();
-        for (row, spaces) in query::vendors(rows)? {
+        for (row, spaces) in query::vendors(rows, query::Kinds::All)? {
             let plan = plans.get(&row.vendor).copied().unwrap_or_default();
             let availability = match with_availability {
                 true => ledger::availability(rows, row.vendor)?,

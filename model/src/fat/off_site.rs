@@ -294,12 +294,11 @@ pub fn is_sent(rows: &dyn Read) -> Result<bool, StoreError> {
     if get(rows)?.round.is_none_or(|round| round.waiting_chunks > 0) {
         return Ok(false);
     }
-    for (row, spaces) in query::vendors(rows)? {
+    for (row, spaces) in query::vendors(rows, query::Kinds::Friends)? {
         // The scan of a friend that was lost or revoked has yet to queue some of its chunks.
-        if row.characteristics.is_off_site()
-            && (query::vendor_plan(rows, row.vendor)?.scan.is_some()
-                || query::standing(rows, row.vendor)?.distrusted.is_some()
-                    && spaces.iter().any(|(_, space)| space.used > 0))
+        if query::vendor_plan(rows, row.vendor)?.scan.is_some()
+            || query::standing(rows, row.vendor)?.distrusted.is_some()
+                && spaces.iter().any(|(_, space)| space.used > 0)
         {
             return Ok(false);
         }
@@ -516,7 +515,7 @@ pub fn declare_site_lost(
     };
     let mut step = Step::new(rows, at, super::member::supported_level(rows)?);
     update(&mut step, |row| row.restored_index = Some(index))?;
-    for row in query::vendor_rows(rows)? {
+    for row in query::vendor_rows(rows, query::Kinds::All)? {
         if row.state != VendorState::Revoked
             && !(row.characteristics.is_off_site() && present.contains(&row.vendor))
             && let Err(error) = plan::declare_lost_now(&mut step, row.vendor)

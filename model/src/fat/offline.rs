@@ -77,7 +77,7 @@ impl Offline {
     pub fn read(rows: &dyn Read) -> Result<Self, StoreError> {
         let mut outages = BTreeMap::new();
         let mut friends = BTreeSet::new();
-        for row in query::vendor_rows(rows)? {
+        for row in query::vendor_rows(rows, query::Kinds::All)? {
             friends.extend(row.characteristics.is_off_site().then_some(row.vendor));
             if row.state == VendorState::Healthy {
                 let is_present = |class: &String| {

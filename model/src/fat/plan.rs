@@ -78,7 +78,7 @@ pub(super) fn set_drain(
 /// Rejects the removal of `leaving` if a class that can be satisfied now could not be satisfied without it.
 pub(super) fn check_classes(rows: &dyn Read, leaving: &VendorRow) -> Result<(), TransitionError> {
     let mut online = Vec::new();
-    for row in query::vendor_rows(rows)? {
+    for row in query::vendor_rows(rows, query::Kinds::Own)? {
         let is_online = matches!(row.state, VendorState::Healthy | VendorState::Stale);
         if is_online && query::vendor_plan(rows, row.vendor)?.drain.is_none() {
             online.push(row);
@@ -213,7 +213,7 @@ pub(super) fn declare_lost_now(step: &mut Step<'_>, id: VendorId) -> Result<(), 
 /// Creates plans for the vendors that are already dead or revoked when the cluster reaches the format level
 /// of repair.
 pub(crate) fn backfill(step: &mut Step<'_>) -> Result<(), StoreError> {
-    for row in query::vendor_rows(step)? {
+    for row in query::vendor_rows(step, query::Kinds::All)? {
         let plan = match row.state {
             VendorState::Dead => VendorPlan {
                 silent: Some(step.at.cluster_time),
@@ -232,7 +232,7 @@ pub(crate) fn backfill(step: &mut Step<'_>) -> Result<(), StoreError> {
 
 /// Starts the scans that levels below [`DISKS_LEVEL`] omitted when they revoked a lost vendor.
 pub(crate) fn rescan_revoked(step: &mut Step<'_>) -> Result<(), StoreError> {
-    for (row, spaces) in query::vendors(step)? {
+    for (row, spaces) in query::vendors(step, query::Kinds::All)? {
         let is_awaited = spaces
             .iter()
             .any(|(_, space)| space.deleting > 0 || space.leased > 0);

@@ -67,7 +67,7 @@ pub(super) fn on_vendor_change(
         }
         return Ok(());
     }
-    for old in query::vendor_rows(step)? {
+    for old in query::vendor_rows(step, query::Kinds::Own)? {
         let may_be_gone = match old.state {
             // An online disk at another address belongs to a second node with the same name.
             VendorState::Healthy => old.characteristics.address == now.characteristics.address,

@@ -179,7 +179,7 @@ fn predict(step: &Step<'_>, scenario: &WhatIf, before: Option<&ClassRow>) -> Res
     let mut vendors = Vec::new();
     // The vendors whose copies may have to move.
     let mut affected_vendors = scenario.without.clone();
-    for row in query::vendor_rows(step)? {
+    for row in query::vendor_rows(step, query::Kinds::All)? {
         if row.state == VendorState::Revoked {
             continue;
         }

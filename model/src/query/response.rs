@@ -210,7 +210,7 @@ pub fn evaluate(rows: &dyn Read, query: &Query) -> Result<QueryResponse, StoreEr
                     .map(|(name, space)| (name, SpaceRow1::from(&space)))
                     .collect()
             };
-            let vendors = fat::query::vendors(rows)?.into_iter();
+            let vendors = fat::query::vendors(rows, fat::query::Kinds::All)?.into_iter();
             QueryResponse::Vendors(
                 vendors
                     .map(|(row, space_rows)| (row, to_level_1(space_rows)))
@@ -327,7 +327,7 @@ type ReportedSpace = (VendorRow, Vec<(String, SpaceRow2)>);
 
 fn reported_space(rows: &dyn Read) -> Result<Vec<ReportedSpace>, StoreError> {
     let mut vendors = Vec::new();
-    for (row, spaces) in fat::query::vendors(rows)? {
+    for (row, spaces) in fat::query::vendors(rows, fat::query::Kinds::All)? {
         let mut reported = Vec::new();
         for (device_class, mut space) in spaces {
             if space.retained > 0 && fat::query::vendor_plan(rows, row.vendor)?.drain.is_some() {

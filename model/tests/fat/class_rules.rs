@@ -213,7 +213,7 @@ fn commit_checks_every_rule_against_the_current_class() {
         let rejected = reason(fixture.commit(new.clone(), &placed));
         assert!(rejected.contains(rule), "{rejected}, expected {rule}");
         // A gateway can apply the same rules locally, without a request.
-        let vendors = query::vendor_rows(&fixture.world.rows).unwrap();
+        let vendors = query::vendor_rows(&fixture.world.rows, query::Kinds::All).unwrap();
         let check_locally = |class: &ClassRow, chunk: &ChunkRow| {
             let named = vendors.iter();
             let named = named.filter(|row| chunk.copies.iter().any(|copy| copy.vendor == row.vendor));

@@ -405,7 +405,7 @@ fn reservations_per_user_are_limited() {
         ..new_reservation(ANNA, 1)
     };
     let rows = vec![(
-        query::vendor_rows(&world.rows).unwrap()[0].vendor,
+        query::vendor_rows(&world.rows, query::Kinds::All).unwrap()[0].vendor,
         HDD.to_owned(),
         1000,
     )];

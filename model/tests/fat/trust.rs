@@ -142,7 +142,7 @@ fn claimed_owner_does_not_bypass_the_limit() {
         request.characteristics.owner = claim.to_owned();
         cluster.world.decide(&Command::RegisterVendor(request));
     }
-    let rows = query::vendor_rows(&cluster.world.rows).unwrap();
+    let rows = query::vendor_rows(&cluster.world.rows, query::Kinds::All).unwrap();
     let owners: Vec<&str> = rows
         .iter()
         .map(|row| row.characteristics.owner.as_str())
@@ -446,7 +446,7 @@ fn capacity_and_reservations_count_an_owner_once() {
         )
     );
 
-    let rows = query::vendor_rows(&cluster.world.rows).unwrap();
+    let rows = query::vendor_rows(&cluster.world.rows, query::Kinds::All).unwrap();
     let sites = query::sites(&cluster.world.rows, &rows).unwrap();
     assert_eq!(
         capacity::space_per_copy(&class, sites.into_iter().zip([900, 900, 70, 50])),
@@ -459,7 +459,7 @@ fn vendors_forward_only_within_their_owner() {
     let mut cluster = cluster(class(2, 0), &["ann", "ann", "bob", "", "", "ann"]);
     set_probation(&mut cluster, 5, Some(1));
     let trust = query::trust_rules(&cluster.world.rows).unwrap();
-    let mut rows = query::vendor_rows(&cluster.world.rows).unwrap();
+    let mut rows = query::vendor_rows(&cluster.world.rows, query::Kinds::All).unwrap();
     "ann".clone_into(&mut rows[3].characteristics.owner);
     let targets = |from: usize| -> Vec<usize> {
         let others = (0..rows.len()).filter(|to| *to != from);

@@ -227,7 +227,7 @@ fn selection_alternates_between_zones() {
         world.vendor(&format!("v{at}"), zone, capacity);
     }
     let rows = choose(&world, &choice(10, 10)).unwrap();
-    let far = query::vendor_rows(&world.rows).unwrap()[7].vendor;
+    let far = query::vendor_rows(&world.rows, query::Kinds::All).unwrap()[7].vendor;
     assert!(vendor_ids(&rows)[..2].contains(&far));
     assert_eq!(rows.len(), 8);
 }

@@ -1,7 +1,10 @@
 //! Vendor registration, devices and capacity, and vendor states.
 
+use crate::fixture::raise_to;
 use crate::support::{HDD, World, allocate, device, registration};
+use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::Command;
+use ullage_model::fat::off_site::OffSiteCommand;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{DeviceReport, DeviceState, VendorState};
 use ullage_model::ids::VendorId;
@@ -36,6 +39,27 @@ fn vendor_is_identified_by_its_key_and_may_change_everything_else() {
 }
 
 #[test]
+fn queries_return_only_the_requested_kinds_of_vendor() {
+    let mut world = World::new(1);
+    raise_to(&mut world, FORMAT_LEVEL);
+    let friend = world.vendor("friend", "a", 100);
+    let own = world.vendor("own", "a", 200);
+    let assign = Command::OffSite(OffSiteCommand::SetRole(friend, true));
+    assert_eq!(world.decide(&assign), Reply::Done);
+    for (kinds, expected) in [
+        (query::Kinds::Own, vec![(own, 200)]),
+        (query::Kinds::Friends, vec![(friend, 100)]),
+        (query::Kinds::All, vec![(friend, 100), (own, 200)]),
+    ] {
+        let vendors = query::vendors(&world.rows, kinds).unwrap().into_iter();
+        let found = Vec::from_iter(vendors.map(|(row, spaces)| (row.vendor, spaces[0].1.capacity)));
+        assert_eq!(found, expected, "{kinds:?}");
+    }
+    let page = query::vendor_page(&world.rows, query::Kinds::Own, VendorId(0), 1).unwrap();
+    assert_eq!(page[0].vendor, own);
+}
+
+#[test]
 fn rejects_name_registered_with_another_key() {
     let mut world = World::new(1);
     world.vendor("one", "a", 100);
@@ -63,7 +87,10 @@ fn capacity_is_the_sum_of_all_devices_that_are_not_gone() {
         Reply::Done
     );
     assert_eq!(world.space(vendor).capacity, 110);
-    let spaces = query::vendors(&world.rows).unwrap().remove(0).1;
+    let spaces = query::vendors(&world.rows, query::Kinds::All)
+        .unwrap()
+        .remove(0)
+        .1;
     assert_eq!(spaces.len(), 2);
 }
 

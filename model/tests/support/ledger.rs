@@ -33,7 +33,7 @@ impl ExpectedLedger {
         self.counted_to = self.counted_to.max(now);
         self.occupied.clear();
         if now.is_some() {
-            for (row, spaces) in query::vendors(rows).unwrap() {
+            for (row, spaces) in query::vendors(rows, query::Kinds::All).unwrap() {
                 if row.state != VendorState::Revoked {
                     let occupied = spaces
                         .iter()

@@ -165,7 +165,8 @@ pub(super) fn has_member(metad: &Metad, running: &[Arc<Agent>]) -> anyhow::Resul
 }
 
 fn registered(metad: &Metad) -> anyhow::Result<Vec<VendorRow>> {
-    query::vendor_rows(&**metad.rows()).context("cannot read the list of vendors from the metadata")
+    query::vendor_rows(&**metad.rows(), query::Kinds::All)
+        .context("cannot read the list of vendors from the metadata")
 }
 
 fn has_only_devices(layout: &Layout, number: u32) -> bool {

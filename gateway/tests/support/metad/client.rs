@@ -290,7 +290,7 @@ impl Metad {
             if !self.take_fault(|faults| &mut faults.stale_after_choice) {
                 return call.await;
             }
-            let vendors = self.read(|rows| query::vendor_rows(rows).unwrap());
+            let vendors = self.read(|rows| query::vendor_rows(rows, query::Kinds::All).unwrap());
             let healthy = vendors.iter().find(|row| row.state == VendorState::Healthy);
             let vendor = healthy.unwrap().vendor;
             self.stop_heartbeats(vendor).await;

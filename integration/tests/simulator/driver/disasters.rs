@@ -238,7 +238,7 @@ impl Driver<'_, ClusterScenario> {
         // Space counts as retained only after the next garbage collection.
         self.run_until("the deleted data is retained", |_| {
             let state = leader.rows();
-            let vendors = query::vendor_rows(&**state).expect("read the vendors");
+            let vendors = query::vendor_rows(&**state, query::Kinds::All).expect("read the vendors");
             vendors
                 .iter()
                 .flat_map(|row| query::spaces(&**state, row.vendor).expect("read the space"))
@@ -246,7 +246,7 @@ impl Driver<'_, ClusterScenario> {
         })?;
         let state = leader.rows();
         let mut vendors = Vec::new();
-        for row in query::vendor_rows(&**state)? {
+        for row in query::vendor_rows(&**state, query::Kinds::All)? {
             let spaces = query::spaces(&**state, row.vendor)?;
             let bytes: u64 = spaces.iter().map(|(_, space)| space.retained).sum();
             vendors.push((Reverse(bytes), self.vendor_named(&row.name)?, row.vendor));

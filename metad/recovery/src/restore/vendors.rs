@@ -417,11 +417,12 @@ impl Restoring<'_> {
             &mut restore::log_progress(),
         )
         .await?;
-        let mut vendors = query::vendor_rows(seed.rows())?;
+        let kinds = match self.vendors.off_site {
+            Some(_) => query::Kinds::Friends,
+            None => query::Kinds::All,
+        };
+        let mut vendors = query::vendor_rows(seed.rows(), kinds)?;
         vendors.retain(|row| row.state != VendorState::Revoked);
-        if self.vendors.off_site.is_some() {
-            vendors.retain(|row| row.characteristics.is_off_site());
-        }
         Ok(Candidate {
             cluster,
             plan,
@@ -602,7 +603,7 @@ impl Restoring<'_> {
 /// Returns the vendors that have no vote on which history is restored.
 fn non_voting_vendors(seed: &Seed) -> Result<Vec<VendorId>, RestoreError> {
     let rules = query::trust_rules(seed.rows())?;
-    let revoked = query::vendor_rows(seed.rows())?
+    let revoked = query::vendor_rows(seed.rows(), query::Kinds::All)?
         .into_iter()
         .filter(|row| row.state == VendorState::Revoked);
     Ok(revoked

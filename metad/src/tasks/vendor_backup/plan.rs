@@ -283,7 +283,7 @@ fn choose(
     let trust = query::trust_rules(rows)?;
     let plans = BTreeMap::from_iter(query::vendor_plans(rows)?);
     let limited = BTreeMap::from_iter(leadership.soft.traffic(|report| report.has_limits()));
-    let vendors = query::vendor_rows(rows)?;
+    let vendors = query::vendor_rows(rows, query::Kinds::Own)?;
     let mut candidates = Vec::new();
     for row in &vendors {
         let vendor = row.vendor;
@@ -304,10 +304,7 @@ fn choose(
             && report.is_present
             && !report.is_traffic_limited;
         let is_leaving = row.state == VendorState::Revoked || plan.drain.is_some() || plan.declared_lost;
-        if is_leaving
-            || row.characteristics.is_off_site()
-            || !(present.contains(&vendor) || can_start && plan.accepts_copies(now))
-        {
+        if is_leaving || !(present.contains(&vendor) || can_start && plan.accepts_copies(now)) {
             continue;
         }
         let is_dead = row.state == VendorState::Dead && !plan.in_maintenance(now);

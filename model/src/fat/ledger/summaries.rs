@@ -18,7 +18,7 @@ pub fn open_periods(rows: &dyn Read) -> Result<Vec<ClosedPeriodRow>, StoreError>
     };
     let now = query::cluster_time(rows)?;
     let mut periods = Vec::new();
-    for (vendor, mut spaces) in query::vendors(rows)? {
+    for (vendor, mut spaces) in query::vendors(rows, query::Kinds::All)? {
         if let Some(period) = open_period(rows, &wall, &vendor)? {
             periods.push(period_totals(&wall, now, &vendor, period, &mut spaces));
         }

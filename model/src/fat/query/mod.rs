@@ -37,8 +37,8 @@ pub use reservations::{lease_origin, reservation, reservations};
 pub use sessions::{has_sessions, live_sessions, safe_deletion_index, session, sessions};
 pub use trust::{probation, sites, trust_rules, trust_rules_of, vendor_trust, vendors_trust};
 pub use vendors::{
-    VendorWithSpace, copies, count_vendors, revoked, space, spaces, spare_bytes, vendor, vendor_by_key,
-    vendor_page, vendor_release, vendor_releases, vendor_rows, vendors, vendors_by_id,
+    Kinds, VendorWithSpace, copies, count_vendors, revoked, space, spaces, spare_bytes, vendor,
+    vendor_by_key, vendor_page, vendor_release, vendor_releases, vendor_rows, vendors, vendors_by_id,
 };
 
 use crate::codec::Versioned;

@@ -15,19 +15,41 @@ use std::ops::{Bound, ControlFlow};
 /// A vendor with its space by device class.
 pub type VendorWithSpace = (VendorRow, Vec<(String, SpaceRow)>);
 
+/// Selects the vendors that a query returns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kinds {
+    /// The store's own vendors. Only they count toward its space, its layouts and its protection.
+    Own,
+    /// The vendors that are reserved for off-site copies.
+    Friends,
+    All,
+}
+
+impl Kinds {
+    #[must_use]
+    pub fn includes(self, vendor: &VendorRow) -> bool {
+        self == Self::All || vendor.characteristics.is_off_site() == (self == Self::Friends)
+    }
+}
+
 pub fn vendor(rows: &dyn Read, vendor: VendorId) -> Result<Option<VendorRow>, StoreError> {
     rows.row(Column::Vendors, &keys::vendor(vendor))
 }
 
-/// Returns all vendors, sorted by id.
-pub fn vendor_rows(rows: &dyn Read) -> Result<Vec<VendorRow>, StoreError> {
-    vendor_page(rows, VendorId(0), usize::MAX)
+/// Returns the vendors of these kinds, sorted by id.
+pub fn vendor_rows(rows: &dyn Read, kinds: Kinds) -> Result<Vec<VendorRow>, StoreError> {
+    vendor_page(rows, kinds, VendorId(0), usize::MAX)
 }
 
-/// Returns up to `limit` vendors whose ids are at least `from`, sorted by id.
-pub fn vendor_page(rows: &dyn Read, from: VendorId, limit: usize) -> Result<Vec<VendorRow>, StoreError> {
+/// Returns up to `limit` vendors of these kinds whose ids are at least `from`, sorted by id.
+pub fn vendor_page(
+    rows: &dyn Read,
+    kinds: Kinds,
+    from: VendorId,
+    limit: usize,
+) -> Result<Vec<VendorRow>, StoreError> {
     let range = KeyRange::prefix(b"i").from(Bound::Included(keys::vendor(from)));
-    select(rows, Column::Vendors, &range, limit, |_: &VendorRow| true)
+    select(rows, Column::Vendors, &range, limit, |row| kinds.includes(row))
 }
 
 /// Returns the rows of `vendors`, sorted by id and without duplicates.
@@ -91,14 +113,9 @@ pub fn spare_bytes(rows: &dyn Read, id: VendorId) -> Result<Option<u64>, StoreEr
 
 /// Returns the ids of all revoked vendors.
 pub fn revoked(rows: &dyn Read) -> Result<Vec<VendorId>, StoreError> {
-    let revoked = select(
-        rows,
-        Column::Vendors,
-        &KeyRange::prefix(b"i"),
-        usize::MAX,
-        |row: &VendorRow| row.state == VendorState::Revoked,
-    )?;
-    Ok(revoked.into_iter().map(|row| row.vendor).collect())
+    let vendors = vendor_rows(rows, Kinds::All)?.into_iter();
+    let revoked = vendors.filter(|row| row.state == VendorState::Revoked);
+    Ok(revoked.map(|row| row.vendor).collect())
 }
 
 /// Serves `Query::Copies`: returns a vendor's copies after `after` in id order, and whether there are more.
@@ -128,9 +145,9 @@ pub fn copies(
     Ok((named.collect::<Result<_, StoreError>>()?, more))
 }
 
-/// Serves `Query::Vendors`: returns all vendors with their space by device class.
-pub fn vendors(rows: &dyn Read) -> Result<Vec<VendorWithSpace>, StoreError> {
-    let mut found: Vec<VendorWithSpace> = vendor_rows(rows)?
+/// Returns the vendors of these kinds with their space by device class.
+pub fn vendors(rows: &dyn Read, kinds: Kinds) -> Result<Vec<VendorWithSpace>, StoreError> {
+    let mut found: Vec<VendorWithSpace> = vendor_rows(rows, kinds)?
         .into_iter()
         .map(|row| (row, Vec::new()))
         .collect();

@@ -159,7 +159,7 @@ fn offers(
         false => SpaceView::Free,
     };
     let mut offers = Vec::new();
-    for row in query::vendor_rows(rows)? {
+    for row in query::vendor_rows(rows, query::Kinds::All)? {
         let held = reserved.iter().find(|space| space.vendor == row.vendor);
         let takes_more = !search.avoid.contains(&row.vendor)
             && placement::check_vendor(class, &row).is_ok()

@@ -116,7 +116,7 @@ pub(crate) fn free_with_and_without(
     }
     let leased = leased_of_all(rows)?;
     let mut by_vendor = Vec::new();
-    for (vendor, space_rows) in query::vendors(rows)? {
+    for (vendor, space_rows) in query::vendors(rows, query::Kinds::All)? {
         let (mut free, mut free_without) = (0u64, 0u64);
         for (device_class, space) in space_rows {
             let bytes_in = |all: &[VendorReservation]| {

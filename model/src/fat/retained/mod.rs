@@ -147,7 +147,7 @@ pub fn summary(rows: &dyn Read) -> Result<DelaySummary, StoreError> {
     let state = state(rows)?;
     let mut vendors = Vec::new();
     if state.was_enabled() {
-        for (row, spaces) in query::vendors(rows)? {
+        for (row, spaces) in query::vendors(rows, query::Kinds::All)? {
             let bytes: u64 = spaces.iter().map(|(_, space)| space.retained).sum();
             vendors.extend((bytes > 0).then_some((row.vendor, bytes)));
         }

@@ -228,7 +228,7 @@ fn objects_manifests_and_parts_are_charged_to_the_account_of_their_bucket() {
     world.collect_garbage();
     let totals = |world: &World| {
         let mut sums: BTreeMap<AccountId, u64> = BTreeMap::new();
-        for (row, spaces) in query::vendors(&world.rows).unwrap() {
+        for (row, spaces) in query::vendors(&world.rows, query::Kinds::All).unwrap() {
             for (account, bytes) in accounts::totals(&world.rows, (row.vendor, &spaces[0].0)).unwrap() {
                 *sums.entry(account).or_default() += bytes;
             }

@@ -365,7 +365,7 @@ fn check_orders(rows: &dyn Read, sums: &mut SpaceTotals, chunks: &Chunks) -> Che
 /// Checks that the space rows equal the totals of the leases, copies and deletion orders.
 fn check_sums(rows: &dyn Read, sums: &SpaceTotals) -> CheckResult {
     let mut found = SpaceTotals::new();
-    for row in query::vendor_rows(rows)? {
+    for row in query::vendor_rows(rows, query::Kinds::All)? {
         for (device_class, mut space) in query::spaces(rows, row.vendor)? {
             // The cumulative usage and its timestamp cannot be derived from the current state.
             (space.byte_ms, space.counted_to) = Default::default();

@@ -40,7 +40,7 @@ pub(super) fn check(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
         (HistorySubject::Chunk(place), chunk.event)
     });
     let mut last: Vec<(HistorySubject, Option<u64>)> = of_chunks.collect();
-    for row in query::vendor_rows(rows)? {
+    for row in query::vendor_rows(rows, query::Kinds::All)? {
         last.push((
             HistorySubject::Vendor(row.vendor),
             last_of_vendor(rows, row.vendor)?,

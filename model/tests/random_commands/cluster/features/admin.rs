@@ -109,7 +109,7 @@ impl Cluster {
     }
 
     fn priced_vendor(&self) -> Option<VendorRow> {
-        let vendors = query::vendor_rows(&self.world.rows).unwrap();
+        let vendors = query::vendor_rows(&self.world.rows, query::Kinds::All).unwrap();
         vendors.into_iter().find(|row| row.name == PRICED_VENDOR)
     }
 }
