@@ -43,6 +43,7 @@ mod versions;
 
 pub use checkout::Offer;
 pub use copy::{CopiedObject, CopyRequest};
+pub use imports::SourceSecret;
 pub use multipart::{CompleteRequest, NewUpload};
 pub use operators::UserObjects;
 pub use parts::CopyPartRequest;

@@ -10,13 +10,10 @@ use super::failure::{Failure, Result};
 use super::listing::{History, Version};
 use std::sync::atomic::{AtomicU64, Ordering};
 use ullage_model::cluster_time::WallTime;
-use ullage_model::namespace::import::{ImportCommand, PassKind};
+use ullage_model::namespace::import::{ImportCommand, ImportedBucket, PassKind};
 
 /// A smaller bucket often loses half of its versions in normal use, so only losing all of them counts.
 const LARGE_BUCKET_VERSIONS: u64 = 100;
-/// The entry in `ImportedBucket::settings` whose first 8 bytes are the bucket's largest number of versions.
-/// No setting has this name, so older gateways ignore it.
-const PEAK_VERSIONS: &str = "peak versions";
 
 /// Returns a problem if a version that the source no longer has must be kept.
 pub(super) async fn check_deletion(bucket: &BucketImport, version: &Version) -> Result<()> {
@@ -84,17 +81,9 @@ async fn record_peak(bucket: &BucketImport, current: u64) -> Result<u64> {
     let id = bucket.local().await?.bucket;
     let imported = job.store.imported_buckets(job.run.import).await?;
     let row = imported.iter().find(|row| row.bucket == id);
-    let stored = row.and_then(|row| row.settings.get(PEAK_VERSIONS)?.first_chunk());
-    let peak = stored.map_or(0, |bytes| u64::from_be_bytes(*bytes));
+    let peak = row.map_or(0, ImportedBucket::peak_versions);
     if current > peak {
-        let mut value = [0; 32];
-        value[..8].copy_from_slice(&current.to_be_bytes());
-        let command = ImportCommand::RecordSetting {
-            run: job.run,
-            bucket: id,
-            name: PEAK_VERSIONS.to_owned(),
-            digest: Some(value),
-        };
+        let command = ImportCommand::record_peak_versions(job.run, id, current);
         job.store.change_import(command).await?;
     }
     Ok(peak.max(current))

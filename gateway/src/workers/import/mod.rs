@@ -23,12 +23,10 @@ mod metadata;
 mod page;
 mod pass;
 mod policy;
-mod secret;
 mod settings;
 mod source;
 mod tracker;
 
-pub(crate) use secret::SourceSecret;
 pub(crate) use source::check_access;
 
 use super::context::WorkerContext;

@@ -2,7 +2,6 @@
 
 use super::acl;
 use super::failure::{Failure, Result, invalid_response};
-use super::secret::SourceSecret;
 use crate::workers::outbound;
 use http::Method;
 use std::collections::BTreeMap;
@@ -84,13 +83,12 @@ impl Source {
         let http = outbound::builder(&endpoint, row.ca.as_deref())
             .map_err(|error| Failure::Interrupted(error.to_string()))?;
         let secret = store.import_secret(row)?;
-        let secret = SourceSecret::parse(&secret);
         let config = Config {
             endpoint,
             region: row.region.clone(),
             access_key: row.access_key.clone(),
-            secret_key: secret.key.to_owned().into(),
-            session_token: secret.session_token.map(str::to_owned),
+            secret_key: secret.key,
+            session_token: secret.session_token.as_deref().cloned(),
             idle_timeout: IDLE_TIMEOUT,
             attempts: 1,
             response_bytes_max: RESPONSE_BYTES_MAX,

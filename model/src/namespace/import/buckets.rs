@@ -1,8 +1,8 @@
 //! The buckets that belong to an import. An import deletes whatever its source does not have, so it never takes over
 //! a bucket that holds data. Nor does it take over a user's bucket, which would give that user the source's data.
 
-use super::rows::JobState;
-use super::{job, keys};
+use super::rows::{JobState, Run};
+use super::{ImportCommand, job, keys};
 use crate::cluster_time::WallTime;
 use crate::codec::versioned;
 use crate::ids::{BucketId, ImportId};
@@ -21,11 +21,41 @@ pub struct ImportedBucket {
     pub import: ImportId,
     pub bucket: BucketId,
     pub name: String,
-    /// For each setting that was copied, the digest of the source's document.
+    /// For each setting that was copied, the digest of the source's document. One entry encodes [`Self::peak_versions`].
     pub settings: BTreeMap<String, [u8; 32]>,
 }
 
 versioned!(ImportedBucket);
+
+/// The entry of [`ImportedBucket::settings`] whose first 8 bytes are the peak. No setting has this name.
+const PEAK_VERSIONS: &str = "peak versions";
+
+impl ImportedBucket {
+    /// Returns the largest number of versions that the bucket has had before the import deleted any.
+    #[must_use]
+    pub fn peak_versions(&self) -> u64 {
+        let stored = self
+            .settings
+            .get(PEAK_VERSIONS)
+            .and_then(|entry| entry.first_chunk());
+        stored.map_or(0, |bytes| u64::from_be_bytes(*bytes))
+    }
+}
+
+impl ImportCommand {
+    /// Returns the command that sets [`ImportedBucket::peak_versions`].
+    #[must_use]
+    pub fn record_peak_versions(run: Run, bucket: BucketId, versions: u64) -> Self {
+        let mut entry = [0; 32];
+        entry[..8].copy_from_slice(&versions.to_be_bytes());
+        Self::RecordSetting {
+            run,
+            bucket,
+            name: PEAK_VERSIONS.to_owned(),
+            digest: Some(entry),
+        }
+    }
+}
 
 pub(super) fn adopt(
     step: &mut Step<'_>,

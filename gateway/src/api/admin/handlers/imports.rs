@@ -3,7 +3,7 @@
 use super::targets::check_secret;
 use crate::api::admin::call::{Call, Handler, handler};
 use crate::api::admin::error::{AdminError, Result};
-use crate::workers::import::{SourceSecret, check_access};
+use crate::workers::import::check_access;
 use crate::workers::outbound;
 use http::StatusCode;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use ullage_admin_api::imports::{
     CancelImport, FinishImport, GetImport, Import as ImportView, ImportProblems, ListImportProblems,
     ListImports, PauseImport, RemoveImport, ResumeImport, StartImport, VerifyImport,
 };
+use ullage_gateway_core::data::store::SourceSecret;
 use ullage_gateway_core::error::Error;
 use ullage_model::namespace::import::{Control, Import, ImportCommand, ImportRow, PassKind, ReportList};
 use ullage_model::namespace::rows::{BucketUsageRow, ROOT_USER, WrappedKey};
@@ -69,8 +70,8 @@ async fn start(call: &Call, StartImport { name, body: new }: StartImport) -> Res
         .await
         .map_err(AdminError::invalid)?;
     let secret = SourceSecret {
-        key: &new.secret,
-        session_token: new.session_token.as_deref(),
+        key: new.secret.into(),
+        session_token: new.session_token.map(Into::into),
         opaque_etags: new.opaque_etags.unwrap_or_default(),
     };
     let mut row = ImportRow {
@@ -96,17 +97,18 @@ async fn start(call: &Call, StartImport { name, body: new }: StartImport) -> Res
     get(call, GetImport { name }).await
 }
 
-fn seal(call: &Call, name: &str, url: &str, secret: &SourceSecret<'_>) -> Result<WrappedKey> {
-    check_secret(secret.key)?;
+fn seal(call: &Call, name: &str, url: &str, secret: &SourceSecret) -> Result<WrappedKey> {
+    check_secret(&secret.key)?;
     if secret
         .session_token
+        .as_ref()
         .is_some_and(|token| check_secret(token).is_err())
     {
         return Err(AdminError::invalid(
             "the session token must be a single non-empty line",
         ));
     }
-    Ok(call.store.seal_import_secret(name, url, &secret.to_text()))
+    Ok(call.store.seal_import_secret(name, url, secret))
 }
 
 /// Reports the usual conflicts at once. The import itself checks each bucket atomically when it takes it over.
@@ -154,21 +156,16 @@ async fn resume(call: &Call, ResumeImport { name, body: change }: ResumeImport) 
     }
     let changes_secret = change.secret.is_some() || change.session_token.is_some();
     if changes_secret || change.opaque_etags.is_some() {
-        let stored = match call.store.import_secret(&row) {
+        let mut secret = match call.store.import_secret(&row) {
             // A new secret also replaces one whose key-encryption key is gone.
-            Err(_) if change.secret.is_some() => String::new().into(),
+            Err(_) if change.secret.is_some() => SourceSecret::default(),
             stored => stored?,
         };
-        let stored = SourceSecret::parse(&stored);
-        let secret = SourceSecret {
-            key: change.secret.as_deref().unwrap_or(stored.key),
-            session_token: if changes_secret {
-                change.session_token.as_deref()
-            } else {
-                stored.session_token
-            },
-            opaque_etags: change.opaque_etags.unwrap_or(stored.opaque_etags),
-        };
+        if changes_secret {
+            secret.key = change.secret.map_or(secret.key, Into::into);
+            secret.session_token = change.session_token.map(Into::into);
+        }
+        secret.opaque_etags = change.opaque_etags.unwrap_or(secret.opaque_etags);
         row.secret = seal(call, &name, &row.url, &secret)?;
     }
     if change.access_key.is_some() || changes_secret {
