@@ -1,6 +1,7 @@
 //! Decodes text files that users have saved. Editors and shells may add a byte order mark or write UTF-16.
 //! This is not for files that Ullage writes itself.
 
+use encoding_rs::{Encoding, UTF_8};
 use std::borrow::Cow;
 
 /// The Unicode byte order mark.
@@ -33,11 +34,14 @@ pub enum EncodingError {
 /// # Errors
 /// Returns the actual encoding, as far as it can be detected.
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, EncodingError> {
+    let (encoding, mark_bytes) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
     let text = match bytes {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Err(EncodingError::Utf32),
-        [0xff, 0xfe, units @ ..] => utf16(units, u16::from_le_bytes),
-        [0xfe, 0xff, units @ ..] => utf16(units, u16::from_be_bytes),
-        _ => utf8(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)),
+        _ if encoding == UTF_8 => utf8(&bytes[mark_bytes..]),
+        // This allocates only once, so it leaves no copies of secrets in memory.
+        _ => encoding
+            .decode_without_bom_handling_and_without_replacement(&bytes[mark_bytes..])
+            .ok_or(EncodingError::DamagedUtf16),
     };
     text.map(replace_lone_carriage_returns)
 }
@@ -63,19 +67,6 @@ fn utf8(bytes: &[u8]) -> Result<Cow<'_, str>, EncodingError> {
         EncodingError::CodePage { line }
     })?;
     Ok(Cow::Borrowed(text))
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Cow<'_, str>, EncodingError> {
-    let (units, rest) = bytes.as_chunks::<2>();
-    if !rest.is_empty() {
-        return Err(EncodingError::DamagedUtf16);
-    }
-    // Allocate enough up front, because a reallocation would leave copies of secrets in memory.
-    let mut text = String::with_capacity(units.len() * 3);
-    for character in char::decode_utf16(units.iter().map(|bytes| unit(*bytes))) {
-        text.push(character.map_err(|_| EncodingError::DamagedUtf16)?);
-    }
-    Ok(Cow::Owned(text))
 }
 
 /// Strips the byte order mark from text that is already decoded.

@@ -100,7 +100,7 @@ fn no_crate_has_an_import_cycle() {
 fn model_admin_api_and_metrics_use_only_allowed_libraries() {
     for krate in workspace() {
         let allowed: &[&str] = match krate.folder.as_str() {
-            "model" => &["blake3", "bytes", "postcard", "serde", "thiserror"],
+            "model" => &["blake3", "bytes", "encoding_rs", "postcard", "serde", "thiserror"],
             "admin-api" => &["chrono", "serde", "serde_json"],
             "metrics" => &["prometheus"],
             _ => continue,

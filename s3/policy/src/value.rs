@@ -1,6 +1,7 @@
 //! Parses the values that conditions compare: numbers, times, IP addresses, booleans and ARNs.
 
 use chrono::NaiveDate;
+use ipnet::IpNet;
 use std::net::IpAddr;
 
 /// Parses a decimal number, with or without an exponent.
@@ -93,54 +94,31 @@ fn digits(text: &str, count: usize) -> Option<u32> {
 
 /// A CIDR block such as `192.0.2.0/24` or `2001:db8::/32`, or a single address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Network {
-    address: IpAddr,
-    bits: u32,
-}
+pub struct Network(IpNet);
 
 impl Network {
     /// Parses an address with an optional prefix length. Returns `None` if either is invalid.
     pub fn parse(text: &str) -> Option<Self> {
-        let (address, bits) = match text.split_once('/') {
-            Some((address, bits)) => (address, Some(bits)),
-            None => (text, None),
+        // The library's parser rejects a prefix length such as `024`, which a stored policy may have.
+        let Some((address, bits)) = text.split_once('/') else {
+            return Some(Self(text.parse::<IpAddr>().ok()?.into()));
         };
-        let address: IpAddr = address.parse().ok()?;
-        let max_bits = match address {
-            IpAddr::V4(_) => 32,
-            IpAddr::V6(_) => 128,
-        };
-        let bits = match bits {
-            None => max_bits,
-            Some(bits) if bits.len() <= 3 && bits.bytes().all(|byte| byte.is_ascii_digit()) => {
-                bits.parse().ok().filter(|bits| *bits <= max_bits)?
-            }
-            Some(_) => return None,
-        };
-        Some(Self { address, bits })
+        let is_number = bits.len() <= 3 && bits.bytes().all(|byte| byte.is_ascii_digit());
+        let network = IpNet::new(address.parse().ok()?, bits.parse().ok()?).ok()?;
+        is_number.then_some(Self(network))
     }
 
     /// Returns whether `address` is in this network. IPv4 and IPv6 never match each other.
     pub fn contains(&self, address: IpAddr) -> bool {
-        match (self.address, address) {
-            (IpAddr::V4(network), IpAddr::V4(address)) => {
-                let differ = u32::from(network) ^ u32::from(address);
-                differ.checked_shr(32 - self.bits).unwrap_or(0) == 0
-            }
-            (IpAddr::V6(network), IpAddr::V6(address)) => {
-                let differ = u128::from(network) ^ u128::from(address);
-                differ.checked_shr(128 - self.bits).unwrap_or(0) == 0
-            }
-            _ => false,
-        }
+        self.0.contains(&address)
     }
 
     /// Returns whether the network is too large to count as a restriction (Amazon, "The meaning of public":
     /// broader than /8 for IPv4, or /32 for IPv6).
     pub(super) fn is_broad(&self) -> bool {
-        match self.address {
-            IpAddr::V4(_) => self.bits < 8,
-            IpAddr::V6(_) => self.bits < 32,
+        match self.0 {
+            IpNet::V4(network) => network.prefix_len() < 8,
+            IpNet::V6(network) => network.prefix_len() < 32,
         }
     }
 }
@@ -202,6 +180,7 @@ mod tests {
         };
         check("192.0.2.0/24", "192.0.2.255", true);
         check("192.0.2.0/24", "192.0.3.0", false);
+        check("192.0.2.9/024", "192.0.2.1", true);
         check("192.0.2.9", "192.0.2.9", true);
         check("192.0.2.9", "192.0.2.8", false);
         check("0.0.0.0/0", "8.8.8.8", true);

@@ -1,9 +1,15 @@
 //! Percent-encoding as used by S3 and its signatures. Paths are decoded once, and `+` in a path is literal.
 //! In a query, `+` is a space.
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use std::borrow::Cow;
 
-const HEX: &[u8; 16] = b"0123456789ABCDEF";
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
+const RESERVED_IN_PATH: &AsciiSet = &RESERVED.remove(b'/');
 
 /// Whether [`encode_into`] encodes `/`. Letters, digits and `-._~` are never encoded.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -17,18 +23,11 @@ pub enum Slash {
 /// Appends `bytes`, encoding all but unreserved characters as upper-case `%XX`. This is `UriEncode` from the
 /// SigV4 specification.
 pub fn encode_into(out: &mut String, bytes: &[u8], slash: Slash) {
-    for &byte in bytes {
-        let plain = byte.is_ascii_alphanumeric()
-            || matches!(byte, b'-' | b'.' | b'_' | b'~')
-            || (byte == b'/' && slash == Slash::Keep);
-        if plain {
-            out.push(char::from(byte));
-        } else {
-            out.push('%');
-            out.push(char::from(HEX[usize::from(byte >> 4)]));
-            out.push(char::from(HEX[usize::from(byte & 15)]));
-        }
-    }
+    let reserved = match slash {
+        Slash::Keep => RESERVED_IN_PATH,
+        Slash::Encode => RESERVED,
+    };
+    out.extend(percent_encode(bytes, reserved));
 }
 
 /// Like [`encode_into`], but returns a new string.
@@ -41,36 +40,20 @@ pub fn encode(text: &str, slash: Slash) -> String {
 /// Decodes part of a path. Returns `None` if an escape is malformed or the result is not UTF-8. Borrows the
 /// input if it has no escapes.
 pub fn decode_path(text: &str) -> Option<Cow<'_, str>> {
-    decode(text, false)
+    if !text.contains('%') {
+        return Some(Cow::Borrowed(text));
+    }
+    // The library would keep a malformed escape as it is.
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    let is_valid = text.split('%').skip(1).all(is_escape);
+    percent_decode_str(text).decode_utf8().ok().filter(|_| is_valid)
 }
 
 /// Decodes a query name or value. Like [`decode_path`], but `+` becomes a space.
 pub fn decode_query(text: &str) -> Option<Cow<'_, str>> {
-    decode(text, true)
-}
-
-fn decode(text: &str, plus_is_space: bool) -> Option<Cow<'_, str>> {
-    if !text.bytes().any(|b| b == b'%' || (plus_is_space && b == b'+')) {
-        return Some(Cow::Borrowed(text));
-    }
-    let mut out = Vec::with_capacity(text.len());
-    let mut bytes = text.bytes();
-    while let Some(byte) = bytes.next() {
-        match byte {
-            b'%' => out.push(hex_digit(bytes.next()?)? << 4 | hex_digit(bytes.next()?)?),
-            b'+' if plus_is_space => out.push(b' '),
-            other => out.push(other),
-        }
-    }
-    String::from_utf8(out).ok().map(Cow::Owned)
-}
-
-fn hex_digit(byte: u8) -> Option<u8> {
-    match byte {
-        b'0'..=b'9' => Some(byte - b'0'),
-        b'a'..=b'f' => Some(byte - b'a' + 10),
-        b'A'..=b'F' => Some(byte - b'A' + 10),
-        _ => None,
+    match text.contains('+') {
+        true => Some(Cow::Owned(decode_path(&text.replace('+', " "))?.into_owned())),
+        false => decode_path(text),
     }
 }
 
@@ -87,7 +70,7 @@ mod tests {
 
     #[test]
     fn rejects_malformed_escapes_and_invalid_utf8() {
-        for text in ["%", "%4", "%zz", "%ff", "%c3%28", "a%"] {
+        for text in ["%", "%4", "%zz", "%ff", "%c3%28", "a%", "%%41", "%4é"] {
             assert_eq!(decode_path(text), None, "{text}");
         }
     }

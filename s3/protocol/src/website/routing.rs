@@ -7,6 +7,7 @@ use crate::percent::{self, Slash};
 use crate::responses::Reply;
 use crate::xml::Element;
 use http::StatusCode;
+use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 use std::ops::RangeInclusive;
 
 /// A visitor's request.
@@ -137,14 +138,8 @@ pub fn folder_redirect(request: &WebsiteRequest<'_>) -> Reply {
 
 /// Builds a redirect to `location`, percent-encoding bytes that are not allowed in a URL.
 pub fn redirect(status: StatusCode, location: &[u8]) -> Reply {
-    let mut url = String::with_capacity(location.len());
-    for &byte in location {
-        if byte.is_ascii_graphic() {
-            url.push(char::from(byte));
-        } else {
-            percent::encode_into(&mut url, &[byte], Slash::Keep);
-        }
-    }
+    const NOT_GRAPHIC: &AsciiSet = &CONTROLS.add(b' ');
+    let url = percent_encode(location, NOT_GRAPHIC).to_string();
     Reply::empty(status).with_headers([("location", url)])
 }
 
