@@ -246,7 +246,7 @@ impl Metad {
         let Some(class) = query::class(&rows, &request.class)? else {
             return Ok(false);
         };
-        for (row, spaces) in query::vendors(&rows, query::Kinds::All)? {
+        for (row, spaces) in query::vendors(&rows, query::Kinds::Own)? {
             let reported = load(row.vendor).reported_free;
             for (device_class, space) in spaces {
                 let promised = request.min_bytes.saturating_add(space.leased + space.reserved);
@@ -296,7 +296,7 @@ impl Metad {
         let has_not_reported = |row: &VendorRow| {
             row.state == VendorState::Healthy && leadership.soft.vendor(row.vendor).is_none()
         };
-        Ok(query::vendor_rows(&**self.stale(), query::Kinds::All)?
+        Ok(query::vendor_rows(&**self.stale(), query::Kinds::Own)?
             .iter()
             .any(has_not_reported))
     }

@@ -1,12 +1,17 @@
 //! The vendors are full, but some of their space belongs to deleted data that they have yet to erase.
 
-use crate::fakes::{Gateway, Node, Vendor, eventually};
+use crate::fakes::{GIB, Gateway, Node, Vendor, device, eventually};
 use std::sync::Arc;
+use std::time::Duration;
 use tempfile::TempDir;
-use ullage_model::command::SessionCommand;
+use ullage_model::command::{Command, SessionCommand};
+use ullage_model::fat::off_site::OffSiteCommand;
+use ullage_model::fat::rows::Characteristics;
+use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::health::Code;
 use ullage_model::ids::LeaseId;
 use ullage_model::reply::Reply;
+use ullage_model::signature::PublicKey;
 use ullage_protocol::metad::MetadError;
 
 const MIB: u64 = 1 << 20;
@@ -128,6 +133,29 @@ async fn write_waits_for_a_closing_lease_only_if_its_space_is_enough() {
     assert!(matches!(waiting, Err(MetadError::Unavailable(_))), "{waiting:?}");
     let full = node.metad.allocate(gateway.allocate_request(4 * MIB)).await;
     assert!(matches!(full, Err(MetadError::NoSpace(_))), "{full:?}");
+    store.node.stop(data_dir.path()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn write_does_not_wait_for_a_friend_to_report_its_space() {
+    let data_dir = TempDir::new().unwrap();
+    let store = FullStore::start(&data_dir).await;
+    let FullStore { node, gateway, .. } = &store;
+    let register = Command::RegisterVendor(RegisterRequest {
+        public_key: PublicKey([9; 32]),
+        name: "friend".to_owned(),
+        characteristics: Characteristics::default(),
+        devices: vec![device(GIB)],
+    });
+    let Reply::Vendor(friend) = node.metad.propose(&register).await.unwrap() else {
+        panic!("the friend was not registered")
+    };
+    let assign = Command::OffSite(OffSiteCommand::SetRole(friend, true));
+    assert_eq!(node.metad.propose(&assign).await.unwrap(), Reply::Done);
+
+    let allocation = node.metad.allocate(gateway.allocate_request(GIB));
+    let full = tokio::time::timeout(Duration::from_secs(30), allocation).await;
+    assert!(matches!(full, Ok(Err(MetadError::NoSpace(_)))), "{full:?}");
     store.node.stop(data_dir.path()).await;
 }
 
