@@ -131,7 +131,20 @@ fn check_limits(config: &Config) -> Result<(), AgentError> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Config, check_limits};
+    use super::{Config, check_config, check_limits};
+
+    #[test]
+    fn rejects_machine_with_space() {
+        let check = |machine: &str| {
+            let config = Config {
+                machine: machine.to_owned(),
+                ..Config::new("data".into(), "home".to_owned(), Vec::new())
+            };
+            check_config(&config, true)
+        };
+        assert!(check("node-1").is_ok());
+        assert!(check("node 1").unwrap_err().to_string().contains("machine"));
+    }
 
     #[test]
     fn rejects_limits_that_are_too_low_to_work() {
