@@ -156,12 +156,17 @@ macro_rules! versioned {
 }
 pub use versioned;
 
-/// Declares a later layout and the format level from which it is written: `follows!(Row after Row1, level
-/// CA_LEVEL)`. Requires `From<Row1> for Row` and `From<&Row> for Row1`. If fields were only added,
+/// Declares a later layout and the format level from which it is written: `follows!(Row after Row1, level 10)`.
+/// Requires `From<Row1> for Row` and `From<&Row> for Row1`. If fields were only added,
 /// [`extends`] generates both.
 #[macro_export]
 macro_rules! follows {
     ($new:ident after $old:ident, level $level:expr) => {
+        const _: () = assert!(
+            <$new as $crate::codec::Versioned>::LEVEL <= $crate::codec::FORMAT_LEVEL,
+            "raise FORMAT_LEVEL, or this layout is never written"
+        );
+
         impl $crate::codec::Versioned for $new {
             const VERSION: u8 = <$old as $crate::codec::Versioned>::VERSION + 1;
             const LEVEL: u32 = $level;

@@ -1,4 +1,4 @@
-//! The table of features by format level. All other code names a feature instead of a level's number.
+//! The table of features by format level. Code that compares levels names a feature instead of a number.
 //!
 //! Each constant is the lowest level at which its feature may be used. Rows and commands follow the cluster's
 //! level, and messages follow the peer's. A released value never changes, because replicas of different

@@ -435,8 +435,4 @@ versioned!(
     ChunkLocation as "CopyPlace",
     DeletionOrderRow as "EraseOrderRow",
     GarbageEntry as "ReleaseItem",
-    ChunkCounts,
-    PlacementScanRow as "SurveyRow",
-    UnhealthyRow,
-    VendorPlan,
 );

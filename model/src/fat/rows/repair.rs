@@ -3,8 +3,11 @@
 
 use super::{ChunkRow, CopyState, Selection, VendorRow, VendorState};
 use crate::cluster_time::{ClusterTime, WallTime};
+use crate::codec::versioned;
 use crate::ids::{CopyId, Digest, VendorId};
 use serde::{Deserialize, Serialize};
+
+versioned!(ChunkCounts, PlacementScanRow as "SurveyRow", UnhealthyRow, VendorPlan);
 
 /// The stored form of a chunk row: the chunk together with its repair state and history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
