@@ -5,10 +5,12 @@ use crate::service::recover;
 use crate::{banner, escape, mistakes};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use ullage_node::BadConfiguration;
 use ullage_node::credentials::Credentials;
+use ullage_node::server::preset::{self, Notice};
+use ullage_node::standalone;
 use ullage_node::standalone::settings::Settings;
-use ullage_node::standalone::{self, Notice};
 use ullage_settings::Flags;
 
 /// Options of `ullage standalone`.
@@ -43,7 +45,7 @@ impl Options {
 /// Runs `ullage standalone`.
 pub fn run(options: &Options) -> anyhow::Result<()> {
     mistakes::check_unused_variables::<Options, crate::node::Options>()?;
-    let settings = options.settings()?;
+    let settings = Arc::new(options.settings()?);
     standalone::check(&settings)?;
     if options.accept_loss {
         let root = &settings.store.data;
@@ -51,7 +53,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         println!("Start the store again without --accept-loss.");
         return Ok(());
     }
-    standalone::run(&settings, &|notice| match notice {
+    preset::run(&settings, &|notice| match notice {
         Notice::Created => print_kek_notice(&settings),
         Notice::Serving { root_keys, s3, admin } => print_banner(&settings, root_keys, s3, admin),
     })

@@ -12,4 +12,4 @@ mod run;
 mod s3_errors;
 mod workers;
 
-pub use run::{ClusterConnections, Environment, OptionalVendorPort, close_session, connect, root_keys, run};
+pub use run::{ClusterConnections, Environment, Links, OptionalVendorPort, connect, root_keys, run};

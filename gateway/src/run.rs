@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use ullage_gateway_core::cluster::agent_client::AgentClient;
 use ullage_gateway_core::cluster::instance::Instance;
+use ullage_gateway_core::cluster::local_fats::LocalFats;
 use ullage_gateway_core::cluster::metad_client::MetadClient;
 use ullage_gateway_core::cluster::network::{NetworkAgents, NetworkMetad, VendorPort};
 use ullage_gateway_core::data::store::{Store, StoreParts};
@@ -55,8 +56,23 @@ pub struct OptionalVendorPort {
     pub advertise: String,
 }
 
+/// How a gateway reaches its clients and the other services.
+#[derive(derive_more::Debug)]
+#[debug("Links({name})")]
+pub struct Links {
+    /// The name under which operators see the gateway.
+    pub name: String,
+    pub listeners: Listeners,
+    pub metad: Arc<dyn MetadClient>,
+    pub agents: Arc<dyn AgentClient>,
+    pub local_fats: Arc<dyn LocalFats>,
+    /// The gateway cancels this once it is ready, and accepts no connection before that. If it is cancelled already, requests get 503
+    /// until the gateway is ready.
+    pub is_open: CancellationToken,
+}
+
 /// The gateway's external dependencies, which a simulator can replace.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct Environment {
     /// The network to the other services. The client listeners always use real sockets.
     pub network: Arc<dyn Network>,
@@ -83,6 +99,8 @@ pub struct Environment {
     pub machine_name: Option<String>,
     /// Used if `vendor_listen` is not set.
     pub default_vendor_port: Option<OptionalVendorPort>,
+    /// Set in a standalone store, whose gateway has no cluster to connect to.
+    pub links: Option<Links>,
 }
 
 impl Environment {
@@ -104,6 +122,7 @@ impl Environment {
             ready: Readiness::default(),
             machine_name: None,
             default_vendor_port: None,
+            links: None,
         }
     }
 }
@@ -117,7 +136,7 @@ impl Environment {
 /// data was sealed under another KEK, or if a background task panics.
 pub fn run(
     config: GatewayConfig,
-    environment: Environment,
+    mut environment: Environment,
     stop: CancellationToken,
 ) -> BoxFuture<'static, Result<(), Error>> {
     Box::pin(async move {
@@ -127,49 +146,33 @@ pub fn run(
             None => root_keys(&config)?,
         };
         let kek = Kek::read(required("kek_file", config.kek_file.as_deref())?)?;
-        let secret = required("cluster_secret_file", config.cluster_secret_file.as_deref())?;
-        let cas = ClusterCas::read(secret)
-            .map_err(|error| Error::Config(format!("cluster_secret_file: {error}")))?;
-        let instance = match &config.data {
-            Some(data) => Instance::persistent(data, &*environment.random)?,
-            None => Instance::ephemeral(&*environment.random),
-        };
-        let mut connections = connect(cas, &config.metad, instance.number(), &environment)?;
-        if let Some(claim) = environment.local_replica.clone() {
-            connections.metad.claim_local_replica(claim);
-        }
         let mut settings = ServerSettings::new(config.clone(), root)?;
         settings.config.machine_name.clone_from(&environment.machine_name);
-        settings.cas = Some(Arc::clone(&connections.cas));
-        let listeners = Listeners {
-            s3: listen("listen", config.listen)?,
-            admin: listen("admin_listen", config.admin_listen)?,
+        let (links, cluster) = match environment.links.take() {
+            Some(links) => (links, None),
+            None => {
+                let (links, connections, instance) = join_cluster(&config, &environment).await?;
+                (links, Some((connections, instance)))
+            }
         };
-        // After the other listeners, which may be configured to use the default vendor port.
-        listen_for_vendors(&mut connections, &config, &environment).await?;
+        let connections = cluster.as_ref().map(|(connections, _instance)| connections);
+        settings.cas = connections.map(|connections| Arc::clone(&connections.cas));
         let (slot, ready) = (StoreSlot::default(), environment.ready.clone());
         let parts = ServerParts {
             store: slot.clone(),
-            local_fats: Arc::new(connections.agents.clone()),
+            local_fats: links.local_fats,
             registry: environment.registry.clone(),
             ready: ready.clone(),
             startup: environment.startup.clone(),
             clock: Arc::clone(&environment.clock),
             random: Arc::clone(&environment.random),
         };
-        let metrics = Metrics::register(&environment.registry).and_then(|metrics| {
-            expiry::register_credentials_expiry(&environment.registry, "gateway", &connections.credentials)?;
-            Ok(metrics)
-        });
-        let metrics = metrics.map_err(|error| Error::Config(error.to_string()))?;
+        let metrics =
+            Metrics::register(&environment.registry).map_err(|error| Error::Config(error.to_string()))?;
         let store = StoreParts {
-            name: name(
-                environment.machine_name.as_deref(),
-                config.listen,
-                instance.number(),
-            ),
-            metad: Arc::<NetworkMetad>::clone(&connections.metad) as _,
-            agents: Arc::new(connections.agents.clone()),
+            name: links.name,
+            metad: Arc::clone(&links.metad),
+            agents: links.agents,
             clock: Arc::clone(&environment.clock),
             random: Arc::clone(&environment.random),
             kek,
@@ -186,20 +189,32 @@ pub fn run(
         let serving = async {
             let _stopped = stop.clone().drop_guard();
             let _ended = served.clone().drop_guard();
-            crate::http::run(listeners, settings, parts, stop_serving.clone()).await
+            stop_serving.run_until_cancelled(links.is_open.cancelled()).await;
+            crate::http::run(links.listeners, settings, parts, stop_serving.clone()).await
         };
-        let secret_check = connections.check_secret(&config.metad, &environment);
+        let secret_check = match connections {
+            Some(connections) => connections.check_secret(&config.metad, &environment),
+            None => Box::pin(std::future::pending()),
+        };
         let opening = Box::pin(open_store(store, &environment.startup));
-        let store_task = run_store(opening, secret_check, &slot, &ready, &stop, &stop_serving);
+        let store_task = run_store(
+            opening,
+            secret_check,
+            &slot,
+            &ready,
+            &links.is_open,
+            &stop,
+            &stop_serving,
+        );
         // Keep the connections to the other services alive until all requests have finished.
-        let background = connections.run_background(served.clone());
+        let background = OptionFuture::from(connections.map(|it| it.run_background(served.clone())));
         let reporting = OptionFuture::from(
             environment
                 .machine
                 .clone()
-                .map(|reports| served.run_until_cancelled(report_machine(&*connections.metad, reports))),
+                .map(|reports| served.run_until_cancelled(report_machine(&*links.metad, reports))),
         );
-        let (served, store_result, (), _) = tokio::join!(serving, store_task, background, reporting);
+        let (served, store_result, _, _) = tokio::join!(serving, store_task, background, reporting);
         // All requests have finished, so the session can be closed.
         if let Some(store) = slot.get() {
             close_session(store).await;
@@ -208,8 +223,48 @@ pub fn run(
     })
 }
 
+/// Issues the gateway's certificate, creates its clients and binds its ports. The caller keeps the instance while the gateway runs.
+async fn join_cluster(
+    config: &GatewayConfig,
+    environment: &Environment,
+) -> Result<(Links, ClusterConnections, Instance), Error> {
+    let secret = required("cluster_secret_file", config.cluster_secret_file.as_deref())?;
+    let cas =
+        ClusterCas::read(secret).map_err(|error| Error::Config(format!("cluster_secret_file: {error}")))?;
+    let instance = match &config.data {
+        Some(data) => Instance::persistent(data, &*environment.random)?,
+        None => Instance::ephemeral(&*environment.random),
+    };
+    let mut connections = connect(cas, &config.metad, instance.number(), environment)?;
+    if let Some(claim) = environment.local_replica.clone() {
+        connections.metad.claim_local_replica(claim);
+    }
+    expiry::register_credentials_expiry(&environment.registry, "gateway", &connections.credentials)
+        .map_err(|error| Error::Config(error.to_string()))?;
+    let links = Links {
+        name: name(
+            environment.machine_name.as_deref(),
+            config.listen,
+            instance.number(),
+        ),
+        listeners: Listeners {
+            s3: listen("listen", config.listen)?,
+            admin: listen("admin_listen", config.admin_listen)?,
+        },
+        metad: Arc::<NetworkMetad>::clone(&connections.metad),
+        agents: Arc::new(connections.agents.clone()),
+        local_fats: Arc::new(connections.agents.clone()),
+        is_open: CancellationToken::new(),
+    };
+    // A cluster may be unavailable for long, and its health checks must show that.
+    links.is_open.cancel();
+    // After the other listeners, which may be configured to use the default vendor port.
+    listen_for_vendors(&mut connections, config, environment).await?;
+    Ok((links, connections, instance))
+}
+
 /// Returns the leased space of a gateway whose requests have all finished.
-pub async fn close_session(store: &Store) {
+async fn close_session(store: &Store) {
     match tokio::time::timeout(END_SESSION_TIMEOUT, store.shutdown()).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => {
@@ -275,6 +330,7 @@ async fn run_store(
     secret_check: BoxFuture<'_, Result<(), WrongSecret>>,
     slot: &StoreSlot,
     ready: &Readiness,
+    is_open: &CancellationToken,
     stop: &CancellationToken,
     stop_serving: &CancellationToken,
 ) -> Result<(), Error> {
@@ -289,6 +345,7 @@ async fn run_store(
         Ok(Some(store)) => {
             slot.fill(store);
             ready.set(true);
+            is_open.cancel();
             tracing::info!("the gateway is ready");
             stop.cancelled().await;
             Ok(())

@@ -121,7 +121,7 @@ pub struct MetadConfig {
     pub first_inline_bytes: u64,
     /// The limit on the total size of inline objects. The leader lowers it on small disks.
     pub inline_budget_bytes_max: u64,
-    /// The deletion delay of a new cluster. It is 0 until [`MetadFile::apply_to`] sets it.
+    /// The deletion delay of a new cluster. It is 0 unless the configuration comes from a [`MetadFile`].
     pub first_deletion_delay_ms: u64,
     /// The most chunks that may be retained beyond one for each live chunk. The leader lowers it to suit its disk.
     pub retained_allowance_max: u64,
@@ -582,16 +582,10 @@ fn host<'a>(key: &'static str, address: &'a str) -> Result<&'a str, Error> {
 }
 
 impl MetadFile {
-    /// Returns the configuration of a node that runs as its own process.
+    /// Returns the configuration that these settings describe.
     pub(crate) fn node(&self) -> MetadConfig {
         let mut config = MetadConfig::new(self.data.clone()).for_dedicated_process();
         self.advertised().clone_into(&mut config.advertise);
-        self.apply_to(config)
-    }
-
-    /// Applies the settings that do not depend on whether the node has a process of its own.
-    #[must_use]
-    pub fn apply_to(&self, mut config: MetadConfig) -> MetadConfig {
         config.mirror = self.metadata_mirror.unwrap_or(config.mirror);
         config.first_deletion_delay_ms = self.initial_deletion_delay_ms.unwrap_or(DELAY_MS_DEFAULT);
         config.lifecycle_day_ms = self.lifecycle_day_ms;

@@ -1,8 +1,11 @@
 //! Runs a metadata node as a process. It opens the data directory, issues its own certificate, listens and
 //! joins the other nodes. On shutdown it transfers its leadership before it closes the databases.
+//!
+//! The node of a standalone store runs in the same way, but has no certificate, ports or peers.
 
 mod evidence;
 mod full_disk;
+mod member;
 mod peer_stamps;
 pub mod rebuild;
 mod restore_setting;
@@ -13,12 +16,12 @@ use crate::backup::BackupSource;
 use crate::clock::Clock;
 use crate::config::{MetadFile, Surroundings};
 use crate::error::Error;
-use crate::http::{self, CallMetrics};
-use crate::node::{EnrolmentIssuer, FIRST_GROUP, Metad, MetadParts};
-use crate::raft::{GroupConfig, Peers};
-use crate::service::ca_keeper::CaKeeper;
-use crate::store::{Budget, DataDirectory, Databases, NO_CLUSTER, ca_record};
+use crate::http::StandaloneCalls;
+use crate::node::{FIRST_GROUP, Metad, MetadParts};
+use crate::raft::GroupConfig;
+use crate::store::{Budget, DataDirectory, Databases, NO_CLUSTER};
 use futures::future::{BoxFuture, FutureExt as _};
+use member::Ports;
 use prometheus::Registry;
 use rand::Rng;
 use std::sync::Arc;
@@ -26,28 +29,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio_util::sync::{CancellationToken, DropGuard};
-use ullage_model::fat::cluster_ca::CaRow;
 use ullage_transport::ca_probe::CaProbe;
 use ullage_transport::certificate_authority::TrustError;
-use ullage_transport::client::{Client, ClientLimits};
 use ullage_transport::cluster_cas::ClusterCas;
-use ullage_transport::credentials::{WallClock, keep_issued};
-use ullage_transport::expiry;
-use ullage_transport::health::{self, Health};
-use ullage_transport::identity::Identity;
-use ullage_transport::join_key::JoinKey;
+use ullage_transport::credentials::WallClock;
 use ullage_transport::network::{Listener, Network};
-use ullage_transport::server::{ServerLimits, serve};
 use ullage_transport::startup::Step;
 use ullage_transport::supervisor::Supervisor;
 use ullage_transport::ticks;
 
 /// How long a stopping node waits for another node to take over as the leader.
 const LEADERSHIP_TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often a stopping node checks whether its calls have finished.
-const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How often a starting node logs that it is still waiting to catch up.
-const READY_LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A node's external dependencies, which tests and the simulator replace.
 pub struct Environment {
@@ -68,6 +60,18 @@ pub struct Environment {
     /// Reads the backup that the `restore_` settings describe.
     pub backup: Option<Arc<dyn BackupSource>>,
     pub registry: Registry,
+    /// Set in a standalone store.
+    pub standalone: Option<Standalone>,
+}
+
+/// What the node of a standalone store has in place of a cluster.
+#[derive(Clone, Debug)]
+pub struct Standalone {
+    pub calls: StandaloneCalls,
+    /// The replication factor of the `STANDARD` class in a new store.
+    pub first_copies: u32,
+    /// Cancelled once the store's gateway has opened its session.
+    pub is_open: CancellationToken,
 }
 
 /// Runs a node until `stop` is cancelled, then shuts it down gracefully. A damaged replica is rebuilt, and restarts with a new
@@ -128,10 +132,12 @@ async fn restore_in_place(file: &MetadFile, environment: &mut Environment) -> Re
         return Ok(());
     };
     start::check_rewind(file, environment).await?;
-    let cas = ClusterCas::read(&file.cluster_secret_file).map_err(secret_error)?;
-    let node = environment.random.next_u64();
-    let client = rebuild::client(&cas, node, &environment.network, &environment.wall)?;
-    let has_leader = rebuild::has_leader(file, &client, node).await;
+    let has_leader = environment.standalone.is_none() && {
+        let cas = ClusterCas::read(&file.cluster_secret_file).map_err(secret_error)?;
+        let node = environment.random.next_u64();
+        let client = rebuild::client(&cas, node, &environment.network, &environment.wall)?;
+        rebuild::has_leader(file, &client, node).await
+    };
     crate::store::prepare_restore_in_place(&file.data, until, has_leader)
 }
 
@@ -146,15 +152,23 @@ async fn run_replica(
     let restores = environment.backup.is_some()
         && DataDirectory::identity_of(&file.data).is_none_or(|identity| identity.cluster == NO_CLUSTER);
     startup.set(if restores { Step::Restoring } else { Step::Opening });
-    let mut node = Node::start(file, environment)
-        .await
-        .inspect_err(|_| startup.end())?;
+    // A node without peers restores during its start. That can take long, and begins again after an interruption.
+    let is_interruptible = environment.standalone.is_some() && environment.backup.is_some();
+    let mut node = tokio::select! {
+        biased;
+        () = stop.cancelled(), if is_interruptible => return Ok(()),
+        started = Node::start(file, environment) => started.inspect_err(|_| startup.end())?,
+    };
     startup.set(Step::Opening);
     let metad = Arc::clone(node.metad());
     let watched = Arc::clone(&metad);
     let refuted = Box::pin(async move { watch::until_refuted(&watched, &collector).await });
     let stopped = async move {
-        let finishing = last_backup.on_request(Box::pin(metad.await_last_backup()));
+        let finishing = last_backup.on_request(Box::pin(async {
+            if metad.has_backup_keys() {
+                metad.await_last_backup().await;
+            }
+        }));
         stop.run_until_cancelled(finishing).await;
         stop.cancelled().await;
     };
@@ -201,14 +215,17 @@ impl Node {
     }
 
     /// Opens the node and starts listening. It may still have to wait for other nodes; its health endpoint
-    /// reports when it is ready.
+    /// reports when it is ready. The node of a standalone store is the leader when this returns.
     ///
     /// # Errors
     /// Fails if a setting, the cluster secret or the data directory is invalid, or an address is in use.
     pub fn start(file: &MetadFile, environment: Environment) -> BoxFuture<'_, Result<Self, Error>> {
         Box::pin(async move {
-            let ca = ClusterCas::read(&file.cluster_secret_file).map_err(secret_error)?;
-            Self::start_with_ca(file, ca, environment).await
+            let ca = match environment.standalone {
+                Some(_) => None,
+                None => Some(ClusterCas::read(&file.cluster_secret_file).map_err(secret_error)?),
+            };
+            Self::open(file, ca, environment).await
         })
     }
 
@@ -218,147 +235,99 @@ impl Node {
         ca: ClusterCas,
         environment: Environment,
     ) -> BoxFuture<'_, Result<Self, Error>> {
+        Self::open(file, Some(ca), environment)
+    }
+
+    fn open(
+        file: &MetadFile,
+        ca: Option<ClusterCas>,
+        mut environment: Environment,
+    ) -> BoxFuture<'_, Result<Self, Error>> {
         Box::pin(async move {
-            let Environment {
-                network,
-                clock,
-                wall,
-                mut random,
-                raft_seed,
-                budget,
-                data,
-                databases,
-                surroundings,
-                backup,
-                registry,
-            } = environment;
-            let node_metrics = surroundings.node_metrics.clone();
-            let (mut config, ca) = (file.node(), Arc::new(ca));
-            config.restore_from = backup;
-            if let Some(path) = &file.join_key_file {
-                JoinKey::read_for(path, &ca).map_err(|error| Error::Setting {
-                    key: "join_key_file",
-                    reason: error.to_string(),
-                })?;
-            }
-            let metrics_token = file.metrics_token()?;
             // Bind before anything is written: an address that is in use is a configuration error that must
             // be fixed first.
-            let listener = listen(&*network, "listen", &file.listen).await?;
-            let admin_listener = listen(&*network, "admin_listen", &file.admin_listen).await?;
-            let data = match data {
-                Some(data) => data,
-                None => DataDirectory::open_member(&config.data, FIRST_GROUP, &mut |bytes| {
-                    random.fill_bytes(bytes)
-                })?
-                .with_databases(&databases),
+            let ports = match ca {
+                Some(cas) => {
+                    let probe = CaProbe {
+                        network: Arc::clone(&environment.network),
+                        wall: Arc::clone(&environment.wall),
+                        cas: Arc::new(cas),
+                    };
+                    Some(Ports::bind(file, probe).await?)
+                }
+                None => None,
             };
-            let data = data.within(&surroundings.outside())?;
-            config.surroundings = surroundings;
+            let data = open_directory(file, &mut environment)?;
+            let (registry, standalone) = (environment.registry, environment.standalone);
+            let member = ports.map(|ports| ports.certify(&data, &registry)).transpose()?;
+            let mut config = file.node();
+            config.restore_from = environment.backup;
+            config.surroundings = environment.surroundings;
+            if let Some(standalone) = &standalone {
+                config.first_copies = standalone.first_copies;
+            }
             if !data.blocks() {
                 // A simulated disk does not fill up.
                 (config.free_mark_bytes, config.ballast_bytes) = (0, 0);
             }
-            let data_path = data.path().to_owned();
-            let record = ca_record::load_into(&data_path, &ca)?;
-            let identity = Identity::Metad(data.identity().node);
-            let credentials = ca.credentials(identity, wall()).map_err(secret_error)?;
-            let credentials = credentials.with_wall_clock(Arc::clone(&wall));
-            expiry::register_credentials_expiry(&registry, "metad", &credentials)?;
-            let client = Client::new(Arc::clone(&network), credentials.clone(), ClientLimits::default());
             let parts = MetadParts {
                 data,
-                budget: budget.unwrap_or_else(|| {
+                budget: environment.budget.unwrap_or_else(|| {
                     Budget::new(config.cache_bytes, config.write_buffer_bytes)
                         .with_recent_rows(config.recent_bytes)
                 }),
                 registry: &registry,
-                clock,
-                random: &mut *random,
+                clock: environment.clock,
+                random: &mut *environment.random,
                 group: GroupConfig::from(file),
-                peers: Some(Peers {
-                    client,
-                    first: file.peers.clone(),
-                }),
-                raft_seed,
-                issuing: Some(EnrolmentIssuer {
-                    ca: Arc::clone(&ca),
-                    wall: Arc::clone(&wall),
-                    join_key: file.join_key_file.clone(),
-                }),
+                peers: member.as_ref().map(|member| member.peers(file)),
+                raft_seed: environment.raft_seed,
+                issuing: member.as_ref().map(|member| member.issuer(file)),
             };
-            let metrics = CallMetrics::register(&registry)?;
             let metad = Metad::assemble(config, parts).await?;
-            let ready = Arc::new(AtomicBool::new(false));
-            let endpoint = http::Endpoint {
-                address: file.advertised().to_owned(),
-                credentials: credentials.clone(),
-                wall: Arc::clone(&wall),
-                is_ready: Arc::clone(&ready),
-            };
-            let direct_calls = CancellationToken::new();
-            let (router, local_callers) =
-                http::servers(&metad, metrics.clone(), endpoint, direct_calls.clone());
-            metad.config().surroundings.direct.set(&local_callers);
-            let keeper = CaKeeper {
-                metad: Arc::clone(&metad),
-                probe: CaProbe {
-                    network,
-                    wall,
-                    cas: ca,
-                },
-                credentials: credentials.clone(),
-                data: data_path,
-                peers: file.peers.clone(),
-            };
-            let (serving, admin) = (CancellationToken::new(), CancellationToken::new());
-            let health = health_of(&metad, &ready, registry).with_node_metrics(node_metrics);
             let (failed, wrong_secret) = oneshot::channel();
-            let limits = ServerLimits {
-                connections: crate::connections::limit(),
-                ..ServerLimits::default()
-            };
-            let tasks = metad.tasks.sibling();
-            tasks.spawn(
-                "server",
-                serve(listener, credentials, router, limits, serving.clone()),
-            );
-            let probing = serving
-                .clone()
-                .run_until_cancelled_owned(local_callers.probe_while_suspect());
-            tasks.spawn("direct calls", probing.map(drop));
-            tasks.spawn(
-                "certificate renewal",
-                keep_certified(keeper, record, failed, serving.clone()),
-            );
-            tasks.spawn(
-                "readiness",
-                await_ready(Arc::clone(&metad), Arc::clone(&ready), serving.clone()),
-            );
-            tasks.spawn(
-                "append stream shutdown",
-                close_append_streams(Arc::clone(&metad), metrics, limits.drain, serving.clone()),
-            );
-            let admin_task = tasks.sibling();
-            admin_task.spawn(
-                "health endpoint",
-                health::serve(
-                    admin_listener,
-                    health.with_metrics_token(metrics_token),
-                    admin.clone(),
-                ),
-            );
-            Ok(Self {
+            let direct_calls = CancellationToken::new();
+            let node = Self {
+                admin: CancellationToken::new(),
+                serving: CancellationToken::new(),
+                direct_calls: direct_calls.clone().drop_guard(),
+                ready: Arc::default(),
+                tasks: metad.tasks.sibling(),
+                admin_task: metad.tasks.sibling(),
                 metad,
-                admin,
-                serving,
-                direct_calls: direct_calls.drop_guard(),
-                ready,
-                tasks,
-                admin_task,
                 wrong_secret,
-            })
+            };
+            if let Some(member) = member {
+                member.serve(file, &node, registry, direct_calls, failed);
+            } else if let Some(standalone) = standalone
+                && let Err(error) = node.serve_alone(standalone, registry, direct_calls).await
+            {
+                node.stop().await;
+                return Err(error);
+            }
+            Ok(node)
         })
+    }
+
+    /// Takes over as the leader, and then serves the direct calls and the metrics of a standalone store.
+    async fn serve_alone(
+        &self,
+        standalone: Standalone,
+        registry: Registry,
+        closed: CancellationToken,
+    ) -> Result<(), Error> {
+        let metad = &self.metad;
+        // The gateway's session outlasts a replica that is reopened, so it does not present its KEK again.
+        let is_open = standalone.is_open.is_cancelled();
+        metad.is_kek_accepted.store(is_open, Ordering::Relaxed);
+        metad.wait_for_leadership().await?;
+        let node_metrics = metad.config().surroundings.node_metrics.as_ref();
+        let exported = node_metrics.map(|metrics| metrics.export(registry));
+        let calls = standalone.calls.serve(metad, closed, self.serving.clone())?;
+        self.tasks
+            .spawn("direct calls", calls.map(move |()| drop(exported)));
+        self.ready.store(true, Ordering::Release);
+        Ok(())
     }
 
     #[must_use]
@@ -414,25 +383,27 @@ impl Node {
     }
 }
 
-/// The leader never ends its append stream, which would keep a stopping follower's server open for the whole drain timeout.
-/// The stream is closed after the last call, because a read may wait for entries, and a forwarded write for this node's
-/// acknowledgement.
-async fn close_append_streams(
-    metad: Arc<Metad>,
-    calls: CallMetrics,
-    drain: Duration,
-    stop: CancellationToken,
-) {
-    stop.cancelled().await;
-    let started = tokio::time::Instant::now();
-    loop {
-        // Calls still arrive until the clients have learned of the shutdown.
-        tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
-        if calls.in_flight.get() == 0 || started.elapsed() >= drain {
-            break;
+fn open_directory(file: &MetadFile, environment: &mut Environment) -> Result<DataDirectory, Error> {
+    let random = &mut |bytes: &mut [u8]| environment.random.fill_bytes(bytes);
+    let data = match (environment.data.take(), &environment.standalone) {
+        (Some(data), _) => data,
+        (None, None) => DataDirectory::open_member(&file.data, FIRST_GROUP, random)?
+            .with_databases(&environment.databases),
+        (None, Some(_)) => {
+            if let Some(path) = &environment.surroundings.cluster_data
+                && environment.backup.is_none()
+                && !file.data.exists()
+            {
+                // The group would refuse too, but only after an empty directory has taken the place of the missing one.
+                return Err(Error::MetadataMissing {
+                    path: file.data.clone(),
+                    data: path.display().to_string(),
+                });
+            }
+            DataDirectory::open(&file.data, None, FIRST_GROUP, random)?
         }
-    }
-    metad.group.close_append_streams();
+    };
+    data.within(&environment.surroundings.outside())
 }
 
 async fn listen(network: &dyn Network, key: &'static str, address: &str) -> Result<Box<dyn Listener>, Error> {
@@ -441,67 +412,6 @@ async fn listen(network: &dyn Network, key: &'static str, address: &str) -> Resu
         key,
         reason: format!("cannot listen on {address}: {error}"),
     })
-}
-
-fn health_of(metad: &Arc<Metad>, ready: &Arc<AtomicBool>, registry: Registry) -> Health {
-    // Weak references, so that health checks do not keep the databases open.
-    let (for_liveness, for_readiness) = (Arc::downgrade(metad), Arc::downgrade(metad));
-    let ready = Arc::clone(ready);
-    let is_live = move || for_liveness.upgrade().is_some_and(|metad| metad.is_live());
-    let is_ready = move || {
-        // Without a quorum, a leader keeps its role and a follower remembers its last leader.
-        let can_serve = |metad: Arc<Metad>| {
-            metad.is_ready() && !metad.lacks_quorum.load(Ordering::Relaxed) && !metad.group.is_sync_stalled()
-        };
-        ready.load(Ordering::Acquire) && for_readiness.upgrade().is_some_and(can_serve)
-    };
-    let to_result = |ok: bool, otherwise| if ok { Ok(()) } else { Err(otherwise) };
-    Health::new(registry, move || {
-        to_result(
-            is_ready(),
-            "this node has no leader or no quorum, has not caught up with the leader, cannot sync its log, or is shutting down",
-        )
-    })
-    .with_liveness(move || to_result(is_live(), "a component of this node has stopped"))
-}
-
-/// Renews the node's certificates and follows rotations of the secret. Reports a wrong secret to `failed`.
-async fn keep_certified(
-    keeper: CaKeeper,
-    record: Option<CaRow>,
-    failed: oneshot::Sender<Error>,
-    stop: CancellationToken,
-) {
-    let CaProbe { cas, wall, .. } = keeper.probe.clone();
-    let renewing = keep_issued(keeper.credentials.clone(), cas, wall, stop);
-    tokio::select! {
-        biased;
-        () = renewing => {}
-        // The receiver is gone only if the node is already stopping.
-        error = Box::pin(keeper.run(record)) => drop(failed.send(error)),
-    }
-}
-
-/// Marks the node as ready once it has caught up with its cluster.
-async fn await_ready(metad: Arc<Metad>, ready: Arc<AtomicBool>, stop: CancellationToken) {
-    loop {
-        let caught_up = tokio::select! {
-            () = stop.cancelled() => return,
-            caught_up = metad.group.ready(READY_LOG_INTERVAL) => caught_up,
-        };
-        match caught_up {
-            Ok(()) => {
-                tracing::info!(node = format!("{:016x}", metad.node()), cluster = %metad.cluster(), "metadata node is ready");
-                ready.store(true, Ordering::Release);
-                return;
-            }
-            Err(Error::Stopped { reason }) => {
-                tracing::error!(reason, "this node's Raft group has stopped");
-                return;
-            }
-            Err(error) => tracing::warn!(%error, "still waiting to join and catch up with the cluster"),
-        }
-    }
 }
 
 fn secret_error(error: TrustError) -> Error {

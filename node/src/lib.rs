@@ -1,8 +1,10 @@
 //! Assembles the three services into a process.
 //!
-//! `services` opens each service, `lifecycle` stops them in one order, and `supervisor` runs their vendors under one rule. Two presets use
-//! them: [`server`] is `ullage node`, and [`standalone`] is a store without cluster ports. [`vendor`] runs the single vendor of
-//! `ullage vendor run`. The other modules manage what such a process keeps on its machine: the data directory, secrets, disks and backups.
+//! `services` opens each service, `lifecycle` stops them in one order, and `supervisor` runs their vendors under one rule. [`server`]
+//! starts them as `ullage node`, or as its preset `ullage standalone`, whose settings and directory are in [`standalone`]. [`vendor`] runs the
+//! single vendor of `ullage vendor run`.
+//!
+//! The other modules manage what such a process keeps on its machine: the data directory, secrets, disks and backups.
 //! Settings are declared here, but the command line parses them and does all the printing.
 
 pub mod backups;

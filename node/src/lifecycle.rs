@@ -71,16 +71,6 @@ impl Services {
         tasks.running.spawn_on(supervised, runtime);
     }
 
-    /// Returns the error of a service that has failed already.
-    pub(crate) fn check(&mut self) -> anyhow::Result<()> {
-        for tasks in self.stages.values_mut() {
-            while let Some(ended) = tasks.running.try_join_next() {
-                ended.context("a service panicked")??;
-            }
-        }
-        Ok(())
-    }
-
     /// Waits for a signal or a failure, and then stops all services. Returns the first error in the order of the stages.
     pub(crate) async fn run(self) -> anyhow::Result<()> {
         self.stop.cancelled().await;

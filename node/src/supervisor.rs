@@ -1,4 +1,4 @@
-//! Runs the vendors of a process. Each has a [`Slot`]: a disk, the node's `--device` paths, or a directory of a standalone store.
+//! Runs the vendors of a process. Each has a [`Slot`]: a disk, the node's `--device` paths, or a directory in `DIR/vendors`.
 //!
 //! One rule applies to all slots. A vendor that fails is reported and started again, with a growing delay, as soon as its slot is ready. The other
 //! services continue. A vendor that was removed is started again only when its slot holds something else. A failure stops the

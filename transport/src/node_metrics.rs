@@ -20,7 +20,8 @@ pub struct NodeMetrics(Arc<Mutex<Vec<Weak<Registry>>>>);
 
 impl NodeMetrics {
     /// Exports `registry` until the result is dropped.
-    pub(crate) fn export(&self, registry: Registry) -> Arc<Registry> {
+    #[must_use]
+    pub fn export(&self, registry: Registry) -> Arc<Registry> {
         let registry = Arc::new(registry);
         let mut registries = self.0.lock();
         registries.retain(|other| other.strong_count() > 0);

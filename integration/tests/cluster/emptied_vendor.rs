@@ -5,6 +5,7 @@ use anyhow::{Context as _, ensure};
 use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use ullage_integration::admin_json::Admin;
 use ullage_integration::content::Content;
 use ullage_integration::daemon::{output_within, ready_deadline, ullage};
@@ -143,6 +144,38 @@ async fn returned_contents_count_again_and_rebuild_a_replaced_vendor() -> anyhow
     store.restart().await?;
     ensure!(admin.wait_until_replicated(settle::deadline()).await?.full == 4);
     admin.wait_until_healthy(settle::deadline()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn running_store_leaves_an_empty_directory_alone_and_restarts_the_vendor_that_returns()
+-> anyhow::Result<()> {
+    let (mut store, name) = killed_store(3).await?;
+    let admin = Admin::for_standalone(&store)?;
+    let directory = layout::vendors(store.data()).join(&name);
+    let disk = unmount(&directory)?;
+    store.restart().await?;
+    ensure_reported(&admin, &name)?;
+    fs::rename(disk, &directory)?;
+    admin.wait_until_healthy(settle::deadline()).await?;
+
+    // The vendor's open files move with the directory, so it would keep serving unless the store stopped it.
+    let disk = directory.with_extension("disk");
+    fs::rename(&directory, &disk)?;
+    settle::until(settle::deadline(), async || {
+        ensure!(store.log()?.contains("stopping its vendor until it returns"));
+        ensure_reported(&admin, &name)
+    })
+    .await?;
+    fs::create_dir(&directory)?;
+    write(&store.s3()?, 4..8).await?;
+    // The store checks the directory every second.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    ensure_empty(&directory)?;
+
+    fs::rename(disk, &directory)?;
+    admin.wait_until_healthy(settle::deadline()).await?;
+    ensure!(admin.vendors()?.len() == 3);
+    read(&store.s3()?, 0..8).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -114,6 +114,7 @@ pub async fn run(host: GatewayHost) -> anyhow::Result<()> {
         ready: Default::default(),
         machine_name: None,
         default_vendor_port: None,
+        links: None,
     };
     let instance = Instance::ephemeral(&*environment.random);
     let secret = ClusterSecret::new([0x5e; 32]);

@@ -192,6 +192,7 @@ impl Machine {
         let environment = || {
             let mut random = self.new_random();
             Ok(server::Environment {
+                standalone: None,
                 network: Arc::new(SimulatedNetwork::default()),
                 clock: self.new_clock(),
                 wall: wall_clock(),

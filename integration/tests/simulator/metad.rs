@@ -116,6 +116,7 @@ async fn run_replica(host: &MetadHost, file: &MetadFile, cas: ClusterCas) -> Res
     let mut random = sub_generator(host.plan.seed, 1_000 * (host.number as u64 + 1) + start);
     let data = DataDirectory::open_member_in_memory(&host.disk, 0, &mut |bytes| random.fill_bytes(bytes))?;
     let environment = Environment {
+        standalone: None,
         network: Arc::new(SimulatedNetwork::default()),
         clock: Arc::new(HostClock::starting(
             host.plan.drift_permille(Host::Metad(host.number)),

@@ -28,6 +28,7 @@ mod memory;
 mod other_stores;
 mod package;
 mod placement;
+mod preset;
 mod put_get;
 mod released_data;
 mod root_keys;

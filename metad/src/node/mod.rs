@@ -122,7 +122,7 @@ pub struct Metad {
 
 impl Metad {
     /// Whether this process bootstrapped the cluster. If so, no vendor can know a later history.
-    pub fn bootstrapped_cluster(&self) -> bool {
+    pub(crate) fn bootstrapped_cluster(&self) -> bool {
         self.bootstrapped_cluster.load(Ordering::Relaxed)
     }
 

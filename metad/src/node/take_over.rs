@@ -88,7 +88,7 @@ impl Metad {
 
     /// Takes over as the leader. Concurrent calls are serialized, and later ones return the existing
     /// leadership.
-    async fn take_over(&self) -> Result<Arc<Leadership>, Error> {
+    pub(crate) async fn take_over(&self) -> Result<Arc<Leadership>, Error> {
         let _guard = self.taking_over.lock().await;
         let term = self.group.leader_term().ok_or_else(|| self.not_leader())?;
         if let Some(leadership) = self.leadership_in_term(term) {

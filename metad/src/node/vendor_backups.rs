@@ -12,7 +12,7 @@ use crate::store::Seed;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 use ullage_model::cluster_time::WallTime;
@@ -93,6 +93,12 @@ impl Metad {
         // An unreadable row is reported by the task that follows it.
         let row = cluster_ca::get(&**self.stale()).ok().flatten();
         keys(&self.config, self.issuing(), row)
+    }
+
+    /// Whether those keys are known to be right. A standalone store with a wrong KEK runs until its gateway is rejected, and must write
+    /// nothing under that key.
+    pub(crate) fn has_backup_keys(&self) -> bool {
+        self.issuing().is_some() || self.is_kek_accepted.load(Ordering::Relaxed)
     }
 
     #[must_use]

@@ -63,6 +63,16 @@ pub(super) async fn run(
     let data = file.data.clone();
     let peer_stamps = run_blocking(environment.databases.blocks(), move || PeerStamps::load(data)).await?;
     let restore_setting = RestoreSetting::load(&file.data, environment.databases.blocks()).await?;
+    let mut start = Start {
+        collector,
+        state,
+        rejected_mirror: None,
+        peer_stamps,
+        restore_setting,
+    };
+    if environment.standalone.is_some() {
+        return Box::pin(start.decide()).await;
+    }
     let listener = listen(&*environment.network, "admin_listen", &file.admin_listen).await?;
     let health = Health::new(Registry::new(), || {
         Err("this node is comparing its metadata with its disks and peers")
@@ -73,13 +83,6 @@ pub(super) async fn run(
         health.with_metrics_token(file.metrics_token()?),
         done.clone(),
     );
-    let mut start = Start {
-        collector,
-        state,
-        rejected_mirror: None,
-        peer_stamps,
-        restore_setting,
-    };
     let deciding = async {
         let _done = done.drop_guard();
         Box::pin(start.decide()).await

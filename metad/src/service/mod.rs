@@ -50,16 +50,11 @@ mod witnesses;
 
 pub use vendor_backup::BackupPin;
 
-use crate::clock::Clock;
 use crate::config::MetadConfig;
 use crate::error::Error;
-use crate::node::{FIRST_GROUP, Metad, MetadParts};
-use crate::raft::GroupConfig;
-use crate::store::{Budget, DataDirectory};
+use crate::node::{Metad, MetadParts};
 use crate::{health, tasks};
 use futures::future::BoxFuture;
-use prometheus::Registry;
-use rand::Rng;
 use std::sync::Arc;
 use std::time::Duration;
 use ullage_protocol::metad::MetadError;
@@ -68,66 +63,25 @@ use ullage_protocol::metad::MetadError;
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Metad {
-    /// Opens the node in `config.data`, creates a cluster on first start, and starts the leader's background
-    /// tasks.
+    /// Waits until a node without peers has taken over as the leader. On a slow disk that may take several attempts. An attempt has no
+    /// timeout, because it may have to back up and raise the metadata of an older release.
     ///
     /// # Errors
-    /// Fails if the data directory is rejected, damaged or in use, or the log cannot be recovered.
-    pub fn start<'a>(
-        config: MetadConfig,
-        budget: Budget,
-        registry: &'a Registry,
-        clock: Arc<dyn Clock>,
-        random: &'a mut (dyn Rng + Send),
-    ) -> BoxFuture<'a, Result<Arc<Self>, Error>> {
-        Box::pin(async move {
-            if let Some(path) = &config.surroundings.cluster_data
-                && config.restore_from.is_none()
-                && !config.data.exists()
-            {
-                // The group would refuse too, but only after an empty directory has taken the place of the missing one.
-                return Err(Error::MetadataMissing {
-                    path: config.data.clone(),
-                    data: path.display().to_string(),
-                });
-            }
-            let data = DataDirectory::open(&config.data, None, FIRST_GROUP, &mut |bytes| {
-                random.fill_bytes(bytes)
-            })?;
-            let parts = MetadParts {
-                data: data.within(&config.surroundings.outside())?,
-                budget,
-                registry,
-                clock,
-                random,
-                group: GroupConfig::default(),
-                peers: None,
-                raft_seed: None,
-                issuing: None,
-            };
-            let metad = Self::assemble(config, parts).await?;
-            match metad.wait_for_leadership().await {
-                Ok(()) => Ok(metad),
-                Err(error) => {
-                    metad.shutdown().await;
-                    Err(error)
-                }
-            }
-        })
-    }
-
-    /// Waits until this single node is the leader. On a slow disk that may take several attempts.
-    async fn wait_for_leadership(&self) -> Result<(), Error> {
-        let deadline = tokio::time::Instant::now() + ELECTION_TIMEOUT;
+    /// Fails if the raise does, or if the node stops or is not elected in time.
+    pub async fn wait_for_leadership(&self) -> Result<(), Error> {
+        let mut first_failure = None;
         loop {
-            match self.leading().await {
+            match Box::pin(self.take_over()).await {
                 Ok(_) => return Ok(()),
                 Err(
                     Error::NotLeader { .. }
                     | Error::LeaderNotReady
                     | Error::ReadUnconfirmed { .. }
                     | Error::OutcomeUnknown { .. },
-                ) if tokio::time::Instant::now() < deadline => {}
+                ) if first_failure
+                    .get_or_insert_with(tokio::time::Instant::now)
+                    .elapsed()
+                    < ELECTION_TIMEOUT => {}
                 Err(error) => return Err(error),
             }
             if let Some(reason) = self.failure() {

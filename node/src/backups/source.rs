@@ -35,14 +35,6 @@ pub struct Source {
 
 /// Returns the source that the `restore_` settings describe. Nothing is read yet, because a node that has data ignores them.
 pub fn from_settings(settings: &MetadFile) -> Result<Option<Arc<dyn BackupSource>>, BadConfiguration> {
-    with_secret_file(settings, &settings.cluster_secret_file)
-}
-
-/// Like [`from_settings`], for a store whose KEK or cluster secret is in `secret_file`.
-pub fn with_secret_file(
-    settings: &MetadFile,
-    secret_file: &Path,
-) -> Result<Option<Arc<dyn BackupSource>>, BadConfiguration> {
     let until = settings.restore_until.as_deref().map(parse_time).transpose();
     let until = until.map_err(|reason| BadConfiguration(format!("restore_until: {reason}")))?;
     if settings.restore_in_place {
@@ -74,7 +66,7 @@ pub fn with_secret_file(
             location,
             until,
             key_file: settings.restore_key_file.clone(),
-            store_keys: Some(Arc::new(SecretFile::new(secret_file))),
+            store_keys: Some(Arc::new(SecretFile::new(&settings.cluster_secret_file))),
         }))),
         None if until.is_some() => Err(BadConfiguration("restore_until needs restore_from".to_owned())),
         None => Ok(None),

@@ -6,20 +6,23 @@
 //! A start has three steps. [`Checked::new`] compares the settings with the secret file, the data directory and the disks.
 //! [`Checked::open`] locks and prepares the data directory. [`Node::run`] starts all services at once, because each waits for the others
 //! anyway. A damaged metadata replica does not stop the node: it is rebuilt while the other services keep running.
+//!
+//! A standalone store is a [`preset`] of the node, and shares the last step.
 
 pub(crate) mod address;
 mod cluster_ca;
 mod disk_setting;
 mod disks;
-mod former_vendors;
 mod layout;
 mod lost_secret;
 mod main_vendor;
+pub mod preset;
 mod protection;
 mod restore;
 mod root_keys;
 pub mod settings;
 mod start;
+mod vendor_directory;
 mod vendor_port;
 
 use crate::BadConfiguration;
@@ -28,7 +31,7 @@ use crate::services::signals;
 use anyhow::bail;
 use disks::{Roster, Survey};
 use settings::NodeConfig;
-use start::{Parts, start};
+use start::{Parts, serve};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use ullage_files::directory_lock::DirectoryLock;
@@ -154,6 +157,7 @@ impl Checked {
             config,
             surroundings,
             roster,
+            store: None,
         };
         Ok(Node { parts, _lock: lock })
     }
@@ -175,10 +179,8 @@ impl Node {
     pub fn run(self, load_devices: LoadDevices, notify: Notify) -> anyhow::Result<()> {
         // Raft has its own threads, so that its heartbeats do not queue behind encryption and hashing.
         let metad_runtime = crate::runtime::start()?;
-        let result = signals::serve(|stop| async {
-            let services = start(self.parts, load_devices, notify, metad_runtime.handle(), stop).await?;
-            services.run().await
-        });
+        let result =
+            signals::serve(|stop| serve(self.parts, load_devices, notify, metad_runtime.handle(), stop));
         metad_runtime.shutdown_timeout(crate::runtime::EXIT_TIMEOUT);
         result
     }

@@ -40,6 +40,8 @@ const DERIVED: [&str; 14] = [
 const GATEWAY_ONLY: [&str; 4] = ["listen", "admin_listen", "region", "metrics_token_file"];
 /// These would cover only the vendor's share of a node's traffic, and would slow down local reads.
 const TRAFFIC_LIMITS: [&str; 3] = ["upload_rate", "download_rate", "monthly_traffic"];
+/// The Raft log that a standalone store keeps. It has no follower that could need more.
+const STANDALONE_LOG_BYTES: u64 = 256 << 20;
 
 settings! {
     /// The settings that only a node has.
@@ -115,6 +117,48 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
+    /// Returns the settings of a node without peers, disks, devices or cluster ports, whose only secret is the KEK in `kek_file`.
+    pub(super) fn standalone(
+        data: &Path,
+        kek_file: PathBuf,
+        gateway: GatewayConfig,
+        mut metad: MetadFile,
+    ) -> Result<Self, BadConfiguration> {
+        // Nothing listens at this address.
+        let address = NodeAddress::parse("--address", "127.0.0.1")?;
+        metad.raft.keep_log_bytes = Some(STANDALONE_LOG_BYTES);
+        Ok(Self {
+            data: data.to_owned(),
+            bound: address.bound_to(None),
+            address,
+            gateway: GatewayConfig {
+                store_data: std::path::absolute(data).ok(),
+                kek_file: Some(kek_file.clone()),
+                ..gateway
+            },
+            default_vendor_port: None,
+            agent: AgentConfig {
+                name: host_name().unwrap_or_default(),
+                device: Vec::new(),
+                ..AgentConfig::default()
+            },
+            metad: Some(MetadFile {
+                data: data.join("metad"),
+                advertise: Some(String::new()),
+                // Only a restore reads it, for the keys of an external backup.
+                cluster_secret_file: kek_file.clone(),
+                ..metad
+            }),
+            secret_file: kek_file,
+            disks: Vec::new(),
+            has_peers: false,
+            restores: false,
+            restores_from_vendors: false,
+            has_default_name: false,
+            has_default_zone: false,
+        })
+    }
+
     /// Returns the addresses of the metadata nodes, or nothing if this node is the only one.
     pub(super) fn cluster_peers(&self) -> &[String] {
         match &self.metad {

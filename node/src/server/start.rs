@@ -1,9 +1,10 @@
-//! Starts the services of a node.
+//! Starts the services of a node or a standalone store, and runs them until they stop.
 
 use super::disks::{DiskSlot, Roster, ShareKeeper};
-use super::former_vendors::FormerSlot;
 use super::main_vendor::MainSlot;
+use super::preset::Store;
 use super::settings::NodeConfig;
+use super::vendor_directory::{DirectorySlot, Home};
 use super::{LoadDevices, Notice, Notify, layout, protection};
 use crate::direct_agents::DirectAgents;
 use crate::lifecycle::{Services, Stage};
@@ -23,27 +24,49 @@ pub(super) struct Parts {
     pub(super) config: NodeConfig,
     pub(super) surroundings: Surroundings,
     pub(super) roster: Option<Roster>,
+    /// Set in a standalone store.
+    pub(super) store: Option<Store>,
 }
 
-pub(super) async fn start(
+/// Serves until `stop` is cancelled or a service fails. After a failed start, it also stops the services that already run.
+pub(super) async fn serve(
     parts: Parts,
     load_devices: LoadDevices,
     notify: Notify,
     metad_runtime: &Handle,
     stop: CancellationToken,
-) -> anyhow::Result<Services> {
+) -> anyhow::Result<()> {
+    let mut services = Services::new(stop.clone());
+    let starting = Box::pin(start(&mut services, parts, load_devices, notify, metad_runtime));
+    let started = stop.run_until_cancelled(starting).await.unwrap_or(Ok(()));
+    if started.is_err() {
+        stop.cancel();
+    }
+    services.run().await.and(started)
+}
+
+async fn start(
+    services: &mut Services,
+    parts: Parts,
+    load_devices: LoadDevices,
+    notify: Notify,
+    metad_runtime: &Handle,
+) -> anyhow::Result<()> {
     let Parts {
         config,
         mut surroundings,
         roster,
+        store,
     } = parts;
     // The first registry counts the errors that the process logs.
-    let registry = process_metrics::registry("gateway")?;
+    let registry = process_metrics::registry(if store.is_some() { "standalone" } else { "gateway" })?;
     let metrics = NodeMetrics::default();
     registry.register(Box::new(metrics.clone()))?;
     surroundings.node_metrics = Some(metrics.clone());
-    let mut services = Services::new(stop);
-    let former = layout::standalone_vendors(&config)?;
+    let former = match store {
+        Some(_) => Vec::new(),
+        None => layout::standalone_vendors(&config)?,
+    };
     let local = DirectAgents::sharing_at_most(config.gateway.upload_memory / 4);
     let direct = surroundings.direct.clone();
     let ready = Readiness::default();
@@ -87,7 +110,7 @@ pub(super) async fn start(
         former: &former,
     });
 
-    let environment = ullage_gateway::Environment {
+    let mut environment = ullage_gateway::Environment {
         registry,
         local_agents: Some(Arc::new(local.clone())),
         machine: surroundings.disks.clone(),
@@ -98,7 +121,7 @@ pub(super) async fn start(
         direct_metad: direct.clone(),
         startup: surroundings.startup.clone(),
         ready,
-        machine_name: Some(config.agent.name.clone()),
+        machine_name: Some(config.agent.name.clone()).filter(|name| !name.is_empty()),
         default_vendor_port: config.default_vendor_port,
         ..ullage_gateway::Environment::real()
     };
@@ -115,7 +138,8 @@ pub(super) async fn start(
         });
     }
     if let Some(settings) = config.metad {
-        metad::start(&mut services, metad_runtime, settings, surroundings);
+        let preset = store.as_ref().map(|store| store.metad.clone());
+        metad::start(services, metad_runtime, settings, surroundings, preset);
     }
     if !config.agent.device.is_empty() {
         let slot = MainSlot {
@@ -129,17 +153,20 @@ pub(super) async fn start(
         services.start(Stage::Vendors, |stop| supervise(slot, local.clone(), stop));
     }
     for config in former {
-        let slot = FormerSlot {
-            config,
+        let home = Home::Cluster {
             direct: direct.clone(),
             metrics: metrics.clone(),
-            log: FailureLog::default(),
         };
+        let slot = DirectorySlot::new(config, home);
         services.start(Stage::Vendors, |stop| supervise(slot, local.clone(), stop));
     }
-    let key_files = RootKeyFiles::new(Some(&config.secret_file), Some(&config.secret_file));
+    let root_keys_file = store.is_none().then_some(config.secret_file.as_path());
+    let key_files = RootKeyFiles::new(root_keys_file, root_keys_file);
+    if let Some(store) = store {
+        environment.links = Some(store.start_vendors(services, metrics).await?);
+    }
     services.start(Stage::Gateway, |stop| {
         gateway::serve(config.gateway, key_files, environment, stop)
     });
-    Ok(services)
+    Ok(())
 }

@@ -3,8 +3,10 @@
 use super::signals;
 use crate::{BadConfiguration, process_metrics};
 use anyhow::Context;
+use prometheus::Registry;
 use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
+use std::collections::HashMap;
 use std::sync::Arc;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
@@ -43,6 +45,12 @@ pub(crate) fn environment_in_node(
         node_metrics: Some(metrics.clone()),
         ..environment(direct_metad)?
     })
+}
+
+/// Returns a registry whose series have the label `vendor_name`, which distinguishes the vendors in `DIR/vendors`.
+pub(crate) fn named_registry(name: &str) -> prometheus::Result<Registry> {
+    let labels = HashMap::from([("vendor_name".to_owned(), name.to_owned())]);
+    Registry::new_custom(None, Some(labels))
 }
 
 /// Separates invalid settings from other failures, because their exit codes differ.

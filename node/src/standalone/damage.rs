@@ -37,7 +37,7 @@ fn find_backup(root: &Path) -> Option<PathBuf> {
 }
 
 /// Returns the damage that the metadata service has found, if any, in place of the startup `error` that it has caused.
-pub(super) fn blame_metadata(metad: &Metad, error: anyhow::Error) -> anyhow::Error {
+pub(crate) fn blame_metadata(metad: &Metad, error: anyhow::Error) -> anyhow::Error {
     metad.damage().map_or(error, |reason| {
         Error::Corrupt {
             database: "metadata",
@@ -48,7 +48,7 @@ pub(super) fn blame_metadata(metad: &Metad, error: anyhow::Error) -> anyhow::Err
 }
 
 /// Replaces `error` with the cause and the next steps if the store has failed because its metadata is damaged.
-pub(super) fn explain(root: &Path, error: anyhow::Error) -> anyhow::Error {
+pub(crate) fn explain(root: &Path, error: anyhow::Error) -> anyhow::Error {
     let metad = root.join("metad");
     let reason = match (quarantine::reason(&metad), error.downcast_ref::<Error>()) {
         (Ok(Some(reason)), _) => reason,

@@ -19,11 +19,11 @@ impl MetadClient for InProcessMetad {
     }
 
     fn backup_log(&self, after: Option<u64>) -> MetadFuture<'_, Option<Bytes>> {
-        self.0.metad().backup_log(after).boxed()
+        async move { self.0.metad()?.backup_log(after).await }.boxed()
     }
 
     fn backup(&self) -> MetadFuture<'_, BackupBytes> {
-        self.0.metad().backup().boxed()
+        async move { self.0.metad()?.backup().await }.boxed()
     }
 }
 

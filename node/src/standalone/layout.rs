@@ -31,7 +31,7 @@ const KEEP_FREE_PERCENT: u64 = 10;
 /// With less, a device's half of this share would not hold a few chunks.
 const TRIAL_DEVICE_BYTES_MIN: u64 = 24 << 20;
 
-/// An open data directory. It stays locked until this is dropped.
+/// An open data directory, with the settings of this start.
 #[derive(Debug)]
 pub struct Layout {
     pub root: PathBuf,
@@ -41,7 +41,6 @@ pub struct Layout {
     pub resumes_metadata: bool,
     pub topology: StoreTopology,
     pub credentials: Credentials,
-    _lock: DirectoryLock,
 }
 
 impl Layout {
@@ -92,12 +91,12 @@ impl Layout {
         reject_foreign_files(root, &[])
     }
 
-    /// Opens the directory, creating it if necessary. Call [`Self::check`] first.
+    /// Opens and locks the directory, creating it if necessary. Call [`Self::check`] first.
     ///
     /// # Errors
     /// The directory is in use or damaged, or the store has more vendors or devices than the settings
     /// specify.
-    pub fn open(settings: &StoreSettings, restores: bool) -> anyhow::Result<Self> {
+    pub fn open(settings: &StoreSettings, restores: bool) -> anyhow::Result<(Self, DirectoryLock)> {
         let root = settings.data.clone();
         let keys = Credentials::from_variables(secret)?;
         crate::ownership::warn_root(&root);
@@ -123,16 +122,29 @@ impl Layout {
         }
         revoke_group_access(&kek)?;
         revoke_group_access(&root.join(CREDENTIALS_FILE))?;
-        let credentials = credentials(&root, keys)?;
-        topology.write(&file)?;
-        Ok(Self {
+        let stored = root.join(CREDENTIALS_FILE);
+        let stored = stored.exists().then(|| Credentials::read(&stored)).transpose()?;
+        let layout = Self {
             resumes_metadata: ullage_metad::recover::has_replica(&root.join("metad")),
             root,
             is_new,
             topology,
-            credentials,
-            _lock: lock,
-        })
+            credentials: keys.or(stored).map_or_else(Credentials::generate, Ok)?,
+        };
+        // Metadata without this file would look like the remains of a store.
+        if !file.exists() {
+            layout.record()?;
+        }
+        Ok((layout, lock))
+    }
+
+    /// Writes the root keys and the topology. An existing store does that only once its metadata has accepted the settings.
+    pub fn record(&self) -> anyhow::Result<()> {
+        let file = self.root.join(CREDENTIALS_FILE);
+        if !Credentials::read(&file).is_ok_and(|stored| stored == self.credentials) {
+            replace(&file, &self.credentials.to_text())?;
+        }
+        self.topology.write(&self.root.join("store.toml"))
     }
 
     /// Returns the metadata service's directory.
@@ -243,20 +255,4 @@ fn initial_topology(root: &Path, settings: &StoreSettings) -> anyhow::Result<Sto
         devices_per_vendor,
         device_capacity: settings.device_capacity.map_or_else(share, Ok)?,
     })
-}
-
-fn credentials(root: &Path, given: Option<Credentials>) -> anyhow::Result<Credentials> {
-    let file = root.join(CREDENTIALS_FILE);
-    if let Some(given) = given {
-        if !file.exists() || Credentials::read(&file)? != given {
-            replace(&file, &given.to_text())?;
-        }
-        return Ok(given);
-    }
-    if file.exists() {
-        return Credentials::read(&file);
-    }
-    let generated = Credentials::generate()?;
-    replace(&file, &generated.to_text())?;
-    Ok(generated)
 }

@@ -55,12 +55,12 @@ settings! {
 
 impl StoreSettings {
     /// Returns the layout of the class STANDARD in a new store.
-    pub(super) fn redundancy(&self) -> Result<Redundancy, BadConfiguration> {
+    pub(crate) fn redundancy(&self) -> Result<Redundancy, BadConfiguration> {
         Ok(self.given_redundancy()?.unwrap_or(Redundancy::Copies(COPIES)))
     }
 
     /// Returns the layout that the operator has specified, if any.
-    pub(super) fn given_redundancy(&self) -> Result<Option<Redundancy>, BadConfiguration> {
+    pub(crate) fn given_redundancy(&self) -> Result<Option<Redundancy>, BadConfiguration> {
         Redundancy::from_settings(self.copies, self.data_shards, self.parity_shards).map_err(|error| {
             BadConfiguration(format!(
                 "--copies, --data-shards and --parity-shards: {}",

@@ -5,6 +5,7 @@
 //! one vendor must start, because the vendors reveal metadata that was rolled back. A vendor of which only the devices
 //! remain cannot do that, so it recovers only beside an intact one, or after the operator has restored or accepted the metadata.
 
+use super::agents::Opened;
 use super::layout::Layout;
 use crate::data_directory::{has_files, is_vendor_present};
 use anyhow::{Context as _, bail, ensure};
@@ -22,8 +23,10 @@ use ullage_model::reply::Reply;
 use ullage_model::shell;
 use ullage_vendor_agent::{Agent, AgentError, DataDir};
 
+pub(super) const STRANGER: &str = "it contains only a new vendor that never joined the store";
+
 /// Updates `layout` after a start with `--restore-from`, which began at `started_ms` on the wall clock.
-pub(super) fn follow_restore(layout: &mut Layout, metad: &Metad, started_ms: u64) -> anyhow::Result<()> {
+pub(crate) fn follow_restore(layout: &mut Layout, metad: &Metad, started_ms: u64) -> anyhow::Result<()> {
     // An earlier attempt leaves an empty replica behind, so the files do not show whether this start has restored.
     layout.resumes_metadata &= query::incarnation(&**metad.rows())?.founded < started_ms;
     // A recreated `store.toml` lacks the last vendors if their directories are missing.
@@ -32,25 +35,25 @@ pub(super) fn follow_restore(layout: &mut Layout, metad: &Metad, started_ms: u64
         .iter()
         .filter_map(|row| row.name.strip_prefix('v')?.parse().ok());
     layout.topology.vendors = numbers.fold(layout.topology.vendors, u32::max);
-    layout.topology.write(&layout.root.join("store.toml"))
+    Ok(())
 }
 
 /// Calls `open` for the vendors that may start, and returns those that did by their numbers. Blocks.
-pub(super) fn open_usable(
+pub(crate) fn open_usable(
     layout: &Layout,
     metad: &Metad,
-    open: &dyn Fn(u32) -> Result<Arc<Agent>, AgentError>,
-) -> anyhow::Result<BTreeMap<u32, Arc<Agent>>> {
+    open: &dyn Fn(u32) -> Result<Opened, AgentError>,
+) -> anyhow::Result<BTreeMap<u32, Opened>> {
     let rows = registered(metad)?;
     let row_of = |agent: &Agent| rows.iter().find(|row| row.public_key == agent.public_key());
     let is_removed = |row: &VendorRow| row.state == VendorState::Revoked;
     let mut opened = BTreeMap::new();
     let mut new = Vec::new();
     let mut failures = Vec::new();
-    let has_member = |opened: &BTreeMap<u32, Arc<Agent>>| {
+    let has_member = |opened: &BTreeMap<u32, Opened>| {
         opened
             .values()
-            .any(|agent| row_of(agent).is_some_and(|row| !is_removed(row)))
+            .any(|opened| row_of(&opened.agent).is_some_and(|row| !is_removed(row)))
     };
     let numbers = 1..=layout.topology.vendors;
     let present = detached::run_all(
@@ -82,10 +85,7 @@ pub(super) fn open_usable(
             "its file system does not respond".to_owned()
         } else if present[&number] == Some(true) {
             match open(number) {
-                // Earlier releases created a new key in an empty directory before they failed.
-                Ok(agent) if row.is_some() && agent.vendor().is_none() && row_of(&agent).is_none() => {
-                    "it contains only a new vendor that never joined the store".to_owned()
-                }
+                Ok(found) if is_stranger(&rows, &name, &found.agent) => STRANGER.to_owned(),
                 Ok(agent) => {
                     opened.insert(number, agent);
                     continue;
@@ -140,7 +140,7 @@ pub(super) fn open_usable(
 
 /// Marks the vendors that are not `running` as offline. Until their heartbeats time out, the store would otherwise report that it is
 /// healthy, and place new chunks on them.
-pub(super) async fn mark_others_offline(metad: &Metad, running: &[Arc<Agent>]) -> anyhow::Result<()> {
+pub(crate) async fn mark_others_offline(metad: &Metad, running: &[Arc<Agent>]) -> anyhow::Result<()> {
     for row in registered(metad)? {
         if row.state == VendorState::Healthy && running.iter().all(|agent| agent.vendor() != Some(row.vendor))
         {
@@ -157,14 +157,21 @@ pub(super) async fn mark_others_offline(metad: &Metad, running: &[Arc<Agent>]) -
 }
 
 /// Whether any of the `running` vendors is registered and not removed.
-pub(super) fn has_member(metad: &Metad, running: &[Arc<Agent>]) -> anyhow::Result<bool> {
+pub(crate) fn has_member(metad: &Metad, running: &[Arc<Agent>]) -> anyhow::Result<bool> {
     let is_running = |row: &VendorRow| running.iter().any(|agent| agent.public_key() == row.public_key);
     Ok(registered(metad)?
         .iter()
         .any(|row| row.state != VendorState::Revoked && is_running(row)))
 }
 
-fn registered(metad: &Metad) -> anyhow::Result<Vec<VendorRow>> {
+/// Whether `agent` would take the place of the vendor with this name. Its key was created in an empty mount point by a start that failed.
+pub(super) fn is_stranger(rows: &[VendorRow], name: &str, agent: &Agent) -> bool {
+    agent.vendor().is_none()
+        && rows.iter().any(|row| row.name == name)
+        && rows.iter().all(|row| row.public_key != agent.public_key())
+}
+
+pub(crate) fn registered(metad: &Metad) -> anyhow::Result<Vec<VendorRow>> {
     query::vendor_rows(&**metad.rows(), query::Kinds::All)
         .context("cannot read the list of vendors from the metadata")
 }

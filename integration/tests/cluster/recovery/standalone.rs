@@ -49,7 +49,7 @@ async fn store_is_restored_elsewhere_from_two_vendors_and_its_rotated_key() -> a
     expect_failure(restoring(&data), "kek is missing").await?;
     fs::rename(&kek, layout::kek(&data))?;
     fs::write(layout::kek(&data), "77".repeat(32))?;
-    expect_failure(restoring(&data), "cannot start the metadata service").await?;
+    expect_failure(restoring(&data), "the metadata node failed").await?;
     fs::write(layout::kek(&data), new_key)?;
     let mut store = Standalone::start(restoring(&data)).await?;
     check(&mut ledger, &store.s3()?).await?;

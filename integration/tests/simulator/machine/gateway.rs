@@ -58,6 +58,7 @@ impl Machine {
             ready: Default::default(),
             machine_name: None,
             default_vendor_port: None,
+            links: None,
         };
         let instance = Instance::ephemeral(&*environment.random);
         let cas = ClusterCas::read(&settings.cluster_secret_file)?;

@@ -25,7 +25,6 @@ use crate::node::Metad;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::sleep;
 use ullage_model::command::Command;
@@ -166,12 +165,9 @@ async fn lead(metad: &Arc<Metad>, leadership: &Arc<Leadership>) -> Result<(), St
 
 impl Writer<'_> {
     fn may_run(&self) -> Result<bool, StoreError> {
-        // A standalone store with a wrong KEK runs until its gateway is rejected, and must write nothing under that key.
-        let has_right_keys =
-            self.metad.issuing().is_some() || self.metad.is_kek_accepted.load(Ordering::Relaxed);
         Ok(self.metad.group.leader_term() == Some(self.leadership.term)
             && self.metad.is_witnessed()
-            && has_right_keys
+            && self.metad.has_backup_keys()
             && self.metad.rollback()?.is_none()
             && !self.metad.backup_keys().ids().is_empty()
             && vendor_backup::get(&**self.metad.stale())?.enabled == self.is_enabled)

@@ -15,8 +15,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use ullage_metad::clock::{Clock, SystemClock};
 use ullage_metad::config::MetadConfig;
-use ullage_metad::node::{DEFAULT_CLASS, Metad};
-use ullage_metad::store::Budget;
+use ullage_metad::node::{DEFAULT_CLASS, Metad, MetadParts};
+use ullage_metad::raft::GroupConfig;
+use ullage_metad::store::{Budget, DataDirectory};
 use ullage_model::checksum::Etag;
 use ullage_model::cluster_time::{ClusterTime, MonotonicTime, WallTime};
 use ullage_model::codec;
@@ -142,15 +143,22 @@ impl Node {
         let budget =
             Budget::new(config.cache_bytes, config.write_buffer_bytes).with_recent_rows(config.recent_bytes);
         let mut random = StdRng::seed_from_u64(7);
-        let metad = Metad::start(
-            config,
+        let data = DataDirectory::open(&config.data, None, 0, &mut |bytes| random.fill_bytes(bytes));
+        let parts = MetadParts {
+            data: data.unwrap().within(&config.surroundings).unwrap(),
             budget,
-            &registry,
-            Arc::<TestClock>::clone(&clock),
-            &mut random,
-        )
-        .await
-        .expect("the node should start");
+            registry: &registry,
+            clock: Arc::<TestClock>::clone(&clock),
+            random: &mut random,
+            group: GroupConfig::default(),
+            peers: None,
+            raft_seed: None,
+            issuing: None,
+        };
+        let metad = Metad::assemble(config, parts)
+            .await
+            .expect("the node should start");
+        metad.wait_for_leadership().await.expect("the node should lead");
         Self {
             metad,
             registry,

@@ -132,6 +132,7 @@ impl Cluster {
         file.check().unwrap();
         self.registries[at] = Registry::new();
         let environment = Environment {
+            standalone: None,
             network,
             clock: Arc::new(TestClock::default()),
             wall: Arc::new(SystemTime::now),

@@ -1,0 +1,118 @@
+//! A vendor in `DIR/vendors`, in a standalone store or in a node that used to be one. It runs while its directory has files, because an
+//! empty one may be an unmounted mount point.
+
+use crate::data_directory::is_vendor_present;
+use crate::services::vendor_agent;
+use crate::standalone::agents::{Agents, Opened};
+use crate::supervisor::{FailureLog, Running, Slot, Starting, Vendor};
+use anyhow::Context as _;
+use std::io;
+use std::path::PathBuf;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+use ullage_files::detached::{self, TICK, unless_hung};
+use ullage_transport::direct_metad::DirectMetad;
+use ullage_transport::node_metrics::NodeMetrics;
+use ullage_vendor_agent::{AgentError, Config as AgentConfig, Service};
+
+pub(super) struct DirectorySlot {
+    config: AgentConfig,
+    home: Home,
+    log: FailureLog,
+    /// The agent for the first attempt, if the start of a standalone store has opened it.
+    pub(super) opened: Option<Opened>,
+    /// Cancelled when the process continues without that agent.
+    pub(super) dropped_out: CancellationToken,
+}
+
+/// What the vendor belongs to.
+pub(super) enum Home {
+    Cluster {
+        direct: DirectMetad,
+        metrics: NodeMetrics,
+    },
+    Standalone(Agents),
+}
+
+impl DirectorySlot {
+    pub(super) fn new(config: AgentConfig, home: Home) -> Self {
+        Self {
+            config,
+            home,
+            log: FailureLog::default(),
+            opened: None,
+            dropped_out: CancellationToken::new(),
+        }
+    }
+}
+
+impl Slot for DirectorySlot {
+    type Contents = ();
+
+    async fn until_ready(&mut self, _retries: u32) {
+        if self.opened.is_some() {
+            return;
+        }
+        self.dropped_out.cancel();
+        while !matches!(is_present(self.config.data.clone()).await, Ok(true)) {
+            sleep(TICK).await;
+        }
+    }
+
+    fn start(&mut self, (): &(), shutdown: CancellationToken) -> anyhow::Result<Starting> {
+        let config = self.config.clone();
+        Ok(match &self.home {
+            Home::Cluster { direct, metrics } => {
+                let mut environment = vendor_agent::environment_in_node(direct.clone(), metrics)?;
+                environment.registry = vendor_agent::named_registry(&config.name)?;
+                Running::service(Service::start(config, environment, shutdown))
+            }
+            Home::Standalone(agents) => agents.clone().start(config, self.opened.take(), shutdown),
+        })
+    }
+
+    async fn until_lost(&self, (): &(), vendor: Option<&Vendor>) {
+        let directory = &self.config.data;
+        let mut check = Box::pin(is_present(directory.clone()));
+        loop {
+            match unless_hung(&mut check).await {
+                Some(Ok(false)) => break,
+                None if vendor.is_some_and(|vendor| !vendor.can_serve()) => break,
+                None => continue,
+                // The agent detects I/O errors itself, and closes the files of its devices.
+                Some(_) => sleep(TICK).await,
+            }
+            check = Box::pin(is_present(directory.clone()));
+        }
+        if vendor.is_some() {
+            tracing::error!(
+                "{} is empty, missing or hung; stopping its vendor until it returns",
+                directory.display()
+            );
+        }
+    }
+
+    async fn report(&mut self, (): &(), error: AgentError, _retries: u32) -> anyhow::Result<()> {
+        let directory = self.config.data.display();
+        match (&self.home, &error) {
+            (Home::Standalone(_), AgentError::Removed { .. }) => tracing::warn!(
+                %directory,
+                "a vendor was removed or revoked; the store runs without it and keeps its files. To use the \
+                 space again, stop the store, delete this directory and start the store: a new, empty vendor \
+                 replaces it"
+            ),
+            (Home::Standalone(agents), _) if agents.may_hide_rollback(&error)? => {
+                return Err(error).context(format!(
+                    "the vendor in {directory} failed; check that this directory is mounted and complete"
+                ));
+            }
+            _ => self.log.write(&self.config.data, &error),
+        }
+        self.dropped_out.cancel();
+        Ok(())
+    }
+}
+
+async fn is_present(directory: PathBuf) -> io::Result<bool> {
+    detached::run(directory, |directory| Ok(is_vendor_present(directory.to_owned()))).await
+}
