@@ -72,7 +72,7 @@ pub struct RepairOverview {
     /// The health findings, most severe first.
     #[serde(default)]
     pub findings: Vec<Finding>,
-    /// The usable space and the failures that the store survives. Absent in a store without `--disk`.
+    /// The usable space and the failures that the store survives. Absent in a cluster without `--disk`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub protection: Option<crate::protection::Protection>,
     /// Chunk counts by redundancy, or null at format levels that do not count chunks.

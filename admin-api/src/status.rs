@@ -82,6 +82,14 @@ pub struct Status {
     pub undo: Option<crate::undo::Undo>,
 }
 
+impl Status {
+    /// Whether the store has a `--disk`. A standalone store has a protection report too, but also reports `usable_bytes` here.
+    #[must_use]
+    pub fn has_disks(&self) -> bool {
+        self.usable_bytes.is_none() && self.upkeep.as_ref().is_some_and(|it| it.protection.is_some())
+    }
+}
+
 impl From<StatusReply> for Status {
     fn from(reply: StatusReply) -> Self {
         Self {

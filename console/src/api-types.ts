@@ -1678,7 +1678,7 @@ export interface RepairOverview {
   off_site?: OffSite | null;
   /** The age of the oldest under-replicated chunk, in milliseconds. */
   oldest_ms: number | null;
-  /** The usable space and the failures that the store survives. Absent in a store without `--disk`. */
+  /** The usable space and the failures that the store survives. Absent in a cluster without `--disk`. */
   protection?: Protection | null;
   /** The bytes that those copies occupy. */
   quarantined_bytes?: number | null;
@@ -2085,7 +2085,7 @@ export interface Status {
   oldest_ms?: number | null;
   /** The notification and replication queues. Absent if there are no targets. */
   outbox?: OutboxStatus | null;
-  /** The usable space and the failures that the store survives. Absent in a store without `--disk`. */
+  /** The usable space and the failures that the store survives. Absent in a cluster without `--disk`. */
   protection?: Protection | null;
   /** The bytes that those copies occupy. */
   quarantined_bytes?: number | null;

@@ -21,7 +21,7 @@ pub(super) async fn paragraphs(client: &Client, status: &Status, numbers: Number
     };
     let report = String::from_iter(fields(status).into_iter().map(line));
     let mut paragraphs = vec![suggestion::connect(&report)];
-    if status.upkeep.as_ref().is_some_and(|it| it.protection.is_some()) {
+    if status.has_disks() {
         paragraphs.push(match client.call(&ListDisks {}).await {
             Ok(disks) => Table::rows(&disks, &disks::COLUMNS[..DISK_COLUMNS]).to_text(numbers),
             Err(error) => format!("The disks cannot be listed: {error}"),
@@ -65,7 +65,8 @@ fn fields(status: &Status) -> Vec<(&'static str, String)> {
     fields.extend(notes.into_iter().flatten());
     fields.extend(health.protection.iter().flat_map(|protection| protection.lines()));
     let free = |bytes| format!("{} free for large objects", format_bytes(bytes));
-    fields.extend(status.usable_bytes.map(|bytes| ("usable space", free(bytes))));
+    let usable_bytes = status.usable_bytes.filter(|_| health.protection.is_none());
+    fields.extend(usable_bytes.map(|bytes| ("usable space", free(bytes))));
     fields.extend(status.undo.as_ref().map(super::undo::line));
     fields.extend(health.off_site.iter().flat_map(|off_site| off_site.lines()));
     let hidden = match hidden.len() {

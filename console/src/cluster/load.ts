@@ -48,7 +48,7 @@ async function loadCluster(signal: AbortSignal): Promise<Cluster> {
     admin("GET", "vendors", { query: { device_paths: false }, signal }),
     admin("GET", "paths", { signal }),
   ]);
-  // The leader reports the protection only if the store has disks.
+  // A store without a protection report has no disks.
   const disks = status.protection ? await admin("GET", "disks", { signal }) : [];
   const disksByVendor = new Map(disks.map((it) => [it.vendor, it]));
   const planStatuses = new Map(status.vendors?.map((it) => [it.vendor, it]));

@@ -170,6 +170,7 @@ async fn json_and_status_keep_all_stable_fields() -> anyhow::Result<()> {
             "oldest_ms" => "oldest_under_replicated_ms",
             "leaving" => "shutting_down",
             "deleted_data" => "Deleted",
+            "protection" => "Protection:",
             other => other,
         };
         let has_line = text

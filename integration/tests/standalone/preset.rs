@@ -43,6 +43,21 @@ async fn opens_only_the_s3_port_and_the_admin_port() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn status_says_that_no_drive_may_fail() -> anyhow::Result<()> {
+    let store = Standalone::start_default().await?;
+    let admin = Admin::for_standalone(&store)?;
+    admin.wait_until_healthy(settle::deadline()).await?;
+    let status = admin.run(&["status"])?;
+    for text in [
+        "2 copies on 3 disks in 1 machine\n",
+        "data: 0 failed disks; metadata: 0 failed disks\n",
+    ] {
+        ensure!(status.contains(text), "{status}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn start_with_another_layout_adds_no_vendor_and_keeps_the_files() -> anyhow::Result<()> {
     let mut store = Standalone::start_default().await?;
     store.stop().await?;

@@ -21,13 +21,12 @@ metrics! {
         findings: IntGaugeVec,
         /// Number of further disks or machines that may fail in a store with disks.
         ///
-        /// `of` is `data` or `metadata`, and `domain` is `disk` or `machine`. Only the leader of a store with `--disk` exports
-        /// it.
+        /// `of` is `data` or `metadata`, and `domain` is `disk` or `machine`. Only the leader exports it, in a standalone store or with `--disk`.
         #[metric("ullage_failures_tolerated", labels("of", "domain"))]
         tolerated: IntGaugeVec,
         /// Bytes of large objects that still fit into the default class of a store with disks.
         ///
-        /// Only the leader of a store with `--disk` exports it.
+        /// Only the leader exports it, in a standalone store or with `--disk`.
         #[metric("ullage_usable_bytes")]
         usable: IntGaugeVec,
     }

@@ -131,12 +131,19 @@ impl<'a> DiskState<'a> {
 }
 
 impl Metad {
-    /// Returns `None` in a store without disks, and in a new one whose layout is not final.
+    /// Returns `None` in a cluster without disks, and in a new one whose layout is not final.
     pub(crate) fn protection(&self, leadership: &Leadership) -> Result<Option<ProtectionReport>, StoreError> {
         let state = self.stale();
         let mut uncompared = leadership.uncompared(&**state)?;
         let rows = &state.snapshot();
-        let Some((class, margins)) = default_class(rows)?.zip(margin::get(rows)?) else {
+        // The vendors of a standalone store share its machine, and may share a drive. It counts no margins.
+        let is_standalone = self.client().is_none() && self.config().surroundings.high_water.is_some();
+        let machines_max = if is_standalone { 1 } else { usize::MAX };
+        let found = match is_standalone {
+            true => query::class(rows, DEFAULT_CLASS)?.map(|class| (class, margin::MarginsRow::default())),
+            false => default_class(rows)?.zip(margin::get(rows)?),
+        };
+        let Some((class, margins)) = found else {
             return Ok(None);
         };
         let inputs = Inputs {
@@ -154,7 +161,7 @@ impl Metad {
         let installed = Vec::from_iter(disks.iter().map(|disk| disk.site));
         let written_as = Layout::written(&class, &sites, &installed);
         let data = match written_as {
-            _ if margins.is_outdated => Tolerated::default(),
+            _ if is_standalone || margins.is_outdated => Tolerated::default(),
             Some(layout) if margins.groups.is_empty() => tolerated_by_new_data(layout, &accepting),
             _ => tolerated_by_stored_data(&margins.groups, &disks, &uncompared),
         };
@@ -166,12 +173,16 @@ impl Metad {
             usable_bytes: written_as.map_or(0, |layout| usable_bytes(&layout.applied_to(&class), &accepting)),
             disks: disks.len() as u64,
             disks_online: online().count() as u64,
-            machines: BTreeSet::from_iter(all().map(|disk| disk.machine)).len() as u64,
-            machines_online: BTreeSet::from_iter(online().map(|disk| disk.machine)).len() as u64,
+            machines: BTreeSet::from_iter(all().map(|disk| disk.machine))
+                .len()
+                .min(machines_max) as u64,
+            machines_online: BTreeSet::from_iter(online().map(|disk| disk.machine))
+                .len()
+                .min(machines_max) as u64,
             data,
             metadata: tolerated_by_metadata(&inputs),
             checking: margins.is_outdated
-                || !uncompared.is_empty()
+                || !(is_standalone || uncompared.is_empty())
                 || is_any_starting(&inputs)
                 || (self.config().surroundings.key_shares.status.borrow().is_checking
                     && tolerated_by_mirrors(self) > 0)

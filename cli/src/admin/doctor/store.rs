@@ -145,12 +145,7 @@ fn health(status: &Raw<Status>, report: &mut Report) -> anyhow::Result<()> {
 fn free_space(status: &Raw<Status>, report: &mut Report) -> anyhow::Result<()> {
     let (free, capacity) = (status.typed.room.free, status.typed.room.capacity);
     if capacity == 0 {
-        if status
-            .typed
-            .upkeep
-            .as_ref()
-            .is_some_and(|it| it.protection.is_some())
-        {
+        if status.typed.has_disks() {
             return report.fail(&Fault::new(
                 "no disk offers space",
                 "`ullage admin disk list` shows why",

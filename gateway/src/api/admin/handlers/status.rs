@@ -65,7 +65,8 @@ fn usable_bytes(call: &Call, mut vendors: Vec<VendorWithSpace>, overview: &Repai
     let class = view
         .classes
         .get(STANDARD)
-        .filter(|_| overview.protection.is_none())?;
+        // Only a standalone store, which has no cluster secret, has a protection report without disks.
+        .filter(|_| overview.protection.is_none() || call.shared.cas.is_none())?;
     let staying = overview.vendors.iter().filter(|vendor| vendor.plan == "stay");
     let staying = BTreeSet::from_iter(staying.map(|vendor| vendor.vendor));
     vendors.retain(|(row, _)| staying.contains(&row.vendor.0));
