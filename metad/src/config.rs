@@ -59,7 +59,8 @@ pub struct Surroundings {
 }
 
 impl Surroundings {
-    pub(crate) fn outside(&self) -> Outside {
+    #[must_use]
+    pub fn outside(&self) -> Outside {
         Outside {
             high_water: self.high_water.clone(),
             cluster_data: self.cluster_data.clone(),

@@ -145,7 +145,7 @@ impl Node {
         let mut random = StdRng::seed_from_u64(7);
         let data = DataDirectory::open(&config.data, None, 0, &mut |bytes| random.fill_bytes(bytes));
         let parts = MetadParts {
-            data: data.unwrap().within(&config.surroundings).unwrap(),
+            data: data.unwrap().within(&config.surroundings.outside()).unwrap(),
             budget,
             registry: &registry,
             clock: Arc::<TestClock>::clone(&clock),
