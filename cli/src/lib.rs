@@ -135,4 +135,23 @@ mod tests {
             assert_eq!(parsed.is_ok(), accepted, "{args:?}");
         }
     }
+
+    #[test]
+    fn parses_every_command_that_a_finding_advises() {
+        for command in ullage_metad_health::commands::ALL {
+            let advice = command.with(&[]);
+            let words = advice.0.iter().map(|word| match word.as_str() {
+                "N" | "K" | "M" => "2",
+                "RATE" => "10MiB/s",
+                "SIZE" => "4MiB",
+                "YYYY-MM-DD" => "2027-01-31",
+                "BUCKET" | "NAME" | "OWNER" => "example",
+                "DIRECTORY" | "PATH" | "PLACE" => "/mnt/a",
+                word => word,
+            });
+            if let Err(error) = Arguments::try_parse_from(["ullage", "admin"].into_iter().chain(words)) {
+                panic!("{command}: {error}");
+            }
+        }
+    }
 }

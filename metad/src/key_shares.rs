@@ -3,7 +3,7 @@
 //! the network.
 
 use tokio::sync::watch;
-use ullage_model::ids::VendorId;
+pub use ullage_metad_health::facts::{KeyProblem, KeyStatus};
 
 #[derive(Clone, Debug, Default)]
 pub struct KeyShares {
@@ -18,28 +18,4 @@ pub enum KeyDemand {
     SingleServer { losses: u32 },
     /// Other machines have the secret file too.
     Cluster,
-}
-
-#[derive(Clone, Debug, Default)]
-pub struct KeyStatus {
-    /// The node has not read the shares yet.
-    pub is_checking: bool,
-    /// The failed disks that the key survives, including the one with the secret file. `None` if it does not depend on any.
-    pub tolerated: Option<u32>,
-    /// The disks on which that figure relies.
-    pub holders: Vec<VendorId>,
-    pub problem: Option<KeyProblem>,
-}
-
-/// Why the key survives fewer failures than the store is meant to.
-#[derive(Clone, Debug)]
-pub enum KeyProblem {
-    /// The secret file is on a drive other than those of `/` and `--data`.
-    KeptElsewhere,
-    TooFewDrives,
-    AwaitsPeers,
-    /// The secret file can no longer be read.
-    Unreadable,
-    /// The disk and the cause.
-    WriteFailed(String),
 }

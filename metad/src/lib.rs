@@ -22,9 +22,9 @@ pub mod service;
 mod tasks;
 
 pub use error::Error;
-pub use health::machines::{DriveGroup, drive_groups};
 pub use recovery::{backup, history, recover};
 pub use store::{error, space};
+pub use ullage_metad_health::drives::{DriveGroup, drive_groups};
 pub use ullage_metad_raft as raft;
 pub use ullage_metad_recovery as recovery;
 pub use ullage_metad_store as store;

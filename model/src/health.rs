@@ -115,6 +115,8 @@ codes! {
     GatewayCloned = "gateway_cloned", Info, unhealthy: false;
     /// A gateway's request log has recently lost records.
     RequestLogIncomplete = "request_log_incomplete", Warning, unhealthy: false;
+    /// The TLS certificate of a gateway's S3 or admin port expires soon, or has expired. Only that gateway reports it.
+    CertificateExpiring = "certificate_expiring", Warning, unhealthy: false;
     /// A gateway can connect to no vendor, so it can neither read nor write chunks.
     GatewayIsolated = "gateway_isolated", Critical, unhealthy: true;
     /// Outbound-only vendors are connected to some gateways but not to this one, so it cannot use their
@@ -252,6 +254,8 @@ codes! {
     VendorBackupFailing = "vendor_backup_failing", Warning, unhealthy: false;
     /// A friend has lost part of the off-site copy, and it has not been sent again yet, or its damaged disk is being scrubbed.
     OffSiteDamaged = "off_site_damaged", Warning, unhealthy: true;
+    /// The store has friends, but advertises an address that only its own machine can reach.
+    OffSiteUnreachable = "off_site_unreachable", Warning, unhealthy: true;
     /// The off-site copy cannot advance until the operator or a friend acts.
     OffSiteBlocked = "off_site_blocked", Warning, unhealthy: false;
     /// Changes have been waiting for the off-site copy for more than three days.
@@ -319,9 +323,7 @@ pub const CODES_WITH_COMMAND: &[Code] = &[
     Code::VendorBackupDisabled,
 ];
 
-/// The arguments of a complete `ullage admin` command. It is displayed in backticks, and quoted for a shell.
-///
-/// The console offers it as a button, so it must work on any machine, and must not delete data or reduce protection.
+/// The arguments of an `ullage admin` command. It is displayed in backticks, and quoted for a shell.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Advice(pub Vec<String>);
 
@@ -345,7 +347,8 @@ impl fmt::Display for Advice {
 pub struct Annotation {
     /// The code of the finding that causes this one. That finding has no cause itself.
     pub caused_by: Option<String>,
-    /// The command that [`Finding::next_step`] advises.
+    /// The command that [`Finding::next_step`] advises. The console offers it as a button, so it must have no placeholders, must work
+    /// on any machine, and must not delete data or reduce protection.
     pub command: Option<Advice>,
 }
 

@@ -1,13 +1,14 @@
-//! What a friend's commands report after the owner's server has been destroyed.
+//! What a friend's commands report about the owner's server, and what the server reports about the friend.
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
+use ullage_admin_api::off_site::GetOffSite;
 use ullage_integration::content::Content;
 use ullage_integration::daemon::{output_within, ready_deadline};
 use ullage_integration::friend::Friend;
 use ullage_integration::http1::Body;
-use ullage_integration::seed;
 use ullage_integration::single_server::SingleServer;
+use ullage_integration::{seed, settle};
 
 const BUCKET: &str = "photos";
 const OBJECT_BYTES: u64 = 3 << 20;
@@ -61,4 +62,30 @@ async fn friend_sees_its_own_figures_and_a_warning_after_the_server_is_destroyed
     let printed = friend.wait_for_output(&warning).await?;
     ensure!(warns(&printed), "{printed}");
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn friend_is_not_online_after_a_restart_until_it_has_reported() -> anyhow::Result<()> {
+    let mut server = SingleServer::start(&[]).await?;
+    let admin = server.admin();
+    let token = admin.run(&["invite", "vendor", "--owner", "anna", "--off-site"])?;
+    let mut friend = Friend::join("anna", server.spare_ip(2), token.trim(), &["--capacity", "1GiB"]).await?;
+    let is_online = async || {
+        let status = admin.call(&GetOffSite {}).await?;
+        anyhow::Ok(status.friends.iter().any(|friend| friend.online))
+    };
+    let wait_until_online = async || {
+        settle::until(settle::deadline(), async || {
+            ensure!(is_online().await?, "the friend is offline");
+            Ok(())
+        })
+        .await
+    };
+    wait_until_online().await?;
+    server.daemon_mut().kill()?;
+    friend.daemon.kill()?;
+    server.restart().await?;
+    ensure!(!is_online().await?, "the friend is online without a report");
+    friend.run(&[])?;
+    wait_until_online().await
 }

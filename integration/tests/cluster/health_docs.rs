@@ -67,6 +67,10 @@ fn every_code_fires_only_its_documented_alert() -> anyhow::Result<()> {
     // Each code is reported by a separate cluster, so one run covers them all.
     let (mut series, mut firing) = (Vec::new(), Vec::new());
     for [code, severity, _, _, _, alert] in documented()? {
+        // Only a gateway reports it, and its alert has its own metric.
+        if code == Code::CertificateExpiring.name() {
+            continue;
+        }
         series.push(json!({
             "series": format!(r#"ullage_health_finding{{cluster="{code}",code="{code}",severity="{severity}"}}"#),
             "values": "0x2 1x40 0x2",

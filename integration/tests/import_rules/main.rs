@@ -32,7 +32,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("metad/store", &["model", "protocol", "files", "metrics", "transport"]),
     ("metad/raft", &["model", "protocol", "files", "metrics", "transport", "metad/store"]),
     ("metad/recovery", &["model", "protocol", "files", "metrics", "transport", "metad/store", "metad/raft"]),
-    ("metad", &["model", "protocol", "files", "metrics", "settings", "transport", "metad/store", "metad/raft", "metad/recovery"]),
+    ("metad/health", &["model", "protocol"]),
+    ("metad", &["model", "protocol", "files", "metrics", "settings", "transport", "metad/store", "metad/raft", "metad/recovery", "metad/health"]),
     ("metad/test-utils", &["model", "metad/store"]),
     ("vendor-agent", &["model", "protocol", "files", "metrics", "settings", "transport"]),
     ("vendor-agent/test-utils", &["model", "protocol", "vendor-agent"]),
@@ -111,7 +112,14 @@ fn model_admin_api_and_metrics_use_only_allowed_libraries() {
 
 #[test]
 fn pure_crates_have_no_side_effects() {
-    for krate in ["model", "protocol", "s3/policy", "s3/select", "s3/translate"] {
+    for krate in [
+        "model",
+        "protocol",
+        "metad/health",
+        "s3/policy",
+        "s3/select",
+        "s3/translate",
+    ] {
         assert_only_in(krate, &[], SIDE_EFFECTS);
     }
     assert_only_in("s3/protocol", &["md5::tests"], SIDE_EFFECTS);

@@ -7,14 +7,12 @@
 //! A full disk does not matter while another can take its place. Failed disks have their own findings, and do not count as full.
 //! Neither do vendors that are not disks, so that another owner cannot stop the store's writes.
 
-use super::Inputs;
 use crate::leader::leadership::Leadership;
 use crate::node::Metad;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use ullage_model::fat::{query, vendor_backup};
-use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::ids::VendorId;
 use ullage_model::store::{Read, StoreError};
 
@@ -42,28 +40,6 @@ pub(super) async fn watch(metad: Arc<Metad>) {
     }
 }
 
-pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
-    if !inputs.leadership.health.are_data_disks_full() {
-        return Ok(());
-    }
-    let mut remedy =
-        "Delete other files from the disks, or add disks with at least 200 MiB free beyond `keep_free`.";
-    for (row, spaces) in inputs.vendors {
-        if spaces.iter().any(|(_, space)| space.used > 0)
-            && is_full_disk(inputs.leadership, inputs.rows, row.vendor)?
-        {
-            remedy = "Delete large objects, delete other files from the disks, or add disks.";
-        }
-    }
-    findings.push(Finding::new(
-        Code::DataDisksFull,
-        Subject::Cluster,
-        "the disks have no space for the metadata's mirrors or backup to grow; writes are refused, while reads and deletes continue",
-        format!("{remedy} `ullage admin disk list` shows which are full."),
-    ));
-    Ok(())
-}
-
 /// Returns whether fewer than half of the backup's holders can keep up, even if the full ones are replaced.
 fn is_backup_out_of_space(leadership: &Leadership, rows: &dyn Read) -> Result<bool, StoreError> {
     let holders = vendor_backup::get(rows)?.holders.chosen;
@@ -84,7 +60,11 @@ fn is_backup_out_of_space(leadership: &Leadership, rows: &dyn Read) -> Result<bo
     Ok(missing > 0)
 }
 
-fn is_full_disk(leadership: &Leadership, rows: &dyn Read, vendor: VendorId) -> Result<bool, StoreError> {
+pub(super) fn is_full_disk(
+    leadership: &Leadership,
+    rows: &dyn Read,
+    vendor: VendorId,
+) -> Result<bool, StoreError> {
     let is_disk = query::vendor(rows, vendor)?.is_some_and(|row| row.characteristics.disk().is_some());
     Ok(is_disk
         && match query::spare_bytes(rows, vendor)? {

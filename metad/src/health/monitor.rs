@@ -65,7 +65,7 @@ async fn round(metad: &Arc<Metad>, leadership: &Arc<Leadership>, log: &mut Findi
             &Throttled::new(state.snapshot(), metad.scan_pause_budget()),
         )
     });
-    let impaired = impaired.await?.into_iter().map(|(class, _)| class);
+    let impaired = impaired.await?.into_iter().map(|(class, _)| class.name);
     let wanted: Arc<[String]> = impaired.filter(|class| class != DEFAULT_CLASS).collect();
     let mut is_scanning = step_scans(metad, leadership, &wanted).await?;
     let report = run_blocking(metad, leadership, |metad, leadership| {
@@ -129,7 +129,7 @@ async fn step_scans(
         let (state, health) = (metad.stale(), &leadership.health);
         let rows = state.snapshot();
         let mut unreadable = health.unreadable.lock().clone();
-        let counts = unreadable.step(&rows, super::traffic::unavailable(leadership, &rows)?)?;
+        let counts = unreadable.step(&rows, super::outages::unavailable(leadership, &rows)?)?;
         *health.unreadable.lock() = unreadable;
         let mut classes = health.classes.lock().clone();
         let searches = classes.step(&rows, &wanted)?;

@@ -8,7 +8,6 @@
 //! An advancing applied index proves that there is a quorum. Only while it stands still does a node send requests
 //! to confirm the quorum.
 
-use super::metadata::Nodes;
 use crate::leader::leadership::Leadership;
 use crate::node::{FORWARD_CHANNEL, Metad};
 use futures::future::join_all;
@@ -17,6 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
+use ullage_metad_health::quorum::{Node, Nodes};
 use ullage_protocol::calls;
 use ullage_protocol::members::{Member, MemberSpace, MembersReply};
 use ullage_protocol::metad::EmptyMessage;
@@ -35,6 +35,8 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// If a majority has responded to the leader this recently, it is listed as the leader without further
 /// confirmation.
 const RECENT_MS: u64 = 1000;
+/// About thirty Raft heartbeats. The metric `ullage_metad_raft_spare_voters` uses the same timeout.
+const OFFLINE_AFTER_MS: u64 = 5000;
 
 /// Runs on every node until it is dropped.
 pub(super) async fn watch_quorum(metad: Arc<Metad>) {
@@ -126,7 +128,7 @@ async fn poll_disks(metad: &Metad, leadership: &Leadership) -> Option<Member> {
     let is_any_full = !full.is_empty();
     *state.full_disks.lock() = Some(full);
     // The leader's own disk is checked for each write, without the delay of a poll.
-    let rejects_writes = !metad.space().is_low() && Nodes::read(metad, leadership).quorum_needs_full_disk();
+    let rejects_writes = !metad.space().is_low() && read(metad, leadership).quorum_needs_full_disk();
     state
         .quorum_needs_full_disk
         .store(rejects_writes, Ordering::Relaxed);
@@ -157,6 +159,47 @@ async fn poll_disk(metad: &Metad, member: &Member) -> Option<MemberSpace> {
             tracing::debug!(%error, node = member.address, "cannot poll the disk of a metadata node");
             None
         }
+    }
+}
+
+/// Returns all members as the leader sees them.
+pub(super) fn read(metad: &Metad, leadership: &Leadership) -> Nodes {
+    let state = &leadership.health;
+    let members = metad.group.members().members;
+    // A new leader has received no responses yet, and a leader that has just stepped down has discarded
+    // them.
+    let still_leads = members
+        .iter()
+        .any(|member| member.leads && member.node == metad.node())
+        && metad.group.leader_term() == Some(leadership.term);
+    let expects_responses = still_leads && state.is_past_warm_up();
+    let mut spaces = state.member_spaces.lock().clone();
+    spaces.insert(metad.node(), metad.space().report());
+    let nodes = members.into_iter().map(|member| Node {
+        is_leader: member.node == metad.node(),
+        is_voter: member.voter,
+        is_offline: member
+            .silent_ms
+            .map_or(expects_responses, |ms| ms >= OFFLINE_AFTER_MS),
+        is_full: match member.node == metad.node() {
+            true => metad.space().is_low(),
+            false => state.is_disk_full(member.node),
+        },
+        is_filling: spaces.get(&member.node).is_some_and(|space| space.is_filling),
+        entries_behind: metad
+            .group
+            .entries_behind(member.node)
+            .filter(|_| expects_responses),
+        address: name(member.address),
+    });
+    Nodes(nodes.collect())
+}
+
+/// Returns what findings call the metadata node at `address`. That of a standalone store has none.
+pub(super) fn name(address: String) -> String {
+    match address.is_empty() {
+        true => "standalone".to_owned(),
+        false => address,
     }
 }
 

@@ -23,8 +23,6 @@ const REPORT_TTL: Duration = Duration::from_millis(5 * REPORT_INTERVAL_MS);
 const IDLE_INTERVAL_MS: u64 = 10_000;
 /// Limits the reports of all vendors together to 100 a second.
 const INTERVAL_MS_PER_VENDOR: u64 = 10;
-/// How many services a message names.
-const NAMES_MAX: usize = 5;
 
 #[derive(Debug, Default)]
 pub(crate) struct CaReports {
@@ -121,19 +119,5 @@ impl CaReports {
             vendors: admitted.count() as u64,
             services,
         })
-    }
-}
-
-/// Names the first few services that match `filter`. Returns `None` if there are none.
-pub(crate) fn names(status: &RotationStatus, filter: impl Fn(&ServiceStatus) -> bool) -> Option<String> {
-    let mut services = status.services.iter().filter(|it| filter(it));
-    let first = services
-        .by_ref()
-        .take(NAMES_MAX)
-        .map(|it| format!("{} {}", it.kind.name(), it.name));
-    let first = first.collect::<Vec<_>>().join(", ");
-    match services.count() {
-        0 => Some(first).filter(|names| !names.is_empty()),
-        more => Some(format!("{first} and {more} more")),
     }
 }

@@ -7,22 +7,14 @@
 use super::leadership::Leadership;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use ullage_metad_health::describe_indexing;
+pub(crate) use ullage_metad_health::{facts::Disk, noun};
 use ullage_model::fat::query::{self, VendorWithSpace};
 use ullage_model::fat::rows::{DeviceState, DiskLocation, VendorRow, VendorState};
 use ullage_model::fat::{departure, replacement};
 use ullage_model::ids::VendorId;
 use ullage_model::store::{Read, StoreError};
-use ullage_model::units::count;
 use ullage_protocol::machine::{DiskState, DiskStatus, Indexing, MachineReport, PathReport, PathState};
-
-pub(crate) struct Disk<'a> {
-    pub(crate) status: DiskStatus,
-    /// `None` unless the disk is a member of the store.
-    pub(crate) row: Option<&'a VendorRow>,
-    /// Its node has just started, and it is not in service yet.
-    pub(crate) is_booting: bool,
-    pub(crate) is_indexing: bool,
-}
 
 /// Returns all disks and paths, sorted by machine and path.
 pub(crate) fn list<'a>(
@@ -186,14 +178,6 @@ fn of_path(location: DiskLocation<'_>, path: Option<&PathReport>) -> DiskStatus 
     }
 }
 
-pub(crate) fn describe_indexing(indexing: &Indexing) -> String {
-    let minutes = indexing.seconds_left.div_ceil(60).max(1);
-    format!(
-        "its index is being rebuilt, with about {} left",
-        count(minutes, "minute")
-    )
-}
-
 fn of_vendor(row: &VendorRow, is_draining: bool) -> DiskState {
     match row.devices.iter().map(|device| device.state).max() {
         _ if row.state != VendorState::Healthy => DiskState::Offline,
@@ -203,20 +187,6 @@ fn of_vendor(row: &VendorRow, is_draining: bool) -> DiskState {
         Some(DeviceState::Healthy) if is_draining => DiskState::Draining,
         Some(DeviceState::Healthy) => DiskState::Online,
     }
-}
-
-/// Returns what messages call these `vendors`: `disk` if the operator knows them only as disks, and otherwise `vendor`.
-pub(crate) fn noun<'a>(
-    vendors: impl IntoIterator<Item = &'a VendorRow>,
-    machines: &[Arc<MachineReport>],
-) -> &'static str {
-    let mut members = vendors
-        .into_iter()
-        .filter(|row| row.state != VendorState::Revoked && !row.characteristics.is_off_site())
-        .peekable();
-    let are_disks = (members.peek().is_some() || !machines.is_empty())
-        && members.all(|row| row.characteristics.disk().is_some());
-    if are_disks { "disk" } else { "vendor" }
 }
 
 /// Whether an offline disk may hold copies that the FAT does not list, because the metadata was restored.

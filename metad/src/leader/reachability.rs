@@ -16,6 +16,7 @@
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use ullage_metad_health::facts::MissingVendors;
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::rows::OUTBOUND_ONLY_ADDRESS;
 use ullage_model::fat::rows::VendorRow;
@@ -65,18 +66,6 @@ impl Unreachable {
     pub(crate) fn duration(&self, now: MonotonicTime) -> Duration {
         self.failed_before + now.since(self.declared)
     }
-}
-
-/// A gateway to which outbound-only vendors do not connect, although they connect to another one.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct MissingVendors {
-    /// The gateway's instance number.
-    pub(crate) gateway: u64,
-    pub(crate) vendor_port: Option<String>,
-    /// Whether another gateway announces the same address.
-    pub(crate) port_is_shared: bool,
-    /// Never empty.
-    pub(crate) vendors: Vec<VendorId>,
 }
 
 #[derive(Debug, Default)]

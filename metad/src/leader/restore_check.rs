@@ -5,28 +5,10 @@
 //! layout. A new leader starts again at the first stage, which takes one heartbeat if the vendors have passed it.
 
 use super::leadership::Leadership;
+pub(crate) use ullage_metad_health::facts::RestoreStage;
 use ullage_model::fat::query::{self, VendorWithSpace};
 use ullage_model::fat::rows::{VendorRow, VendorState};
 use ullage_model::store::{Read, StoreError};
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum RestoreStage {
-    #[default]
-    Comparing,
-    /// The ID is random, so that a search for an earlier leader does not count.
-    Searching(u64),
-    Converting,
-    Finished,
-}
-
-impl RestoreStage {
-    pub(crate) fn search(self) -> Option<u64> {
-        match self {
-            Self::Searching(search) => Some(search),
-            _ => None,
-        }
-    }
-}
 
 impl Leadership {
     /// Returns the vendors that have not reported their losses yet, or have not completed `search`.

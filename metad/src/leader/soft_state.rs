@@ -9,18 +9,18 @@ use super::shutdown_approval::ShutdownApprovals;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+pub use ullage_metad_health::facts::LastVendorReport;
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::rows::DeviceState;
-use ullage_model::ids::{CopyId, Epoch, LeaseId, SessionId, VendorId};
+use ullage_model::ids::{CopyId, LeaseId, SessionId, VendorId};
 use ullage_model::limits::COPIES_PER_BATCH;
 use ullage_model::signature::PublicKey;
 use ullage_model::traffic::{TrafficReport, TrafficState};
 use ullage_protocol::agent::Heartbeat;
 use ullage_protocol::alerts::AlertLease;
 use ullage_protocol::device_faults::DeviceFaultReport;
-use ullage_protocol::disks::DiskReport;
-use ullage_protocol::repair::{OffloadRequest, QuarantineUsage, ScrubState};
-use ullage_protocol::scrub::{ScrubAges, ScrubReport};
+use ullage_protocol::repair::{OffloadRequest, QuarantineUsage};
+use ullage_protocol::scrub::ScrubReport;
 
 /// A vendor that reports a corrupted copy lists the resulting scrub in its heartbeats within this time.
 const SCRUB_START_TIME: Duration = Duration::from_secs(5);
@@ -28,51 +28,6 @@ const SCRUB_START_TIME: Duration = Duration::from_secs(5);
 /// The maximum number of sent deletion orders that are cached per vendor. Other orders are looked up in the
 /// FAT when they are acknowledged.
 const ISSUED_MAX: usize = 4 * COPIES_PER_BATCH;
-
-/// The latest report from a vendor.
-#[derive(Clone, Debug, Default)]
-pub struct LastVendorReport {
-    /// When it arrived, by the leader's monotonic clock.
-    pub at: MonotonicTime,
-    /// How much longer the vendor's heartbeats may take than on the local network of a small cluster.
-    pub allowance: Duration,
-    /// The free bytes, by device class.
-    pub free: BTreeMap<String, u64>,
-    /// The bytes that the vendor was receiving or writing.
-    pub in_flight_bytes: u64,
-    /// The vendor's offload request.
-    pub offload_request: Option<OffloadRequest>,
-    /// The progress of the vendor's scrubber.
-    pub scrub: ScrubState,
-    /// The quarantined copies from earlier epochs.
-    pub quarantined: QuarantineUsage,
-    /// The epoch for which the vendor has reported all of its missing copies, if its release reports that.
-    pub compared: Epoch,
-    /// See [`Heartbeat::is_uncompared`]. It is also true between a registration and the next heartbeat.
-    pub is_uncompared: bool,
-    /// The last search that the vendor has completed.
-    pub searched: Option<u64>,
-    /// The first of the consecutive heartbeats in which the vendor reported that it rejects reads and writes.
-    pub unready_since: Option<MonotonicTime>,
-    /// The file systems that hold the vendor's devices.
-    pub disks: DiskReport,
-    pub faults: DeviceFaultReport,
-    /// The vendor's urgent scrubs.
-    pub scrubs: ScrubReport,
-    pub scrub_ages: ScrubAges,
-    /// When it last reported a corrupted copy. It starts the scrub only after the response to that heartbeat.
-    pub corruption_at: Option<MonotonicTime>,
-    /// The vendor's traffic limits and usage.
-    pub traffic: TrafficReport,
-}
-
-impl LastVendorReport {
-    /// Returns the time since the last heartbeat, minus the allowance for the vendor's link.
-    #[must_use]
-    pub fn silence(&self, now: MonotonicTime) -> Duration {
-        now.since(self.at + self.allowance)
-    }
-}
 
 /// The position of a deletion order in its vendor's queue: the log index at which the copy became garbage,
 /// and the copy.

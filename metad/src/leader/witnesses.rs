@@ -3,6 +3,7 @@
 use crate::history::Stamp;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
+pub(crate) use ullage_metad_health::facts::{Dispute, VendorWitness};
 use ullage_model::fat::lineage::RollbackRow;
 use ullage_model::fat::query::ClosedLeases;
 use ullage_model::ids::VendorId;
@@ -48,23 +49,4 @@ impl Witnesses {
             self.released = ClosedLeases::default();
         }
     }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Dispute {
-    /// The vendor presents a position that this history lacks, signed with an unknown key.
-    UnknownSigner,
-    /// The vendor has seen leases that this history lacks.
-    LostLeases,
-    /// The vendor follows a later incarnation, but too few others do.
-    LaterIncarnation,
-    /// The vendor has followed a fork of this incarnation.
-    Fork,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct VendorWitness {
-    pub(crate) is_unsaved: bool,
-    pub(crate) unknown_copies: u64,
-    pub(crate) leftover_bytes: u64,
 }

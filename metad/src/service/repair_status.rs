@@ -1,12 +1,14 @@
 //! Reports the status of repair and rebalancing to operators.
 
 use super::unavailable;
+use crate::health::outages;
 use crate::leader::leadership::Leadership;
 use crate::node::Metad;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use ullage_metad_health::facts::Scan;
 use ullage_model::fat::lost_after::{self, LostAfter, Timeouts};
 use ullage_model::fat::rows::{ChunkCounts, Health, VendorPlan};
 use ullage_model::fat::{move_controls, query};
@@ -75,10 +77,10 @@ impl Metad {
         };
         let read = || -> Result<RepairStatusReply, StoreError> {
             let (mut vendors, mut quarantine_holders) = (Vec::new(), Vec::new());
-            let offline_copies = crate::health::devices::offline_copies(leadership, &rows)?;
-            let at_risk = leadership.health.unreadable.lock().at_risk(offline_copies);
-            let offline = crate::health::traffic::unavailable(leadership, &rows)?;
-            let weakened = leadership.health.unreadable.lock().weakened(&offline);
+            let offline_copies = outages::offline_copies(leadership, &rows)?;
+            let Scan {
+                at_risk, weakened, ..
+            } = outages::scan(leadership, &rows)?;
             for row in query::vendor_rows(&rows, query::Kinds::All)? {
                 if leadership.may_hold_quarantined(&rows, &row)? {
                     quarantine_holders.push(row.vendor);
@@ -96,7 +98,7 @@ impl Metad {
                 Some(report) => Arc::unwrap_or_clone(report),
                 None => self.evaluate_health(leadership, &rows)?,
             };
-            let health = crate::health::bounded(health);
+            let health = ullage_metad_health::bounded(health);
             let online = without_copies(
                 counts,
                 offline_copies.saturating_add(weakened.full),

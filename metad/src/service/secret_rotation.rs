@@ -2,9 +2,9 @@
 
 use super::member_calls::enrolment_unsupported;
 use super::unavailable;
-use crate::leader::ca_reports::names;
 use crate::leader::leadership::Leadership;
 use crate::node::Metad;
+use ullage_metad_health::service_names;
 use ullage_model::command::Command;
 use ullage_model::fat::cluster_ca::{self, CaChange, CaRow};
 use ullage_model::fat::query;
@@ -94,7 +94,7 @@ impl Metad {
                 ..row
             },
         )?;
-        match names(&status, |it| {
+        match service_names(&status, |it| {
             !it.usage.has_newest() && blocks(it.kind, force) && it.kind != ServiceKind::Vendor
         }) {
             Some(services) => Err(rejected(format!(
@@ -120,7 +120,7 @@ impl Metad {
             return Ok(None);
         };
         let status = self.rotation_status(leadership, row)?;
-        match names(&status, |it| !it.usage.has_newest() && blocks(it.kind, force)) {
+        match service_names(&status, |it| !it.usage.has_newest() && blocks(it.kind, force)) {
             Some(services) => Err(rejected(format!(
                 "retiring the old cluster secret would lock out these services, which have not reported the new CA: {services}. \
                  Start or upgrade them, and watch `ullage admin secret status`. With --force, vendors and gateways are not waited \

@@ -15,7 +15,9 @@
 
 use crate::fat::capacity::{VendorSpace, chunk_space, full_chunk_rule, share_space, space_per_copy};
 use crate::fat::placement::{self, ExclusionReason};
-use crate::fat::rows::{ClassRow, DeviceState, LeaseRow, SpaceRow, TrustRow, VendorReservation, VendorRow};
+use crate::fat::rows::{
+    ClassRow, DeviceState, LeaseRow, SpaceRow, TrustRow, VendorReservation, VendorRow, VendorState,
+};
 use crate::fat::shortage::{ExcludedVendors, Shortage};
 use crate::fat::site::Site;
 use crate::fat::trust::{Limit, Limits};
@@ -414,7 +416,7 @@ impl SpaceView<'_> {
 }
 
 /// Where new chunks of a class could be stored now, if leases were recalled as needed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outlook {
     /// Whether a write would get a provisional FAT.
     pub is_writable: bool,
@@ -424,6 +426,8 @@ pub struct Outlook {
     pub zones: usize,
     /// The excluded vendors, counted by reason.
     pub left_out: ExcludedVendors,
+    /// The vendors that are offline, draining or in maintenance. Removed ones are no longer part of the store.
+    pub absent: Vec<VendorId>,
     /// The limit that prevents the eligible vendors from holding the write quorum or, failing that, all
     /// copies.
     pub limit: Option<Limit>,
@@ -446,11 +450,14 @@ pub fn outlook(
     let (limits, sites) = (Limits::of(class), sites(&eligible.candidates));
     let obstacle =
         |copies: usize| limits.obstacle(&sites, copies, placement::required_zones_for(class, copies));
+    let absent = eligible.offline.iter().chain(&eligible.leaving);
+    let absent = absent.filter(|row| row.state != VendorState::Revoked);
     Ok(Outlook {
         is_writable: limits.select(&[], &sites, min_copies, min_zones).is_some(),
         vendors: sites.len(),
         zones: placement::zones(eligible.candidates.iter().map(|candidate| &candidate.row)),
         left_out: eligible.left_out,
+        absent: absent.map(|row| row.vendor).collect(),
         limit: obstacle(min_copies).or_else(|| obstacle(sites.len().min(class.copies as usize))),
     })
 }

@@ -57,7 +57,7 @@ impl Shortage {
                 limit,
                 ..
             } => {
-                let problem = if self.is_caused_by_offline_vendors() {
+                let problem = if self.is_caused_by_offline_vendors() && excluded.offline > 0 {
                     format!("{} offline, too few left", count(excluded.offline, noun))
                 } else if *vendors < *required_vendors || limit.is_some() {
                     format!(
@@ -163,9 +163,9 @@ impl fmt::Display for ExcludedVendors {
 impl ExcludedVendors {
     pub(super) fn count(&mut self, unfit: &ExclusionReason) {
         *match unfit {
-            ExclusionReason::Stale | ExclusionReason::Dead | ExclusionReason::Revoked => &mut self.offline,
-            // A friend's space is not part of the store's capacity.
-            ExclusionReason::OffSite => return,
+            ExclusionReason::Stale | ExclusionReason::Dead => &mut self.offline,
+            // Neither a friend's space nor that of a removed vendor is part of the store's capacity.
+            ExclusionReason::OffSite | ExclusionReason::Revoked => return,
             ExclusionReason::Price { .. } => &mut self.too_expensive,
             ExclusionReason::Region { .. } => &mut self.wrong_region,
             ExclusionReason::Availability { .. } => &mut self.unreliable,

@@ -110,6 +110,28 @@ fn read_sources(directory: &Path, sources: &mut String) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// A test in `cli/src/lib.rs` parses the commands in that table.
+#[test]
+fn findings_advise_only_commands_from_the_table() -> anyhow::Result<()> {
+    let mut sources = String::new();
+    for directory in [
+        "metad/health/src/checks",
+        "metad/health/src/text",
+        "metad/src/health",
+    ] {
+        read_sources(&repository().join(directory), &mut sources)?;
+    }
+    let words = sources.split_whitespace().filter(|word| *word != "\\");
+    let sources = Vec::from_iter(words).join(" ");
+    for literal in ["ullage admin", "Advice::new", "Advice("] {
+        ensure!(
+            !sources.contains(literal),
+            "a finding contains {literal:?}; add its command to metad/health/src/commands.rs"
+        );
+    }
+    Ok(())
+}
+
 #[test]
 fn every_code_with_a_command_has_a_test_that_follows_it() -> anyhow::Result<()> {
     let mut sources = String::new();

@@ -199,6 +199,8 @@ async fn server_that_is_destroyed_during_a_prune_returns_to_the_announced_time()
     println!("{}", home.admin().run(&["status"])?);
     let sent = home.traffic()?.0 - before;
     ensure!(sent < 3 * MIB, "{sent} bytes were sent to the friends again");
+    home.wait_for_status(|it| it.friends.iter().all(|friend| friend.online))
+        .await?;
     home.admin().run(&["off-site", "check", "--samples=2"])?;
     for friend in &mut home.friends {
         friend.daemon.kill()?;

@@ -13,9 +13,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use ullage_model::cluster_time::{ClusterTime, MonotonicTime};
-use ullage_model::fat::offline::Offline;
 use ullage_model::fat::rows::ChunkCounts;
-use ullage_model::health::{Code, Finding, HealthReport, Unreadable};
+use ullage_model::health::{Code, Finding, HealthReport};
 use ullage_model::ids::{SessionId, VendorId};
 use ullage_model::store::{Read, StoreError};
 use ullage_protocol::members::MemberSpace;
@@ -172,10 +171,6 @@ impl HealthState {
             .lock()
             .as_ref()
             .is_some_and(|full| full.contains(&node))
-    }
-
-    pub(crate) fn unreadable(&self, offline: &Offline) -> Unreadable {
-        self.unreadable.lock().result(offline)
     }
 
     pub(crate) fn is_class_in_use(&self, rows: &impl Read, class: &str) -> Result<bool, StoreError> {
