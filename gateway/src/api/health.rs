@@ -10,16 +10,19 @@ use crate::workers::alerts::{self, tracker::Tracker};
 use parking_lot::Mutex;
 use std::{path::PathBuf, sync::Arc, time::Duration};
 use tokio::sync::{Notify, watch};
-use ullage_admin_api::{health::Finding, repair::RepairOverview};
+use ullage_admin_api::{health::Finding, off_site::to_the_second, repair::RepairOverview};
 use ullage_files::atomic::AtomicFile;
 use ullage_gateway_core::error::Error;
 use ullage_model::health::{self, Code, Subject};
 use ullage_protocol::alerts::{AlertLease, AlertRecord};
 use ullage_protocol::backoff::Backoff;
+use ullage_transport::public_tls::PublicTls;
 
 /// How long `/health/store` reuses a result. Unauthenticated requests therefore cause at most one evaluation in this time.
 const RESULT_TTL: Duration = Duration::from_secs(1);
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(5);
+/// A certificate is reported this long before it expires. The alert `UllageCertificateExpiring` has the same threshold.
+const CERTIFICATE_WARNING_MS: u64 = 14 * 24 * 3_600_000;
 /// The longer delays exceed the leader's TTL, so that another gateway tries to deliver the message.
 const RETRY: Backoff = Backoff {
     first: POLL_INTERVAL_MAX,
@@ -33,6 +36,17 @@ pub(crate) struct HealthWatch {
     is_healthy: watch::Sender<Option<bool>>,
     /// The finding that `status` shows from a failed delivery until the next successful one.
     pub(crate) alert_failure: Mutex<Option<health::Finding>>,
+    /// The ports that use TLS, by name.
+    certificates: Vec<(&'static str, PublicTls)>,
+}
+
+impl HealthWatch {
+    pub(crate) fn new(certificates: Vec<(&'static str, PublicTls)>) -> Self {
+        Self {
+            certificates,
+            ..Self::default()
+        }
+    }
 }
 
 impl ApiContext {
@@ -118,6 +132,24 @@ impl ApiContext {
         result
     }
 
+    /// Returns the findings about this gateway's TLS certificates, which the leader does not know.
+    pub(crate) fn expiring_certificates(&self) -> impl Iterator<Item = health::Finding> {
+        let now_ms = self.clock.wall().0;
+        self.health.certificates.iter().filter_map(move |(port, tls)| {
+            let expires_ms = u64::try_from(tls.expires()).unwrap_or(0).saturating_mul(1000);
+            if expires_ms > now_ms + CERTIFICATE_WARNING_MS {
+                return None;
+            }
+            let verb = if expires_ms > now_ms { "expires" } else { "expired" };
+            let time = to_the_second(expires_ms);
+            let cause = format!("the TLS certificate of this gateway's {port} port {verb} at {time}");
+            let next_step = "Replace the certificate file and the key file, because clients reject an expired certificate. The gateway \
+                loads them without a restart. See docs/runbooks/CertificateExpiring.md.";
+            let code = Code::CertificateExpiring;
+            Some(health::Finding::new(code, Subject::Cluster, cause, next_step))
+        })
+    }
+
     async fn findings(&self) -> Vec<Finding> {
         match (self.overview().await, self.startup.step()) {
             (Ok(overview), _) => overview.findings,
@@ -135,7 +167,10 @@ impl ApiContext {
         let store = self.store().ok_or(Error::SessionLost)?;
         let now = (store.status().await?.cluster_time, self.clock.wall());
         let (vendors, standings) = (store.vendors().await?, store.audit_standings().await?);
-        let reply = store.repair_status().await?;
+        let mut reply = store.repair_status().await?;
+        if let Some(report) = &mut reply.health {
+            report.findings.extend(self.expiring_certificates());
+        }
         Ok(RepairOverview::new(reply, vendors, &standings, now))
     }
 }

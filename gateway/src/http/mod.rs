@@ -178,7 +178,7 @@ pub fn run(
             store: parts.store,
             ready: parts.ready,
             startup: parts.startup,
-            health: HealthWatch::default(),
+            health: HealthWatch::new(certificates.clone()),
             task_failure: OnceLock::new(),
             clock: parts.clock,
             random: parts.random,

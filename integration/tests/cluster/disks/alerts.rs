@@ -359,3 +359,46 @@ async fn flood_of_health_checks_causes_few_evaluations() -> anyhow::Result<()> {
     );
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn expiring_certificate_appears_in_status_doctor_and_alerts() -> anyhow::Result<()> {
+    const CAUSE: &str = "the TLS certificate of this gateway's S3 port expires at";
+    let directory = tempfile::tempdir()?;
+    let issue = |days: &str| {
+        let request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj /CN=store -out cert -keyout key -days";
+        let mut openssl = std::process::Command::new("openssl");
+        openssl
+            .args(request.split(' '))
+            .arg(days)
+            .current_dir(directory.path());
+        let output = output_within(&mut openssl, ready_deadline())?;
+        ensure!(output.status.success(), "{output:?}");
+        Ok(())
+    };
+    issue("1")?;
+    let webhook = Webhook::start().await?;
+    let store = Standalone::start(Options {
+        arguments: vec![
+            format!("--tls-cert-file={}", directory.path().join("cert").display()),
+            format!("--tls-key-file={}", directory.path().join("key").display()),
+            format!("--alert-url={}", webhook.url()),
+            format!("--alert-delay-s={DELAY_S}"),
+        ],
+        ..Options::single()
+    })
+    .await?;
+    let admin = Admin::for_standalone(&store)?;
+    admin.wait_until_healthy(settle::deadline()).await?;
+    for command in ["status", "doctor"] {
+        let output = admin.output(&[command])?;
+        ensure!(
+            String::from_utf8_lossy(&output.stdout).contains(CAUSE),
+            "{output:?}"
+        );
+    }
+    let body = webhook.expect("the store needs attention").await?;
+    ensure!(body.contains(CAUSE), "{body}");
+
+    issue("90")?;
+    webhook.expect("the warning has ended").await.map(drop)
+}

@@ -69,9 +69,9 @@ pub(super) async fn build_overview(
 ) -> Result<RepairOverview> {
     let mut reply = call.store.repair_status().await?;
     if let Some(report) = &mut reply.health {
-        report
-            .findings
-            .extend(call.shared.health.alert_failure.lock().clone());
+        let alert_failure = call.shared.health.alert_failure.lock().clone();
+        report.findings.extend(alert_failure);
+        report.findings.extend(call.shared.expiring_certificates());
     }
     let standings = call.store.audit_standings().await?;
     let off_site = reply.off_site.take();
@@ -79,7 +79,7 @@ pub(super) async fn build_overview(
     if let Some(status) = off_site {
         overview.off_site = Some(Box::pin(super::off_site::describe(call, status)).await?);
     }
-    // The gateway's own warning belongs before the leader's advice.
+    // The gateway's own warnings belong before the leader's advice.
     overview.findings.sort_by_key(|it| it.severity == "info");
     Ok(overview)
 }
