@@ -25,8 +25,6 @@ pub const LARGE_OBJECTS_LEVEL: u32 = 3;
 pub const NAMES_LEVEL: u32 = 4;
 /// Backups are recorded. After a restore, vendors report their incarnation and quarantine unknown copies.
 pub const BACKUP_LEVEL: u32 = 4;
-/// Automatic voter promotion. Earlier releases readmit removed nodes.
-pub const AUTO_PROMOTION_LEVEL: u32 = 4;
 
 /// Space can be reserved.
 pub const RESERVATION_LEVEL: u32 = 5;
@@ -58,36 +56,20 @@ pub const CA_LEVEL: u32 = 7;
 pub const DEPARTURE_LEVEL: u32 = 7;
 /// Classes and chunks can be erasure-coded.
 pub const ERASURE_LEVEL: u32 = 7;
-/// All gateways accept all of Amazon's global condition keys.
-pub const GLOBAL_KEYS_LEVEL: u32 = 7;
-/// Heartbeats and the repair status report file systems, links, scrubs and health findings.
-pub const HEALTH_LEVEL: u32 = 7;
 /// Imports from other stores.
 pub const IMPORT_LEVEL: u32 = 7;
 /// Tenants' limits, the last use of access keys, and events for deletes of missing keys.
 pub const LIMITS_LEVEL: u32 = 7;
 /// A vendor can have its own timeout after which it is declared lost.
 pub const LOST_AFTER_LEVEL: u32 = 7;
-/// Session renewals can return only the vendors in use.
-pub const MANY_VENDORS_LEVEL: u32 = 7;
 /// Repair and rebalancing can be paused and limited.
 pub const MOVE_CONTROLS_LEVEL: u32 = 7;
-/// A vendor may register as outbound-only. Older gateways cannot reach such a vendor.
-pub const OUTBOUND_ONLY_LEVEL: u32 = 7;
-/// The sender of a chunk can decode `HopReport::Progress`.
-pub const PROGRESS_LEVEL: u32 = 7;
-/// Gateways report which vendors they reach. Older metadata nodes lack the route.
-pub const REACHABILITY_LEVEL: u32 = 7;
 /// `decide` returns and stores `Rejection::Reason` instead of text.
 pub const REASONS_LEVEL: u32 = 7;
 /// A restored cluster can add targets and queue events and replicas.
 pub const RESTORED_INDEX_LEVEL: u32 = 7;
-/// Gateways can decode `ReservationProblem::Short`.
-pub const SHORT_LEVEL: u32 = 7;
 /// Assigned owners, probation and limits per owner.
 pub const TRUST_LEVEL: u32 = 7;
-/// Unreadable objects can be listed.
-pub const UNREADABLE_LEVEL: u32 = 7;
 
 /// Several settings of a user or group can change in one command, and a secret key can be replaced.
 pub const ATOMIC_UPDATE_LEVEL: u32 = 8;
@@ -103,18 +85,12 @@ pub const DISKS_LEVEL: u32 = 8;
 pub const FAILED_REPLICAS_LEVEL: u32 = 8;
 /// A rebuilder can decode several shards from one read, and forward them.
 pub const FORWARDED_SHARDS_LEVEL: u32 = 8;
-/// An import's sealed secret may include a session token and options.
-pub const IMPORT_OPTIONS_LEVEL: u32 = 8;
-/// An invitation reports the vendor port of each gateway.
-pub const INVITATION_PORTS_LEVEL: u32 = 8;
 /// The lineage of the metadata is recorded. Vendors report their instance and signed history positions.
 pub const LINEAGE_LEVEL: u32 = 8;
 /// Users can have admin rights, and the creation dates of all new users are recorded.
 pub const OPERATORS_LEVEL: u32 = 8;
 /// Bucket and trust policies grant nothing to later holders of the names in them.
 pub const NAME_STAMPS_LEVEL: u32 = 8;
-/// All gateways know that the ETag of an SSE-C object need not be its MD5.
-pub const OPAQUE_ETAGS_LEVEL: u32 = 8;
 /// The progress of continuous backups is recorded for each place.
 pub const PLACE_PROGRESS_LEVEL: u32 = 8;
 /// Accounts can have limits on their requests and bytes per second.
@@ -123,8 +99,6 @@ pub const RATE_LIMITS_LEVEL: u32 = 8;
 pub const RECOVERY_LEVEL: u32 = 8;
 /// The end of the check after a restore is recorded, and the operator can delete lost objects.
 pub const RESTORE_CHECK_LEVEL: u32 = 8;
-/// Metadata nodes that support this level report the levels of gateways and vendors, whatever the cluster's level.
-pub const SERVICE_LEVELS_LEVEL: u32 = 8;
 /// Console sign-outs are stored, so that they apply to all gateways.
 pub const SIGN_OUTS_LEVEL: u32 = 8;
 /// The metadata can be backed up to the store's own vendors.
@@ -136,24 +110,10 @@ pub const HISTORY_LEVEL: u32 = 9;
 pub const CLOCK_CORRECTION_LEVEL: u32 = 9;
 /// The shards of a small chunk may be shorter than `limits::SHARD_FRAMES_MIN`.
 pub const SHORT_SHARDS_LEVEL: u32 = 9;
-/// Nodes that support this level report sets of drives, late mounts and indexing, whatever the cluster's level.
-pub const DRIVE_SETS_LEVEL: u32 = 9;
-/// On a full disk, the Raft log continues in its overflow file.
-pub const LOG_OVERFLOW_LEVEL: u32 = 9;
-/// The leader chooses the gateway that sends alerts.
-pub const ALERT_LEASE_LEVEL: u32 = 9;
-/// Metadata nodes report their free space to the leader.
-pub const MEMBER_SPACE_LEVEL: u32 = 9;
-/// The leader's responses to a bucket recovery estimate the remaining work.
-pub const RECOVERY_ESTIMATE_LEVEL: u32 = 9;
 /// A checkout records the inline blob that it erases.
 pub const INLINE_CHECKOUT_LEVEL: u32 = 9;
 /// Retained data is charged to accounts.
 pub const RETAINED_ACCOUNTS_LEVEL: u32 = 9;
-/// Gateways that support this level resend a query that its batch has left out, whatever the cluster's level.
-pub const DEFERRED_QUERIES_LEVEL: u32 = 9;
-/// The repair status has the causes and commands of findings.
-pub const ANNOTATIONS_LEVEL: u32 = 9;
 /// Classes can have an off-site copy.
 pub const OFF_SITE_LEVEL: u32 = 9;
 /// Buckets can have a default storage class, and policies can name its actions.

@@ -45,7 +45,6 @@ spec:
         - {name: ULLAGE_METAD, value: {{ include "ullage.metad.seeds" $root | quote }}}
         - {name: ULLAGE_JOIN_KEY_FILE, value: /etc/ullage/secrets/join}
         # The vendor keeps serving while vendors in other zones are offline. The last 30 s are reserved for the shutdown.
-        # This is the old name of `shutdown_timeout_s`, which older images also accept.
         - {name: ULLAGE_SHUTDOWN_TIMEOUT_S, value: {{ sub $settings.terminationGracePeriodSeconds 30 | max 0 | quote }}}
         {{- if $root.Values.metrics.tokenSecret }}
         - {name: ULLAGE_METRICS_TOKEN_FILE, value: /etc/ullage/secrets/metrics-token}

@@ -6,7 +6,7 @@ use std::path::Path;
 use ullage_model::codec::FORMAT_LEVEL;
 
 pub(super) const MARKER: &str = "ullage-metad";
-/// Begins the marker's last line. Releases before format level 8 ignore that line and do not write it.
+/// Begins the marker's last line. A marker from before format level 8 lacks that line.
 const CHECKSUM: &str = "checksum ";
 pub(super) const FIRST_LINE: &str = "Ullage metadata directory";
 

@@ -1,5 +1,4 @@
-//! The earlier layouts of the namespace's rows. They never change, because stored data and older peers use
-//! them.
+//! The earlier layouts of the namespace's rows. They never change, because stored data uses them.
 
 use crate::checksum::{ChecksumAlgorithm, ChecksumKind};
 use crate::cluster_time::WallTime;

@@ -11,7 +11,6 @@ removed are empty. The second removes metadata nodes from the cluster one at a t
 {{- range untilStep $remaining (add $remaining $metad | int) 1 }}
 {{- $removed = printf "%s-metad-%d.%s" (include "ullage.fullname" $) . $domain | prepend $removed }}
 {{- end }}
-{{- /* Older images do not accept the flag's new name, --if-exists. */}}
 {{- $_ := concat (list "metad" "remove") $removed (list "--if-exists") | set $commands "metad" }}
 {{- end }}
 {{- if include "ullage.removedReplicas" (list . "vendor") | int }}

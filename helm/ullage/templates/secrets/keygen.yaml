@@ -58,6 +58,5 @@ template:
       - {{ include "ullage.container" . | indent 8 | trim }}
         args: {{ toJson .args }}
         env:
-          # A variable instead of a flag, so that older images ignore it.
           - {name: ULLAGE_KEYGEN_MARKER, value: {{ $fullname }}-keys-created}
 {{- end }}

@@ -21,10 +21,10 @@ use ullage_metad_store::Pace;
 pub(super) const FULL: &str = "full.ullage-backup";
 pub(super) const LOG: &str = "log";
 pub(super) const MARK: &str = "synced";
-/// Where the stamp follows the extent in the mark. Release 0.3.0 reads and writes only the extent.
+/// Where the stamp follows the extent in the mark. A mark of release 0.3.0 has only the extent.
 pub(super) const STAMP_OFFSET: u64 = 64;
 const PREFIX: &str = "mirror-";
-/// The first line of an encrypted mirror's log. An earlier release reads it as an invalid length.
+/// The first line of an encrypted mirror's log.
 pub(super) const ENCRYPTED: &[u8] = b"ullage mirror 2\n";
 /// An encrypted record has its salt in place of the checksum.
 const CHECKSUM_BYTES: usize = SALT_BYTES;
