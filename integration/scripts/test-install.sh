@@ -12,7 +12,7 @@ integration/scripts/smoke-test.sh "$root/make/bin/ullage" standalone --data "$ro
 
 read -ra command < <(grep '^cargo install ' docs/getting-started/install.md)
 options=(--root "$root" --target-dir "$PWD/target" --rev "$(git rev-parse HEAD)")
-for crate in ullage ullage-{model,protocol,files,node,admin-api,transport,metad,metad-{store,raft,recovery},gateway,gateway-core,vendor-agent,s3-{protocol,policy,select,client}}; do
+for crate in ullage ullage-{model,protocol,files,node,admin-api,transport,metad,metad-{store,raft,recovery,health},gateway,gateway-core,vendor-agent,s3-{protocol,policy,select,client}}; do
     options+=(--config "profile.release.package.$crate.opt-level=0")
 done
 if [ -e .cargo/config.toml ]; then
