@@ -153,8 +153,6 @@ codes! {
     VendorAtTrafficLimit = "vendor_at_traffic_limit", Warning, unhealthy: true;
     /// A drained vendor is empty and can be removed.
     VendorDrained = "vendor_drained", Info, unhealthy: false;
-    /// A vendor does not respond to storage audits.
-    VendorNotAudited = "vendor_not_audited", Info, unhealthy: false;
     /// A second agent with the key of a running vendor was rejected.
     VendorCloned = "vendor_cloned", Warning, unhealthy: false;
     /// A vendor keeps failing to enrol, because another vendor has its name.

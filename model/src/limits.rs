@@ -46,7 +46,7 @@ pub const COPIES_PER_REPORT: usize = OUTCOMES_PER_REPORT * COPIES_PER_BATCH / 4;
 pub const MOVES_KEPT: usize = 4;
 /// Vendors that a chunk row lists for each vendor selection.
 pub const EVALUATED_VENDORS_KEPT: usize = 16;
-/// Copies that one `Query::WhatIf` examines.
+/// Copies that one what-if query examines.
 pub const WHAT_IF_COPIES_MAX: usize = 4096;
 /// Regions or region prefixes that a class may list.
 pub const REGIONS_PER_CLASS: usize = 32;

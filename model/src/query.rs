@@ -5,7 +5,6 @@ mod response;
 
 use crate::cluster_time::WallTime;
 use crate::codec::{OLDEST_SERVED_LEVEL, versioned};
-use crate::fat::legacy::WhatIf1;
 use crate::fat::rows::{CheckoutId, ChunkLocation, HistorySubject};
 use crate::fat::what_if::WhatIf;
 use crate::ids::{BucketId, CopyId, ManifestId, ReservationId, UploadRef, UserId, VendorId, VersionName};
@@ -61,12 +60,7 @@ pub enum Query {
     },
     /// The keys in a bucket.
     List(ListRequest),
-    /// A multipart upload.
-    Upload {
-        bucket: BucketId,
-        key: String,
-        upload: UploadRef,
-    },
+    Upload(Retired),
     /// A page of an upload's parts, in order.
     Parts {
         upload: UploadRef,
@@ -80,8 +74,7 @@ pub enum Query {
     AccessKeys,
     /// Open and closing leases with their rows.
     Leases,
-    /// All vendors with their space by device class, in the layout of format level 1.
-    Vendors,
+    Vendors(Retired),
     /// All classes. Returns `QueryResponse::Classes`.
     Classes,
     /// The usage of at most `limits::LIST_PAGE_KEYS_MAX` buckets.
@@ -119,10 +112,8 @@ pub enum Query {
         after: u32,
         limit: usize,
     },
-    /// Whether a user exists for each of at most `limits::LIST_PAGE_KEYS_MAX` names.
-    UsersNamed(Vec<String>),
-    /// The most recent moves of at most `limits::LOCATE_PAGE_CHUNKS` chunks.
-    Moves(Vec<ChunkLocation>),
+    UsersNamed(Retired),
+    Moves(Retired),
     /// Counts the copies on a vendor that are currently their chunk's only readable copy. Each query scans
     /// one page of copies.
     SoleCopies {
@@ -154,25 +145,17 @@ pub enum Query {
         after: Option<Bytes>,
         limit: usize,
     },
-    /// How the vendors were selected for at most `limits::LOCATE_PAGE_CHUNKS` chunks.
-    Selections(Vec<ChunkLocation>),
-    /// Like `Upload`, but with the complete row.
+    Selections(Retired),
+    /// A multipart upload.
     WholeUpload {
         bucket: BucketId,
         key: String,
         upload: UploadRef,
     },
-    /// Evaluates a what-if scenario without storing anything.
-    WhatIf(Box<WhatIf1>),
+    WhatIf(Retired),
     /// The audit records of vendors.
     Standings,
-    /// A page of the object versions that have a chunk with no readable copy, ordered by bucket and key.
-    LostObjects {
-        /// Where to continue.
-        after: Option<UserObjectsCursor>,
-        /// The maximum number of rows to scan.
-        limit: usize,
-    },
+    LostObjects(Retired),
     /// The placement history of at most `limits::HISTORY_SUBJECTS_PER_QUERY` chunks and vendors. Each history
     /// starts at the event with the given log index, or at the latest event.
     PlacementHistory(Vec<(HistorySubject, Option<u64>)>),
@@ -194,7 +177,7 @@ pub enum Query {
     Limits(LimitsQuery),
     /// Returns `QueryResponse::MoveControls`.
     MoveControls,
-    /// Like `LostObjects`, but also includes versions with a chunk whose copies are all offline.
+    /// A page of the object versions that have a chunk whose copies are all lost or offline, ordered by bucket and key.
     UnreadableObjects {
         /// Where to continue.
         after: Option<UserObjectsCursor>,
@@ -245,7 +228,6 @@ impl Query {
             self,
             Self::List(_)
                 | Self::UserObjects { .. }
-                | Self::LostObjects { .. }
                 | Self::UnreadableObjects { .. }
                 | Self::Buckets { .. }
                 | Self::Parts { .. }
@@ -255,12 +237,10 @@ impl Query {
                 | Self::Copies { .. }
                 | Self::Checkout { .. }
                 | Self::SoleCopies { .. }
-                | Self::WhatIf(_)
                 | Self::Settled { .. }
                 | Self::PlacementHistory(_)
                 | Self::Leases
                 | Self::Reservations { .. }
-                | Self::Vendors
                 | Self::Space
                 | Self::Prices
                 | Self::Import(_)
@@ -268,7 +248,6 @@ impl Query {
                 | Self::Trust(_)
                 | Self::Users
                 | Self::AccessKeys
-                | Self::UsersNamed(_)
                 | Self::Grants(_)
                 | Self::Lifecycle(_)
                 | Self::Outbox(_)
@@ -284,13 +263,17 @@ impl Query {
 
 versioned!(Query);
 
-/// Queries whose requests or responses need format level 7.
+/// The contents of a variant that is no longer sent. It keeps the positions of the later variants, by which they are encoded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Retired {}
+
+/// Queries about owners, probation and the choice of vendors.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TrustQuery {
     /// The vendors that have an assigned owner or are on probation.
     Vendors,
-    /// Like `Query::WhatIf`, with the limit per owner and erasure coding.
+    /// Evaluates a what-if scenario without storing anything.
     WhatIf(Box<WhatIf>),
-    /// Like `Query::Selections`, with the verdicts of level 7.
+    /// How the vendors were selected for at most `limits::LOCATE_PAGE_CHUNKS` chunks.
     Selections(Vec<ChunkLocation>),
 }

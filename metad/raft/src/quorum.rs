@@ -7,7 +7,7 @@
 use super::link::{ConnectionKind, Link};
 use super::rounds::ReadIndexError;
 use super::types::{LogId, StoredMembership, TypeConfig};
-use super::wire::{AppendBytes, CONFIRM, HEARTBEAT, encode_append};
+use super::wire::{AppendBytes, CONFIRM, encode_append};
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
@@ -17,13 +17,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
-use ullage_transport::client::CallError;
 
 /// Delay before an unreachable voter is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
-
-/// How long a voter that lacks [`CONFIRM`] gets heartbeats instead, before it is checked for an upgrade.
-const OLD_RELEASE_TTL: Duration = Duration::from_secs(10);
 
 /// How long a round queries only the voters of the last majority. This is the latency that a round loses if
 /// one of them fails.
@@ -110,12 +106,6 @@ impl LeaderState {
     }
 }
 
-#[derive(Default)]
-struct Voter {
-    /// When it was last found to run a release without [`CONFIRM`].
-    found_old: Option<Instant>,
-}
-
 /// Confirms leadership with a quorum of voters.
 pub(super) struct Quorum {
     /// This node's id.
@@ -126,7 +116,7 @@ pub(super) struct Quorum {
     lease: Duration,
     /// One lock per voter, held during a request. It limits each voter to one request at a time, however many
     /// are slow or lost.
-    voter_locks: Mutex<BTreeMap<u64, Arc<tokio::sync::Mutex<Voter>>>>,
+    voter_locks: Mutex<BTreeMap<u64, Arc<tokio::sync::Mutex<()>>>>,
     preferred_voters: Mutex<PreferredVoters>,
 }
 
@@ -205,20 +195,15 @@ impl Quorum {
     ) -> (u64, bool) {
         let lock = self.voter_lock(voter);
         loop {
-            let mut known = Arc::clone(&lock).lock_owned().await;
+            let turn = Arc::clone(&lock).lock_owned().await;
             let (link, target) = (link.clone(), link.target(voter, address, ConnectionKind::Urgent));
             let (body, timeout) = (AppendBytes(heartbeat.clone()), deadline - Instant::now());
             // Spawned, so that the request completes even if the other voters form a majority first.
             // Cancelling a request resets its stream, and a connection with many resets is treated as an
             // attack and closed.
             let request = tokio::spawn(async move {
-                if known.found_old.is_none_or(|at| at.elapsed() >= OLD_RELEASE_TTL) {
-                    match link.call(voter, &target, CONFIRM, body.clone(), timeout).await {
-                        Err(CallError::Status { status: 404, .. }) => known.found_old = Some(Instant::now()),
-                        response => return response,
-                    }
-                }
-                link.call(voter, &target, HEARTBEAT, body, timeout).await
+                let _turn = turn;
+                link.call(voter, &target, CONFIRM, body, timeout).await
             });
             let response: Option<StreamAppendResult<TypeConfig>> = request.await.ok().and_then(Result::ok);
             match response {
@@ -229,7 +214,7 @@ impl Quorum {
         }
     }
 
-    fn voter_lock(&self, voter: u64) -> Arc<tokio::sync::Mutex<Voter>> {
+    fn voter_lock(&self, voter: u64) -> Arc<tokio::sync::Mutex<()>> {
         let mut voter_locks = self.voter_locks.lock();
         Arc::clone(voter_locks.entry(voter).or_default())
     }

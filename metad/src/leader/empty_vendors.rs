@@ -105,8 +105,7 @@ fn has_write_quorum(
         }
     }
     let rule = class.rule_for(None);
-    let level = query::cluster(rows)?.map_or(0, |row| row.format_level);
-    let quorum = placement::write_quorum(&rule, level) as usize;
+    let quorum = rule.write_quorum as usize;
     let zones = placement::required_zones_for(&rule, quorum);
     let sites = query::sites(rows, eligible)?;
     Ok(Limits::of(&rule).select(&[], &sites, quorum, zones).is_some())

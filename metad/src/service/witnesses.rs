@@ -267,7 +267,6 @@ pub(super) fn reads_objects(query: &Query) -> bool {
             | Query::Locate { .. }
             | Query::List(_)
             | Query::Versions(_)
-            | Query::Upload { .. }
             | Query::WholeUpload { .. }
             | Query::Uploads(_)
             | Query::Parts { .. }

@@ -7,7 +7,6 @@ use crate::fat::rows::{
     ChunkRow, ClassRow, Health, InviteRow, MemberRow, MoveRecord, PlacementConstraints, SalvageSource,
     Selection, SpaceRow, StoredChunk, Terms, majority,
 };
-use crate::ids::VendorId;
 use crate::levels::{
     BOUNDS_LEVEL, DELETION_DELAY_LEVEL, DISKS_LEVEL, ERASURE_LEVEL, MEMBERS_LEVEL, NOTES_LEVEL,
     OFF_SITE_LEVEL, REPAIR_LEVEL, RESERVATION_LEVEL, TRUST_LEVEL,
@@ -270,12 +269,6 @@ impl From<SpaceRow1> for SpaceRow {
     }
 }
 
-impl From<&SpaceRow> for SpaceRow1 {
-    fn from(new: &SpaceRow) -> Self {
-        Self::from(&SpaceRow2::from(new))
-    }
-}
-
 follows!(SpaceRow2 after SpaceRow1, level RESERVATION_LEVEL);
 follows!(SpaceRow after SpaceRow2, level DELETION_DELAY_LEVEL);
 follows!(ClassRow2 after ClassRow1, level REPAIR_LEVEL);
@@ -285,11 +278,3 @@ follows!(StoredChunk2 after ChunkRow, level REPAIR_LEVEL);
 follows!(StoredChunk3 after StoredChunk2, level NOTES_LEVEL);
 follows!(StoredChunk4 after StoredChunk3, level ERASURE_LEVEL);
 follows!(StoredChunk after StoredChunk4, level DISKS_LEVEL);
-
-/// [`WhatIf`] at format levels 5 and 6.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WhatIf1 {
-    pub class: ClassRow3,
-    pub bytes: u64,
-    pub without: Vec<VendorId>,
-}

@@ -15,7 +15,6 @@ use crate::fat::capacity::{plaintext_of, space_for};
 use crate::fat::choice::VendorLoad;
 use crate::fat::cluster::STANDARD;
 use crate::fat::ledger::{MONTH_MS, amount};
-use crate::fat::legacy::WhatIf1;
 use crate::fat::moves::{self, Need, Vendors};
 use crate::fat::reservation::spread;
 use crate::fat::rows::{
@@ -100,20 +99,12 @@ pub struct PredictedMoves {
     pub sole: u64,
 }
 
-/// Like [`evaluate_with_layout`], but returns only the figures that all format levels have.
-pub fn evaluate(rows: &dyn Read, scenario: &WhatIf) -> Result<Result<WhatIfResult, Rejection>, StoreError> {
-    Ok(evaluate_with_layout(rows, scenario)?.map(|prediction| prediction.result))
-}
-
 /// Evaluates `scenario`. Examines at most [`WHAT_IF_COPIES_MAX`] copies, regardless of how much is stored.
 ///
 /// # Errors
 /// The outer error is a store failure. The inner rejection means that the class is invalid or a vendor does
 /// not exist.
-pub fn evaluate_with_layout(
-    rows: &dyn Read,
-    scenario: &WhatIf,
-) -> Result<Result<Prediction, Rejection>, StoreError> {
+pub fn evaluate(rows: &dyn Read, scenario: &WhatIf) -> Result<Result<Prediction, Rejection>, StoreError> {
     let at = LogPosition {
         index: 0,
         cluster_time: query::cluster_time(rows)?,
@@ -125,27 +116,6 @@ pub fn evaluate_with_layout(
         Err(TransitionError::Rejected(rejection)) => Ok(Err(rejection)),
         Err(TransitionError::Store(error)) => Err(error),
     }
-}
-
-/// Like [`evaluate`], for a gateway that does not support the limit per owner, the verdicts or the typed
-/// rejections of format level 7.
-pub fn evaluate_before_level_7(
-    rows: &dyn Read,
-    scenario: &WhatIf1,
-) -> Result<Result<WhatIfResult, Rejection>, StoreError> {
-    let scenario = WhatIf {
-        class: class::with_stored_owner_limit(rows, &scenario.class)?,
-        bytes: scenario.bytes,
-        without: scenario.without.clone(),
-    };
-    Ok(evaluate(rows, &scenario)?
-        .map_err(Rejection::rendered)
-        .map(|mut result| {
-            for (verdict, _) in result.vendors.iter_mut().filter_map(|(_, why)| why.as_mut()) {
-                *verdict = verdict.before_level_7();
-            }
-            result
-        }))
 }
 
 /// Applies the scenario to the view of the table.

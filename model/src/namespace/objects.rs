@@ -34,21 +34,6 @@ pub fn of_user(
     walk(rows, after, limit, |version, _| Ok(version.creator == user))
 }
 
-/// Returns the versions that have a chunk with no readable copy, in the same order as [`of_user`]. Each
-/// extent of a multipart object counts against `limit`.
-pub fn lost(
-    rows: &dyn Read,
-    after: Option<&UserObjectsCursor>,
-    limit: usize,
-) -> Result<ObjectsPage, StoreError> {
-    if !is_any_lost(rows, &fat::keys::unhealthy_of(Health::Lost))? {
-        return Ok((Vec::new(), None));
-    }
-    walk(rows, after, limit, |version, left| {
-        any_extents(rows, version, left, |extents, _| any_lost(rows, extents))
-    })
-}
-
 /// A version of an object that cannot be read in full.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnreadableObject {
@@ -61,8 +46,8 @@ pub struct UnreadableObject {
     pub is_lost: bool,
 }
 
-/// Like [`lost`], but also returns versions that have a chunk whose copies are all offline. Each chunk that
-/// is read counts against `limit`.
+/// Returns the versions that have a chunk whose copies are all lost or offline, in the same order as [`of_user`]. Each extent of a
+/// multipart object and each chunk that is read counts against `limit`.
 pub fn unreadable(
     rows: &dyn Read,
     after: Option<&UserObjectsCursor>,

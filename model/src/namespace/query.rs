@@ -130,11 +130,6 @@ pub fn usage(rows: &dyn Read, buckets: &[BucketId]) -> Result<Vec<BucketUsageRow
     buckets.iter().take(LIST_PAGE_KEYS_MAX).map(of).collect()
 }
 
-pub(crate) fn user_names_exist(rows: &dyn Read, names: &[String]) -> Result<Vec<bool>, StoreError> {
-    let is_known = |name: &String| Ok(rows.get(Column::Users, &keys::user_by_name(name))?.is_some());
-    names.iter().take(LIST_PAGE_KEYS_MAX).map(is_known).collect()
-}
-
 pub(crate) fn users(rows: &dyn Read) -> Result<Vec<UserRow>, StoreError> {
     let found = rows.rows(Column::Users, &KeyRange::prefix(b"i"), usize::MAX)?;
     Ok(found.into_iter().map(|(_, row)| row).collect())

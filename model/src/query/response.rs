@@ -3,16 +3,15 @@
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::fat;
 use crate::fat::history::HistoryPage;
-use crate::fat::legacy::{ClassRow1, SpaceRow1, SpaceRow2};
+use crate::fat::legacy::{ClassRow1, SpaceRow2};
 use crate::fat::move_controls::MoveControlsRow;
 use crate::fat::prices::Prices;
 use crate::fat::query::CheckoutPage;
 use crate::fat::reservation::ReservationState;
 use crate::fat::rows::{
-    ChunkLocation, ClosedPeriodRow, LeaseRow, LeaseVendorRow, MoveRecord, Selection, SpaceRow, StandingRow,
-    TrustRow, VendorRow,
+    ChunkLocation, ClosedPeriodRow, LeaseRow, LeaseVendorRow, Selection, StandingRow, TrustRow, VendorRow,
 };
-use crate::fat::what_if::{Prediction, WhatIfResult};
+use crate::fat::what_if::Prediction;
 use crate::ids::{CopyId, UserId, VendorId};
 use crate::limits::LIST_PAGE_KEYS_MAX;
 use crate::namespace::encryption::{self, EncryptionResponse};
@@ -20,7 +19,6 @@ use crate::namespace::features::{self, BucketFeatures};
 use crate::namespace::grants::{self, GrantsResponse};
 use crate::namespace::identity::{self, IdentityResponse};
 use crate::namespace::import::{self, ImportResponse};
-use crate::namespace::legacy::UploadRow3;
 use crate::namespace::lifecycle::{self, LifecycleResponse};
 use crate::namespace::lookup::{
     BucketSettings, ListReply, LocatedSpan, ObjectLookup, UploadedPart, UploadsReply, UserObjectsCursor,
@@ -28,7 +26,7 @@ use crate::namespace::lookup::{
 };
 use crate::namespace::objects::{self, UnreadableObject};
 use crate::namespace::outbox::{self, OutboxResponse};
-use crate::namespace::query::{access_keys, buckets, object, upload_parts, usage, user_names_exist, users};
+use crate::namespace::query::{access_keys, buckets, object, upload_parts, usage, users};
 use crate::namespace::reports::{self, ReportsResponse};
 use crate::namespace::rows::{
     AccessKeyRow, BucketRow, BucketUsageRow, ObjectPart, UploadRow, UserRow, VersionRow,
@@ -37,7 +35,7 @@ use crate::namespace::tenant_limits::{self, LimitsResponse};
 use crate::namespace::{
     bucket, document, keys, list, list_uploads, list_versions, locate, parts, upload, user,
 };
-use crate::query::{Query, TrustQuery};
+use crate::query::{Query, Retired, TrustQuery};
 use crate::rejection::Rejection;
 use crate::step::ReadRows;
 use crate::store::{Column, Read, StoreError};
@@ -58,7 +56,7 @@ pub enum QueryResponse {
     /// the caller queries again from their end. Empty if the source no longer exists.
     Located(Vec<LocatedSpan>),
     List(ListReply),
-    Upload(Option<UploadRow3>),
+    Upload(Retired),
     /// Parts, and whether there are more.
     Parts(Vec<UploadedPart>, bool),
     Users(Vec<UserRow>),
@@ -66,14 +64,12 @@ pub enum QueryResponse {
     AccessKeys(Vec<(String, UserId)>),
     /// Leases with their rows.
     Leases(Vec<(LeaseRow, Vec<(VendorId, LeaseVendorRow)>)>),
-    /// Vendors with their space by device class, in the layout of format level 1. See `QueryResponse::Space`
-    /// for the current layout.
-    Vendors(Vec<(VendorRow, Vec<(String, SpaceRow1)>)>),
+    Vendors(Retired),
     /// Classes in the layout of format level 1. A gateway gets the complete rows through its session.
     Classes(Vec<ClassRow1>),
     /// The usage of each bucket, in request order.
     Usage(Vec<BucketUsageRow>),
-    /// The (bucket name, key, version) of a user's objects or of lost objects, and where to continue.
+    /// The (bucket name, key, version) of a user's objects, and where to continue.
     UserObjects(Vec<(String, String, VersionRow)>, Option<UserObjectsCursor>),
     /// Copies with the positions of their chunks, and whether there are more.
     Copies(Vec<(CopyId, ChunkLocation)>, bool),
@@ -82,18 +78,15 @@ pub enum QueryResponse {
     Versions(VersionsReply),
     /// Parts, and the object's total number of parts, which is 0 if the object no longer exists.
     ObjectParts(Vec<ObjectPart>, u32),
-    /// Whether a user has each name, in request order.
-    UsersNamed(Vec<bool>),
-    /// The moves of each chunk, oldest first, in request order. Empty for a chunk that no longer exists.
-    Moves(Vec<Vec<MoveRecord>>),
+    UsersNamed(Retired),
+    Moves(Retired),
     /// The count, and the copy after which to continue if there are more.
     SoleCopies(u64, Option<CopyId>),
     /// The selections of each chunk, in request order. Empty for a chunk that no longer exists, or that was
     /// stored before selections were recorded.
     Selections(Vec<Vec<Selection>>),
     WholeUpload(Option<UploadRow>),
-    /// The prediction, or the reason why the scenario is invalid.
-    WhatIf(Result<Box<WhatIfResult>, Rejection>),
+    WhatIf(Retired),
     /// The checkout record, if it exists and has not expired.
     Checkout(Option<Box<CheckoutPage>>),
     /// The current state of the reservations, and the current cluster time.
@@ -135,7 +128,7 @@ pub enum QueryResponse {
     /// The vendors that have an assigned owner or are on probation, by id.
     Trust(Vec<(VendorId, TrustRow)>),
     Conversions(Box<fat::conversion::ConversionPage>),
-    /// Like `WhatIf`, with the effects of the class's layout. From format level 7 on.
+    /// The prediction, or the reason why the scenario is invalid.
     Prediction(Result<Box<Prediction>, Rejection>),
     Import(ImportResponse),
     DeletionDelay(fat::retained::DelaySummary),
@@ -174,10 +167,6 @@ pub fn evaluate(rows: &dyn Read, query: &Query) -> Result<QueryResponse, StoreEr
             bytes,
         } => QueryResponse::Located(locate::source(rows, source, *offset, *bytes)?),
         Query::List(request) => QueryResponse::List(list::list(rows, request)?),
-        Query::Upload { bucket, key, upload } => {
-            let found = upload::named(rows, *bucket, key, *upload)?;
-            QueryResponse::Upload(found.as_ref().map(UploadRow3::from))
-        }
         Query::WholeUpload { bucket, key, upload } => {
             QueryResponse::WholeUpload(upload::named(rows, *bucket, key, *upload)?)
         }
@@ -199,24 +188,9 @@ pub fn evaluate(rows: &dyn Read, query: &Query) -> Result<QueryResponse, StoreEr
             let (found, count) = parts::page(rows, *manifest, *after, *limit)?;
             QueryResponse::ObjectParts(found, count)
         }
-        Query::UsersNamed(names) => QueryResponse::UsersNamed(user_names_exist(rows, names)?),
         Query::Users => QueryResponse::Users(users(rows)?),
         Query::AccessKeys => QueryResponse::AccessKeys(access_keys(rows)?),
         Query::Leases => QueryResponse::Leases(fat::query::leases(rows)?),
-        Query::Vendors => {
-            let to_level_1 = |space_rows: Vec<(String, SpaceRow)>| {
-                let space_rows = space_rows.into_iter();
-                space_rows
-                    .map(|(name, space)| (name, SpaceRow1::from(&space)))
-                    .collect()
-            };
-            let vendors = fat::query::vendors(rows, fat::query::Kinds::All)?.into_iter();
-            QueryResponse::Vendors(
-                vendors
-                    .map(|(row, space_rows)| (row, to_level_1(space_rows)))
-                    .collect(),
-            )
-        }
         Query::Space => QueryResponse::Space(reported_space(rows)?),
         Query::BytesAtHome => QueryResponse::BytesAtHome(fat::at_home::bytes(rows)?),
         Query::OffSite => QueryResponse::OffSite(fat::off_site::get(rows)?),
@@ -227,11 +201,6 @@ pub fn evaluate(rows: &dyn Read, query: &Query) -> Result<QueryResponse, StoreEr
         Query::PlacementHistory(subquery) => {
             QueryResponse::PlacementHistory(fat::history::pages(rows, subquery)?, fat::history::since(rows)?)
         }
-        Query::Moves(places) => QueryResponse::Moves(fat::query::moves(rows, places)?),
-        Query::WhatIf(subquery) => {
-            QueryResponse::WhatIf(fat::what_if::evaluate_before_level_7(rows, subquery)?.map(Box::new))
-        }
-        Query::Selections(places) => QueryResponse::Selections(selections_before_level_7(rows, places)?),
         Query::Conversions { after, limit } => {
             QueryResponse::Conversions(Box::new(fat::conversion::page(rows, *after, *limit)?))
         }
@@ -272,10 +241,13 @@ pub fn evaluate(rows: &dyn Read, query: &Query) -> Result<QueryResponse, StoreEr
             let (found, next) = objects::of_user(rows, *user, after.as_ref(), *limit)?;
             QueryResponse::UserObjects(found, next)
         }
-        Query::LostObjects { after, limit } => {
-            let (found, next) = objects::lost(rows, after.as_ref(), *limit)?;
-            QueryResponse::UserObjects(found, next)
-        }
+        Query::Upload(never)
+        | Query::Vendors(never)
+        | Query::UsersNamed(never)
+        | Query::Moves(never)
+        | Query::Selections(never)
+        | Query::WhatIf(never)
+        | Query::LostObjects(never) => match *never {},
         Query::UnreadableObjects { after, limit } => {
             let (found, next) = objects::unreadable(rows, after.as_ref(), *limit)?;
             QueryResponse::UnreadableObjects(found, next)
@@ -308,19 +280,10 @@ fn trust(rows: &dyn Read, subquery: &TrustQuery) -> Result<QueryResponse, StoreE
     Ok(match subquery {
         TrustQuery::Vendors => QueryResponse::Trust(fat::query::vendors_trust(rows)?),
         TrustQuery::WhatIf(subquery) => {
-            QueryResponse::Prediction(fat::what_if::evaluate_with_layout(rows, subquery)?.map(Box::new))
+            QueryResponse::Prediction(fat::what_if::evaluate(rows, subquery)?.map(Box::new))
         }
         TrustQuery::Selections(places) => QueryResponse::Selections(fat::query::selections(rows, places)?),
     })
-}
-
-fn selections_before_level_7(
-    rows: &dyn Read,
-    places: &[ChunkLocation],
-) -> Result<Vec<Vec<Selection>>, StoreError> {
-    let mut selections = fat::query::selections(rows, places)?;
-    selections.iter_mut().flatten().for_each(Selection::downgrade);
-    Ok(selections)
 }
 
 type ReportedSpace = (VendorRow, Vec<(String, SpaceRow2)>);

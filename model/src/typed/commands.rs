@@ -28,11 +28,10 @@ use crate::namespace::recovery::{Batch, RecoveredBucket, RecoveryCommand};
 use crate::namespace::reports::{ReportsCommand, SetConfiguration};
 use crate::namespace::request::{
     Actor, BucketRef, CheckOut, CompleteSlice, CompleteUpload, CopyObject, CopyPart, DeleteObject,
-    FinalizeObject, FinalizePart, ObservedVersion, SetObjectTags,
+    FinalizeObject, FinalizePart, SetObjectTags,
 };
 use crate::namespace::rows::{
-    BucketAccess, BucketDocumentKind, CannedAcl, Metadata, PublicAccessBlock, Quota, UserPolicy, Versioning,
-    WrappedKey,
+    BucketAccess, BucketDocumentKind, Metadata, PublicAccessBlock, Quota, UserPolicy, Versioning, WrappedKey,
 };
 use crate::namespace::tenant_limits::LimitsCommand;
 use crate::recovery_outcome::Outcome;
@@ -76,8 +75,6 @@ requests! {
         Stored { name, etag, checksum, .. } => StoredVersion { version: name, etag, checksum },
         AlreadyCompleted { name, etag, checksum, .. } => StoredVersion { version: name, etag, checksum };
     AbortUpload { actor: Actor, bucket: BucketRef, key: String, upload: UploadRef } -> () = Done => ();
-    CreateUser { name: String, policy: UserPolicy, access_key: String, sealed_secret: WrappedKey } -> UserId =
-        User(it) => it;
     CreateDatedUser { name: String, policy: UserPolicy, key: NewKey } -> UserId = User(it) => it;
     DeleteAccessKey { access_key: String } -> () = Done => ();
     CopyObject(request: super::CopyObject) -> StoredVersion =
@@ -88,10 +85,6 @@ requests! {
     SetVersioning { actor: Actor, bucket: BucketRef, versioning: Versioning } -> () = Done => ();
     SetUserPolicy { user: UserId, policy: UserPolicy } -> () = Done => ();
     SetBucketAccess { actor: Actor, bucket: BucketRef, access: BucketAccess } -> () = Done => ();
-    SetObjectAcl {
-        actor: Actor, bucket: BucketRef, key: String, version: Option<VersionName>,
-        seen: Option<ObservedVersion>, acl: CannedAcl
-    } -> Option<VersionName> = Changed { name, .. } => name;
     CopyPart(request: super::CopyPart) -> () = Done => ();
     SetBucketQuota { bucket: BucketId, quota: Quota } -> () = Done => ();
     CheckOut(request: super::CheckOut) -> () = Done => ();

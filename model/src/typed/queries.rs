@@ -4,16 +4,16 @@ use super::requests;
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::fat::conversion::ConversionPage;
 use crate::fat::history::HistoryPage;
-use crate::fat::legacy::{SpaceRow1, SpaceRow2, WhatIf1};
+use crate::fat::legacy::SpaceRow2;
 use crate::fat::move_controls::MoveControlsRow;
 use crate::fat::prices::Prices;
 use crate::fat::query::CheckoutPage;
 use crate::fat::reservation::ReservationState;
 use crate::fat::rows::{
-    CheckoutId, ChunkLocation, ClosedPeriodRow, HistorySubject, LeaseRow, LeaseVendorRow, MoveRecord,
-    Selection, SpaceRow, StandingRow, TrustRow, VendorRow,
+    CheckoutId, ChunkLocation, ClosedPeriodRow, HistorySubject, LeaseRow, LeaseVendorRow, Selection,
+    SpaceRow, StandingRow, TrustRow, VendorRow,
 };
-use crate::fat::what_if::{Prediction, WhatIf, WhatIfResult};
+use crate::fat::what_if::{Prediction, WhatIf};
 use crate::ids::{
     AccountId, BucketId, CopyId, ImportId, KekId, ManifestId, ReservationId, SessionId, TargetId, UploadRef,
     UserId, VendorId, VersionName,
@@ -32,7 +32,6 @@ use crate::namespace::identity::{
 use crate::namespace::import::{
     Import, ImportQuery, ImportResponse, ImportedBucket, ReportEntry, ReportList,
 };
-use crate::namespace::legacy::UploadRow3;
 use crate::namespace::lifecycle::{LifecycleQuery, LifecycleResponse, LifecycleStatus};
 use crate::namespace::lookup::{
     BucketSettings, ByteRange, ListReply, ListRequest, LocateSource, LocatedSpan, ObjectLookup, PageSize,
@@ -71,13 +70,11 @@ requests! {
     } -> ObjectLookup = Object(it) => it;
     Locate { source: LocateSource, offset: u64, bytes: u64 } -> Vec<LocatedSpan> = Located(it) => it;
     List(request: ListRequest) -> ListReply = List(it) => it;
-    Upload { bucket: BucketId, key: String, upload: UploadRef } -> Option<UploadRow3> = Upload(it) => it;
     Parts { upload: UploadRef, after: u32, limit: usize } -> (Vec<UploadedPart>, bool) =
         Parts(parts, more) => (parts, more);
     Users -> Vec<UserRow> = Users(it) => it;
     AccessKeys -> Vec<(String, UserId)> = AccessKeys(it) => it;
     Leases -> Vec<(LeaseRow, Vec<(VendorId, LeaseVendorRow)>)> = Leases(it) => it;
-    Vendors -> Vec<(VendorRow, Vec<(String, SpaceRow1)>)> = Vendors(it) => it;
     Usage(buckets: Vec<BucketId>) -> Vec<BucketUsageRow> = Usage(it) => it;
     UserObjects { user: UserId, after: Option<UserObjectsCursor>, limit: usize }
         -> (Vec<(String, String, VersionRow)>, Option<UserObjectsCursor>) =
@@ -90,8 +87,6 @@ requests! {
     Versions(request: VersionsRequest) -> VersionsReply = Versions(it) => it;
     ObjectParts { manifest: ManifestId, after: u32, limit: usize } -> (Vec<ObjectPart>, u32) =
         ObjectParts(parts, count) => (parts, count);
-    UsersNamed(names: Vec<String>) -> Vec<bool> = UsersNamed(it) => it;
-    Moves(places: Vec<ChunkLocation>) -> Vec<Vec<MoveRecord>> = Moves(it) => it;
     SoleCopies { vendor: VendorId, after: Option<CopyId> } -> (u64, Option<CopyId>) =
         SoleCopies(count, next) => (count, next);
     Checkout { id: CheckoutId, after: Option<u64> } -> Option<Box<CheckoutPage>> = Checkout(it) => it;
@@ -99,14 +94,9 @@ requests! {
         -> (Vec<ReservationState>, ClusterTime) = Reservations(states, now) => (states, now);
     Settled { from: WallTime, to: WallTime, after: Option<Bytes>, limit: usize } -> LedgerPage =
         Settled { settled, next, open } => LedgerPage { closed: settled, next, open };
-    Selections(places: Vec<ChunkLocation>) -> Vec<Vec<Selection>> = Selections(it) => it;
     WholeUpload { bucket: BucketId, key: String, upload: UploadRef } -> Option<UploadRow> =
         WholeUpload(it) => it;
-    WhatIf(scenario: Box<WhatIf1>) -> Result<Box<WhatIfResult>, Rejection> = WhatIf(it) => it;
     Standings -> Vec<(VendorId, StandingRow)> = Standings(it) => it;
-    LostObjects { after: Option<UserObjectsCursor>, limit: usize }
-        -> (Vec<(String, String, VersionRow)>, Option<UserObjectsCursor>) =
-        UserObjects(rows, next) => (rows, next);
     PlacementHistory(subjects: Vec<(HistorySubject, Option<u64>)>) -> (Vec<HistoryPage>, Option<WallTime>) =
         PlacementHistory(pages, since) => (pages, since);
     Space -> Vec<(VendorRow, Vec<(String, SpaceRow)>)> = Space(it) => it.into_iter().map(with_current_layout).collect();

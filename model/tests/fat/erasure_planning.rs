@@ -78,7 +78,7 @@ fn predict(cluster: &ClusterFixture, class: ClassRow, bytes: u64, without: &[usi
         bytes,
         without,
     };
-    what_if::evaluate_with_layout(&cluster.world.rows, &scenario)
+    what_if::evaluate(&cluster.world.rows, &scenario)
         .unwrap()
         .unwrap()
 }

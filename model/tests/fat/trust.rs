@@ -8,7 +8,6 @@ use ullage_model::admin::AdminCommand;
 use ullage_model::admin::class_update::ClassChange;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::choice::{self, SpaceRequest, VendorLoad};
-use ullage_model::fat::legacy::WhatIf1;
 use ullage_model::fat::moves::{self, Need, Obstacle, Vendors};
 use ullage_model::fat::reservation::spread;
 use ullage_model::fat::rows::{
@@ -214,21 +213,14 @@ fn older_gateways_preserve_the_limit_and_receive_only_known_verdicts() {
     }
     set_probation(&mut cluster, 0, Some(3));
     let verdict = |query: Query| match evaluate(&cluster.world.rows, &query).unwrap() {
-        QueryResponse::WhatIf(Ok(result)) => result.vendors[0].1.map(|(verdict, _)| verdict),
         QueryResponse::Prediction(Ok(it)) => it.result.vendors[0].1.map(|(verdict, _)| verdict),
         other => panic!("{other:?}"),
-    };
-    let old = WhatIf1 {
-        class: (&row).into(),
-        bytes: 0,
-        without: Vec::new(),
     };
     let new = WhatIf {
         class: row,
         bytes: 0,
         without: Vec::new(),
     };
-    assert_eq!(verdict(Query::WhatIf(Box::new(old))), Some(Verdict::Spare));
     assert_eq!(
         verdict(Query::Trust(TrustQuery::WhatIf(Box::new(new)))),
         Some(Verdict::Probation)
@@ -292,15 +284,13 @@ fn repair_and_rebalancing_choose_only_allowed_owners() {
     assert_eq!(offload.unwrap().unwrap().1, [cluster.vendors[2]]);
 
     cluster.damage(place, 1);
-    let mut record = selection::explain_move(
+    let record = selection::explain_move(
         &vendors,
         &standard(&cluster),
         &cluster.chunk(place),
         cluster.vendors[3],
     );
     assert_eq!(record.weighed[1].verdict, Verdict::Owner);
-    record.downgrade();
-    assert_eq!(record.weighed[1].verdict, Verdict::Spare);
     assert_eq!(cluster.replicate(place), Some(3));
 }
 

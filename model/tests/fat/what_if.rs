@@ -31,7 +31,7 @@ fn predict(world: &World, class: &ClassRow, bytes: u64, without: &[VendorId]) ->
         without: without.to_vec(),
     };
     let before = world.rows.clone();
-    let result = what_if::evaluate(&world.rows, &request).unwrap().unwrap();
+    let result = what_if::evaluate(&world.rows, &request).unwrap().unwrap().result;
     assert!(world.rows == before, "a what-if query changed the table");
     result
 }

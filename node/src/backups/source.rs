@@ -41,12 +41,12 @@ pub fn from_settings(settings: &MetadFile) -> Result<Option<Arc<dyn BackupSource
         check_in_place(settings.restore_until.as_deref().zip(until))?;
     }
     match settings.restore_from.clone() {
-        Some(location) if is_keyword(&location, FromVendors::NAME) => Ok(Some(Arc::new(FromVendors {
+        Some(location) if location == Path::new(FromVendors::NAME) => Ok(Some(Arc::new(FromVendors {
             until: until.map(|until| WallTime(until.0)),
             off_site: None,
         }))),
         Some(location)
-            if is_keyword(&location, FromVendors::OFF_SITE_NAME) || is_keyword(&location, "offsite") =>
+            if location == Path::new(FromVendors::OFF_SITE_NAME) || location == Path::new("offsite") =>
         {
             if until.is_some() && !settings.restore_in_place {
                 return Err(BadConfiguration(
@@ -87,17 +87,6 @@ fn check_in_place(until: Option<(&str, UnixMs)>) -> Result<(), BadConfiguration>
         Some(_) => return Ok(()),
     };
     Err(BadConfiguration(format!("restore_in_place needs {needed}")))
-}
-
-/// Earlier releases read each keyword as a relative path, which it remains if that is a file or holds backups.
-fn is_keyword(location: &Path, keyword: &str) -> bool {
-    let is_backup =
-        |entry: std::fs::DirEntry| FileName::parse(&entry.file_name().to_string_lossy()).is_some();
-    location.as_os_str() == keyword
-        && !location.is_file()
-        && !location
-            .read_dir()
-            .is_ok_and(|entries| entries.flatten().any(is_backup))
 }
 
 pub fn parse_time(text: &str) -> Result<UnixMs, String> {

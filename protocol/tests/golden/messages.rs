@@ -217,7 +217,6 @@ fn responses_to_older_gateways() {
                 next: Some("key".to_owned()),
             }),
         ),
-        ("upload", QueryResponse::Upload(Some(upload()))),
         ("parts", QueryResponse::Parts(vec![uploaded], true)),
         ("users", QueryResponse::Users(vec![user()])),
         (
@@ -227,13 +226,6 @@ fn responses_to_older_gateways() {
         (
             "leases",
             QueryResponse::Leases(vec![(lease(), vec![(VENDOR, leased)])]),
-        ),
-        (
-            "vendors",
-            QueryResponse::Vendors(vec![(
-                vendor(),
-                vec![(HDD.to_owned(), space), ("ssd".to_owned(), space)],
-            )]),
         ),
         (
             "classes",
@@ -272,8 +264,6 @@ fn responses_to_older_gateways() {
             }),
         ),
         ("object-parts", QueryResponse::ObjectParts(vec![part()], 300)),
-        ("users-named", QueryResponse::UsersNamed(vec![true, false])),
-        ("moves", QueryResponse::Moves(vec![vec![note]])),
         ("sole-copies", QueryResponse::SoleCopies(300, Some(COPY))),
     ];
     for (sample, response) in responses {
@@ -341,14 +331,6 @@ fn queries_from_older_gateways() {
         ),
         ("list", Query::List(list)),
         (
-            "upload",
-            Query::Upload {
-                bucket: BUCKET,
-                key: "key".to_owned(),
-                upload: UPLOAD,
-            },
-        ),
-        (
             "parts",
             Query::Parts {
                 upload: UPLOAD,
@@ -359,7 +341,6 @@ fn queries_from_older_gateways() {
         ("users", Query::Users),
         ("access-keys", Query::AccessKeys),
         ("leases", Query::Leases),
-        ("vendors", Query::Vendors),
         ("classes", Query::Classes),
         ("usage", Query::Usage(vec![BUCKET])),
         (
@@ -395,8 +376,6 @@ fn queries_from_older_gateways() {
                 limit: 5,
             },
         ),
-        ("users-named", Query::UsersNamed(vec!["ann".to_owned()])),
-        ("moves", Query::Moves(vec![LOCATION])),
         (
             "sole-copies",
             Query::SoleCopies {

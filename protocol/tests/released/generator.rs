@@ -331,6 +331,9 @@ impl<'de> Deserializer<'de> for &mut Generator {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
+        if variants.is_empty() {
+            return Err(de::Error::custom("the variant is retired"));
+        }
         let index = self.forced.pop().unwrap_or_else(|| self.below(variants.len())) % variants.len();
         self.chosen.push(index);
         self.covered.extend([(name, variants[index]), self.field()]);

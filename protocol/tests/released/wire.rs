@@ -65,6 +65,9 @@ const RENAMED: &[(&str, &str)] = &[];
 /// The recorded constants that the previous release uses only at levels which this one does not serve.
 const RETIRED_CONSTANTS: &[&str] = &["MEMBER_DISK"];
 
+/// The same for the variants of queries and their responses.
+const RETIRED_QUERIES: &str = "Upload Vendors UsersNamed Moves Selections WhatIf LostObjects";
+
 /// Decodes a message and returns its value and its encodings for the given format levels.
 type Transcode = fn(&[u8], &[u32]) -> Result<(Value, Vec<String>), DecodeError>;
 
@@ -169,6 +172,13 @@ pub fn check(sample: &Sample) -> Result<(), String> {
     let message = MESSAGES.iter().find(|message| message.name == name);
     let message = message.ok_or_else(|| format!("{name} is missing from MESSAGES"))?;
     let newest = sample.encodings.last().unwrap();
+    let is_retired = |variant| newest.value.to_string().contains(&format!("\"{variant}\""));
+    if name.starts_with("Query")
+        && RETIRED_QUERIES.split(' ').any(is_retired)
+        && (message.transcode)(&hex::decode(&newest.bytes).unwrap(), &[]).is_err()
+    {
+        return Ok(());
+    }
     for encoding in &sample.encodings {
         let levels = Vec::from_iter(
             encoding

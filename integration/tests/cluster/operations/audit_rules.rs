@@ -16,7 +16,6 @@ use super::mock_vendor::{self, MockVendor};
 
 /// The leader then audits each vendor about once a second.
 const FREQUENT: &str = "vendors.audits_per_day = 864000";
-const NOT_AUDITED: &str = "vendor_not_audited";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn zero_audits_per_day_turns_audits_off() -> anyhow::Result<()> {
@@ -44,35 +43,6 @@ async fn zero_audits_per_day_turns_audits_off() -> anyhow::Result<()> {
     settle::until(TIMEOUT, async || {
         let row = store.audits("vendor-1")?;
         ensure!(row["passed"].as_u64() > Some(0), "{row}");
-        Ok(())
-    })
-    .await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn vendor_without_audits_is_reported_until_it_is_upgraded() -> anyhow::Result<()> {
-    let mut store = Fixture::start("not_audited", mock_vendor::plan(FREQUENT)).await?;
-    store.store(1).await?;
-    let [old, _] = MockVendor::replace_agents(&mut store, 1)?;
-    settle::until(TIMEOUT, async || {
-        let audit = old.heartbeat(None).await?;
-        let row = store.audits("vendor-1")?;
-        ensure!(audit.is_none() && row["takes_part"] == false, "{audit:?}, {row}");
-        let mut findings = store.admin.findings()?;
-        findings.retain(|finding| finding.code == NOT_AUDITED && finding.subject.name == "vendor-1");
-        ensure!(
-            matches!(&findings[..], [only] if only.severity == "info" && !only.unhealthy && only.next_step.contains("Upgrade")),
-            "{findings:?}"
-        );
-        Ok(())
-    })
-    .await?;
-
-    store.cluster.restart_all().await?;
-    settle::until(TIMEOUT, async || {
-        let (row, status) = (store.audits("vendor-1")?, store.admin.status()?);
-        let is_audited = row["takes_part"] == true && status.finding(NOT_AUDITED).is_none();
-        ensure!(is_audited, "{row}, {status:?}");
         Ok(())
     })
     .await

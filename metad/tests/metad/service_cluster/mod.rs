@@ -203,7 +203,7 @@ async fn each_command_and_query_in_a_batch_gets_its_own_response() {
     );
     let queries = vec![
         Query::Bucket("one".to_owned()),
-        Query::Vendors,
+        Query::Space,
         Query::Bucket("stolen".to_owned()),
         Query::Bucket("two".to_owned()),
     ];

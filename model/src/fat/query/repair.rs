@@ -5,8 +5,8 @@ use super::{closed_leases, cluster, copies, deletion_orders_from, id_at_end, ven
 use crate::codec::versioned;
 use crate::fat::query::DeletionPermit;
 use crate::fat::rows::{
-    ChunkCounts, ChunkLocation, CopyRow, CopyState, Health, MoveRecord, PlacementScanRow, Selection,
-    UnhealthyRow, VendorPlan,
+    ChunkCounts, ChunkLocation, CopyRow, CopyState, Health, PlacementScanRow, Selection, UnhealthyRow,
+    VendorPlan,
 };
 use crate::fat::{adopt, chunks, keys, off_site_queue, placement_scan, salvage};
 use crate::ids::{ChunkId, CopyId, Digest, Epoch, VendorId};
@@ -214,14 +214,7 @@ fn without_off_site_copy(
     Ok((found, next))
 }
 
-/// Serves `Query::Moves`: returns the most recent moves of chunks.
-pub fn moves(rows: &dyn Read, places: &[ChunkLocation]) -> Result<Vec<Vec<MoveRecord>>, StoreError> {
-    let of =
-        |place: &ChunkLocation| Ok(chunks::get(rows, *place)?.map_or_else(Vec::new, |chunk| chunk.moves));
-    places.iter().take(LOCATE_PAGE_CHUNKS).map(of).collect()
-}
-
-/// Serves `Query::Selections`: returns how the vendors of chunks were selected.
+/// Returns how the vendors of chunks were selected.
 pub fn selections(rows: &dyn Read, places: &[ChunkLocation]) -> Result<Vec<Vec<Selection>>, StoreError> {
     let of = |place: &ChunkLocation| {
         Ok(chunks::get(rows, *place)?.map_or_else(Vec::new, |chunk| chunk.selections))

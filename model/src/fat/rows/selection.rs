@@ -93,15 +93,6 @@ impl Verdict {
         Self::Probation,
     ];
 
-    /// Returns the closest verdict that releases before format level 7 can decode.
-    #[must_use]
-    pub fn before_level_7(self) -> Self {
-        match self {
-            Self::Owner | Self::Probation => Self::Spare,
-            known => known,
-        }
-    }
-
     /// Returns the name used in output.
     #[must_use]
     pub fn name(self) -> &'static str {
@@ -146,16 +137,6 @@ impl Selection {
             .into());
         }
         Ok(())
-    }
-
-    /// Replaces the verdicts that releases before format level 7 cannot decode.
-    pub fn downgrade(&mut self) {
-        for evaluated in &mut self.weighed {
-            evaluated.verdict = evaluated.verdict.before_level_7();
-        }
-        for (verdict, vendors) in std::mem::take(&mut self.others) {
-            self.count(verdict.before_level_7(), vendors);
-        }
     }
 
     /// Adds `vendors` to the count of unlisted vendors with this verdict.

@@ -35,10 +35,12 @@ pub(super) fn lose(world: &mut World, nth: u64, index: u32) {
 fn lost(world: &World, limit: usize) -> Vec<String> {
     let (mut found, mut after) = (Vec::new(), None);
     for _ in 0..100 {
-        let QueryResponse::UserObjects(page, next) = world.query(&Query::LostObjects { after, limit }) else {
-            panic!("expected a UserObjects response")
+        let QueryResponse::UnreadableObjects(page, next) =
+            world.query(&Query::UnreadableObjects { after, limit })
+        else {
+            panic!("expected an UnreadableObjects response")
         };
-        found.extend(page.into_iter().map(|(bucket, key, _)| format!("{bucket}/{key}")));
+        found.extend(page.into_iter().map(|it| format!("{}/{}", it.bucket, it.key)));
         after = next;
         if after.is_none() {
             return found;

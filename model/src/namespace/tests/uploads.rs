@@ -18,13 +18,13 @@ use bytes::Bytes;
 const KEY: &str = "key";
 
 fn upload_state(world: &World, upload: UploadRef) -> Option<UploadState> {
-    let query = Query::Upload {
+    let query = Query::WholeUpload {
         bucket: world.bucket.bucket,
         key: KEY.to_owned(),
         upload,
     };
     match world.query(&query) {
-        QueryResponse::Upload(row) => row.map(|row| row.state),
+        QueryResponse::WholeUpload(row) => row.map(|row| row.state),
         other => panic!("{other:?}"),
     }
 }

@@ -2,7 +2,6 @@
 
 use super::world::{World, key};
 use crate::command::SessionCommand;
-use crate::limits::LIST_PAGE_KEYS_MAX;
 use crate::namespace::request::{Actor, Body};
 use crate::namespace::rows::UserPolicy;
 use crate::query::{Query, QueryResponse};
@@ -80,17 +79,6 @@ fn names_and_access_keys_are_unique() {
         users.iter().map(|user| user.user).collect::<Vec<_>>(),
         [alice, bob]
     );
-    let names = ["bob", "carol", "alice", "AKIA1", "ali", ""].map(str::to_owned);
-    let known = [true, false, true, false, false, false];
-    assert_eq!(
-        world.query(&Query::UsersNamed(names.to_vec())),
-        QueryResponse::UsersNamed(known.to_vec())
-    );
-    let too_many = vec!["bob".to_owned(); LIST_PAGE_KEYS_MAX + 1];
-    let QueryResponse::UsersNamed(results) = world.query(&Query::UsersNamed(too_many)) else {
-        panic!()
-    };
-    assert_eq!(results.len(), LIST_PAGE_KEYS_MAX);
     let keys = vec![("AKIA1".to_owned(), alice), ("AKIA2".to_owned(), bob)];
     assert_eq!(world.query(&Query::AccessKeys), QueryResponse::AccessKeys(keys));
 }

@@ -18,7 +18,7 @@ use ullage_model::ids::VendorId;
 /// Whether a chunk with copies at `stored` may be committed without waiting for the others.
 pub(super) fn is_quorum(class: &ClassRow, view: &ClusterView, stored: &[VendorId]) -> bool {
     let rows = stored.iter().filter_map(|vendor| view.vendors.get(vendor));
-    stored.len() >= placement::write_quorum(class, view.format_level) as usize
+    stored.len() >= class.write_quorum as usize
         && stored
             .iter()
             .any(|vendor| !view.trust.on_probation.contains(vendor))
