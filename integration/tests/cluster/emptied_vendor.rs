@@ -1,6 +1,7 @@
 //! A standalone store, and a node that grew from one, start without a vendor whose directory is empty, missing or unusable.
 
 use super::nodes::BUCKET;
+use super::operations::rollback::Snapshot;
 use anyhow::{Context as _, ensure};
 use std::fs;
 use std::ops::Range;
@@ -14,7 +15,7 @@ use ullage_integration::nodes::Nodes;
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
 use ullage_integration::standalone::{Options, Standalone};
-use ullage_integration::{layout, settle};
+use ullage_integration::{layout, settle, vendor_backup};
 
 async fn write(s3: &S3, keys: Range<u64>) -> anyhow::Result<()> {
     for key in keys {
@@ -175,6 +176,57 @@ async fn running_store_leaves_an_empty_directory_alone_and_restarts_the_vendor_t
     fs::rename(disk, &directory)?;
     admin.wait_until_healthy(settle::deadline()).await?;
     ensure!(admin.vendors()?.len() == 3);
+    read(&store.s3()?, 0..8).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn running_store_does_not_open_a_vendor_that_is_being_copied_back() -> anyhow::Result<()> {
+    let (mut store, name) = killed_store(3).await?;
+    let admin = Admin::for_standalone(&store)?;
+    let directory = layout::vendors(store.data()).join(&name);
+    let disk = unmount(&directory)?;
+    store.restart().await?;
+    ensure_reported(&admin, &name)?;
+    fs::copy(disk.join("key"), directory.join("key"))?;
+    settle::until(settle::deadline(), async || {
+        ensure!(
+            store
+                .log()?
+                .contains("restart the store when the copy is complete")
+        );
+        Ok(())
+    })
+    .await?;
+    ensure!(fs::read_dir(&directory)?.count() == 1);
+
+    let mut copy = std::process::Command::new("cp");
+    ensure!(copy.arg("-aT").args([&disk, &directory]).status()?.success());
+    store.kill()?;
+    store.restart().await?;
+    admin.wait_until_healthy(settle::deadline()).await?;
+    read(&store.s3()?, 0..4).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn advised_restore_keeps_the_writes_that_a_rollback_has_lost() -> anyhow::Result<()> {
+    let (mut store, _) = killed_store(3).await?;
+    let (admin, metad) = (Admin::for_standalone(&store)?, layout::metad(store.data()));
+    let older = Snapshot::of(&metad)?;
+    store.restart().await?;
+    write(&store.s3()?, 4..8).await?;
+    vendor_backup::wait_for_backup(&admin)?;
+    store.kill()?;
+    older.put_back(&metad)?;
+    store.spawn()?;
+    ensure!(!store.wait_exit(ready_deadline()).await?.success());
+    ensure!(
+        store.log()?.contains("--restore-from vendors"),
+        "{}",
+        store.log_tail()
+    );
+
+    store.set_environment(vec![("ULLAGE_RESTORE_FROM".to_owned(), "vendors".to_owned())]);
+    store.restart().await?;
     read(&store.s3()?, 0..8).await
 }
 

@@ -1,5 +1,5 @@
 //! A vendor in `DIR/vendors`, in a standalone store or in a node that used to be one. It runs while its directory has files, because an
-//! empty one may be an unmounted mount point.
+//! empty one may be an unmounted mount point. Files that are copied in wait for the next start, because the copy may be incomplete.
 
 use crate::data_directory::is_vendor_present;
 use crate::services::vendor_agent;
@@ -7,7 +7,9 @@ use crate::standalone::agents::{Agents, Opened};
 use crate::supervisor::{FailureLog, Running, Slot, Starting, Vendor};
 use anyhow::Context as _;
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
+use std::time::{SystemTime, UNIX_EPOCH};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use ullage_files::detached::{self, TICK, unless_hung};
@@ -54,7 +56,24 @@ impl Slot for DirectorySlot {
             return;
         }
         self.dropped_out.cancel();
-        while !matches!(is_present(self.config.data.clone()).await, Ok(true)) {
+        let directory = &self.config.data;
+        let (mut missed_at, mut is_logged) = (None, false);
+        loop {
+            let now = SystemTime::now();
+            if !matches!(is_present(directory.clone()).await, Ok(true)) {
+                missed_at = Some(now);
+            } else if let Some(time) = missed_at
+                && !has_key_from_before(directory.clone(), time).await
+            {
+                if !std::mem::replace(&mut is_logged, true) {
+                    let directory = directory.display();
+                    tracing::warn!(
+                        "files were copied into {directory}; restart the store when the copy is complete"
+                    );
+                }
+            } else {
+                return;
+            }
             sleep(TICK).await;
         }
     }
@@ -108,6 +127,9 @@ impl Slot for DirectorySlot {
             }
             _ => self.log.write(&self.config.data, &error),
         }
+        if let Home::Standalone(agents) = &self.home {
+            agents.mark_stopped_offline().await;
+        }
         self.dropped_out.cancel();
         Ok(())
     }
@@ -115,4 +137,13 @@ impl Slot for DirectorySlot {
 
 async fn is_present(directory: PathBuf) -> io::Result<bool> {
     detached::run(directory, |directory| Ok(is_vendor_present(directory.to_owned()))).await
+}
+
+/// A mount or a rename keeps the key's change time, whereas no copy can.
+async fn has_key_from_before(directory: PathBuf, time: SystemTime) -> bool {
+    let key = detached::run(directory, |directory| directory.join("key").metadata()).await;
+    let nanos = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
+    // File times come from a clock that lags by up to a scheduler tick.
+    let limit = nanos.cast_signed() - 20_000_000;
+    key.is_ok_and(|key| i128::from(key.ctime()) * 1_000_000_000 + i128::from(key.ctime_nsec()) < limit)
 }

@@ -98,6 +98,15 @@ impl Agents {
                 || vendors::has_member(&*self.store.calls.metad()?, &self.running.all())?))
     }
 
+    /// Marks a vendor that has just stopped as offline, without waiting for its heartbeats to time out.
+    pub(crate) async fn mark_stopped_offline(&self) {
+        let mark =
+            async { vendors::mark_others_offline(&*self.store.calls.metad()?, &self.running.all()).await };
+        if let Err(error) = mark.await {
+            tracing::warn!("{}", crate::format_error_chain(&error));
+        }
+    }
+
     fn reopen(&self, config: AgentConfig) -> anyhow::Result<Opened> {
         let rows = vendors::registered(&*self.store.calls.metad()?)?;
         let name = config.name.clone();
