@@ -53,9 +53,10 @@ impl Metad {
             if let Err(error) = written {
                 // The disk may be full. The next attempt replaces a file that cannot be removed.
                 drop(fs::remove_file(partial));
-                return Err(Error::Upgrade {
-                    reason: format!("cannot save a backup as {}: {error}", path.display()),
-                });
+                let reason = format!("cannot save a backup as {}: {error}", path.display());
+                // The takeover may have timed out, and then nothing receives the error.
+                tracing::error!("{reason}; the store does not serve until it can");
+                return Err(Error::Upgrade { reason });
             }
             *is_saved = true;
             Ok(())
