@@ -292,7 +292,7 @@ settings! {
         pub join_key_file: Option<PathBuf>,
         /// Metadata backup from which a new cluster starts: `vendors` for the one on the store's own vendors, `off-site` for the copy at
         /// friends, or a file, a directory, or s3://BUCKET/PREFIX with the AWS variables. It is read only while the data directories
-        /// of all metadata nodes are empty, or if `vendors` is added after a rollback. In a standalone store, DIR/metad must be empty or missing.
+        /// of all metadata nodes are empty, or if `vendors` is added after a rollback.
         ///
         /// See [restoring a backup](../operating/backup.md#restore).
         #[setting(Place, standalone, shown_default = "none")]

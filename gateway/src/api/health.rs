@@ -145,8 +145,10 @@ impl ApiContext {
             let cause = format!("the TLS certificate of this gateway's {port} port {verb} at {time}");
             let next_step = "Replace the certificate file and the key file, because clients reject an expired certificate. The gateway \
                 loads them without a restart. See docs/runbooks/CertificateExpiring.md.";
-            let code = Code::CertificateExpiring;
-            Some(health::Finding::new(code, Subject::Cluster, cause, next_step))
+            Some(health::Finding {
+                unhealthy: expires_ms <= now_ms,
+                ..health::Finding::new(Code::CertificateExpiring, Subject::Cluster, cause, next_step)
+            })
         })
     }
 

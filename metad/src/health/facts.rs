@@ -26,6 +26,48 @@ use ullage_protocol::repair::ShutdownApproval;
 /// A rejected clone of a vendor never calls again, so it is reported for this long.
 const REJECTION_REPORTED_FOR: Duration = Duration::from_secs(1800);
 
+/// Collects only what the protection report reads, which every status request and metrics scrape needs.
+pub(super) fn for_protection<'a>(
+    metad: &Metad,
+    leadership: &Leadership,
+    rows: &'a dyn Read,
+    vendors: &'a [VendorWithSpace],
+) -> Result<Facts<'a>, StoreError> {
+    let seen = |vendor| Seen {
+        report: leadership.soft.vendor(vendor),
+        ..Seen::default()
+    };
+    let all = vendors.iter().map(|(row, _)| (row.vendor, seen(row.vendor)));
+    Facts::new(rows, vendors, all.collect(), hardware(metad, leadership, rows)?)
+}
+
+fn hardware<'a>(metad: &Metad, leadership: &Leadership, rows: &dyn Read) -> Result<Leader<'a>, StoreError> {
+    let (config, now, mirrors) = (
+        metad.config(),
+        metad.clock().now(),
+        metad.recovery.mirror_status(),
+    );
+    let own_machine = config.surroundings.disks.as_ref().map(|it| it.borrow().clone());
+    let key = config.surroundings.key_shares.status.borrow().clone();
+    Ok(Leader {
+        now,
+        stale: Duration::from_millis(config.stale_ms),
+        scan: outages::scan(leadership, rows)?,
+        uncompared: leadership.uncompared(rows)?,
+        machines: leadership.soft.machines.current(now),
+        own_machine,
+        nodes: nodes::read(metad, leadership),
+        mirrors: Mirrors {
+            wanted: mirrors.wanted,
+            current: mirrors.current,
+            last_failure: mirrors.last_failure,
+            is_ambiguous: mirrors.is_ambiguous,
+        },
+        key,
+        ..Leader::default()
+    })
+}
+
 /// `vendors` are all vendors in `rows`.
 pub(super) fn collect<'a>(
     metad: &Metad,
@@ -33,7 +75,8 @@ pub(super) fn collect<'a>(
     rows: &'a dyn Read,
     vendors: &'a [VendorWithSpace],
 ) -> Result<Facts<'a>, StoreError> {
-    let (config, now) = (metad.config(), metad.clock().now());
+    let hardware = hardware(metad, leadership, rows)?;
+    let (config, now) = (metad.config(), hardware.now);
     let (soft, health) = (&leadership.soft, &leadership.health);
     let mut impaired = Vec::new();
     for (class, outlook) in classes::impaired(metad, leadership, rows)? {
@@ -41,8 +84,7 @@ pub(super) fn collect<'a>(
             impaired.push((class, outlook));
         }
     }
-    let machines = soft.machines.current(now);
-    let disks = disks::list(leadership, rows, vendors, &machines)?;
+    let disks = disks::list(leadership, rows, vendors, &hardware.machines)?;
     let starting = disks.iter().filter(|it| it.status.state == DiskState::Starting);
     let starting_for = BTreeMap::from_iter(starting.map(|disk| {
         let (machine, path) = (disk.status.machine.clone(), disk.status.path.clone());
@@ -52,29 +94,21 @@ pub(super) fn collect<'a>(
     let members = metad.group.status().members;
     let rotation =
         cluster_ca::get(rows)?.map(|row| leadership.ca_reports.status(row, rows, members, vendors));
-    let (mirrors, timeouts) = (metad.recovery.mirror_status(), config.vendor_timeouts());
+    let timeouts = config.vendor_timeouts();
     let damage = leadership.damage_at_friends(rows)?.into_iter();
     let contested_vendor_names = health.name_conflicts.lock().persistent(Instant::now());
-    let own_machine = config.surroundings.disks.as_ref().map(|it| it.borrow().clone());
-    let key = config.surroundings.key_shares.status.borrow().clone();
     let leader = Leader {
-        now,
         wall: metad.clock().wall(),
         since: leadership.since,
         address: config.advertise.clone(),
         is_standalone: metad.client().is_none(),
-        stale: Duration::from_millis(config.stale_ms),
         dead_ms: timeouts.dead_ms,
         declare_lost_ms: timeouts.declare_lost_ms,
         are_audits_off: config.audits_per_day == 0,
         connection_limit: leadership.roster().map(|_| crate::connections::limit()),
         impaired,
-        scan: outages::scan(leadership, rows)?,
         repair: repair(metad, leadership, rows)?,
-        uncompared: leadership.uncompared(rows)?,
         contested_vendor_names,
-        machines,
-        own_machine,
         contested_machine_names: soft.machines.contested_names(now),
         disks,
         starting_for,
@@ -84,19 +118,12 @@ pub(super) fn collect<'a>(
         missing_vendors: soft.reachability.missing_vendors(now),
         vendor_ports: soft.reachability.gateway_ports(now).addresses,
         rotation: rotation.transpose()?,
-        nodes: nodes::read(metad, leadership),
         replicas: replicas(metad),
-        mirrors: Mirrors {
-            wanted: mirrors.wanted,
-            current: mirrors.current,
-            last_failure: mirrors.last_failure,
-            is_ambiguous: mirrors.is_ambiguous,
-        },
-        key,
         history: history(metad, leadership, rows, vendors)?,
         backup: backup(leadership),
         off_site: off_site::status(leadership, rows)?,
         damaged_friends: Vec::from_iter(damage.filter_map(|(friend, damage)| damage?.then_some(friend))),
+        ..hardware
     };
     let mut clones = health.rejected_clones.lock().clone();
     clones.retain(|_, (at, _)| now < *at + REJECTION_REPORTED_FOR);
@@ -196,7 +223,7 @@ fn history(
     // Requests wait for that long without failing.
     let is_unconfirmed = !metad.is_witnessed() && leadership.health.started.elapsed() > 2 * GRACE_PERIOD;
     let (rollback, newer_backup) = (metad.rollback()?, metad.newer_backup()?);
-    let has_secret = metad.issuing().is_some();
+    let has_secret = metad.issuing().is_some() || !metad.config().surroundings.kek_keys.is_empty();
     let witnesses = leadership.witnesses.lock();
     Ok(History {
         rollback,

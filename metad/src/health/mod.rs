@@ -49,7 +49,7 @@ impl Metad {
             return Ok(None);
         }
         let vendors = query::vendors(rows, query::Kinds::All)?;
-        let mut facts = facts::collect(self, leadership, rows, &vendors)?;
+        let mut facts = facts::for_protection(self, leadership, rows, &vendors)?;
         facts.leader.uncompared.extend(uncompared);
         // A disk may have returned while the reports were collected.
         facts.leader.uncompared.extend(leadership.uncompared(rows)?);
