@@ -17,8 +17,12 @@ fn conditional_error(error: Error, condition: &WriteCondition) -> S3Error {
     }
 }
 
-/// Converts the error of a write that was rejected by the S3 API or failed in the data path. Pass
-/// [`WriteCondition::Always`] for an unconditional write.
+/// Converts the error of an operation that was rejected by the S3 API or failed in the data path.
+pub(crate) fn operation_error(error: PutError<S3Error>) -> S3Error {
+    write_error(error, &WriteCondition::Always)
+}
+
+/// Like [`operation_error`], for a write that may have a precondition.
 pub(crate) fn write_error(error: PutError<S3Error>, condition: &WriteCondition) -> S3Error {
     match error {
         PutError::Rejected(refusal) => refusal,

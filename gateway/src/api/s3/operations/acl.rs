@@ -7,7 +7,7 @@ use super::operation::{Handler, Operation, Work, document, respond, respond_with
 use super::read::lookup_version;
 use super::requested_acl::{self, Owners};
 use super::versioning::update_error;
-use crate::api::s3::call::errors::write_error;
+use crate::api::s3::call::errors::operation_error;
 use crate::api::s3::call::{Body, Call, audited};
 use crate::api::s3::route::Verb::{Delete, Get, Put};
 use futures::{FutureExt as _, TryFutureExt as _};
@@ -20,7 +20,6 @@ use ullage_model::namespace::rows::{BucketAccess, ObjectOwnership, VersionRow};
 use ullage_model::namespace::rows::{Grant, Grantee, OWNER_GRANT};
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::acl::{ACL_HEADER, GROUPS, RequestAcl, name_of, parse_ownership_controls};
-use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::limits::ACL_BODY_MAX;
 use ullage_s3_protocol::requests::acl::{PutBucketAcl, PutObjectAcl};
 use ullage_s3_protocol::requests::needs::{RequiredPermissions, VersionActions};
@@ -138,8 +137,7 @@ pub(super) async fn set_access(
             .set_bucket_grants(actor, &bucket, access, grants)
             .await?)
     });
-    let result = result.map_err(|error| write_error(error, &WriteCondition::Always));
-    audited(call, name, result.boxed()).await
+    audited(call, name, result.map_err(operation_error).boxed()).await
 }
 
 async fn get_bucket_acl(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {

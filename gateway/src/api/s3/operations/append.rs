@@ -6,7 +6,7 @@ use super::rename::{needs_to_store, require_editable};
 use super::write::{DEFAULT_CHECKSUM, md5_of, put_whole};
 use crate::api::io::request_body::{DecodedBody, RequestBody};
 use crate::api::s3::call::authorize::Caller;
-use crate::api::s3::call::errors::write_error;
+use crate::api::s3::call::errors::operation_error;
 use crate::api::s3::call::{Body, Call, quota};
 use crate::s3_errors::s3_error;
 use bytes::Bytes;
@@ -186,11 +186,7 @@ async fn extend(
         body: DecodedBody::new(body.wire, body.plan, wanted),
         added: 0,
     };
-    let stored = call
-        .store
-        .put(&put, &mut upload)
-        .await
-        .map_err(|error| write_error(error, &WriteCondition::Always))?;
+    let stored = call.store.put(&put, &mut upload).await.map_err(operation_error)?;
     // Clients compare this checksum with the checksum of the data that they sent.
     let response = PutObjectResponse {
         headers: sse::describe(&old.metadata, customer),

@@ -1,14 +1,13 @@
 //! Shared code for bucket settings that are stored as documents. A document is returned exactly as it was
 //! stored.
 
-use crate::api::s3::call::errors::write_error;
+use crate::api::s3::call::errors::operation_error;
 use crate::api::s3::call::{Call, audited};
 use futures::{FutureExt as _, TryFutureExt as _};
 use std::sync::Arc;
 use ullage_gateway_core::data::put::PutError;
 use ullage_gateway_core::data::settings::{Bucket, bucket_ref};
 use ullage_model::namespace::rows::BucketDocumentKind;
-use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::requests::BucketRequest;
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
 
@@ -33,9 +32,7 @@ pub(super) async fn document(
     let found = call.run_authorized(name, |_, bucket| async move {
         Ok(call.store.bucket_document(&bucket, kind).await?)
     });
-    let found = found
-        .await
-        .map_err(|error| write_error(error, &WriteCondition::Always))?;
+    let found = found.await.map_err(operation_error)?;
     found.ok_or_else(|| S3Error::from(absent).with("BucketName", name))
 }
 
@@ -45,9 +42,7 @@ pub(super) async fn fresh_bucket(call: &Call<'_>, name: &str) -> Result<Arc<Buck
     let confirmed = call.run_authorized(name, |_, bucket| async move {
         Ok(call.store.settings_cache().confirm_bucket(&bucket).await?)
     });
-    confirmed
-        .await
-        .map_err(|error| write_error(error, &WriteCondition::Always))?;
+    confirmed.await.map_err(operation_error)?;
     call.bucket(name).await
 }
 
@@ -78,6 +73,5 @@ pub(super) async fn set_checked(
             .set_bucket_document(actor, bucket_ref(&bucket), kind, document.clone());
         Ok(set.await?)
     });
-    let result = result.map_err(|error| write_error(error, &WriteCondition::Always));
-    audited(call, name, result.boxed()).await
+    audited(call, name, result.map_err(operation_error).boxed()).await
 }

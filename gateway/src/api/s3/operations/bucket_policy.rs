@@ -3,7 +3,7 @@
 use super::operation::Support::Yes;
 use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
 use super::{bucket_documents, public_access};
-use crate::api::s3::call::errors::write_error;
+use crate::api::s3::call::errors::operation_error;
 use crate::api::s3::call::{Body, Call, audited};
 use crate::api::s3::route::Verb::{Delete, Get, Put};
 use crate::s3_errors::s3_error;
@@ -19,7 +19,6 @@ use ullage_model::namespace::identity::{AccountName, Kind};
 use ullage_model::namespace::request::Actor;
 use ullage_model::namespace::rows::BucketDocumentKind;
 use ullage_s3_policy::{Action, Member, Policy, PolicyKind};
-use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::limits::BUCKET_POLICY_BYTES_MAX;
 use ullage_s3_protocol::requests::BucketRequest;
 use ullage_s3_protocol::requests::needs::RequiredPermissions;
@@ -91,8 +90,7 @@ async fn put_policy(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) ->
     let result = call.run_authorized(&request.bucket, |actor, bucket| async move {
         policy.set(call.store, actor, &bucket).await
     });
-    let result = result.map_err(|error| write_error(error, &WriteCondition::Always));
-    audited(call, &request.bucket, result.boxed()).await?;
+    audited(call, &request.bucket, result.map_err(operation_error).boxed()).await?;
     Ok(Reply::empty(StatusCode::NO_CONTENT))
 }
 

@@ -7,7 +7,7 @@ use super::operation::{Discovery, Handler, Operation, Work, document, respond, r
 use super::requested_acl::{self, Owners};
 use super::{headers, public_access};
 use crate::api::limits::{CONCURRENT_BUCKET_CHECKS, LISTED_BYTES};
-use crate::api::s3::call::errors::write_error;
+use crate::api::s3::call::errors::operation_error;
 use crate::api::s3::call::{Body, Call, audited};
 use crate::api::s3::route::Verb;
 use crate::api::s3::route::Verb::{Delete, Get, Put};
@@ -23,7 +23,6 @@ use ullage_model::namespace::rows::{BucketAccess, BucketRow};
 use ullage_model::rejection::Rejection;
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::acl::{ACL_HEADER, OWNERSHIP_HEADER};
-use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::convert::time;
 use ullage_s3_protocol::limits::{CREATE_BUCKET_BODY_MAX, LIST_BUCKETS_MAX};
 use ullage_s3_protocol::names::check_new_bucket_name;
@@ -234,7 +233,7 @@ async fn create_bucket(
                 .with("BucketName", name)
                 .with_header(BUCKET_REGION, call.region))
         }
-        Err(error) => Err(write_error(error, &WriteCondition::Always)),
+        Err(error) => Err(operation_error(error)),
     }
 }
 
@@ -335,7 +334,7 @@ async fn delete(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
         PutError::Failed(Error::Rejected(Rejection::BucketNotEmpty)) => {
             S3Error::from(ErrorCode::BucketNotEmpty).with("BucketName", &request.bucket)
         }
-        error => write_error(error, &WriteCondition::Always),
+        error => operation_error(error),
     });
     audited(call, &request.bucket, result.boxed()).await?;
     Ok(deleted())

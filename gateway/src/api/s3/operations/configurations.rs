@@ -1,14 +1,13 @@
 //! Shared code for bucket configurations that are identified by an ID: naming, storing, reading, listing and
 //! deleting them.
 
-use crate::api::s3::call::errors::write_error;
+use crate::api::s3::call::errors::operation_error;
 use crate::api::s3::call::{Body, Call, audited};
 use futures::{FutureExt as _, TryFutureExt as _};
 use ullage_gateway_core::data::settings::bucket_ref;
 use ullage_model::namespace::reports::{
     CONFIGURATION_BYTES_MAX, ConfigurationKind, Frequency, SetConfiguration,
 };
-use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::configurations::{ConfigurationRequest, ListConfigurationsRequest};
 use ullage_s3_protocol::responses::deleted;
 use ullage_s3_protocol::xml::{Element, XmlWriter};
@@ -141,9 +140,7 @@ pub(super) async fn load(
     let found = call.run_authorized(bucket, |_, bucket| async move {
         Ok(call.store.configurations(&bucket, kind, from, limit).await?)
     });
-    found
-        .await
-        .map_err(|error| write_error(error, &WriteCondition::Always))
+    found.await.map_err(operation_error)
 }
 
 /// Stores a validated configuration, or deletes it if `root` is `None`.
@@ -166,6 +163,5 @@ pub(super) async fn set(
         };
         Ok(call.store.set_configuration(set).await?)
     });
-    let result = result.map_err(|error| write_error(error, &WriteCondition::Always));
-    audited(call, &request.bucket, result.boxed()).await
+    audited(call, &request.bucket, result.map_err(operation_error).boxed()).await
 }

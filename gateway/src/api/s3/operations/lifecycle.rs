@@ -5,7 +5,7 @@ use super::bucket_documents;
 use super::operation::Support::{Partly, Yes};
 use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
 use super::read::lookup_version;
-use crate::api::s3::call::errors::write_error;
+use crate::api::s3::call::errors::operation_error;
 use crate::api::s3::call::{Body, Call, audited};
 use crate::api::s3::route::Verb::{Delete, Get, Post, Put};
 use futures::{FutureExt as _, TryFutureExt as _};
@@ -17,7 +17,6 @@ use ullage_model::namespace::rows::VersionRow;
 use ullage_model::rejection::LifecycleProblem;
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::archive::is_archive;
-use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::convert::time;
 use ullage_s3_protocol::lifecycle::{read, write};
 use ullage_s3_protocol::metadata::Headers;
@@ -138,8 +137,7 @@ async fn configure(call: &Call<'_>, request: &BucketRequest, rules: Option<&Buck
             .await?;
         Ok(())
     });
-    let result = result.map_err(|error| write_error(error, &WriteCondition::Always));
-    audited(call, &request.bucket, result.boxed()).await
+    audited(call, &request.bucket, result.map_err(operation_error).boxed()).await
 }
 
 async fn get(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {

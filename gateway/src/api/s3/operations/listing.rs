@@ -4,7 +4,7 @@ use super::operation::Support::Yes;
 use super::operation::{Discovery, Handler, Operation, Work, respond_without_body};
 use crate::api::limits::LISTED_BYTES;
 use crate::api::s3::call::Call;
-use crate::api::s3::call::errors::write_error;
+use crate::api::s3::call::errors::operation_error;
 use crate::api::s3::call::owners::OtherWriters;
 use crate::api::s3::route::Verb::Get;
 use crate::s3_errors::s3_error;
@@ -15,7 +15,6 @@ use ullage_gateway_core::memory::MemoryPermit;
 use ullage_model::namespace::lookup::ListRequest;
 use ullage_model::namespace::rows::{BucketRow, LiveRow};
 use ullage_s3_policy::Action;
-use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::convert::{algorithm, etag, kind, time};
 use ullage_s3_protocol::requests::listing::{ListObjects, ListObjectsV2, ListingScope};
 use ullage_s3_protocol::requests::needs::RequiredPermissions;
@@ -144,8 +143,7 @@ async fn page(
             Ok((bucket, page))
         }
     });
-    page.await
-        .map_err(|error| write_error(error, &WriteCondition::Always))
+    page.await.map_err(operation_error)
 }
 
 async fn fill(

@@ -5,7 +5,7 @@ use super::operation::Support::{Partly, Yes};
 use super::operation::{Handler, Operation, Work, respond, respond_without_body};
 use super::{default_class, encryption, headers, lifecycle, object_options};
 use crate::api::reservations::RESERVATION_HEADER;
-use crate::api::s3::call::errors::write_error;
+use crate::api::s3::call::errors::{operation_error, write_error};
 use crate::api::s3::call::{Body, Call};
 use crate::api::s3::route::Verb::{Delete, Post};
 use crate::s3_errors::s3_error;
@@ -22,7 +22,6 @@ use ullage_s3_protocol::completion::{
     check_algorithm_declared, check_composite, check_type, combine_parts, listed_part, multipart_etag,
     no_such_part,
 };
-use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::convert::{
     conditions, etag, object_checksum, parse_upload_id, row_algorithm, row_kind, row_metadata, upload_id,
 };
@@ -122,9 +121,7 @@ async fn create(call: &Call<'_>, request: &CreateMultipartUpload) -> Result<Repl
             Ok((call.store.create_upload(new).await?, headers))
         }
     });
-    let (created, headers) = created
-        .await
-        .map_err(|error| write_error(error, &WriteCondition::Always))?;
+    let (created, headers) = created.await.map_err(operation_error)?;
     let response = CreateUploadResponse {
         upload_id: upload_id(created),
         bucket: request.bucket.clone(),
@@ -143,9 +140,7 @@ async fn abort(call: &Call<'_>, request: &UploadRequest) -> Result<Reply> {
             .abort_upload(actor, bucket_ref(&bucket), key, upload)
             .await?)
     });
-    aborted
-        .await
-        .map_err(|error| write_error(error, &WriteCondition::Always))?;
+    aborted.await.map_err(operation_error)?;
     Ok(deleted())
 }
 

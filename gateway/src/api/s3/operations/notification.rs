@@ -3,7 +3,7 @@
 
 use super::operation::Support::{Partly, Yes};
 use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
-use crate::api::s3::call::errors::write_error;
+use crate::api::s3::call::errors::operation_error;
 use crate::api::s3::call::{Body, Call, audited};
 use crate::api::s3::route::Verb::{Get, Put};
 use crate::s3_errors::s3_error;
@@ -15,7 +15,6 @@ use ullage_model::namespace::outbox::{
     Configuration, ConfigurationKind, DOCUMENT_BYTES_MAX, OutboxCommand, Rules,
 };
 use ullage_s3_policy::Action;
-use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::notification::{ROOT, Targets, notification_rules, parse_notifications};
 use ullage_s3_protocol::requests::BucketRequest;
 use ullage_s3_protocol::requests::needs::RequiredPermissions;
@@ -104,9 +103,7 @@ pub(super) async fn load_document(
         }
         Ok(found.map(|it| it.document))
     });
-    found
-        .await
-        .map_err(|error| write_error(error, &WriteCondition::Always))
+    found.await.map_err(operation_error)
 }
 
 /// Stores a validated configuration. A configuration without rules is deleted.
@@ -129,6 +126,5 @@ pub(super) async fn configure(
         };
         Ok(call.store.change_outbox(command).await?)
     });
-    let result = result.map_err(|error| write_error(error, &WriteCondition::Always));
-    audited(call, &request.bucket, result.boxed()).await
+    audited(call, &request.bucket, result.map_err(operation_error).boxed()).await
 }

@@ -7,7 +7,7 @@ use super::operation::Support::Yes;
 use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
 use super::read::lookup_version;
 use super::versioning::update_error;
-use crate::api::s3::call::errors::write_error;
+use crate::api::s3::call::errors::operation_error;
 use crate::api::s3::call::{Body, Call, audited};
 use crate::api::s3::route::Verb::{Get, Put};
 use crate::s3_errors::s3_error;
@@ -20,7 +20,6 @@ use ullage_model::namespace::request::Actor;
 use ullage_model::namespace::rows::{Extras, Metadata};
 use ullage_model::rejection::LockProblem;
 use ullage_s3_policy::Action;
-use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::convert::time;
 use ullage_s3_protocol::metadata::Headers;
 use ullage_s3_protocol::object_lock::{
@@ -210,8 +209,7 @@ async fn put_configuration(call: &Call<'_>, body: Body<'_>, request: &BucketRequ
             .configure_lock(actor, bucket_ref(&bucket), lock)
             .await?)
     });
-    let result = result.map_err(|error| write_error(error, &WriteCondition::Always));
-    audited(call, &request.bucket, result.boxed()).await?;
+    audited(call, &request.bucket, result.map_err(operation_error).boxed()).await?;
     Ok(Reply::empty(StatusCode::OK))
 }
 

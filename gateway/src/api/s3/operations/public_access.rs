@@ -6,7 +6,7 @@ use super::bucket_documents::fresh_bucket;
 use super::operation::Support::Yes;
 use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
 use crate::api::s3::accepted::ACCOUNT;
-use crate::api::s3::call::errors::write_error;
+use crate::api::s3::call::errors::operation_error;
 use crate::api::s3::call::{Body, Call, audited};
 use crate::api::s3::route::Verb::{Delete, Get, Put};
 use crate::s3_errors::s3_error;
@@ -17,7 +17,6 @@ use ullage_model::ids::AccountId;
 use ullage_model::namespace::rows::Grant;
 use ullage_model::namespace::rows::PublicAccessBlock;
 use ullage_s3_policy::{Action, Policy};
-use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::limits::ACL_BODY_MAX;
 use ullage_s3_protocol::public_access::{block_document, parse_block};
 use ullage_s3_protocol::requests::BucketRequest;
@@ -172,8 +171,7 @@ async fn set_account_block(
     let result = call.run_authorized_without_bucket(call.needs(), |actor| async move {
         Ok(call.store.set_account_block(actor, account, block).await?)
     });
-    let result = result.map_err(|error| write_error(error, &WriteCondition::Always));
-    audited(call, "*", result.boxed()).await?;
+    audited(call, "*", result.map_err(operation_error).boxed()).await?;
     Ok(block.map_or_else(deleted, |_| Reply::empty(StatusCode::OK)))
 }
 

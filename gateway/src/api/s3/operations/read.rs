@@ -5,7 +5,7 @@ use super::operation::Support::Yes;
 use super::operation::{Handler, Operation, Work, respond_without_body};
 use super::versioning::found;
 use super::{encryption, object_options, release};
-use crate::api::s3::call::errors::write_error;
+use crate::api::s3::call::errors::operation_error;
 use crate::api::s3::call::{Call, OperationResponse};
 use crate::api::s3::route::Verb;
 use crate::api::s3::route::Verb::Get;
@@ -18,7 +18,6 @@ use ullage_gateway_core::data::settings::Bucket;
 use ullage_model::ids::VersionName;
 use ullage_model::namespace::lookup::{ByteRange, LocatedPart};
 use ullage_model::namespace::rows::{BucketRow, Content, VersionRow};
-use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::convert::{checksum, etag, object_checksum, object_headers, time};
 use ullage_s3_protocol::range::RangeRequest;
 use ullage_s3_protocol::requests::read::ReadObject;
@@ -89,9 +88,7 @@ pub(super) async fn get(call: &Call<'_>, request: &ReadObject) -> Result<Operati
         let object = call.store.open(&bucket, name, range_hint).await?;
         Ok((permission.check_found(object, |object| &object.version)?, bucket))
     });
-    let (object, bucket) = object
-        .await
-        .map_err(|error| write_error(error, &WriteCondition::Always))?;
+    let (object, bucket) = object.await.map_err(operation_error)?;
     let mut object = found(object, "GET", &request.key, version_id)?;
     encryption::reject_method_header(call)?;
     let encryption_headers = encryption::unlock(call, &mut object, request.customer_key.as_ref())?;
@@ -199,9 +196,7 @@ pub(super) async fn lookup_version(
         let head = call.store.head_with_part(&bucket, &name, part).await?;
         Ok((permission.check_found(head, |found| &found.version)?, bucket))
     });
-    let (lookup, bucket) = result
-        .await
-        .map_err(|error| write_error(error, &WriteCondition::Always))?;
+    let (lookup, bucket) = result.await.map_err(operation_error)?;
     Ok((found(lookup, method, key, version_id)?, bucket))
 }
 

@@ -8,7 +8,7 @@ use super::operation::{Handler, Operation, Work, respond_without_body};
 use super::read::{WHOLE_OBJECT, lookup_version, object_name};
 use crate::api::audit::{AUDIT, AuditLine};
 use crate::api::s3::call::Call;
-use crate::api::s3::call::errors::write_error;
+use crate::api::s3::call::errors::operation_error;
 use crate::api::s3::route::Verb::{Get, Post};
 use crate::s3_errors::s3_error;
 use base64::Engine as _;
@@ -25,7 +25,6 @@ use ullage_model::ids::{CopyId, VendorId};
 use ullage_model::namespace::rows::{BucketRow, VersionRow, Versioning};
 use ullage_model::rejection::Rejection;
 use ullage_s3_protocol::checksum::{Checksum, ChecksumHasher};
-use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::requests::needs::{DELETE, READ, RequiredPermission, RequiredPermissions};
 use ullage_s3_protocol::requests::release::{
     AFTER, DIGEST, GetReleaseReceipts, PARAMETER, ReleaseObject, TOKEN, cheapest_algorithm, no_such_offer,
@@ -88,9 +87,7 @@ async fn check_may_release(
     call.require_identity()?;
     let needs = [delete_permission(names, versioning, version)];
     let allowed = call.run_authorized_for(names.0, &needs, |_, _| async { Ok(()) });
-    allowed
-        .await
-        .map_err(|error| write_error(error, &WriteCondition::Always))
+    allowed.await.map_err(operation_error)
 }
 
 /// Adds a release offer to the response of a read.
@@ -202,7 +199,7 @@ async fn verify_and_release(call: &Call<'_>, request: &ReleaseObject, offer: Off
             ErrorCode::InvalidToken,
             "The release offer has expired. Nothing was released. Request the object again with x-ullage-release: offer.",
         ),
-        error => write_error(error, &WriteCondition::Always),
+        error => operation_error(error),
     })
 }
 

@@ -4,7 +4,7 @@
 use super::operation::Support::Yes;
 use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
 use crate::api::s3::accepted::ACCOUNT;
-use crate::api::s3::call::errors::write_error;
+use crate::api::s3::call::errors::operation_error;
 use crate::api::s3::call::{Body, Call, audited};
 use crate::api::s3::route::Verb::{Delete, Get, Post};
 use futures::{FutureExt as _, TryFutureExt as _};
@@ -12,7 +12,6 @@ use ullage_gateway_core::data::put::PutError;
 use ullage_gateway_core::data::settings::{Bucket, bucket_ref};
 use ullage_model::namespace::rows::BucketDocumentKind::Tagging;
 use ullage_s3_policy::Action;
-use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::limits::{BUCKET_TAGS_MAX, TAGGING_BODY_MAX};
 use ullage_s3_protocol::requests::needs::{RequiredPermission, RequiredPermissions};
 use ullage_s3_protocol::responses::{deleted, tagging_document};
@@ -87,9 +86,7 @@ async fn list(call: &Call<'_>, resource: &Resource) -> Result<Reply> {
     let tags = call.run_authorized(&resource.bucket, |_, bucket| async move {
         load_tags(call, &bucket).await
     });
-    let tags = tags
-        .await
-        .map_err(|error| write_error(error, &WriteCondition::Always))?;
+    let tags = tags.await.map_err(operation_error)?;
     Ok(Reply::xml(XmlWriter::document(
         "ListTagsForResourceResult",
         |xml| tags.write(xml, "Tags"),
@@ -131,8 +128,7 @@ async fn change(call: &Call<'_>, resource: &Resource, action: Action, named: &Ta
             .set_bucket_document(actor, bucket_ref(&bucket), Tagging, document)
             .await?)
     });
-    let result = result.map_err(|error| write_error(error, &WriteCondition::Always));
-    audited(call, &resource.bucket, result.boxed()).await?;
+    audited(call, &resource.bucket, result.map_err(operation_error).boxed()).await?;
     Ok(deleted())
 }
 

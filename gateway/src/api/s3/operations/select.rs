@@ -10,13 +10,12 @@ use super::operation::Support::Yes;
 use super::operation::{Handler, Operation, Work, document, respond};
 use super::read::{WHOLE_OBJECT, object_name};
 use super::versioning::found;
-use crate::api::s3::call::errors::write_error;
+use crate::api::s3::call::errors::operation_error;
 use crate::api::s3::call::{Body, Call, OperationResponse};
 use crate::api::s3::route::Verb::Post;
 use crate::s3_errors::s3_error;
 use http::StatusCode;
 use ullage_gateway_core::data::get::Object;
-use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::requests::ObjectRequest;
 use ullage_s3_protocol::requests::needs::{READ, RequiredPermission, RequiredPermissions};
 use ullage_s3_protocol::sse::{self, CustomerKey};
@@ -83,9 +82,7 @@ async fn open(call: &Call<'_>, named: &ObjectRequest) -> Result<Object> {
         let object = call.store.open(&bucket, name, WHOLE_OBJECT).await?;
         permission.check_found(object, |object| &object.version)
     });
-    let object = object
-        .await
-        .map_err(|error| write_error(error, &WriteCondition::Always))?;
+    let object = object.await.map_err(operation_error)?;
     found(object, "POST", &named.key, version_id)
 }
 

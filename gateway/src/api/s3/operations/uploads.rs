@@ -7,14 +7,13 @@ use super::operation::Support::Yes;
 use super::operation::{Handler, Operation, Work, respond_without_body};
 use crate::api::limits::LISTED_BYTES;
 use crate::api::s3::call::Call;
-use crate::api::s3::call::errors::write_error;
+use crate::api::s3::call::errors::operation_error;
 use crate::api::s3::route::Verb::Get;
 use crate::s3_errors::s3_error;
 use ullage_model::ids::UploadRef;
 use ullage_model::namespace::legacy::UploadRow3;
 use ullage_model::namespace::lookup::{UploadedPart, UploadsRequest};
 use ullage_s3_policy::Action;
-use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::convert::{algorithm, etag, kind, object_checksum, parse_upload_id, time, upload_id};
 use ullage_s3_protocol::requests::needs::RequiredPermissions;
 use ullage_s3_protocol::requests::uploads::{ListMultipartUploads, ListParts};
@@ -79,9 +78,7 @@ async fn list(call: &Call<'_>, request: &ListMultipartUploads) -> Result<Reply> 
             Ok((page, bucket))
         }
     });
-    let (page, bucket) = page
-        .await
-        .map_err(|error| write_error(error, &WriteCondition::Always))?;
+    let (page, bucket) = page.await.map_err(operation_error)?;
     let random = page.uploads.last().map_or(0, |row| row.random);
     let mut uploads = Vec::new();
     for row in page.uploads {

@@ -5,7 +5,7 @@ use super::listing::{reserve_listing_memory, with_permit};
 use super::operation::Support::Yes;
 use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
 use crate::api::limits::LISTED_BYTES;
-use crate::api::s3::call::errors::write_error;
+use crate::api::s3::call::errors::operation_error;
 use crate::api::s3::call::owners::OtherWriters;
 use crate::api::s3::call::{Body, Call, audited};
 use crate::api::s3::route::Verb::{Get, Put};
@@ -20,7 +20,6 @@ use ullage_model::namespace::lookup::{ListedVersion, VersionsRequest};
 use ullage_model::namespace::rows::Versioning;
 use ullage_model::rejection::Rejection;
 use ullage_s3_policy::Action;
-use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::convert::{algorithm, etag, kind, time};
 use ullage_s3_protocol::limits::VERSIONING_BODY_MAX;
 use ullage_s3_protocol::requests::BucketRequest;
@@ -124,7 +123,7 @@ pub(super) fn update_error(
         (PutError::Failed(Error::Rejected(Rejection::DeleteMarker)), Some(version_id)) => {
             delete_marker_not_allowed(method, version_id, None)
         }
-        (error, _) => write_error(error, &WriteCondition::Always),
+        (error, _) => operation_error(error),
     }
 }
 
@@ -151,7 +150,7 @@ async fn put(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result
             ErrorCode::InvalidBucketState,
             "An Object Lock configuration is present on this bucket, so the versioning state cannot be changed.",
         ),
-        error => write_error(error, &WriteCondition::Always),
+        error => operation_error(error),
     });
     audited(call, &request.bucket, result.boxed()).await?;
     Ok(Reply::empty(StatusCode::OK))
@@ -173,9 +172,7 @@ async fn list(call: &Call<'_>, request: &ListObjectVersions) -> Result<Reply> {
         let page = call.store.versions(&bucket, query).await?;
         Ok((Arc::clone(&bucket), page))
     });
-    let (bucket, page) = page
-        .await
-        .map_err(|error| write_error(error, &WriteCondition::Always))?;
+    let (bucket, page) = page.await.map_err(operation_error)?;
     let mut other_writers = OtherWriters::default();
     for (index, (key, _, listed)) in page.versions.iter().enumerate() {
         if let ListedVersion::Object(row) = listed {

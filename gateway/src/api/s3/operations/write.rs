@@ -8,7 +8,7 @@ use super::operation::{Handler, Operation, Work, respond};
 use super::{append, default_class, encryption, headers, object_options};
 use crate::api::io::request_body::{ByteSource, DecodedBody, RequestBody};
 use crate::api::reservations::RESERVATION_HEADER;
-use crate::api::s3::call::errors::write_error;
+use crate::api::s3::call::errors::{operation_error, write_error};
 use crate::api::s3::call::{Body, Call, quota};
 use crate::api::s3::route::Verb::Put;
 use bytes::Bytes;
@@ -204,7 +204,7 @@ async fn upload_part(call: &Call<'_>, body: Body<'_>, request: &UploadPart) -> R
         number: request.part_number,
     };
     let stored = call.store.put(&put_request, &mut upload).await;
-    let stored = stored.map_err(|error| write_error(error, &WriteCondition::Always))?;
+    let stored = stored.map_err(operation_error)?;
     let checksum = stored.checksum.filter(|_| returns_checksum);
     let response = UploadPartResponse {
         etag: etag(&stored.etag),
