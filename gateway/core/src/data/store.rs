@@ -349,9 +349,7 @@ impl Store {
             kind,
             document,
         };
-        let set = self.submit(command, Some((actor, bucket))).await;
-        self.engine.settings.invalidate(actor.user, bucket.bucket);
-        set
+        self.change_bucket(command, actor, bucket).await
     }
 
     /// Returns the buckets whose names start with `prefix` and sort after `after`, in name order, and whether
@@ -440,6 +438,19 @@ impl Store {
             settings_version: 0,
         };
         self.submit(command, Some((actor, bucket))).await
+    }
+
+    /// Submits a change to a bucket's settings. The cached settings are invalidated even after an error, because the
+    /// change may have been applied.
+    async fn change_bucket<C: Request<SessionCommand>>(
+        &self,
+        command: C,
+        actor: Actor,
+        bucket: BucketRef,
+    ) -> Result<C::Response, Error> {
+        let result = self.submit(command, None).await;
+        self.engine.settings.invalidate(actor.user, bucket.bucket);
+        result
     }
 
     /// Submits a command that is not tied to a particular session. If it was not applied because the session

@@ -19,8 +19,6 @@ impl Store {
             bucket,
             access,
         };
-        let set = self.submit(command, Some((actor, bucket))).await;
-        self.engine.settings.invalidate(actor.user, bucket.bucket);
-        set
+        self.change_bucket(command, actor, bucket).await
     }
 }

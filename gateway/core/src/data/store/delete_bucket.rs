@@ -34,9 +34,7 @@ impl Store {
     async fn delete_empty_bucket(&self, actor: Actor, row: &BucketRow) -> Result<(), Error> {
         let bucket = bucket_ref(row);
         let command = session_command::DeleteBucket { actor, bucket };
-        let deleted = self.submit(command, Some((actor, bucket))).await;
-        self.engine.settings.invalidate(actor.user, bucket.bucket);
-        deleted
+        self.change_bucket(command, actor, bucket).await
     }
 
     async fn has_versions(&self, bucket: &BucketRow) -> Result<bool, Error> {

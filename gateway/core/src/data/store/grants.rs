@@ -3,14 +3,13 @@
 use super::Store;
 use crate::data::settings::{Bucket, bucket_ref};
 use crate::error::Error;
-use ullage_model::command::SessionCommand;
 use ullage_model::ids::AccountId;
 use ullage_model::ids::{BucketId, UserId, VersionName};
 use ullage_model::namespace::grants::{BucketGrantsRow, NewBucket, OWNERS_PER_QUERY, SetObjectGrants};
 use ullage_model::namespace::request::Actor;
 use ullage_model::namespace::rows::Grant;
 use ullage_model::namespace::rows::{BucketAccess, BucketDocumentKind, BucketRow, PublicAccessBlock};
-use ullage_model::typed::{Request, grants_command, grants_query};
+use ullage_model::typed::{grants_command, grants_query};
 
 static NO_GRANTS: BucketGrantsRow = BucketGrantsRow {
     list: None,
@@ -60,17 +59,13 @@ impl Store {
         if grants == *of.grants_row() {
             return self.set_bucket_access(actor, bucket, access).await;
         }
-        self.change_grants(
+        let command = grants_command::SetBucket {
             actor,
-            of,
-            grants_command::SetBucket {
-                actor,
-                bucket,
-                access,
-                grants,
-            },
-        )
-        .await
+            bucket,
+            access,
+            grants,
+        };
+        self.change_bucket(command, actor, bucket).await
     }
 
     /// Sets a bucket's policy. `accounts` lists the other accounts that the policy refers to.
@@ -87,28 +82,13 @@ impl Store {
                 .set_bucket_document(actor, bucket, BucketDocumentKind::Policy, Some(text))
                 .await;
         }
-        self.change_grants(
+        let command = grants_command::SetPolicy {
             actor,
-            of,
-            grants_command::SetPolicy {
-                actor,
-                bucket,
-                text,
-                accounts,
-            },
-        )
-        .await
-    }
-
-    async fn change_grants(
-        &self,
-        actor: Actor,
-        of: &Bucket,
-        command: impl Request<SessionCommand, Response = ()>,
-    ) -> Result<(), Error> {
-        let result = self.submit(command, None).await;
-        self.engine.settings.invalidate(actor.user, of.bucket);
-        result
+            bucket,
+            text,
+            accounts,
+        };
+        self.change_bucket(command, actor, bucket).await
     }
 
     /// Replaces a version's access control list, and returns the version's name.

@@ -20,9 +20,7 @@ impl Store {
             rules,
             now: self.wall(),
         };
-        let result = self.submit(command, Some((actor, bucket))).await;
-        self.engine.settings.invalidate(actor.user, bucket.bucket);
-        result
+        self.change_bucket(command, actor, bucket).await
     }
 
     /// Returns the progress of lifecycle processing, or `None` if no bucket has ever had rules.

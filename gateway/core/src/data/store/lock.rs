@@ -16,9 +16,7 @@ impl Store {
         lock: BucketLock,
     ) -> Result<(), Error> {
         let command = lock_command::Configure { actor, bucket, lock };
-        let result = self.submit(command, Some((actor, bucket))).await;
-        self.engine.settings.invalidate(actor.user, bucket.bucket);
-        result
+        self.change_bucket(command, actor, bucket).await
     }
 
     /// Changes the lock of a version, and returns the version's name.

@@ -77,8 +77,6 @@ impl Store {
             bucket,
             versioning,
         };
-        let result = self.submit(command, Some((actor, bucket))).await;
-        self.engine.settings.invalidate(actor.user, bucket.bucket);
-        result
+        self.change_bucket(command, actor, bucket).await
     }
 }
