@@ -42,11 +42,9 @@ mod trust;
 mod versions;
 
 pub use checkout::Offer;
-pub use copy::{CopiedObject, CopyRequest};
 pub use imports::SourceSecret;
 pub use multipart::{CompleteRequest, NewUpload};
 pub use operators::UserObjects;
-pub use parts::CopyPartRequest;
 pub use reservations::ReserveSpaceRequest;
 pub use tagging::TagsRequest;
 pub use ullage_model::typed::PartSummary;
@@ -204,6 +202,12 @@ impl Store {
     #[must_use]
     pub fn settings_cache(&self) -> &SettingsCache {
         &self.engine.settings
+    }
+
+    /// Returns a random number for a new version ID.
+    #[must_use]
+    pub fn random_number(&self) -> u64 {
+        self.engine.context.random.number()
     }
 
     /// Returns whether the gateway has a live session.

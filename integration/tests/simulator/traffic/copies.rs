@@ -6,10 +6,9 @@ use crate::linearizability::{Action, Condition, Value};
 use rand::RngExt;
 use ullage_gateway_core::data::get::{Lookup, ObjectName};
 use ullage_gateway_core::data::settings::bucket_ref;
-use ullage_gateway_core::data::store::{CopyPartRequest, CopyRequest};
 use ullage_gateway_core::error::Error;
 use ullage_model::checksum::Etag;
-use ullage_model::namespace::request::CopySource;
+use ullage_model::namespace::request::{CopyObject, CopyPart, CopySource};
 use ullage_model::namespace::rows::{BucketRow, VersionRow};
 use ullage_model::rejection::Rejection;
 
@@ -72,7 +71,7 @@ impl Client {
     }
 
     async fn copy_whole(&self, spec: &CopySpec<'_>, source: VersionRow, invoked: u64) -> Result<(), Error> {
-        let copy = self.store.copy(CopyRequest {
+        let copy = self.store.copy(CopyObject {
             actor: ROOT,
             source: bucket_ref(spec.bucket),
             source_key: spec.from.to_owned(),
@@ -80,6 +79,8 @@ impl Client {
             target: bucket_ref(spec.bucket),
             key: spec.to.to_owned(),
             conditions: conditions(spec.condition),
+            random: self.store.random_number(),
+            now: self.store.wall(),
             metadata: source.metadata,
             checksum: None,
         });
@@ -102,7 +103,7 @@ impl Client {
         invoked: u64,
     ) -> Result<(), Error> {
         let upload = self.create_upload(spec.bucket, spec.to).await?;
-        let copy = self.store.copy_part(CopyPartRequest {
+        let copy = self.store.copy_part(CopyPart {
             actor: ROOT,
             source: bucket_ref(spec.bucket),
             source_key: spec.from.to_owned(),
@@ -113,6 +114,7 @@ impl Client {
             key: spec.to.to_owned(),
             upload,
             number: 1,
+            now: self.store.wall(),
             etag: Etag::Md5(md5_of(spec.value)),
             checksum: None,
         });

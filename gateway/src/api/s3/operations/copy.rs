@@ -12,17 +12,17 @@ use crate::api::s3::call::{Call, quota};
 use crate::api::s3::route::Verb::Put;
 use bytes::Bytes;
 use std::sync::Arc;
-use ullage_gateway_core::data::put::finalize::ObjectFinish;
+use ullage_gateway_core::data::put::finalize::{ObjectFinish, StoredObject};
 use ullage_gateway_core::data::put::plan::PutRequest;
 use ullage_gateway_core::data::put::{PutError, Upload};
 use ullage_gateway_core::data::settings::{Bucket, bucket_ref};
 use ullage_gateway_core::data::store::encryption::Sealing;
-use ullage_gateway_core::data::store::{CopiedObject, CopyRequest};
 use ullage_gateway_core::kek::ObjectKey;
 use ullage_model::checksum::{Checksum, Etag};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::ids::VersionName;
 use ullage_model::namespace::lifecycle::Subject;
+use ullage_model::namespace::request::CopyObject as CopyCommand;
 use ullage_model::namespace::rows::{BucketDocumentKind, Metadata};
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::convert::{algorithm, conditions, etag, object_checksum, row_metadata, time};
@@ -115,7 +115,7 @@ impl ObjectCopyAttempt<'_> {
     /// response.
     async fn copy(
         mut self,
-    ) -> std::result::Result<(CopiedObject, Option<VersionName>, Headers), PutError<S3Error>> {
+    ) -> std::result::Result<(StoredObject, Option<VersionName>, Headers), PutError<S3Error>> {
         // A configured default encryption or class counts as a change, because copying an object onto itself is
         // how users apply it to existing objects.
         let has_default = self.target.document(BucketDocumentKind::Encryption).is_some()
@@ -138,7 +138,7 @@ impl ObjectCopyAttempt<'_> {
         self.call.progress.set_encryption_headers(&encryption_headers);
         self.call.progress.allow_early_response();
         let source_version = source.reported_version;
-        let (request, target, bytes) = (self.request, Arc::clone(&self.target), source.version.bytes);
+        let (request, target) = (self.request, Arc::clone(&self.target));
         let tags = request
             .tags
             .as_ref()
@@ -151,7 +151,7 @@ impl ObjectCopyAttempt<'_> {
         };
         let subject = Subject {
             key: &request.key,
-            bytes,
+            bytes: copied.bytes,
             tags: &tags,
             created: copied.modified,
         };
@@ -272,29 +272,41 @@ impl ObjectCopyAttempt<'_> {
         quota::check(self.call, &self.target, &self.request.key, Some(bytes)).await
     }
 
-    async fn by_reference(self, source: Source<'_>) -> std::result::Result<CopiedObject, PutError<S3Error>> {
+    async fn by_reference(self, source: Source<'_>) -> std::result::Result<StoredObject, PutError<S3Error>> {
         let checksum = self.new_checksum(&source).await?;
-        let copy = CopyRequest {
+        let (store, version) = (self.call.store, source.reference());
+        let metadata = self
+            .metadata(source.version.metadata)
+            .await
+            .map_err(PutError::Rejected)?;
+        let modified = store.wall();
+        let copy = CopyCommand {
             actor: self.caller.actor,
             source: bucket_ref(&source.bucket),
-            version: source.reference(),
+            version,
             source_key: source.name.key,
             target: bucket_ref(&self.target),
             key: self.request.key.clone(),
             conditions: conditions(&self.request.condition),
-            metadata: self
-                .metadata(source.version.metadata)
-                .await
-                .map_err(PutError::Rejected)?,
+            random: store.random_number(),
+            now: modified,
+            metadata,
             checksum,
         };
-        Ok(self.call.store.copy(copy).await?)
+        let stored = store.copy(copy).await?;
+        Ok(StoredObject {
+            version: stored.version,
+            etag: stored.etag,
+            checksum: stored.checksum,
+            bytes: source.version.bytes,
+            modified,
+        })
     }
 
     async fn by_streaming(
         self,
         source: Source<'_>,
-    ) -> std::result::Result<(CopiedObject, Headers), PutError<S3Error>> {
+    ) -> std::result::Result<(StoredObject, Headers), PutError<S3Error>> {
         let version = &source.version;
         let source_algorithm = version.checksum.as_ref().map(|known| algorithm(known.algorithm));
         let wanted = self
@@ -326,13 +338,7 @@ impl ObjectCopyAttempt<'_> {
             store.put(&put, &mut upload).await,
             &upload.attempt.request.condition,
         )?;
-        let copied = CopiedObject {
-            version: stored.version,
-            etag: stored.etag,
-            checksum: stored.checksum,
-            modified: stored.modified,
-        };
-        Ok((copied, upload.attempt.encryption_headers()))
+        Ok((stored, upload.attempt.encryption_headers()))
     }
 }
 

@@ -19,14 +19,13 @@ use ullage_gateway_core::data::put::finalize::{PartFinish, StoredPart};
 use ullage_gateway_core::data::put::plan::PutRequest;
 use ullage_gateway_core::data::put::{PutError, Upload};
 use ullage_gateway_core::data::settings::{Bucket, bucket_ref};
-use ullage_gateway_core::data::store::CopyPartRequest;
 use ullage_gateway_core::data::store::encryption::Sealing;
 use ullage_gateway_core::error::Error;
 use ullage_gateway_core::kek::ObjectKey;
 use ullage_model::checksum::{Checksum, Etag};
 use ullage_model::ids::UploadRef;
 use ullage_model::ids::VersionName;
-use ullage_model::namespace::request::Actor;
+use ullage_model::namespace::request::{Actor, CopyPart};
 use ullage_model::namespace::rows::{UploadRow, VersionRow};
 use ullage_model::rejection::Rejection;
 use ullage_s3_protocol::checksum::ChecksumAlgorithm;
@@ -163,7 +162,8 @@ impl PartCopyAttempt<'_> {
             }
             (None, None) => (synthetic_etag(&source.version, range), None),
         };
-        let copy = CopyPartRequest {
+        let modified = self.call.store.wall();
+        let copy = CopyPart {
             actor: self.caller.actor,
             source: bucket_ref(&source.bucket),
             source_key: source.name.key.clone(),
@@ -174,14 +174,16 @@ impl PartCopyAttempt<'_> {
             key: self.request.upload.key.clone(),
             upload,
             number: self.request.part_number,
+            now: modified,
             etag,
             checksum: checksum.clone(),
         };
+        self.call.store.copy_part(copy).await?;
         Ok(StoredPart {
             etag,
             checksum,
             bytes: range.length,
-            modified: self.call.store.copy_part(copy).await?,
+            modified,
         })
     }
 
