@@ -3,8 +3,8 @@
 
 use super::operation::Support::{Partly, Yes};
 use super::operation::{Handler, Operation, Work, respond, respond_without_body};
+use super::write::PUT_OBJECT;
 use super::{default_class, encryption, headers, lifecycle, object_options};
-use crate::api::reservations::RESERVATION_HEADER;
 use crate::api::s3::call::errors::{operation_error, write_error};
 use crate::api::s3::call::{Body, Call};
 use crate::api::s3::route::Verb::{Delete, Post};
@@ -37,20 +37,7 @@ use ullage_s3_protocol::{BodyUse, ErrorCode, Reply, Result, S3Error, sse};
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         support: Partly("same as PutObject; checksum algorithm and type"),
-        headers: &[
-            "x-amz-acl",
-            "x-amz-grant-full-control",
-            "x-amz-grant-read",
-            "x-amz-grant-read-acp",
-            "x-amz-grant-write",
-            "x-amz-grant-write-acp",
-            "x-amz-website-redirect-location",
-            sse::METHOD,
-            sse::KMS_KEY,
-            sse::CUSTOMER_ALGORITHM,
-            "x-amz-storage-class",
-            RESERVATION_HEADER,
-        ],
+        headers: PUT_OBJECT.headers,
         rejects: &[headers::EVENT_HOLD],
         work: Work::Handler(&Handler {
             read: CreateMultipartUpload::read,
