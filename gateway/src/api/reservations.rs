@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 use ullage_admin_api::reservations::ReservedSpace;
-use ullage_gateway_core::data::store::{ReserveSpaceRequest, Store};
+use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::error::Error;
 use ullage_model::cluster_time::ClusterTime;
-use ullage_model::fat::reservation::ReservationState;
+use ullage_model::fat::reservation::{NewReservation, ReservationState};
 use ullage_model::ids::{ReservationId, UserId, VendorId};
 use ullage_model::rejection::ReservationProblem;
 use ullage_model::units::parse_duration;
@@ -136,9 +136,13 @@ pub(crate) async fn show(
 /// # Errors
 /// `NoSpace` if there is not enough space. Also fails if the metadata service rejects the request or does not
 /// respond.
-pub(crate) async fn reserve_space(store: &Store, reserve: ReserveSpaceRequest) -> Result<Reservation, Error> {
-    let owner = reserve.owner;
-    let id = store.reserve(reserve).await?;
+pub(crate) async fn reserve_space(
+    store: &Store,
+    new: NewReservation,
+    by_operator: bool,
+) -> Result<Reservation, Error> {
+    let owner = new.owner;
+    let id = store.reserve(new, by_operator).await?;
     show(store, owner, id).await
 }
 

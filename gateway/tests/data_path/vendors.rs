@@ -8,11 +8,11 @@ use crate::support::metad::{Metad, MetadFaults, classes};
 use std::sync::Arc;
 use std::time::Duration;
 use ullage_gateway_core::data::outage::VendorOutage;
-use ullage_gateway_core::data::store::ReserveSpaceRequest;
 use ullage_gateway_core::error::Error;
 use ullage_gateway_core::limits::OUTDATED_CHOICE_RETRIES;
 use ullage_model::command::Command;
 use ullage_model::fat::query;
+use ullage_model::fat::reservation::NewReservation;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::ids::VendorId;
 use ullage_model::rejection::Rejection;
@@ -274,15 +274,16 @@ fn stale_vendors(harness: &Harness) -> u32 {
 }
 
 async fn reserve(harness: &Harness) -> Result<(), Error> {
-    let reserve = ReserveSpaceRequest {
+    let reserve = NewReservation {
         owner: ROOT.user,
         class: "STANDARD".to_owned(),
         bytes: 16 * CHUNK,
         max_price: None,
         ttl_ms: 3_600_000,
-        by_operator: false,
+        now: harness.store.wall(),
+        avoid: Vec::new(),
     };
-    harness.store.reserve(reserve).await.map(drop)
+    harness.store.reserve(reserve, false).await.map(drop)
 }
 
 #[tokio::test(start_paused = true)]

@@ -7,21 +7,6 @@ use ullage_model::fat::reservation::{NewReservation, ReservationState};
 use ullage_model::ids::{ReservationId, UserId};
 use ullage_model::typed::{query, session_command};
 
-/// A request to reserve space.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReserveSpaceRequest {
-    pub owner: UserId,
-    /// The name of the storage class.
-    pub class: String,
-    /// In plaintext bytes.
-    pub bytes: u64,
-    /// The maximum vendor price, in addition to any limit of the class.
-    pub max_price: Option<u64>,
-    pub ttl_ms: u64,
-    /// Set if the operator makes the request, in which case the owner's reservation limit does not apply.
-    pub by_operator: bool,
-}
-
 impl Store {
     /// Returns this gateway's wall clock time.
     #[must_use]
@@ -29,21 +14,11 @@ impl Store {
         self.engine.context.clock.wall()
     }
 
-    /// Reserves space for a user.
+    /// Reserves space for a user. The owner's reservation limit does not apply to the operator's requests.
     ///
     /// # Errors
     /// `Error::NoSpace` if the vendors do not have enough space.
-    pub async fn reserve(&self, reserve: ReserveSpaceRequest) -> Result<ReservationId, Error> {
-        let by_operator = reserve.by_operator;
-        let new = NewReservation {
-            owner: reserve.owner,
-            class: reserve.class,
-            bytes: reserve.bytes,
-            max_price: reserve.max_price,
-            ttl_ms: reserve.ttl_ms,
-            now: self.engine.context.clock.wall(),
-            avoid: Vec::new(),
-        };
+    pub async fn reserve(&self, new: NewReservation, by_operator: bool) -> Result<ReservationId, Error> {
         self.engine
             .keeper
             .live_session()

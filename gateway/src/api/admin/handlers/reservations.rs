@@ -11,7 +11,7 @@ use ullage_admin_api::reservations::{
     CreateReservation, ExtendReservation, GetReservation, ListReservationLimits, ListReservations,
     Reservation, ReservationLimit as Limit, ReturnReservation, SetReservationLimit,
 };
-use ullage_gateway_core::data::store::ReserveSpaceRequest;
+use ullage_model::fat::reservation::NewReservation;
 use ullage_model::ids::{ReservationId, UserId};
 use ullage_model::namespace::rows::LimitScope;
 use ullage_model::namespace::tenant_limits::{LimitsCommand, ReservationLimit};
@@ -47,15 +47,16 @@ async fn create(call: &Call, CreateReservation { body: new }: CreateReservation)
         None | Some(ROOT_NAME) => call.caller.actor.user,
         Some(name) => users::find(call, name).await?.user,
     };
-    let reserve = ReserveSpaceRequest {
+    let reserve = NewReservation {
         owner,
         class: new.class.unwrap_or_else(|| DEFAULT_CLASS.to_owned()),
         bytes: new.bytes,
         max_price: new.max_price,
         ttl_ms: new.seconds.saturating_mul(1000),
-        by_operator: call.caller.is_root(),
+        now: call.store.wall(),
+        avoid: Vec::new(),
     };
-    let created = reservations::reserve_space(&call.store, reserve).await?;
+    let created = reservations::reserve_space(&call.store, reserve, call.caller.is_root()).await?;
     Ok(with_owner_name(created, &names(call).await?))
 }
 

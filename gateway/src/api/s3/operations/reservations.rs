@@ -10,8 +10,8 @@ use crate::api::s3::call::Call;
 use crate::api::s3::route::Verb::{Delete, Get, Post};
 use crate::s3_errors::s3_error;
 use documents::{reservation, reservation_list};
-use ullage_gateway_core::data::store::ReserveSpaceRequest;
 use ullage_gateway_core::error::Error;
+use ullage_model::fat::reservation::NewReservation;
 use ullage_model::ids::ReservationId;
 use ullage_model::rejection::Rejection;
 use ullage_model::units::parse_bytes;
@@ -158,15 +158,16 @@ fn parse_id(head: &Head<'_>) -> Result<ReservationId> {
 
 async fn create(call: &Call<'_>, request: &CreateReservationRequest) -> Result<Reply> {
     let owner = call.authenticated_user()?;
-    let reserve = ReserveSpaceRequest {
+    let reserve = NewReservation {
         owner,
         class: request.class.clone(),
         bytes: request.bytes,
         max_price: request.max_price,
         ttl_ms: request.lifetime_ms,
-        by_operator: call.caller.is_root(),
+        now: call.store.wall(),
+        avoid: Vec::new(),
     };
-    let created = reservations::reserve_space(call.store, reserve).await;
+    let created = reservations::reserve_space(call.store, reserve, call.caller.is_root()).await;
     created.map(|created| reservation(&created)).map_err(failure)
 }
 
