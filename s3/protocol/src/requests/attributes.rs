@@ -1,5 +1,6 @@
 //! GetObjectAttributes.
 
+use super::listing::parse_number;
 use super::needs::{READ, RequiredPermission, RequiredPermissions, VersionActions};
 use super::{bucket, key};
 use crate::error::{Result, S3Error};
@@ -105,20 +106,8 @@ impl RequestedAttributes {
 
 /// Parses a header as an integer between 0 and 2^31 - 1.
 fn number(head: &Head<'_>, name: &'static str, default: u32) -> Result<u32> {
-    let Some(text) = head.amz(name)? else {
-        return Ok(default);
-    };
-    let digits = !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
-    text.parse()
-        .ok()
-        .filter(|number| digits && i32::try_from(*number).is_ok())
-        .ok_or_else(|| {
-            S3Error::argument(
-                name,
-                text,
-                format!("Provided {name} not an integer or within integer range"),
-            )
-        })
+    head.amz(name)?
+        .map_or(Ok(default), |text| parse_number(name, text))
 }
 
 #[cfg(test)]

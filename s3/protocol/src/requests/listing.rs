@@ -26,20 +26,8 @@ pub struct ListingScope {
 
 /// Parses the parameters common to all key listings.
 pub(crate) fn scope(head: &Head<'_>) -> Result<ListingScope> {
-    let max_keys = match head.parameter("max-keys")? {
-        None | Some("") => limits::LIST_KEYS_MAX,
-        // As in S3, larger values are clamped to the maximum page size.
-        Some(text) => digits(text)
-            .filter(|n| i32::try_from(*n).is_ok())
-            .map(|n| n.min(limits::LIST_KEYS_MAX))
-            .ok_or_else(|| {
-                S3Error::argument(
-                    "max-keys",
-                    text,
-                    "Provided max-keys not an integer or within integer range",
-                )
-            })?,
-    };
+    // As in S3, larger values are clamped to the maximum page size.
+    let max_keys = number(head, "max-keys", limits::LIST_KEYS_MAX)?.min(limits::LIST_KEYS_MAX);
     Ok(ListingScope {
         bucket: bucket(head)?,
         prefix: key_parameter(head, "prefix")?.unwrap_or_default(),
@@ -85,6 +73,23 @@ pub fn key_parameter(head: &Head<'_>, name: &'static str) -> Result<Option<Strin
         ));
     }
     Ok(value.map(str::to_owned))
+}
+
+/// Parses a query parameter as an integer between 0 and 2^31 - 1.
+pub(super) fn number(head: &Head<'_>, name: &'static str, default: u32) -> Result<u32> {
+    match head.parameter(name)? {
+        None | Some("") => Ok(default),
+        Some(text) => parse_number(name, text),
+    }
+}
+
+/// Parses the value of the parameter or header `name` as an integer between 0 and 2^31 - 1.
+pub(super) fn parse_number(name: &'static str, text: &str) -> Result<u32> {
+    let number = digits(text).filter(|number| i32::try_from(*number).is_ok());
+    number.ok_or_else(|| {
+        let message = format!("Provided {name} not an integer or within integer range");
+        S3Error::argument(name, text, message)
+    })
 }
 
 /// Parses an unsigned decimal number.

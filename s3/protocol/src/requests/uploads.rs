@@ -1,8 +1,8 @@
 //! ListMultipartUploads and ListParts.
 
-use super::listing::{digits, encode_urls, key_parameter};
+use super::listing::{encode_urls, key_parameter, number};
 use super::{UploadRequest, bucket};
-use crate::error::{Result, S3Error};
+use crate::error::Result;
 use crate::head::Head;
 use crate::limits;
 
@@ -57,19 +57,6 @@ impl ListParts {
             part_number_marker: number(head, "part-number-marker", 0)?,
             max_parts: number(head, "max-parts", limits::LIST_KEYS_MAX)?.min(limits::LIST_KEYS_MAX),
         })
-    }
-}
-
-/// Parses a query parameter as an integer between 0 and 2^31 - 1.
-fn number(head: &Head<'_>, name: &'static str, default: u32) -> Result<u32> {
-    match head.parameter(name)? {
-        None | Some("") => Ok(default),
-        Some(text) => digits(text)
-            .filter(|number| i32::try_from(*number).is_ok())
-            .ok_or_else(|| {
-                let message = format!("Provided {name} not an integer or within integer range");
-                S3Error::argument(name, text, message)
-            }),
     }
 }
 
