@@ -36,6 +36,7 @@ use ullage_s3_protocol::convert::{self, time};
 use ullage_s3_protocol::object_lock::{legal_hold_name, retention_mode_name};
 use ullage_s3_protocol::percent::{Slash, encode};
 use ullage_s3_protocol::replication::{REPLICA, STATUS};
+use ullage_s3_protocol::tagging::Tags;
 use ullage_s3_protocol::xml::XmlWriter;
 
 /// A body up to this size is buffered in memory and read only once.
@@ -437,14 +438,7 @@ fn metadata_headers(metadata: &Metadata, now: WallTime) -> Headers {
 
 fn tagging(metadata: &Metadata) -> String {
     XmlWriter::document("Tagging", |xml| {
-        xml.open("TagSet");
-        for (key, value) in &metadata.tags {
-            xml.open("Tag");
-            xml.text("Key", key);
-            xml.text("Value", value);
-            xml.close("Tag");
-        }
-        xml.close("TagSet");
+        Tags(metadata.tags.clone()).write(xml, "TagSet");
     })
 }
 

@@ -3,6 +3,7 @@
 use crate::acl::{GROUPS, PERMISSIONS, name_of};
 use crate::convert::{algorithm, etag};
 use crate::error::Result;
+use crate::object_lock::retention_mode_name;
 use crate::owners::{self, owner};
 use crate::replication;
 use crate::xml::Element;
@@ -14,7 +15,6 @@ use ullage_model::namespace::reports::InventoryEntry;
 use ullage_model::namespace::rows::ObjectEncryption;
 use ullage_model::namespace::rows::{BucketRow, Extras, VersionEntry, VersionRow};
 use ullage_model::namespace::rows::{Grant, Grantee, OWNER_GRANT};
-use ullage_model::retention::Mode;
 
 /// A column of an inventory report.
 #[derive(Debug)]
@@ -175,10 +175,7 @@ fn bucket_key(item: &InventoryRow<'_>) -> Option<Cell> {
 }
 
 fn lock_mode(item: &InventoryRow<'_>) -> Option<Cell> {
-    text(match item.extras()?.retention?.mode {
-        Mode::Governance => "GOVERNANCE",
-        Mode::Compliance => "COMPLIANCE",
-    })
+    text(retention_mode_name(item.extras()?.retention?.mode))
 }
 
 fn expiration(item: &InventoryRow<'_>) -> Option<Cell> {
