@@ -45,7 +45,6 @@ pub use checkout::Offer;
 pub use imports::SourceSecret;
 pub use multipart::{CompleteRequest, NewUpload};
 pub use operators::UserObjects;
-pub use tagging::TagsRequest;
 pub use ullage_model::typed::PartSummary;
 pub use versions::DeleteRequest;
 

@@ -34,7 +34,6 @@ pub(crate) struct Call<'a> {
     pub(crate) shared: &'a ApiContext,
     /// The data path.
     pub(crate) store: &'a Store,
-    /// The cluster's format level, which determines the available features.
     pub(crate) caller: Caller,
     /// `None` for an anonymous caller.
     pub(crate) access_key: Option<&'a str>,

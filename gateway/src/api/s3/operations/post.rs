@@ -48,7 +48,6 @@ pub(crate) const POST_OBJECT: Operation = Operation {
 pub(crate) struct FormUpload<'a> {
     pub(crate) shared: &'a ApiContext,
     pub(crate) store: &'a Store,
-    /// The cluster's format level.
     /// The request head. It specifies the destination; the object's options come from the form fields.
     pub(crate) head: &'a Head<'a>,
     pub(crate) peer: Peer,

@@ -9,7 +9,7 @@ use crate::api::s3::call::{Body, Call};
 use crate::api::s3::route::Verb::{Delete, Get, Put};
 use http::StatusCode;
 use ullage_gateway_core::data::settings::bucket_ref;
-use ullage_gateway_core::data::store::TagsRequest;
+use ullage_model::namespace::request::SetObjectTags;
 use ullage_model::namespace::rows::BucketDocumentKind;
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::limits::{BUCKET_TAGS_MAX, OBJECT_TAGS_MAX, TAGGING_BODY_MAX};
@@ -141,7 +141,7 @@ async fn set(
     let needs = [need];
     let object = (request.key.as_str(), version);
     let changed = call.run_authorized_change(&request.bucket, object, &needs, |actor, bucket, seen| {
-        let set = TagsRequest {
+        let set = SetObjectTags {
             actor,
             bucket: bucket_ref(&bucket),
             key: request.key.clone(),
