@@ -36,6 +36,7 @@ use ullage_s3_protocol::convert::{self, time};
 use ullage_s3_protocol::object_lock::{legal_hold_name, retention_mode_name};
 use ullage_s3_protocol::percent::{Slash, encode};
 use ullage_s3_protocol::replication::{REPLICA, STATUS};
+use ullage_s3_protocol::responses::tagging_document;
 use ullage_s3_protocol::tagging::Tags;
 use ullage_s3_protocol::xml::XmlWriter;
 
@@ -188,7 +189,7 @@ pub(super) async fn replicate(
         }
         // A `null` version has replaced the marker.
         Transfer::DeleteMarker => return Ok(Outcome::Delivered),
-        Transfer::Tags => ("tagging", tagging(metadata)),
+        Transfer::Tags => ("tagging", tagging_document(&Tags(metadata.tags.clone()))),
         Transfer::Retention => (
             "retention",
             XmlWriter::document("Retention", |xml| {
@@ -434,12 +435,6 @@ fn metadata_headers(metadata: &Metadata, now: WallTime) -> Headers {
             .map(|to| header("x-amz-website-redirect-location", to)),
     );
     headers
-}
-
-fn tagging(metadata: &Metadata) -> String {
-    XmlWriter::document("Tagging", |xml| {
-        Tags(metadata.tags.clone()).write(xml, "TagSet");
-    })
 }
 
 fn header(name: &str, value: &str) -> (String, String) {
