@@ -145,17 +145,13 @@ impl Proposer {
         Ok((index, reply))
     }
 
-    /// Proposes an encoded command, waits until it is applied, and returns the encoded reply.
+    /// Proposes an encoded command, waits until it is applied, and returns the encoded reply. Tests use this with their own state
+    /// machines. The bytes are not checked, and a replica stops at a command that it cannot decode.
     ///
     /// # Errors
-    /// The errors of [`Proposer::propose`], and [`Error::InvalidCommand`] if the bytes are not a valid
-    /// command.
+    /// The errors of [`Proposer::propose`].
     pub async fn propose_bytes(&self, command: Bytes) -> Result<Bytes, Error> {
-        if self.group.supports(&command) {
-            Ok(self.submit(command).await?.1)
-        } else {
-            Err(Error::InvalidCommand)
-        }
+        Ok(self.submit(command).await?.1)
     }
 
     async fn submit(&self, command: Bytes) -> Result<(u64, Bytes), Error> {

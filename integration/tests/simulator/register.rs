@@ -84,10 +84,6 @@ impl Machine for Registers {
             reply: Bytes::copy_from_slice(&[u8::from(reply)]),
         })
     }
-
-    fn supports(&self, _state: &dyn Read, command: &[u8]) -> bool {
-        Write::decoded(command).is_some()
-    }
 }
 
 pub fn value_at(state: &(impl Read + ?Sized), key: &str) -> Result<Option<Value>, StoreError> {

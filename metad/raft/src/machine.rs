@@ -31,11 +31,6 @@ pub trait Machine: Send + Sync + 'static {
     /// # Errors
     /// Fails only if the state cannot be read or is inconsistent. An error stops the replica permanently.
     fn apply(&self, state: &dyn Read, index: u64, command: &[u8]) -> Result<ApplyOutput, StoreError>;
-
-    /// Whether `command` is a valid command that every member of a cluster with this `state` supports.
-    /// Commands that arrive already encoded are checked with this before they are proposed, because a log
-    /// entry stops every replica that cannot decode it.
-    fn supports(&self, state: &dyn Read, command: &[u8]) -> bool;
 }
 
 /// The production state machine: decodes commands and runs `model`'s `decide`.
@@ -78,16 +73,6 @@ impl Machine for ModelMachine {
             changes,
             reply: encode(&reply),
         })
-    }
-
-    fn supports(&self, state: &dyn Read, command: &[u8]) -> bool {
-        let level = || {
-            query::cluster(&state)
-                .ok()
-                .flatten()
-                .map_or(1, |row| row.format_level)
-        };
-        decode::<Command>(command).is_ok_and(|command| command.level() == 1 || command.level() <= level())
     }
 }
 

@@ -124,9 +124,6 @@ pub enum Error {
     /// The encoded command exceeds the size limit. It was not appended.
     #[error("a command of {bytes} bytes exceeds the limit of {limit} bytes")]
     CommandTooLong { bytes: usize, limit: usize },
-    /// The proposed bytes are not a command that this release knows. They were not appended.
-    #[error("the proposal is not a valid command")]
-    InvalidCommand,
     /// Too many proposals, or too many bytes of them, are in flight. This one was not appended and can be
     /// retried later.
     #[error("too many proposals are in flight")]

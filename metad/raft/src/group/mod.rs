@@ -4,7 +4,6 @@
 mod start;
 
 use super::core::{Core, stopped};
-use super::machine::Machine;
 use super::metrics::Metrics;
 use super::respond::{PermitResponder, ProposalPermit};
 use super::status::{Leadership, Status};
@@ -38,7 +37,6 @@ pub struct ReadIndex(pub u64);
 #[debug("Group {{ identity: {:?}, .. }}", self.identity())]
 pub struct Group {
     core: Arc<Core>,
-    machine: Arc<dyn Machine>,
     leadership: watch::Receiver<Leadership>,
     stop: watch::Sender<bool>,
     pub tasks: Supervisor,
@@ -194,12 +192,6 @@ impl Group {
         waited.map(drop).map_err(|error| Error::ReadUnconfirmed {
             reason: error.to_string(),
         })
-    }
-
-    /// Whether this node's state machine supports `command`.
-    #[must_use]
-    pub fn supports(&self, command: &[u8]) -> bool {
-        self.machine.supports(&**self.state(), command)
     }
 
     /// Returns this node's identity. The cluster id is [`ullage_metad_store::NO_CLUSTER`] until a cluster has

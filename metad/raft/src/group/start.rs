@@ -132,15 +132,10 @@ impl Group {
         let log_database = log.database();
         let digests = Arc::new(DigestPoints::every(config.digest_every_entries));
         let (shared_states, shared_digests) = (Arc::clone(&states), Arc::clone(&digests));
-        let mut state_machine = StateMachine::new(
-            shared_states,
-            Arc::clone(&machine),
-            shared_digests,
-            metrics.clone(),
-        )?
-        .with_health(health.clone())
-        .with_log(log.clone())
-        .with_guard(open);
+        let mut state_machine = StateMachine::new(shared_states, machine, shared_digests, metrics.clone())?
+            .with_health(health.clone())
+            .with_log(log.clone())
+            .with_guard(open);
         cover_purged(&mut log, &mut state_machine, &states, &metrics).await?;
         let last_entry = log.get_log_state().await.map_err(stopped)?.last_log_id;
         let opened = OpenedReplica {
@@ -213,7 +208,6 @@ impl Group {
         let leadership = start_tasks(&tasks, &core, Weak::clone(&log_database), peers, &stop);
         Ok(Self {
             core,
-            machine,
             leadership,
             stop,
             tasks,

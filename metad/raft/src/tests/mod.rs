@@ -47,10 +47,6 @@ impl Machine for Appender {
         let reply = changes[0].value.clone().unwrap_or_default();
         Ok(ApplyOutput { changes, reply })
     }
-
-    fn supports(&self, _state: &dyn Read, _command: &[u8]) -> bool {
-        true
-    }
 }
 
 /// The stores of one directory.

@@ -47,10 +47,6 @@ impl Machine for PutMachine {
             reply: before.unwrap_or_default(),
         })
     }
-
-    fn supports(&self, _state: &dyn Read, command: &[u8]) -> bool {
-        command.len() >= 2
-    }
 }
 
 /// Encodes a command that stores `value` under `key`.
