@@ -16,6 +16,7 @@ use ullage_model::ids::{ClusterId, Epoch, KekId, LeaseId, ReservationId, Session
 use ullage_model::query::{Query, QueryResponse};
 use ullage_model::reply::Reply;
 use ullage_model::signature::PublicKey;
+use ullage_model::store::StoreError;
 use ullage_model::traffic::TrafficReport;
 
 pub use reserve::ReserveRequest;
@@ -299,6 +300,13 @@ pub enum MetadError {
     /// after a registration, it must stop. Returned only for requests that name an agent instance.
     #[error("{0}")]
     VendorInUse(String),
+}
+
+/// A failed read of a replica's state has changed nothing, so the call may be retried.
+impl From<StoreError> for MetadError {
+    fn from(error: StoreError) -> Self {
+        Self::Unavailable(error.to_string())
+    }
 }
 
 versioned!(

@@ -150,7 +150,7 @@ impl Metad {
     }
 
     fn check_session_instance(&self, session: SessionId, instance: u64) -> Result<(), MetadError> {
-        let row = query::session(&**self.stale(), session).map_err(unavailable)?;
+        let row = query::session(&**self.stale(), session)?;
         match row {
             Some(row) if row.instance == instance => Ok(()),
             Some(_) => Err(invalid_call(format!("{session} belongs to another gateway"))),

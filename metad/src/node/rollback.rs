@@ -35,8 +35,8 @@ impl Metad {
             return Ok(());
         }
         let state = self.stale();
-        let age = Duration::from_millis(query::cluster_time(&**state).map_err(Error::from)?.0);
-        if age < GRACE_PERIOD && query::is_unused(&**state).map_err(Error::from)? {
+        let age = Duration::from_millis(query::cluster_time(&**state)?.0);
+        if age < GRACE_PERIOD && query::is_unused(&**state)? {
             return Err(MetadError::Unavailable(
                 "the cluster has just been created, and is waiting for its first vendor".to_owned(),
             ));
@@ -46,7 +46,7 @@ impl Metad {
     }
 
     pub(crate) fn reject_if_rolled_back(&self) -> Result<(), MetadError> {
-        match self.rollback().map_err(Error::from)? {
+        match self.rollback()? {
             None => Ok(()),
             Some(_) => Err(MetadError::Unavailable(
                 "the metadata was rolled back to an older state; run `ullage admin status` for the next step"

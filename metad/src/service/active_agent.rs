@@ -1,7 +1,6 @@
 //! Applies [`crate::leader::active_agents`] to registrations, enrolments and heartbeats. Agents before format
 //! level 8 report no instance, and are never rejected.
 
-use super::unavailable;
 use crate::leader::active_agents::Admission;
 use crate::leader::leadership::Leadership;
 use crate::node::Metad;
@@ -89,10 +88,10 @@ impl Metad {
     pub(super) fn reject_agent_of_cloned_cluster(&self, heartbeat: &Heartbeat) -> Result<(), MetadError> {
         let state = self.stale();
         if let (Some(instance), Some(seen)) = (&heartbeat.instance, &heartbeat.witness.seen)
-            && let Some(row) = query::vendor(&**state, heartbeat.vendor).map_err(unavailable)?
+            && let Some(row) = query::vendor(&**state, heartbeat.vendor)?
             && row.characteristics.address != instance.address
             && seen.cluster == self.cluster()
-            && seen.founded == query::incarnation(&**state).map_err(unavailable)?.founded
+            && seen.founded == query::incarnation(&**state)?.founded
             && self.relation(seen)?.is_contradiction()
         {
             return Err(in_use(&row));
@@ -106,7 +105,7 @@ impl Metad {
         leadership: &Leadership,
         key: &PublicKey,
     ) -> Result<Option<VendorId>, MetadError> {
-        let row = query::vendor_by_key(&**self.stale(), key).map_err(unavailable)?;
+        let row = query::vendor_by_key(&**self.stale(), key)?;
         let admitted = row.filter(|row| row.state != VendorState::Revoked);
         Ok(admitted.map(|row| row.vendor).filter(|vendor| {
             let timeout = self.agent_timeout(leadership, *vendor);

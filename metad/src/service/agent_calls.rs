@@ -82,9 +82,7 @@ impl Metad {
             Command::EnrolVendor { invite: None, .. } => false,
             Command::EnrolVendor {
                 invite: Some(digest), ..
-            } => query::invite(&**self.stale(), digest)
-                .map_err(unavailable)?
-                .is_some(),
+            } => query::invite(&**self.stale(), digest)?.is_some(),
             _ => true,
         };
         self.check_disk_claim(command)?;
@@ -109,9 +107,7 @@ impl Metad {
                 )));
             }
         };
-        let epoch = query::cluster(&**self.stale())
-            .map_err(unavailable)?
-            .map(|row| row.epoch);
+        let epoch = query::cluster(&**self.stale())?.map(|row| row.epoch);
         Ok(RegisterReply {
             vendor,
             cluster: self.cluster(),
@@ -135,16 +131,15 @@ impl Metad {
             .await?;
         // Check this before the registration: a vendor that joined a later incarnation must not mistake this
         // stale metadata for the current one.
-        let ours = query::incarnation(&**self.stale()).map_err(unavailable)?;
+        let ours = query::incarnation(&**self.stale())?;
         if let Some(theirs) = heartbeat.incarnation {
             Self::reject_if_superseded(vendor, ours, theirs)?;
         }
         let row = self.admitted_vendor(vendor)?;
         check_report(&heartbeat)?;
-        crate::leader::reclaim::drop_needless_offload(&**self.stale(), &mut heartbeat)
-            .map_err(unavailable)?;
+        crate::leader::reclaim::drop_needless_offload(&**self.stale(), &mut heartbeat)?;
         if let Some(mark) = &heartbeat.backup.earlier_mark {
-            self.check_earlier_mark(&row, mark).map_err(unavailable)?;
+            self.check_earlier_mark(&row, mark)?;
         }
         if let Some(instance) = &heartbeat.instance {
             self.require_active_agent(&leadership, &row, instance)?;
@@ -155,9 +150,7 @@ impl Metad {
         let is_gone = |device: &DeviceReport| device.state == DeviceState::Gone;
         let has_device_fault = heartbeat.devices.iter().any(is_gone) || !heartbeat.faults.devices.is_empty();
         let stale = Duration::from_millis(self.config().stale_ms);
-        let was_uncompared = leadership
-            .is_uncompared(&**self.stale(), &row)
-            .map_err(unavailable)?;
+        let was_uncompared = leadership.is_uncompared(&**self.stale(), &row)?;
         let steady = leadership
             .soft
             .record_heartbeat(&heartbeat, self.clock().now(), stale);
@@ -234,7 +227,7 @@ impl Metad {
             )
             .await?;
         if heartbeat.quarantined.copies > 0 || reply.scrubs.request > 0 {
-            reply.lost_chunks = query::chunk_counts(&**self.stale()).map_err(unavailable)?.lost;
+            reply.lost_chunks = query::chunk_counts(&**self.stale())?.lost;
         }
         if heartbeat.quarantined.copies > 0 {
             reply.witness.search = leadership.restore_stage.lock().search();
@@ -298,7 +291,7 @@ impl Metad {
         vendor: VendorId,
         theirs: ClusterIncarnation,
     ) -> Result<(), MetadError> {
-        let ours = query::incarnation(&**self.stale()).map_err(unavailable)?;
+        let ours = query::incarnation(&**self.stale())?;
         if theirs.founded < ours.founded && theirs.epoch >= ours.epoch {
             let above = theirs.epoch;
             if above.0.saturating_sub(ours.epoch.0) > EPOCH_GAP_MAX
@@ -350,12 +343,12 @@ impl Metad {
         }
         let state = self.reads.linearizable().await?;
         self.admitted_vendor(request.vendor)?;
-        let mut reply = query::evaluate_copies(&state.snapshot(), &request).map_err(unavailable)?;
+        let mut reply = query::evaluate_copies(&state.snapshot(), &request)?;
         if reply.verdicts.contains(&CopyVerdict::Delete) {
             // The verdict is final only if no vendor knows a later history.
             self.wait_for_witnesses().await?;
         }
-        if self.rollback().map_err(unavailable)?.is_some() {
+        if self.rollback()?.is_some() {
             for verdict in &mut reply.verdicts {
                 if *verdict == CopyVerdict::Delete {
                     *verdict = CopyVerdict::Undecided;
@@ -384,7 +377,7 @@ impl Metad {
     /// Records the vendor's software release if it has changed.
     async fn record_vendor_release(&self, row: &VendorRow, release: String) -> Result<(), MetadError> {
         let vendor = row.vendor;
-        let stored = query::vendor_release(&**self.stale(), vendor).map_err(unavailable)?;
+        let stored = query::vendor_release(&**self.stale(), vendor)?;
         if !release.is_empty() && stored.as_ref() != Some(&release) {
             self.propose_from_report(vendor, Command::SetVendorRelease { vendor, release })
                 .await?;
@@ -457,8 +450,7 @@ impl Metad {
         }
         let first = leadership.soft.first_order(vendor);
         let (state, limit) = (self.stale(), ORDERS_SEARCHED_MAX);
-        let open = query::deletion_orders_from(&**state, vendor, first, &DeletionPermit::ALL, limit);
-        let open = open.map_err(unavailable)?;
+        let open = query::deletion_orders_from(&**state, vendor, first, &DeletionPermit::ALL, limit)?;
         let by_copy: BTreeMap<CopyId, u64> = open.into_iter().map(|(index, copy)| (copy, index)).collect();
         found.extend(
             others
@@ -503,22 +495,16 @@ impl Metad {
         let rows = state.snapshot();
         let common = match shared {
             Some(shared) => shared,
-            None => Arc::new(HeartbeatState::read(&rows, leadership).map_err(unavailable)?),
+            None => Arc::new(HeartbeatState::read(&rows, leadership)?),
         };
-        let deletions = leadership
-            .next_deletion_orders(&rows, (vendor, has_device_fault), &common.permit)
-            .map_err(unavailable)?;
-        let (signed, _) =
-            query::partition_by_receipt(&rows, vendor, deletions.clone()).map_err(unavailable)?;
-        let close = common
-            .leases_to_confirm(&rows, vendor, CLOSES_PER_REPLY)
-            .map_err(unavailable)?;
+        let deletions = leadership.next_deletion_orders(&rows, (vendor, has_device_fault), &common.permit)?;
+        let (signed, _) = query::partition_by_receipt(&rows, vendor, deletions.clone())?;
+        let close = common.leases_to_confirm(&rows, vendor, CLOSES_PER_REPLY)?;
         // Orders that are waiting for a faulty device do not justify faster heartbeats.
         let busy =
             deletions.len() == COPIES_PER_BATCH && !has_device_fault || close.len() == CLOSES_PER_REPLY;
         let orders = leadership.moves.orders(vendor);
-        let directory = directory_for(&rows, &common, row, traffic, (&orders.send, &orders.rebuild))
-            .map_err(unavailable)?;
+        let directory = directory_for(&rows, &common, row, traffic, (&orders.send, &orders.rebuild))?;
         let reply = HeartbeatReply {
             epoch: common.incarnation.epoch,
             term: leadership.term,
@@ -553,8 +539,7 @@ impl Metad {
 
     /// Returns the row of a vendor that has not been revoked.
     pub(crate) fn admitted_vendor(&self, vendor: VendorId) -> Result<VendorRow, MetadError> {
-        let row = query::vendor(&**self.stale(), vendor)
-            .map_err(unavailable)?
+        let row = query::vendor(&**self.stale(), vendor)?
             .ok_or(MetadError::Refused(Rejection::NoSuchVendor(vendor)))?;
         if row.state == VendorState::Revoked {
             return Err(MetadError::Refused(Rejection::VendorRevoked(vendor)));

@@ -96,14 +96,11 @@ impl Metad {
         self.admit_data()?;
         let leadership = self.leading().await?;
         self.check_history().await?;
-        if query::class(&**self.stale(), &request.class)
-            .map_err(unavailable)?
-            .is_none()
-        {
+        if query::class(&**self.stale(), &request.class)?.is_none() {
             return Err(MetadError::Refused(Rejection::NoSuchClass(request.class.clone())));
         }
         let (session, sequence) = (request.session, request.sequence);
-        let decided = session::stored_reply(&**self.stale(), session, sequence).map_err(unavailable)?;
+        let decided = session::stored_reply(&**self.stale(), session, sequence)?;
         let (lease, deadline) = match decided {
             // Do not choose again: the space that the first attempt locked may have been the last.
             Some(Reply::Lease { lease, deadline }) => (lease, deadline),
@@ -113,16 +110,12 @@ impl Metad {
         // choice.
         let state = self.stale();
         let rows = state.snapshot();
-        let now = query::cluster_time(&rows).map_err(unavailable)?;
+        let now = query::cluster_time(&rows)?;
         let open = |row: &LeaseRow| row.state == LeaseState::Open;
-        if !query::lease(&rows, lease)
-            .map_err(unavailable)?
-            .as_ref()
-            .is_some_and(open)
-        {
+        if !query::lease(&rows, lease)?.as_ref().is_some_and(open) {
             return Err(MetadError::Refused(Rejection::LeaseClosed(lease)));
         }
-        let locked = query::lease_rows(&rows, lease).map_err(unavailable)?;
+        let locked = query::lease_rows(&rows, lease)?;
         let cluster = self.cluster();
         let row = |(vendor, row)| {
             let to = TokenScope {
@@ -183,10 +176,7 @@ impl Metad {
                     Some((id, _)) => {
                         self.reservation_shortage_error(leadership, space_request.request, id, &shortage)?
                     }
-                    None if self
-                        .reclaim_for(leadership, space_request.request, &shortage)
-                        .map_err(unavailable)? =>
-                    {
+                    None if self.reclaim_for(leadership, space_request.request, &shortage)? => {
                         MetadError::Unavailable(STILL_ERASING.to_owned())
                     }
                     None if self.awaits_leases(leadership, space_request.request, &recalled)? => {
@@ -356,12 +346,10 @@ impl Metad {
         let load = |vendor| leadership.load_of(vendor);
         let request = choice(space_request.request);
         if let Some(roster) = leadership.roster()
-            && let Some(class) = query::class(&**state, request.class).map_err(unavailable)?
+            && let Some(class) = query::class(&**state, request.class)?
         {
             let sample = roster.vendors.sample_for_lease(&class, &request, self.random());
-            if let Some(chosen) =
-                choose_rows_among(&**state, &class, &sample, &request, &load).map_err(unavailable)?
-            {
+            if let Some(chosen) = choose_rows_among(&**state, &class, &sample, &request, &load)? {
                 return Ok(Ok(chosen));
             }
             // Reading all vendors takes too long for a thread that serves other calls.
@@ -381,7 +369,7 @@ impl Metad {
         recalled: &mut RecallProgress,
         recallable: impl FnOnce() -> Result<Vec<(LeaseId, bool)>, MetadError>,
     ) -> Result<bool, MetadError> {
-        if !self.awaits_vendor_reports(leadership).map_err(unavailable)? {
+        if !self.awaits_vendor_reports(leadership)? {
             let until = match recalled.deadline {
                 Some(until) => until,
                 None => match self.recall(leadership, recallable()?).await? {
@@ -424,7 +412,7 @@ impl Metad {
         let state = self.stale();
         let rows = state.snapshot();
         let load = |vendor| leadership.load_of(vendor);
-        match recalling_helps(&rows, &choice(request), &load).map_err(unavailable)? {
+        match recalling_helps(&rows, &choice(request), &load)? {
             true => reservation::unreserved_leases(&rows).map_err(unavailable),
             false => Ok(Vec::new()),
         }

@@ -1,6 +1,5 @@
 //! Handles the polls with which vendors fetch orders for their backup files. They are never forwarded.
 
-use super::unavailable;
 use crate::backup::{LOG_TARGET, format_time};
 use crate::node::Metad;
 use std::sync::atomic::Ordering;
@@ -32,7 +31,7 @@ impl Metad {
         }
         let leader = BackupLeader {
             cluster: self.cluster(),
-            incarnation: query::incarnation(&**self.stale()).map_err(unavailable)?,
+            incarnation: query::incarnation(&**self.stale())?,
             term: leadership.term,
             node: self.node(),
         };
@@ -41,9 +40,8 @@ impl Metad {
 
     /// Whether this node is empty without a restore, or has founded a cluster in place of the one that the vendors belong to.
     fn may_lack_metadata(&self) -> Result<bool, MetadError> {
-        let is_empty =
-            self.group.leader().is_none() && query::cluster(&**self.stale()).map_err(unavailable)?.is_none();
-        let rollback = self.rollback().map_err(unavailable)?;
+        let is_empty = self.group.leader().is_none() && query::cluster(&**self.stale())?.is_none();
+        let rollback = self.rollback()?;
         Ok((is_empty && self.config().restore_from.is_none())
             || rollback.is_some_and(|row| row.replaced_cluster.is_some()))
     }

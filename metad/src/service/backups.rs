@@ -49,7 +49,7 @@ impl Metad {
         let start = move || {
             snapshot_blocks(state, move |rows| {
                 let mut header = backup_header(rows, ca)?;
-                let lineage = lineage::get(rows).map_err(unavailable)?;
+                let lineage = lineage::get(rows)?;
                 header.history = mark(&lineage, header.log_index, &read)?;
                 Ok(header)
             })
@@ -96,7 +96,7 @@ impl Metad {
             LogSegmentHeader {
                 after: after.unwrap_or(state.log_index),
                 time_ms: state.time_ms,
-                cluster_time_ms: query::cluster_time(&rows).map_err(unavailable)?,
+                cluster_time_ms: query::cluster_time(&rows)?,
                 state,
                 ..LogSegmentHeader::default()
             }
@@ -104,7 +104,7 @@ impl Metad {
         if header.after > header.state.log_index {
             return Ok(None);
         }
-        let lineage = lineage::get(&**state).map_err(unavailable)?;
+        let lineage = lineage::get(&**state)?;
         let end = header.state.log_index + 1;
         let read = self.group.log_reader();
         let collect = move || -> Result<_, MetadError> {

@@ -1,7 +1,6 @@
 //! Processes vendors' reports that they have deleted copies. The signed receipt is stored only for objects
 //! that a user checked out.
 
-use super::unavailable;
 use crate::leader::leadership::Leadership;
 use crate::node::Metad;
 use ullage_model::command::Command;
@@ -29,9 +28,7 @@ impl Metad {
         let orders = self.deletion_orders_for(leadership, vendor, &copies)?;
         // Do not store a receipt whose list is longer than any agent would send.
         let (needing_receipt, others) = match copies.len() {
-            0..=COPIES_PER_BATCH => {
-                query::partition_by_receipt(&**self.stale(), vendor, orders).map_err(unavailable)?
-            }
+            0..=COPIES_PER_BATCH => query::partition_by_receipt(&**self.stale(), vendor, orders)?,
             _ => (Vec::new(), orders),
         };
         let mut all_accepted = true;

@@ -1,7 +1,6 @@
 //! Decides which heartbeats update a vendor's devices in the FAT. Most do not, because each update is a Raft
 //! entry.
 
-use super::unavailable;
 use crate::leader::free_space::SpaceHeartbeat;
 use crate::leader::leadership::Leadership;
 use crate::node::Metad;
@@ -31,7 +30,7 @@ impl Metad {
             vendor: row.vendor,
             devices: &heartbeat.devices,
             disks: &heartbeat.disks,
-            space_rows: &query::spaces(&**self.stale(), row.vendor).map_err(unavailable)?,
+            space_rows: &query::spaces(&**self.stale(), row.vendor)?,
             is_dead: row.state == VendorState::Dead,
         };
         let (space, now) = (&leadership.soft.space, self.clock().now());

@@ -25,7 +25,7 @@ impl Metad {
     pub async fn report_indexing(&self, indexing: Indexing) -> Result<EmptyMessage, MetadError> {
         let leadership = self.leading().await?;
         self.admitted_vendor(indexing.vendor)?;
-        if self.may_keep_indexing(indexing.vendor).map_err(unavailable)? {
+        if self.may_keep_indexing(indexing.vendor)? {
             leadership
                 .soft
                 .machines

@@ -40,7 +40,7 @@ impl Metad {
     /// # Errors
     /// `Unavailable` while peers or disks are starting.
     pub(super) async fn set_first_layout(&self, leadership: &Leadership) -> Result<(), MetadError> {
-        if !layout::is_new_store(&**self.stale()).map_err(unavailable)? {
+        if !layout::is_new_store(&**self.stale())? {
             return Ok(());
         }
         let mut members = self.group.status().members;
@@ -59,7 +59,7 @@ impl Metad {
         if reports.is_empty() && !peers.contains(&Some(true)) {
             return Ok(());
         }
-        let mut vendors = query::vendor_rows(&**self.stale(), query::Kinds::Own).map_err(unavailable)?;
+        let mut vendors = query::vendor_rows(&**self.stale(), query::Kinds::Own)?;
         let mut unknown_sizes = BTreeSet::new();
         for row in &mut vendors {
             match leadership.soft.last_heartbeat(row.vendor) {
@@ -87,7 +87,7 @@ impl Metad {
             tracing::warn!("timed out waiting for {awaited}; choosing the layout from the known disks");
         }
         let disks = expected_disks(&reports, &vendors, &unknown_sizes);
-        let class = query::class(&**self.stale(), DEFAULT_CLASS).map_err(unavailable)?;
+        let class = query::class(&**self.stale(), DEFAULT_CLASS)?;
         let Some(class) = class.filter(|_| !reports.is_empty()) else {
             return Ok(());
         };
@@ -116,7 +116,7 @@ impl Metad {
             status.is_needed && status.current.len() < running.min(losses.max(1))
         };
         // Rolled-back metadata is never mirrored.
-        while is_pending() && self.rollback().map_err(unavailable)?.is_none() {
+        while is_pending() && self.rollback()?.is_none() {
             if self.clock().now() >= leadership.since + (DISKS_TIMEOUT + MIRRORS_TIMEOUT) {
                 tracing::warn!(
                     "timed out waiting for the metadata mirrors of the new store; see `ullage admin status`"

@@ -85,10 +85,10 @@ impl Metad {
         // Serialize the checks, so that two gateways with different keys cannot both be the first.
         let _guard = self.lock_kek().await?;
         let state = self.reads.linearizable().await?;
-        if let Some(known) = query::kek_value(&**state, kek).map_err(unavailable)? {
+        if let Some(known) = query::kek_value(&**state, kek)? {
             return Ok(known);
         }
-        if let Some(other) = query::keks(&**state).map_err(unavailable)?.first() {
+        if let Some(other) = query::keks(&**state)?.first() {
             return Err(MetadError::Refused(Rejection::Invalid(format!(
                 "this cluster's data is sealed under KEK {other}, not under {kek}: add that key as a \
                  line to the gateway's kek_file (DIR/kek for a standalone store), or as a line `kek = KEY` to \
@@ -113,14 +113,13 @@ impl Metad {
             vendors,
         } = request;
         let leadership = self.leading().await?;
-        let row = query::session(&**self.stale(), session)
-            .map_err(unavailable)?
+        let row = query::session(&**self.stale(), session)?
             .filter(|row| row.state == SessionState::Live)
             .ok_or(MetadError::Refused(Rejection::SessionGone))?;
         if matches!(vendors, VendorSelection::Lookup(_)) {
             return self.renewal_reply(leadership, session, vendors).await;
         }
-        let now = query::cluster_time(&**self.stale()).map_err(unavailable)?;
+        let now = query::cluster_time(&**self.stale())?;
         let window_used = acknowledged_below.saturating_sub(row.window_start);
         if !leadership.renewals.renew(session, now, self.clock().now()) {
             return Err(MetadError::Refused(Rejection::SessionGone));
@@ -323,7 +322,7 @@ impl Metad {
             let reply = self.propose(&command).await?;
             return self.check_mirror(MetadError::Unknown).map(|()| reply);
         };
-        if self.rollback().map_err(unavailable)?.is_some() {
+        if self.rollback()?.is_some() {
             return Err(invalid(
                 "nothing can be deleted, because the metadata was rolled back; see `ullage admin status`",
             ));
@@ -331,7 +330,7 @@ impl Metad {
         if !forced {
             self.check_losses_are_known(&leadership)?;
         }
-        let closed = query::closed_leases(&self.stale().snapshot()).map_err(unavailable)?;
+        let closed = query::closed_leases(&self.stale().snapshot())?;
         let reply = self.propose(&command).await?;
         if reply == Reply::Done {
             leadership.witnesses.lock().released = closed;
@@ -377,11 +376,8 @@ impl Metad {
         let status = self.group.status();
         let state = self.stale();
         let rows = state.snapshot();
-        let counts = query::counts(&rows, COUNTED_MAX).map_err(unavailable)?;
-        let epoch = query::cluster(&rows)
-            .map_err(unavailable)?
-            .map(|row| row.epoch)
-            .unwrap_or_default();
+        let counts = query::counts(&rows, COUNTED_MAX)?;
+        let epoch = query::cluster(&rows)?.map(|row| row.epoch).unwrap_or_default();
         Ok(StatusReply {
             cluster: self.cluster(),
             epoch,
@@ -389,12 +385,12 @@ impl Metad {
             leader: status.leader,
             term: status.term,
             applied_index: status.applied_index.unwrap_or(0),
-            cluster_time: query::cluster_time(&rows).map_err(unavailable)?,
+            cluster_time: query::cluster_time(&rows)?,
             sessions: counts.live_sessions,
             leases: counts.leases,
             deletion_backlog: counts.deletion_orders,
             garbage_backlog: counts.garbage_entries,
-            issuers: query::issuers(&rows).map_err(unavailable)?,
+            issuers: query::issuers(&rows)?,
         })
     }
 }

@@ -3,7 +3,6 @@
 //! A large cluster cannot afford a quorum round and several scans for each heartbeat, so its heartbeats share
 //! them. A response from a shared state is equivalent to one that the network has delayed by [`SHARED_FOR`].
 
-use super::unavailable;
 use crate::leader::heartbeat_state::HeartbeatState;
 use crate::leader::leadership::Leadership;
 use crate::node::Metad;
@@ -25,9 +24,7 @@ impl Metad {
         }
         let arrived = self.clock().now();
         // A vendor may be calling because it needs the addresses for a lease that was just granted.
-        let next_lease = query::counters(&**self.stale())
-            .map_err(unavailable)?
-            .map_or(0, |next| next.lease);
+        let next_lease = query::counters(&**self.stale())?.map_or(0, |next| next.lease);
         let mut shared = leadership.heartbeat_state.lock().await;
         if let Some((confirmed, state)) = &*shared
             && arrived < *confirmed + SHARED_FOR
@@ -37,7 +34,7 @@ impl Metad {
         }
         let (confirmed, index) = (self.clock().now(), self.group.applied_index());
         let rows = self.confirmed(leadership).await?;
-        let mut state = HeartbeatState::read(&rows.snapshot(), leadership).map_err(unavailable)?;
+        let mut state = HeartbeatState::read(&rows.snapshot(), leadership)?;
         // The permit is applied to later rows, whose garbage may have readers in sessions that it does not know.
         state.permit.below_index = state.permit.below_index.min(index);
         Ok(Some(Arc::clone(&shared.insert((confirmed, Arc::new(state))).1)))

@@ -44,11 +44,9 @@ impl Metad {
         };
         let leadership = self.leading().await?;
         let state = self.stale();
-        let is_unknown = query::vendor(&**state, vendor).map_err(unavailable)?.is_none()
-            && query::vendor_by_key(&**state, key)
-                .map_err(unavailable)?
-                .is_none();
-        let founded = query::incarnation(&**state).map_err(unavailable)?.founded;
+        let is_unknown =
+            query::vendor(&**state, vendor)?.is_none() && query::vendor_by_key(&**state, key)?.is_none();
+        let founded = query::incarnation(&**state)?.founded;
         Ok(is_unknown && founded > 0 && leadership.soft.may_rejoin(vendor, key))
     }
 

@@ -1,6 +1,5 @@
 //! Gathers the facts from which the leader decides whether a vendor that received SIGTERM may shut down.
 
-use super::unavailable;
 use crate::leader::empty_vendors::{is_dispensable, is_return_needed_for_writes};
 use crate::leader::leadership::Leadership;
 use crate::leader::shutdown_approval::{Neighbour, ShutdownRequest};
@@ -31,7 +30,7 @@ impl Metad {
         if row.characteristics.is_off_site() {
             return Ok(ShutdownApproval::Now);
         }
-        let situation = self.shutdown_situation(leadership, row).map_err(unavailable)?;
+        let situation = self.shutdown_situation(leadership, row)?;
         let decision = leadership.soft.shutdowns.decide(&situation, self.clock().now());
         tracing::info!(vendor = %row.vendor, name = row.name, ?decision, "vendor requested approval to shut down");
         Ok(decision)

@@ -43,7 +43,7 @@ impl Metad {
             metad: self.addresses()?,
             secret,
         };
-        let mut sessions = query::sessions(&**self.stale()).map_err(unavailable)?;
+        let mut sessions = query::sessions(&**self.stale())?;
         sessions.retain(|row| row.state == SessionState::Live && row.instance != MOVER_INSTANCE);
         let now = self.clock().now();
         let gateways = sessions.into_iter().map(|row| GatewayPort {
@@ -139,7 +139,7 @@ impl Metad {
 
     /// Returns the cluster's CAs, or this node's own until they are recorded.
     fn ca_row(&self, issuing: &EnrolmentIssuer) -> Result<CaRow, MetadError> {
-        let row = cluster_ca::get(&**self.stale()).map_err(unavailable)?;
+        let row = cluster_ca::get(&**self.stale())?;
         Ok(row.unwrap_or_else(|| CaRow::new(issuing.ca.fingerprint())))
     }
 
@@ -174,7 +174,7 @@ impl Metad {
             })?
         };
         let state = self.stale();
-        let rows = query::members(&**state).map_err(unavailable)?;
+        let rows = query::members(&**state)?;
         for member in &mut reply.members {
             if let Some(row) = rows.iter().find(|row| row.node == member.node) {
                 member.issuer = Some(row.issuer);
@@ -182,7 +182,7 @@ impl Metad {
                 member.release.clone_from(&row.release);
             }
         }
-        let cluster = query::cluster(&**state).map_err(unavailable)?;
+        let cluster = query::cluster(&**state)?;
         reply.format_level = cluster.map(|row| row.format_level);
         Ok(reply)
     }

@@ -2,7 +2,6 @@
 //! restore would, and returns one sample for each request. The friends only serve reads, and stay in this incarnation.
 
 use super::recovery::{NOT_STARTED, failed};
-use super::unavailable;
 use crate::health;
 use crate::node::Metad;
 use crate::node::scratch::{ScratchState, Wanted};
@@ -52,7 +51,7 @@ impl Metad {
     ) -> Result<ScratchState, MetadError> {
         let leadership = self.leading().await?;
         let _pin = Arc::clone(&leadership.backup.pins);
-        let status = health::off_site::status(&leadership, &self.stale().snapshot()).map_err(unavailable)?;
+        let status = health::off_site::status(&leadership, &self.stale().snapshot())?;
         let Some((point, status)) = status.and_then(|it| Some((it.row.valid_point()?, it))) else {
             return Ok(failed(
                 "there is no complete off-site copy to check; `ullage admin off-site status` shows what it is waiting for".to_owned(),
@@ -91,7 +90,7 @@ impl Metad {
         let index = replayed.header.log_index;
         let live = self.reads.linearizable().await?;
         let work = move || off_site_check::run((restored.rows(), index), &live.snapshot(), seed, samples);
-        let checked = self.run_blocking(work).await?.map_err(unavailable)?;
+        let checked = self.run_blocking(work).await??;
         if index < point.at.index {
             leadership.backup.update(|state| state.needs_verification = true);
             return Ok(failed(

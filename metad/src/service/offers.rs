@@ -1,7 +1,6 @@
 //! Handles vendors' offers of quarantined copies for under-replicated chunks. See `ullage_model::fat::adopt`.
 //! Also keeps the quarantine from ending before it is known whether any chunk needs those copies.
 
-use super::unavailable;
 use crate::leader::leadership::Leadership;
 use crate::node::Metad;
 use ullage_model::command::Command;
@@ -33,7 +32,7 @@ impl Metad {
         }
         let leadership = self.leading().await?;
         self.admitted_vendor(vendor)?;
-        let offers = without_noted(&**self.stale(), vendor, offers).map_err(unavailable)?;
+        let offers = without_noted(&**self.stale(), vendor, offers)?;
         for offered in offers.chunks(CHUNKS_PER_SCAN_STEP) {
             let offered = offered.to_vec();
             tracing::info!(%vendor, copies = offered.len(), "vendor offered quarantined copies of under-replicated chunks");
@@ -49,10 +48,9 @@ impl Metad {
         }
         let state = self.confirmed(&leadership).await?;
         let rows = state.snapshot();
-        let (lacking, next) =
-            query::under_replicated(&rows, vendor, request.after, COPIES_PER_BATCH).map_err(unavailable)?;
+        let (lacking, next) = query::under_replicated(&rows, vendor, request.after, COPIES_PER_BATCH)?;
         Ok(OfferReply {
-            incarnation: query::incarnation(&rows).map_err(unavailable)?,
+            incarnation: query::incarnation(&rows)?,
             lacking,
             next,
         })
@@ -61,7 +59,7 @@ impl Metad {
     /// Fails while the restored FAT may count copies that no longer exist. Their chunks do not look lost, but may
     /// depend on quarantined copies.
     pub(super) fn check_losses_are_known(&self, leadership: &Leadership) -> Result<(), MetadError> {
-        match unchecked_vendor(&self.stale().snapshot(), leadership).map_err(unavailable)? {
+        match unchecked_vendor(&self.stale().snapshot(), leadership)? {
             None => Ok(()),
             Some(name) => Err(MetadError::Refused(Rejection::Invalid(format!(
                 "it is not known yet whether chunks are lost, because the copies of vendor {name} have not been \

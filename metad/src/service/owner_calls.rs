@@ -31,7 +31,7 @@ impl Metad {
         let leadership = self.leading().await?;
         let state = self.stale();
         let rows = state.snapshot();
-        let row = query::vendor(&rows, vendor).map_err(unavailable)?;
+        let row = query::vendor(&rows, vendor)?;
         let row = row.ok_or(Rejection::NoSuchVendor(vendor))?;
         self.read_own_status(&leadership, &rows, row).map_err(unavailable)
     }
@@ -114,7 +114,7 @@ impl Metad {
     ) -> Result<OwnStatus, MetadError> {
         self.leading().await?;
         let row = self.admitted_vendor(vendor)?;
-        let current = departure::get(&**self.stale(), vendor).map_err(unavailable)?;
+        let current = departure::get(&**self.stale(), vendor)?;
         if current.is_some() != request.leave {
             let change = match request.leave {
                 true => DepartureChange::Request,

@@ -16,7 +16,7 @@ impl Metad {
     /// Returns the last unapproved price increase of the vendor with `key`.
     pub(super) fn price_increase(&self, key: &PublicKey) -> Result<Option<PriceIncreaseRow>, MetadError> {
         let state = self.stale();
-        let Some(row) = query::vendor_by_key(&**state, key).map_err(unavailable)? else {
+        let Some(row) = query::vendor_by_key(&**state, key)? else {
             return Ok(None);
         };
         vendor_names::record(row.vendor, &row.name);

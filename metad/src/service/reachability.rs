@@ -1,7 +1,6 @@
 //! Handles the gateways' reports on which vendors they can connect to, and their effect on heartbeats and
 //! registrations.
 
-use super::unavailable;
 use crate::leader::leadership::Leadership;
 use crate::leader::roster::has_reporting_gateways;
 use crate::node::Metad;
@@ -60,7 +59,7 @@ impl Metad {
             Some(roster) => roster.has_reporting_gateways,
             None => {
                 now.since(leadership.since) < FIRST_REPORTS_TIMEOUT
-                    && has_reporting_gateways(&self.stale().snapshot()).map_err(unavailable)?
+                    && has_reporting_gateways(&self.stale().snapshot())?
             }
         };
         let reachability = &leadership.soft.reachability;
@@ -83,16 +82,16 @@ impl Metad {
         else {
             return Ok(None);
         };
-        let row = query::vendor_by_key(&**self.stale(), &register.public_key).map_err(unavailable)?;
+        let row = query::vendor_by_key(&**self.stale(), &register.public_key)?;
         let Some(row) = row else {
             return Ok(None);
         };
         let mut registered = row.characteristics.clone();
-        let increase = prices::increase(&**self.stale(), row.vendor).map_err(unavailable)?;
+        let increase = prices::increase(&**self.stale(), row.vendor)?;
         if let Some(pending) = increase.filter(|increase| increase.state == IncreaseState::Pending) {
             registered.price = pending.requested;
         }
-        let trust = query::vendor_trust(&**self.stale(), row.vendor).map_err(unavailable)?;
+        let trust = query::vendor_trust(&**self.stale(), row.vendor)?;
         if trust.owner_assigned {
             registered.owner.clone_from(&register.characteristics.owner);
         }
@@ -117,7 +116,7 @@ impl Metad {
             _ => None,
         };
         if register.characteristics.disk().is_some()
-            && !machines::may_be_disk(&**self.stale(), &register.public_key, invite).map_err(unavailable)?
+            && !machines::may_be_disk(&**self.stale(), &register.public_key, invite)?
         {
             return Err(MetadError::Refused(Rejection::Invalid(
                 "this vendor cannot register as a disk, because it did not join as the disk of a node. Remove the \

@@ -104,8 +104,8 @@ impl Metad {
 
     /// Returns why the store cannot go back to `at`.
     fn unrecoverable_time(&self, at: WallTime) -> Result<Option<String>, MetadError> {
-        let founded = query::incarnation(&**self.stale()).map_err(unavailable)?.founded;
-        let files = vendor_backup::files(&**self.stale()).map_err(unavailable)?;
+        let founded = query::incarnation(&**self.stale())?.founded;
+        let files = vendor_backup::files(&**self.stale())?;
         let oldest = files.iter().map(|file| file.created).min();
         let now = self.clock().wall();
         // After a clock was ahead, only the dates inside the log show how far it reaches. The planner reads those.

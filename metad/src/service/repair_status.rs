@@ -1,6 +1,5 @@
 //! Reports the status of repair and rebalancing to operators.
 
-use super::unavailable;
 use crate::health::outages;
 use crate::leader::leadership::Leadership;
 use crate::node::Metad;
@@ -43,15 +42,15 @@ impl Metad {
 
     fn read_repair_status(&self, leadership: &Leadership) -> Result<RepairStatusReply, MetadError> {
         let state = self.stale();
-        let mut uncompared = leadership.uncompared(&**state).map_err(unavailable)?;
+        let mut uncompared = leadership.uncompared(&**state)?;
         let rows = state.snapshot();
         // A vendor may have returned in the meantime.
-        uncompared.extend(leadership.uncompared(&rows).map_err(unavailable)?);
+        uncompared.extend(leadership.uncompared(&rows)?);
         let now = self.clock().now();
         let dead = Duration::from_millis(self.config().dead_ms);
-        let drained = query::vendor_plans(&rows).map_err(unavailable)?.into_iter();
+        let drained = query::vendor_plans(&rows)?.into_iter();
         let drained = drained.filter(|(_, plan)| plan.drain.is_some()).count() as u64;
-        let releases = query::vendor_releases(&rows).map_err(unavailable)?;
+        let releases = query::vendor_releases(&rows)?;
         let vendor_status = |(vendor, plan): (VendorId, VendorPlan)| {
             let seen = leadership.soft.vendor(vendor).unwrap_or_default();
             let moves = leadership.moves.lock();
@@ -127,7 +126,7 @@ impl Metad {
                 off_site: crate::health::off_site::status(leadership, &rows)?,
             })
         };
-        let reply = read().map_err(unavailable)?;
+        let reply = read()?;
         // If this node has stepped down in the meantime, it does not know which metadata nodes respond.
         if self.group.leader_term() != Some(leadership.term) {
             return Err(self.not_leader().into());

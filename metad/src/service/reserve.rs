@@ -67,7 +67,7 @@ impl Metad {
     ) -> Result<bool, MetadError> {
         let state = self.stale();
         let rows = state.snapshot();
-        let mut leases = query::leases(&rows).map_err(unavailable)?.into_iter();
+        let mut leases = query::leases(&rows)?.into_iter();
         Ok(
             leases.any(|(lease, _)| self.is_ending(leadership, &lease, request.session, recalled))
                 && choose(&rows, leadership, &request.new, true)?.2.shortfall == 0,
@@ -83,13 +83,13 @@ impl Metad {
     ) -> Result<bool, MetadError> {
         let state = self.stale();
         let rows = state.snapshot();
-        if !retained::state(&rows).map_err(unavailable)?.was_enabled() {
+        if !retained::state(&rows)?.was_enabled() {
             return Ok(false);
         }
         let (class, _, now) = choose(&rows, leadership, new, false)?;
         let (_, _, after_recall) = choose(&rows, leadership, new, true)?;
         let mut deleting = 0_u64;
-        for (row, spaces) in query::vendors(&rows, query::Kinds::Own).map_err(unavailable)? {
+        for (row, spaces) in query::vendors(&rows, query::Kinds::Own)? {
             for (device_class, space) in spaces {
                 if row.state == VendorState::Healthy
                     && placement::check_row(&class, &row, &device_class).is_ok()
@@ -112,7 +112,7 @@ impl Metad {
         // Serialize choices, as for leases.
         let _guard = self.lock_allocation().await?;
         let (session, sequence) = (request.session, request.sequence);
-        let decided = session::stored_reply(&**self.stale(), session, sequence).map_err(unavailable)?;
+        let decided = session::stored_reply(&**self.stale(), session, sequence)?;
         let rows = match decided {
             // The sequence was already decided, so no new choice is needed.
             Some(_) => Vec::new(),
@@ -160,23 +160,18 @@ impl Metad {
         let state = self.stale();
         let rows = state.snapshot();
         let row = reservation::usable(&rows, user, id, &request.class).map_err(to_metad_error)?;
-        let class = reservation::effective_class(&rows, &row).map_err(unavailable)?;
+        let class = reservation::effective_class(&rows, &row)?;
         let Some(class) = class else {
             return Ok(Err(Shortage::NoSuchClass(row.class)));
         };
         // Do not lease space that the reservation list reports as missing, because the write would fail at
         // the vendor.
         let mut spaces = row.spaces;
-        let may_retain = ullage_model::fat::retained::state(&rows)
-            .map_err(unavailable)?
-            .was_enabled();
+        let may_retain = ullage_model::fat::retained::state(&rows)?.was_enabled();
         for space in &mut spaces {
-            space.bytes = reservation::usable_bytes(&rows, &class, space).map_err(unavailable)?;
+            space.bytes = reservation::usable_bytes(&rows, &class, space)?;
             // Reserved space may still hold retained copies. The gateway retries until they are erased.
-            if may_retain
-                && let Some(row) =
-                    query::space(&rows, space.vendor, &space.device_class).map_err(unavailable)?
-            {
+            if may_retain && let Some(row) = query::space(&rows, space.vendor, &space.device_class)? {
                 space.bytes = space
                     .bytes
                     .min(row.capacity.saturating_sub(row.taken() + row.leased));
@@ -195,14 +190,14 @@ impl Metad {
     ) -> Result<Vec<(LeaseId, bool)>, MetadError> {
         let state = self.stale();
         let rows = state.snapshot();
-        let Some(row) = query::reservation(&rows, id).map_err(unavailable)? else {
+        let Some(row) = query::reservation(&rows, id)? else {
             return Ok(Vec::new());
         };
-        let state = reservation::state(&rows, &row).map_err(unavailable)?;
-        if !suffices_with_leases(&rows, leadership, request, &state).map_err(unavailable)? {
+        let state = reservation::state(&rows, &row)?;
+        if !suffices_with_leases(&rows, leadership, request, &state)? {
             return Ok(Vec::new());
         }
-        let recallable = query::recallable_leases(&rows).map_err(unavailable)?;
+        let recallable = query::recallable_leases(&rows)?;
         Ok(recallable
             .into_iter()
             .filter(|(lease, _)| row.leases.contains(lease))
@@ -223,13 +218,12 @@ impl Metad {
             .is_empty();
         let state = self.stale();
         let rows = state.snapshot();
-        let Some(row) = query::reservation(&rows, id).map_err(unavailable)? else {
+        let Some(row) = query::reservation(&rows, id)? else {
             return Ok(MetadError::Refused(ReservationProblem::Unknown.of(id)));
         };
-        let state = reservation::state(&rows, &row).map_err(unavailable)?;
+        let state = reservation::state(&rows, &row)?;
         // Leases that are closing cannot be recalled, but their space will be returned too.
-        let returns = state.left_bytes > 0
-            && suffices_with_leases(&rows, leadership, request, &state).map_err(unavailable)?;
+        let returns = state.left_bytes > 0 && suffices_with_leases(&rows, leadership, request, &state)?;
         Ok(if is_recallable || returns {
             MetadError::Unavailable(format!(
                 "the remaining space of {id} is leased to gateways; it becomes available when their uploads finish or their leases end, or when deleted data has been erased from it"
@@ -273,7 +267,7 @@ fn choose(
     new: &NewReservation,
     unlocked: bool,
 ) -> Result<(ClassRow, u64, ReservationPlacement), MetadError> {
-    let class = query::class(rows, &new.class).map_err(unavailable)?;
+    let class = query::class(rows, &new.class)?;
     let class = class.ok_or_else(|| MetadError::Refused(Rejection::NoSuchClass(new.class.clone())))?;
     let class = reservation::with_max_price(class, new.max_price);
     let wanted = capacity::space_for(&class, new.bytes);
@@ -282,7 +276,7 @@ fn choose(
         avoid: &new.avoid,
         after_recall: unlocked,
     };
-    let chosen = spread::choose_new(rows, &class, wanted, search).map_err(unavailable)?;
+    let chosen = spread::choose_new(rows, &class, wanted, search)?;
     Ok((class, wanted, chosen))
 }
 

@@ -25,7 +25,7 @@ impl Metad {
             self.admitted_vendor(vendor)?;
         }
         leadership.ca_reports.record(from, report, self.clock().now());
-        let row = cluster_ca::get(&**self.stale()).map_err(unavailable)?;
+        let row = cluster_ca::get(&**self.stale())?;
         let is_rotating = self
             .issuing()
             .is_some_and(|issuing| issuing.ca.active().len() > 1);
@@ -140,7 +140,7 @@ impl Metad {
 
     fn recorded_ca(&self) -> Result<CaRow, MetadError> {
         let state = self.stale();
-        let row = cluster_ca::get(&**state).map_err(unavailable)?;
+        let row = cluster_ca::get(&**state)?;
         row.ok_or_else(|| {
             unavailable("the cluster secret has not been confirmed yet; at least one vendor must be online")
         })
@@ -148,7 +148,7 @@ impl Metad {
 
     fn rotation_status(&self, leadership: &Leadership, row: CaRow) -> Result<RotationStatus, MetadError> {
         let state = self.stale();
-        let vendors = query::vendors(&**state, query::Kinds::All).map_err(unavailable)?;
+        let vendors = query::vendors(&**state, query::Kinds::All)?;
         let members = self.group.status().members;
         leadership
             .ca_reports

@@ -1,6 +1,5 @@
 //! Relays request records from the gateways to operators. See [`ullage_protocol::trace`].
 
-use super::unavailable;
 use crate::node::Metad;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::SessionState;
@@ -28,7 +27,7 @@ impl Metad {
     /// Fails if this node is not the leader, or if too many traces are open.
     pub async fn read_trace(&self, request: TraceRequest) -> Result<TraceResponse, MetadError> {
         let leadership = self.leading().await?;
-        let sessions = query::sessions(&**self.stale()).map_err(unavailable)?;
+        let sessions = query::sessions(&**self.stale())?;
         let gateways = sessions
             .into_iter()
             .filter(|row| row.state == SessionState::Live && row.instance != MOVER_INSTANCE)

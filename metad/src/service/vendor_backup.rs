@@ -52,7 +52,7 @@ impl Metad {
     /// The same, and `Refused` if `until` is in a gap of the history.
     pub async fn pin_vendor_backup(&self, until: WallTime) -> Result<BackupPin, MetadError> {
         let leadership = self.leading().await?;
-        let row = vendor_backup::get(&**self.stale()).map_err(unavailable)?;
+        let row = vendor_backup::get(&**self.stale())?;
         if !row.enabled {
             return Err(MetadError::Refused(Rejection::Invalid(
                 "the metadata is not backed up to the vendors; run `ullage admin backup enable` to keep its history from now on".to_owned(),
@@ -69,7 +69,7 @@ impl Metad {
             holders,
             _reader: Arc::clone(&leadership.backup.pins),
         };
-        let files = vendor_backup::files(&**self.stale()).map_err(unavailable)?;
+        let files = vendor_backup::files(&**self.stale())?;
         if files
             .iter()
             .max_by_key(|file| file.last)
@@ -173,7 +173,7 @@ impl Metad {
     pub(super) fn require_backup_under_new_secret(&self, leadership: &Leadership) -> Result<(), MetadError> {
         let keys = key_set(&self.backup_keys());
         let chain = leadership.backup.lock().current_chain();
-        let files = vendor_backup::files(&**self.stale()).map_err(unavailable)?;
+        let files = vendor_backup::files(&**self.stale())?;
         let state = leadership.backup.lock();
         if state
             .off_site

@@ -91,9 +91,9 @@ impl Metad {
             _ => Dispute::Fork,
         };
         leadership.witnesses.lock().dispute(vendor, Some(dispute));
-        let row = query::vendor(&**self.stale(), vendor).map_err(Error::from)?;
+        let row = query::vendor(&**self.stale(), vendor)?;
         let is_disk = row.is_some_and(|row| row.characteristics.disk().is_some());
-        if is_disk || (is_proven && self.rollback().map_err(Error::from)?.is_none()) {
+        if is_disk || (is_proven && self.rollback()?.is_none()) {
             return Err(MetadError::Unavailable(
                 "this vendor has seen writes that the metadata lacks, so this metadata is stale, or the vendor has followed a copy of \
                  the store; run `ullage admin status`".to_owned(),
