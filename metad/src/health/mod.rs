@@ -17,7 +17,6 @@ use crate::leader::leadership::Leadership;
 use crate::node::Metad;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
 use ullage_metad_health::protection;
 use ullage_model::fat::query;
 use ullage_model::health::HealthReport;
@@ -57,12 +56,11 @@ impl Metad {
     }
 }
 
-/// Runs the background tasks for health until `stop` resolves.
-pub(crate) async fn run(metad: Arc<Metad>, mut stop: watch::Receiver<bool>) {
+/// Runs the background tasks for health until it is dropped.
+pub(crate) async fn run(metad: Arc<Metad>) {
     // The order is fixed, so that a simulation is reproducible.
     tokio::select! {
         biased;
-        _ = stop.wait_for(|stopped| *stopped) => {}
         () = Box::pin(nodes::watch_quorum(Arc::clone(&metad))) => {}
         () = Box::pin(nodes::watch_disks(Arc::clone(&metad))) => {}
         () = Box::pin(full_disks::watch(Arc::clone(&metad))) => {}

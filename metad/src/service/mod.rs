@@ -109,15 +109,10 @@ impl Metad {
             vendor_backup_metrics::register(&metad, registry)?;
             off_site_metrics::register(&metad, registry)?;
             health::register_metric(&metad, registry)?;
-            let background_tasks = tasks::run(Arc::clone(&metad), metad.stop.subscribe());
-            metad.tasks.spawn("leader tasks", background_tasks);
-            metad
-                .tasks
-                .spawn("cluster time", tasks::clock::run(Arc::clone(&metad)));
-            let health = health::run(Arc::clone(&metad), metad.stop.subscribe());
-            metad.tasks.spawn("health checks", health);
-            let backup = tasks::vendor_backup::run(Arc::clone(&metad));
-            metad.tasks.spawn("backup on vendors", backup);
+            metad.spawn_until_stopped("leader tasks", tasks::run(Arc::clone(&metad)));
+            metad.spawn_until_stopped("cluster time", tasks::clock::run(Arc::clone(&metad)));
+            metad.spawn_until_stopped("health checks", health::run(Arc::clone(&metad)));
+            metad.spawn_until_stopped("backup on vendors", tasks::vendor_backup::run(Arc::clone(&metad)));
             metad
                 .tasks
                 .spawn("roster", Arc::clone(&metad).keep_roster_fresh());
@@ -130,6 +125,18 @@ impl Metad {
             }
             Ok(metad)
         })
+    }
+
+    /// Starts a background task, which is dropped when the node stops.
+    fn spawn_until_stopped(&self, name: &str, work: impl Future<Output = ()> + Send + 'static) {
+        let (mut stop, work) = (self.stop.subscribe(), Box::pin(work));
+        self.tasks.spawn(name, async move {
+            tokio::select! {
+                biased;
+                _ = stop.wait_for(|stopped| *stopped) => {}
+                () = work => {}
+            }
+        });
     }
 }
 

@@ -45,32 +45,24 @@ struct ClusterClock {
     needs_tick: bool,
 }
 
-/// Runs until the node stops.
+/// Runs until it is dropped.
 pub(crate) async fn run(metad: Arc<Metad>) {
-    let mut stop = metad.stop.subscribe();
-    let work = async {
-        let mut clock = ClusterClock::default();
-        let ticks = Ticks::start();
-        let mut interval = tokio::time::interval(Duration::from_millis(metad.config().tick_ms.max(1)));
-        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            interval.tick().await;
-            if let Err(error) = Box::pin(clock.step(&metad)).await {
-                clock.needs_tick = true;
-                super::report_failure(&metad, NAME, &error);
-            }
-            if metad.activity().is_idle() {
-                let next = ticks.next_multiple(interval.period());
-                interval.reset_at(next);
-            } else {
-                metad.wake();
-            }
+    let mut clock = ClusterClock::default();
+    let ticks = Ticks::start();
+    let mut interval = tokio::time::interval(Duration::from_millis(metad.config().tick_ms.max(1)));
+    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        interval.tick().await;
+        if let Err(error) = Box::pin(clock.step(&metad)).await {
+            clock.needs_tick = true;
+            super::report_failure(&metad, NAME, &error);
         }
-    };
-    tokio::select! {
-        biased;
-        _ = stop.wait_for(|stopped| *stopped) => {}
-        () = work => {}
+        if metad.activity().is_idle() {
+            let next = ticks.next_multiple(interval.period());
+            interval.reset_at(next);
+        } else {
+            metad.wake();
+        }
     }
 }
 

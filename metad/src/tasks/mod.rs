@@ -127,8 +127,8 @@ fn all() -> Vec<(&'static str, Box<dyn Task>)> {
     ]
 }
 
-/// Runs the tasks until `stop` resolves.
-pub(crate) async fn run(metad: Arc<Metad>, mut stop: tokio::sync::watch::Receiver<bool>) {
+/// Runs the tasks until it is dropped.
+pub(crate) async fn run(metad: Arc<Metad>) {
     let mut term = 0;
     let mut tasks = all();
     // Longer than a tick, so that it starts a round only if the clock does not.
@@ -136,16 +136,12 @@ pub(crate) async fn run(metad: Arc<Metad>, mut stop: tokio::sync::watch::Receive
     let mut elections = metad.group.watch_leadership();
     loop {
         tokio::select! {
-            _ = stop.wait_for(|stopped| *stopped) => return,
             () = metad.pause(interval) => {}
             () = metad.woken() => {}
             // The channel closes when the Raft group stops, which disables this branch.
             Ok(()) = elections.changed() => {}
         }
-        let round = async {
-            let Some(leadership) = current_leadership(&metad).await else {
-                return;
-            };
+        if let Some(leadership) = current_leadership(&metad).await {
             if term != leadership.term {
                 term = leadership.term;
                 tasks = all();
@@ -157,10 +153,6 @@ pub(crate) async fn run(metad: Arc<Metad>, mut stop: tokio::sync::watch::Receive
             for (name, task) in &mut tasks {
                 run_task(&context, name, task.as_mut()).await;
             }
-        };
-        tokio::select! {
-            _ = stop.wait_for(|stopped| *stopped) => return,
-            () = round => {}
         }
         let is_large = metad
             .active_leadership()
@@ -170,10 +162,7 @@ pub(crate) async fn run(metad: Arc<Metad>, mut stop: tokio::sync::watch::Receive
         } else {
             ROUND_INTERVAL_MIN
         };
-        tokio::select! {
-            _ = stop.wait_for(|stopped| *stopped) => return,
-            () = tokio::time::sleep(pause) => {}
-        }
+        tokio::time::sleep(pause).await;
     }
 }
 

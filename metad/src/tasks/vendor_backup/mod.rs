@@ -82,24 +82,16 @@ struct OpenFile {
     sealer: FileSealer,
 }
 
-/// Runs until the node stops.
+/// Runs until it is dropped.
 pub(crate) async fn run(metad: Arc<Metad>) {
-    let mut stop = metad.stop.subscribe();
-    let work = async {
-        loop {
-            if let Some(leadership) = metad.active_leadership()
-                && let Err(error) = Box::pin(lead(&metad, &leadership)).await
-            {
-                tracing::warn!(%error, "cannot read the state of the backup on vendors; retrying");
-                sleep(SLOW_BACKOFF.first).await;
-            }
-            metad.pause(ROLE_POLL_INTERVAL).await;
+    loop {
+        if let Some(leadership) = metad.active_leadership()
+            && let Err(error) = Box::pin(lead(&metad, &leadership)).await
+        {
+            tracing::warn!(%error, "cannot read the state of the backup on vendors; retrying");
+            sleep(SLOW_BACKOFF.first).await;
         }
-    };
-    tokio::select! {
-        biased;
-        _ = stop.wait_for(|stopped| *stopped) => {}
-        () = work => {}
+        metad.pause(ROLE_POLL_INTERVAL).await;
     }
 }
 
