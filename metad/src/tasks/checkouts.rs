@@ -1,21 +1,16 @@
 //! Deletes expired checkout records and their deletion receipts.
 
-use super::{Task, TaskAction, TaskContext};
+use super::{TaskAction, TaskContext};
 use crate::error::Error;
 use ullage_model::command::Command;
 use ullage_model::fat::{checkout, query};
 
 /// Deletes the records in bounded steps.
-#[derive(Debug)]
-pub(super) struct CheckoutExpiry;
-
-impl Task for CheckoutExpiry {
-    fn next(&mut self, context: &TaskContext<'_>) -> Result<TaskAction, Error> {
-        let state = context.metad.stale();
-        let rows = state.snapshot();
-        Ok(match checkout::is_due(&rows, query::cluster_time(&rows)?)? {
-            true => TaskAction::Step(Command::ForgetCheckouts),
-            false => TaskAction::Idle,
-        })
-    }
+pub(super) fn next(context: &TaskContext<'_>) -> Result<TaskAction, Error> {
+    let state = context.metad.stale();
+    let rows = state.snapshot();
+    Ok(match checkout::is_due(&rows, query::cluster_time(&rows)?)? {
+        true => TaskAction::Step(Command::ForgetCheckouts),
+        false => TaskAction::Idle,
+    })
 }

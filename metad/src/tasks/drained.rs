@@ -1,7 +1,7 @@
 //! Recalls leases on draining vendors. Otherwise gateways would keep storing copies in the space that they
 //! have already leased there.
 
-use super::{Task, TaskAction, TaskContext};
+use super::{TaskAction, TaskContext};
 use crate::error::Error;
 use std::collections::BTreeSet;
 use ullage_model::command::Command;
@@ -9,22 +9,17 @@ use ullage_model::fat::query;
 use ullage_model::ids::VendorId;
 
 /// Recalls each lease that includes a draining vendor.
-#[derive(Debug)]
-pub(super) struct DrainedVendors;
-
-impl Task for DrainedVendors {
-    fn next(&mut self, context: &TaskContext<'_>) -> Result<TaskAction, Error> {
-        let state = context.metad.stale();
-        let rows = state.snapshot();
-        let drained = query::vendor_plans(&rows)?.into_iter();
-        let drained = drained.filter(|(_, plan)| plan.drain.is_some());
-        let drained: BTreeSet<VendorId> = drained.map(|(vendor, _)| vendor).collect();
-        if drained.is_empty() {
-            return Ok(TaskAction::Idle);
-        }
-        let lease = query::lease_to_recall(&rows, &drained)?;
-        Ok(TaskAction::maybe(
-            lease.map(|lease| Command::RecallLease { lease }),
-        ))
+pub(super) fn next(context: &TaskContext<'_>) -> Result<TaskAction, Error> {
+    let state = context.metad.stale();
+    let rows = state.snapshot();
+    let drained = query::vendor_plans(&rows)?.into_iter();
+    let drained = drained.filter(|(_, plan)| plan.drain.is_some());
+    let drained: BTreeSet<VendorId> = drained.map(|(vendor, _)| vendor).collect();
+    if drained.is_empty() {
+        return Ok(TaskAction::Idle);
     }
+    let lease = query::lease_to_recall(&rows, &drained)?;
+    Ok(TaskAction::maybe(
+        lease.map(|lease| Command::RecallLease { lease }),
+    ))
 }

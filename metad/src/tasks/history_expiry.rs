@@ -1,21 +1,16 @@
 //! Deletes expired placement history.
 
-use super::{Task, TaskAction, TaskContext};
+use super::{TaskAction, TaskContext};
 use crate::error::Error;
 use ullage_model::command::Command;
 use ullage_model::fat::{history, query};
 
 /// Deletes the history in bounded steps.
-#[derive(Debug)]
-pub(super) struct HistoryExpiry;
-
-impl Task for HistoryExpiry {
-    fn next(&mut self, context: &TaskContext<'_>) -> Result<TaskAction, Error> {
-        let state = context.metad.stale();
-        let rows = state.snapshot();
-        Ok(match history::is_due(&rows, query::cluster_time(&rows)?)? {
-            true => TaskAction::Step(Command::ExpireHistory),
-            false => TaskAction::Idle,
-        })
-    }
+pub(super) fn next(context: &TaskContext<'_>) -> Result<TaskAction, Error> {
+    let state = context.metad.stale();
+    let rows = state.snapshot();
+    Ok(match history::is_due(&rows, query::cluster_time(&rows)?)? {
+        true => TaskAction::Step(Command::ExpireHistory),
+        false => TaskAction::Idle,
+    })
 }

@@ -1,6 +1,6 @@
 //! Maintains the member rows of the metadata nodes.
 
-use super::{Task, TaskAction, TaskContext};
+use super::{TaskAction, TaskContext};
 use crate::error::Error;
 use crate::node::{FORWARD_CHANNEL, Metad};
 use ullage_model::command::Command;
@@ -11,24 +11,19 @@ use ullage_transport::client::{CallError, Target};
 use ullage_transport::identity::{Expect, Identity};
 
 /// Keeps the member rows in sync with the Raft membership.
-pub(super) struct Members;
-
-impl Task for Members {
-    fn next(&mut self, context: &TaskContext<'_>) -> Result<TaskAction, Error> {
-        let metad = context.metad;
-        let members = metad.group.status().members;
-        let state = metad.stale();
-        let rows = query::members(&**state)?;
-        let has_left = |row: &&ullage_model::fat::rows::MemberRow| {
-            row.left.is_none() && !members.contains_key(&row.node)
-        };
-        if let Some(row) = rows.iter().find(has_left) {
-            let node = row.node;
-            tracing::info!(node = format!("{node:016x}"), "metadata node left the cluster");
-            return Ok(TaskAction::Propose(Command::RemoveMember { node }));
-        }
-        Ok(TaskAction::Idle)
+pub(super) fn next(context: &TaskContext<'_>) -> Result<TaskAction, Error> {
+    let metad = context.metad;
+    let members = metad.group.status().members;
+    let state = metad.stale();
+    let rows = query::members(&**state)?;
+    let has_left =
+        |row: &&ullage_model::fat::rows::MemberRow| row.left.is_none() && !members.contains_key(&row.node);
+    if let Some(row) = rows.iter().find(has_left) {
+        let node = row.node;
+        tracing::info!(node = format!("{node:016x}"), "metadata node left the cluster");
+        return Ok(TaskAction::Propose(Command::RemoveMember { node }));
     }
+    Ok(TaskAction::Idle)
 }
 
 impl Metad {

@@ -101,25 +101,32 @@ trait Task: Send {
     }
 }
 
+/// A task without state is a function.
+impl<F: Fn(&TaskContext<'_>) -> Result<TaskAction, Error> + Send> Task for F {
+    fn next(&mut self, context: &TaskContext<'_>) -> Result<TaskAction, Error> {
+        (*self)(context)
+    }
+}
+
 /// Creates the tasks for a new term, in the order in which they run. The names are metric label values.
 fn all() -> Vec<(&'static str, Box<dyn Task>)> {
     vec![
         ("accounts", Box::<ledgers::LedgerSettlement>::default()),
         ("silent_vendors", Box::<vendors::UnresponsiveVendors>::default()),
-        ("drained_vendors", Box::new(drained::DrainedVendors)),
+        ("drained_vendors", Box::new(drained::next)),
         ("departures", Box::<departures::Departures>::default()),
         ("replaced_disks", Box::<replaced_disks::ReplacedDisks>::default()),
         ("ended_sessions", Box::<sessions::EndedSessions>::default()),
-        ("releases", Box::new(garbage_collection::GarbageCollector)),
-        ("checkouts", Box::new(checkouts::CheckoutExpiry)),
-        ("past", Box::new(history_expiry::HistoryExpiry)),
+        ("releases", Box::new(garbage_collection::next)),
+        ("checkouts", Box::new(checkouts::next)),
+        ("past", Box::new(history_expiry::next)),
         ("reservations", Box::<reservations::Reservations>::default()),
-        ("members", Box::new(members::Members)),
+        ("members", Box::new(members::next)),
         ("deletion_delay", Box::<deletion_delay::DeletionDelay>::default()),
         ("reclaim", Box::<reclaim::SpaceReclaimer>::default()),
         ("inline_budget", Box::<inline_budget::InlineBudget>::default()),
-        ("lineage", Box::new(lineage::Lineage)),
-        ("survey", Box::new(scans::ChunkScans)),
+        ("lineage", Box::new(lineage::next)),
+        ("survey", Box::new(scans::next)),
         ("restore_check", Box::<restore_check::RestoreCheck>::default()),
         ("moves", Box::<moves::MovePlanner>::default()),
         ("lifecycle", Box::<lifecycle::Lifecycle>::default()),
