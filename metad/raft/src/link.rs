@@ -264,14 +264,8 @@ pub(super) async fn confirmed_leader(
     from: u64,
     address: &str,
 ) -> Option<PeerInfo> {
-    let PeerInfo {
-        node: to, cluster, ..
-    } = identify(client, group, address).await.ok()?;
-    let target = Target {
-        address: address.to_owned(),
-        expect: Expect::Exactly(identity::Identity::Metad(to)),
-        channel: ConnectionKind::Other as u8,
-    };
+    let peer = identify(client, group, address).await.ok()?;
+    let (to, cluster, target) = (peer.node, peer.cluster, peer.target(address));
     let request = Addressed {
         head: PeerHeader {
             cluster,

@@ -9,7 +9,7 @@
 //! to confirm the quorum.
 
 use crate::leader::leadership::Leadership;
-use crate::node::{FORWARD_CHANNEL, Metad};
+use crate::node::{Metad, member_target};
 use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,8 +20,6 @@ use ullage_metad_health::quorum::{Node, Nodes};
 use ullage_protocol::calls;
 use ullage_protocol::members::{Member, MemberSpace, MembersReply};
 use ullage_protocol::metad::EmptyMessage;
-use ullage_transport::client::Target;
-use ullage_transport::identity::{Expect, Identity};
 use ullage_transport::startup::Step;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -144,11 +142,7 @@ async fn poll_disks(metad: &Metad, leadership: &Leadership) -> Option<Member> {
 
 /// Returns `None` if the node does not respond.
 async fn poll_disk(metad: &Metad, member: &Member) -> Option<MemberSpace> {
-    let target = Target {
-        address: member.address.clone(),
-        expect: Expect::Exactly(Identity::Metad(member.node)),
-        channel: FORWARD_CHANNEL,
-    };
+    let target = member_target(member.node, member.address.clone());
     let client = metad.client()?;
     match client
         .call_metad(&target, calls::MEMBER_SPACE, &EmptyMessage)

@@ -5,7 +5,7 @@
 use super::State;
 use super::caller::CallContext;
 use super::handlers::Handler;
-use crate::node::FORWARD_CHANNEL;
+use crate::node::member_target;
 use crate::raft::Leadership;
 use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -15,7 +15,6 @@ use tokio::time::Instant;
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::routes::{DEADLINE_MS, FORWARDED_FOR, FORWARDED_LEVEL, HEARTBEAT};
 use ullage_transport::client::{CallError, Target};
-use ullage_transport::identity::{Expect, Identity};
 use ullage_transport::metad_call::{AnyCall, AnyResult, leader_field};
 
 /// How long a replaced leader has to respond to a call that was forwarded to it earlier.
@@ -105,11 +104,7 @@ impl State {
                 leader: Some(address),
             }),
             Some((node, address)) => {
-                let target = Target {
-                    address,
-                    expect: Expect::Exactly(Identity::Metad(node)),
-                    channel: FORWARD_CHANNEL,
-                };
+                let target = member_target(node, address);
                 let forward = self.forward(&target, context, call, deadline);
                 self.unless_replaced(node, forward).await
             }

@@ -43,15 +43,16 @@ use ullage_model::fat::query;
 use ullage_model::ids::ClusterId;
 use ullage_model::reply::Reply;
 use ullage_protocol::metad::MetadError;
-use ullage_transport::client::Client;
+use ullage_transport::client::{Client, Target};
 use ullage_transport::cluster_cas::ClusterCas;
 use ullage_transport::credentials::WallClock;
+use ullage_transport::identity::{Expect, Identity};
 use ullage_transport::supervisor::Supervisor;
 
 /// The first Raft group. It holds the FAT, and the whole namespace as long as that is not split.
 pub(crate) const FIRST_GROUP: u64 = 0;
 /// The channel whose connections carry the calls between metadata nodes. The other channels carry Raft's traffic.
-pub(crate) const FORWARD_CHANNEL: u8 = 16;
+const FORWARD_CHANNEL: u8 = 16;
 /// How long a caller waits for the lock to allocate space or to open a session.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 /// The class of objects that do not specify one.
@@ -366,4 +367,13 @@ impl Metad {
 async fn lock_with_timeout(mutex: &Mutex<()>) -> Result<MutexGuard<'_, ()>, MetadError> {
     let lock_with_timeout = tokio::time::timeout(LOCK_TIMEOUT, mutex.lock()).await;
     lock_with_timeout.map_err(|_| MetadError::Overloaded)
+}
+
+/// Returns the target for calls to the metadata node `node`.
+pub(crate) fn member_target(node: u64, address: String) -> Target {
+    Target {
+        address,
+        expect: Expect::Exactly(Identity::Metad(node)),
+        channel: FORWARD_CHANNEL,
+    }
 }

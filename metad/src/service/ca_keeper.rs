@@ -5,7 +5,7 @@
 //! are no vendors that a wrong secret could lock out.
 
 use crate::error::Error;
-use crate::node::{FORWARD_CHANNEL, Metad};
+use crate::node::{Metad, member_target};
 use crate::store::ca_record;
 use std::convert::Infallible;
 use std::path::PathBuf;
@@ -20,7 +20,6 @@ use ullage_model::fat::rows::{OUTBOUND_ONLY_ADDRESS, VendorState};
 use ullage_protocol::calls;
 use ullage_protocol::cluster_ca::{CaReply, REPORT_INTERVAL_MS};
 use ullage_transport::ca_probe::{CaProbe, PROBE_INTERVAL};
-use ullage_transport::client::Target;
 use ullage_transport::credentials::Credentials;
 use ullage_transport::identity::{Expect, Identity, Peer};
 use ullage_transport::ticks;
@@ -177,11 +176,7 @@ impl CaKeeper {
                 .await
                 .map_err(|error| error.to_string());
         };
-        let target = Target {
-            address,
-            expect: Expect::Exactly(Identity::Metad(leader)),
-            channel: FORWARD_CHANNEL,
-        };
+        let target = member_target(leader, address);
         let call = client.call_metad(&target, calls::MEMBER_CAS, &report);
         call.await.map_err(|error| error.to_string())
     }

@@ -6,7 +6,7 @@
 
 use super::unavailable;
 use crate::leader::leadership::Leadership;
-use crate::node::{DEFAULT_CLASS, FORWARD_CHANNEL, Metad};
+use crate::node::{DEFAULT_CLASS, Metad, member_target};
 use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,8 +21,6 @@ use ullage_protocol::calls;
 use ullage_protocol::machine::{MachineReport, PathReport, PathState};
 use ullage_protocol::members::HasDisks;
 use ullage_protocol::metad::{EmptyMessage, MetadError};
-use ullage_transport::client::Target;
-use ullage_transport::identity::{Expect, Identity};
 
 /// How long after its election a leader waits for peers and disks. It then chooses from what it knows.
 const DISKS_TIMEOUT: Duration = Duration::from_secs(30);
@@ -136,11 +134,7 @@ impl Metad {
         if node == self.node() {
             return Some(self.has_disks().0);
         }
-        let target = Target {
-            address,
-            expect: Expect::Exactly(Identity::Metad(node)),
-            channel: FORWARD_CHANNEL,
-        };
+        let target = member_target(node, address);
         let call = self
             .client()?
             .call_metad(&target, calls::MEMBER_HAS_DISKS, &EmptyMessage);

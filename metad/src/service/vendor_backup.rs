@@ -4,7 +4,7 @@ use super::unavailable;
 use crate::backup::format_time;
 use crate::leader::leadership::Leadership;
 use crate::leader::vendor_backup::{Catalog, HolderCopy, LogPosition, State};
-use crate::node::{FORWARD_CHANNEL, Metad};
+use crate::node::{Metad, member_target};
 use crate::recovery::restore::applied_position;
 use crate::tasks::vendor_backup::key_set;
 use std::collections::BTreeSet;
@@ -22,8 +22,6 @@ use ullage_protocol::backup::{HolderStatus, VendorBackupStatus};
 use ullage_protocol::calls;
 use ullage_protocol::metad::{EmptyMessage, MetadError};
 use ullage_protocol::vendor_backup::{BackupOrders, BackupReport};
-use ullage_transport::client::Target;
-use ullage_transport::identity::{Expect, Identity};
 
 /// Shorter than one attempt of a gateway's call.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -110,11 +108,7 @@ impl Metad {
         let Some(((leader, address), client)) = self.remote_leader().zip(self.client()) else {
             return self.finish_backup(self.is_one_machine().unwrap_or(true)).await;
         };
-        let target = Target {
-            address,
-            expect: Expect::Exactly(Identity::Metad(leader)),
-            channel: FORWARD_CHANNEL,
-        };
+        let target = member_target(leader, address);
         if let Err(error) = client
             .call_metad(&target, calls::MEMBER_FINISH_BACKUP, &EmptyMessage)
             .await

@@ -2,13 +2,12 @@
 
 use super::{TaskAction, TaskContext};
 use crate::error::Error;
-use crate::node::{FORWARD_CHANNEL, Metad};
+use crate::node::{Metad, member_target};
 use ullage_model::command::Command;
 use ullage_model::fat::query;
 use ullage_protocol::calls;
 use ullage_protocol::metad::MetadError;
-use ullage_transport::client::{CallError, Target};
-use ullage_transport::identity::{Expect, Identity};
+use ullage_transport::client::CallError;
 
 /// Keeps the member rows in sync with the Raft membership.
 pub(super) fn next(context: &TaskContext<'_>) -> Result<TaskAction, Error> {
@@ -41,11 +40,7 @@ impl Metad {
         let Some(command) = self.own_row_update()? else {
             return Ok(());
         };
-        let target = Target {
-            address,
-            expect: Expect::Exactly(Identity::Metad(leader)),
-            channel: FORWARD_CHANNEL,
-        };
+        let target = member_target(leader, address);
         let response = client.call_metad(&target, calls::MEMBER_PUBLISH, &command);
         response.await.map(drop).map_err(|error| match error {
             CallError::Application(MetadError::Refused(rejection)) => Error::Members {
