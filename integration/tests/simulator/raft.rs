@@ -203,7 +203,7 @@ async fn run_member(host: MemberHost) -> anyhow::Result<()> {
     };
     let parts = GroupParts {
         recovery: None,
-        data,
+        data: Arc::new(data),
         budget: Budget::new(1 << 20, 1 << 20),
         machine: Arc::new(Registers),
         metrics: Metrics::register(&Registry::new())?,

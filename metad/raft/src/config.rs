@@ -131,7 +131,7 @@ pub struct Peers {
 
 /// The dependencies of a Raft group.
 pub struct GroupParts {
-    pub data: DataDirectory,
+    pub data: Arc<DataDirectory>,
     /// The memory budget that is shared with other databases.
     pub budget: Budget,
     /// The state machine that the log drives.

@@ -103,7 +103,7 @@ impl Metad {
         };
         let recovery = Arc::new(Recovery::new(recovery, registry)?);
         let parts = GroupParts {
-            data,
+            data: Arc::new(data),
             budget,
             machine: Arc::new(ModelMachine),
             metrics,

@@ -9,11 +9,9 @@ use crate::divergence::Divergence;
 use crate::health::Health;
 use crate::link::{AddressBook, Link, LocalNode};
 use crate::log_store::LogStore;
-use crate::machine::Machine;
-use crate::metrics::Metrics;
 use crate::network::Network;
 use crate::quorum::Quorum;
-use crate::recovery::{FirstState, OpenedReplica, Recovery, RunningReplica};
+use crate::recovery::{FirstState, OpenedReplica, RunningReplica};
 use crate::restore_formation::PendingRestore;
 use crate::retention::{LogTrimmer, Retention, cover_purged};
 use crate::rounds::ReadIndexRounds;
@@ -70,16 +68,7 @@ impl Group {
 
     /// Quarantines the data directory if its content turns out to be corrupt.
     async fn open(config: &GroupConfig, parts: GroupParts) -> Result<Self, Error> {
-        let data = Arc::new(parts.data);
-        let parts = SharedGroupParts {
-            data: Arc::clone(&data),
-            budget: parts.budget,
-            machine: parts.machine,
-            metrics: parts.metrics,
-            steps: parts.steps,
-            peers: parts.peers,
-            recovery: parts.recovery,
-        };
+        let data = Arc::clone(&parts.data);
         let health = Health::default();
         let opened = Self::assemble(config, parts, health.clone()).await;
         let Err(error) = opened else { return opened };
@@ -94,8 +83,8 @@ impl Group {
         Err(Error::Quarantined { path, node, reason })
     }
 
-    async fn assemble(config: &GroupConfig, parts: SharedGroupParts, health: Health) -> Result<Self, Error> {
-        let SharedGroupParts {
+    async fn assemble(config: &GroupConfig, parts: GroupParts, health: Health) -> Result<Self, Error> {
+        let GroupParts {
             data,
             budget,
             machine,
@@ -103,6 +92,7 @@ impl Group {
             steps,
             peers,
             recovery,
+            ..
         } = parts;
         let identity = data.identity();
         let raft_config = Arc::new(config.raft(identity)?);
@@ -248,17 +238,6 @@ impl Group {
             .map_err(stopped)?;
         Ok(())
     }
-}
-
-/// [`GroupParts`] with the data directory in an `Arc`.
-struct SharedGroupParts {
-    data: Arc<DataDirectory>,
-    budget: Budget,
-    machine: Arc<dyn Machine>,
-    metrics: Metrics,
-    steps: Steps,
-    peers: Option<Peers>,
-    recovery: Option<Arc<dyn Recovery>>,
 }
 
 /// Opens both databases concurrently, because most of the time is spent waiting for syncs.

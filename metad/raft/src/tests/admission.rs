@@ -26,7 +26,7 @@ pub(super) async fn empty_member(data_dir: &Path) -> Group {
     };
     let parts = GroupParts {
         recovery: None,
-        data,
+        data: Arc::new(data),
         budget: Budget::new(8 << 20, 16 << 20),
         machine: Arc::new(Appender),
         metrics: Metrics::register(&prometheus::Registry::new()).unwrap(),

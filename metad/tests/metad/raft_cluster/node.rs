@@ -180,7 +180,7 @@ impl World {
         let client = Client::new(Arc::clone(&network), credentials.clone(), self.calls);
         let parts = GroupParts {
             recovery: None,
-            data,
+            data: Arc::new(data),
             budget: Budget::new(8 << 20, 16 << 20).with_recent_rows(1 << 20),
             machine: Arc::new(PutMachine),
             metrics: Metrics::register(&Registry::new())?,

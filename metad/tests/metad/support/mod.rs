@@ -67,7 +67,7 @@ pub async fn start(data_dir: &Path, config: &GroupConfig, steps: Steps) -> Resul
     let data = DataDirectory::open(data_dir, None, 0, &mut random)?;
     let parts = GroupParts {
         recovery: None,
-        data,
+        data: Arc::new(data),
         budget: Budget::new(32 << 20, 64 << 20),
         machine: Arc::new(PutMachine),
         metrics: Metrics::register(&Registry::new())?,
