@@ -12,7 +12,7 @@ use futures::stream::{self, BoxStream, Stream, StreamExt};
 use http::HeaderMap;
 use http_body_util::{BodyExt, StreamBody};
 use openraft::raft::{AppendEntriesRequest, AppendResult};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use prometheus::IntGauge;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -140,39 +140,9 @@ where
     }
 }
 
-/// A handle to [`Outgoing`] for its two users.
-struct Shared<S>(Arc<Mutex<Outgoing<S>>>);
-
-impl<S> Clone for Shared<S> {
-    fn clone(&self) -> Self {
-        Self(Arc::clone(&self.0))
-    }
-}
-
-impl<S> Shared<S> {
-    fn lock(&self) -> MutexGuard<'_, Outgoing<S>> {
-        self.0.lock()
-    }
-}
-
-/// The requests as a stream of body frames.
-struct Requests<S>(Shared<S>);
-
-impl<S> Stream for Requests<S>
-where
-    S: Stream<Item = Request> + Unpin,
-{
-    type Item = std::io::Result<Bytes>;
-
-    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let next = std::task::ready!(self.0.lock().poll_next(context));
-        Poll::Ready(next.map(|request| encode_append(&request).map(|bytes| framed(&bytes))))
-    }
-}
-
 /// The response side of the stream. Dropping it also drops the pending requests.
 struct AppendResponses<S> {
-    outgoing: Shared<S>,
+    outgoing: Arc<Mutex<Outgoing<S>>>,
     in_flight_peak: IntGauge,
     responses: ResponseFrames,
     idle: Duration,
@@ -243,8 +213,10 @@ where
 {
     let head = encode(&StreamHead(link.head(to))).map_err(unreachable)?;
     let demand = link.read_demands.register_stream(to);
-    let outgoing = Shared(Arc::new(Mutex::new(Outgoing::new(input, demand))));
-    let requests = Requests(outgoing.clone());
+    let outgoing = Arc::new(Mutex::new(Outgoing::new(input, demand)));
+    let sending = Arc::clone(&outgoing);
+    let requests = stream::poll_fn(move |context| sending.lock().poll_next(context));
+    let requests = requests.map(|request| encode_append(&request).map(|bytes| framed(&bytes)));
     let body = stream::once(std::future::ready(Ok(framed(&head)))).chain(requests);
     let body = StreamBody::new(body.map(|bytes| bytes.map(http_body::Frame::data))).boxed_unsync();
     let mut receiver = AppendResponses {
