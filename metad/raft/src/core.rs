@@ -23,7 +23,6 @@ use parking_lot::Mutex;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use ullage_metad_store::{DataDirectory, Error, KnownClones, States, run_blocking};
 use ullage_model::fat::query;
@@ -135,14 +134,10 @@ impl Core {
         }
         let counts_vote = self.pending_restore.is_none();
         // Avoid `Raft::is_initialized`, which logs an error if the caller has been cancelled.
-        let (sender, receiver) = oneshot::channel();
-        let request = self.raft.external_request(move |state| {
-            let is_initialised =
-                state.log_ids.last().is_some() || (counts_vote && state.vote_ref().leader_id.term != 0);
-            sender.send(is_initialised).ok();
-        });
-        request.await.map_err(stopped)?;
-        receiver.await.map_err(stopped)
+        self.inspect(move |state| {
+            state.log_ids.last().is_some() || (counts_vote && state.vote_ref().leader_id.term != 0)
+        })
+        .await
     }
 
     /// Durably records that this node belongs to `cluster`.

@@ -135,9 +135,6 @@ async fn form(core: &Arc<Core>, link: &Link, first: &[String]) -> Result<Formati
             let reason = format!("{address} is this node itself, but its advertised address is {mine}");
             return Err(Error::Setting { key: "peers", reason });
         }
-        if peer.initialised {
-            return join(core, link, peer).await;
-        }
         if peer.cluster != NO_CLUSTER && core.me.cluster() != Some(peer.cluster) {
             // That cluster's founder was lost before it had initialised the group. Only an operator can know
             // that nothing else remains of it.

@@ -324,10 +324,7 @@ impl LogStore {
         let Some(stored) = self.shared.log.get(index)? else {
             return Ok(None);
         };
-        let header = decode_header(index, &stored).map_err(|error| Error::Corrupt {
-            database: "log",
-            reason: error.to_string(),
-        });
+        let header = decode_header(index, &stored).map_err(corrupt);
         Ok(Some(
             header
                 .inspect_err(|error| self.health.record_error(error))?
@@ -672,10 +669,6 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 /// Returns the first entries of `range`, which must be applied already, as commands. Raft's own entries are empty. Returns none if the first
 /// one is purged.
 pub(super) fn read_commands(log: &LogDatabase, range: Range<u64>) -> Result<Vec<Bytes>, Error> {
-    let corrupt = |error: std::io::Error| Error::Corrupt {
-        database: "log",
-        reason: error.to_string(),
-    };
     let stored = log.entries(range.clone(), READ_BYTES_MAX)?;
     // Purged entries stay on disk for a while. If a snapshot replaced them, they may never have been committed.
     let purged = log

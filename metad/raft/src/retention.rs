@@ -12,7 +12,7 @@
 //! of space, less is retained, and snapshots are taken sooner. A snapshot also keeps files that compaction has replaced, and
 //! is renewed when they take too much space.
 
-use super::core::Core;
+use super::core::{Core, stopped};
 use super::log_store::LogStore;
 use super::metrics::Metrics;
 use super::snapshot::{Builder, SnapshotMeta, meta_of};
@@ -262,11 +262,5 @@ impl LogTrimmer {
             .filter(|(node, _)| responds(**node));
         let indexes = members.map(|(_, matched)| matched.map_or(0, |log_id| log_id.index));
         indexes.min().unwrap_or(u64::MAX)
-    }
-}
-
-fn stopped(error: impl std::fmt::Display) -> Error {
-    Error::Stopped {
-        reason: error.to_string(),
     }
 }

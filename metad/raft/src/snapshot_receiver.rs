@@ -2,7 +2,7 @@
 //! against its checksum, and the snapshot is made durable and then installed. A newer leader's transfer
 //! preempts an older one. Received data is kept, so that the next attempt can resume.
 
-use super::core::Core;
+use super::core::{Core, stopped};
 use super::snapshot::meta_of;
 use super::state_machine::RAFT_ROWS;
 use super::types::{TypeConfig, encode};
@@ -116,9 +116,7 @@ async fn receive_and_install(
             core.metrics.snapshot_received_seconds.observe(seconds);
             Ok(SnapshotReceiverMessage::Done(response))
         }
-        Err(error) => Err(Error::Stopped {
-            reason: error.to_string(),
-        }),
+        Err(error) => Err(stopped(error)),
     }
 }
 
