@@ -225,13 +225,8 @@ impl Client {
                 result => break result,
             }
         };
-        match result {
-            Ok(bytes) => codec::decode(&bytes).map_err(|error| failure(target, true, error.to_string())),
-            Err(error) => Err(error.and_then(|bytes| match codec::decode(&bytes) {
-                Ok(error) => CallError::Application(error),
-                Err(error) => failure(target, true, error.to_string()),
-            })),
-        }
+        let bytes = result.map_err(|error| decode_error::<E>(target, error))?;
+        codec::decode(&bytes).map_err(|error| failure(target, true, error.to_string()))
     }
 
     /// Returns the format level to use for messages to `target`: the oldest until it has reported a higher one. This
@@ -329,8 +324,19 @@ impl Client {
                 return Err(failure(target, false, error.to_string()));
             }
         };
-        let status = response.status();
         accept_level(target, &response, &slot)?;
+        self.read_response(target, path, response, slot).await
+    }
+
+    /// Returns the encoded response, or the encoded application error.
+    async fn read_response(
+        &self,
+        target: &Target,
+        path: &str,
+        response: Response<RecvStream>,
+        slot: StreamSlot,
+    ) -> Result<Bytes, CallError<Bytes>> {
+        let status = response.status();
         let body = IncomingBody::new(response.into_body(), slot, None);
         if status != StatusCode::OK && status != StatusCode::CONFLICT {
             return Err(CallError::Status {
@@ -486,4 +492,12 @@ async fn read_error_text(mut body: IncomingBody) -> String {
         }
     }
     String::from_utf8_lossy(&bytes).trim().to_owned()
+}
+
+/// Decodes the application error in `error`, if it is one.
+fn decode_error<E: Versioned>(target: &Target, error: CallError<Bytes>) -> CallError<E> {
+    error.and_then(|bytes| match codec::decode(&bytes) {
+        Ok(error) => CallError::Application(error),
+        Err(error) => failure(target, true, error.to_string()),
+    })
 }

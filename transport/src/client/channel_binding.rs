@@ -1,12 +1,11 @@
 //! Calls whose request is bound to the TLS connection that carries it.
 
-use super::{CallError, Client, Target, failure, read_error_text, request_head, send_and_await_response};
-use super::{body::IncomingBody, pool::was_not_processed};
+use super::pool::was_not_processed;
+use super::{CallError, Client, Target, decode_error, failure, request_head, send_and_await_response};
 use crate::join_key::Binding;
 use bytes::Bytes;
+use http::HeaderMap;
 use http::header::CONTENT_LENGTH;
-use http::{HeaderMap, StatusCode};
-use http_body_util::{BodyExt, Limited};
 use std::time::Duration;
 use ullage_model::codec::{self, Versioned};
 
@@ -34,23 +33,22 @@ impl Client {
                 format!("request to {path} timed out after {waited:?}"),
             )
         };
-        let (status, bytes, binding) = self
-            .with_deadline(target, 0, deadline, exchange)
-            .await
-            .map_err(timed_out)??;
-        let unreadable = |error: codec::DecodeError| failure(target, true, error.to_string());
-        match status {
-            StatusCode::OK => Ok((codec::decode(&bytes).map_err(unreadable)?, binding)),
-            _ => Err(CallError::Application(codec::decode(&bytes).map_err(unreadable)?)),
-        }
+        let result = self.with_deadline(target, 0, deadline, exchange).await;
+        let (bytes, binding) = result
+            .map_err(timed_out)
+            .flatten()
+            .map_err(|error| decode_error::<E>(target, error))?;
+        let response =
+            codec::decode(&bytes).map_err(|error| failure::<E>(target, true, error.to_string()))?;
+        Ok((response, binding))
     }
 
-    async fn exchange_bound<Req: Versioned, E>(
+    async fn exchange_bound<Req: Versioned>(
         &self,
         target: &Target,
         path: &str,
         request: impl FnOnce(&Binding) -> Req + Send,
-    ) -> Result<(StatusCode, Bytes, Binding), CallError<E>> {
+    ) -> Result<(Bytes, Binding), CallError<Bytes>> {
         let slot = self.pool.acquire_slot(target).await;
         let slot = slot.map_err(|reason| failure(target, false, reason))?;
         let binding = *slot.binding();
@@ -62,19 +60,6 @@ impl Client {
         let response = send_and_await_response(response, stream, request, &slot).await;
         let response =
             response.map_err(|error| failure(target, !was_not_processed(&error), error.to_string()))?;
-        let status = response.status();
-        let body = IncomingBody::new(response.into_body(), slot, None);
-        if status != StatusCode::OK && status != StatusCode::CONFLICT {
-            return Err(CallError::Status {
-                address: target.address.clone(),
-                status: status.as_u16(),
-                text: read_error_text(body).await,
-            });
-        }
-        let collected = Limited::new(body, self.pool.limits.response_bytes)
-            .collect()
-            .await;
-        let collected = collected.map_err(|error| failure(target, true, error.to_string()))?;
-        Ok((status, collected.to_bytes(), binding))
+        Ok((self.read_response(target, path, response, slot).await?, binding))
     }
 }
