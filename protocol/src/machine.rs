@@ -4,10 +4,32 @@
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use ullage_model::codec::versioned;
+use ullage_model::fat::cluster_ca::Fingerprint;
 use ullage_model::ids::VendorId;
 
 /// The maximum number of `--disk` paths of one node.
 pub const DISKS_MAX: usize = 256;
+
+/// The state of a node's mirrors of the metadata. It is never sent.
+#[derive(Clone, Debug, Default)]
+pub struct MirrorStatus {
+    /// The mirror is switched on, and no other voter is known.
+    pub is_needed: bool,
+    /// It is 0 with several voters, without disks, or if the mirror is switched off.
+    pub wanted: usize,
+    /// The disks that hold every acknowledged write.
+    pub current: Vec<VendorId>,
+    /// The attached disks that may hold files of a mirror, even of a dropped one.
+    pub uncleared: Vec<VendorId>,
+    /// For each encrypted mirror, the CAs of the secrets that open it.
+    pub secrets: Vec<Vec<Fingerprint>>,
+    /// The disk and the cause.
+    pub last_failure: Option<String>,
+    /// A rebuild could take a dropped mirror for a current one, so no client's change may be acknowledged.
+    pub is_ambiguous: bool,
+    /// The disks are too full for the wanted mirrors to grow.
+    pub is_out_of_space: bool,
+}
 
 /// The disks of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -18,7 +18,7 @@ use ullage_model::traffic::TrafficReport;
 use ullage_protocol::cluster_ca::RotationStatus;
 use ullage_protocol::device_faults::DeviceFaultReport;
 use ullage_protocol::disks::DiskReport;
-use ullage_protocol::machine::{DiskStatus, Indexing, MachineReport};
+use ullage_protocol::machine::{DiskStatus, Indexing, MachineReport, MirrorStatus};
 use ullage_protocol::off_site::OffSiteStatus;
 use ullage_protocol::reachability::FailedChecks;
 use ullage_protocol::repair::{OffloadRequest, QuarantineUsage, ScrubState};
@@ -194,7 +194,7 @@ pub struct Leader<'a> {
 
     pub nodes: Nodes,
     pub replicas: Vec<Replica>,
-    pub mirrors: Mirrors,
+    pub mirrors: MirrorStatus,
     pub key: KeyStatus,
     pub history: History,
     pub backup: Backup,
@@ -253,17 +253,6 @@ pub struct Replica {
     pub known_clones_error: Option<String>,
     /// The time to which it would restore if it lost its data.
     pub restore_until: Option<WallTime>,
-}
-
-/// The mirrors of the only voter's metadata.
-#[derive(Debug, Default)]
-pub struct Mirrors {
-    pub wanted: usize,
-    pub current: Vec<VendorId>,
-    /// The disk and the cause.
-    pub last_failure: Option<String>,
-    /// A rebuild could take a dropped mirror for a current one, so changes are refused.
-    pub is_ambiguous: bool,
 }
 
 /// The evidence of rollbacks, and the progress after a restore.

@@ -3,7 +3,7 @@
 use crate::MirrorSite;
 use crate::backup::vendors::LocalMarks;
 use crate::history::LocalReplica;
-use crate::mirror::{MirrorMetrics, MirrorStatus, Mirrors};
+use crate::mirror::{MirrorMetrics, Mirrors};
 use crate::restore::{self, RestoreFrom};
 use futures::future::BoxFuture;
 use prometheus::Registry;
@@ -12,6 +12,7 @@ use ullage_metad_raft::Health;
 use ullage_metad_raft::recovery::{self, FirstState, LogMirror, OpenedReplica};
 use ullage_metad_store::{DataDirectory, Error, LogDatabase};
 use ullage_model::cluster_time::WallTime;
+use ullage_protocol::machine::MirrorStatus;
 
 #[derive(Debug)]
 pub struct RecoveryConfig {

@@ -12,9 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
-use ullage_metad_health::facts::{
-    Backup, Facts, Gateway, History, HolderLag, Leader, Mirrors, Repair, Replica, Seen,
-};
+use ullage_metad_health::facts::{Backup, Facts, Gateway, History, HolderLag, Leader, Repair, Replica, Seen};
 use ullage_model::fat::query::{self, VendorWithSpace};
 use ullage_model::fat::rows::{MoveReason, SessionState};
 use ullage_model::fat::{cluster_ca, restore};
@@ -42,11 +40,7 @@ pub(super) fn for_protection<'a>(
 }
 
 fn hardware<'a>(metad: &Metad, leadership: &Leadership, rows: &dyn Read) -> Result<Leader<'a>, StoreError> {
-    let (config, now, mirrors) = (
-        metad.config(),
-        metad.clock().now(),
-        metad.recovery.mirror_status(),
-    );
+    let (config, now) = (metad.config(), metad.clock().now());
     let own_machine = config.surroundings.disks.as_ref().map(|it| it.borrow().clone());
     let key = config.surroundings.key_shares.status.borrow().clone();
     Ok(Leader {
@@ -57,12 +51,7 @@ fn hardware<'a>(metad: &Metad, leadership: &Leadership, rows: &dyn Read) -> Resu
         machines: leadership.soft.machines.current(now),
         own_machine,
         nodes: nodes::read(metad, leadership),
-        mirrors: Mirrors {
-            wanted: mirrors.wanted,
-            current: mirrors.current,
-            last_failure: mirrors.last_failure,
-            is_ambiguous: mirrors.is_ambiguous,
-        },
+        mirrors: metad.recovery.mirror_status(),
         key,
         ..Leader::default()
     })

@@ -2,12 +2,13 @@
 
 use super::{after, time, when};
 use crate::commands::DISKS;
-use crate::facts::{KeyProblem, Mirrors};
+use crate::facts::KeyProblem;
 use std::time::Duration;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::restore::RestoreRow;
 use ullage_model::health::{Code, Finding, Subject, Subject::Cluster};
 use ullage_model::units::{count, format_bytes};
+use ullage_protocol::machine::MirrorStatus;
 
 const LAST_FAILURE: &str = "; the last failure was on ";
 const LET_IT_CATCH_UP: &str = "Keep the other metadata nodes running until it has caught up. If it makes no progress, check its log, \
@@ -89,14 +90,14 @@ findings! {
         "metadata node {address} has replaced an unusable replica, and keeps it in {kept}{undone}",
         "Read the cause in the file `quarantine` there, and check the disk. Delete that directory once the store is healthy.{remove}"
     }
-    fn mirror_unreachable(address: &str, mirrors: &Mirrors) -> MetadataMirrorUnreachable(node(address)) {
+    fn mirror_unreachable(address: &str, mirrors: &MirrorStatus) -> MetadataMirrorUnreachable(node(address)) {
         let failure = after(LAST_FAILURE, mirrors.last_failure.as_ref());
         "changes are refused, and so are reads if a write was interrupted, because too few disks are reachable to record that a metadata \
          mirror is out of date{failure}",
         "Mount or replace the disks, and list them all with --disk. If they will never return, start the node once with \
          `--metadata-mirror false`."
     }
-    fn mirror_degraded(address: &str, mirrors: &Mirrors) -> MetadataMirrorDegraded(node(address)) {
+    fn mirror_degraded(address: &str, mirrors: &MirrorStatus) -> MetadataMirrorDegraded(node(address)) {
         let (current, wanted) = (mirrors.current.len(), mirrors.wanted);
         let failure = after(LAST_FAILURE, mirrors.last_failure.as_ref());
         "the metadata has {current} of {wanted} current mirrors{failure}",

@@ -46,32 +46,9 @@ use ullage_metad_raft::Health;
 use ullage_metad_raft::recovery::{LogMirror, RunningReplica};
 use ullage_metad_store::activity::Activity;
 use ullage_metad_store::{DataDirectory, Error, LogDatabase};
-use ullage_model::fat::cluster_ca::Fingerprint;
-use ullage_model::ids::VendorId;
-use ullage_protocol::machine::MachineReport;
+use ullage_protocol::machine::{MachineReport, MirrorStatus};
 use view::LocalViews;
 use writer::{Fault, Writer};
-
-/// The state of a node's mirrors.
-#[derive(Clone, Debug, Default)]
-pub struct MirrorStatus {
-    /// The mirror is switched on, and no other voter is known.
-    pub is_needed: bool,
-    /// It is 0 with several voters, without disks, or if the mirror is switched off.
-    pub wanted: usize,
-    /// The disks that hold every acknowledged write.
-    pub current: Vec<VendorId>,
-    /// The attached disks that may hold files of a mirror, even of a dropped one.
-    pub uncleared: Vec<VendorId>,
-    /// For each encrypted mirror, the CAs of the secrets that open it.
-    pub secrets: Vec<Vec<Fingerprint>>,
-    /// The disk and the cause.
-    pub last_failure: Option<String>,
-    /// A rebuild could take a dropped mirror for a current one, so no client's change may be acknowledged.
-    pub is_ambiguous: bool,
-    /// The disks are too full for the wanted mirrors to grow.
-    pub is_out_of_space: bool,
-}
 
 /// The mirrors of a running replica. All methods that change them block.
 #[derive(derive_more::Debug)]
