@@ -110,6 +110,9 @@ pub(crate) fn fingerprint_of(der: &[u8]) -> Fingerprint {
 }
 
 /// The cluster's CA.
+#[derive(derive_more::Debug)]
+// Keeps the key out of logs.
+#[debug("CertificateAuthority {{ fingerprint: {:?}, .. }}", hex::encode(self.fingerprint().0))]
 pub struct CertificateAuthority {
     issuer: Issuer<'static, CaKey>,
     certificate: Vec<u8>,
@@ -251,15 +254,6 @@ impl CertificateAuthority {
             parsed.public_key().raw,
             until + BACKDATED - CERTIFICATE_LIFETIME,
         )
-    }
-}
-
-// Keeps the key out of logs.
-impl fmt::Debug for CertificateAuthority {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("CertificateAuthority")
-            .field("fingerprint", &hex::encode(self.fingerprint().0))
-            .finish_non_exhaustive()
     }
 }
 

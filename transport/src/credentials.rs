@@ -9,7 +9,6 @@ use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use futures::future::BoxFuture;
 use std::error::Error;
-use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -116,7 +115,9 @@ impl TlsKey {
 /// A service's certificate and key, and the CA that it trusts. Clones share state, so a renewal applies to
 /// all connections opened afterwards. Open connections are closed when the peer's CA is no longer trusted, and are
 /// replaced when this service gets a certificate from another CA.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+// Keeps the keys out of logs.
+#[debug("Credentials {{ identity: {:?}, renew_at: {:?}, .. }}", self.identity(), self.renew_at())]
 pub struct Credentials {
     current: watch::Sender<Arc<CredentialsSnapshot>>,
     /// The clock against which certificate validity is checked. `None` means the system clock.
@@ -335,17 +336,6 @@ impl CredentialsSnapshot {
             server,
             ..self.clone()
         }
-    }
-}
-
-// Keeps the keys out of logs.
-impl fmt::Debug for Credentials {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let current = self.current();
-        f.debug_struct("Credentials")
-            .field("identity", &current.identity)
-            .field("renew_at", &current.renew_at)
-            .finish_non_exhaustive()
     }
 }
 

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use std::fmt::{self, Display};
+use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -44,7 +44,9 @@ struct PemContents {
 
 /// TLS 1.2 and 1.3 for HTTP/1.1 servers. Clones share state, so a new certificate applies to all connections
 /// accepted afterwards.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+// Keeps the keys out of logs.
+#[debug("PublicTls {{ files: {:?}, expires: {}, .. }}", _0.files, self.expires())]
 pub struct PublicTls(Arc<Inner>);
 
 struct Inner {
@@ -154,16 +156,6 @@ impl PublicTls {
                 if is_older { "1.2" } else { "1.3" },
             ))
         })
-    }
-}
-
-// Keeps the keys out of logs.
-impl fmt::Debug for PublicTls {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PublicTls")
-            .field("files", &self.0.files)
-            .field("expires", &self.expires())
-            .finish_non_exhaustive()
     }
 }
 

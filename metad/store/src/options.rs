@@ -80,7 +80,8 @@ pub(super) const RAFT_COLUMN: &str = "raft";
 pub(super) const MARKS_COLUMN: &str = "marks";
 
 /// Memory that all databases of one process share.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Budget {{ cache_bytes: {}, write_buffer_bytes: {} }}", self.cache_bytes(), self.write_buffer_bytes())]
 pub struct Budget {
     cache: Cache,
     write_buffers: WriteBufferManager,
@@ -144,15 +145,6 @@ impl Budget {
     #[must_use]
     pub fn cache_bytes(&self) -> usize {
         self.cache.get_usage()
-    }
-}
-
-impl std::fmt::Debug for Budget {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Budget")
-            .field("cache_bytes", &self.cache_bytes())
-            .field("write_buffer_bytes", &self.write_buffer_bytes())
-            .finish()
     }
 }
 

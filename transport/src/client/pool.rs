@@ -26,7 +26,6 @@ use h2::{Reason, SendStream};
 use http::Request;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
-use std::fmt;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -53,6 +52,8 @@ const SEND_BUFFER_BYTES: usize = 1024 * 1024;
 const RESET_STREAMS: usize = 1024;
 
 /// A client's connections.
+#[derive(derive_more::Debug)]
+#[debug("Pool {{ credentials: {credentials:?}, limits: {limits:?}, targets: {}, .. }}", self.targets().len())]
 pub(super) struct Pool {
     network: Arc<dyn Network>,
     pub(super) credentials: Credentials,
@@ -482,16 +483,6 @@ impl Pool {
 
     fn targets(&self) -> MutexGuard<'_, HashMap<Target, TargetConnections>> {
         self.targets.lock()
-    }
-}
-
-impl fmt::Debug for Pool {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Pool")
-            .field("credentials", &self.credentials)
-            .field("limits", &self.limits)
-            .field("targets", &self.targets().len())
-            .finish_non_exhaustive()
     }
 }
 

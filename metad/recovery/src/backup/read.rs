@@ -16,19 +16,13 @@ pub struct Summary {
     pub bytes: u64,
 }
 
+#[derive(derive_more::Debug)]
+#[debug("Reader {{ header: {header:?}, .. }}")]
 pub struct Reader<R> {
     input: R,
     header: Header,
     digest: blake3::Hasher,
     read: Summary,
-}
-
-impl<R> std::fmt::Debug for Reader<R> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Reader")
-            .field("header", &self.header)
-            .finish_non_exhaustive()
-    }
 }
 
 impl<R: Read> Reader<R> {

@@ -4,7 +4,6 @@
 //! An old secret may have leaked, so keys are never passed on in the other direction, and an inherited key authenticates no mark.
 
 use super::FileKey;
-use std::fmt;
 use ullage_model::fat::cluster_ca::Fingerprint;
 use ullage_protocol::vendor_backup::BackupMark;
 use ullage_transport::cluster_cas::ClusterCas;
@@ -14,7 +13,8 @@ use zeroize::Zeroizing;
 const KEYS_MAX: usize = 16;
 
 /// A key that wraps the keys of files, and authenticates marks.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("WrappingKey({:016x})", self.id())]
 pub struct WrappingKey(pub(super) Zeroizing<[u8; 32]>);
 
 impl WrappingKey {
@@ -46,12 +46,6 @@ impl WrappingKey {
             hasher.update(&number.to_be_bytes());
         }
         hasher.finalize()
-    }
-}
-
-impl fmt::Debug for WrappingKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "WrappingKey({:016x})", self.id())
     }
 }
 

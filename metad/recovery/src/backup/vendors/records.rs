@@ -6,7 +6,7 @@
 use super::{BackupKeys, WrappingKey};
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use bytes::Bytes;
-use std::{fmt, io};
+use std::io;
 use ullage_protocol::vendor_backup::BackupName;
 use zeroize::Zeroizing;
 
@@ -108,7 +108,8 @@ pub struct Record {
 }
 
 /// The content of an authentic preamble.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("FileKey {{ key_ids: {key_ids:?}, .. }}")]
 pub struct FileKey {
     secret: Zeroizing<[u8; 32]>,
     key_ids: Vec<u64>,
@@ -188,14 +189,6 @@ impl FileKey {
         let length = u32::try_from(HEAD_BYTES + plaintext.len() + TAG_BYTES).map_err(io::Error::other)?;
         let head = (length | if ends_message { ENDS_MESSAGE } else { 0 }).to_be_bytes();
         encrypt(&self.secret, offset, &head, plaintext).map(Bytes::from)
-    }
-}
-
-impl fmt::Debug for FileKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("FileKey")
-            .field("key_ids", &self.key_ids)
-            .finish_non_exhaustive()
     }
 }
 
