@@ -527,20 +527,7 @@ impl Read for StateDatabase {
         direction: Direction,
         visit: &mut Visit<'_>,
     ) -> Result<(), StoreError> {
-        if range.is_empty() {
-            return Ok(());
-        }
-        match &self.backend {
-            Backend::Rocks(db) => {
-                let family = read_family(db, column)?;
-                let scanned = scan(&db.snapshot(), ReadTier::All, family, range, direction, visit)
-                    .map(|gap| self.tombstones.record_scan(column, gap));
-                scanned.map_err(|error| read_error(&self.corrupt, column, &error))
-            }
-            Backend::Overlaid(_, state) => current(state).rows.scan(column, range, direction, visit),
-            Backend::Delta(delta) => delta.scan(column, range, direction, visit),
-            Backend::Memory(state) => state.image().scan(column, range, direction, visit),
-        }
+        self.snapshot().scan(column, range, direction, visit)
     }
 }
 
