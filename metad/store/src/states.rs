@@ -88,6 +88,19 @@ pub struct SnapshotDirectory {
 }
 
 impl SnapshotDirectory {
+    /// Opens the RocksDB checkpoint in `directory`, and reads its Raft rows called `names`.
+    fn open(
+        directory: NumberedDirectory,
+        budget: &Budget,
+        names: &[&'static str],
+    ) -> Result<Arc<Self>, Error> {
+        Ok(Arc::new(Self {
+            rows: StateDatabase::read_checkpoint_rows(&directory.path, budget, names)?,
+            directory,
+            image: None,
+        }))
+    }
+
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.directory.path
@@ -200,13 +213,7 @@ impl States {
             None => None,
             Some(number) => {
                 let directory = self::numbered_directory(root, "snapshot", number);
-                let rows = StateDatabase::read_checkpoint_rows(&directory.path, budget, rows)?;
-                let image = None;
-                Some(Arc::new(SnapshotDirectory {
-                    directory,
-                    rows,
-                    image,
-                }))
+                Some(SnapshotDirectory::open(directory, budget, rows)?)
             }
         };
         write_pointer(root, pointer, &Steps::default())?;
@@ -334,13 +341,7 @@ impl States {
         directory.obsolete.store(true, Ordering::Release);
         state.checkpoint(&directory.path)?;
         self.step(Step::CheckpointMade, &directory.path)?;
-        let rows = StateDatabase::read_checkpoint_rows(&directory.path, budget, self.rows)?;
-        let image = None;
-        Ok(Arc::new(SnapshotDirectory {
-            directory,
-            rows,
-            image,
-        }))
+        SnapshotDirectory::open(directory, budget, self.rows)
     }
 
     /// Reads every row of the current state from disk, and fails if a file is damaged or missing.
@@ -427,13 +428,7 @@ impl States {
                 return Ok(Arc::new(self.snapshot_from_image(directory, image)));
             }
         };
-        let rows = StateDatabase::read_checkpoint_rows(&directory.path, budget, self.rows)?;
-        let image = None;
-        Ok(Arc::new(SnapshotDirectory {
-            directory,
-            rows,
-            image,
-        }))
+        SnapshotDirectory::open(directory, budget, self.rows)
     }
 
     /// Replaces the state with `snapshot`, which becomes the current snapshot in the same step. The old state
