@@ -187,6 +187,13 @@ impl KeyRange {
         Self { start, end: self.end }
     }
 
+    /// Returns the part of the range that follows `cursor`, or the whole range if there is no cursor.
+    #[must_use]
+    pub fn after(self, cursor: Option<Bytes>) -> Self {
+        let start = cursor.map_or(self.start, Bound::Excluded);
+        Self { start, end: self.end }
+    }
+
     /// Whether the range cannot contain any key. `BTreeMap::range` would panic on such a range.
     #[must_use]
     pub fn is_empty(&self) -> bool {

@@ -33,7 +33,7 @@ use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use std::ops::{Bound, ControlFlow};
+use std::ops::ControlFlow;
 
 /// The state of the conversion queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -104,10 +104,7 @@ pub fn queued(
     after: Option<ChunkLocation>,
     limit: usize,
 ) -> Result<Vec<ChunkLocation>, StoreError> {
-    let mut range = KeyRange::prefix(keys::UNCONVERTED);
-    if let Some(after) = after {
-        range = range.from(Bound::Excluded(keys::unconverted(after)));
-    }
+    let range = KeyRange::prefix(keys::UNCONVERTED).after(after.map(keys::unconverted));
     let mut places = Vec::new();
     if limit > 0 {
         rows.scan(Column::Blobs, &range, Direction::Forward, &mut |key, _| {

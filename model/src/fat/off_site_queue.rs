@@ -14,7 +14,6 @@ use crate::step::{ReadRows, Step};
 use crate::store::{Column, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use std::ops::Bound;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OffSiteEntry {
@@ -50,10 +49,7 @@ pub fn page(
     after: Option<ChunkLocation>,
     limit: usize,
 ) -> Result<Vec<(ChunkLocation, OffSiteEntry)>, StoreError> {
-    let mut range = KeyRange::prefix(keys::OFF_SITE_QUEUE);
-    if let Some(after) = after {
-        range = range.from(Bound::Excluded(keys::off_site_entry(after)));
-    }
+    let range = KeyRange::prefix(keys::OFF_SITE_QUEUE).after(after.map(keys::off_site_entry));
     let mut found = Vec::new();
     for (key, entry) in rows.rows(Column::Blobs, &range, limit)? {
         found.push((

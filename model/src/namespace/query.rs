@@ -72,10 +72,8 @@ pub(crate) fn buckets(
     limit: usize,
 ) -> Result<(Vec<BucketRow>, bool), StoreError> {
     let limit = limit.min(LIST_SCAN_ROWS_MAX);
-    let mut range = KeyRange::prefix(&index(prefix));
-    if let Some(after) = after.filter(|after| *after >= prefix) {
-        range = range.from(Bound::Excluded(index(after)));
-    }
+    let after = after.filter(|after| *after >= prefix).map(&index);
+    let range = KeyRange::prefix(&index(prefix)).after(after);
     let mut ids = Vec::new();
     rows.scan(Column::Buckets, &range, Direction::Forward, &mut |_, id| {
         ids.push(Bytes::copy_from_slice(id));

@@ -10,7 +10,6 @@ use crate::signature::PublicKey;
 use crate::step::ReadRows;
 use crate::store::{Column, KeyRange, Read, StoreError};
 use serde::{Deserialize, Serialize};
-use std::ops::Bound;
 
 /// A checkout record with one page of its receipts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,10 +43,8 @@ pub fn checkout(
     let Some(row) = checkout::get(rows, id)? else {
         return Ok(None);
     };
-    let mut range = KeyRange::prefix(&keys::checkout_receipts(id));
-    if let Some(after) = after {
-        range = range.from(Bound::Excluded(keys::checkout_receipt(id, after)));
-    }
+    let range = KeyRange::prefix(&keys::checkout_receipts(id))
+        .after(after.map(|after| keys::checkout_receipt(id, after)));
     let found = rows.rows::<CheckoutReceiptRow>(Column::Blobs, &range, CHECKOUT_RECEIPTS_PER_PAGE + 1)?;
     let more = found.len() > CHECKOUT_RECEIPTS_PER_PAGE;
     let (mut receipts, mut last) = (Vec::new(), None);

@@ -17,7 +17,6 @@ use crate::store::{Column, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use std::ops::Bound;
 
 /// A chunk that has fewer readable copies than its class requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -125,10 +124,8 @@ pub fn unhealthy(
     after: Option<ChunkLocation>,
     limit: usize,
 ) -> Result<Vec<(ChunkLocation, UnhealthyRow)>, StoreError> {
-    let mut range = KeyRange::prefix(&keys::unhealthy_of(health));
-    if let Some(after) = after {
-        range = range.from(Bound::Excluded(keys::unhealthy(health, after)));
-    }
+    let range = KeyRange::prefix(&keys::unhealthy_of(health))
+        .after(after.map(|after| keys::unhealthy(health, after)));
     let found: Vec<(Bytes, UnhealthyRow)> = rows.rows(Column::Blobs, &range, limit)?;
     let placed = found.into_iter().map(|(key, row)| {
         let place = key

@@ -130,10 +130,7 @@ pub fn copies(
     if limit == 0 {
         return Ok((Vec::new(), false));
     }
-    let mut range = KeyRange::prefix(&vendor.0.to_be_bytes());
-    if let Some(after) = after {
-        range = range.from(Bound::Excluded(keys::copy(vendor, after)));
-    }
+    let range = KeyRange::prefix(&vendor.0.to_be_bytes()).after(after.map(|after| keys::copy(vendor, after)));
     let mut found: Vec<(Bytes, ChunkLocation)> = rows.rows(Column::Copies, &range, limit + 1)?;
     let more = found.len() > limit;
     found.truncate(limit);

@@ -25,7 +25,7 @@ use crate::step::{ReadRows, Step, TransitionError, decode_row};
 use crate::store::{Change, Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use std::ops::{Bound, ControlFlow};
+use std::ops::ControlFlow;
 
 /// The maximum number of rows scanned for one page.
 const PAGE_ROWS: u64 = 2048;
@@ -162,10 +162,7 @@ pub(super) fn page(rows: &dyn Read, kek: KekId, from: &Cursor) -> Result<RewrapP
     // Earlier releases do not know the table of imports. It is empty as long as they may be running.
     let has_imports = !import::all(rows)?.is_empty();
     let next = next.filter(|table| *table != Table::Imports || has_imports);
-    let mut range = KeyRange::prefix(prefix);
-    if let Some(after) = from.after.as_ref().filter(|after| after.starts_with(prefix)) {
-        range.start = Bound::Excluded(after.clone());
-    }
+    let range = KeyRange::prefix(prefix).after(from.after.clone().filter(|after| after.starts_with(prefix)));
     let mut page = RewrapPage {
         rows: Vec::new(),
         scanned: 0,
