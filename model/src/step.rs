@@ -203,6 +203,26 @@ pub trait ReadRows: Read {
         Ok(found)
     }
 
+    /// Like [`ReadRows::row_keys`], but returns each key with its undecoded value.
+    fn raw_rows(
+        &self,
+        column: Column,
+        range: &KeyRange,
+        direction: Direction,
+        limit: usize,
+    ) -> Result<Vec<(Bytes, Bytes)>, StoreError> {
+        let mut found = Vec::new();
+        self.scan(column, range, direction, &mut |key, value| {
+            found.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
+            if found.len() < limit {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
+        })?;
+        Ok(found)
+    }
+
     /// Counts the rows of `range`, and stops at `limit`, which must be at least 1.
     fn count_rows(&self, column: Column, range: &KeyRange, limit: u64) -> Result<u64, StoreError> {
         let mut counted = 0;

@@ -33,7 +33,6 @@ use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use std::ops::ControlFlow;
 
 /// The state of the conversion queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -105,18 +104,12 @@ pub fn queued(
     limit: usize,
 ) -> Result<Vec<ChunkLocation>, StoreError> {
     let range = KeyRange::prefix(keys::UNCONVERTED).after(after.map(keys::unconverted));
-    let mut places = Vec::new();
-    if limit > 0 {
-        rows.scan(Column::Blobs, &range, Direction::Forward, &mut |key, _| {
-            places.push(placement_scan::parse_chunk_key(&key[keys::UNCONVERTED.len()..]));
-            if places.len() < limit {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
-        })?;
+    if limit == 0 {
+        return Ok(Vec::new());
     }
-    places.into_iter().collect()
+    let found = rows.row_keys(Column::Blobs, &range, Direction::Forward, limit)?;
+    let place = |key: &Bytes| placement_scan::parse_chunk_key(&key[keys::UNCONVERTED.len()..]);
+    found.iter().map(place).collect()
 }
 
 /// Serves `Query::Conversions`.

@@ -11,7 +11,7 @@ use crate::namespace::rows::UploadRow;
 use crate::step::ReadRows;
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
-use std::ops::{Bound, ControlFlow};
+use std::ops::Bound;
 
 /// Lists the open uploads of a bucket by key, and within a key in order of creation. Visits at most `limit`
 /// entries plus one row, with two reads for each.
@@ -72,14 +72,13 @@ fn start(request: &UploadsRequest) -> Option<Bound<Bytes>> {
 
 /// Returns the upload that the first index row in `range` refers to.
 fn first(rows: &dyn Read, range: KeyRange) -> Result<Option<UploadRow>, StoreError> {
-    let mut found = None;
-    rows.scan(Column::Uploads, &range, Direction::Forward, &mut |key, _| {
-        found = Some(crate::fat::keys::tail::<8>(key));
-        ControlFlow::Break(())
-    })?;
+    let found = rows
+        .row_keys(Column::Uploads, &range, Direction::Forward, 1)?
+        .pop();
     let dangling =
         || StoreError::Inconsistent("an upload index row refers to an upload that does not exist".to_owned());
-    let Some(id) = found else { return Ok(None) };
+    let Some(key) = found else { return Ok(None) };
+    let id = crate::fat::keys::tail::<8>(&key);
     let upload = UploadId(u64::from_be_bytes(id.ok_or_else(dangling)?));
     let row: Option<UploadRow> = rows.row(Column::Uploads, &keys::upload(upload))?;
     row.ok_or_else(dangling).map(Some)

@@ -15,7 +15,6 @@ use crate::namespace::rows::{
 use crate::namespace::{bucket, version};
 use crate::step::ReadRows;
 use crate::store::{Column, Direction, KeyRange, Read, StoreError, after_prefix};
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::ops::{Bound, ControlFlow};
 
@@ -206,12 +205,10 @@ fn bucket_from(rows: &dyn Read, name: &str) -> Result<Option<BucketRow>, StoreEr
         start: Bound::Included(keys::bucket_by_name(name)),
         end: after_prefix(b"n").map_or(Bound::Unbounded, Bound::Excluded),
     };
-    let mut id = None;
-    rows.scan(Column::Buckets, &range, Direction::Forward, &mut |_, value| {
-        id = Some(Bytes::copy_from_slice(value));
-        ControlFlow::Break(())
-    })?;
-    id.map(|id| bucket::by_index(rows, &id)).transpose()
+    let first = rows
+        .raw_rows(Column::Buckets, &range, Direction::Forward, 1)?
+        .pop();
+    first.map(|(_, id)| bucket::by_index(rows, &id)).transpose()
 }
 
 /// Adds the versions in `bucket` that `filter` accepts, examining at most `left` rows. If more rows may

@@ -13,7 +13,7 @@ use crate::namespace::{bucket, keys, locate, version};
 use crate::step::ReadRows;
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
-use std::ops::{Bound, ControlFlow};
+use std::ops::Bound;
 
 /// Returns the current or the named version of a key, with the first page of its locations.
 ///
@@ -74,18 +74,10 @@ pub(crate) fn buckets(
     let limit = limit.min(LIST_SCAN_ROWS_MAX);
     let after = after.filter(|after| *after >= prefix).map(&index);
     let range = KeyRange::prefix(&index(prefix)).after(after);
-    let mut ids = Vec::new();
-    rows.scan(Column::Buckets, &range, Direction::Forward, &mut |_, id| {
-        ids.push(Bytes::copy_from_slice(id));
-        if ids.len() > limit {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        }
-    })?;
+    let mut ids = rows.raw_rows(Column::Buckets, &range, Direction::Forward, limit + 1)?;
     let more = limit > 0 && ids.len() > limit;
     ids.truncate(limit);
-    let found = ids.iter().map(|id| bucket::by_index(rows, id));
+    let found = ids.iter().map(|(_, id)| bucket::by_index(rows, id));
     Ok((found.collect::<Result<_, _>>()?, more))
 }
 

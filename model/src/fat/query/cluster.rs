@@ -17,7 +17,6 @@ use crate::signature::PublicKey;
 use crate::step::ReadRows;
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
-use std::ops::ControlFlow;
 
 /// Returns the cluster's row, or `None` before the cluster is initialised.
 pub fn cluster(rows: &dyn Read) -> Result<Option<ClusterRow>, StoreError> {
@@ -87,17 +86,10 @@ pub fn kek_value(rows: &dyn Read, kek: KekId) -> Result<Option<Bytes>, StoreErro
 
 /// Returns all registered KEKs. A gateway that presents any other KEK has the wrong key.
 pub fn keks(rows: &dyn Read) -> Result<Vec<KekId>, StoreError> {
-    let mut found = Vec::new();
-    rows.scan(
-        Column::System,
-        &KeyRange::prefix(keys::KEK_CHECK),
-        Direction::Forward,
-        &mut |key, _| {
-            found.extend(keys::tail::<8>(key).map(|id| KekId(u64::from_be_bytes(id))));
-            ControlFlow::Continue(())
-        },
-    )?;
-    Ok(found)
+    let range = KeyRange::prefix(keys::KEK_CHECK);
+    let found = rows.row_keys(Column::System, &range, Direction::Forward, usize::MAX)?;
+    let ids = found.iter().filter_map(|key| keys::tail::<8>(key));
+    Ok(ids.map(|id| KekId(u64::from_be_bytes(id))).collect())
 }
 
 /// Returns the registered metadata nodes, including those that left recently.

@@ -11,11 +11,10 @@ use crate::fat::query;
 use crate::fat::rows::CopyRow;
 use crate::ids::{AccountId, BlobId, VendorId};
 use crate::levels::RETAINED_ACCOUNTS_LEVEL;
-use crate::step::Step;
+use crate::step::{ReadRows, Step};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
 
 /// Returns the bytes that each account retains on one vendor and device class. Accounts without any are omitted.
 pub fn totals(
@@ -23,14 +22,9 @@ pub fn totals(
     (vendor, device_class): (VendorId, &str),
 ) -> Result<BTreeMap<AccountId, u64>, StoreError> {
     let range = KeyRange::prefix(&keys::totals_on(vendor, device_class));
-    let mut listed = Vec::new();
-    rows.scan(Column::Blobs, &range, Direction::Forward, &mut |key, value| {
-        listed.push((last_number(key), last_number(value)));
-        ControlFlow::Continue(())
-    })?;
     let mut found = BTreeMap::new();
-    for (account, bytes) in listed {
-        found.insert(AccountId(account?), bytes?);
+    for (key, value) in rows.raw_rows(Column::Blobs, &range, Direction::Forward, usize::MAX)? {
+        found.insert(AccountId(last_number(&key)?), last_number(&value)?);
     }
     let spaces = query::spaces(rows, vendor)?;
     let space = spaces.iter().find(|(class, _)| class == device_class);

@@ -18,9 +18,9 @@ use crate::ids::{AccountId, VendorId};
 use crate::limits::CHUNKS_PER_SCAN_STEP;
 use crate::rejection::ChunkReason;
 use crate::step::{ReadRows, Step, TransitionError};
-use crate::store::{Column, Direction, KeyRange, Read, StoreError};
+use crate::store::{Column, KeyRange, Read, StoreError};
 use bytes::Bytes;
-use std::ops::{Bound, ControlFlow};
+use std::ops::Bound;
 
 /// The next retained copies of a vendor.
 #[derive(Debug, Default)]
@@ -70,15 +70,8 @@ pub fn count_copies(
     limit: usize,
 ) -> Result<usize, StoreError> {
     let range = copies_after(rows, pool, account, None)?;
-    let mut count = 0;
-    rows.scan(Column::Blobs, &range, Direction::Forward, &mut |_, _| {
-        if count == limit {
-            return ControlFlow::Break(());
-        }
-        count += 1;
-        ControlFlow::Continue(())
-    })?;
-    Ok(count)
+    let count = rows.count_rows(Column::Blobs, &range, limit.max(1) as u64)?;
+    Ok(usize::try_from(count).map_or(limit, |count| count.min(limit)))
 }
 
 fn copies_after(

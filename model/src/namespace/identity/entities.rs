@@ -14,7 +14,6 @@ use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 
 /// Looks up an entity by name, ignoring case. A user that IAM has never modified is found only by its exact
 /// name. Never returns a root user.
@@ -71,17 +70,9 @@ pub(super) fn indexed(rows: &dyn Read, key: &[u8]) -> Result<Option<UserId>, Sto
 
 /// Returns the IDs that the index entries with this prefix point to. Account quotas bound their number.
 pub(super) fn ids(rows: &dyn Read, prefix: &[u8]) -> Result<Vec<UserId>, StoreError> {
-    let mut found = Vec::new();
-    rows.scan(
-        Column::Users,
-        &KeyRange::prefix(prefix),
-        Direction::Forward,
-        &mut |_, value| {
-            found.push(keys::id(value));
-            ControlFlow::Continue(())
-        },
-    )?;
-    found.into_iter().collect()
+    let range = KeyRange::prefix(prefix);
+    let found = rows.raw_rows(Column::Users, &range, Direction::Forward, usize::MAX)?;
+    found.iter().map(|(_, id)| keys::id(id)).collect()
 }
 
 /// Returns an entity. For a user without an `EntityRow`, the result omits the access keys.

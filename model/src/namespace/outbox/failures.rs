@@ -6,10 +6,9 @@
 use super::{ConfigurationKind, config, keys};
 use crate::ids::BucketId;
 use crate::levels::FAILED_REPLICAS_LEVEL;
-use crate::step::Step;
+use crate::step::{ReadRows, Step};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
-use std::ops::ControlFlow;
 
 const NEEDS_RESYNC: &[u8] = &[0];
 /// The running resync began after the last failure.
@@ -51,14 +50,10 @@ fn mark(rows: &dyn Read, bucket: BucketId) -> Result<Option<Bytes>, StoreError> 
 
 /// Returns the names of the buckets with failures that no resync has covered. Reads only in-memory rows.
 pub fn failed_buckets(rows: &dyn Read) -> Result<Vec<String>, StoreError> {
-    let (range, mut ids) = (KeyRange::prefix(keys::FAILURES), Vec::new());
-    rows.scan(Column::Buckets, &range, Direction::Forward, &mut |key, _| {
-        ids.push(keys::number(key));
-        ControlFlow::Continue(())
-    })?;
+    let range = KeyRange::prefix(keys::FAILURES);
     let mut names = Vec::new();
-    for id in ids {
-        names.extend(config::bucket_row(rows, BucketId(id?))?.map(|row| row.name));
+    for key in rows.row_keys(Column::Buckets, &range, Direction::Forward, usize::MAX)? {
+        names.extend(config::bucket_row(rows, BucketId(keys::number(&key)?))?.map(|row| row.name));
     }
     Ok(names)
 }

@@ -19,7 +19,7 @@ use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use std::ops::{Bound, ControlFlow};
+use std::ops::Bound;
 
 /// The maximum number of concurrent resyncs.
 const RESYNCS_MAX: usize = 64;
@@ -96,20 +96,7 @@ pub(super) fn resume(step: &mut Step<'_>, id: BucketId) -> Result<(), Transition
     if let Some(cursor) = &resync.cursor {
         range.end = Bound::Excluded(cursor.clone());
     }
-    let mut page = Vec::new();
-    step.scan(
-        Column::Versions,
-        &range,
-        Direction::Backward,
-        &mut |key, value| {
-            page.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
-            if page.len() < limit {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
-        },
-    )?;
+    let page = step.raw_rows(Column::Versions, &range, Direction::Backward, limit)?;
     for (row_key, value) in &page {
         resync.cursor = Some(row_key.clone());
         let parsed = parse_version(row_key)

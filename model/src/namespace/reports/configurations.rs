@@ -12,10 +12,10 @@ use crate::namespace::revalidate;
 use crate::rejection::{FeatureReason, Rejection, ReportsProblem};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
-use crate::store::{Column, Direction, KeyRange, Read, StoreError};
+use crate::store::{Column, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use std::ops::{Bound, ControlFlow};
+use std::ops::Bound;
 
 /// The maximum size of one document.
 pub const CONFIGURATION_BYTES_MAX: usize = 16 * 1024;
@@ -97,7 +97,7 @@ pub(super) fn set(step: &mut Step<'_>, set: &SetConfiguration) -> Result<Reply, 
             return Ok(Reply::Done);
         }
         schedule::dequeue(step, bucket, before);
-    } else if count(step, bucket)? >= CONFIGURATIONS_MAX {
+    } else if is_full(step, bucket)? {
         return Err(Rejection::Reports(ReportsProblem::TooManyConfigurations).into());
     }
     let row = ConfigurationRow {
@@ -132,13 +132,9 @@ pub(crate) fn forget_bucket(step: &mut Step<'_>, bucket: BucketId) -> Result<(),
     Ok(())
 }
 
-fn count(rows: &dyn Read, bucket: BucketId) -> Result<usize, StoreError> {
-    let (range, mut count) = (KeyRange::prefix(&prefix(bucket)), 0);
-    rows.scan(Column::Uploads, &range, Direction::Forward, &mut |_, _| {
-        count += 1;
-        ControlFlow::Continue(())
-    })?;
-    Ok(count)
+fn is_full(rows: &dyn Read, bucket: BucketId) -> Result<bool, StoreError> {
+    let limit = CONFIGURATIONS_MAX as u64;
+    Ok(rows.count_rows(Column::Uploads, &KeyRange::prefix(&prefix(bucket)), limit)? >= limit)
 }
 
 /// The key in `Column::Uploads`: `Rc`, bucket, kind, id.
