@@ -1,6 +1,6 @@
 //! Vendors' audit records, and the choice of the copy to audit.
 
-use super::id_at_end;
+use super::by_vendor;
 use crate::fat::rows::{ChunkLocation, ChunkRow, StandingRow};
 use crate::fat::{audit, chunks, keys};
 use crate::ids::{CopyId, VendorId};
@@ -18,12 +18,7 @@ pub fn standing(rows: &dyn Read, vendor: VendorId) -> Result<StandingRow, StoreE
 
 /// Returns the audit records of all vendors that have ever been audited.
 pub fn standings(rows: &dyn Read) -> Result<Vec<(VendorId, StandingRow)>, StoreError> {
-    let range = KeyRange::prefix(keys::STANDINGS);
-    let found: Vec<(Bytes, StandingRow)> = rows.rows(Column::Vendors, &range, usize::MAX)?;
-    let named = found
-        .into_iter()
-        .map(|(key, row)| Ok((VendorId(id_at_end(&key)?), row)));
-    named.collect()
+    by_vendor(rows, Column::Vendors, keys::STANDINGS)
 }
 
 /// Returns the vendors that are distrusted because they failed too many audits.

@@ -1,7 +1,7 @@
 //! Queries about leases: who holds which space until when, which leases are closed, and what to do with
 //! copies written under closed leases.
 
-use super::{cluster, counters, id_at_end, incarnation, quarantine_ends, select};
+use super::{by_vendor, cluster, counters, incarnation, quarantine_ends, select};
 use crate::codec::versioned;
 use crate::fat::keys;
 use crate::fat::rows::{LeaseRow, LeaseState, LeaseVendorRow};
@@ -67,12 +67,7 @@ pub fn lease(rows: &dyn Read, lease: LeaseId) -> Result<Option<LeaseRow>, StoreE
 
 /// Returns the lease's rows by vendor.
 pub fn lease_rows(rows: &dyn Read, lease: LeaseId) -> Result<Vec<(VendorId, LeaseVendorRow)>, StoreError> {
-    let range = KeyRange::prefix(&keys::lease_vendors(lease));
-    let found = rows.rows::<LeaseVendorRow>(Column::Leases, &range, usize::MAX)?;
-    found
-        .into_iter()
-        .map(|(key, row)| Ok((VendorId(id_at_end(&key)?), row)))
-        .collect()
+    by_vendor(rows, Column::Leases, &keys::lease_vendors(lease))
 }
 
 /// Serves `Query::Leases`: returns the open and closing leases with their rows.

@@ -43,7 +43,8 @@ pub use vendors::{
 
 use crate::codec::Versioned;
 use crate::fat::keys;
-use crate::step::decode_row;
+use crate::ids::VendorId;
+use crate::step::{ReadRows, decode_row};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use std::ops::ControlFlow;
 
@@ -93,6 +94,19 @@ pub fn scan_rows<T: Versioned>(
         },
     )?;
     failed.map_or(Ok(()), Err)
+}
+
+/// Returns all rows under `prefix`, each with the vendor whose ID ends its key.
+fn by_vendor<T: Versioned>(
+    rows: &dyn Read,
+    column: Column,
+    prefix: &[u8],
+) -> Result<Vec<(VendorId, T)>, StoreError> {
+    let found = rows.rows::<T>(column, &KeyRange::prefix(prefix), usize::MAX)?;
+    found
+        .into_iter()
+        .map(|(key, row)| Ok((VendorId(id_at_end(&key)?), row)))
+        .collect()
 }
 
 fn id_at_end(key: &[u8]) -> Result<u64, StoreError> {

@@ -1,7 +1,7 @@
 //! Queries for repair and rebalancing: chunk health, vendor plans, and the comparison of a vendor's local FAT
 //! with the FAT.
 
-use super::{closed_leases, cluster, copies, deletion_orders_from, id_at_end, vendor as vendor_row};
+use super::{by_vendor, closed_leases, cluster, copies, deletion_orders_from, vendor as vendor_row};
 use crate::codec::versioned;
 use crate::fat::query::DeletionPermit;
 use crate::fat::rows::{
@@ -100,12 +100,7 @@ pub fn vendor_plan(rows: &dyn Read, vendor: VendorId) -> Result<VendorPlan, Stor
 
 /// Returns the vendors that have a stored plan.
 pub fn vendor_plans(rows: &dyn Read) -> Result<Vec<(VendorId, VendorPlan)>, StoreError> {
-    let found: Vec<(Bytes, VendorPlan)> =
-        rows.rows(Column::Vendors, &KeyRange::prefix(keys::VENDOR_PLANS), usize::MAX)?;
-    let named = found
-        .into_iter()
-        .map(|(key, plan)| Ok((VendorId(id_at_end(&key)?), plan)));
-    named.collect()
+    by_vendor(rows, Column::Vendors, keys::VENDOR_PLANS)
 }
 
 /// Returns the location of the chunk row of a copy on `vendor`.

@@ -1,12 +1,12 @@
 //! Assigned owners and probation: see [`crate::fat::trust`].
 
-use super::id_at_end;
+use super::by_vendor;
 use crate::fat::keys;
 use crate::fat::rows::{Probation, TrustRow, VendorRow};
 use crate::fat::site::{Site, TrustRules};
 use crate::ids::VendorId;
 use crate::step::ReadRows;
-use crate::store::{Column, KeyRange, Read, StoreError};
+use crate::store::{Column, Read, StoreError};
 
 pub fn vendor_trust(rows: &dyn Read, vendor: VendorId) -> Result<TrustRow, StoreError> {
     let row = rows.row(Column::Vendors, &keys::vendor_trust(vendor))?;
@@ -20,12 +20,7 @@ pub fn probation(rows: &dyn Read, vendor: VendorId) -> Result<Option<Probation>,
 
 /// Returns the vendors that have an assigned owner or are on probation, sorted by id.
 pub fn vendors_trust(rows: &dyn Read) -> Result<Vec<(VendorId, TrustRow)>, StoreError> {
-    let range = KeyRange::prefix(keys::VENDOR_TRUST);
-    let found = rows.rows::<TrustRow>(Column::Vendors, &range, usize::MAX)?;
-    found
-        .into_iter()
-        .map(|(key, row)| Ok((VendorId(id_at_end(&key)?), row)))
-        .collect()
+    by_vendor(rows, Column::Vendors, keys::VENDOR_TRUST)
 }
 
 /// Returns the trust rules for all vendors.

@@ -1,6 +1,6 @@
 //! Queries about vendors, their space by device class, and the copies that they store.
 
-use super::{id_at_end, scan_rows, select};
+use super::{by_vendor, id_at_end, scan_rows, select};
 use crate::fat::keys;
 use crate::fat::rows::{ChunkLocation, DeviceState, SpaceRow, VendorReleaseRow, VendorRow, VendorState};
 use crate::ids::{CopyId, VendorId};
@@ -68,15 +68,8 @@ pub fn count_vendors(rows: &dyn Read, limit: u64) -> Result<u64, StoreError> {
 
 /// Returns the software releases of the vendors that have reported one.
 pub fn vendor_releases(rows: &dyn Read) -> Result<BTreeMap<VendorId, String>, StoreError> {
-    let found: Vec<(Bytes, VendorReleaseRow)> = rows.rows(
-        Column::Vendors,
-        &KeyRange::prefix(keys::VENDOR_RELEASES),
-        usize::MAX,
-    )?;
-    let named = found
-        .into_iter()
-        .map(|(key, row)| Ok((VendorId(id_at_end(&key)?), row.release)));
-    named.collect()
+    let found = by_vendor::<VendorReleaseRow>(rows, Column::Vendors, keys::VENDOR_RELEASES)?;
+    Ok(found.into_iter().map(|(id, row)| (id, row.release)).collect())
 }
 
 /// Returns a vendor's software release, if it has reported one.
