@@ -2,12 +2,12 @@
 //! default storage class, which must name an existing class. A gateway's decisions are tied to the bucket's
 //! settings version, which every change increments.
 
-use crate::fat::{cluster, query};
+use crate::fat::query;
 use crate::ids::BucketId;
 use crate::limits::BUCKET_DOCUMENT_BYTES_MAX;
 use crate::namespace::identity::{PolicyOwner, name_stamps};
 use crate::namespace::request::{Actor, BucketRef};
-use crate::namespace::rows::{BucketDocumentKind, BucketDocumentRow, BucketRow};
+use crate::namespace::rows::{BucketDocumentKind, BucketDocumentRow};
 use crate::namespace::{keys, revalidate};
 use crate::rejection::{ObjectReason, Rejection};
 use crate::reply::Reply;
@@ -50,11 +50,7 @@ pub fn set(
         }
         None => step.delete(Column::Buckets, key),
     }
-    let changed = BucketRow {
-        settings_version: cluster::next_settings_version(step, row.settings_version)?,
-        ..row
-    };
-    step.put(Column::Buckets, keys::bucket(changed.bucket), &changed);
+    super::bucket::settings_changed(step, row)?;
     Ok(Reply::Done)
 }
 

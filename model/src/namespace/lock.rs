@@ -220,12 +220,7 @@ fn change(step: &mut Step<'_>, request: &ChangeLock) -> Result<Reply, Transition
             row.metadata.change_extras(|it| it.retention = next);
         }
     }
-    let reply = Reply::Changed {
-        version: row.version,
-        name: bucket.versioning.visible_name(row.name()),
-    };
-    version::overwrite(step, bucket.bucket, &request.key, row)?;
-    Ok(reply)
+    version::save_change(step, &bucket, &request.key, row)
 }
 
 fn next_retention(

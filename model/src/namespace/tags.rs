@@ -17,10 +17,5 @@ pub fn set(step: &mut Step<'_>, set: &SetObjectTags) -> Result<Reply, Transition
     revalidate::check_actor(step, set.actor)?;
     let mut row = version::for_update(step, bucket.bucket, &set.key, set.version, set.seen.as_ref())?;
     row.metadata.tags.clone_from(&set.tags);
-    let reply = Reply::Changed {
-        version: row.version,
-        name: bucket.versioning.visible_name(row.name()),
-    };
-    version::overwrite(step, bucket.bucket, &set.key, row)?;
-    Ok(reply)
+    version::save_change(step, &bucket, &set.key, row)
 }

@@ -11,8 +11,9 @@ use crate::namespace::import::index;
 use crate::namespace::keys::{self, VersionKey};
 use crate::namespace::lifecycle::schedule;
 use crate::namespace::request::{Conditions, EtagMatch, ObservedVersion};
-use crate::namespace::rows::{LiveRow, NullRow, VersionEntry, VersionRow};
+use crate::namespace::rows::{BucketRow, LiveRow, NullRow, VersionEntry, VersionRow};
 use crate::rejection::{self, Rejection};
+use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError, decode_row};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
@@ -172,6 +173,18 @@ pub fn overwrite(
         step.put(Column::Versions, row_key, &VersionEntry::Object(row));
     }
     Ok(())
+}
+
+/// Overwrites a version whose metadata a client has changed, and returns the reply for that client.
+pub(crate) fn save_change(
+    step: &mut Step<'_>,
+    bucket: &BucketRow,
+    key: &str,
+    row: VersionRow,
+) -> Result<Reply, TransitionError> {
+    let (version, name) = (row.version, bucket.versioning.visible_name(row.name()));
+    overwrite(step, bucket.bucket, key, row)?;
+    Ok(Reply::Changed { version, name })
 }
 
 /// Deletes the rows of an existing version or delete marker.

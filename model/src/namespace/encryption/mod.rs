@@ -138,10 +138,5 @@ fn update_object(step: &mut Step<'_>, update: &UpdateEncryption) -> Result<Reply
     // Object lock applies here, because disabling the new key later would make a locked version unreadable.
     lock::check_removal(&row.metadata, Removal::at(update.now), step.at.cluster_time)?;
     row.metadata.change_extras(|extras| extras.encryption = Some(to));
-    let reply = Reply::Changed {
-        version: row.version,
-        name: bucket.versioning.visible_name(row.name()),
-    };
-    version::overwrite(step, bucket.bucket, &update.key, row)?;
-    Ok(reply)
+    version::save_change(step, &bucket, &update.key, row)
 }
