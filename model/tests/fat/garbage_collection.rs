@@ -198,12 +198,17 @@ fn deletion_orders_wait_for_readers_or_for_an_hour() {
 }
 
 #[test]
-fn live_sessions_delay_deletions_until_their_reads_have_advanced() {
+fn observed_index_of_a_session_only_advances_and_stays_within_the_log() {
     let mut world = World::new(1);
-    assert_eq!(query::safe_deletion_index(&world.rows).unwrap(), u64::MAX);
     let session = world.session();
+    let observed = |world: &World| {
+        query::session(&world.rows, session)
+            .unwrap()
+            .unwrap()
+            .observed_index
+    };
     let opened = world.index;
-    assert_eq!(query::safe_deletion_index(&world.rows).unwrap(), opened);
+    assert_eq!(observed(&world), opened);
     let renew = |observed_index| Command::RenewSession {
         session,
         acknowledged_below: 0,
@@ -213,13 +218,11 @@ fn live_sessions_delay_deletions_until_their_reads_have_advanced() {
         world.advance_time(1);
     }
     world.decide(&renew(opened + 3));
-    assert_eq!(query::safe_deletion_index(&world.rows).unwrap(), opened + 3);
+    assert_eq!(observed(&world), opened + 3);
     world.decide(&renew(opened + 1));
-    assert_eq!(query::safe_deletion_index(&world.rows).unwrap(), opened + 3);
+    assert_eq!(observed(&world), opened + 3);
     world.decide(&renew(u64::MAX));
-    assert_eq!(query::safe_deletion_index(&world.rows).unwrap(), world.index);
-    world.decide(&Command::EndSession { session });
-    assert_eq!(query::safe_deletion_index(&world.rows).unwrap(), u64::MAX);
+    assert_eq!(observed(&world), world.index);
 }
 
 #[test]

@@ -34,7 +34,7 @@ pub use repair::{
     unhealthy, vendor_plan, vendor_plans,
 };
 pub use reservations::{lease_origin, reservation, reservations};
-pub use sessions::{has_sessions, live_sessions, safe_deletion_index, session, sessions};
+pub use sessions::{has_sessions, live_sessions, session, sessions};
 pub use trust::{probation, sites, trust_rules, trust_rules_of, vendor_trust, vendors_trust};
 pub use vendors::{
     Kinds, VendorWithSpace, copies, count_vendors, revoked, space, spaces, spare_bytes, vendor,

@@ -33,15 +33,3 @@ pub fn live_sessions(rows: &dyn Read) -> Result<u64, StoreError> {
     let live = |row: &&SessionRow| row.state == SessionState::Live && row.instance != MOVER_INSTANCE;
     Ok(sessions(rows)?.iter().filter(live).map(|_| 1).sum())
 }
-
-/// Returns the log index that the reads of every live session have passed, according to the FAT (the leader
-/// has fresher data). Copies that became garbage below it have no readers. Returns `u64::MAX` if there are no
-/// live sessions.
-pub fn safe_deletion_index(rows: &dyn Read) -> Result<u64, StoreError> {
-    let live = |row: &SessionRow| row.state == SessionState::Live && row.instance != MOVER_INSTANCE;
-    let observed = sessions(rows)?
-        .into_iter()
-        .filter(live)
-        .map(|row| row.observed_index);
-    Ok(observed.min().unwrap_or(u64::MAX))
-}
