@@ -9,7 +9,7 @@ use crate::rejection::{
     LockProblem, ObjectReason, OutboxProblem, PlacementReason, Reason, Rejection, SizeReason, TargetUse,
     UploadReason, VendorReason,
 };
-use crate::store::{Change, Column, Direction, KeyRange, Overlay, Read, StoreError, Visit};
+use crate::store::{Change, Column, Direction, KeyRange, Overlay, Read, StoreError, Visit, stop_if};
 use bytes::Bytes;
 use std::ops::ControlFlow;
 
@@ -160,11 +160,7 @@ pub trait ReadRows: Read {
                 Ok(row) => found.push((Bytes::copy_from_slice(key), row)),
                 Err(error) => failed = Some(error),
             }
-            if failed.is_some() || found.len() == limit {
-                ControlFlow::Break(())
-            } else {
-                ControlFlow::Continue(())
-            }
+            stop_if(failed.is_some() || found.len() == limit)
         })?;
         failed.map_or(Ok(found), Err)
     }
@@ -194,11 +190,7 @@ pub trait ReadRows: Read {
         let mut found = Vec::new();
         self.scan(column, range, direction, &mut |key, _| {
             found.push(Bytes::copy_from_slice(key));
-            if found.len() < limit {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
+            stop_if(found.len() >= limit)
         })?;
         Ok(found)
     }
@@ -214,11 +206,7 @@ pub trait ReadRows: Read {
         let mut found = Vec::new();
         self.scan(column, range, direction, &mut |key, value| {
             found.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
-            if found.len() < limit {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
+            stop_if(found.len() >= limit)
         })?;
         Ok(found)
     }
@@ -228,11 +216,7 @@ pub trait ReadRows: Read {
         let mut counted = 0;
         self.scan(column, range, Direction::Forward, &mut |_, _| {
             counted += 1;
-            if counted >= limit {
-                ControlFlow::Break(())
-            } else {
-                ControlFlow::Continue(())
-            }
+            stop_if(counted >= limit)
         })?;
         Ok(counted)
     }

@@ -11,7 +11,7 @@ use crate::namespace::{bounds, copy, locate, refcount, revalidate, upload};
 use crate::rejection::{Rejection, SizeReason, UploadReason};
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
-use crate::store::StoreError;
+use crate::store::{StoreError, stop_if};
 use std::ops::{ControlFlow, Range};
 
 /// Creates or replaces a part from a range of the source version that the gateway read.
@@ -114,11 +114,7 @@ fn extents_in_manifest(
         }
         found.extend(clip_extent(extent, start, byte_range));
         too_many = found.len() > EXTENTS_PER_PART;
-        Ok(if too_many {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        })
+        Ok(stop_if(too_many))
     })?;
     if too_many {
         return Err(Rejection::TooManyExtents.into());

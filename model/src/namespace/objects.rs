@@ -14,7 +14,7 @@ use crate::namespace::rows::{
 };
 use crate::namespace::{bucket, version};
 use crate::step::ReadRows;
-use crate::store::{Column, Direction, KeyRange, Read, StoreError, after_prefix};
+use crate::store::{Column, Direction, KeyRange, Read, StoreError, after_prefix, stop_if};
 use serde::{Deserialize, Serialize};
 use std::ops::{Bound, ControlFlow};
 
@@ -110,11 +110,7 @@ fn any_extents(
     scan_rows(rows, Column::Manifests, &range, |_, page: ManifestPage| {
         *left = left.saturating_sub(page.extents.len());
         holds = test(&page.extents, left)?;
-        Ok(if holds {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        })
+        Ok(stop_if(holds))
     })?;
     Ok(holds)
 }

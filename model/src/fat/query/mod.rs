@@ -45,7 +45,7 @@ use crate::codec::Versioned;
 use crate::fat::keys;
 use crate::ids::VendorId;
 use crate::step::{ReadRows, decode_row};
-use crate::store::{Column, Direction, KeyRange, Read, StoreError};
+use crate::store::{Column, Direction, KeyRange, Read, StoreError, stop_if};
 use std::ops::ControlFlow;
 
 /// Returns up to `limit` rows of `range` that satisfy `keep`.
@@ -64,11 +64,7 @@ pub(crate) fn select<T: Versioned>(
         if keep(&row) {
             found.push(row);
         }
-        Ok(if found.len() >= limit {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        })
+        Ok(stop_if(found.len() >= limit))
     })?;
     Ok(found)
 }

@@ -12,11 +12,11 @@ use crate::ids::{AccountId, UserId};
 use crate::namespace::keys as user_keys;
 use crate::namespace::rows::{AccessKeyRow, ROOT_USER, UserPolicy, UserRow, WrappedKey};
 use crate::step::ReadRows;
-use crate::store::{Column, Direction, KeyRange, Read, StoreError};
+use crate::store::{Column, Direction, KeyRange, Read, StoreError, stop_if};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::{Bound, ControlFlow};
+use std::ops::Bound;
 
 /// The maximum number of entities in a page.
 pub const PAGE_ENTITIES_MAX: usize = 100;
@@ -357,11 +357,7 @@ fn page(
             Ok(id) if AccountId::of(id) != account => {}
             id => entries.push((Bytes::copy_from_slice(&key[prefix.len()..]), id)),
         }
-        if entries.len() > PAGE_ENTRIES_MAX {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        }
+        stop_if(entries.len() > PAGE_ENTRIES_MAX)
     })?;
     let mut found = Vec::new();
     for (number, (cursor, id)) in entries.into_iter().enumerate() {

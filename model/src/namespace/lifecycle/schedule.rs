@@ -11,9 +11,8 @@ use crate::ids::{BucketId, VersionId};
 use crate::namespace::rows::{UploadRow, VersionEntry, VersionRow};
 use crate::namespace::{keys, version};
 use crate::step::Step;
-use crate::store::{KeyRange, StoreError};
+use crate::store::{KeyRange, StoreError, stop_if};
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 
 /// Schedules a new version. Its live row must already have been written.
 pub(crate) fn version_added(
@@ -86,11 +85,7 @@ pub(crate) fn versions_superseded(
                 found.push(entry);
             }
             position += 1;
-            Ok(if positions.is_empty() {
-                ControlFlow::Break(())
-            } else {
-                ControlFlow::Continue(())
-            })
+            Ok(stop_if(positions.is_empty()))
         },
     )?;
     found.iter().try_for_each(|it| entry(step, &evaluator, key, it))

@@ -23,7 +23,7 @@ use crate::ids::{BlobId, BucketId};
 use crate::namespace::rows::{BlobRow, BlobStorage, Content, Extent, ManifestRow, VersionEntry, VersionRow};
 use crate::namespace::{copy, keys, locate, version};
 use crate::step::{ReadRows, Step, TransitionError};
-use crate::store::{Column, Direction, KeyRange, Read, StoreError};
+use crate::store::{Column, Direction, KeyRange, Read, StoreError, stop_if};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
@@ -176,11 +176,7 @@ fn extents_from(rows: &dyn Read, row: &VersionRow, offset: u64) -> Result<Vec<(u
             if start + extent.bytes > offset {
                 found.push((start, extent.clone()));
             }
-            Ok(if found.len() < Budget::UNITS_PER_COMMAND {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            })
+            Ok(stop_if(found.len() >= Budget::UNITS_PER_COMMAND))
         })?;
     }
     Ok(found)

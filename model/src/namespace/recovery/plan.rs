@@ -15,7 +15,7 @@ use crate::namespace::{bucket, import, keys, locate, outbox, parts, version};
 use crate::recovery_outcome::{Outcome, Skip};
 use crate::rejection::Rejection;
 use crate::step::{LogPosition, Step, TransitionError};
-use crate::store::{Column, KeyRange, Read, StoreError};
+use crate::store::{Column, KeyRange, Read, StoreError, stop_if};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::ops::{Bound, ControlFlow};
@@ -250,11 +250,7 @@ impl Planner<'_> {
         let mut entries = Vec::new();
         version::scan(self.past, &range, |key, entry| {
             entries.push((key, entry));
-            Ok(if entries.len() < PAGE_VERSIONS {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            })
+            Ok(stop_if(entries.len() >= PAGE_VERSIONS))
         })?;
         let mut has_more = entries.len() == PAGE_VERSIONS;
         for (key, entry) in entries {
@@ -401,11 +397,7 @@ impl Planner<'_> {
                 extents.push(extent.clone());
             }
             let is_full = extents.len() == EXTENTS_PER_PAGE || chunks >= PAGE_CHUNKS;
-            Ok(if is_full {
-                ControlFlow::Break(())
-            } else {
-                ControlFlow::Continue(())
-            })
+            Ok(stop_if(is_full))
         })?;
         let (parts, total) = parts::page(self.past, manifest, staged.parts, EXTENTS_PER_PAGE)?;
         Ok(ManifestSlice {
