@@ -65,6 +65,16 @@ pub struct AdminApiError {
     pub health: Option<Box<Raw<Status>>>,
 }
 
+/// Returns the HTTP status, if `error` is an error response from the gateway.
+pub(super) fn status_of(error: &anyhow::Error) -> Option<StatusCode> {
+    error.downcast_ref::<AdminApiError>().map(|it| it.status)
+}
+
+/// Returns whether the gateway responded with a 5xx status, as it does during an election.
+pub(super) fn is_server_error(error: &anyhow::Error) -> bool {
+    status_of(error).is_some_and(|status| status.is_server_error())
+}
+
 /// The gateway did not respond.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot reach the gateway's admin port at {endpoint}: {cause}")]

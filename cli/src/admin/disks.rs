@@ -1,6 +1,6 @@
 //! `ullage admin disk`: lists, drains and forgets the disks of nodes, which are selected by machine and path.
 
-use super::client::{AdminApiError, Client};
+use super::client::{Client, is_server_error};
 use super::print::{Cell, Column, Printer, Table, ToCell as _, lines};
 use super::units::Unit;
 use crate::progress::{Measure, Progress};
@@ -175,11 +175,7 @@ async fn wait_until_removed(client: &Client, initial: &Disk) -> anyhow::Result<(
                 progress.set_position_with_note(moved, &disk.cause);
             }
             // This happens during an election, for example.
-            Err(error)
-                if error
-                    .downcast_ref::<AdminApiError>()
-                    .is_some_and(|it| it.status.is_server_error()) =>
-            {
+            Err(error) if is_server_error(&error) => {
                 progress.set_position_with_note(moved, "status temporarily unavailable");
             }
             Err(error) => {

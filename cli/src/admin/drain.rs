@@ -1,6 +1,6 @@
 //! `ullage admin vendor drain --wait`: polls a vendor until it is empty.
 
-use super::client::{AdminApiError, Client, Raw};
+use super::client::{Client, Raw, is_server_error};
 use super::vendors::LIST_WITHOUT_PATHS;
 use crate::progress::{Measure, Progress};
 use anyhow::ensure;
@@ -33,11 +33,7 @@ pub(super) async fn wait(
                 moved = initial.used.saturating_sub(vendor.typed.used);
                 progress.set_position_with_note(moved, &vendor.typed.note);
             }
-            Err(error)
-                if !error
-                    .downcast_ref::<AdminApiError>()
-                    .is_some_and(|it| it.status.is_server_error()) =>
-            {
+            Err(error) if !is_server_error(&error) => {
                 return Err(error.context(format!(
                     "stopped waiting, but {name} is still draining; run the same command again to keep waiting"
                 )));

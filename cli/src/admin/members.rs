@@ -1,6 +1,6 @@
 //! Cluster membership: adding and removing metadata nodes, and inviting vendors.
 
-use super::client::{AdminApiError, Client, Raw};
+use super::client::{Client, Raw, is_server_error};
 use super::print::{self, Cell, Printer, Table, ToCell as _};
 use super::units::Unit;
 use crate::progress;
@@ -199,10 +199,7 @@ async fn remove_member(client: &Client, selector: &MemberSelector) -> anyhow::Re
         match attempt.await {
             Ok(was_member) => return Ok(was_member),
             Err(error) => {
-                let refused = error.downcast_ref::<AdminApiError>();
-                if !refused.is_some_and(|refused| refused.status.is_server_error())
-                    || Instant::now() > deadline
-                {
+                if !is_server_error(&error) || Instant::now() > deadline {
                     return Err(error.context(format!("cannot remove {selector}")));
                 }
                 tokio::time::sleep(RETRY_INTERVAL).await;

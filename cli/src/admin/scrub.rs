@@ -1,6 +1,6 @@
 //! `ullage admin vendor scrub`: starts a scrub, optionally waits for it, and describes the result.
 
-use super::client::{AdminApiError, Client, Raw};
+use super::client::{Client, Raw, is_server_error};
 use super::print::{self, Cell, Printer, Table, ToCell as _};
 use crate::escape;
 use crate::progress::{Measure, Progress};
@@ -120,9 +120,7 @@ async fn wait(client: &Client, started: &StartedScrub) -> anyhow::Result<Raw<Scr
                 }
             }
             Err(error) => {
-                let refused = error.downcast_ref::<AdminApiError>();
-                let is_temporary = refused.is_some_and(|refused| refused.status.is_server_error());
-                if !is_temporary || reported.elapsed() > UNAVAILABLE_TIMEOUT {
+                if !is_server_error(&error) || reported.elapsed() > UNAVAILABLE_TIMEOUT {
                     return Err(error.context(format!("stopped waiting for the scrub of {name}")));
                 }
                 "progress is temporarily unavailable".to_owned()

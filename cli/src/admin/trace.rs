@@ -1,7 +1,7 @@
 //! `ullage admin trace`: prints the S3 requests of all gateways as they end. Records go to standard output, and everything
 //! that makes the trace incomplete goes to standard error.
 
-use super::client::{AdminApiError, Client};
+use super::client::{Client, status_of};
 use super::print::Printer;
 use super::units::Unit;
 use crate::escape;
@@ -97,10 +97,6 @@ async fn next_page(client: &Client, request: &ReadTrace) -> anyhow::Result<Trace
         }
         has_failed = true;
     }
-}
-
-fn status_of(error: &anyhow::Error) -> Option<StatusCode> {
-    error.downcast_ref::<AdminApiError>().map(|it| it.status)
 }
 
 /// What the operator already knows about the completeness of one trace.

@@ -8,7 +8,7 @@ mod limits;
 mod plan;
 mod yaml;
 
-use super::client::{AdminApiError, Client, GatewayUnreachable};
+use super::client::{Client, GatewayUnreachable, status_of};
 use super::print::{Cell, Printer, Table, ToCell as _};
 use super::terms;
 use crate::progress::{Measure, Progress};
@@ -115,10 +115,7 @@ enum ApplyFailure {
 
 impl ApplyFailure {
     fn classify(error: &anyhow::Error) -> Self {
-        match error
-            .downcast_ref::<AdminApiError>()
-            .map(|api_error| api_error.status)
-        {
+        match status_of(error) {
             Some(StatusCode::CONFLICT) => Self::Conflict,
             Some(status) if status.is_server_error() => Self::Unavailable,
             None if error.is::<GatewayUnreachable>() || error.is::<reqwest::Error>() => Self::Unavailable,

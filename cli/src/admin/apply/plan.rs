@@ -4,7 +4,7 @@
 use super::document::{Bucket, Class, Document, User};
 use super::iam;
 use crate::BadConfiguration;
-use crate::admin::client::{AdminApiError, Client};
+use crate::admin::client::{AdminApiError, Client, status_of};
 use anyhow::{Context, bail};
 use reqwest::StatusCode;
 use serde::Serialize;
@@ -118,7 +118,7 @@ pub(super) async fn changes(client: &Client, document: &Document) -> anyhow::Res
             bucket: bucket.name.clone(),
         };
         let existing = match client.call(&request).await {
-            Err(error) if has_status(&error, StatusCode::NOT_FOUND) => None,
+            Err(error) if status_of(&error) == Some(StatusCode::NOT_FOUND) => None,
             existing => Some(existing?),
         };
         let policy = document.bucket_policy(bucket).map_err(BadConfiguration)?;
@@ -128,12 +128,6 @@ pub(super) async fn changes(client: &Client, document: &Document) -> anyhow::Res
     changes.extend(document.limits.changes(client).await?);
     changes.extend(super::admin_rights::changes(client, document).await?);
     Ok(changes)
-}
-
-fn has_status(error: &anyhow::Error, status: StatusCode) -> bool {
-    error
-        .downcast_ref::<AdminApiError>()
-        .is_some_and(|api_error| api_error.status == status)
 }
 
 /// The names of the settings whose value in the document differs from the store's.
@@ -400,7 +394,7 @@ async fn must_set_secret(client: &Client, user: &User, secret_key: &str) -> anyh
         {
             Ok(user.enabled == Some(true))
         }
-        Err(error) if has_status(&error, StatusCode::FORBIDDEN) => Ok(true),
+        Err(error) if status_of(&error) == Some(StatusCode::FORBIDDEN) => Ok(true),
         result => result.map(|_| false),
     }
 }

@@ -1,7 +1,7 @@
 //! Waits for an import and shows its progress, also across restarts of the gateway.
 
 use super::show;
-use crate::admin::client::{AdminApiError, Client, GatewayUnreachable, Raw};
+use crate::admin::client::{Client, GatewayUnreachable, Raw, is_server_error};
 use crate::progress::{Measure, Progress};
 use anyhow::ensure;
 use std::time::{Duration, Instant};
@@ -52,8 +52,5 @@ pub(super) async fn until(
 }
 
 fn is_temporary(error: &anyhow::Error) -> bool {
-    let is_server_error = error
-        .downcast_ref::<AdminApiError>()
-        .is_some_and(|it| it.status.is_server_error());
-    is_server_error || error.is::<GatewayUnreachable>() || error.is::<reqwest::Error>()
+    is_server_error(error) || error.is::<GatewayUnreachable>() || error.is::<reqwest::Error>()
 }
