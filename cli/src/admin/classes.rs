@@ -293,7 +293,7 @@ pub(super) async fn update(client: &Client, update: &ClassUpdate, out: Printer) 
     }
     let cleared = CONSTRAINTS
         .into_iter()
-        .filter(|(flag, field)| update.clear.iter().any(|given| given == flag || given == field));
+        .filter(|(flag, _)| update.clear.iter().any(|given| given == flag));
     let body = api::ClassUpdate {
         copies: settings.copies,
         data_shards: settings.data_shards,

@@ -2,7 +2,7 @@
 
 use super::client::Client;
 use super::names::Names;
-use super::print::{Numbers, Table, ToCell as _};
+use super::print::Numbers;
 use std::collections::{BTreeMap, BTreeSet};
 use ullage_admin_api::classes::{Class, ListClasses};
 use ullage_admin_api::fat::{FatChunk, FatCopy, FatObject};
@@ -98,11 +98,7 @@ fn summary(object: &FatObject, names: &Names, state: &StoreState) -> String {
     }
     lines.push(("Health:", health(object, state)));
     lines.push(("Vendors:", vendors(object, names, state)));
-    let mut table = Table::default();
-    for (label, text) in lines {
-        table.push(vec![label.cell(), text.cell()]);
-    }
-    table.to_text(Numbers::Exact) + "\n"
+    super::status::labelled(lines).to_text(Numbers::Exact) + "\n"
 }
 
 /// Lists each layout with the number of chunks that have it. Short chunks and unconverted ones differ from their class.

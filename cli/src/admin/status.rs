@@ -147,7 +147,7 @@ fn paragraphs(status: &Raw<Status>, numbers: Numbers) -> Vec<String> {
         .collect()
 }
 
-fn labelled(lines: impl IntoIterator<Item = (&'static str, String)>) -> Table {
+pub(super) fn labelled(lines: impl IntoIterator<Item = (&'static str, String)>) -> Table {
     let mut table = Table::default();
     for (label, text) in lines {
         table.push(vec![label.cell(), text.cell()]);
