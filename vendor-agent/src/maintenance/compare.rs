@@ -10,7 +10,7 @@
 //! leases, the vendor only checks that the copies in the FAT exist. The comparison stops while a device is
 //! offline, because its copies are not known to be lost. The copies on the other devices are still offered then.
 
-use super::offering::{OFFER_BATCH, Offers};
+use super::offering::OFFER_BATCH;
 use super::quarantine::{Quarantine, QuarantineTotals};
 use crate::data_path::leases::Leases;
 use crate::environment::MetadClient;
@@ -84,7 +84,6 @@ pub(crate) struct Comparer {
     pub(super) membership: Arc<Membership>,
     pub(super) leases: Arc<Leases>,
     pub(super) quarantine: Arc<Quarantine>,
-    pub(super) offers: Offers,
     pub(super) metad: Arc<dyn MetadClient>,
     pub(super) delay_ms: AtomicU64,
     /// The devices that were offline at startup and are not in the index, until the first comparison has ended.
@@ -262,7 +261,7 @@ impl Comparer {
         if complete.is_empty() {
             return;
         }
-        match self.offers.offer(&complete).await {
+        match self.offer(&complete).await {
             Ok(0) => {}
             Ok(copies) => tracing::info!(
                 copies,

@@ -31,7 +31,6 @@ use deletion::Deleter;
 use lease_closing::LeaseCloser;
 use lost_devices::LostDevices;
 use move_window::MoveWindow;
-use offering::Offers;
 use offload::Offload;
 use orders::Orders;
 use parking_lot::Mutex;
@@ -100,11 +99,6 @@ impl Maintenance {
             membership: Arc::clone(membership),
             leases: Arc::clone(leases),
             quarantine: Arc::clone(&quarantine),
-            offers: Offers {
-                storage: Arc::clone(storage),
-                membership: Arc::clone(membership),
-                metad: Arc::clone(&environment.metad),
-            },
             metad: Arc::clone(&environment.metad),
         });
         Self {

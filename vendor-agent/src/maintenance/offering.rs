@@ -3,12 +3,9 @@
 //! copies that it has of them. Each missing shard of an erasure-coded chunk is listed under its own id,
 //! and a lost chunk also under an id that matches whatever a conversion has made of it.
 
-use crate::environment::MetadClient;
+use super::compare::Comparer;
 use crate::error::AgentError;
-use crate::membership::Membership;
-use crate::storage::Storage;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use ullage_model::fat::adopt::OfferedCopy;
 use ullage_model::fat::query::{UnderReplicatedChunk, UnderReplicatedCursor};
 use ullage_model::fat::salvage;
@@ -20,14 +17,7 @@ use ullage_protocol::repair::{OfferReply, OfferRequest};
 /// 24 bytes.
 pub(crate) const OFFER_BATCH: usize = 1 << 20;
 
-/// Offers quarantined copies to the metadata service.
-pub(crate) struct Offers {
-    pub(super) storage: Arc<Storage>,
-    pub(super) membership: Arc<Membership>,
-    pub(super) metad: Arc<dyn MetadClient>,
-}
-
-impl Offers {
+impl Comparer {
     /// Offers those of `quarantined` whose chunks are under-replicated, and returns their number.
     ///
     /// # Errors

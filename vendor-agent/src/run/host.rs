@@ -18,7 +18,7 @@ use crate::storage::local_fat::IndexBackend;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -225,12 +225,8 @@ fn listen_error(address: &str) -> impl FnOnce(std::io::Error) -> AgentError {
 
 /// Returns the address that the agent advertises to other services.
 fn advertised(config: &Config, bound: SocketAddr) -> Result<String, AgentError> {
-    let is_wildcard = match bound.ip() {
-        IpAddr::V4(ip) => ip.is_unspecified(),
-        IpAddr::V6(ip) => ip.is_unspecified(),
-    };
     match config.advertise.as_str() {
-        "" if is_wildcard => Err(AgentError::Config {
+        "" if bound.ip().is_unspecified() => Err(AgentError::Config {
             key: "advertise",
             reason: format!(
                 "must be set to the address at which other services reach this agent, because the listen address {} is a wildcard",
