@@ -30,7 +30,7 @@ pub use leases::{
 };
 pub use repair::{
     CompareReply, CompareRequest, UnderReplicatedChunk, UnderReplicatedCursor, chunk_counts, compare,
-    copies_digest, copy_place, moves, placement_scan, selections, unconverted_count, under_replicated,
+    copies_digest, copy_place, placement_scan, selections, unconverted_count, under_replicated,
     unhealthy, vendor_plan, vendor_plans,
 };
 pub use reservations::{lease_origin, reservation, reservations};
