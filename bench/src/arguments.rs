@@ -392,17 +392,3 @@ impl Load {
         )
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::Cli;
-    use clap::CommandFactory as _;
-
-    #[test]
-    fn old_command_names_are_aliases() {
-        let bench = Cli::command();
-        for (old, new) in [("upkeep", "repair"), ("lines", "links"), ("bound", "baseline")] {
-            assert_eq!(bench.find_subcommand(old).map(clap::Command::get_name), Some(new));
-        }
-    }
-}

@@ -49,7 +49,7 @@ export interface AccountUsage {
   access_key?: string | null;
   /** The account's 12-digit ID. */
   account: string;
-  /** The plaintext bytes of all versions and parts in its buckets. Null before format level 7. */
+  /** The plaintext bytes of all versions and parts in its buckets. */
   bytes: number | null;
   /** The limit on uploaded plus downloaded bytes per second at each gateway, or null for no limit. */
   bytes_per_second: number | null;
@@ -70,7 +70,7 @@ export type AdminAccess = "none" | "readonly" | "full";
 
 /** What a request changed, or would change in a dry run. */
 export interface AppliedChanges {
-  /** Whether all changes of a request take effect together, as they do from format level 8. */
+  /** Always true: all changes of a request take effect together. */
   atomic: boolean;
   /** Whether the entity did not exist before. */
   created: boolean;
@@ -490,9 +490,9 @@ export interface DesiredUserAccess {
   keys?: Record<string, boolean>;
   /** The names of all its managed policies. */
   policies?: string[] | null;
-  /** The user's own policy: `readwrite`, `readonly`, `none`, or a policy document. Requires format level 8. */
+  /** The user's own policy: `readwrite`, `readonly`, `none`, or a policy document. */
   policy?: unknown;
-  /** A new secret key for each of these access keys. Requires format level 8. */
+  /** A new secret key for each of these access keys. */
   secrets?: Record<string, string>;
   /** Tags to add or replace. */
   tags?: Record<string, string>;
@@ -592,7 +592,7 @@ export interface Estimate {
   bytes: number;
   /** The storage class. */
   class: string;
-  /** Usable space, fault tolerance, repair traffic and conversion. Null below format level 7. */
+  /** Usable space, fault tolerance, repair traffic and conversion. */
   layout: EstimatedLayout | null;
   /** Their cost for 30 days, in millionths of the cluster's currency. */
   month_micro: number;
@@ -1598,7 +1598,7 @@ export type Quantity = number | string;
 
 /** The result of recording a backup. */
 export interface RecordedBackup {
-  /** False if the cluster's format level is too old to record backups. */
+  /** Always true. */
   noted: boolean;
 }
 
@@ -2186,7 +2186,7 @@ export interface TracePage {
   total: number;
   /** The trace's ID. It changes if the trace had to start again, as after a change of the metadata leader. */
   trace: number;
-  /** The gateways that do not: they have not learned of the trace yet, are unreachable, or run an older release. */
+  /** The gateways that do not: they have not learned of the trace yet, or are unreachable. */
   uncovered: string[];
 }
 
@@ -2342,7 +2342,7 @@ export interface VendorAudits {
   passed: number;
   /** Audits with a late response. */
   slow: number;
-  /** Whether it is auditable. Agents of old releases are not. */
+  /** Always true, because every agent takes part in audits. */
   takes_part: boolean;
   /** The vendor's ID. */
   vendor: Id;

@@ -443,8 +443,8 @@ fn accept_level<E>(
     response: &Response<RecvStream>,
     slot: &StreamSlot,
 ) -> Result<(), CallError<E>> {
-    // The response to an unknown path has no level.
-    if response.status() == StatusCode::NOT_FOUND {
+    // The router's own responses, such as that to an unknown path, have no level.
+    if !response.headers().contains_key(routes::FORMAT_LEVEL) {
         return Ok(());
     }
     if let Some(reason) = too_old(response.headers()) {

@@ -280,13 +280,6 @@ async fn form_upload_is_limited_to_what_its_signed_policy_allows() {
             "InvalidStorageClass",
         ),
         (
-            key(Form::to_first(r#", {"x-amz-website-redirect-location": "/"}"#))
-                .with("x-amz-website-redirect-location", "/"),
-            "/first",
-            501,
-            "NotImplemented",
-        ),
-        (
             key(Form::to_first(r#", ["content-length-range", 6, 9]"#)),
             "/first",
             400,

@@ -1,36 +1,10 @@
-//! `/v1/status` when no leader reports findings: the metadata service responds like an earlier release, or not at all.
+//! `/v1/status` when the metadata service does not respond.
 //! Also the liveness check after a background task has panicked.
 
 use super::Gateway;
 use crate::support::metad::MetadFaults;
-use serde_json::json;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
-use ullage_model::ids::VendorId;
-
-#[tokio::test(flavor = "multi_thread")]
-async fn offline_vendor_is_reported_as_finding_under_older_leader() {
-    let gateway = Gateway::start().await;
-    gateway.metad.set_faults(MetadFaults {
-        omit_health: true,
-        ..MetadFaults::default()
-    });
-    let admin = gateway.admin_client();
-    let status = admin.send("GET", "/v1/status", &[], b"").await.expect(200).json();
-    assert_eq!(
-        (&status["healthy"], &status["findings"]),
-        (&json!(true), &json!([]))
-    );
-
-    gateway.metad.make_stale(VendorId(1)).await;
-    let status = admin.send("GET", "/v1/status", &[], b"").await.expect(200).json();
-    assert_eq!(status["healthy"], false, "{status}");
-    assert_eq!(status["findings"][0]["code"], "vendor_offline", "{status}");
-    assert_eq!(
-        status["findings"][0]["subject"],
-        json!({"kind": "vendor", "name": "vendor 0", "vendor": 1})
-    );
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_quorum_returns_503_with_finding_for_root_user() {

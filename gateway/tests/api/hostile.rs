@@ -251,11 +251,7 @@ async fn slightly_too_many_headers_return_s3_error() {
 async fn unsupported_operations_return_501_only_to_authenticated_callers() {
     let (_gateway, client) = start_with_object().await;
     client
-        .send("PUT", "/strict?lifecycle=", &[], b"")
-        .await
-        .expect_error(501, "NotImplemented");
-    client
-        .send("PUT", "/strict/k?retention=", &[], b"")
+        .send("GET", "/strict/kept?torrent=", &[], b"")
         .await
         .expect_error(501, "NotImplemented");
     client

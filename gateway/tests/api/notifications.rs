@@ -506,9 +506,6 @@ async fn invalid_targets_are_rejected_and_secrets_are_not_shown() {
     admin(&gateway, "POST", "/v1/targets/hook/test", &Value::Null)
         .await
         .expect(200);
-    admin(&Gateway::start().await, "PUT", "/v1/targets/early", &plain)
-        .await
-        .expect(400);
 }
 
 #[tokio::test(flavor = "multi_thread")]

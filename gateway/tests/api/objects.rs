@@ -630,23 +630,14 @@ async fn irrelevant_headers_are_ignored_but_meaningful_ones_never_are() {
         ),
         ("GET", "/first?versioning", ("if-none-match", "*"), 200),
         (
-            "PUT",
-            "/first/key?acl",
-            (
-                "x-amz-grant-write-acp",
-                "uri=http://acs.amazonaws.com/groups/global/AllUsers",
-            ),
-            501,
-        ),
-        (
             "GET",
             target,
             ("x-amz-server-side-encryption-customer-algorithm", "AES256"),
             400,
         ),
         ("PUT", target, ("x-amz-object-lock-mode", "GOVERNANCE"), 400),
-        ("PUT", target, ("x-amz-object-lock-legal-hold", "ON"), 501),
-        ("PUT", target, ("x-amz-write-offset-bytes", "5"), 501),
+        ("PUT", target, ("x-amz-object-lock-legal-hold", "ON"), 400),
+        ("PUT", target, ("x-amz-write-offset-bytes", "4"), 400),
         ("DELETE", target, ("x-amz-if-match-size", "four"), 400),
         ("DELETE", "/first", ("if-match", "*"), 501),
     ] {

@@ -147,7 +147,6 @@ const METAD_RULES: &[(&str, PermittedCallers)] = &[
     ("/v1/member/space", METAD),
     ("/v1/member/cas", METAD),
     ("/v1/member/publish", METAD),
-    ("/v1/member/disk", METAD),
     ("/v1/member/finish-backup", METAD),
     ("/v1/member/has-disks", METAD),
     ("/v1/raft/vote", METAD),

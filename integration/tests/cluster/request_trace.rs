@@ -148,7 +148,7 @@ async fn traces_and_logs_the_requests_of_all_gateways() -> anyhow::Result<()> {
     cluster.metads[0].kill()?;
     cluster.metads[0].restart().await?;
     wait_for_text(&all, "The trace restarted").await?;
-    wait_for_text(&all, &format!("older release): {}.", put.gateway)).await
+    wait_for_text(&all, &format!("or starting): {}.", put.gateway)).await
 }
 
 async fn check_denials(cluster: &Cluster, trace: &Daemon) -> anyhow::Result<()> {

@@ -5,14 +5,13 @@
 //! openraft makes all writes sequentially from one task. Readers run on other tasks.
 
 use super::flusher::Flusher;
-use super::group::OpenGuard;
 use super::health::Health;
 use super::log_check::{StoredEnds, corrupt, log_mark, vote_mark};
 use super::metrics::Metrics;
 use super::recovery::LogMirror;
 use super::types::{
-    EncodedEntry, Entry, LogId, TypeConfig, Vote, decode, decode_entry, decode_header, encode, encode_entry,
-    fatal,
+    EncodedEntry, Entry, LogId, OpenGuard, TypeConfig, Vote, decode, decode_entry, decode_header, encode,
+    encode_entry, fatal,
 };
 use bytes::Bytes;
 use futures::stream::{self, Stream, TryStreamExt};

@@ -6,14 +6,15 @@
 //! Every error here stops the node.
 
 use super::digest::{self, Digest, DigestPoints};
-use super::group::OpenGuard;
 use super::health::Health;
 use super::hot::{HotRead, HotRows};
 use super::log_store::LogStore;
 use super::machine::Machine;
 use super::metrics::Metrics;
 use super::snapshot::{Builder, SnapshotMeta, meta_of};
-use super::types::{Entry, LogId, ReplyBytes, StoredMembership, TypeConfig, decode, encode, fatal};
+use super::types::{
+    Entry, LogId, OpenGuard, ReplyBytes, StoredMembership, TypeConfig, decode, encode, fatal,
+};
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
 use openraft::entry::RaftEntry;

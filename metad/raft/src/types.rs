@@ -16,6 +16,9 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::io;
 use ullage_model::codec;
 
+/// Held by everything that keeps a database open. Nothing is ever sent on it.
+pub(super) type OpenGuard = tokio::sync::mpsc::Sender<std::convert::Infallible>;
+
 /// A proposed command. It is encoded once and never changed.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Debug, derive_more::Display)]
 #[debug("{self}")]

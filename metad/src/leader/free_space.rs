@@ -317,25 +317,6 @@ mod tests {
     }
 
     #[test]
-    fn owners_files_are_subtracted_for_vendors_of_earlier_releases() {
-        let row = SpaceRow {
-            used: 100 * MIB,
-            ..SpaceRow::default()
-        };
-        let reported = SpaceHeartbeat {
-            vendor: VendorId(1),
-            devices: &[device(1000, 50)],
-            disks: &DiskReport::default(),
-            space_rows: &[("ssd".to_owned(), row)],
-            is_dead: false,
-        };
-        assert_eq!(
-            FreeSpace::default().record(&reported, MonotonicTime::ORIGIN, DEAD),
-            [device(150, 50)]
-        );
-    }
-
-    #[test]
     fn drift_is_committed_at_a_bounded_rate() {
         let space = FreeSpace::default();
         let is_due = |free, second| {

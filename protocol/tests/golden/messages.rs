@@ -3,15 +3,13 @@
 //! new layout gets its own variant at the end of `QueryResponse`.
 
 use crate::namespace::{VERSION, checksum, extent, key, version};
-use crate::support::{HDD, chunk, class, device, registration};
+use crate::support::{HDD, chunk, class};
 use crate::{BLOB, COPY, LEASE, SESSION, check};
 use bytes::Bytes;
 use ullage_model::checksum::{ChecksumAlgorithm, ChecksumKind, Etag};
 use ullage_model::cluster_time::{ClusterTime, WallTime};
-use ullage_model::fat::legacy::{ClassRow1, SpaceRow1};
-use ullage_model::fat::rows::{
-    ChunkLocation, LeaseRow, LeaseState, LeaseVendorRow, MoveReason, MoveRecord, VendorRow, VendorState,
-};
+use ullage_model::fat::legacy::ClassRow1;
+use ullage_model::fat::rows::{ChunkLocation, LeaseRow, LeaseState, LeaseVendorRow};
 use ullage_model::ids::{BucketId, ManifestId, UploadId, UploadRef, UserId, VendorId, VersionName};
 use ullage_model::namespace::legacy::UploadRow3;
 use ullage_model::namespace::lookup::{
@@ -36,22 +34,6 @@ const UPLOAD: UploadRef = UploadRef {
     upload: UploadId(80_000),
     random: u64::MAX,
 };
-
-fn vendor() -> VendorRow {
-    let request = registration("vendor", "zone", vec![device(300, HDD, 1 << 40)]);
-    let mut characteristics = request.characteristics;
-    characteristics.owner = "owner".to_owned();
-    characteristics.price = 1000;
-    VendorRow {
-        vendor: VENDOR,
-        name: request.name,
-        public_key: request.public_key,
-        characteristics,
-        devices: request.devices,
-        state: VendorState::Stale,
-        registered: ClusterTime(300),
-    }
-}
 
 fn lease() -> LeaseRow {
     LeaseRow {
@@ -161,12 +143,6 @@ fn responses_to_older_gateways() {
         modified: TIME,
         checksum: part().checksum,
     };
-    let space = SpaceRow1 {
-        capacity: 1 << 40,
-        leased: 300,
-        used: 5,
-        deleting: 7,
-    };
     let leased = LeaseVendorRow {
         device_class: HDD.to_owned(),
         locked: 1 << 33,
@@ -180,12 +156,6 @@ fn responses_to_older_gateways() {
         bytes: 1 << 40,
         uploads: 5,
         part_bytes: 6 << 20,
-    };
-    let note = MoveRecord {
-        at: ClusterTime(300),
-        from: VendorId(1),
-        to: VENDOR,
-        reason: MoveReason::Drain,
     };
     let access_key = AccessKeyRow {
         user: USER,

@@ -2,16 +2,14 @@
 //! variant is inserted or removed.
 
 use crate::{BLOB, COPY, check};
-use ullage_model::codec::{decode, encode_at};
 use ullage_model::ids::VendorId;
 use ullage_model::rejection::{
     BadCopyState, BlobReason, ChunkReason, ClassReason, ClusterReason, ClusterState, Dependency, Entity,
     EntityKind, ExclusionReason, FeatureReason, Field, FieldReason, IdentityReason, InlineReason,
-    LeaseReason, ObjectReason, PlacementLimit, PlacementReason, PolicyKind, Quota, Reason, Rejection,
-    SizeReason, TargetUse, UploadReason, VendorReason, Violation,
+    LeaseReason, ObjectReason, PlacementLimit, PlacementReason, PolicyKind, Quota, Reason, SizeReason,
+    TargetUse, UploadReason, VendorReason, Violation,
 };
 use ullage_model::reply::Reply;
-use ullage_protocol::metad::MetadError;
 
 #[test]
 fn reasons() {
@@ -130,16 +128,4 @@ fn reasons() {
     ] {
         check(&format!("reason-{name}"), &Reply::Refused(reason.into()));
     }
-}
-
-#[test]
-fn older_peer_gets_the_message_of_a_reason() {
-    let typed = Rejection::from(VendorReason::TooManyDevices);
-    let error = MetadError::Refused(typed.clone());
-    let received = |level| decode::<MetadError>(&encode_at(&error, level)).unwrap();
-    assert_eq!(received(7), error);
-    assert_eq!(
-        received(6),
-        MetadError::Refused(Rejection::Invalid(typed.to_string()))
-    );
 }

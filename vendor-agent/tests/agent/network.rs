@@ -40,13 +40,12 @@ fn ids(agents: &[RunningService]) -> Vec<VendorId> {
     agents.iter().map(RunningService::vendor).collect()
 }
 
-/// Sends a chunk slowly as a caller of format `level`. Returns the vendors that reported progress and those that stored it.
+/// Sends a chunk slowly. Returns the vendors that reported progress and those that stored it.
 async fn put_slowly(
     cluster: &Cluster,
     agents: &[RunningService],
-    level: u32,
 ) -> (BTreeSet<VendorId>, BTreeSet<VendorId>) {
-    let header = header_with_route(copy(1, level), 1 << 20, &ids(agents));
+    let header = header_with_route(copy(1, 7), 1 << 20, &ids(agents));
     let bytes = generate_chunk(1 << 20, 1);
     let mut parts = vec![framed(&codec::encode(&header))];
     parts.extend(bytes.chunks(32 * 1024).map(bytes::Bytes::copy_from_slice));
@@ -55,10 +54,11 @@ async fn put_slowly(
         tokio::time::sleep(Duration::from_millis(120)).await;
         Ok(Frame::data(part))
     });
-    let mut headers = HeaderMap::new();
-    headers.insert(routes::FORMAT_LEVEL, level.into());
     let (to, body) = (agents[0].target(), StreamBody::new(parts).boxed_unsync());
-    let response = cluster.client.open(&to, routes::CHUNK_PUT, headers, body).await;
+    let response = cluster
+        .client
+        .open(&to, routes::CHUNK_PUT, HeaderMap::new(), body)
+        .await;
     let mut messages = ullage_transport::frame::messages(response.unwrap().into_body(), 1 << 20);
     let (mut progressed, mut stored_at) = (BTreeSet::new(), BTreeSet::new());
     while let Some(message) = messages.next().await {
@@ -78,14 +78,12 @@ async fn put_slowly(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_hop_reports_progress_but_only_to_callers_that_can_decode_it() {
+async fn every_hop_reports_progress() {
     let dir = TempDir::new().unwrap();
     let cluster = Cluster::new(dir.path(), 1).await;
     let agents = cluster.vendors(2).await;
     let all: BTreeSet<VendorId> = ids(&agents).into_iter().collect();
-    let (new, old) = tokio::join!(put_slowly(&cluster, &agents, 7), put_slowly(&cluster, &agents, 6));
-    assert_eq!(new, (all.clone(), all.clone()));
-    assert_eq!(old, (BTreeSet::new(), all));
+    assert_eq!(put_slowly(&cluster, &agents).await, (all.clone(), all));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -393,7 +393,7 @@ async fn limits_are_validated_and_only_operator_can_set_them() {
     }
 
     let listed = admin(&gateway, "GET", LIMITS, &Value::Null).await.expect(200);
-    assert_eq!(listed.json()[0]["limit"], "none");
+    assert_eq!(listed.json()[0]["limit"], "50 % of the free space");
     for (path, body, status) in [
         (
             RATE_LIMIT,

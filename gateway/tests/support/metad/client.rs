@@ -61,8 +61,6 @@ pub struct MetadFaults {
     pub unresolved: u64,
     /// Changes what the list of metadata nodes reports about each of them.
     pub edit_member: Option<fn(&mut Member)>,
-    /// The leader reports no health findings, like an earlier release.
-    pub omit_health: bool,
     /// Renewing a session panics in the caller's task.
     pub panic_on_renewal: bool,
     /// Requesting a lease panics in the caller's task.
@@ -198,13 +196,7 @@ impl MetadClient for Metad {
     }
 
     fn repair_status(&self) -> MetadFuture<'_, RepairStatusReply> {
-        Box::pin(async move {
-            let mut reply = self.delayed(self.service.repair_status().boxed()).await?;
-            if self.faults().omit_health {
-                reply.health = None;
-            }
-            Ok(reply)
-        })
+        Box::pin(self.delayed(self.service.repair_status().boxed()))
     }
 
     fn recovery_page(&self, request: RecoveryRequest) -> MetadFuture<'_, RecoveryResponse> {

@@ -261,20 +261,7 @@ async fn restores_deleted_objects_across_a_rotation_of_the_secret() -> anyhow::R
     // The newest state is now that of the last restore, and not the abandoned one.
     wait_for_copies(&store, 1).await?;
     restore(&mut store, None).await?;
-    expect_keys(&store, &store.keys).await?;
-
-    // As in earlier releases, `vendors` can be a directory with backups.
-    let directory = tempfile::tempdir()?;
-    let place = directory.path().join("vendors");
-    fs::create_dir(&place)?;
-    store.run(&["backup", &place.display().to_string()]).await?;
-    store.cluster.metads[0].wrapper = vec![
-        "env".to_owned(),
-        format!("--chdir={}", directory.path().display()),
-    ];
-    let log = restore(&mut store, None).await?;
-    ensure!(!log.contains(STARTED), "{log}");
-    Ok(())
+    expect_keys(&store, &store.keys).await
 }
 
 /// Destroys all metadata nodes, and configures them to restore at their next start.

@@ -51,10 +51,7 @@ struct StoppableTask {
     task: Supervisor,
 }
 
-/// Held by everything that keeps a database open. Nothing is ever sent on it.
-pub(super) type OpenGuard = mpsc::Sender<std::convert::Infallible>;
-
-/// Yields `None` once all [`OpenGuard`]s have been dropped.
+/// Yields `None` once all [`super::types::OpenGuard`]s have been dropped.
 type AllClosedReceiver = mpsc::Receiver<std::convert::Infallible>;
 
 /// The replies to a batch of commands, each with its log index.

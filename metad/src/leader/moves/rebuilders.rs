@@ -1,4 +1,4 @@
-//! Tracks which vendors can rebuild shards, and which of them keep failing.
+//! Tracks which vendors are available to rebuild shards, and which of them keep failing.
 //!
 //! The leader cannot tell whether a rebuild failed because of its sources or because the rebuilder lies about
 //! them. A failure therefore has no lasting effect on any vendor. The chunk is offered to other targets for a

@@ -540,9 +540,7 @@ impl MovePlanner {
             SendOutcome::NoSpace => self.count_waiting(&Obstacle::NoSpace(Vec::new()).describe(noun)),
             SendOutcome::Failed => self.count_waiting("recent transfers failed"),
             SendOutcome::NoRebuilder => {
-                self.count_waiting(&format!(
-                    "no eligible {noun} has reported a release that can rebuild shards"
-                ));
+                self.count_waiting(&format!("no eligible {noun} has reported to this leader yet"));
             }
             SendOutcome::NeedsCommand(command, pending) => return Err((command, pending)),
         }

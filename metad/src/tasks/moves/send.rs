@@ -44,7 +44,7 @@ pub(super) enum SendOutcome {
     NoSpace,
     /// Every combination of source and target has failed recently.
     Failed,
-    /// No target is known to run a release that can rebuild shards.
+    /// No target has reported to this leader yet.
     NoRebuilder,
     /// This command must be committed first.
     NeedsCommand(Box<Command>, PendingMoveCommand),

@@ -161,24 +161,6 @@ fn stored(signer: &Vendor, order: &RebuildOrder, digest: Digest) -> RebuildResul
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rebuild_waits_for_a_vendor_that_supports_it() {
-    let stripe = StoredStripe::without(&[0]).await;
-    eventually("the repair status gives the reason", async || {
-        for vendor in &stripe.vendors {
-            assert_eq!(vendor.report(&stripe.node).await.unwrap().rebuild, []);
-        }
-        let status = stripe.node.metad.repair_status().await.unwrap();
-        status
-            .waiting
-            .iter()
-            .any(|(reason, _)| reason.contains("can rebuild shards"))
-    })
-    .await;
-    let (_, order) = stripe.next_order().await;
-    assert_eq!((order.shard, order.digest), (0, Digest::of(&[0])));
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lying_rebuilders_neither_corrupt_the_stripe_nor_harm_its_sources() {
     let stripe = StoredStripe::without(&[0]).await;
     let before = stripe.chunk().row;

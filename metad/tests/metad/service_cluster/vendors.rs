@@ -13,6 +13,7 @@ use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_protocol::agent::{CommandOutcome, Heartbeat, HeartbeatReply, RegisterReply};
 use ullage_protocol::metad::MetadError;
+use ullage_protocol::registration::Registration;
 use ullage_protocol::routes;
 use ullage_transport::client::CallError;
 use ullage_transport::identity::Identity;
@@ -106,6 +107,10 @@ async fn vendor_can_act_only_for_itself_and_not_at_all_once_revoked() {
     let [(one, first, caller), (two, second, other)] = vendors
         .try_into()
         .unwrap_or_else(|_| panic!("expected two vendors"));
+    let registration = |vendor: &Vendor| Registration {
+        request: vendor.registration(),
+        instance: None,
+    };
     let verdict_request = |vendor| CopyVerdictRequest {
         vendor,
         copies: Vec::new(),
@@ -118,18 +123,18 @@ async fn vendor_can_act_only_for_itself_and_not_at_all_once_revoked() {
         .await;
     expect_rejection(verdict_result);
     let registered: Result<RegisterReply, _> =
-        caller.call(address, routes::REGISTER, &two.registration()).await;
+        caller.call(address, routes::REGISTER, &registration(&two)).await;
     expect_rejection(registered);
     let unknown = Caller::with_identity(Identity::Vendor(VendorId(77)));
     let registered: Result<RegisterReply, _> =
-        unknown.call(address, routes::REGISTER, &two.registration()).await;
+        unknown.call(address, routes::REGISTER, &registration(&two)).await;
     assert_eq!(
         expect_rejection(registered),
         Rejection::NoSuchVendor(VendorId(77))
     );
 
     let again: RegisterReply = caller
-        .call(address, routes::REGISTER, &one.registration())
+        .call(address, routes::REGISTER, &registration(&one))
         .await
         .unwrap();
     assert_eq!(again.vendor, first);
@@ -150,7 +155,7 @@ async fn vendor_can_act_only_for_itself_and_not_at_all_once_revoked() {
         caller.call(address, routes::HEARTBEAT, &heartbeat(first)).await;
     assert_eq!(expect_rejection(heartbeat_result), revoked);
     let registered: Result<RegisterReply, _> =
-        caller.call(address, routes::REGISTER, &one.registration()).await;
+        caller.call(address, routes::REGISTER, &registration(&one)).await;
     assert_eq!(expect_rejection(registered), revoked);
     let verdict_result: Result<CopyVerdictReply, _> = caller
         .call(address, routes::EVALUATE_COPIES, &verdict_request(first))
