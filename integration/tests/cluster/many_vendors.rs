@@ -58,7 +58,6 @@ impl Caller {
         )))
     }
 
-    /// The request may have an older layout than the call table names.
     async fn call<R: Message>(&self, path: &str, request: &(impl Message + Clone)) -> anyhow::Result<R> {
         let spec = METAD_CALLS.iter().find(|spec| spec.route.path == path);
         let call = Call::new(*spec.context("unknown path")?).with_timeout(settle::deadline());

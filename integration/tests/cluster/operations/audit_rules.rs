@@ -105,7 +105,7 @@ async fn next_audit(
         result: Err(AuditReadError::NotNow),
     });
     settle::until(TIMEOUT, async || {
-        let audit = vendor.heartbeat(Some(response.iter().cloned().collect())).await?;
+        let audit = vendor.heartbeat(response.iter().cloned().collect()).await?;
         audit.filter(|audit| Some(*audit) != open).context("no new audit")
     })
     .await

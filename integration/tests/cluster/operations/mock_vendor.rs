@@ -1,5 +1,5 @@
-//! Replaces the agents of a test cluster with mocks that send heartbeats to the real metadata node. A mock can report
-//! what no current agent does: that it does not support audits, or that it has exabytes of space.
+//! Replaces the agents of a test cluster with mocks that send heartbeats to the real metadata node. A mock can do
+//! what no agent does: ignore an audit, or report exabytes of space.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -78,10 +78,10 @@ impl MockVendor {
         })
     }
 
-    /// Sends one heartbeat and returns the vendor's open audit. Releases without audits send `None` for `audits`.
-    pub async fn heartbeat(&self, audits: Option<Vec<AuditResponse>>) -> anyhow::Result<Option<AuditOrder>> {
+    /// Sends one heartbeat with the responses to `audits`, and returns the vendor's open audit.
+    pub async fn heartbeat(&self, audits: Vec<AuditResponse>) -> anyhow::Result<Option<AuditOrder>> {
         let heartbeat = Heartbeat {
-            audits,
+            audits: Some(audits),
             ..Heartbeat::new(self.vendor, self.devices.clone())
         };
         let call = self.client.call::<_, HeartbeatReply, MetadError>(

@@ -37,7 +37,7 @@ async fn size_duration_and_number_of_reservations_are_limited() -> anyhow::Resul
     let heartbeats = async {
         loop {
             for vendor in &vendors {
-                settle::until(TIMEOUT, async || vendor.heartbeat(None).await).await?;
+                settle::until(TIMEOUT, async || vendor.heartbeat(Vec::new()).await).await?;
             }
             tokio::time::sleep(Duration::from_millis(300)).await;
         }
