@@ -332,10 +332,15 @@ async fn explains_tls_certificate_errors() -> anyhow::Result<()> {
         &key.serialize_der(),
     )?;
     store.restart().await?;
-    assert_one_fault(
-        ullage(&[])?.args(["admin", "doctor", "--data"]).arg(store.data()),
-        &["expired"],
-    )
+    // It is reported twice: as a finding, and as a failure to connect to the S3 port.
+    let found = faults(ullage(&[])?.args(["admin", "doctor", "--data"]).arg(store.data()))?;
+    ensure!(
+        found.len() == 2
+            && found[0].starts_with("certificate_expiring: ")
+            && found.iter().all(|fault| fault.contains("expired")),
+        "{found:#?}"
+    );
+    Ok(())
 }
 
 /// Forwards requests to the S3 API at `to`, except for those that read back the smoke test's large object. It
