@@ -30,8 +30,8 @@ pub use leases::{
 };
 pub use repair::{
     CompareReply, CompareRequest, UnderReplicatedChunk, UnderReplicatedCursor, chunk_counts, compare,
-    copies_digest, copy_place, placement_scan, selections, unconverted_count, under_replicated,
-    unhealthy, vendor_plan, vendor_plans,
+    copies_digest, copy_place, placement_scan, selections, unconverted_count, under_replicated, unhealthy,
+    vendor_plan, vendor_plans,
 };
 pub use reservations::{lease_origin, reservation, reservations};
 pub use sessions::{has_sessions, live_sessions, session, sessions};
