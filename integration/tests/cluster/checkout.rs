@@ -289,8 +289,12 @@ async fn checkout_loses_no_data_when_killed_at_random_times() -> anyhow::Result<
         }
         println!("round {round}: released after {kills} kills");
         if round + 1 == rounds {
-            run(&mut checkout(&cluster, gateway, &file)?)?;
-            verify(&directory.path().join("cask.receipts.json"))?;
+            // The last run may have finished before its kill, and then there is nothing to resume.
+            let receipts = directory.path().join("cask.receipts.json");
+            if !receipts.exists() {
+                run(&mut checkout(&cluster, gateway, &file)?)?;
+            }
+            verify(&receipts)?;
         }
     }
     Ok(())

@@ -211,23 +211,31 @@ async fn running_store_does_not_open_a_vendor_that_is_being_copied_back() -> any
 async fn advised_restore_keeps_the_writes_that_a_rollback_has_lost() -> anyhow::Result<()> {
     let (mut store, _) = killed_store(3).await?;
     let (admin, metad) = (Admin::for_standalone(&store)?, layout::metad(store.data()));
-    let older = Snapshot::of(&metad)?;
+    let high_water = store.data().join("metad-high-water");
+    let (older, older_mark) = (Snapshot::of(&metad)?, fs::read(&high_water)?);
     store.restart().await?;
     write(&store.s3()?, 4..8).await?;
     vendor_backup::wait_for_backup(&admin)?;
     store.kill()?;
     older.put_back(&metad)?;
-    store.spawn()?;
-    ensure!(!store.wait_exit(ready_deadline()).await?.success());
-    ensure!(
-        store.log()?.contains("--restore-from vendors"),
-        "{}",
-        store.log_tail()
-    );
+    fs::write(&high_water, older_mark)?;
+    store.restart().await?;
+    settle::until(settle::deadline(), async || {
+        let status = admin.status()?;
+        let finding = status.finding("metadata_rolled_back");
+        let is_advised = finding.is_some_and(|it| it.next_step.contains("`--restore-from vendors` added"));
+        ensure!(is_advised, "{status:?}");
+        Ok(())
+    })
+    .await?;
 
+    store.kill()?;
     store.set_environment(vec![("ULLAGE_RESTORE_FROM".to_owned(), "vendors".to_owned())]);
     store.restart().await?;
-    read(&store.s3()?, 0..8).await
+    settle::during(Fault::Restore, settle::deadline(), async || {
+        read(&store.s3()?, 0..8).await
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]

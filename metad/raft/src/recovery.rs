@@ -61,7 +61,7 @@ pub enum FirstState {
     /// The replica's own state, or that of the group that it joins or creates.
     #[default]
     Own,
-    Restored(RestoredState),
+    Restored(Box<RestoredState>),
     /// The backup at this place does not exist. The node must not create a group without it, but may join one.
     Missing(PathBuf),
     /// The state can be loaded only once the node is listening.

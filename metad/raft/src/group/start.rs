@@ -142,7 +142,7 @@ impl Group {
         };
         let (restored, missing_backup, pending_restore) = match first_state {
             FirstState::Own => (None, None, None),
-            FirstState::Restored(state) => (Some(state), None, None),
+            FirstState::Restored(state) => (Some(*state), None, None),
             FirstState::Missing(place) => (None, Some(place), None),
             FirstState::Later(source) => (None, None, Some(PendingRestore::new(source))),
         };

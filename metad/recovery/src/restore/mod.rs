@@ -183,7 +183,7 @@ pub(crate) async fn first_state(
             link: None,
             absent_peers: &[],
         };
-        return restoring.run().await.map(FirstState::Restored);
+        return restoring.run().await.map(Box::new).map(FirstState::Restored);
     }
     let founder = peers.and_then(<[String]>::first);
     if recovery_file.is_none() && founder.is_some_and(|founder| !address::is_same(founder, address)) {
@@ -200,7 +200,7 @@ pub(crate) async fn first_state(
     })
     .await??;
     if let Some(restored) = restored {
-        return Ok(FirstState::Restored(restored));
+        return Ok(FirstState::Restored(Box::new(restored)));
     }
     if peers.is_none() {
         let reason = "it does not exist. For the backup on the store's own vendors, use `vendors`";
