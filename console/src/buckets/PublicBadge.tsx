@@ -30,8 +30,7 @@ export function usePublicStatus(bucket: string): Resource<PublicStatus> {
     async (signal) => {
       const { headers } = await s3("HEAD", { bucket }, { signal });
       const value = headers.get("x-ullage-public");
-      if (!value)
-        throw new Error("The response does not say whether this bucket is public.");
+      if (!value) throw new Error("The response does not say whether this bucket is public.");
       return {
         cause: value === "no" ? "" : value.replace("acl", "ACL").replace(",", " and "),
         objectsCanBePublic: headers.get("x-ullage-public-acls") !== "false",
