@@ -276,7 +276,7 @@ const MATRIX: &[(&str, &str, Headers, &str, &str)] = &[
     ("PUT", "/shown/new", &[], "new", "++----"),
     // A bucket that everyone can write to.
     ("PUT", "/drop/{}", &[], "new", "++++++"),
-    ("PUT", "/drop/{}", ACL, "new", "+++++-"),
+    ("PUT", "/drop/{}", ACL, "new", "++++++"),
     ("GET", "/drop/{}", &[], "", "+++---"),
     ("GET", "/drop", &[], "", "++++++"),
     ("DELETE", "/drop/{}", &[], "", "++++++"),
