@@ -1,7 +1,7 @@
 //! Health findings. The leader evaluates health; see `docs/operating/health.md`.
 
 use serde::{Deserialize, Serialize};
-use ullage_model::health::{Code, Finding as LeaderFinding, Subject};
+use ullage_model::health::{Finding as LeaderFinding, Subject};
 
 /// A problem or a piece of advice for the operator.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -79,36 +79,6 @@ pub struct FindingSubject {
     pub device: Option<u32>,
 }
 
-impl Finding {
-    /// Returns the finding that a gateway reports when no leader responds.
-    #[must_use]
-    pub fn no_quorum() -> Self {
-        Self::from(LeaderFinding::new(
-            Code::MetadataNoQuorum,
-            Subject::Cluster,
-            "no leader of the metadata service is responding to this gateway",
-            "If a node has just started, give it a minute, because it may be waiting for its disks. \
-             Check that more than half of the metadata nodes are running, and that they can reach each other and be reached \
-             from the gateway. Their logs show whether a replica is damaged. \
-             If other gateways work, check that this one has the same cluster secret or secret file; its log \
-             names the cause. If a log reports a rollback, follow docs/operating/metadata-rollback.md. If no log reports one and \
-             a majority is permanently lost, add `--recover-alone` to the command of one remaining node.",
-        ))
-    }
-
-    /// Returns the finding that a gateway reports instead while its own node starts. `activity` is what that node does, and `advice`
-    /// is what the operator must do, if anything.
-    #[must_use]
-    pub fn starting(activity: &str, advice: Option<&str>) -> Self {
-        let wait = "Wait. No action is needed unless the node's log requests one. S3 requests get 503 until the start is complete.";
-        Self::from(LeaderFinding::new(
-            Code::MetadataStarting,
-            Subject::Cluster,
-            format!("this node is starting, and {activity}"),
-            advice.unwrap_or(wait),
-        ))
-    }
-}
 
 impl From<LeaderFinding> for Finding {
     fn from(finding: LeaderFinding) -> Self {

@@ -10,10 +10,11 @@ use crate::workers::alerts::{self, tracker::Tracker};
 use parking_lot::Mutex;
 use std::{path::PathBuf, sync::Arc, time::Duration};
 use tokio::sync::{Notify, watch};
-use ullage_admin_api::{health::Finding, off_site::to_the_second, repair::RepairOverview};
+use ullage_admin_api::{health::Finding, repair::RepairOverview};
 use ullage_files::atomic::AtomicFile;
 use ullage_gateway_core::error::Error;
-use ullage_model::health::{self, Code, Subject};
+use ullage_metad_health::gateway;
+use ullage_model::{cluster_time::WallTime, health};
 use ullage_protocol::alerts::{AlertLease, AlertRecord};
 use ullage_protocol::backoff::Backoff;
 use ullage_transport::public_tls::PublicTls;
@@ -125,9 +126,9 @@ impl ApiContext {
         let result = alerts::post(url.expose(), &title, &alerts::body(&self.config, findings)).await;
         let result = result.map_err(|failure| format!("this gateway cannot deliver alerts: {failure}"));
         *self.health.alert_failure.lock() = result.as_ref().err().map(|cause| {
-            let next_step = "Check `alert_url` and the network, and then run `ullage admin alert test`.";
-            tracing::warn!(next_step, "{cause}");
-            health::Finding::new(Code::DeliveryFailing, Subject::Cluster, cause, next_step)
+            let finding = gateway::alerts_failing(cause);
+            tracing::warn!(next_step = finding.next_step, "{cause}");
+            finding
         });
         result
     }
@@ -137,32 +138,22 @@ impl ApiContext {
         let now_ms = self.clock.wall().0;
         self.health.certificates.iter().filter_map(move |(port, tls)| {
             let expires_ms = u64::try_from(tls.expires()).unwrap_or(0).saturating_mul(1000);
-            if expires_ms > now_ms + CERTIFICATE_WARNING_MS {
-                return None;
-            }
-            let verb = if expires_ms > now_ms { "expires" } else { "expired" };
-            let time = to_the_second(expires_ms);
-            let cause = format!("the TLS certificate of this gateway's {port} port {verb} at {time}");
-            let next_step = "Replace the certificate file and the key file, because clients reject an expired certificate. The gateway \
-                loads them without a restart. See docs/runbooks/CertificateExpiring.md.";
-            Some(health::Finding {
-                unhealthy: expires_ms <= now_ms,
-                ..health::Finding::new(Code::CertificateExpiring, Subject::Cluster, cause, next_step)
+            let has_expired = expires_ms <= now_ms;
+            (expires_ms <= now_ms + CERTIFICATE_WARNING_MS).then(|| health::Finding {
+                unhealthy: has_expired,
+                ..gateway::certificate_expiring(port, WallTime(expires_ms), has_expired)
             })
         })
     }
 
     async fn findings(&self) -> Vec<Finding> {
-        match (self.overview().await, self.startup.step()) {
-            (Ok(overview), _) => overview.findings,
-            (Err(_), Some(step)) => vec![Finding::starting(&step.to_string(), step.advice())],
-            (Err(error), None) if is_outage(&error) => vec![Finding::no_quorum()],
-            (Err(error), None) => vec![Finding {
-                cause: format!("the metadata leader does not report the store's health: {error}"),
-                next_step: "Check the logs of the metadata nodes.".to_owned(),
-                ..Finding::no_quorum()
-            }],
-        }
+        let finding = match (self.overview().await, self.startup.step()) {
+            (Ok(overview), _) => return overview.findings,
+            (Err(_), Some(step)) => gateway::starting(&step.to_string(), step.advice()),
+            (Err(error), None) if is_outage(&error) => gateway::no_quorum(),
+            (Err(error), None) => gateway::no_report(&error.to_string()),
+        };
+        vec![finding.into()]
     }
 
     async fn overview(&self) -> Result<RepairOverview, Error> {

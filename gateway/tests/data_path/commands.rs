@@ -10,6 +10,7 @@ use ullage_gateway_core::data::store::{CompleteRequest, NewUpload, Store};
 use ullage_gateway_core::error::Error;
 use ullage_gateway_core::limits::SPACE_WAIT_TIMEOUT;
 use ullage_model::checksum::Etag;
+use ullage_model::codec::OLDEST_SERVED_LEVEL;
 use ullage_model::command::Command;
 use ullage_model::fat::query;
 use ullage_model::limits::PART_BYTES_MIN;
@@ -309,4 +310,18 @@ async fn newly_created_class_is_usable_immediately() {
             .await;
         assert!(stored.is_ok(), "{}: {stored:?}", class.name);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn gateway_does_not_serve_a_store_below_the_previous_level() {
+    let harness = Harness::new(Setup::default()).await;
+    harness.metad.set_faults(MetadFaults {
+        format_level: Some(OLDEST_SERVED_LEVEL - 1),
+        ..MetadFaults::default()
+    });
+    let started = Store::start(parts(&harness.metad, &harness.agents, &Setup::default())).await;
+    assert!(
+        matches!(&started, Err(Error::Unavailable(reason)) if reason.contains("upgrade the metadata nodes")),
+        "{started:?}"
+    );
 }

@@ -6,6 +6,7 @@ use anyhow::{Context as _, ensure};
 use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 use ullage_integration::admin_json::Admin;
 use ullage_integration::content::Content;
@@ -15,7 +16,7 @@ use ullage_integration::nodes::Nodes;
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
 use ullage_integration::standalone::{Options, Standalone};
-use ullage_integration::{layout, settle, vendor_backup};
+use ullage_integration::{faults, layout, settle, vendor_backup};
 
 async fn write(s3: &S3, keys: Range<u64>) -> anyhow::Result<()> {
     for key in keys {
@@ -236,6 +237,39 @@ async fn advised_restore_keeps_the_writes_that_a_rollback_has_lost() -> anyhow::
         read(&store.s3()?, 0..8).await
     })
     .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_that_are_copied_in_wait_for_the_next_start() -> anyhow::Result<()> {
+    for is_emptied in [true, false] {
+        let (mut store, name) = killed_store(3).await?;
+        let admin = Admin::for_standalone(&store)?;
+        let directory = layout::vendors(store.data()).join(&name);
+        let backup = tempfile::tempdir()?;
+        let copy = |from: &Path, to: &Path| faults::run(Command::new("cp").arg("-aT").args([from, to]));
+        copy(&directory, backup.path())?;
+        match is_emptied {
+            true => drop(unmount(&directory)?),
+            false => fs::write(directory.join("key"), "damaged")?,
+        }
+        store.restart().await?;
+        ensure_reported(&admin, &name)?;
+        // Lets the store see the directory in this state, which it checks every second.
+        tokio::time::sleep(Duration::from_secs(2)).await;
+
+        copy(backup.path(), &directory)?;
+        settle::until(settle::deadline(), async || {
+            ensure!(store.log()?.contains("restart the store when the copy is complete"));
+            Ok(())
+        })
+        .await?;
+        ensure_reported(&admin, &name)?;
+        store.stop().await?;
+        store.restart().await?;
+        admin.wait_until_healthy(settle::deadline()).await?;
+        read(&store.s3()?, 0..4).await?;
+    }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,4 @@
-//! Every `ullage admin` command that a finding advises. A test in `cli/src/lib.rs` parses each with the real command line.
+//! Every `ullage admin` command that a finding advises. `integration/tests/cluster/health/advice.rs` requires a test that follows each.
 
 use std::fmt;
 use ullage_model::fat::names;
@@ -38,8 +38,9 @@ impl fmt::Display for Command {
 
 macro_rules! commands {
     ($($name:ident = $arguments:literal;)+) => {
-        $(pub(crate) const $name: Command = Command($arguments);)+
+        $(pub const $name: Command = Command($arguments);)+
         pub const ALL: &[Command] = &[$($name),+];
+        pub const NAMES: &[&str] = &[$(stringify!($name)),+];
     };
 }
 
@@ -104,6 +105,7 @@ commands! {
     STATUS = "status";
     STOP_MONITORING = "backup stop-monitoring";
     TARGETS = "target list";
+    TEST_ALERT = "alert test";
     VENDORS = "vendor list";
     VERIFY_IMPORT = "import verify NAME";
 }

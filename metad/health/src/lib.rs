@@ -18,7 +18,7 @@ mod text;
 pub use checks::classes::is_impaired;
 pub use facts::Facts;
 pub use text::services::service_names;
-pub use text::{describe_indexing, noun};
+pub use text::{describe_indexing, gateway, noun};
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

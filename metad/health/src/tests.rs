@@ -329,14 +329,15 @@ fn offline_friends_cause_a_finding_only_after_a_weekend() {
 #[test]
 fn forgotten_address_is_reported_at_once_unless_a_friend_connects() {
     let (store, [friend, ..]) = Store::new::<5>();
-    for (address, has_reported, expected) in [
-        ("127.0.0.1:9310", false, true),
-        ("127.0.0.1:9310", true, false),
-        ("home.example.org:9310", false, false),
+    for (address, has_reported, behind_ms, expected) in [
+        ("127.0.0.1:9310", false, 1, true),
+        ("127.0.0.1:9310", false, 0, false),
+        ("127.0.0.1:9310", true, 1, false),
+        ("home.example.org:9310", false, 1, false),
     ] {
         let report = store.evaluate(&[], |leader, seen| {
             leader.address = address.to_owned();
-            leader.off_site = off_site(friend, 0);
+            leader.off_site = off_site(friend, behind_ms);
             seen.entry(friend).or_default().report = has_reported.then(LastVendorReport::default);
         });
         assert_eq!(has(&report, Code::OffSiteUnreachable), expected, "{address}");

@@ -36,8 +36,9 @@ pub(super) async fn until_refuted(metad: &Metad, collector: &Collector<'_>) {
     }
 }
 
+/// A standalone store has its keys only once its vendors have reported and its gateway has started.
 fn is_serving(metad: &Metad) -> bool {
-    metad.is_witnessed() && matches!(metad.rollback(), Ok(None))
+    metad.has_backup_keys() && metad.is_witnessed() && matches!(metad.rollback(), Ok(None))
 }
 
 async fn is_refuted(metad: &Metad, collector: &Collector<'_>) -> Result<bool, Error> {

@@ -582,7 +582,8 @@ fn candidates(
         return Ok(Ok(eligible.candidates));
     }
     let limit = limits.obstacle(&sites, min_copies, min_zones);
-    sites.extend(query::sites(rows, &eligible.offline)?);
+    let may_return = |row: &&VendorRow| row.state != VendorState::Revoked;
+    sites.extend(query::sites(rows, eligible.offline.iter().filter(may_return))?);
     Ok(Err(Shortage::InsufficientSpace {
         class: Box::new(class.clone()),
         required_vendors: min_copies,

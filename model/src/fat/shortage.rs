@@ -57,7 +57,7 @@ impl Shortage {
                 limit,
                 ..
             } => {
-                let problem = if self.is_caused_by_offline_vendors() && excluded.offline > 0 {
+                let problem = if self.is_caused_by_offline_vendors() {
                     format!("{} offline, too few left", count(excluded.offline, noun))
                 } else if *vendors < *required_vendors || limit.is_some() {
                     format!(

@@ -216,6 +216,11 @@ fn only_offline_vendors_allow_a_write_with_fewer_copies() {
             .unwrap_err()
             .is_caused_by_offline_vendors()
     );
+    // Removed vendors do not return.
+    fixture.set_vendor_state(1, VendorState::Revoked);
+    fixture.set_vendor_state(2, VendorState::Revoked);
+    let shortage = chosen(&fixture, LEASE_BYTES).unwrap_err();
+    assert!(!shortage.is_caused_by_offline_vendors(), "{shortage}");
     // A full vendor does not count as offline.
     let mut fixture = ClusterFixture::new(class(3, 0), &["", "", ""]);
     let full = vec![(fixture.vendors[0], HDD.to_owned(), 64 << 20)];

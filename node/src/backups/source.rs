@@ -40,13 +40,14 @@ pub fn from_settings(settings: &MetadFile) -> Result<Option<Arc<dyn BackupSource
     if settings.restore_in_place {
         check_in_place(settings.restore_until.as_deref().zip(until))?;
     }
+    // As paths, the directory `vendors/` would equal the keyword.
     match settings.restore_from.clone() {
-        Some(location) if location == Path::new(FromVendors::NAME) => Ok(Some(Arc::new(FromVendors {
+        Some(location) if location.as_os_str() == FromVendors::NAME => Ok(Some(Arc::new(FromVendors {
             until: until.map(|until| WallTime(until.0)),
             off_site: None,
         }))),
         Some(location)
-            if location == Path::new(FromVendors::OFF_SITE_NAME) || location == Path::new("offsite") =>
+            if location.as_os_str() == FromVendors::OFF_SITE_NAME || location.as_os_str() == "offsite" =>
         {
             if until.is_some() && !settings.restore_in_place {
                 return Err(BadConfiguration(

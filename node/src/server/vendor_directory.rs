@@ -9,7 +9,7 @@ use anyhow::Context as _;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use ullage_files::detached::{self, TICK, unless_hung};
@@ -17,10 +17,15 @@ use ullage_transport::direct_metad::DirectMetad;
 use ullage_transport::node_metrics::NodeMetrics;
 use ullage_vendor_agent::{AgentError, Config as AgentConfig, Service};
 
+/// File times come from a clock that lags by up to a scheduler tick.
+const FILE_CLOCK_LAG: Duration = Duration::from_millis(20);
+
 pub(super) struct DirectorySlot {
     config: AgentConfig,
     home: Home,
     log: FailureLog,
+    /// [`key_changed_at`] after the last attempt that failed.
+    key_at_failure: Option<i128>,
     /// The agent for the first attempt, if the start of a standalone store has opened it.
     pub(super) opened: Option<Opened>,
     /// Cancelled when the process continues without that agent.
@@ -42,6 +47,7 @@ impl DirectorySlot {
             config,
             home,
             log: FailureLog::default(),
+            key_at_failure: None,
             opened: None,
             dropped_out: CancellationToken::new(),
         }
@@ -57,13 +63,13 @@ impl Slot for DirectorySlot {
         }
         self.dropped_out.cancel();
         let directory = &self.config.data;
-        let (mut missed_at, mut is_logged) = (None, false);
+        let (mut newest_key, mut is_logged) = (self.key_at_failure.take(), false);
         loop {
-            let now = SystemTime::now();
+            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
             if !matches!(is_present(directory.clone()).await, Ok(true)) {
-                missed_at = Some(now);
-            } else if let Some(time) = missed_at
-                && !has_key_from_before(directory.clone(), time).await
+                newest_key = Some(now.saturating_sub(FILE_CLOCK_LAG).as_nanos().cast_signed());
+            } else if let Some(newest) = newest_key
+                && key_changed_at(directory.clone()).await.is_none_or(|time| time > newest)
             {
                 if !std::mem::replace(&mut is_logged, true) {
                     let directory = directory.display();
@@ -131,6 +137,7 @@ impl Slot for DirectorySlot {
             agents.mark_stopped_offline().await;
         }
         self.dropped_out.cancel();
+        self.key_at_failure = unless_hung(key_changed_at(self.config.data.clone())).await.flatten();
         Ok(())
     }
 }
@@ -139,11 +146,9 @@ async fn is_present(directory: PathBuf) -> io::Result<bool> {
     detached::run(directory, |directory| Ok(is_vendor_present(directory.to_owned()))).await
 }
 
-/// A mount or a rename keeps the key's change time, whereas no copy can.
-async fn has_key_from_before(directory: PathBuf, time: SystemTime) -> bool {
-    let key = detached::run(directory, |directory| directory.join("key").metadata()).await;
-    let nanos = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
-    // File times come from a clock that lags by up to a scheduler tick.
-    let limit = nanos.cast_signed() - 20_000_000;
-    key.is_ok_and(|key| i128::from(key.ctime()) * 1_000_000_000 + i128::from(key.ctime_nsec()) < limit)
+/// Returns the change time of the vendor's key, in nanoseconds. A mount or a rename of the directory keeps it, whereas no copy can.
+async fn key_changed_at(directory: PathBuf) -> Option<i128> {
+    let key = detached::run(directory, |directory| directory.join("key").metadata());
+    let key = key.await.ok()?;
+    Some(i128::from(key.ctime()) * 1_000_000_000 + i128::from(key.ctime_nsec()))
 }

@@ -35,6 +35,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use ullage_files::limits::SPIN_UP_TIMEOUT;
+use ullage_model::codec::OLDEST_SERVED_LEVEL;
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::command::SessionCommand;
 use ullage_model::fat::rows::LeaseState;
@@ -568,6 +569,15 @@ async fn open_session(
     };
     let requested_at = context.clock.monotonic();
     let reply = context.metad.renew_session(request).await?;
+    // A leader of the previous release serves at any level.
+    if reply.format_level < OLDEST_SERVED_LEVEL {
+        context.metad.end_session(opened.session).await?;
+        return Err(Error::Unavailable(format!(
+            "the store is at format level {}, and this release needs level {OLDEST_SERVED_LEVEL}; upgrade the metadata nodes, or run \
+             `ullage admin upgrade finalize` against a gateway of their release",
+            reply.format_level
+        )));
+    }
     let index = reply.index;
     update_vendors(context, &reply);
     let view = ClusterView::of(reply, requested_at, context.clock.monotonic());

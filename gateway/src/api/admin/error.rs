@@ -7,6 +7,7 @@ use ullage_admin_api::health::Finding;
 use ullage_admin_api::{Access, ErrorBody, InvalidRequest, RouteError};
 use ullage_gateway_core::cluster::local_fats::LocalFatError;
 use ullage_gateway_core::error::Error;
+use ullage_metad_health::gateway;
 use ullage_model::rejection::IdentityProblem;
 use ullage_model::rejection::{Rejection, ReservationProblem};
 use ullage_s3_client::signing::Unsignable;
@@ -54,13 +55,13 @@ impl AdminError {
                 && credential.verify(&root.secret_key, &shared.signing_keys).is_ok()
         });
         let finding = match shared.startup.step() {
-            Some(step) if is_root => Finding::starting(&step.to_string(), step.advice()),
-            Some(_) => Finding::starting("its metadata service is not ready yet", None),
-            None => Finding::no_quorum(),
+            Some(step) if is_root => gateway::starting(&step.to_string(), step.advice()),
+            Some(_) => gateway::starting("its metadata service is not ready yet", None),
+            None => gateway::no_quorum(),
         };
         let message = "the gateway has not connected to the metadata service yet; see the gateway's log";
         Self {
-            outage: Some(Box::new(finding)),
+            outage: Some(Box::new(finding.into())),
             ..Self::new(StatusCode::SERVICE_UNAVAILABLE, "Unavailable", message)
         }
     }
@@ -82,7 +83,7 @@ impl AdminError {
 
     /// Converts a failed query of `/v1/status`, whose response reports a missing leader as a finding.
     pub(super) fn from_status_query(error: Error) -> Self {
-        let outage = is_outage(&error).then(|| Box::new(Finding::no_quorum()));
+        let outage = is_outage(&error).then(|| Box::new(gateway::no_quorum().into()));
         let error = match error {
             // A session renewal that times out has an unknown outcome, but a status request changes nothing.
             Error::OutcomeUnknown(reason) => Error::Unavailable(reason),

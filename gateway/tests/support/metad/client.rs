@@ -3,7 +3,7 @@
 
 use super::Metad;
 use bytes::Bytes;
-use futures::FutureExt as _;
+use futures::{FutureExt as _, TryFutureExt as _};
 use futures::future::join;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -63,6 +63,8 @@ pub struct MetadFaults {
     pub edit_member: Option<fn(&mut Member)>,
     /// Renewing a session panics in the caller's task.
     pub panic_on_renewal: bool,
+    /// Renewals report this format level, as a leader of the previous release may.
+    pub format_level: Option<u32>,
     /// Requesting a lease panics in the caller's task.
     pub panic_on_lease: bool,
 }
@@ -106,7 +108,12 @@ impl MetadClient for Metad {
             !self.faults.lock().panic_on_renewal,
             "deliberate panic for the test"
         );
-        self.delayed(self.service.renew_session(request).boxed())
+        let level = self.faults.lock().format_level;
+        let reply = self.service.renew_session(request).map_ok(move |reply| RenewSessionReply {
+            format_level: level.unwrap_or(reply.format_level),
+            ..reply
+        });
+        self.delayed(reply.boxed())
     }
 
     fn allocate(&self, request: AllocateRequest) -> MetadFuture<'_, ProvisionalFat> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use futures::{StreamExt as _, TryStreamExt as _};
 use ullage_integration::clients::{find, skip};
-use ullage_integration::cluster::{Cluster, Node, Plan};
+use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::retry::Fault;
 use ullage_integration::{metrics, seed, settle};
@@ -71,6 +71,8 @@ async fn snapshot_is_synced_while_it_arrives() -> anyhow::Result<()> {
     }
     let mut cluster = Cluster::start(Plan {
         metad_settings: "raft.keep_log_bytes = 16000\nraft.snapshot_after_bytes = '8MiB'".to_owned(),
+        // Inline objects may take 1/64 of a vendor that holds a backup, and the usual vendors are too small for these.
+        agents: vec![AgentPlan::default(); 2],
         ..plan(1, 2)
     })
     .await?;

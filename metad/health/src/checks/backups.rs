@@ -87,6 +87,7 @@ pub(super) fn off_site(facts: &Facts<'_>) -> Findings {
     let host = leader.address.rsplit_once(':').map(|(host, _)| host);
     if let Some(host) = host.filter(|host| LOCAL_HOSTS.contains(host))
         && !status.friends.is_empty()
+        && status.behind_ms > 0
         && friends.all(|it| it.seen.report.is_none())
     {
         findings.push(text::friends_cannot_connect(host));

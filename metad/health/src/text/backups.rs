@@ -53,8 +53,9 @@ findings! {
          and have them check their disks. If objects are lost here too, the copy is complete once they are deleted."
     }
     fn friends_cannot_connect(host: &str) -> OffSiteUnreachable(Cluster) {
-        "the off-site copy has stopped, because friends cannot connect to a server whose address is {host}",
-        "Set `address` to the name that your friends know, and restart the node. See docs/tasks/off-site-copy.md."
+        "the off-site copy has stopped: no friend has connected, and other machines cannot reach a server whose address is {host}",
+        "Set `address` to the name that your friends know, and restart the node. If they connect through a tunnel, check it and their \
+         agents instead. See docs/tasks/off-site-copy.md."
     }
     fn no_friend(obstacle: OffSiteObstacle) -> OffSiteBlocked(Cluster) {
         "the off-site copy cannot advance: {obstacle}",

@@ -18,7 +18,8 @@ macro_rules! findings {
     })+) => {$(
         $(#[$doc])*
         #[allow(clippy::useless_format, reason = "only some texts have arguments")]
-        pub(crate) fn $name($($argument: $type),*) -> ullage_model::health::Finding {
+        #[must_use]
+        pub fn $name($($argument: $type),*) -> ullage_model::health::Finding {
             $(let $binding = $value;)*
             let code = ullage_model::health::Code::$code;
             ullage_model::health::Finding::new(code, $subject, format!($cause), format!($next_step))
@@ -31,6 +32,7 @@ pub(crate) mod backups;
 pub(crate) mod classes;
 pub(crate) mod data;
 pub(crate) mod disks;
+pub mod gateway;
 pub(crate) mod history;
 pub(crate) mod metadata;
 pub(crate) mod services;

@@ -118,8 +118,7 @@ findings! {
     fn left_over(names: &[&str]) -> StandaloneVendorRemains(Cluster) {
         let names = names.join(", ");
         "vendors of the former standalone store remain ({names}), so all copies of a chunk may be on its machine",
-        "Start the other nodes. Run {DRAIN_VENDOR} for all of these vendors, and {REMOVE_VENDOR} when they are empty. Also take a new \
-         backup, because a cluster cannot restore that of a standalone store."
+        "Start the other nodes. Run {DRAIN_VENDOR} for all of these vendors, and {REMOVE_VENDOR} when they are empty."
     }
     fn leaving(row: &VendorRow) -> VendorLeaving(vendor(row)) {
         let name = &row.name;
@@ -251,7 +250,7 @@ fn restart(row: &VendorRow) -> String {
     let (name, remove) = (argument(row.vendor, &row.name), REMOVE_VENDOR.of(row));
     let start = match is_of_standalone_store(row) {
         true => format!(
-            "Check that vendors/{name} in the data directory is mounted and intact, and restart the store or node."
+            "Check that vendors/{name} in the data directory is mounted and intact. If the vendor does not start then, restart the store or node."
         ),
         false => "Start its agent or its server.".to_owned(),
     };

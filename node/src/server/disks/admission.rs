@@ -8,7 +8,8 @@ use crate::disk::{self, Contents, Disk};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use ullage_files::mounts::{Kind, Location};
-use ullage_model::shell;
+use ullage_metad_health::commands::INIT_DISK;
+use ullage_model::{health::Advice, shell};
 use ullage_protocol::machine::PathState;
 use ullage_vendor_agent::check_device_unused;
 
@@ -42,7 +43,7 @@ impl Unusable {
         Self {
             state: PathState::Removed,
             cause: format!(
-                "the disk was removed from the store. Take it out, or erase and reuse it with `{}`",
+                "the disk was removed from the store. Take it out, or erase and reuse it with {}",
                 init_command(path)
             ),
         }
@@ -146,12 +147,12 @@ impl Observation {
             }
             (Contents::Disk(_), _) => {
                 return Err(Unusable::failed(format!(
-                    "the disk's data was deleted. To use it as a new disk, run `{init}`"
+                    "the disk's data was deleted. To use it as a new disk, run {init}"
                 )));
             }
             (Contents::Unidentified, _) => {
                 return Err(Unusable::failed(format!(
-                    "both identity files of the disk are damaged or missing. Run `{init}`, which keeps its data"
+                    "both identity files of the disk are damaged or missing. Run {init}, which keeps its data"
                 )));
             }
             (_, Kind::Unmounted(point)) => {
@@ -168,7 +169,7 @@ impl Observation {
         Err(Unusable {
             state,
             cause: format!(
-                "{reason}. Mount the disk. Only if you intend to fill the file system that the path is on now, run `{init}`"
+                "{reason}. Mount the disk. Only if you intend to fill the file system that the path is on now, run {init}"
             ),
         })
     }
@@ -202,6 +203,6 @@ pub(super) fn admit_directories(found: &mut [Result<Observation, Unusable>]) {
     }
 }
 
-fn init_command(path: &Path) -> String {
-    format!("ullage admin disk init {}", shell::word(&path.to_string_lossy()))
+fn init_command(path: &Path) -> Advice {
+    INIT_DISK.with(&[&path.to_string_lossy()])
 }
