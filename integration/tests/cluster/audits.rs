@@ -16,6 +16,10 @@ use ullage_integration::http1::Body;
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::Request;
 use ullage_integration::{layout, seed, settle};
+use ullage_metad_health::commands;
+use ullage_model::health::Code;
+
+use crate::health::advice;
 
 const BUCKET: &str = "cellar";
 /// Slightly more than one chunk.
@@ -105,6 +109,8 @@ async fn audits_detect_unread_damage_and_drain_vendor() -> anyhow::Result<()> {
         status.contains(&damaged),
         "status does not mention the damaged vendor: {status}"
     );
+    let audits = advice::run(&admin, Code::VendorDistrusted, commands::AUDITS, &[]).await?;
+    ensure!(audits.contains(&damaged), "{audits}");
     for (key, content) in &stored {
         s3.check(BUCKET, key, *content).await?;
     }

@@ -12,6 +12,10 @@ use ullage_integration::http1::Body;
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, S3, content_md5};
 use ullage_integration::{metrics, seed, settle};
+use ullage_metad_health::commands;
+use ullage_model::health::Code;
+
+use crate::health::advice;
 
 const BUCKET: &str = "cellar";
 const KIB: u64 = 1 << 10;
@@ -191,7 +195,13 @@ async fn class_changes_convert_stored_data_within_the_limit_and_across_a_gateway
     run(&admin, "conversion pause").await?;
     run(&admin, "class set STANDARD --data-shards 4 --parity-shards 2").await?;
     wait_for_finding(&admin, "conversion_paused", "8 chunks").await?;
-    run(&admin, "conversion limit 2MiB/s").await?;
+    advice::run(
+        &admin,
+        Code::ConversionPaused,
+        commands::LIMIT_CONVERSION,
+        &["2MiB/s"],
+    )
+    .await?;
     assert_eq!(remaining(&admin).await?, OBJECTS);
     let resumed = Instant::now();
     run(&admin, "conversion resume").await?;

@@ -19,8 +19,12 @@ use ullage_integration::http1::Body;
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::Request;
 use ullage_integration::{layout, seed, settle};
+use ullage_metad_health::commands;
+use ullage_model::health::Code;
 use ullage_model::units::stored_bytes;
 use ullage_s3_protocol::time::UnixMs;
+
+use crate::health::advice;
 
 const BUCKET: &str = "cellar";
 const KEY: &str = "wine";
@@ -360,7 +364,10 @@ async fn restore_recovers_objects_that_were_converted_after_the_backup() -> anyh
     let mut fixture = Fixture::start(test, 5, 0).await?;
     let (s3, content) = (fixture.cluster.s3(0), fixture.content);
     s3.put(BUCKET, "copied", Body::Content(content)).await?;
+    // The restore brings the pause back, which holds its check at the last stage.
+    fixture.admin.run(&["conversion", "pause"])?;
     let backup = fixture.backup()?;
+    fixture.admin.run(&["conversion", "resume"])?;
     for (class, key, layout, copies) in [
         (CLASS, KEY, "--data-shards 3 --parity-shards 1", 4),
         (CLASS, KEY, "--copies 2", 2),
@@ -370,6 +377,21 @@ async fn restore_recovers_objects_that_were_converted_after_the_backup() -> anyh
     }
 
     fixture.restore(backup).await?;
+    let progress = advice::run(
+        &fixture.admin,
+        Code::RestoreChecking,
+        commands::CONVERSION_STATUS,
+        &[],
+    )
+    .await?;
+    ensure!(progress.contains("Conversion is paused"), "{progress}");
+    advice::run(
+        &fixture.admin,
+        Code::ConversionPaused,
+        commands::RESUME_CONVERSION,
+        &[],
+    )
+    .await?;
     let check = async || {
         s3.check(BUCKET, KEY, content).await?;
         s3.check(BUCKET, "copied", content).await
@@ -423,9 +445,21 @@ async fn quarantined_shards_are_protected_while_a_former_vendor_hides_the_loss_o
         ensure!(format!("{rejection:#}").contains(reason), "{rejection:#}");
     }
 
-    fixture
-        .admin
-        .run(&["vendor", "remove", &holders[0], "--force", "--yes"])?;
+    let mut removal = advice::paste(
+        &fixture.admin,
+        Code::RestoreChecking,
+        commands::FORCE_REMOVE_VENDOR,
+        &[],
+    )
+    .await?;
+    // It cannot be undone, so it prompts the operator. Without a terminal, `--yes` confirms it.
+    let unconfirmed = removal.output()?;
+    ensure!(
+        String::from_utf8_lossy(&unconfirmed.stderr).contains("confirmation is required"),
+        "{unconfirmed:?}"
+    );
+    removal.line += " --yes";
+    removal.run()?;
     let s3 = fixture.cluster.s3(0);
     settle::during(Fault::Restore, settle::deadline(), async || {
         fixture.admin.run(&["vendor", "delete-quarantined", "--yes"])?;

@@ -12,6 +12,10 @@ use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::Request;
 use ullage_integration::{seed, settle};
+use ullage_metad_health::commands;
+use ullage_model::health::Code;
+
+use crate::health::advice;
 
 const BUCKET: &str = "coded";
 const MIB: u64 = 1 << 20;
@@ -197,7 +201,7 @@ async fn reports_too_few_zones_until_the_class_opts_out() -> anyhow::Result<()> 
         "{finding:?}"
     );
     ensure!(!admin.status()?.healthy);
-    admin.run(&["class", "update", "STANDARD", "--zones", "1"])?;
+    advice::run(&admin, Code::ClassDegraded, commands::SET_ONE_ZONE, &[]).await?;
     admin.wait_until_healthy(TIMEOUT).await
 }
 

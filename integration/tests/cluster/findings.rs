@@ -15,6 +15,7 @@ use ullage_integration::http1::Body;
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::Request;
 use ullage_integration::{metrics, seed, settle};
+use ullage_metad_health::commands;
 use ullage_model::health::Code;
 
 use crate::health::advice;
@@ -221,16 +222,19 @@ async fn only_classes_in_use_affect_health_and_planned_work_is_named() -> anyhow
     expect(&admin, "data_", &["data_under_replicated ".to_owned()]).await?;
     let blocked = expect(&admin, "repair_", &["repair_blocked ".to_owned()]).await?;
     assert_eq!(blocked[0].caused_by.as_deref(), Some("class_unwritable"));
-    run(&admin, &["class", "set", "WIDE", "--copies", "4"]).await?;
+    let classes = advice::run(&admin, Code::RepairBlocked, commands::CLASSES, &[]).await?;
+    ensure!(classes.contains("WIDE"), "{classes}");
+    advice::run(&admin, Code::ClassUnwritable, commands::SET_COPIES, &["4"]).await?;
     admin.wait_until_healthy(TIMEOUT).await?;
 
     expect(&admin, "backup_", &[]).await?;
     run(&admin, &["backup", "disable", "--yes"]).await?;
     expect(&admin, "backup_", &["backup_missing ".to_owned()]).await?;
     let backups = tempfile::tempdir()?;
-    run(&admin, &["backup", &backups.path().to_string_lossy()]).await?;
+    let directory = backups.path().to_string_lossy();
+    advice::run(&admin, Code::BackupMissing, commands::BACK_UP, &[&directory]).await?;
     expect(&admin, "backup_", &[]).await?;
-    advice::follow(&admin, Code::VendorBackupDisabled).await?;
+    advice::follow(&admin, Code::VendorBackupDisabled, commands::ENABLE_BACKUP).await?;
 
     run(&admin, &["vendor", "maintenance", "vendor-1", "--for", "1h"]).await?;
     cluster.agents[0].kill()?;
@@ -288,7 +292,7 @@ async fn only_classes_in_use_affect_health_and_planned_work_is_named() -> anyhow
     )
     .await?;
 
-    advice::follow(&admin, Code::VendorInMaintenance).await?;
+    advice::follow(&admin, Code::VendorInMaintenance, commands::CANCEL_VENDOR).await?;
     cluster.restart_all().await?;
     run(&admin, &["vendor", "drain", "vendor-2", "--force"]).await?;
     expect(&admin, "vendor_", &["vendor_drained vendor-2".to_owned()]).await?;
@@ -300,7 +304,7 @@ async fn only_classes_in_use_affect_health_and_planned_work_is_named() -> anyhow
         Ok(())
     })
     .await?;
-    advice::follow(&admin, Code::VendorDrained).await?;
+    advice::follow(&admin, Code::VendorDrained, commands::REMOVE_VENDOR).await?;
     admin.wait_until_healthy(TIMEOUT).await
 }
 

@@ -4,12 +4,17 @@ use anyhow::{Context as _, ensure};
 use ullage_admin_api::imports::{GetImport, NewImport, StartImport};
 use ullage_integration::admin_json::Admin;
 use ullage_integration::content::Content;
+use ullage_integration::credentials::Credentials;
 use ullage_integration::http1::Body;
 use ullage_integration::layout;
 use ullage_integration::nodes::Nodes;
 use ullage_integration::s3::{Request, S3, elements};
 use ullage_integration::settle;
 use ullage_integration::standalone::{Options, Standalone};
+use ullage_metad_health::commands;
+use ullage_model::health::Code;
+
+use crate::health::advice;
 
 const BUCKET: &str = "imported";
 const KEYS: u64 = 40;
@@ -80,14 +85,13 @@ async fn another_node_continues_the_import_of_a_killed_node() -> anyhow::Result<
     .await?;
     assert_eq!((first.checked_versions, first.problems), (2 * KEYS, 0));
     assert_same_versions(&original, &copy).await?;
-    admin.run(&["import", "finish", "old"])?;
+    advice::run(&admin, Code::ImportActive, commands::FINISH_IMPORT, &[]).await?;
     copy.send(&write, Body::Empty).await?.expect(200)?;
     Ok(())
 }
 
 /// Returns a new store that has completed the first pass of the import `old`.
-async fn import_from(source: &Standalone) -> anyhow::Result<Standalone> {
-    let credentials = source.credentials()?;
+async fn import_from(source: &Standalone, credentials: Credentials) -> anyhow::Result<Standalone> {
     let store = Standalone::start(Options::single()).await?;
     let admin = Admin::for_standalone(&store)?;
     let start = StartImport {
@@ -134,7 +138,7 @@ async fn import_keeps_buckets_that_the_source_has_mostly_lost() -> anyhow::Resul
                 .expect(200)?;
         }
     }
-    let store = import_from(&source).await?;
+    let store = import_from(&source, source.credentials()?).await?;
     let admin = Admin::for_standalone(&store)?;
     admin.run(&["import", "pause", "old"])?;
     for (bucket, _, lost, _) in buckets {
@@ -165,14 +169,44 @@ async fn import_keeps_buckets_that_the_source_has_mostly_lost() -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn restored_import_advises_cancel_and_deletes_only_after_confirmation() -> anyhow::Result<()> {
+async fn advice_gives_an_import_new_keys() -> anyhow::Result<()> {
+    let source = Standalone::start(Options::single()).await?;
+    let (source_admin, original) = (Admin::for_standalone(&source)?, source.s3()?);
+    original.create_bucket(BUCKET).await?;
+    let keys = Credentials {
+        access_key: "READERKEY".to_owned(),
+        secret_key: "the-secret-of-the-reader".to_owned(),
+    };
+    let flags = ["--access-key", &keys.access_key, "--secret-key", &keys.secret_key];
+    source_admin.run(&[&["user", "create", "reader", "--policy", "readwrite"][..], &flags].concat())?;
+    let store = import_from(&source, keys).await?;
+    source_admin.run(&["user", "delete", "reader"])?;
+
+    let (admin, copy) = (Admin::for_standalone(&store)?, store.s3()?);
+    let mut resume = advice::paste(&admin, Code::ImportFailing, commands::RESUME_IMPORT, &[]).await?;
+    original.put(BUCKET, "later", Body::Bytes(b"data")).await?;
+    let (root, secret) = (source.credentials()?, tempfile::NamedTempFile::new()?);
+    std::fs::write(&secret, &root.secret_key)?;
+    let (key, file) = (root.access_key, secret.path().display());
+    resume.line += &format!(" --source-access-key={key} --source-secret-file={file}");
+    resume.run()?;
+    settle::until(settle::deadline(), async || {
+        copy.get(BUCKET, "later").await?.expect(200)?;
+        ensure!(admin.status()?.finding("import_failing").is_none());
+        Ok(())
+    })
+    .await
+}
+
+/// Returns a source that has lost `moved` and overwritten `reused`, and a store that was restored to a state during their import.
+async fn restore_during_import() -> anyhow::Result<(Standalone, Standalone)> {
     let source = Standalone::start(Options::single()).await?;
     let original = source.s3()?;
     original.create_bucket(BUCKET).await?;
     for key in ["moved", "reused"] {
         original.put(BUCKET, key, Body::Bytes(b"the only copy")).await?;
     }
-    let mut store = import_from(&source).await?;
+    let mut store = import_from(&source, source.credentials()?).await?;
     let admin = Admin::for_standalone(&store)?;
     let directory = tempfile::tempdir()?;
     let backup = directory.path().join("backup").display().to_string();
@@ -184,6 +218,32 @@ async fn restored_import_advises_cancel_and_deletes_only_after_confirmation() ->
     std::fs::remove_dir_all(layout::metad(store.data()))?;
     store.set_environment(vec![("ULLAGE_RESTORE_FROM".to_owned(), backup)]);
     store.restart().await?;
+    Ok((source, store))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn advice_after_a_restore_lists_the_differences_and_keeps_the_imported_objects() -> anyhow::Result<()> {
+    let (_source, store) = restore_during_import().await?;
+    let (admin, copy) = (Admin::for_standalone(&store)?, store.s3()?);
+    let verify = advice::paste(&admin, Code::ImportActive, commands::VERIFY_IMPORT, &[]).await?;
+    let output = verify.output()?;
+    let differences = String::from_utf8_lossy(&output.stdout);
+    ensure!(
+        output.status.code() == Some(1) && differences.contains("moved") && differences.contains("reused"),
+        "{output:?}"
+    );
+
+    advice::run(&admin, Code::ImportActive, commands::CANCEL_IMPORT, &[]).await?;
+    ensure!(admin.status()?.finding("import_active").is_none());
+    for key in ["moved", "reused"] {
+        assert_eq!(&copy.get(BUCKET, key).await?.body[..], b"the only copy");
+    }
+    copy.put(BUCKET, "new", Body::Bytes(b"data")).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restored_import_advises_cancel_and_deletes_only_after_confirmation() -> anyhow::Result<()> {
+    let (_source, store) = restore_during_import().await?;
     let (admin, copy) = (Admin::for_standalone(&store)?, store.s3()?);
     let import = admin
         .call(&GetImport {
@@ -206,12 +266,8 @@ async fn restored_import_advises_cancel_and_deletes_only_after_confirmation() ->
     }
 
     admin.run(&["import", "resume", "old"])?;
-    settle::until(settle::deadline(), async || {
-        let problems = admin.run(&["import", "problems", "old"])?;
-        ensure!(problems.contains("moved"), "{problems}");
-        Ok(())
-    })
-    .await?;
+    let problems = advice::run(&admin, Code::ImportIncomplete, commands::IMPORT_PROBLEMS, &[]).await?;
+    ensure!(problems.contains("moved"), "{problems}");
     expect_withheld_deletions(&admin, "restored during the import")?;
     copy.get(BUCKET, "moved").await?.expect(200)?;
     assert_eq!(&copy.get(BUCKET, "reused").await?.body[..], b"the only copy");

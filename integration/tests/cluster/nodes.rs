@@ -14,6 +14,10 @@ use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::{faults, layout, metrics, seed, settle};
+use ullage_metad_health::commands;
+use ullage_model::health::Code;
+
+use crate::health::advice;
 
 pub(super) const BUCKET: &str = "nodes";
 /// An inline object, a single chunk, and several chunks.
@@ -299,10 +303,27 @@ async fn standalone_store_becomes_a_cluster_that_survives_its_machine() -> anyho
         !status.healthy && status.finding("standalone_vendor_remains").is_some(),
         "{status:?}"
     );
-    for step in [&["drain"][..], &["drain", "--wait"], &["remove"]] {
-        for vendor in ["v1", "v2", "v3"] {
-            admin.run(&[&["vendor"], step, &[vendor]].concat())?;
-        }
+    let vendors = ["v1", "v2", "v3"];
+    for vendor in vendors {
+        advice::run(
+            &admin,
+            Code::StandaloneVendorRemains,
+            commands::DRAIN_VENDOR,
+            &[vendor],
+        )
+        .await?;
+    }
+    for vendor in vendors {
+        admin.run(&["vendor", "drain", "--wait", vendor])?;
+    }
+    for vendor in vendors {
+        advice::run(
+            &admin,
+            Code::StandaloneVendorRemains,
+            commands::REMOVE_VENDOR,
+            &[vendor],
+        )
+        .await?;
     }
     write(&nodes.s3(0).retrying(Fault::VendorOutage), "new").await?;
     admin.wait_until_replicated(settle::deadline()).await?;

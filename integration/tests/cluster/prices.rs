@@ -1,6 +1,7 @@
 //! A vendor's price increase waits for the operator's approval, also when the vendor rejoins a restored cluster.
 
 use crate::controls::{expect_rejection, has_line, succeeds};
+use crate::health::advice;
 use anyhow::{Context as _, ensure};
 use serde_json::json;
 use std::time::Duration;
@@ -10,6 +11,8 @@ use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
 use ullage_integration::retry::Fault;
 use ullage_integration::settle;
+use ullage_metad_health::commands;
+use ullage_model::health::Code;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 const HUGE: u64 = 1_000_000_000_000_000;
@@ -133,8 +136,17 @@ async fn price_increase_waits_for_approval() -> anyhow::Result<()> {
     succeeds(&admin, "vendor price-approval automatic").await?;
     restart_with(&mut cluster, 14).await?;
     expect(&admin, name, (14, None), Some("accepted automatically")).await?;
+    advice::run(&admin, Code::VendorPriceIncrease, commands::REQUIRE_APPROVAL, &[]).await?;
     succeeds(&admin, "vendor approve-price vendor-1").await?;
     expect(&admin, name, (14, None), None).await?;
+    restart_with(&mut cluster, 15).await?;
+    expect(
+        &admin,
+        name,
+        (14, Some(15)),
+        Some("until the increase is approved"),
+    )
+    .await?;
 
     let log = cluster.metads[0].daemon.log()?;
     has_line(

@@ -13,6 +13,10 @@ use ullage_integration::http1::Body;
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::Request;
 use ullage_integration::{seed, settle};
+use ullage_metad_health::commands;
+use ullage_model::health::Code;
+
+use crate::health::advice;
 
 const BUCKET: &str = "cellar";
 const MIB: u64 = 1 << 20;
@@ -254,8 +258,8 @@ async fn repair_obeys_its_pause_and_limit_but_not_those_of_rebalancing() -> anyh
     }
     run(&admin, &["rebalance", "pause"]).await?;
     run(&admin, &["rebalance", "limit", "1B/s"]).await?;
-    run(&admin, &["repair", "limit", "2MiB"]).await?;
-    let printed = run(&admin, &["repair", "pause"]).await?;
+    run(&admin, &["repair", "pause"]).await?;
+    let printed = advice::run(&admin, Code::RepairPaused, commands::LIMIT_REPAIR, &["2MiB"]).await?;
     ensure!(
         printed.contains("only one copy left") && printed.contains("2.0 MiB/s"),
         "{printed}"

@@ -18,6 +18,7 @@ use ullage_integration::http1::Body;
 use ullage_integration::process::read_sparse;
 use ullage_integration::retry::Fault;
 use ullage_integration::{layout, metrics, seed, settle};
+use ullage_metad_health::commands;
 use ullage_model::health::Code;
 
 use crate::health::advice;
@@ -376,7 +377,7 @@ async fn device_that_was_never_scrubbed_is_reported_when_overdue() -> anyhow::Re
 
     restart_with(agent, ENABLED, DISABLED).await?;
     age(agent).await?;
-    advice::follow(&admin, Code::ScrubOverdue).await?;
+    advice::follow(&admin, Code::ScrubOverdue, commands::SCRUB).await?;
     Ok(())
 }
 

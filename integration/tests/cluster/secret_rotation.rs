@@ -18,6 +18,7 @@ use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
 use ullage_integration::traffic::{self, Traffic};
 use ullage_integration::{metrics, seed, settle, validate};
+use ullage_metad_health::commands;
 use ullage_model::health::Code;
 use ullage_model::ids::VendorId;
 use ullage_model::rejection::Rejection;
@@ -279,12 +280,29 @@ async fn rotates_under_load_and_closes_connections_of_the_old_secret() -> anyhow
     wait_for_finding(&admin, "second cluster secret").await?;
     let history = finish_traffic(traffic, &s3).await?;
 
+    // The advice applies once all metadata nodes and gateways have the new secret.
+    settle::until(ready_deadline(), async || {
+        let services = admin.call(&GetSecretRotation {}).await?.services;
+        ensure!(
+            services.iter().all(|it| it.kind == "vendor" || it.uses == "both"),
+            "{services:?}"
+        );
+        Ok(())
+    })
+    .await?;
     let traffic = start_traffic(&s3, None, 1, &history);
-    let rotating = step(&admin, &["rotate"]).await?;
+    advice::run(
+        &admin,
+        Code::SecretRotationUnfinished,
+        commands::ROTATE_SECRET,
+        &[],
+    )
+    .await?;
+    let rotating = step(&admin, &["status"]).await?;
     wait_for_finding(&admin, "no service needs it").await?;
     let invited = cluster.add_agent(&AgentPlan::default())?;
     ensure!(responses(&cluster, &old_client).await? == [true; 6]);
-    advice::follow(&admin, Code::SecretRotationUnfinished).await?;
+    advice::follow(&admin, Code::SecretRotationUnfinished, commands::RETIRE_SECRET).await?;
     let retired = step(&admin, &["status"]).await?;
     ensure!(responses(&cluster, &old_client).await? == [false; 6]);
     ensure!(Some(retired.ca) == rotating.next_ca && retired.retired_cas == [rotating.ca]);
@@ -371,6 +389,14 @@ async fn offline_vendor_and_earlier_backup_return_under_the_new_secret() -> anyh
         "{rotating:?}"
     );
     wait_for_finding(&admin, "vendor vendor-1").await?;
+    let services = advice::run(
+        &admin,
+        Code::SecretRotationUnfinished,
+        commands::SECRET_STATUS,
+        &[],
+    )
+    .await?;
+    ensure!(services.contains("vendor-1"), "{services}");
     ensure_step_rejected(&admin, &["retire"], "vendor vendor-1").await?;
     let retired = step(&admin, &["retire", "--force"]).await?;
     admin.run(&["backup", &after])?;

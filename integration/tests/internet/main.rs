@@ -1,6 +1,8 @@
 //! Vendors on the open internet, tested with real processes: slow links, NAT, owners' traffic limits and
 //! limited trust.
 
+#[path = "../cluster/health/advice/shell.rs"]
+mod advice;
 mod limits;
 mod links;
 mod nat;

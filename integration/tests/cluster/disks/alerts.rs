@@ -16,6 +16,10 @@ use ullage_integration::http1::http_get;
 use ullage_integration::nodes::{ADMIN_PORT, S3_PORT};
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::{metrics, seed, settle};
+use ullage_metad_health::commands;
+use ullage_model::health::Code;
+
+use crate::health::advice;
 
 const SECRET: &str = "hush-hush";
 /// Longer than a start on a busy machine.
@@ -308,6 +312,7 @@ async fn failed_delivery_is_shown_and_retried_without_revealing_the_url() -> any
     );
     let status = admin.run(&["status"])?;
     ensure!(status.contains("cannot deliver alerts"), "{status}");
+    let test_alert = advice::paste(&admin, Code::DeliveryFailing, commands::TEST_ALERT, &[]).await?;
 
     // This is a warning in a healthy store.
     admin.run(&["repair", "pause"])?;
@@ -318,7 +323,7 @@ async fn failed_delivery_is_shown_and_retried_without_revealing_the_url() -> any
     ensure!(admin.status()?.finding("delivery_failing").is_none());
     admin.run(&["repair", "resume"])?;
     webhook.expect("the warning has ended").await?;
-    admin.run(&["alert", "test"])?;
+    test_alert.run()?;
     webhook.expect("this is a test alert").await?;
 
     let mut texts = vec![error, status, store.log()?];

@@ -1,5 +1,6 @@
 //! The data disks fill up. That must cost neither the metadata's protection nor another account's deleted data.
 
+use crate::health::advice;
 use crate::recovery::bucket::mark_time;
 use anyhow::{Context as _, ensure};
 use ullage_integration::content::Content;
@@ -10,6 +11,8 @@ use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
 use ullage_integration::vendor_backup::wait_for_backup;
 use ullage_integration::{seed, settle};
+use ullage_metad_health::commands;
+use ullage_model::health::Code;
 
 const MIB: u64 = 1 << 20;
 const FULL: &str = "data_disks_full";
@@ -39,6 +42,8 @@ async fn small_writes_are_refused_while_the_mirror_and_the_backup_are_current() 
     );
     let advice = store.wait_for_finding(0, FULL).await?.next_step;
     ensure!(advice.contains("Delete large objects"), "{advice}");
+    let disks = advice::run(&store.admin(0), Code::DataDisksFull, commands::DISKS, &[]).await?;
+    ensure!(disks.contains(&*store.path(0, 0).to_string_lossy()), "{disks}");
     wait_for_backup(&store.admin(0))?;
     for code in ["metadata_mirror_degraded", "device_below_keep_free"] {
         ensure!(

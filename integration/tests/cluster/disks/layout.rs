@@ -12,6 +12,7 @@ use ullage_integration::nodes::ADMIN_PORT;
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::Request;
 use ullage_integration::{metrics, settle};
+use ullage_metad_health::commands;
 use ullage_model::health::Code;
 
 use crate::health::advice;
@@ -50,7 +51,7 @@ async fn follow_suggestion(store: &DiskStore, code: Code, flags: &str) -> anyhow
         Ok(())
     })
     .await?;
-    advice::follow_on_node(store, code).await?;
+    advice::follow_on_node(store, code, commands::SET_SHARD_LAYOUT).await?;
     store.wait_for_no_finding(0, code.name()).await
 }
 
@@ -111,7 +112,7 @@ async fn report_follows_the_stored_data_while_a_store_grows_and_loses_a_disk() -
             .disks,
         1
     );
-    advice::follow_on_node(&store, Code::ConversionPaused).await?;
+    advice::follow_on_node(&store, Code::ConversionPaused, commands::RESUME_CONVERSION).await?;
     protection_when(&store, |it| it.data.disks == 2).await?;
 
     store.disk(0, 5).die()?;
@@ -122,6 +123,20 @@ async fn report_follows_the_stored_data_while_a_store_grows_and_loses_a_disk() -
         (1, Some("3+2 shards"))
     );
     ledger.check(&s3).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn advice_copies_the_stored_data_to_a_second_disk() -> anyhow::Result<()> {
+    let Some(mut store) = DiskStore::plan(1, &[Medium::MOUNT])? else {
+        return Ok(());
+    };
+    store.start().await?;
+    let mut ledger = Ledger::create(&store.s3(0), 1).await?;
+    ledger.put(&store.s3(0), 1 << 20).await?;
+    restart_with_more_disks(&mut store, 1).await?;
+    advice::follow_on_node(&store, Code::LayoutUnprotected, commands::SET_COPY_LAYOUT).await?;
+    assert_eq!(standard_layout(&store).await?, "2 copies");
+    protection_when(&store, |it| it.data.disks == 1).await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]

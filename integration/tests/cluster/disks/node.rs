@@ -18,6 +18,7 @@ use ullage_integration::retry::Fault;
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::vendor_backup::wait_for_backup;
 use ullage_integration::{clients, faults, layout, settle};
+use ullage_metad_health::commands;
 use ullage_model::health::Code;
 
 use crate::health::advice;
@@ -368,7 +369,7 @@ async fn disk_that_becomes_read_only_is_reported_read_and_drained() -> anyhow::R
         Ok(())
     })
     .await?;
-    advice::follow_on_node(&store, Code::DiskFailed).await?;
+    advice::follow_on_node(&store, Code::DiskFailed, commands::DRAIN_DISK).await?;
     admin.run(&["disk", "drain", "--no-wait", &store.name(0, 0)])?;
     wait_for_state(&store, 0, "removed", "").await?;
     ensure!(store.vendor(0, 2)?.room.used > 0, "the new disk has no copy");

@@ -6,6 +6,7 @@ use ullage_admin_api::scrubs::Scrub;
 use ullage_integration::disks::{DiskStore, Ledger, Medium};
 use ullage_integration::retry::Fault;
 use ullage_integration::{seed, settle};
+use ullage_metad_health::commands;
 use ullage_model::health::Code;
 
 use crate::health::advice;
@@ -127,7 +128,7 @@ async fn disks_are_replaced_drained_and_forgotten_without_lasting_findings() -> 
 
     admin.run(&["repair", "pause"])?;
     admin.run(&["rebalance", "pause"])?;
-    disk(&store, "init", 3)?;
+    advice::run(&admin, Code::DiskUnused, commands::INIT_DISK, &[]).await?;
     store.wait_for_disks(4).await?;
     admin.run(&["disk", "drain", "--no-wait", &store.name(0, 1)])?;
     expect_findings(&store, &["disk_draining"])?;
@@ -135,7 +136,7 @@ async fn disks_are_replaced_drained_and_forgotten_without_lasting_findings() -> 
     expect_findings(&store, &[])?;
     admin.run(&["repair", "resume"])?;
     admin.run(&["vendor", "drain", &store.vendor(0, 1)?.name])?;
-    advice::follow_on_node(&store, Code::DiskDraining).await?;
+    advice::follow_on_node(&store, Code::DiskDraining, commands::DRAIN_DISK).await?;
     ensure!(disk(&store, "drain", 1)?.contains("safe to unmount"));
     store.disk(0, 1).unmount()?;
     admin.wait_until_healthy(settle::deadline()).await?;
@@ -223,7 +224,7 @@ async fn needed_disk_is_forgotten_only_by_force_and_gives_its_data_back() -> any
         ledger.check(&s3).await
     })
     .await?;
-    advice::follow_on_node(&store, Code::DiskDraining).await?;
+    advice::follow_on_node(&store, Code::DiskDraining, commands::CANCEL_DISK).await?;
     store.disk(0, 0).mount()?;
     admin.wait_until_healthy(settle::deadline()).await
 }

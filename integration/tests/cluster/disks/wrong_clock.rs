@@ -1,5 +1,7 @@
 //! A node that has booted with a wrong clock works normally once the clock is corrected.
 
+use crate::health::advice;
+use crate::operations::lifecycle_clock::expiration_rules;
 use crate::recovery::bucket::mark_time;
 use anyhow::ensure;
 use std::time::UNIX_EPOCH;
@@ -13,6 +15,8 @@ use ullage_integration::retry::Fault;
 use ullage_integration::s3::Request;
 use ullage_integration::vendor_backup::wait_for_backup;
 use ullage_integration::{metrics, settle};
+use ullage_metad_health::commands;
+use ullage_model::health::Code;
 use ullage_s3_protocol::time::UnixMs;
 
 const DAY_S: i64 = 24 * 3600;
@@ -155,6 +159,46 @@ async fn object_that_was_written_in_1970_does_not_expire_when_the_clock_is_corre
     admin.run(&["confirm-date", &today[..10], "--count-downtime", "--yes"])?;
     crate::operations::lifecycle_clock::wait_until_idle(&admin).await?;
     s3.get(BUCKET, "key").await?.expect(200).map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn advice_corrects_a_date_that_was_confirmed_with_the_clock_ahead() -> anyhow::Result<()> {
+    let Some(mut store) = DiskStore::plan(1, &[Medium::Directory; DISKS])? else {
+        return Ok(());
+    };
+    let Some(library) = build_clock_skew_library(store.nodes.directory())? else {
+        skip("a boot with a wrong clock", "no C compiler");
+        return Ok(());
+    };
+    let now_s = UNIX_EPOCH.elapsed()?.as_secs();
+    let [today, later] = [0, 30 * DAY_S.unsigned_abs()].map(|it| UnixMs::from_seconds(now_s + it).iso8601());
+    let ahead = clock_skew_environment(&library, &(30 * DAY_S).to_string());
+    let mut command = store.machine(0).command()?;
+    command.envs(ahead.clone()).env("ULLAGE_LOG", "info");
+    store.machine(0).daemon.spawn(command)?;
+    store.machine(0).daemon.wait_ready(ready_deadline()).await?;
+    wait_for_lines(&store, 0, "disk is in use", DISKS).await?;
+    let mut confirm = store.admin(0).command(&["confirm-date", &later[..10]])?;
+    let confirmed = confirm.envs(ahead).output()?;
+    ensure!(confirmed.status.success(), "{confirmed:?}");
+    store.stop(0).await?;
+
+    store.start().await?;
+    let (s3, rules) = (store.s3(0), expiration_rules([("old", 365)]));
+    s3.create_bucket(BUCKET).await?;
+    let request = Request::object("PUT", BUCKET, "").query(&[("lifecycle", "")]);
+    s3.send(&request, Body::Bytes(rules.as_bytes()))
+        .await?
+        .expect(200)?;
+    let admin = store.admin(0);
+    advice::run(
+        &admin,
+        Code::LifecycleClockUnconfirmed,
+        commands::CONFIRM_DATE,
+        &[&today[..10]],
+    )
+    .await?;
+    store.wait_for_no_finding(0, "lifecycle_clock_unconfirmed").await
 }
 
 async fn boot_with_wrong_clock(offset_s: i64, correction: Correction) -> anyhow::Result<()> {

@@ -1,73 +1,54 @@
 //! Follows a finding's advice as an operator does: by copying the command that `ullage admin status` prints into a new shell.
 
-use std::ffi::OsString;
-use std::path::Path;
-use std::process::Command;
+mod shell;
 
-use anyhow::{Context as _, ensure};
+use std::path::Path;
+
+use anyhow::ensure;
 use ullage_admin_api::classes::ListClasses;
 use ullage_admin_api::repair::GetRepairOverview;
 use ullage_integration::admin_json::{Admin, Finding};
 use ullage_integration::clients::repository;
-use ullage_integration::daemon::{binary, output_within};
 use ullage_integration::disks::DiskStore;
 use ullage_integration::settle;
+use ullage_metad_health::commands::{self, Command};
 use ullage_model::health::{Advice, CODES_WITH_COMMAND, Code};
-use ullage_model::shell;
 
-/// Follows the advice for `code` in a shell that has only the keys of `admin`, and returns the finding.
-pub async fn follow(admin: &Admin, code: Code) -> anyhow::Result<Finding> {
-    let command = admin.command(&[])?;
-    let flags = Vec::from_iter(command.get_args().skip(1).map(|it| it.to_string_lossy()));
-    let keys = command.get_envs();
-    let keys = keys.filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned())));
-    follow_with(admin, code, [&flags[0], &flags[1]], keys.collect()).await
+use shell::Shell;
+pub use shell::{paste, run};
+
+/// Only `off_site_behind` advises this command. That finding needs three days of cluster time, which no wall clock can shorten.
+const UNREACHABLE_COMMAND: &str = "LIMIT_OFF_SITE";
+
+/// Follows the `command` that the finding with `code` offers as a button, in a shell that has only the keys of `admin`. Returns the finding.
+pub async fn follow(admin: &Admin, code: Code, command: Command) -> anyhow::Result<Finding> {
+    follow_with(admin, code, command, Shell::with_keys_of(admin)?).await
 }
 
-/// Follows the advice for `code` on the first machine, with nothing but its `--data`.
-pub async fn follow_on_node(store: &DiskStore, code: Code) -> anyhow::Result<Finding> {
+/// As [`follow`], but on the first machine, with nothing but its `--data`.
+pub async fn follow_on_node(store: &DiskStore, code: Code, command: Command) -> anyhow::Result<Finding> {
     let data = store.nodes.machines[0].data.to_string_lossy();
-    follow_with(&store.admin(0), code, ["--data", &data], Vec::new()).await
+    let shell = Shell::new(["--data", &data], Vec::new())?;
+    follow_with(&store.admin(0), code, command, shell).await
 }
 
 /// Checks that the command succeeds, that the advice then disappears, and that the store is protected as well as before.
 async fn follow_with(
     admin: &Admin,
     code: Code,
-    [flag, value]: [&str; 2],
-    environment: Vec<(OsString, OsString)>,
+    command: Command,
+    mut shell: Shell,
 ) -> anyhow::Result<Finding> {
-    let home = tempfile::tempdir()?;
-    std::os::unix::fs::symlink(binary()?, home.path().join("ullage"))?;
-    let run = |line: &str| {
-        let mut shell = Command::new("/bin/sh");
-        shell.args(["-c", line]).current_dir(home.path()).env_clear();
-        shell.env("PATH", home.path()).env("HOME", home.path());
-        let output = output_within(shell.envs(environment.clone()), settle::deadline())?;
-        ensure!(output.status.success(), "{line}: {output:?}");
-        Ok(String::from_utf8(output.stdout)?)
-    };
-    let (finding, line) = settle::until(settle::deadline(), async || {
-        let findings = admin.findings()?;
-        let finding = findings
-            .iter()
-            .find(|it| it.code == code.name() && it.command.is_some());
-        let finding = finding.with_context(|| format!("{code:?} has no command: {findings:?}"))?;
-        let advice = Advice(finding.command.clone().unwrap_or_default()).to_string();
-        ensure!(finding.next_step.contains(&advice), "{finding:?}");
-        let arguments = advice.trim_matches('`').trim_start_matches("ullage admin ");
-        let status = run(&format!("ullage admin {flag} {} status", shell::word(value)))?;
-        let line = status
-            .split('`')
-            .find(|it| it.starts_with("ullage admin") && it.contains(arguments));
-        let line = line.with_context(|| format!("`status` does not print {advice}: {status}"))?;
-        Ok((finding.clone(), line.to_owned()))
-    })
-    .await?;
-    // Without its flag, the command would address whichever store has the default port.
-    ensure!(line.contains(flag) && line.contains(value), "{line}");
+    let has_button = |finding: &Finding| finding.code == code.name() && finding.command.is_some();
+    let finding = shell.paste(admin, has_button, command, &[]).await?;
+    let button = Advice(finding.command.clone().unwrap_or_default()).to_string();
+    let (line, arguments) = (
+        &shell.line,
+        button.trim_matches('`').trim_start_matches("ullage admin"),
+    );
+    ensure!(line.ends_with(arguments), "the button is not {line}: {finding:?}");
     let before = protection(admin).await?;
-    run(&line)?;
+    shell.run()?;
     settle::until(settle::deadline(), async || {
         let findings = admin.findings()?;
         let remains = |it: &Finding| it.code == finding.code && it.command == finding.command;
@@ -133,17 +114,27 @@ fn findings_advise_only_commands_from_the_table() -> anyhow::Result<()> {
 }
 
 #[test]
-fn every_code_with_a_command_has_a_test_that_follows_it() -> anyhow::Result<()> {
+fn every_advised_command_and_every_button_has_a_test_that_follows_it() -> anyhow::Result<()> {
     let mut sources = String::new();
-    read_sources(&repository().join("integration/tests/cluster"), &mut sources)?;
+    for directory in ["integration/tests/cluster", "integration/tests/internet"] {
+        read_sources(&repository().join(directory), &mut sources)?;
+    }
+    let is_passed = |function: &str, argument: String| {
+        let calls = sources.split(';').filter_map(|it| it.split_once(function));
+        let is_separator = |it: char| !it.is_alphanumeric() && !"_:".contains(it);
+        let mut words = calls.flat_map(|(_, call)| call.split(is_separator));
+        words.any(|it| it == argument)
+    };
+    let mut unfollowed = commands::NAMES.to_vec();
+    unfollowed.retain(|name| !is_passed("advice::", format!("commands::{name}")));
+    ensure!(
+        unfollowed == [UNREACHABLE_COMMAND],
+        "no test passes {unfollowed:?} to `advice::run`, but only {UNREACHABLE_COMMAND} is expected to lack a test"
+    );
     for code in CODES_WITH_COMMAND {
-        let argument = format!("Code::{code:?}");
-        let mut statements = sources.split(';');
         ensure!(
-            statements.any(|it| it
-                .split_once("follow")
-                .is_some_and(|(_, call)| call.contains(&argument))),
-            "no test calls `advice::follow` with {argument}"
+            is_passed("follow", format!("Code::{code:?}")),
+            "no test calls `advice::follow` with {code:?}"
         );
     }
     Ok(())

@@ -6,6 +6,7 @@ use ullage_admin_api::repair::GetRepairOverview;
 use ullage_integration::disks::{DiskStore, Ledger, Medium};
 use ullage_integration::retry::Fault;
 use ullage_integration::{seed, settle};
+use ullage_metad_health::commands;
 use ullage_model::health::Code;
 
 use super::advice;
@@ -67,7 +68,9 @@ async fn dead_disk_is_the_only_cause_and_its_advice_restores_the_protection() ->
         "{logged}"
     );
 
-    let offer = advice::follow_on_node(&store, Code::DiskFailed).await?.next_step;
+    let offer = advice::follow_on_node(&store, Code::DiskFailed, commands::SET_SHARD_LAYOUT)
+        .await?
+        .next_step;
     for part in [
         "Keep the other disks online.",
         "2+1 shards",
@@ -87,7 +90,7 @@ async fn dead_disk_is_the_only_cause_and_its_advice_restores_the_protection() ->
     .await?;
 
     // The store no longer needs the disk, so the advice is now to forget it.
-    advice::follow_on_node(&store, Code::DiskFailed).await?;
+    advice::follow_on_node(&store, Code::DiskFailed, commands::FORGET_DISK).await?;
     admin.wait_until_healthy(settle::deadline()).await?;
     store
         .wait_for_log(0, r#"health finding cleared code="disk_failed""#)

@@ -7,8 +7,10 @@ mod catching_up;
 mod dead_disk;
 mod drill;
 mod prometheus;
+mod replication;
 
 use anyhow::{Context as _, ensure};
+use ullage_admin_api::deletion_delay::GetDeletionDelay;
 use ullage_integration::clients::skip;
 use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan, SHORT_VENDOR_TIMEOUTS};
 use ullage_integration::content::Content;
@@ -17,6 +19,7 @@ use ullage_integration::faults::{FileSystem, LoopFileSystem, corrupt_all_frames}
 use ullage_integration::http1::Body;
 use ullage_integration::retry::Fault;
 use ullage_integration::{layout, seed, settle};
+use ullage_metad_health::commands;
 use ullage_model::health::Code;
 
 use drill::{Drill, Row};
@@ -213,10 +216,13 @@ async fn reports_offline_vendors_and_unreadable_data() -> anyhow::Result<()> {
     drill
         .expect(&cluster, &[(OFFLINE, &names), (UNREADABLE, CLUSTER)])
         .await?;
+    let vendors = advice::run(&admin, Code::DataUnreadable, commands::VENDORS, &[]).await?;
+    ensure!(names.iter().all(|name| vendors.contains(name)), "{vendors}");
+    let lost = advice::paste(&admin, Code::DataUnreadable, commands::LOST, &[]).await?;
     settle::until(ready_deadline(), async || {
         let status = cluster.admin(0).health()?;
         ensure!(status["chunks"]["unreadable"].as_u64() > Some(0), "{status}");
-        let listed = admin.run(&["fat", "lost"])?;
+        let listed = lost.run()?;
         ensure!(listed.contains(key), "{listed}");
         Ok(())
     })
@@ -275,6 +281,11 @@ async fn reports_isolated_gateway_when_all_vendor_ports_are_closed() -> anyhow::
         Ok(())
     })
     .await?;
+    let paths = advice::run(&cluster.admin(0), Code::GatewayIsolated, commands::PATHS, &[]).await?;
+    ensure!(
+        paths.contains("vendor-1") && paths.contains("vendor-2"),
+        "{paths}"
+    );
 
     for agent in &mut cluster.agents {
         let (open, closed) = listen_settings(agent);
@@ -395,7 +406,12 @@ async fn reports_vendor_price_increase() -> anyhow::Result<()> {
     restart_with(&mut cluster.agents[1], "price = 0", "price = 1000000000000000")?;
     drill.expect(&cluster, &[(PRICE, &["vendor-2"])]).await?;
 
-    advice::follow(&cluster.admin(0), Code::VendorPriceIncrease).await?;
+    advice::follow(
+        &cluster.admin(0),
+        Code::VendorPriceIncrease,
+        commands::APPROVE_PRICE,
+    )
+    .await?;
     drill.end(&cluster).await
 }
 
@@ -409,10 +425,32 @@ async fn advice_ends_pauses_and_a_probation_without_audits() -> anyhow::Result<(
     store(&cluster, 1).await?;
     let admin = cluster.admin(0);
     admin.run(&["repair", "pause"])?;
-    advice::follow(&admin, Code::RepairPaused).await?;
+    advice::follow(&admin, Code::RepairPaused, commands::RESUME_REPAIR).await?;
     admin.run(&["rebalance", "pause"])?;
-    advice::follow(&admin, Code::RebalancingPaused).await?;
+    advice::follow(&admin, Code::RebalancingPaused, commands::RESUME_REBALANCING).await?;
     admin.run(&["vendor", "probation", "vendor-1", "--audits", "5"])?;
-    advice::follow(&admin, Code::ProbationStalled).await?;
+    advice::follow(&admin, Code::ProbationStalled, commands::END_PROBATION).await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn advice_adds_a_vendor_narrows_a_class_and_delays_deletions() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(plan(1, 3).without_deletion_delay()).await?;
+    let admin = cluster.admin(0);
+    admin.run(&["class", "set", "STANDARD", "--data-shards=3", "--parity-shards=1"])?;
+    let token = advice::run(&admin, Code::ClassDegraded, commands::INVITE, &[]).await?;
+    let added = cluster.add_agent(&AgentPlan::default())?;
+    std::fs::write(cluster.agents[added].directory.join("join-token"), token)?;
+    cluster.agents[added].restart().await?;
+    admin.wait_until_healthy(settle::deadline()).await?;
+
+    admin.run(&["class", "set", "STANDARD", "--data-shards=4", "--parity-shards=1"])?;
+    advice::run(&admin, Code::ClassDegraded, commands::SET_SHARDS, &["3", "1"]).await?;
+    admin.wait_until_healthy(settle::deadline()).await?;
+
+    admin.run(&["backup", "disable", "--yes"])?;
+    advice::run(&admin, Code::VendorBackupDisabled, commands::DELAY_DELETION, &[]).await?;
+    let delay = admin.call(&GetDeletionDelay {}).await?.total;
+    ensure!(delay.delay_ms == 14 * 24 * 3_600_000, "{delay:?}");
     Ok(())
 }

@@ -8,8 +8,11 @@ use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan};
 use ullage_integration::faults::{build_clock_skew_library, clock_skew_environment};
 use ullage_integration::retry::Fault;
 use ullage_integration::settle;
+use ullage_metad_health::commands;
+use ullage_model::health::Code;
 
 use super::fixture::{BUCKET, Fixture, TIMEOUT, lost_keys, plan};
+use crate::health::advice;
 
 /// A vendor is declared dead within seconds, but its chunks are not re-replicated for ten minutes.
 const SLOW_REPAIR: &str = "vendors.heartbeat_ms = 300\nvendors.stale_ms = 3000\nvendors.dead_ms = 4000";
@@ -41,7 +44,15 @@ async fn restore_at_other_addresses_serves_the_backup_and_reports_quarantined_co
     store.store_during(Fault::Restore, 1).await?;
 
     wait_for_findings(&store, "copies_quarantined", &[("copies_quarantined", "info")]).await?;
-    store.run(&["vendor", "delete-quarantined", "--yes"]).await?;
+    // The command is refused until the restored objects have been checked.
+    store.admin.wait_until_healthy(TIMEOUT).await?;
+    advice::run(
+        &store.admin,
+        Code::CopiesQuarantined,
+        commands::DELETE_QUARANTINED,
+        &[],
+    )
+    .await?;
     wait_for_findings(&store, "copies_quarantined", &[]).await?;
     store.admin.wait_until_healthy(TIMEOUT).await?;
     store.read_all().await

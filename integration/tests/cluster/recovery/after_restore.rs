@@ -1,11 +1,14 @@
 //! What a store does and reports between a restore and the operator's last command.
 
 use super::bucket::mark_time;
+use crate::controls::has_line;
+use crate::health::advice;
 use crate::operations::fixture::{BUCKET, Fixture, TIMEOUT, json, lost_keys, metric, plan};
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use std::fs;
 use std::process::Command;
+use ullage_admin_api::encryption::GetKek;
 use ullage_integration::admin_json::{Admin, Finding, Status};
 use ullage_integration::clients::repository;
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
@@ -17,7 +20,9 @@ use ullage_integration::s3::{Request, content_md5};
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::vendor_backup::wait_for_backup;
 use ullage_integration::{layout, seed, settle};
+use ullage_metad_health::commands;
 use ullage_model::codec::OLDEST_SERVED_LEVEL;
+use ullage_model::health::Code;
 
 const CHECKING: &str = "restore_checking";
 const REVIEW: &str = "restore_needs_review";
@@ -128,9 +133,10 @@ async fn is_never_healthy_before_the_check_and_deletes_only_what_stays_lost() ->
     configure(&store, &deleted, "legal-hold", &hold("ON")).await?;
     store.expect_rejection(&DELETE_LOST, "they are locked").await?;
     configure(&store, &deleted, "legal-hold", &hold("OFF")).await?;
-    ensure!(store.run(&DELETE_LOST).await?["deleted"] == 1);
+    let totals = advice::run(&store.admin, Code::DataLost, commands::DELETE_LOST, &[]).await?;
+    has_line(&totals, &["deleted", "1"])?;
     store.s3.get(BUCKET, &deleted).await?.expect(404)?;
-    store.run(&["kek", "rotate"]).await?;
+    repeat_changes_after_the_backup(&store.admin).await?;
     store.run(&COMPLETE).await?;
     store.admin.wait_until_healthy(TIMEOUT).await?;
     ensure!(store.admin.status()?.finding(REVIEW).is_none());
@@ -266,9 +272,45 @@ async fn backup_from_before_an_upgrade_is_restored_and_raised_without_changing_t
             Ok(())
         })
         .await?;
-        admin.run(&["upgrade", "finalize"])?;
+        advice::run(&admin, Code::UpgradeUnfinalized, commands::FINALIZE, &[]).await?;
+        ensure!(admin.status()?.finding("upgrade_unfinalized").is_none());
         admin.wait_until_healthy(TIMEOUT).await?;
     }
+    Ok(())
+}
+
+/// Follows the review's advice about the KEK, and about vendor-3, which joined after the backup.
+async fn repeat_changes_after_the_backup(admin: &Admin) -> anyhow::Result<()> {
+    // The rotation is refused until every gateway has announced the new key.
+    settle::until(TIMEOUT, async || {
+        let gateways = admin.call(&GetKek {}).await?.gateways;
+        ensure!(gateways.iter().all(|it| it.next_kek.is_some()), "{gateways:?}");
+        Ok(())
+    })
+    .await?;
+    let rotation = advice::run(admin, Code::RestoreNeedsReview, commands::ROTATE_KEK, &[]).await?;
+    ensure!(rotation.contains("The rotation is complete"), "{rotation}");
+
+    advice::run(
+        admin,
+        Code::RestoreNeedsReview,
+        commands::START_PROBATION,
+        &["vendor-3", "100"],
+    )
+    .await?;
+    advice::run(
+        admin,
+        Code::RestoreNeedsReview,
+        commands::SET_OWNER,
+        &["vendor-3", "anna"],
+    )
+    .await?;
+    has_line(
+        &admin.run(&["vendor", "list"])?,
+        &["vendor-3", "anna (assigned)", "/100"],
+    )?;
+    let review = wait_for(admin, REVIEW).await?;
+    ensure!(!review.next_step.contains("vendor-3"), "{review:?}");
     Ok(())
 }
 

@@ -12,6 +12,10 @@ use ullage_integration::s3::Request;
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::vendor_backup::wait_for_backup;
 use ullage_integration::{seed, settle};
+use ullage_metad_health::commands;
+use ullage_model::health::Code;
+
+use crate::health::advice;
 
 const MIB: u64 = 1 << 20;
 const BUCKET: &str = "cellar";
@@ -95,7 +99,7 @@ async fn new_store_retains_deleted_data_and_reclaims_it_for_writes_and_reservati
         undo.limited_by == "erasure" && undo.since_ms >= kept.complete_since_ms,
         "{undo:?}"
     );
-    let text = admin.run(&["status"])?;
+    let text = advice::run(&admin, Code::DeletedDataErasedEarly, commands::STATUS, &[]).await?;
     ensure!(
         text.contains("Deleted data:") && text.contains(" of 14 d, back to "),
         "{text}"

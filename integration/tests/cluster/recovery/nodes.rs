@@ -1,5 +1,6 @@
 //! `ullage node --restore-from vendors`, with nothing but the data disks and the secret file.
 
+use crate::health::advice;
 use crate::nodes::{BUCKET, ensure_rejected, wait_for_log};
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
@@ -18,6 +19,8 @@ use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, S3, content_md5};
 use ullage_integration::vendor_backup::wait_for_backup;
 use ullage_integration::{layout, seed, settle};
+use ullage_metad_health::commands;
+use ullage_model::health::Code;
 use ullage_s3_protocol::time::UnixMs;
 
 pub(super) const RESTORE: &str = "--restore-from=vendors";
@@ -184,6 +187,17 @@ async fn single_server_prefers_a_current_mirror_and_restores_the_backup_without_
     store.set_flag(0, "--address", format!("{}:{NODE_PORT}", store.nodes.ip(11)));
     store.start().await?;
     store.wait_for_log(0, "no metadata mirror is current").await?;
+    check(&mut ledger, &store.s3(0)).await?;
+
+    // The check after the restore waits for the unmounted disk.
+    advice::run(
+        &store.admin(0),
+        Code::RestoreChecking,
+        commands::FORCE_FORGET_DISK,
+        &[],
+    )
+    .await?;
+    store.wait_for_no_finding(0, "restore_checking").await?;
     check(&mut ledger, &store.s3(0)).await
 }
 

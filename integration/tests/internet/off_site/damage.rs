@@ -1,6 +1,7 @@
 //! The copy is used when local disks fail, and is repaired when friends fail.
 
 use super::{Home, MIB, NAMES, STANDSTILL};
+use crate::advice;
 use anyhow::{Context as _, ensure};
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
@@ -9,6 +10,8 @@ use ullage_integration::cluster::EmulatedLink;
 use ullage_integration::disks::{Ledger, Medium};
 use ullage_integration::retry::Fault;
 use ullage_integration::{daemon, faults, layout, process, seed, settle};
+use ullage_metad_health::commands;
+use ullage_model::health::Code;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_dead_disks_of_four_lose_nothing_up_to_the_announced_time() -> anyhow::Result<()> {
@@ -112,6 +115,14 @@ async fn corrupted_deleted_and_rolled_back_copies_withdraw_the_announced_time_un
     std::fs::remove_dir_all(&disk)?;
     std::fs::rename(&snapshot, &disk)?;
     home.friends[0].run(&[])?;
+    let progress = advice::run(
+        &home.admin(),
+        Code::OffSiteDamaged,
+        commands::OFF_SITE_STATUS,
+        &[],
+    )
+    .await?;
+    ensure!(progress.contains(NAMES[0]), "{progress}");
     home.expect_withdrawal_and_repair().await?;
 
     println!("the friend deletes the chunks and the metadata");

@@ -83,6 +83,10 @@ impl Home {
         let token = self
             .admin()
             .run(&[&["invite", "vendor", "--owner", name], flags].concat())?;
+        self.join(name, capacity, &token).await
+    }
+
+    async fn join(&mut self, name: &str, capacity: &str, token: &str) -> anyhow::Result<()> {
         let host = self.network.add_behind_router(Some(self.link), true)?;
         let flags = ["--capacity", capacity];
         let friend = Friend::join_inside(host.wrapper(), name, host.ip, token.trim(), &flags).await?;

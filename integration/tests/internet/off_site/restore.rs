@@ -1,6 +1,7 @@
 //! Only the secret file and the friends are left.
 
 use super::{BUCKET, Home, MIB, NAMES, STANDSTILL, content, now_ms};
+use crate::advice;
 use anyhow::{Context as _, ensure};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,6 +13,8 @@ use ullage_integration::http1::Body;
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
 use ullage_integration::{seed, settle};
+use ullage_metad_health::commands;
+use ullage_model::health::Code;
 
 const DELETION_DELAY_MS: u64 = 2000;
 
@@ -237,8 +240,7 @@ async fn restore_without_a_lost_friend_returns_the_rest_and_reports_the_loss() -
     })
     .await?;
     println!("{}", home.admin().run(&["status"])?);
-    let advice = home.store.wait_for_finding(0, "data_lost").await?.next_step;
-    ensure!(advice.contains("delete-lost --yes --force"), "{advice}");
+    let delete_lost = advice::paste(&home.admin(), Code::DataLost, commands::FORCE_DELETE_LOST, &[]).await?;
     ensure!(home.status().await?.safe_until_ms.is_none());
     let lost = home.admin().run(&["fat", "lost"])?;
     ensure!(lost.contains("lost") && !lost.contains("kept"), "{lost}");
@@ -247,12 +249,9 @@ async fn restore_without_a_lost_friend_returns_the_rest_and_reports_the_loss() -
     home.admin()
         .run(&["vendor", "remove", NAMES[1], "--force", "--yes"])?;
     // Both commands are refused while the chunks are being counted.
-    for command in [
-        &["fat", "delete-lost", "--yes", "--force"][..],
-        &["vendor", "delete-quarantined", "--yes"],
-    ] {
-        settle::until(settle::deadline(), async || home.admin().run(command)).await?;
-    }
+    settle::until(settle::deadline(), async || delete_lost.run()).await?;
+    let complete = ["vendor", "delete-quarantined", "--yes"];
+    settle::until(settle::deadline(), async || home.admin().run(&complete)).await?;
     home.admin().wait_until_healthy(settle::deadline()).await?;
     home.store.wait_for_no_finding(0, "disk_draining").await?;
     home.wait_until_safe().await.map(drop)

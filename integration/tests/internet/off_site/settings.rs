@@ -1,11 +1,14 @@
 //! Inviting friends, choosing what they hold, and running out of space.
 
 use super::{BUCKET, Home, MIB, NAMES, SMALL, content};
+use crate::advice;
 use anyhow::ensure;
 use ullage_integration::cluster::EmulatedLink;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::Request;
 use ullage_integration::{daemon, faults, settle};
+use ullage_metad_health::commands;
+use ullage_model::health::Code;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ordinary_vendor_becomes_a_friend_and_holds_only_covered_classes() -> anyhow::Result<()> {
@@ -115,16 +118,12 @@ async fn full_friend_keeps_the_announced_state_until_the_operator_abandons_it() 
     home.wait_until_safe().await?;
     // One write replaces the object, so no state in between can be announced.
     home.put("a", LENGTH + 4 * MIB).await?;
-    let blocked = home.store.wait_for_finding(0, "off_site_blocked").await?;
-    ensure!(
-        blocked.next_step.contains("off-site abandon --yes"),
-        "{blocked:?}"
-    );
+    let abandon = advice::paste(&admin, Code::OffSiteBlocked, commands::ABANDON_OFF_SITE, &[]).await?;
     let output = admin.run(&["off-site", "check", "--samples=1"])?;
     ensure!(output.contains("1 object (32"), "{output}");
 
     ensure!(!admin.output(&["off-site", "abandon"])?.status.success());
-    admin.run(&["off-site", "abandon", "--yes"])?;
+    abandon.run()?;
     home.wait_until_safe().await?;
     let output = admin.run(&["off-site", "check", "--samples=1"])?;
     ensure!(output.contains("1 object (36"), "{output}");
@@ -169,8 +168,9 @@ async fn giving_up_the_only_friend_names_the_loss_and_needs_confirmation() -> an
         return Ok(());
     };
     let admin = home.admin();
-    home.invite(NAMES[0], "1GiB", &["--off-site"]).await?;
     admin.run(&["class", "update", "STANDARD", "--off-site"])?;
+    let token = advice::run(&admin, Code::OffSiteBlocked, commands::INVITE_FRIEND, &[NAMES[0]]).await?;
+    home.join(NAMES[0], "1GiB", &token).await?;
     home.put("photo", MIB).await?;
     home.wait_until_safe().await?;
     home.friends[0].daemon.kill()?;

@@ -14,6 +14,8 @@ use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::{DEFAULT_REGION, Request, S3};
 use ullage_integration::{seed, settle};
+use ullage_metad_health::commands;
+use ullage_model::health::Code;
 use ullage_model::ids::VendorId;
 use ullage_model::traffic::TrafficReport;
 use ullage_protocol::agent::{Heartbeat, HeartbeatReply};
@@ -24,6 +26,8 @@ use ullage_transport::client::{Client, ClientLimits, Target};
 use ullage_transport::credentials::Credentials;
 use ullage_transport::identity::{Expect, Identity};
 use ullage_transport::network::TokioNetwork;
+
+use crate::advice;
 
 const BUCKET: &str = "trust";
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -95,8 +99,12 @@ impl Store {
 
     /// Starts another vendor with an invitation that has these flags.
     async fn invite(&mut self, flags: &str) -> anyhow::Result<()> {
-        let index = self.cluster.add_agent(&agent())?;
         let token = self.run(&format!("invite vendor {flags}"))?;
+        self.join(&token).await
+    }
+
+    async fn join(&mut self, token: &str) -> anyhow::Result<()> {
+        let index = self.cluster.add_agent(&agent())?;
         std::fs::write(self.cluster.agents[index].directory.join("join-token"), token)?;
         self.cluster.agents[index].restart().await?;
         self.cluster.wait_for_vendors(index + 1).await
@@ -207,13 +215,30 @@ async fn class_limits_copies_per_owner() -> anyhow::Result<()> {
     let mut store = Store::start("owner_limit", 2).await?;
     store.put("earlier").await?;
     store.run("class update STANDARD --max-copies-per-owner 1")?;
+    advice::run(
+        &store.admin,
+        Code::ClassUnwritable,
+        commands::SET_OWNER_LIMIT,
+        &["2"],
+    )
+    .await?;
+    store.admin.wait_until_healthy(TIMEOUT).await?;
+
+    store.run("class update STANDARD --max-copies-per-owner 1")?;
     store.expect_put_rejection("1 copy per owner").await?;
     store
         .wait_for_findings(&["class_unwritable", "repair_blocked"], "1 copy per owner")
         .await?;
 
     // The copy moves between owners, so its sender learns the address from the send order.
-    store.invite("--owner bob").await?;
+    let token = advice::run(
+        &store.admin,
+        Code::ClassUnwritable,
+        commands::INVITE_OWNER,
+        &["bob"],
+    )
+    .await?;
+    store.join(&token).await?;
     store.wait_for_holders("earlier", &[&[0, 2], &[1, 2]]).await?;
     store.put("later").await?;
     store.wait_for_holders("later", &[&[0, 2], &[1, 2]]).await?;

@@ -21,9 +21,12 @@ use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::{layout, metrics, seed, settle};
+use ullage_metad_health::commands;
+use ullage_model::health::Code;
 
 use super::fixture::{BUCKET, Fixture, TIMEOUT, json, metric, plan};
 use super::restore::wait_for_findings;
+use crate::health::advice;
 use place::{LAG, Place, now, wait_for_log, wait_until_backed_up};
 use relay::Relay;
 
@@ -243,7 +246,7 @@ async fn backup_catches_up_after_an_outage_of_the_bucket() -> anyhow::Result<()>
     .await?;
     other.stop().await?;
     ensure!(metrics::sum(&store.metrics().await?, LAG, "") >= Some(30.0));
-    admin.run(&["backup", "stop-monitoring"])?;
+    advice::run(&admin, Code::BackupLagging, commands::STOP_MONITORING, &[]).await?;
     ensure!(admin.status()?.finding("backup_lagging").is_none());
     relay.faults.is_down.store(false, SeqCst);
     wait_until_backed_up(async || store.metrics().await).await?;
@@ -257,6 +260,26 @@ async fn backup_catches_up_after_an_outage_of_the_bucket() -> anyhow::Result<()>
         .s3()?
         .check(BUCKET, "outage-4199", inline("outage-4199"))
         .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn advice_restarts_a_follower_that_has_died() -> anyhow::Result<()> {
+    let store = standalone().await?;
+    let (admin, place) = (Admin::for_standalone(&store)?, place_of(&store)?);
+    let mut follower = place.follow(store.admin_address(), &store.credentials()?, &[])?;
+    wait_until_backed_up(async || store.metrics().await).await?;
+    follower.kill()?;
+    let shell = advice::paste(
+        &admin,
+        Code::BackupLagging,
+        commands::FOLLOW_BACKUP,
+        &[&place.location],
+    )
+    .await?;
+    follower.spawn(shell.command())?;
+    wait_until_backed_up(async || store.metrics().await).await?;
+    ensure!(admin.status()?.finding("backup_lagging").is_none());
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
