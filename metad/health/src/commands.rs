@@ -85,7 +85,7 @@ commands! {
     REPLICATION_STATUS = "replication status BUCKET";
     REQUIRE_APPROVAL = "vendor price-approval required";
     RESUME_CONVERSION = "conversion resume";
-    RESUME_IMPORT = "import resume NAME";
+    RESUME_IMPORT = "import resume NAME --source-access-key KEY --source-secret-file FILE";
     RESUME_REBALANCING = "rebalance resume";
     RESUME_REPAIR = "repair resume";
     RESYNC = "replication resync BUCKET";
@@ -94,7 +94,7 @@ commands! {
     ROTATE_SECRET = "secret rotate";
     SCRUB = "vendor scrub NAME";
     SECRET_STATUS = "secret status";
-    SET_COPIES = "class update CLASS --copies N";
+    SET_COPIES = "class update CLASS --copies N --clear write-quorum";
     SET_COPY_LAYOUT = "class update CLASS --copies N --write-quorum N --zones N --chunk SIZE";
     SET_ONE_ZONE = "class update CLASS --zones 1";
     SET_OWNER = "vendor set-owner NAME OWNER";

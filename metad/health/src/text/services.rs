@@ -81,7 +81,7 @@ findings! {
     fn import_failing(name: &str, error: &str) -> ImportFailing(Import(name.to_owned())) {
         let resume = RESUME_IMPORT.with(&[name]);
         "import {name} cannot proceed: {error}",
-        "Remove the cause; the import is retried automatically. {resume} accepts new keys for the source."
+        "Remove the cause; the import is retried automatically. If the source needs new keys, run {resume}."
     }
     fn import_incomplete(name: &str, problems: u64) -> ImportIncomplete(Import(name.to_owned())) {
         let (problems, list) = (count(problems, "problem"), IMPORT_PROBLEMS.with(&[name]));
