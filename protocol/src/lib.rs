@@ -15,6 +15,7 @@ pub mod backup;
 pub mod calls;
 pub mod chunk;
 pub mod cluster_ca;
+pub mod condition;
 pub mod device_faults;
 pub mod disks;
 pub mod ed25519;

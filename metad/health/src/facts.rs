@@ -16,6 +16,7 @@ use ullage_model::ids::{Epoch, VendorId};
 use ullage_model::store::{Read, StoreError};
 use ullage_model::traffic::TrafficReport;
 use ullage_protocol::cluster_ca::RotationStatus;
+use ullage_protocol::condition::Condition;
 use ullage_protocol::device_faults::DeviceFaultReport;
 use ullage_protocol::disks::DiskReport;
 use ullage_protocol::machine::{DiskStatus, Indexing, MachineReport, MirrorStatus};
@@ -193,7 +194,7 @@ pub struct Leader<'a> {
     pub rotation: Option<RotationStatus>,
 
     pub nodes: Nodes,
-    pub replicas: Vec<Replica>,
+    pub replicas: Vec<Condition>,
     pub mirrors: MirrorStatus,
     pub key: KeyStatus,
     pub history: History,
@@ -234,25 +235,6 @@ pub struct Gateway {
     pub log_problem: Option<String>,
     /// A gateway that was started later on a copy of its data directory.
     pub clone: Option<String>,
-}
-
-/// A metadata node's report about its own storage.
-#[derive(Debug, Default)]
-pub struct Replica {
-    pub address: String,
-    /// The mean duration of its syncs, if all recent ones were slow.
-    pub slow_sync: Option<Duration>,
-    /// For how long a sync has been stalled.
-    pub stalled_sync: Option<Duration>,
-    pub damage: Option<String>,
-    pub scrub_error: Option<String>,
-    /// The directories that hold its earlier replicas.
-    pub replaced: Vec<String>,
-    /// The addresses of two processes with one node ID, as a phrase.
-    pub clones: Option<String>,
-    pub known_clones_error: Option<String>,
-    /// The time to which it would restore if it lost its data.
-    pub restore_until: Option<WallTime>,
 }
 
 /// The evidence of rollbacks, and the progress after a restore.

@@ -18,8 +18,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 use ullage_metad_store::space::query_file_system;
 use ullage_metad_store::{quarantine, run_blocking};
-use ullage_model::cluster_time::WallTime;
 use ullage_model::codec::versioned;
+use ullage_protocol::condition::{Condition, SyncProblem};
 use ullage_transport::ticks::Ticks;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -30,27 +30,6 @@ const CLONE_TTL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct ConditionRequest;
-
-/// A member's report about its own storage.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Condition {
-    /// The address that the responding process advertises.
-    pub address: String,
-    pub damage: Option<String>,
-    /// Why the last scrub could not be completed.
-    pub scrub_error: Option<String>,
-    pub sync_problem: Option<super::SyncProblem>,
-    /// The directories that hold its earlier replicas.
-    pub replaced: Vec<String>,
-    /// The addresses of two processes with one node ID, as a phrase; see [`super::divergence`].
-    pub clones: Option<String>,
-    /// Why its file of known clones cannot be read.
-    pub known_clones_error: Option<String>,
-    /// The time to which this node would restore if it lost its data.
-    pub restore_until: Option<WallTime>,
-    /// The replica has stopped or is about to.
-    is_leaving: bool,
-}
 
 versioned!(
     Addressed<ConditionRequest> as "a request for a replica's condition",
@@ -147,7 +126,7 @@ impl super::Group {
 
     pub fn is_sync_stalled(&self) -> bool {
         let problem = self.core().metrics.sync_watch.problem();
-        matches!(problem, Some(super::SyncProblem::Stalled { .. }))
+        matches!(problem, Some(SyncProblem::Stalled { .. }))
     }
 
     /// Whether any of the [`Self::conditions`] reports clones.

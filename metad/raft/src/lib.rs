@@ -75,7 +75,6 @@ pub use status::{Leadership, Status};
 pub use succession::superseded_by;
 pub use survivor::Survivor;
 pub use survivor::SurvivorSummary;
-pub use sync_watch::SyncProblem;
 pub use types::{CommandBytes, ReplyBytes, TypeConfig};
 pub use wire::ROUTES as PEER_ROUTES;
 

@@ -4,10 +4,10 @@
 //! slow syncs is therefore reported.
 
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tokio::time::Instant;
 use ullage_files::limits::SPIN_UP_TIMEOUT;
+use ullage_protocol::condition::SyncProblem;
 
 const SLOW: Duration = Duration::from_millis(200);
 const SERIES_MIN: u32 = 16;
@@ -18,12 +18,6 @@ const OVERDUE: Duration = Duration::from_secs(2);
 const STALLED: Duration = Duration::from_secs(15);
 /// A sync also waits for mirrors whose disks are spinning up, until their own timeout drops them.
 const STALLED_WITH_MIRRORS: Duration = STALLED.saturating_add(SPIN_UP_TIMEOUT);
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum SyncProblem {
-    Slow { mean: Duration },
-    Stalled { running: Duration },
-}
 
 #[derive(Debug, Default)]
 pub(super) struct SyncWatch(Mutex<State>);

@@ -7,17 +7,17 @@ use crate::leader::leadership::Leadership;
 use crate::leader::machines::REPORT_TTL;
 use crate::leader::{disks, empty_vendors};
 use crate::node::{DEFAULT_CLASS, Metad};
-use crate::raft::SyncProblem;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
-use ullage_metad_health::facts::{Backup, Facts, Gateway, History, HolderLag, Leader, Repair, Replica, Seen};
+use ullage_metad_health::facts::{Backup, Facts, Gateway, History, HolderLag, Leader, Repair, Seen};
 use ullage_model::fat::query::{self, VendorWithSpace};
 use ullage_model::fat::rows::{MoveReason, SessionState};
 use ullage_model::fat::{cluster_ca, restore};
 use ullage_model::limits::MOVER_INSTANCE;
 use ullage_model::store::{Read, StoreError};
+use ullage_protocol::condition::Condition;
 use ullage_protocol::machine::DiskState;
 use ullage_protocol::repair::ShutdownApproval;
 
@@ -173,26 +173,12 @@ fn gateways(leadership: &Leadership, rows: &dyn Read) -> Result<Vec<Gateway>, St
     Ok(gateways)
 }
 
-fn replicas(metad: &Metad) -> Vec<Replica> {
-    let replicas = metad.group.conditions().into_iter().map(|condition| {
-        let (slow_sync, stalled_sync) = match condition.sync_problem {
-            Some(SyncProblem::Slow { mean }) => (Some(mean), None),
-            Some(SyncProblem::Stalled { running }) => (None, Some(running)),
-            None => (None, None),
-        };
-        Replica {
-            address: nodes::name(condition.address),
-            slow_sync,
-            stalled_sync,
-            damage: condition.damage,
-            scrub_error: condition.scrub_error,
-            replaced: condition.replaced,
-            clones: condition.clones,
-            known_clones_error: condition.known_clones_error,
-            restore_until: condition.restore_until,
-        }
-    });
-    replicas.collect()
+fn replicas(metad: &Metad) -> Vec<Condition> {
+    let named = |condition: Condition| Condition {
+        address: nodes::name(condition.address),
+        ..condition
+    };
+    metad.group.conditions().into_iter().map(named).collect()
 }
 
 fn history(

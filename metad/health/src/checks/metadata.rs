@@ -6,6 +6,7 @@ use crate::protection::{tolerated_by_key, tolerated_by_mirrors};
 use crate::quorum::Node;
 use crate::text::metadata as text;
 use ullage_model::fat::{query, restore};
+use ullage_protocol::condition::SyncProblem;
 
 /// The share of the leader's connections that vendors may take. Gateways and other metadata nodes need the rest.
 const VENDOR_PERCENT_MAX: usize = 80;
@@ -43,8 +44,10 @@ pub(super) fn replicas(facts: &Facts<'_>) -> Findings {
         let damage = replica.damage.as_ref().map(|it| text::damaged(at, it));
         let unreadable = replica.known_clones_error.as_ref();
         let faults = [
-            replica.slow_sync.map(|mean| text::sync_slow(at, mean)),
-            replica.stalled_sync.map(|time| text::sync_stalled(at, time)),
+            replica.sync_problem.map(|problem| match problem {
+                SyncProblem::Slow { mean } => text::sync_slow(at, mean),
+                SyncProblem::Stalled { running } => text::sync_stalled(at, running),
+            }),
             replica.clones.as_ref().map(|it| text::cloned(at, it)),
             damage.or_else(|| unreadable.map(|it| text::known_clones_unreadable(at, it))),
             replica.scrub_error.as_ref().map(|it| text::scrub_failing(at, it)),
