@@ -119,6 +119,10 @@ impl VendorLinks {
         link.move_window = heartbeat.move_window.unwrap_or_default();
     }
 
+    pub(crate) fn has_reported(&self, vendor: VendorId) -> bool {
+        self.0.contains_key(&vendor)
+    }
+
     /// Returns the bytes that `vendor` may have in flight in each direction, if its moves can be batched.
     pub(crate) fn window(&self, vendor: VendorId) -> Option<u64> {
         let bytes = self.0.get(&vendor)?.move_window;

@@ -37,7 +37,6 @@ impl Inner {
                 self.advance(report.copy.chunk, report.received_bytes, now);
             }
         }
-        self.rebuilders.record_heartbeat(heartbeat.vendor);
         for report in heartbeat.rebuilds.iter().flat_map(|rebuilds| &rebuilds.running) {
             let copy = self.in_flight.get(&report.copy.chunk);
             if copy.is_some_and(|it| it.is_decoded_by(heartbeat.vendor, report.copy)) {

@@ -1,11 +1,11 @@
-//! Tracks which vendors are available to rebuild shards, and which of them keep failing.
+//! Tracks which vendors keep failing to rebuild shards.
 //!
 //! The leader cannot tell whether a rebuild failed because of its sources or because the rebuilder lies about
 //! them. A failure therefore has no lasting effect on any vendor. The chunk is offered to other targets for a
 //! while, and a rebuilder that fails repeatedly is used only for chunks that have no other target.
 
 use super::FAILURE_BACKOFF;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::rows::ChunkLocation;
@@ -18,8 +18,6 @@ const AVOID_FOR: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Default)]
 pub(crate) struct Rebuilders {
-    /// The vendors that have reported to this leader. Only they are chosen.
-    reporting: BTreeSet<VendorId>,
     /// The number of consecutive failures of a vendor, and the time of the last one.
     failures: BTreeMap<VendorId, (u32, MonotonicTime)>,
     /// When a vendor last failed to rebuild a shard of a chunk.
@@ -27,14 +25,6 @@ pub(crate) struct Rebuilders {
 }
 
 impl Rebuilders {
-    pub(super) fn record_heartbeat(&mut self, vendor: VendorId) {
-        self.reporting.insert(vendor);
-    }
-
-    pub(crate) fn has_reported(&self, vendor: VendorId) -> bool {
-        self.reporting.contains(&vendor)
-    }
-
     pub(crate) fn succeeded(&mut self, vendor: VendorId) {
         self.failures.remove(&vendor);
     }

@@ -254,7 +254,7 @@ fn free_targets(
 ) -> Result<Vec<VendorId>, SendOutcome> {
     let or_else = |targets: &[VendorId], outcome| if targets.is_empty() { Err(outcome) } else { Ok(()) };
     or_else(&targets, SendOutcome::NoSpace)?;
-    targets.retain(|to| inner.rebuilders.has_reported(*to));
+    targets.retain(|to| inner.links.has_reported(*to));
     or_else(&targets, SendOutcome::NoRebuilder)?;
     targets.retain(|to| !inner.has_failed(*to, *to, inputs.now));
     inner.rebuilders.keep_reliable(&mut targets, place, inputs.now);
