@@ -608,9 +608,10 @@ impl MetadFile {
 
 impl From<&MetadFile> for GroupConfig {
     fn from(file: &MetadFile) -> Self {
-        let defaults = Self::member(file.advertised().to_owned());
+        let defaults = Self::default();
         let raft = &file.raft;
         Self {
+            address: file.advertised().to_owned(),
             heartbeat_ms: raft.heartbeat_ms.unwrap_or(defaults.heartbeat_ms),
             election_min_ms: raft.election_min_ms.unwrap_or(defaults.election_min_ms),
             election_max_ms: raft.election_max_ms.unwrap_or(defaults.election_max_ms),

@@ -195,11 +195,12 @@ async fn run_member(host: MemberHost) -> anyhow::Result<()> {
     let client = Client::new(Arc::clone(&network), credentials.clone(), ClientLimits::default());
     let addresses = metad_addresses();
     let config = GroupConfig {
+        address: addresses[host.number].clone(),
         snapshot_after_bytes: host.plan.log_bytes.0,
         keep_log_bytes: host.plan.log_bytes.1,
         digest_every_entries: 16,
         compare_every_ms: 2_000,
-        ..GroupConfig::member(addresses[host.number].clone())
+        ..GroupConfig::default()
     };
     let parts = GroupParts {
         recovery: None,

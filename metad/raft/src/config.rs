@@ -33,7 +33,7 @@ pub struct GroupConfig {
     pub election_max_ms: u64,
     /// The amount of log written since the last snapshot that triggers the next one.
     pub snapshot_after_bytes: u64,
-    /// The amount of log that is kept although a snapshot covers it.
+    /// The amount of log that is kept although a snapshot covers it, so that a node that was offline for a while needs no snapshot.
     pub keep_log_bytes: u64,
     /// The space on the replica's disk. When it is short, the two amounts above are reduced.
     pub space: watch::Receiver<Available>,
@@ -55,7 +55,6 @@ pub struct GroupConfig {
 }
 
 impl Default for GroupConfig {
-    /// Returns the settings for a single-node group.
     fn default() -> Self {
         Self {
             address: String::new(),
@@ -63,7 +62,7 @@ impl Default for GroupConfig {
             election_min_ms: ELECTION_MIN_MS_DEFAULT,
             election_max_ms: ELECTION_MAX_MS_DEFAULT,
             snapshot_after_bytes: SNAPSHOT_AFTER_BYTES_DEFAULT,
-            keep_log_bytes: 256 * 1024 * 1024,
+            keep_log_bytes: KEEP_LOG_BYTES_DEFAULT,
             space: watch::channel(Available::UNLIMITED).1,
             recovery_ms: 60_000,
             digest_every_entries: super::DIGEST_EVERY_ENTRIES,
@@ -76,17 +75,6 @@ impl Default for GroupConfig {
 }
 
 impl GroupConfig {
-    /// Returns the settings for a member of a larger group, which the others reach at `address`. More log is
-    /// kept, so that a node that was offline for a while needs no snapshot.
-    #[must_use]
-    pub fn member(address: String) -> Self {
-        Self {
-            address,
-            keep_log_bytes: KEEP_LOG_BYTES_DEFAULT,
-            ..Self::default()
-        }
-    }
-
     pub(super) fn raft(&self, identity: Identity) -> Result<Config, Error> {
         let config = Config {
             cluster_name: format!("group {} of node {:016x}", identity.group, identity.node),

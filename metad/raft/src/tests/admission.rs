@@ -34,7 +34,10 @@ pub(super) async fn empty_member(data_dir: &Path) -> Group {
         peers: Some(peers),
         seed: None,
     };
-    let config = GroupConfig::member("127.0.0.1:1".to_owned());
+    let config = GroupConfig {
+        address: "127.0.0.1:1".to_owned(),
+        ..GroupConfig::default()
+    };
     Group::start(&config, parts).await.unwrap()
 }
 

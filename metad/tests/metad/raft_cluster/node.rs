@@ -52,7 +52,7 @@ impl Default for World {
             compare_every_ms: 200,
             digest_every_entries: 16,
             idle_ms: 2_000,
-            ..GroupConfig::member(String::new())
+            ..GroupConfig::default()
         };
         Self {
             root_dir: tempfile::tempdir().unwrap(),
