@@ -83,6 +83,7 @@ pub struct Metad {
     taking_over: Mutex<()>,
     /// Whether this process has saved the state that it is about to raise. It is locked while the file is written.
     is_saved_before_raise: Arc<Mutex<bool>>,
+    /// This process bootstrapped the cluster, so no vendor can know a later history.
     bootstrapped_cluster: AtomicBool,
     /// The cluster id, cached once the cluster's row exists.
     cluster_id: OnceLock<ClusterId>,
@@ -122,11 +123,6 @@ pub struct Metad {
 }
 
 impl Metad {
-    /// Whether this process bootstrapped the cluster. If so, no vendor can know a later history.
-    pub(crate) fn bootstrapped_cluster(&self) -> bool {
-        self.bootstrapped_cluster.load(Ordering::Relaxed)
-    }
-
     #[must_use]
     pub fn config(&self) -> &MetadConfig {
         &self.config

@@ -82,7 +82,9 @@ impl Metad {
     }
 
     pub(crate) fn is_witnessed(&self) -> bool {
-        self.client.is_none() || self.bootstrapped_cluster() || self.is_witnessed.load(Ordering::Acquire)
+        self.client.is_none()
+            || self.bootstrapped_cluster.load(Ordering::Relaxed)
+            || self.is_witnessed.load(Ordering::Acquire)
     }
 
     pub(crate) fn set_witnessed(&self) {
