@@ -4,7 +4,6 @@
 
 use parking_lot::{Mutex, MutexGuard};
 use prometheus::IntGauge;
-use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::Notify;
 use ullage_model::ids::{CopyId, LeaseId};
@@ -53,7 +52,7 @@ impl Orders {
     pub(crate) fn begin_update(&self, reply: &HeartbeatReply) -> Option<OrdersUpdate<'_>> {
         let mut pending = self.pending.lock();
         let leader = Leader::of(reply);
-        if leader.is_before(pending.newest) {
+        if leader < pending.newest {
             tracing::warn!(
                 epoch = leader.epoch,
                 term = leader.term,
@@ -138,13 +137,11 @@ impl PendingOrders {
     }
 }
 
-/// Identifies a leadership; later ones compare greater. The order is total, except for leaders that do not
-/// report their node ID.
-#[derive(Clone, Copy, Default)]
+/// Identifies a leadership; later ones compare greater.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Leader {
     epoch: u16,
     term: u64,
-    /// 0 if the leader did not report it.
     node: u64,
 }
 
@@ -154,16 +151,6 @@ impl Leader {
             epoch: reply.epoch.0,
             term: reply.term,
             node: reply.leader,
-        }
-    }
-
-    /// Whether this leadership definitely preceded `other`.
-    fn is_before(self, other: Self) -> bool {
-        let both_have_node = self.node != 0 && other.node != 0;
-        match (self.epoch, self.term).cmp(&(other.epoch, other.term)) {
-            Ordering::Less => true,
-            Ordering::Equal => both_have_node && self.node < other.node,
-            Ordering::Greater => false,
         }
     }
 }

@@ -19,8 +19,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 #[derive(Default)]
 pub(crate) struct ApprovalState {
     requested: AtomicBool,
-    /// `Some(None)` if the responding node does not support shutdown approval.
-    response: Mutex<Option<Option<ShutdownApproval>>>,
+    response: Mutex<Option<ShutdownApproval>>,
     responded: Notify,
     /// Cancelled if the agent must stop without approval.
     pub(crate) skipped: CancellationToken,
@@ -34,7 +33,7 @@ impl ApprovalState {
 
     /// Records the response to a heartbeat that requested approval.
     pub(crate) fn record_response(&self, response: Option<ShutdownApproval>) {
-        *self.response.lock() = Some(response);
+        *self.response.lock() = response;
         self.responded.notify_one();
     }
 
@@ -66,7 +65,7 @@ impl ApprovalState {
                 tracing::warn!(reason, "stopping without the leader's approval");
                 return;
             }
-            let Some(Some(ShutdownApproval::NotYet(reason))) = self.response.lock().take() else {
+            let Some(ShutdownApproval::NotYet(reason)) = self.response.lock().take() else {
                 return;
             };
             if Instant::now() >= deadline {

@@ -221,8 +221,8 @@ async fn returning_vendor_reconciles_before_serving_and_keeps_undecided_copies()
             .await;
         check_copy(&agent, copy(1, 0), 5000).await;
     }
-    // If a leader does not report its node ID, only its term is compared.
-    metad.with(|state| state.leader = 0);
+    // The orders of the newest leader are still carried out.
+    metad.with(|state| state.leader = 5);
     agent.trigger_heartbeat();
     metad
         .until("the copy is deleted", |state| {
