@@ -400,7 +400,7 @@ fn open_directory(file: &MetadFile, environment: &mut Environment) -> Result<Dat
                     data: path.display().to_string(),
                 });
             }
-            DataDirectory::open(&file.data, None, FIRST_GROUP, random)?
+            DataDirectory::open(&file.data, FIRST_GROUP, random)?
         }
     };
     data.within(&environment.surroundings.outside())

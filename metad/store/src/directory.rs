@@ -21,8 +21,7 @@ use super::high_water::{self, HighWater};
 use super::log::LogDatabase;
 use super::log_inspection::InspectedLog;
 use super::marker::{
-    Identity, Marker, NO_CLUSTER, check_identity, create_marker, missing_marker_error, read_marker,
-    write_marker,
+    Identity, Marker, NO_CLUSTER, check_group, create_marker, missing_marker_error, read_marker, write_marker,
 };
 use super::options::Budget;
 use super::quarantine;
@@ -81,19 +80,13 @@ pub struct DataDirectory {
 impl DataDirectory {
     /// Opens `path`, or creates it if it does not exist.
     ///
-    /// `cluster` is this node's cluster. If it is `None` on the first start of a standalone node, a new id is
-    /// generated. `random` fills a buffer with random bytes for generated ids.
+    /// A new directory gets a new cluster id, as a standalone node needs. `random` fills a buffer with random bytes for generated ids.
     ///
     /// # Errors
-    /// Fails if the directory belongs to another cluster or group, has a newer format, or is damaged, in use
+    /// Fails if the directory belongs to another group, has a newer format, or is damaged, in use
     /// or unreadable. Nothing is written to a directory that is rejected.
-    pub fn open(
-        path: &Path,
-        cluster: Option<u128>,
-        group: u64,
-        random: &mut dyn FnMut(&mut [u8]),
-    ) -> Result<Self, Error> {
-        Self::open_or_create(path, cluster, true, group, random)
+    pub fn open(path: &Path, group: u64, random: &mut dyn FnMut(&mut [u8])) -> Result<Self, Error> {
+        Self::open_or_create(path, true, group, random)
     }
 
     /// Opens or creates `path` for a member of a multi-node group. A new directory belongs to no cluster
@@ -102,7 +95,7 @@ impl DataDirectory {
     /// # Errors
     /// As [`DataDirectory::open`].
     pub fn open_member(path: &Path, group: u64, random: &mut dyn FnMut(&mut [u8])) -> Result<Self, Error> {
-        Self::open_or_create(path, None, false, group, random)
+        Self::open_or_create(path, false, group, random)
     }
 
     /// Opens the directory of a member whose databases are on a simulated disk. Only the marker is a real
@@ -130,32 +123,31 @@ impl DataDirectory {
 
     fn open_or_create(
         path: &Path,
-        cluster: Option<u128>,
         creates_cluster: bool,
         group: u64,
         random: &mut dyn FnMut(&mut [u8]),
     ) -> Result<Self, Error> {
         if let Some(found) = read_marker(path)? {
-            check_identity(path, found.identity, cluster, group)?;
+            check_group(path, found.identity, group)?;
         }
         make_directory(path)?;
         let lock = lock(path)?;
         let fresh_cluster = fresh_cluster(random);
         let marker = match read_marker(path)? {
             Some(found) => {
-                check_identity(path, found.identity, cluster, group)?;
+                check_group(path, found.identity, group)?;
                 found
             }
             None => {
                 if let Some(reason) = quarantine::reason(path)? {
                     return Err(Error::damaged(path, reason));
                 }
-                let default_cluster = if creates_cluster {
+                let cluster = if creates_cluster {
                     fresh_cluster
                 } else {
                     NO_CLUSTER
                 };
-                create_marker(path, cluster.unwrap_or(default_cluster), group, random)?
+                create_marker(path, cluster, group, random)?
             }
         };
         check_quarantine(path, marker.identity)?;
@@ -241,7 +233,14 @@ impl DataDirectory {
             *marker = adopted;
             return Ok(());
         }
-        check_identity(&self.path, identity, Some(cluster), identity.group)
+        if identity.cluster != cluster {
+            return Err(Error::OtherCluster {
+                path: self.path.clone(),
+                found: format!("{:032x}", identity.cluster),
+                expected: format!("{cluster:032x}"),
+            });
+        }
+        Ok(())
     }
 
     /// Durably records that the content has format level `to`, so that releases without support for that
@@ -377,8 +376,8 @@ mod tests {
     use std::fs;
     use ullage_model::codec::FORMAT_LEVEL;
 
-    fn open(path: &Path, cluster: Option<u128>) -> Result<DataDirectory, Error> {
-        DataDirectory::open(path, cluster, 0, &mut |bytes| bytes.fill(7))
+    fn open(path: &Path) -> Result<DataDirectory, Error> {
+        DataDirectory::open(path, 0, &mut |bytes| bytes.fill(7))
     }
 
     fn listing(path: &Path) -> Vec<(PathBuf, Vec<u8>)> {
@@ -394,22 +393,18 @@ mod tests {
     #[test]
     fn keeps_identity_across_reopening() {
         let data_dir = tempfile::tempdir().unwrap();
-        let first = open(data_dir.path(), Some(5)).unwrap().identity();
-        assert_eq!(open(data_dir.path(), None).unwrap().identity(), first);
-        assert_eq!(first.cluster, 5);
+        let first = open(data_dir.path()).unwrap().identity();
+        assert_eq!(open(data_dir.path()).unwrap().identity(), first);
+        assert_ne!(first.cluster, NO_CLUSTER);
     }
 
     #[test]
-    fn rejects_other_cluster_without_writing() {
+    fn rejects_other_group_without_writing() {
         let data_dir = tempfile::tempdir().unwrap();
-        drop(open(data_dir.path(), Some(5)).unwrap());
+        drop(open(data_dir.path()).unwrap());
         fs::remove_file(data_dir.path().join("lock")).unwrap();
         let before = listing(data_dir.path());
-        assert!(matches!(
-            open(data_dir.path(), Some(6)),
-            Err(Error::OtherCluster { .. })
-        ));
-        let group = DataDirectory::open(data_dir.path(), Some(5), 1, &mut |_| ());
+        let group = DataDirectory::open(data_dir.path(), 1, &mut |_| ());
         assert!(matches!(group, Err(Error::OtherGroup { .. })));
         assert_eq!(listing(data_dir.path()), before);
     }
@@ -424,7 +419,7 @@ mod tests {
         .unwrap();
         let before = listing(data_dir.path());
         assert!(matches!(
-            open(data_dir.path(), None),
+            open(data_dir.path()),
             Err(Error::NewerFormat { found, .. }) if found == FORMAT_LEVEL + 1
         ));
         assert_eq!(listing(data_dir.path()), before);
@@ -444,7 +439,7 @@ mod tests {
         data.adopt(9).unwrap();
         assert_level(2);
         drop(data);
-        assert_eq!(open(data_dir.path(), None).unwrap().identity().cluster, 9);
+        assert_eq!(open(data_dir.path()).unwrap().identity().cluster, 9);
         assert_level(2);
     }
 
@@ -464,12 +459,12 @@ mod tests {
     #[test]
     fn quarantined_directory_fails_to_open_with_reason_and_remedy() {
         let data_dir = tempfile::tempdir().unwrap();
-        let data = open(data_dir.path(), Some(5)).unwrap();
+        let data = open(data_dir.path()).unwrap();
         data.quarantine("the first reason").unwrap();
         data.quarantine("another reason").unwrap();
         let node = data.identity().node;
         drop(data);
-        let error = open(data_dir.path(), Some(5)).unwrap_err().to_string();
+        let error = open(data_dir.path()).unwrap_err().to_string();
         assert!(error.contains("the first reason"), "{error}");
         assert!(error.contains(&format!("--replaces {node:016x}")), "{error}");
     }
@@ -477,17 +472,17 @@ mod tests {
     #[test]
     fn rejects_second_open_while_locked() {
         let data_dir = tempfile::tempdir().unwrap();
-        let first = open(data_dir.path(), None).unwrap();
-        assert!(matches!(open(data_dir.path(), None), Err(Error::InUse { .. })));
+        let first = open(data_dir.path()).unwrap();
+        assert!(matches!(open(data_dir.path()), Err(Error::InUse { .. })));
         drop(first);
-        open(data_dir.path(), None).unwrap();
+        open(data_dir.path()).unwrap();
     }
 
     #[test]
     fn rejects_missing_or_invalid_marker() {
         let data_dir = tempfile::tempdir().unwrap();
         fs::create_dir(data_dir.path().join("state")).unwrap();
-        assert!(matches!(open(data_dir.path(), None), Err(Error::Damaged { .. })));
+        assert!(matches!(open(data_dir.path()), Err(Error::Damaged { .. })));
         for text in [
             "",
             "something else\n",
@@ -495,7 +490,7 @@ mod tests {
         ] {
             fs::write(data_dir.path().join(MARKER), text).unwrap();
             assert!(
-                matches!(open(data_dir.path(), None), Err(Error::Damaged { .. })),
+                matches!(open(data_dir.path()), Err(Error::Damaged { .. })),
                 "{text:?}"
             );
         }

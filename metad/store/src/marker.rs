@@ -88,22 +88,7 @@ pub(super) fn write_marker(path: &Path, content: Marker) -> Result<(), Error> {
     replace(&marker, content.to_text().as_bytes())
 }
 
-pub(super) fn check_identity(
-    path: &Path,
-    found: Identity,
-    cluster: Option<u128>,
-    group: u64,
-) -> Result<(), Error> {
-    if let Some(expected) = cluster
-        && found.cluster != expected
-    {
-        let (found, expected) = (format!("{:032x}", found.cluster), format!("{expected:032x}"));
-        return Err(Error::OtherCluster {
-            path: path.to_path_buf(),
-            found,
-            expected,
-        });
-    }
+pub(super) fn check_group(path: &Path, found: Identity, group: u64) -> Result<(), Error> {
     if found.group != group {
         return Err(Error::OtherGroup {
             path: path.to_path_buf(),

@@ -75,7 +75,8 @@ impl Machine {
             ..MirrorSite::default()
         };
         let replica = MemoryDisk::new(0, DiskBehaviour::default(), data.to_owned());
-        let data = DataDirectory::open(data, Some(STORE), 0, &mut |bytes| bytes.fill(1)).unwrap();
+        let data = DataDirectory::open_member(data, 0, &mut |bytes| bytes.fill(1)).unwrap();
+        data.adopt(STORE).unwrap();
         let machine = Self {
             data,
             log: LogDatabase::in_memory(&replica, Steps::default()),

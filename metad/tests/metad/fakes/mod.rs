@@ -143,7 +143,7 @@ impl Node {
         let budget =
             Budget::new(config.cache_bytes, config.write_buffer_bytes).with_recent_rows(config.recent_bytes);
         let mut random = StdRng::seed_from_u64(7);
-        let data = DataDirectory::open(&config.data, None, 0, &mut |bytes| random.fill_bytes(bytes));
+        let data = DataDirectory::open(&config.data, 0, &mut |bytes| random.fill_bytes(bytes));
         let parts = MetadParts {
             data: data.unwrap().within(&config.surroundings.outside()).unwrap(),
             budget,

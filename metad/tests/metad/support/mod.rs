@@ -64,7 +64,7 @@ pub async fn start(data_dir: &Path, config: &GroupConfig, steps: Steps) -> Resul
             *byte = seed;
         }
     };
-    let data = DataDirectory::open(data_dir, None, 0, &mut random)?;
+    let data = DataDirectory::open(data_dir, 0, &mut random)?;
     let parts = GroupParts {
         recovery: None,
         data: Arc::new(data),
