@@ -50,13 +50,6 @@ pub fn disk_space(plaintext_bytes: u64, pieces: u32) -> u64 {
     }
 }
 
-/// Returns the maximum space that a copy of a chunk of at most `plaintext_bytes` may use with `pieces`
-/// pieces.
-#[must_use]
-pub fn max_disk_space(plaintext_bytes: u64, pieces: u32) -> u64 {
-    disk_space(plaintext_bytes, pieces.max(1))
-}
-
 /// Returns how long the rest of `total` takes if `done` took `elapsed`, or `None` while the rate is unknown.
 #[must_use]
 pub fn remaining_time(elapsed: Duration, done: u64, total: u64) -> Option<Duration> {

@@ -34,7 +34,7 @@ mod tests {
     use ullage_model::fat::usable::class_free_bytes;
     use ullage_model::ids::{DeviceId, VendorId};
     use ullage_model::signature::PublicKey;
-    use ullage_model::units::max_disk_space;
+    use ullage_model::units::disk_space;
 
     const CHUNK: u64 = 1024 * 1024;
 
@@ -56,7 +56,7 @@ mod tests {
 
     /// Returns a vendor with space for `free` more chunks, and `used` chunks stored.
     fn vendor(number: u64, zone: &str, free: u64, used: u64) -> VendorWithSpace {
-        let space = max_disk_space(CHUNK, 1);
+        let space = disk_space(CHUNK, 1);
         let device = DeviceReport {
             device: DeviceId(0),
             class: "ssd".to_owned(),
@@ -152,7 +152,7 @@ mod tests {
 
     #[test]
     fn repair_headroom_is_free_space_after_losing_fullest_vendor() {
-        let chunk_space = i64::try_from(max_disk_space(CHUNK, 1)).unwrap();
+        let chunk_space = i64::try_from(disk_space(CHUNK, 1)).unwrap();
         let vendors = [
             vendor(1, "", 10, 50),
             vendor(2, "", 40, 20),

@@ -16,7 +16,7 @@ use crate::fat::trust::Limits;
 use crate::fat::trust::flow::{self, Link, index_of};
 use crate::fat::{machines, placement};
 use crate::levels::ERASURE_LEVEL;
-use crate::units::max_disk_space;
+use crate::units::disk_space;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
@@ -251,7 +251,7 @@ pub fn full_chunk_rule(class: &ClassRow) -> Cow<'_, ClassRow> {
 /// can need on a vendor, because an erasure-coded class falls back to copies while vendors are offline.
 #[must_use]
 pub fn chunk_space(class: &ClassRow) -> u64 {
-    max_disk_space(class.chunk_bytes, class.pieces).max(1)
+    disk_space(class.chunk_bytes, class.pieces).max(1)
 }
 
 /// Returns the bytes that a chunk of `plaintext_bytes` occupies on one vendor: a copy, or its longest shard.
@@ -262,7 +262,7 @@ pub fn share_space(class: &ClassRow, plaintext_bytes: u64) -> u64 {
     let length = shape.map_or(plaintext_bytes, |shape| {
         shape.shard_plaintext_bytes(plaintext_bytes, 0)
     });
-    max_disk_space(length, class.pieces).max(1)
+    disk_space(length, class.pieces).max(1)
 }
 
 /// Returns the bytes that a chunk of `plaintext_bytes` occupies on all its vendors together.
@@ -270,9 +270,9 @@ pub fn share_space(class: &ClassRow, plaintext_bytes: u64) -> u64 {
 pub fn total_space(class: &ClassRow, plaintext_bytes: u64) -> u64 {
     let Some(shape) = class.stripe_shape(plaintext_bytes) else {
         let copies = u64::from(class.parity_shards()) + 1;
-        return max_disk_space(plaintext_bytes, class.pieces).saturating_mul(copies);
+        return disk_space(plaintext_bytes, class.pieces).saturating_mul(copies);
     };
-    let space = |shard| max_disk_space(shape.shard_plaintext_bytes(plaintext_bytes, shard), class.pieces);
+    let space = |shard| disk_space(shape.shard_plaintext_bytes(plaintext_bytes, shard), class.pieces);
     (0..shape.shards()).map(space).sum()
 }
 

@@ -29,7 +29,7 @@ use crate::ids::{CopyId, VendorId};
 use crate::limits::LIST_PAGE_KEYS_MAX;
 use crate::store::{Read, StoreError};
 use crate::traffic::TrafficState;
-use crate::units::max_disk_space;
+use crate::units::disk_space;
 use spread::SpreadGoal;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -480,7 +480,7 @@ fn targets_among<'a>(
     }
     let held = counted_sites(vendors, class, chunk, without);
     let fit = within_limits(class, held.clone(), fit)?;
-    let needed_space = max_disk_space(plaintext_bytes, class.pieces);
+    let needed_space = disk_space(plaintext_bytes, class.pieces);
     let fit = goal.filter(class, &held, fit, needed_space)?;
     let mut ranked: Vec<(bool, bool, Reverse<u64>, VendorId)> = Vec::new();
     for view in &fit {

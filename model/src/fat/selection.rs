@@ -7,7 +7,7 @@ use crate::fat::placement::{self, ExclusionReason};
 use crate::fat::rows::{ClassRow, EvaluatedVendor, Selection, StoredChunk, VendorRow, VendorState, Verdict};
 use crate::fat::trust::Limits;
 use crate::ids::VendorId;
-use crate::units::max_disk_space;
+use crate::units::disk_space;
 use std::cmp::Reverse;
 
 impl From<&ExclusionReason> for (Verdict, u64) {
@@ -52,7 +52,7 @@ pub fn explain_move(vendors: &Vendors, class: &ClassRow, chunk: &StoredChunk, to
     let rule = class.rule_for(chunk.row.shape());
     let class = rule.as_ref();
     let longest = chunk.row.contents_of(chunk.row.shape().map(|_| 0));
-    let needed_space = max_disk_space(longest.plaintext_bytes, class.pieces);
+    let needed_space = disk_space(longest.plaintext_bytes, class.pieces);
     let copies = &chunk.row.copies;
     let at = copies.iter().filter_map(|copy| vendors.get(copy.vendor));
     let zones: Vec<_> = at.filter_map(|view| placement::zone(&view.row)).collect();

@@ -59,7 +59,7 @@ use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::traffic::TrafficReport;
 use ullage_model::typed::Request;
-use ullage_model::units::max_disk_space;
+use ullage_model::units::disk_space;
 use ullage_protocol::frames::BlobKey;
 use ullage_protocol::metad::{
     AllocateRequest, AllocateReservedRequest, MetadError, OpenSessionReply, ProvisionalFat, QueryReply,
@@ -541,7 +541,7 @@ impl Session {
         class: &ClassRow,
         bytes: u64,
     ) -> Result<ProvisionalFat, Error> {
-        let min_bytes = max_disk_space(class.chunk_bytes, class.pieces);
+        let min_bytes = disk_space(class.chunk_bytes, class.pieces);
         let distant = self.context.paths.too_far(class);
         let mut backoff = RetryBackoff::new(&*self.context.clock, SPACE_WAIT_TIMEOUT);
         let mut outdated = 0;

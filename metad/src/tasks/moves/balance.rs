@@ -24,7 +24,7 @@ use ullage_model::fat::rows::{ChunkLocation, ClassRow, Health, MoveReason, Store
 use ullage_model::fat::{chunks, placement, query};
 use ullage_model::ids::{CopyId, VendorId};
 use ullage_model::store::Read;
-use ullage_model::units::{max_disk_space, stored_bytes};
+use ullage_model::units::{disk_space, stored_bytes};
 
 /// The fill of a full pool.
 const FULL: u64 = 1_000_000;
@@ -183,7 +183,7 @@ fn rebalance_route(
     let Some((sources, allowed)) = moves::plan_offload(inputs.rows, inputs.vendors, chunk, from)? else {
         return Ok(None);
     };
-    let bytes = max_disk_space(chunk.row.contents(copy).plaintext_bytes, class.pieces);
+    let bytes = disk_space(chunk.row.contents(copy).plaintext_bytes, class.pieces);
     let mut targets: Vec<&Pool> = allowed
         .into_iter()
         .filter_map(|vendor| target_pool(inputs, pools, &class, vendor))

@@ -22,7 +22,7 @@ use ullage_model::fat::{chunks, placement, query, restore};
 use ullage_model::ids::VendorId;
 use ullage_model::limits::CHUNKS_PER_SCAN_STEP;
 use ullage_model::store::Read;
-use ullage_model::units::max_disk_space;
+use ullage_model::units::disk_space;
 use ullage_protocol::off_site::OffSiteObstacle;
 use ullage_protocol::rebuild::{RebuildOrder, WHOLE_CHUNK};
 use ullage_transport::rate_limiter::RateLimiter;
@@ -254,7 +254,7 @@ fn friends_for(
     let rule = class
         .as_ref()
         .map_or_else(off_site::lease_rule, off_site::rule_for);
-    let needed_bytes = max_disk_space(chunk.row.plaintext_bytes, rule.pieces);
+    let needed_bytes = disk_space(chunk.row.plaintext_bytes, rule.pieces);
     let mut friends = Vec::from_iter(
         off_site::get(inputs.rows)?
             .friends

@@ -14,7 +14,7 @@ use ullage_model::fat::{off_site, query, selection};
 use ullage_model::ids::{CopyId, SessionId, VendorId};
 use ullage_model::limits::{LEASE_MS, MOVER_INSTANCE};
 use ullage_model::store::Read;
-use ullage_model::units::max_disk_space;
+use ullage_model::units::disk_space;
 use ullage_protocol::chunk::{AccessToken, ChunkHeader, Hop, TokenAction};
 use ullage_protocol::repair::SendOrder;
 
@@ -135,7 +135,7 @@ impl MovePlanner {
         let Some(class) = class else {
             return Ok(Err(SendOutcome::NoSpace));
         };
-        let bytes_needed = max_disk_space(contents.plaintext_bytes, class.pieces);
+        let bytes_needed = disk_space(contents.plaintext_bytes, class.pieces);
         let time = inputs.vendors.now;
         let Some(placed) = inner.leases.take(&class.name, &targets, bytes_needed, time) else {
             if !inner.leases.may_request(&class.name, &targets, inputs.now) {

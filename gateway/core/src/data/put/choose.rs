@@ -20,7 +20,7 @@ use ullage_model::fat::placement;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::fat::trust::Limits;
 use ullage_model::ids::{ChunkId, VendorId};
-use ullage_model::units::max_disk_space;
+use ullage_model::units::disk_space;
 
 /// The maximum number of lease requests that one chunk may cause.
 const LEASE_REQUESTS_MAX: u32 = 3;
@@ -154,7 +154,7 @@ pub async fn place(
 ) -> Result<(Vec<Placement>, Ranking), Error> {
     let class = &plan.class;
     let lease_pool = &plan.lease_pool;
-    let space = max_disk_space(plaintext_bytes, class.pieces);
+    let space = disk_space(plaintext_bytes, class.pieces);
     let changed = lease_pool.mark_in_use(&class.name, engine.context.clock.monotonic());
     let deadline = tokio::time::Instant::now() + SPACE_WAIT_TIMEOUT;
     let is_used_up = || {
@@ -230,7 +230,7 @@ pub(super) fn place_now(
     plaintext_bytes: u64,
     needed: CopiesNeeded<'_>,
 ) -> Option<Placement> {
-    let space = max_disk_space(plaintext_bytes, plan.class.pieces);
+    let space = disk_space(plaintext_bytes, plan.class.pieces);
     let (mut placements, _) = try_place(engine, plan, space, needed, Leases::Final)?;
     placements.pop()
 }
