@@ -65,7 +65,7 @@ impl Default for GroupConfig {
             keep_log_bytes: KEEP_LOG_BYTES_DEFAULT,
             space: watch::channel(Available::UNLIMITED).1,
             recovery_ms: 60_000,
-            digest_every_entries: super::DIGEST_EVERY_ENTRIES,
+            digest_every_entries: super::digest::DIGEST_EVERY_ENTRIES,
             compare_every_ms: 10_000,
             idle_ms: 5_000,
             auto_promotion: AUTO_PROMOTION_DEFAULT,

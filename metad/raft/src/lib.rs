@@ -57,25 +57,22 @@ mod tests;
 
 pub use bootstrap::RestoredState;
 pub use config::{GroupConfig, GroupParts, Peers};
-pub use digest::{DIGEST_EVERY_ENTRIES, Digest, DigestPoints};
+pub use digest::Digest;
 pub use displacement::{is_recoverable, is_repairable};
-pub use group::{Group, ReadIndex};
-pub use group::{ProposalReplies, ReplyReceiver, proposal_error};
+pub use group::{Group, ProposalReplies, ReadIndex, ReplyReceiver, proposal_error};
 pub use health::Health;
 pub use link::cluster_led_at;
-pub use log_store::LogStore;
 pub use machine::{ApplyOutput, Machine, ModelMachine};
 pub use membership::MEMBERS;
 pub use metrics::Metrics;
 pub use peer_api::peer_api;
 pub use respond::ProposalPermit;
 pub use runtime::Runtime;
-pub use state_machine::{RAFT_ROWS, StateMachine};
+pub use state_machine::RAFT_ROWS;
 pub use status::{Leadership, Status};
 pub use succession::superseded_by;
-pub use survivor::Survivor;
-pub use survivor::SurvivorSummary;
-pub use types::{CommandBytes, ReplyBytes, TypeConfig};
+pub use survivor::{Survivor, SurvivorSummary};
+pub use types::CommandBytes;
 pub use wire::ROUTES as PEER_ROUTES;
 
 /// The formats of the log and of Raft's rows, for code that copies or replays them.

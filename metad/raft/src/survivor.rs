@@ -56,7 +56,7 @@ impl Survivor {
         let states = Arc::new(salvage.best_state(RAFT_ROWS, applied_index)?);
         let state = states.current();
         let metrics = Metrics::register(&Registry::new()).map_err(unreadable)?;
-        let digests = Arc::new(DigestPoints::every(super::DIGEST_EVERY_ENTRIES));
+        let digests = Arc::new(DigestPoints::every(super::digest::DIGEST_EVERY_ENTRIES));
         let mut machine = StateMachine::new(states, Arc::new(ModelMachine), digests, metrics)?;
         let (mut committed, _) = machine.applied_state().await.map_err(unreadable)?;
         let synced = salvage.synced_index(high_water_copy)?;

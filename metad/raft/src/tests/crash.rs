@@ -383,7 +383,7 @@ async fn digests_are_the_same_after_a_replay() {
     let data_dir = tempfile::tempdir().unwrap();
     let live = {
         let mut stores = open(data_dir.path(), &Steps::default()).unwrap();
-        let long = crate::DIGEST_EVERY_ENTRIES * 2 + 5;
+        let long = crate::digest::DIGEST_EVERY_ENTRIES * 2 + 5;
         for start in (0..long).step_by(1000) {
             apply(&mut stores.machine, commands(start..(start + 1000).min(long)))
                 .await
@@ -394,9 +394,12 @@ async fn digests_are_the_same_after_a_replay() {
     assert_eq!(live.len(), 3, "at 0, 4096 and 8192");
     let again = tempfile::tempdir().unwrap();
     let mut stores = open(again.path(), &Steps::default()).unwrap();
-    apply(&mut stores.machine, commands(0..crate::DIGEST_EVERY_ENTRIES + 1))
-        .await
-        .unwrap();
+    apply(
+        &mut stores.machine,
+        commands(0..crate::digest::DIGEST_EVERY_ENTRIES + 1),
+    )
+    .await
+    .unwrap();
     assert_eq!(
         stores.digests.all(),
         live[..2],

@@ -216,7 +216,7 @@ async fn commit_marker_never_exceeds_last_log_entry() {
 #[tokio::test]
 async fn bytes_are_counted_across_purges_truncations_and_restarts() {
     let data_dir = tempfile::tempdir().unwrap();
-    let check = |log: &crate::LogStore, when: &str| {
+    let check = |log: &super::LogStore, when: &str| {
         let after = |index| log.bytes_after(index).unwrap();
         assert_eq!(after(Some(29)), 0, "{when}");
         assert_eq!(after(None), after(Some(9)), "{when}");
