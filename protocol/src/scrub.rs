@@ -35,8 +35,7 @@ pub struct DeviceScrub {
 /// What a vendor reports about its urgent scrubs with each heartbeat.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScrubReport {
-    /// Its `urgent_scrub_rate` in bytes per second; 0 disables urgent scrubs. `None` from a release without
-    /// them.
+    /// Its `urgent_scrub_rate` in bytes per second; 0 disables urgent scrubs. Every heartbeat sets it.
     pub rate: Option<u64>,
     /// The greatest [`ScrubOrders::request`] that it has accepted.
     pub request: u64,
@@ -70,7 +69,7 @@ pub enum ScrubResponse {
     Started(u64),
     /// The vendor did not confirm the request in time.
     Offline,
-    /// The vendor has not reported a rate for urgent scrubs.
+    /// No leader returns this. It keeps the positions of the variants.
     Unsupported,
     /// The vendor's `urgent_scrub_rate` is 0.
     Disabled,

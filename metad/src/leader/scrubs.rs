@@ -10,7 +10,7 @@ use ullage_protocol::scrub::{DAMAGED_PER_ORDER, ScrubOrders, ScrubReport};
 struct Vendor {
     orders: ScrubOrders,
     /// The rate and the request number in its last heartbeat, if this leader has received one.
-    reported: Option<(Option<u64>, u64)>,
+    reported: Option<(u64, u64)>,
     /// Its last heartbeat listed a scrub of a damaged device.
     is_scrubbing_damage: bool,
 }
@@ -46,7 +46,7 @@ impl Scrubs {
     }
 
     /// Returns [`ScrubReport::rate`] and [`ScrubReport::request`] from the vendor's last heartbeat.
-    pub(crate) fn reported(&self, vendor: VendorId) -> Option<(Option<u64>, u64)> {
+    pub(crate) fn reported(&self, vendor: VendorId) -> Option<(u64, u64)> {
         self.lock().get(&vendor)?.reported
     }
 
@@ -61,14 +61,15 @@ impl Scrubs {
     pub(crate) fn heartbeat(&self, vendor: VendorId, report: &ScrubReport) {
         let mut vendors = self.lock();
         let state = vendors.entry(vendor).or_default();
-        state.reported = Some((report.rate, report.request));
+        let rate = report.rate.unwrap_or(0);
+        state.reported = Some((rate, report.request));
         state.is_scrubbing_damage = report.running.iter().any(|scrub| scrub.damage_found);
         let orders = &mut state.orders;
         orders.damaged.retain(|copy| !report.acknowledged.contains(copy));
         if report.request >= orders.request {
             orders.request = 0;
         }
-        if report.rate.unwrap_or(0) == 0 {
+        if rate == 0 {
             *orders = ScrubOrders::default();
         }
     }

@@ -283,7 +283,7 @@ impl SoftState {
         )
     }
 
-    /// Returns the last scrub report of each vendor whose release sends one.
+    /// Returns the last scrub report of each vendor that has sent a heartbeat.
     #[must_use]
     pub fn scrub_reports(&self) -> Vec<(VendorId, ScrubReport)> {
         let vendors = self.vendors.lock();

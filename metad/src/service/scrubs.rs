@@ -37,8 +37,7 @@ impl Metad {
                 return Ok(ScrubResponse::Offline);
             }
             match (soft.scrubs.reported(vendor), ordered) {
-                (Some((None, _)), _) => return Ok(ScrubResponse::Unsupported),
-                (Some((Some(0), _)), _) => return Ok(ScrubResponse::Disabled),
+                (Some((0, _)), _) => return Ok(ScrubResponse::Disabled),
                 (Some((_, accepted)), Some(number)) if accepted >= number => {
                     return Ok(ScrubResponse::Started(number));
                 }
