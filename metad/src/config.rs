@@ -1,5 +1,5 @@
-//! Settings of the metadata service: [`MetadConfig`] configures a node, and [`MetadFile`] is the settings
-//! file of a node that runs as its own process.
+//! Settings of the metadata service: [`MetadConfig`] configures a node, and [`MetadFile`] holds the settings
+//! from which every server builds that configuration.
 
 use crate::backup::BackupSource;
 use crate::backup::vendors::{LocalVendor, SecretKeys, WrappingKey};
@@ -184,7 +184,7 @@ impl MetadConfig {
         }
     }
 
-    /// Applies the larger memory limits of a node that runs as its own process.
+    /// Applies the default memory limit: half of the machine's memory, within fixed bounds.
     #[must_use]
     pub fn for_dedicated_process(self) -> Self {
         let half = ullage_transport::resources::memory_bytes() / 2;

@@ -301,7 +301,7 @@ pub struct LastVendorReport {
     pub scrub: ScrubState,
     /// The quarantined copies from earlier epochs.
     pub quarantined: QuarantineUsage,
-    /// The epoch for which the vendor has reported all of its missing copies, if its release reports that.
+    /// The epoch for which the vendor has reported all of its missing copies.
     pub compared: Epoch,
     /// See [`ullage_protocol::agent::Heartbeat::is_uncompared`]. It is also true between a registration and the next heartbeat.
     pub is_uncompared: bool,

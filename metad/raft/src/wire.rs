@@ -68,7 +68,7 @@ route_table! {
         DIGEST_MISMATCH "/v1/raft/odd": METAD, SMALL_BYTES_MAX;
         /// `Addressed<CommittedRequest>` → `PeerResponse<Committed>`; see [`super::divergence`].
         COMMITTED "/v1/raft/committed": METAD, SMALL_BYTES_MAX;
-        /// `Addressed<ConditionRequest>` → `PeerResponse<Condition>`, from format level 8.
+        /// `Addressed<ConditionRequest>` → `PeerResponse<Condition>`; see [`super::condition`].
         CONDITION "/v1/raft/condition": METAD, SMALL_BYTES_MAX;
     }
 }
@@ -205,7 +205,7 @@ pub(super) struct Committed {
     pub(super) entry: Option<LogId>,
     /// The hash of that entry's payload, unless it is purged.
     pub(super) content: Option<[u8; 32]>,
-    /// Its last applied entry, from format level 8.
+    /// Its last applied entry.
     pub(super) position: Option<HistoryPosition>,
     /// Whether another process with the leader's ID runs at the address that the member has on record, or the leader is a
     /// known clone.

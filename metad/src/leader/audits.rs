@@ -2,8 +2,7 @@
 //!
 //! Each vendor has at most one open audit. Its order is repeated in every heartbeat response until the vendor
 //! responds or the audit ends. A proof passes if it reproduces the copy's digest in the FAT. Responses with
-//! another nonce are ignored, so a repeated response does not count twice. A vendor that stops supporting
-//! audits while one is open gets an inconclusive outcome.
+//! another nonce are ignored, so a repeated response does not count twice.
 //!
 //! The `audits` background task chooses the copies, and commits the outcomes that are queued here. None of
 //! this state is replicated, so open audits are forgotten when the leader changes.
@@ -50,7 +49,7 @@ pub(crate) struct FinishedAudit {
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// The open audit of each vendor, or `None` for a vendor that supports audits and has no open one.
+    /// The open audit of each vendor, or `None` for a vendor that has reported to this leader and has no open one.
     vendors: BTreeMap<VendorId, Option<OpenAudit>>,
     /// The outcomes to commit, oldest first. There is at most one per vendor and response.
     finished: VecDeque<FinishedAudit>,

@@ -1,5 +1,6 @@
 //! Takeover: before a newly elected node acts as the leader, it applies everything that earlier leaders
-//! acknowledged, and commits its own member row and its wall clock.
+//! acknowledged, raises the metadata of an older release to a format level at which this one serves, and commits its own member
+//! row and its wall clock.
 
 use super::Metad;
 use crate::error::Error;

@@ -1,5 +1,5 @@
-//! Applies [`crate::leader::active_agents`] to registrations, enrolments and heartbeats. Agents before format
-//! level 8 report no instance, and are never rejected.
+//! Applies [`crate::leader::active_agents`] to registrations, enrolments and heartbeats. The agents of a
+//! standalone store report no instance, and are never rejected.
 
 use crate::leader::active_agents::Admission;
 use crate::leader::leadership::Leadership;

@@ -92,8 +92,8 @@ fn group(vendors: &[VendorId], size: usize, turn: u64) -> &[VendorId] {
         .unwrap_or_default()
 }
 
-/// For a class with a latency constraint, a
-/// gateway must probe all vendors to find the near ones.
+/// Whether a gateway may know only some of the vendors. If a class has a latency constraint, it must probe all of them to find
+/// the near ones.
 fn allows_partial_views(rows: &impl Read) -> Result<bool, StoreError> {
     let limits_latency = |class: &ClassRow| class.bounds.max_latency_ms.is_some();
     Ok(!query::classes(rows)?.iter().any(limits_latency))
