@@ -3,12 +3,15 @@
 
 use crate::leader::leadership::Leadership;
 use crate::node::Metad;
+use ullage_model::codec;
 use ullage_model::command::Command;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{DeletionReceipt, VendorRow};
 use ullage_model::ids::CopyId;
 use ullage_model::limits::{CHECKOUT_COPIES_PER_BATCH, COPIES_PER_BATCH};
 use ullage_model::signature::Signature;
+use ullage_protocol::agent::{DELETION_CONTEXT, DeletedCopies};
+use ullage_protocol::ed25519::verify_strict;
 use ullage_protocol::metad::MetadError;
 
 impl Metad {
@@ -50,5 +53,15 @@ impl Metad {
             all_accepted &= self.propose_from_report(vendor, signed).await?;
         }
         Ok(all_accepted)
+    }
+
+    fn is_deletion_signature_valid(&self, row: &VendorRow, copies: &[CopyId], signature: &Signature) -> bool {
+        let list = DeletedCopies {
+            cluster: self.cluster(),
+            vendor: row.vendor,
+            copies: copies.to_vec(),
+        };
+        let signed = [DELETION_CONTEXT, &codec::encode(&list)].concat();
+        verify_strict(&row.public_key, &signed, signature)
     }
 }

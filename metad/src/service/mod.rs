@@ -1,9 +1,8 @@
 //! The metadata service's API, independent of transport: one object whose methods handle the calls of
-//! gateways ([`gateway_calls`]), the calls of vendor agents ([`agent_calls`]), and cluster membership
-//! ([`member_calls`]).
+//! gateways ([`gateway_calls`]), the calls of vendor agents ([`registration`], [`heartbeats`] and
+//! [`copy_checks`]), and cluster membership ([`member_calls`]).
 
 mod active_agent;
-mod agent_calls;
 mod alerts;
 mod allocate;
 mod backup_polls;
@@ -11,6 +10,8 @@ mod backups;
 mod batch_cache;
 pub(crate) mod ca_keeper;
 mod collector;
+mod copy_checks;
+mod deletion_orders;
 mod deletions;
 mod device_updates;
 mod directory;
@@ -20,6 +21,7 @@ mod first_layout;
 mod gateway_calls;
 mod gateway_vendors;
 mod heartbeat_state;
+mod heartbeats;
 mod joining;
 mod leave;
 mod ledger_metrics;
@@ -34,6 +36,7 @@ mod prices;
 mod queries;
 mod reachability;
 mod recovery;
+mod registration;
 mod repair_status;
 mod reserve;
 mod reserved_space;

@@ -1,4 +1,4 @@
-//! Handles the calls of vendor agents: registration, heartbeats and checks of copies against the FAT.
+//! Handles the heartbeats of vendor agents.
 //!
 //! The leader never calls a vendor here. A heartbeat carries the vendor's report (devices, outcomes of
 //! earlier orders, damaged copies, completed moves), which the leader turns into Raft commands. The reply
@@ -10,39 +10,26 @@
 //! rejected, because this metadata is then stale.
 
 use super::directory::directory_for;
-use super::unavailable;
 use crate::leader::heartbeat_state::HeartbeatState;
 use crate::leader::leadership::Leadership;
 use crate::leader::pacing::{self, jittered_ms};
-use crate::leader::soft_state::DeletionOrderPosition;
 use crate::node::Metad;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use ullage_model::codec;
 use ullage_model::command::Command;
-use ullage_model::fat::query::{self, DeletionPermit};
-use ullage_model::fat::query::{CompareReply, CompareRequest};
-use ullage_model::fat::query::{CopyVerdict, CopyVerdictReply, CopyVerdictRequest};
-use ullage_model::fat::retained::erasing;
+use ullage_model::fat::query;
 use ullage_model::fat::rows::{DeviceReport, DeviceState};
 use ullage_model::fat::rows::{VendorRow, VendorState};
-use ullage_model::fat::vendor::RegisterRequest;
-use ullage_model::ids::{ClusterIncarnation, CopyId, VendorId};
+use ullage_model::ids::{ClusterIncarnation, VendorId};
 use ullage_model::limits::{
     COPIES_PER_BATCH, COPIES_PER_OFFLOAD_REQUEST, COPIES_PER_REPORT, DEVICES_PER_VENDOR, OUTCOMES_PER_REPORT,
     SENDS_PER_REPLY,
 };
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
-use ullage_model::signature::{PublicKey, Signature};
-use ullage_model::store::{Read, StoreError};
 use ullage_model::traffic::TrafficReport;
-use ullage_protocol::agent::{
-    CommandOutcome, DELETION_CONTEXT, DeletedCopies, Heartbeat, HeartbeatReply, RegisterReply,
-};
+use ullage_protocol::agent::{CommandOutcome, Heartbeat, HeartbeatReply};
 use ullage_protocol::audit::ORDERS_MAX;
-use ullage_protocol::ed25519::verify_strict;
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::repair::ShutdownApproval;
 use ullage_protocol::scrub::DAMAGED_PER_ORDER;
@@ -54,67 +41,11 @@ const CLOSES_PER_REPLY: usize = 64;
 const BUSY_MS: u64 = 50;
 /// The heartbeat interval of a vendor that is waiting for approval to shut down, in milliseconds.
 const SHUTDOWN_POLL_MS: u64 = 500;
-/// Maximum number of orders to search for an acknowledged copy whose order this leader did not send.
-const ORDERS_SEARCHED_MAX: usize = 4 * COPIES_PER_BATCH;
 /// Maximum number of epochs by which an earlier incarnation, restored from the same backup, may be ahead of
 /// this one. It keeps a vendor from exhausting the epoch space.
 const EPOCH_GAP_MAX: u16 = 256;
 
 impl Metad {
-    /// Registers a vendor, or updates its registration.
-    ///
-    /// # Errors
-    /// Fails if its name belongs to another key, or its values are out of range.
-    pub async fn register(&self, request: RegisterRequest) -> Result<RegisterReply, MetadError> {
-        self.register_with_command(request.public_key, &Command::RegisterVendor(request))
-            .await
-    }
-
-    /// Registers the vendor with `key` by proposing `command`.
-    pub(crate) async fn register_with_command(
-        &self,
-        key: PublicKey,
-        command: &Command,
-    ) -> Result<RegisterReply, MetadError> {
-        let leadership = self.leading().await?;
-        // Without an invitation, the vendor is either rejected below or already registered.
-        let is_invited = match command {
-            Command::EnrolVendor { invite: None, .. } => false,
-            Command::EnrolVendor {
-                invite: Some(digest), ..
-            } => query::invite(&**self.stale(), digest)?.is_some(),
-            _ => true,
-        };
-        self.check_disk_claim(command)?;
-        let _registering = leadership.soft.registering(key);
-        let increase = self.price_increase(&key)?;
-        // A clone that renews its certificate must not replace the registration of the running agent.
-        let running = self.running_vendor(&leadership, &key)?.filter(|_| !is_invited);
-        let reply = match running.or(self.redundant_registration(&leadership, command)?) {
-            Some(vendor) => Reply::Vendor(vendor),
-            None => self.propose(command).await?,
-        };
-        let vendor = match reply {
-            Reply::Vendor(vendor) => {
-                leadership.soft.registered(vendor, self.clock().now());
-                super::prices::audit(increase, self.price_increase(&key)?);
-                vendor
-            }
-            Reply::Refused(rejection) => return Err(MetadError::Refused(rejection)),
-            other => {
-                return Err(MetadError::Unavailable(format!(
-                    "unexpected reply to a vendor registration: {other:?}"
-                )));
-            }
-        };
-        let epoch = query::cluster(&**self.stale())?.map(|row| row.epoch);
-        Ok(RegisterReply {
-            vendor,
-            cluster: self.cluster(),
-            epoch: epoch.unwrap_or_default(),
-        })
-    }
-
     /// Processes a vendor's report and returns its orders. If the state machine rejects a command that
     /// results from the report, the rejection is logged and the rest of the report is still processed.
     ///
@@ -329,51 +260,6 @@ impl Metad {
         Ok(())
     }
 
-    /// Reports which copies of closed leases are in the FAT.
-    ///
-    /// # Errors
-    /// Fails if the request has too many copies, the vendor is unknown or revoked, the read cannot be
-    /// confirmed, or the store fails.
-    pub async fn evaluate_copies(&self, request: CopyVerdictRequest) -> Result<CopyVerdictReply, MetadError> {
-        if request.copies.len() > COPIES_PER_BATCH {
-            return Err(MetadError::Refused(Rejection::Invalid(format!(
-                "the request has {} copies, but at most {COPIES_PER_BATCH} can be checked at once",
-                request.copies.len()
-            ))));
-        }
-        let state = self.reads.linearizable().await?;
-        self.admitted_vendor(request.vendor)?;
-        let mut reply = query::evaluate_copies(&state.snapshot(), &request)?;
-        if reply.verdicts.contains(&CopyVerdict::Delete) {
-            // The verdict is final only if no vendor knows a later history.
-            self.wait_for_witnesses().await?;
-        }
-        if self.rollback()?.is_some() {
-            for verdict in &mut reply.verdicts {
-                if *verdict == CopyVerdict::Delete {
-                    *verdict = CopyVerdict::Undecided;
-                }
-            }
-        }
-        Ok(reply)
-    }
-
-    /// Compares a range of a vendor's local FAT with the FAT.
-    ///
-    /// # Errors
-    /// Fails if the vendor is unknown or revoked, the read cannot be confirmed, too many comparisons are
-    /// waiting, or the store fails.
-    pub async fn compare(&self, request: CompareRequest) -> Result<CompareReply, MetadError> {
-        let state = self.reads.linearizable().await?;
-        self.admitted_vendor(request.vendor)?;
-        let permit = self.comparisons.acquire().await?;
-        let compare = move || {
-            let _permit = permit;
-            query::compare(&state.snapshot(), &request).map_err(unavailable)
-        };
-        self.run_blocking(compare).await?
-    }
-
     /// Records the vendor's software release if it has changed.
     async fn record_vendor_release(&self, row: &VendorRow, release: String) -> Result<(), MetadError> {
         let vendor = row.vendor;
@@ -418,46 +304,6 @@ impl Metad {
                 self.record_deletions(leadership, row, (copies, signature)).await
             }
         }
-    }
-
-    pub(super) fn is_deletion_signature_valid(
-        &self,
-        row: &VendorRow,
-        copies: &[CopyId],
-        signature: &Signature,
-    ) -> bool {
-        let list = DeletedCopies {
-            cluster: self.cluster(),
-            vendor: row.vendor,
-            copies: copies.to_vec(),
-        };
-        let signed = [DELETION_CONTEXT, &codec::encode(&list)].concat();
-        verify_strict(&row.public_key, &signed, signature)
-    }
-
-    /// Returns the deletion orders for `copies`, skipping those that were already acknowledged. A copy whose
-    /// order is further down the queue than any that was sent is skipped too. It will be ordered and
-    /// acknowledged again.
-    pub(super) fn deletion_orders_for(
-        &self,
-        leadership: &Leadership,
-        vendor: VendorId,
-        copies: &[CopyId],
-    ) -> Result<Vec<DeletionOrderPosition>, MetadError> {
-        let (mut found, others) = leadership.soft.issued_positions(vendor, copies);
-        if others.is_empty() {
-            return Ok(found);
-        }
-        let first = leadership.soft.first_order(vendor);
-        let (state, limit) = (self.stale(), ORDERS_SEARCHED_MAX);
-        let open = query::deletion_orders_from(&**state, vendor, first, &DeletionPermit::ALL, limit)?;
-        let by_copy: BTreeMap<CopyId, u64> = open.into_iter().map(|(index, copy)| (copy, index)).collect();
-        found.extend(
-            others
-                .iter()
-                .filter_map(|copy| by_copy.get(copy).map(|index| (*index, *copy))),
-        );
-        Ok(found)
     }
 
     /// Returns the orders for `vendor`, and whether more are pending than fit in one reply. `known` is the
@@ -535,47 +381,6 @@ impl Metad {
             gateways: leadership.soft.reachability.gateway_ports(self.clock().now()),
         };
         Ok((reply, busy))
-    }
-
-    /// Returns the row of a vendor that has not been revoked.
-    pub(crate) fn admitted_vendor(&self, vendor: VendorId) -> Result<VendorRow, MetadError> {
-        let row = query::vendor(&**self.stale(), vendor)?
-            .ok_or(MetadError::Refused(Rejection::NoSuchVendor(vendor)))?;
-        if row.state == VendorState::Revoked {
-            return Err(MetadError::Refused(Rejection::VendorRevoked(vendor)));
-        }
-        Ok(row)
-    }
-}
-
-impl Leadership {
-    /// Returns the first permitted deletion orders for `vendor`. Remembers where the queue starts, so that
-    /// the next scan skips the acknowledged orders. A vendor with a faulty device may be unable to complete
-    /// some orders, so it gets all orders in rotation and those do not block the rest.
-    fn next_deletion_orders(
-        &self,
-        rows: &impl Read,
-        (vendor, has_device_fault): (VendorId, bool),
-        permit: &DeletionPermit,
-    ) -> Result<Vec<DeletionOrderPosition>, StoreError> {
-        let soft = &self.soft;
-        let known = soft.first_order(vendor);
-        let from = soft.next_order(vendor).filter(|_| has_device_fault).max(known);
-        let deletions = query::deletion_orders_from(rows, vendor, from, permit, COPIES_PER_BATCH)?;
-        let is_all = deletions.len() < COPIES_PER_BATCH;
-        soft.set_next_order(vendor, deletions.last().copied().filter(|_| !is_all));
-        let first = match deletions.first() {
-            Some(first) if from == known => Some(*first),
-            _ => query::deletion_orders_from(rows, vendor, known, &DeletionPermit::ALL, 1)?.pop(),
-        };
-        // Garbage at the index that is being collected may still add orders ahead of the existing ones.
-        let next_possible = (erasing::lowest_new_order(rows)?, CopyId::default());
-        soft.no_order_before(
-            vendor,
-            first.map_or(next_possible, |first| first.min(next_possible)),
-        );
-        soft.issued(vendor, &deletions);
-        Ok(deletions)
     }
 }
 
