@@ -114,21 +114,24 @@ pub struct UploadedPart {
     pub checksum: Option<Checksum>,
 }
 
-/// A request to list the keys of a bucket.
+/// A request for one page of a bucket's keys, versions or uploads.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ListRequest {
+pub struct PageRequest<Cursor> {
     pub bucket: BucketId,
     /// Lists only keys with this prefix.
     pub prefix: String,
     /// Keys that are identical up to the first delimiter after the prefix are rolled up into a common prefix.
     /// Empty means no delimiter.
     pub delimiter: String,
-    /// Lists only keys greater than this. If it is a common prefix that was already returned, or is under
-    /// one, that prefix is not returned again.
-    pub after: Option<String>,
-    /// The maximum number of keys and common prefixes combined, from 0 to `limits::LIST_PAGE_KEYS_MAX`.
+    /// The page starts after this position.
+    pub after: Option<Cursor>,
+    /// The maximum number of entries and common prefixes combined, from 0 to `limits::LIST_PAGE_KEYS_MAX`.
     pub limit: usize,
 }
+
+/// A request to list the keys of a bucket that are greater than `after`. If that is a common prefix that was already
+/// returned, or is under one, the prefix is not returned again.
+pub type ListRequest = PageRequest<String>;
 
 /// Keys of a bucket, in UTF-8 byte order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -140,21 +143,9 @@ pub struct ListReply {
     pub next: Option<String>,
 }
 
-/// A request to list the versions and delete markers of a bucket.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct VersionsRequest {
-    pub bucket: BucketId,
-    /// Lists only keys with this prefix.
-    pub prefix: String,
-    /// As in `ListRequest`.
-    pub delimiter: String,
-    /// Starts after one version of a key or, if no version is given, after all versions of the key or common
-    /// prefix.
-    pub after: Option<(String, Option<VersionName>)>,
-    /// The maximum number of versions, delete markers and common prefixes combined, from 0 to
-    /// `limits::LIST_PAGE_KEYS_MAX`.
-    pub limit: usize,
-}
+/// A request to list the versions and delete markers of a bucket. It starts after one version of a key or, if no version is
+/// given, after all versions of the key or common prefix.
+pub type VersionsRequest = PageRequest<(String, Option<VersionName>)>;
 
 /// Versions and delete markers of a bucket, by key and then newest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -173,20 +164,9 @@ pub enum ListedVersion {
     DeleteMarker(DeleteMarkerRow),
 }
 
-/// A request to list the open uploads of a bucket.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UploadsRequest {
-    pub bucket: BucketId,
-    /// Lists only keys with this prefix.
-    pub prefix: String,
-    /// As in `ListRequest`.
-    pub delimiter: String,
-    /// Starts after one upload of a key or, if no upload is given, after all uploads of the key or common
-    /// prefix.
-    pub after: Option<(String, Option<UploadId>)>,
-    /// The maximum number of uploads and common prefixes combined, from 0 to `limits::LIST_PAGE_KEYS_MAX`.
-    pub limit: usize,
-}
+/// A request to list the open uploads of a bucket. It starts after one upload of a key or, if no upload is given, after all
+/// uploads of the key or common prefix.
+pub type UploadsRequest = PageRequest<(String, Option<UploadId>)>;
 
 /// Open uploads of a bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
