@@ -23,6 +23,7 @@ use crate::storage::device::record::is_aligned;
 use crate::storage::device::scan::{ScannedBody, ScannedRecord};
 use crate::storage::device::time_share::{Priority, Turn};
 use crate::storage::device::{Device, Location, SegmentInfo, Space, segment_capacity};
+use crate::storage::devices::DeviceLinks;
 use crate::storage::local_fat::LocalFat;
 use crate::storage::writer::DeviceWriter;
 use candidates::Candidates;
@@ -34,7 +35,6 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
-use ullage_model::ids::DeviceId;
 
 /// The maximum number of dead records queued for hole punching. Any others are left to compaction.
 const DEAD_MAX: usize = 1 << 16;
@@ -46,12 +46,6 @@ const CONTIGUOUS_SEGMENTS: u64 = 4;
 const CONTIGUOUS_SHARE: u64 = 4;
 /// The hole of a record of this size is worth a seek.
 const LARGE_RECORD_BYTES: u32 = 4 * 1024 * 1024;
-
-/// Checks whether a segment on any of this vendor's devices may still exist.
-pub trait SegmentsExist: Send + Sync + 'static {
-    /// Returns false only if the device is online and does not have the segment.
-    fn may_exist(&self, device: DeviceId, segment: u64) -> bool;
-}
 
 #[derive(Default)]
 struct Work {
@@ -66,7 +60,7 @@ pub struct Compactor {
     monitor: Arc<Monitor>,
     writer: Arc<DeviceWriter>,
     fat: Arc<LocalFat>,
-    exists: Arc<dyn SegmentsExist>,
+    links: Arc<DeviceLinks>,
     rate_bytes: u64,
     work: Mutex<Work>,
     /// The result of [`Compactor::is_short_of_space`] in the last step.
@@ -102,7 +96,7 @@ impl Compactor {
         monitor: Arc<Monitor>,
         writer: Arc<DeviceWriter>,
         fat: Arc<LocalFat>,
-        exists: Arc<dyn SegmentsExist>,
+        links: Arc<DeviceLinks>,
         rate_bytes: u64,
     ) -> Self {
         Self {
@@ -110,7 +104,7 @@ impl Compactor {
             monitor,
             writer,
             fat,
-            exists,
+            links,
             rate_bytes,
             work: Mutex::default(),
             short_of_space: AtomicBool::new(false),

@@ -6,7 +6,7 @@ use crate::error::{AgentError, DeviceError, DeviceFailure};
 use crate::metrics::Metrics;
 use crate::storage::capacity;
 use crate::storage::capacity::SpaceUsage;
-use crate::storage::compact::{Compactor, SegmentsExist};
+use crate::storage::compact::Compactor;
 use crate::storage::device::monitor::{Monitor, RetiredDevice};
 use crate::storage::device::{Device, Fault, Location, Space};
 use crate::storage::idleness::Idleness;
@@ -15,7 +15,7 @@ use crate::storage::move_reader::MoveReader;
 use crate::storage::move_writer::MoveWriter;
 use crate::storage::signer::Signer;
 use crate::storage::worker::Worker;
-use crate::storage::writer::{DeviceWriter, WriterListener};
+use crate::storage::writer::DeviceWriter;
 use crate::workers::Workers;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -106,7 +106,7 @@ pub struct DeviceToStart {
 }
 
 /// Connects the device writers and compactors to each other and to the agent.
-struct DeviceLinks {
+pub struct DeviceLinks {
     /// The references are weak, because the writers and compactors hold this struct.
     opened: Mutex<BTreeMap<DeviceId, Weak<OpenDevice>>>,
     signer: Arc<Signer>,
@@ -117,14 +117,14 @@ impl DeviceLinks {
     fn opened(&self, device: DeviceId) -> Option<Arc<OpenDevice>> {
         self.opened.lock().get(&device)?.upgrade()
     }
-}
 
-impl WriterListener for DeviceLinks {
-    fn group_ended(&self) {
+    /// A group was written or has failed, and its callers have been notified.
+    pub(super) fn group_ended(&self) {
         self.signer.sign_pending();
     }
 
-    fn records_died(&self, locations: Vec<(DeviceId, Location)>) {
+    /// The records at these locations are dead, so their devices may free the space.
+    pub(super) fn records_died(&self, locations: Vec<(DeviceId, Location)>) {
         let mut by_device: BTreeMap<DeviceId, Vec<Location>> = BTreeMap::new();
         for (device, location) in locations {
             by_device.entry(device).or_default().push(location);
@@ -136,22 +136,22 @@ impl WriterListener for DeviceLinks {
         }
     }
 
-    fn segment_started(&self, device: DeviceId) {
+    /// The device has started a new segment, and the previous one is completely in the index.
+    pub(super) fn segment_started(&self, device: DeviceId) {
         if let Some(opened) = self.opened(device) {
             opened.compactor.kick();
         }
     }
 
-    fn failed(&self, device: DeviceId) {
+    pub(super) fn failed(&self, device: DeviceId) {
         self.report.notify_one();
         if let Some(opened) = self.opened(device) {
             opened.compactor.kick();
         }
     }
-}
 
-impl SegmentsExist for DeviceLinks {
-    fn may_exist(&self, device: DeviceId, segment: u64) -> bool {
+    /// Returns false only if the device is online and does not have the segment.
+    pub(super) fn may_exist(&self, device: DeviceId, segment: u64) -> bool {
         self.opened(device)
             .is_none_or(|opened| opened.device.has_segment(segment))
     }
@@ -233,7 +233,7 @@ impl Devices {
         let (device_writer, writer_worker) = DeviceWriter::start(
             Arc::clone(&device),
             Arc::clone(&monitor),
-            Arc::clone(&self.links) as Arc<dyn WriterListener>,
+            Arc::clone(&self.links),
             parts,
         )?;
         let watched = Arc::downgrade(&device_writer);
@@ -250,7 +250,7 @@ impl Devices {
             Arc::clone(&monitor),
             Arc::clone(&device_writer),
             Arc::clone(&parts.fat),
-            Arc::clone(&self.links) as Arc<dyn SegmentsExist>,
+            Arc::clone(&self.links),
             parts.compact_rate,
         ));
         let runner = Arc::clone(&compactor);

@@ -9,7 +9,7 @@
 
 mod schedule;
 
-use super::devices::DeviceParts;
+use super::devices::{DeviceLinks, DeviceParts};
 use crate::error::{AgentError, DeviceError};
 use crate::metrics::{DeviceErrorKind, Metrics};
 use crate::storage::device::monitor::{Monitor, unresponsive};
@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
-use ullage_model::ids::{DeviceId, Epoch};
+use ullage_model::ids::Epoch;
 
 /// Called by the writer with the result of writing a piece. It must not block.
 pub type PutCallback = Box<dyn FnOnce(Result<Location, DeviceError>) + Send>;
@@ -75,18 +75,6 @@ struct Queue {
     stopping: bool,
 }
 
-/// Receives the writer's events after each group.
-pub trait WriterListener: Send + Sync + 'static {
-    /// A group was written or has failed, and its callers have been notified.
-    fn group_ended(&self);
-    /// The records at these locations are dead, so their devices may free the space.
-    fn records_died(&self, locations: Vec<(DeviceId, Location)>);
-    /// The device has started a new segment, and the previous one is completely in the index.
-    fn segment_started(&self, device: DeviceId);
-    /// The device failed.
-    fn failed(&self, device: DeviceId);
-}
-
 /// The write queue of one device.
 pub struct DeviceWriter {
     device: Arc<dyn Device>,
@@ -99,7 +87,7 @@ pub struct DeviceWriter {
     queued_bytes: AtomicU64,
     stored_bytes: AtomicU64,
     index_failure: Mutex<Option<String>>,
-    listener: Arc<dyn WriterListener>,
+    links: Arc<DeviceLinks>,
     metrics: Arc<Metrics>,
 }
 
@@ -111,7 +99,7 @@ impl DeviceWriter {
     pub fn start(
         device: Arc<dyn Device>,
         monitor: Arc<Monitor>,
-        listener: Arc<dyn WriterListener>,
+        links: Arc<DeviceLinks>,
         parts: &DeviceParts,
     ) -> Result<(Arc<Self>, Worker), AgentError> {
         let name = format!("writer-{}", device.id().0);
@@ -126,7 +114,7 @@ impl DeviceWriter {
             queued_bytes: AtomicU64::new(0),
             stored_bytes: AtomicU64::new(0),
             index_failure: Mutex::default(),
-            listener,
+            links,
             metrics: Arc::clone(&parts.metrics),
         });
         let runner = Arc::clone(&writer);
@@ -203,7 +191,7 @@ impl DeviceWriter {
             reject(job, &error);
         }
         self.wake.notify_one();
-        self.listener.failed(self.device.id());
+        self.links.failed(self.device.id());
     }
 
     fn stopped(&self) -> DeviceError {
@@ -235,7 +223,7 @@ impl DeviceWriter {
                 self.write(group).await;
             }
             self.queued_bytes.fetch_sub(bytes as u64, Ordering::Relaxed);
-            self.listener.group_ended();
+            self.links.group_ended();
         }
     }
 
@@ -334,7 +322,7 @@ impl DeviceWriter {
                 completions
                     .into_iter()
                     .for_each(|done| done.complete(Err(error.clone())));
-                self.listener.failed(self.device.id());
+                self.links.failed(self.device.id());
             }
         }
     }
@@ -367,10 +355,10 @@ impl DeviceWriter {
         match self.fat.apply(self.device.id(), &entries, durable.end) {
             Ok(dead) => {
                 if !dead.is_empty() {
-                    self.listener.records_died(dead);
+                    self.links.records_died(dead);
                 }
                 if durable.locations.iter().any(|location| location.offset == 0) {
-                    self.listener.segment_started(self.device.id());
+                    self.links.segment_started(self.device.id());
                 }
                 Ok(durable.locations)
             }

@@ -111,7 +111,7 @@ impl Compactor {
                 || item
                     .killed
                     .iter()
-                    .any(|&(device, segment)| !own(device, segment) && self.exists.may_exist(device, segment))
+                    .any(|&(device, segment)| !own(device, segment) && self.links.may_exist(device, segment))
         });
         if !needed.is_empty() {
             let update = IndexUpdate::MovedTombstones(needed.clone(), location);
