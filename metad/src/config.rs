@@ -1,5 +1,5 @@
-//! Settings of the metadata service: [`MetadConfig`] configures a node, and [`MetadFile`] is the settings
-//! file of a node that runs as its own process.
+//! Settings of the metadata service: [`MetadConfig`] configures a node, and [`MetadFile`] holds the settings
+//! from which every server builds that configuration.
 
 use crate::backup::BackupSource;
 use crate::backup::vendors::{LocalVendor, SecretKeys, WrappingKey};
@@ -184,7 +184,7 @@ impl MetadConfig {
         }
     }
 
-    /// Applies the larger memory limits of a node that runs as its own process.
+    /// Applies the default memory limit: half of the machine's memory, within fixed bounds.
     #[must_use]
     pub fn for_dedicated_process(self) -> Self {
         let half = ullage_transport::resources::memory_bytes() / 2;
@@ -608,9 +608,10 @@ impl MetadFile {
 
 impl From<&MetadFile> for GroupConfig {
     fn from(file: &MetadFile) -> Self {
-        let defaults = Self::member(file.advertised().to_owned());
+        let defaults = Self::default();
         let raft = &file.raft;
         Self {
+            address: file.advertised().to_owned(),
             heartbeat_ms: raft.heartbeat_ms.unwrap_or(defaults.heartbeat_ms),
             election_min_ms: raft.election_min_ms.unwrap_or(defaults.election_min_ms),
             election_max_ms: raft.election_max_ms.unwrap_or(defaults.election_max_ms),
