@@ -26,9 +26,10 @@ export function useCanWrite(bucket?: string): boolean {
   const { canView, canChange } = useAdminRights();
   const applies = canView && !canChange;
   const url = `api/read-only${queryString({ bucket })}`;
-  const { data } = useLoad<boolean>(
+  const { data, error } = useLoad<boolean>(
     async (signal) => applies && (await request(url, { method: "GET", signal })).json(),
     [applies && url],
   );
-  return !applies || data === false;
+  // A temporary failure of `api/read-only` must not hide the write buttons.
+  return !applies || data === false || Boolean(error);
 }
