@@ -5,7 +5,6 @@ use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 use tracing::{error, warn};
 use ullage_gateway_core::error::{AbortReason, Error, METAD_OVERLOADED};
-use ullage_model::fat::class::BUILT_IN;
 use ullage_model::ids::ReservationId;
 use ullage_model::limits;
 use ullage_model::rejection::{Rejection, ReservationProblem};
@@ -156,11 +155,6 @@ fn from_rejection(rejection: &Rejection) -> S3Error {
         Rejection::Size(what) => {
             S3Error::new(ErrorCode::InvalidRequest, format!("Invalid object size: {what}."))
         }
-        Rejection::NoSuchClass(class) if BUILT_IN.contains(&class.as_str()) => S3Error::new(
-            ErrorCode::InvalidStorageClass,
-            "This storage class is not available until the operator defines it, or finalizes the upgrade with `ullage admin upgrade finalize`.",
-        )
-        .with("StorageClassRequested", class),
         Rejection::NoSuchClass(class) => {
             S3Error::from(ErrorCode::InvalidStorageClass).with("StorageClassRequested", class)
         }
@@ -211,7 +205,9 @@ fn from_rejection(rejection: &Rejection) -> S3Error {
         Rejection::Limit(problem) => problem.into(),
         Rejection::Lock(problem) => problem.into(),
         Rejection::Edit(problem) => problem.into(),
-        Rejection::Import(problem) => S3Error::new(ErrorCode::AccessDenied, format!("Access denied: {problem}.")),
+        Rejection::Import(problem) => {
+            S3Error::new(ErrorCode::AccessDenied, format!("Access denied: {problem}."))
+        }
         Rejection::Reason(reason) => from_rejection(&reason.render()),
         Rejection::StaleSettings => s3_error(Error::StaleSettings),
         Rejection::Cluster(_)

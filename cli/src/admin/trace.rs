@@ -39,13 +39,7 @@ pub(super) async fn run(client: &Client, options: &Trace, out: Printer) -> anyho
         bucket: options.bucket.clone(),
         slower_than_ms: options.slower_than,
     };
-    let mut page = client
-        .call(&request)
-        .await
-        .map_err(|error| match status_of(&error) {
-            Some(StatusCode::NOT_FOUND) => error.context("this gateway cannot trace requests; upgrade it"),
-            _ => error,
-        })?;
+    let mut page = client.call(&request).await?;
     let mut gaps = Gaps::new();
     loop {
         if request

@@ -82,8 +82,6 @@ async function describe(
       boundary: text(response, "User/PermissionsBoundary/PermissionsBoundaryArn"),
     };
   } catch (error) {
-    // IAM returns 501 until the cluster upgrade is finalized.
-    if (error instanceof ApiError && error.status === 501) return { iamUnavailable: error.message };
     if (isOperator && error instanceof ApiError && error.status === 403)
       return {
         iamUnavailable:

@@ -35,9 +35,6 @@ async fn list(call: &Call, _: ListTargets) -> Result<Vec<TargetView>> {
 }
 
 async fn add(call: &Call, AddTarget { name, body: new }: AddTarget) -> Result<TargetView> {
-    // This fails below the required format level, where some metadata nodes might not be able to decode the
-    // command.
-    call.store.outbox().await?;
     let mut row = TargetRow {
         name: name.clone(),
         account: match &new.account {
