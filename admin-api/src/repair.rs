@@ -75,7 +75,7 @@ pub struct RepairOverview {
     /// The usable space and the failures that the store survives. Absent in a cluster without `--disk`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub protection: Option<crate::protection::Protection>,
-    /// Chunk counts by redundancy, or null at format levels that do not count chunks.
+    /// Chunk counts by redundancy.
     pub chunks: Option<ChunkHealth>,
     /// Whether a placement scan of all chunks is running.
     #[serde(default)]

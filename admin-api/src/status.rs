@@ -53,7 +53,7 @@ pub struct Status {
     pub erase_backlog: u64,
     /// Entries in the garbage collection queue, counted up to 10,000.
     pub release_queue: u64,
-    /// The inventory reports. Absent if the format level does not support them.
+    /// The inventory reports.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub inventories: Option<InventoryStatus>,
     /// The lifecycle work. Absent if no bucket ever had lifecycle rules.

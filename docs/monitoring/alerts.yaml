@@ -3,7 +3,7 @@
 # Severities: critical should page the on-call engineer, warning can wait for working hours, and info is informational.
 #
 # The metadata leader evaluates health and exports `ullage_health_finding` (docs/runbooks). That metric does not
-# identify machines, and a leader that runs an earlier release does not export it. Several rules therefore have the form
+# identify machines. Several rules therefore have the form
 # `SERIES or on (cluster, namespace) FINDING`: they prefer the series, which has the labels or the count, and fall back to the finding.
 groups:
   - name: ullage-shares

@@ -77,7 +77,7 @@ impl SettingsCache {
         });
     }
 
-    /// Looks up an account. The cluster's format level must support accounts.
+    /// Looks up an account.
     pub(in crate::data) async fn account(&self, name: AccountName) -> Result<Option<Arc<AccountRow>>, Error> {
         let (key, now) = (format!("{name:?}"), self.context.clock.monotonic());
         if let Some(row) = self.accounts.get(&key, now) {
@@ -101,8 +101,8 @@ impl SettingsCache {
         Ok(self.users.put(access_key, lookup, user, document_bytes))
     }
 
-    /// Returns an access key's sealed secret and permissions. The first query works at every format level. It
-    /// omits the secret if there is more to know about the signer, in which case a second query is needed.
+    /// Returns an access key's sealed secret and permissions. The first query omits the secret if there is more
+    /// to know about the signer, in which case a second query is needed.
     async fn signer(&self, access_key: &str) -> Result<Option<(WrappedKey, Box<Rights>)>, Error> {
         let query = query::AccessKey(access_key.to_owned());
         let found = self.keeper.session().read(query).await?;

@@ -47,7 +47,7 @@ impl Store {
         self.submit_as(command, actor).await
     }
 
-    /// Changes a bucket's access settings. Requires format level 6 only if `grants` change.
+    /// Changes a bucket's access settings.
     pub async fn set_bucket_grants(
         &self,
         actor: Actor,

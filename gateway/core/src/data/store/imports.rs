@@ -40,7 +40,6 @@ impl Store {
         self.import_changes.notified().await;
     }
 
-    /// Fails if the cluster's format level has no imports.
     pub async fn imports(&self) -> Result<Vec<Import>, Error> {
         self.query(import_query::All).await
     }

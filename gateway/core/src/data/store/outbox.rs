@@ -36,17 +36,11 @@ impl Store {
     }
 
     /// Returns all targets and resyncs.
-    ///
-    /// # Errors
-    /// Fails if the cluster's format level has no outbox.
     pub async fn outbox(&self) -> Result<Overview, Error> {
         self.query(outbox_query::Overview).await
     }
 
     /// Returns up to `limit` entries of a queue with their numbers, starting at number `from`.
-    ///
-    /// # Errors
-    /// The same as [`Store::outbox`].
     pub async fn outbox_entries(
         &self,
         target: TargetId,
@@ -57,9 +51,6 @@ impl Store {
     }
 
     /// Returns a bucket's notification or replication configuration, if it has one.
-    ///
-    /// # Errors
-    /// The same as [`Store::outbox`].
     pub async fn outbox_configuration(
         &self,
         bucket: BucketId,

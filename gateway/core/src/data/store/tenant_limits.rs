@@ -22,17 +22,11 @@ impl Store {
     }
 
     /// Returns (account, stored bytes, quota) for each account that has a bucket or a quota.
-    ///
-    /// # Errors
-    /// Rejected below the required format level.
     pub async fn account_usage(&self) -> Result<Vec<(AccountId, u64, Option<u64>)>, Error> {
         self.query(limits_query::AccountUsage).await
     }
 
     /// Returns all reservation limits that are set.
-    ///
-    /// # Errors
-    /// The same as [`Store::account_usage`].
     pub async fn reservation_limits(&self) -> Result<Vec<(LimitScope, ReservationLimit)>, Error> {
         self.query(limits_query::ReservationLimits).await
     }

@@ -173,8 +173,7 @@ async fn set_rights(call: &Call, SetUserRights { body: new }: SetUserRights) -> 
 /// Parses JSON that holds the name of a built-in policy or a policy document.
 ///
 /// # Errors
-/// 400 for an unknown name or a document that is not fully understood; 501 for a document that needs a higher
-/// format level.
+/// 400 for an unknown name or a document that is not fully understood.
 pub(super) fn parse_policy(text: &str) -> Result<UserPolicy> {
     match text {
         r#""readwrite""# => return Ok(UserPolicy::ReadWrite),

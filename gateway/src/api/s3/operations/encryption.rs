@@ -227,7 +227,7 @@ pub(super) fn unlock(
 }
 
 /// As in S3, a read must not specify an encryption method. The parser rejects the header, which leaves the
-/// query parameter. There `AES256` is ignored, because some clients add it to every presigned URL.
+/// query parameter. There `AES256` is ignored, so that URLs presigned for earlier releases keep working.
 pub(super) fn reject_method_header(call: &Call<'_>) -> Result<()> {
     if let Ok(Some(method)) = call.request.head.amz(METHOD)
         && !method.is_empty()
