@@ -12,7 +12,6 @@ use crate::api::s3::call::{Body, Call, audited};
 use crate::api::s3::route::Verb::{Delete, Get, Put};
 use futures::{FutureExt as _, TryFutureExt as _};
 use http::StatusCode;
-use ullage_gateway_core::data::put::PutError;
 use ullage_gateway_core::data::settings::{Bucket, bucket_ref};
 use ullage_model::ids::AccountId;
 use ullage_model::namespace::grants::{BucketGrantsRow, SetObjectGrants};
@@ -131,7 +130,7 @@ pub(super) async fn set_access(
     let change = &change;
     let result = call.run_authorized(name, |actor, bucket| async move {
         let (mut access, mut grants) = (bucket.access, bucket.grants_row().clone());
-        change(&bucket, &mut access, &mut grants).map_err(PutError::Rejected)?;
+        change(&bucket, &mut access, &mut grants)?;
         Ok(call
             .store
             .set_bucket_grants(actor, &bucket, access, grants)
@@ -264,11 +263,8 @@ async fn put_object_acl(call: &Call<'_>, body: Body<'_>, request: &PutObjectAcl)
     let version = version_name(version_id)?;
     let requested = &read_acl(body, request.acl.as_ref()).await?;
     let set = call.run_authorized_by_owner(bucket, (key, version), |actor, bucket, found, seen| async move {
-        let grants = owners_of(&bucket, &found)
-            .resolve(call, requested)
-            .await
-            .map_err(PutError::Rejected)?;
-        check_replacement(&bucket, &grants).map_err(PutError::Rejected)?;
+        let grants = owners_of(&bucket, &found).resolve(call, requested).await?;
+        check_replacement(&bucket, &grants)?;
         let (bucket, key) = (bucket_ref(&bucket), key.to_owned());
         let change = SetObjectGrants {
             actor,

@@ -5,7 +5,6 @@ use crate::api::s3::call::errors::operation_error;
 use crate::api::s3::call::{Call, audited};
 use futures::{FutureExt as _, TryFutureExt as _};
 use std::sync::Arc;
-use ullage_gateway_core::data::put::PutError;
 use ullage_gateway_core::data::settings::{Bucket, bucket_ref};
 use ullage_model::namespace::rows::BucketDocumentKind;
 use ullage_s3_protocol::requests::BucketRequest;
@@ -67,7 +66,7 @@ pub(super) async fn set_checked(
     let name = &request.bucket;
     let (document, check) = (&document, &check);
     let result = call.run_authorized(name, |actor, bucket| async move {
-        check(&bucket).map_err(PutError::Rejected)?;
+        check(&bucket)?;
         let set = call
             .store
             .set_bucket_document(actor, bucket_ref(&bucket), kind, document.clone());

@@ -142,7 +142,7 @@ impl BucketPolicy {
         actor: Actor,
         bucket: &Bucket,
     ) -> std::result::Result<(), PutError<S3Error>> {
-        public_access::check_policy(bucket, &self.policy).map_err(PutError::Rejected)?;
+        public_access::check_policy(bucket, &self.policy)?;
         Ok(store
             .set_bucket_policy(actor, bucket, self.text.clone(), self.accounts.clone())
             .await?)

@@ -208,9 +208,7 @@ async fn create_bucket(
                 found => drop(found?),
             }
         }
-        let new = new_bucket(call, actor, request, document)
-            .await
-            .map_err(PutError::Rejected)?;
+        let new = new_bucket(call, actor, request, document).await?;
         if new.grants == BucketGrantsRow::default() && new.tags.is_none() && !new.object_lock {
             return Ok(call
                 .store

@@ -128,11 +128,11 @@ impl ObjectCopyAttempt<'_> {
             )));
         }
         let source = Source::find(self.call, &self.caller, &self.request.source).await?;
-        self.authorize(&source).map_err(PutError::Rejected)?;
+        self.authorize(&source)?;
         let requested = &self.request.options.encryption;
         let sealing =
             encryption::sealing_of_copy(requested, self.call, &self.target, &source.version.metadata);
-        let (sealing, may_share) = sealing.await.map_err(PutError::Rejected)?;
+        let (sealing, may_share) = sealing.await?;
         self.sealing = sealing;
         let encryption_headers = self.encryption_headers();
         self.call.progress.set_encryption_headers(&encryption_headers);
@@ -256,7 +256,7 @@ impl ObjectCopyAttempt<'_> {
         }
         let whole_range = (0, version.bytes);
         let compute = async {
-            self.check_size(version.bytes).await.map_err(PutError::Rejected)?;
+            self.check_size(version.bytes).await?;
             let bytes = source.read(self.call, whole_range, requested).await?;
             bytes.compute_checksum().await.map_err(PutError::Rejected)
         };
@@ -275,10 +275,7 @@ impl ObjectCopyAttempt<'_> {
     async fn by_reference(self, source: Source<'_>) -> std::result::Result<StoredObject, PutError<S3Error>> {
         let checksum = self.new_checksum(&source).await?;
         let (store, version) = (self.call.store, source.reference());
-        let metadata = self
-            .metadata(source.version.metadata)
-            .await
-            .map_err(PutError::Rejected)?;
+        let metadata = self.metadata(source.version.metadata).await?;
         let modified = store.wall();
         let copy = CopyCommand {
             actor: self.caller.actor,
@@ -314,24 +311,17 @@ impl ObjectCopyAttempt<'_> {
             .checksum
             .or(source_algorithm)
             .unwrap_or(DEFAULT_CHECKSUM);
-        self.check_size(version.bytes).await.map_err(PutError::Rejected)?;
+        self.check_size(version.bytes).await?;
         let put = PutRequest {
             class: self.class.clone(),
             bytes: Some(version.bytes),
-            reserved: self
-                .call
-                .requested_reservation()
-                .await
-                .map_err(PutError::Rejected)?,
+            reserved: self.call.requested_reservation().await?,
             request_id: self.call.request_id,
         };
         let store = self.call.store;
         let mut upload = ObjectCopyUpload {
             bytes: source.read(self.call, (0, version.bytes), wanted).await?,
-            metadata: self
-                .metadata(source.version.metadata)
-                .await
-                .map_err(PutError::Rejected)?,
+            metadata: self.metadata(source.version.metadata).await?,
             attempt: self,
         };
         let stored = final_result(

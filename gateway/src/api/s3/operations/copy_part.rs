@@ -94,18 +94,13 @@ impl PartCopyAttempt<'_> {
     /// requested checksums.
     async fn copy(mut self) -> std::result::Result<(StoredPart, Option<VersionName>), PutError<S3Error>> {
         let upload = open_upload(self.call, &self.target, &self.request.upload);
-        let (upload, row) = upload.await.map_err(PutError::Rejected)?;
+        let (upload, row) = upload.await?;
         let upload_algorithm = row.checksum.map(|(named, _)| algorithm(named));
         let source = Source::find(self.call, &self.caller, &self.request.source).await?;
-        let range = self
-            .request
-            .resolve(source.version.bytes)
-            .map_err(PutError::Rejected)?;
+        let range = self.request.resolve(source.version.bytes)?;
         let customer_key = self.request.customer_key.as_ref();
-        encryption::check_not_blocked(&self.target, customer_key).map_err(PutError::Rejected)?;
-        self.sealing = encryption::sealing_of_existing(self.call, &row.metadata, customer_key)
-            .await
-            .map_err(PutError::Rejected)?;
+        encryption::check_not_blocked(&self.target, customer_key)?;
+        self.sealing = encryption::sealing_of_existing(self.call, &row.metadata, customer_key).await?;
         let may_share = self.sealing.key().is_none() && source.version.metadata.extras().encryption.is_none();
         self.call
             .progress
@@ -211,7 +206,7 @@ impl PartCopyAttempt<'_> {
         let put = PutRequest {
             class: row.class.clone(),
             bytes: Some(range.length),
-            reserved: reserved.map_err(PutError::Rejected)?,
+            reserved: reserved?,
             request_id: self.call.request_id,
         };
         let mut part = PartCopyUpload {

@@ -126,27 +126,22 @@ impl<'a> Source<'a> {
         source: &CopySource,
     ) -> std::result::Result<Self, PutError<S3Error>> {
         let bucket = call.source(&source.bucket, source.expected_owner.as_deref(), caller);
-        let (bucket, permission) = bucket.await.map_err(PutError::Rejected)?;
-        let requested_version = version_name(source.version_id.as_deref()).map_err(PutError::Rejected)?;
+        let (bucket, permission) = bucket.await?;
+        let requested_version = version_name(source.version_id.as_deref())?;
         let name = object_name(call, &bucket, &source.key, requested_version);
         let lookup = call.store.head(&bucket, &name).await?;
         if matches!(lookup, Lookup::DeleteMarker(_)) {
             // The error for a delete marker would reveal that the key exists.
-            call.require_may_list(&source.need())
-                .await
-                .map_err(PutError::Rejected)?;
+            call.require_may_list(&source.need()).await?;
         }
         let FoundVersion {
             version,
             name: reported_version,
             ..
-        } = Self::found(lookup, source).map_err(PutError::Rejected)?;
-        permission.check(&version.metadata).map_err(PutError::Rejected)?;
-        let object_key = encryption::check_read(call, &version.metadata, source.customer_key.as_ref())
-            .map_err(PutError::Rejected)?;
-        source
-            .check_preconditions(&etag(&version.etag), time(version.modified))
-            .map_err(PutError::Rejected)?;
+        } = Self::found(lookup, source)?;
+        permission.check(&version.metadata)?;
+        let object_key = encryption::check_read(call, &version.metadata, source.customer_key.as_ref())?;
+        source.check_preconditions(&etag(&version.etag), time(version.modified))?;
         Ok(Self {
             bucket,
             name,
@@ -202,9 +197,7 @@ impl<'a> Source<'a> {
             .found()
             .filter(|object| object.version.version == self.version.version)
             .ok_or(Error::Rejected(Rejection::SourceChanged))?;
-        self.permission
-            .check(&object.version.metadata)
-            .map_err(PutError::Rejected)?;
+        self.permission.check(&object.version.metadata)?;
         if let Some(key) = &self.object_key {
             object.unlock(key.clone());
         }

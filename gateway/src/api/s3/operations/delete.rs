@@ -170,7 +170,7 @@ async fn delete(call: &Call<'_>, bucket: &str, object: &ObjectToDelete) -> Resul
             conditions,
         };
         let bypass = object_lock::bypasses_governance(call, actor, &bucket, &object.key).await;
-        Ok(if bypass.map_err(PutError::Rejected)? {
+        Ok(if bypass? {
             call.store.delete_bypassing(delete).await?
         } else {
             call.store.delete(delete).await?

@@ -97,11 +97,9 @@ async fn create(call: &Call<'_>, request: &CreateMultipartUpload) -> Result<Repl
         };
         async move {
             let applied = object_options::apply(&request.options, call, &caller, &bucket, &mut new.metadata);
-            applied.await.map_err(PutError::Rejected)?;
+            applied.await?;
             let requested = &request.options.encryption;
-            let sealing = encryption::sealing(requested, call, &bucket)
-                .await
-                .map_err(PutError::Rejected)?;
+            let sealing = encryption::sealing(requested, call, &bucket).await?;
             sealing.apply(&mut new.metadata);
             let mut headers = sse::describe(&new.metadata, requested.customer_key());
             headers.extend(lifecycle::abort_headers(&bucket, &request.key, call.store.wall()));
@@ -120,7 +118,7 @@ async fn create(call: &Call<'_>, request: &CreateMultipartUpload) -> Result<Repl
 
 async fn abort(call: &Call<'_>, request: &UploadRequest) -> Result<Reply> {
     let aborted = call.run_authorized(&request.bucket, |actor, bucket| async move {
-        let upload = parse_upload_id(&request.upload_id).map_err(PutError::Rejected)?;
+        let upload = parse_upload_id(&request.upload_id)?;
         let key = request.key.clone();
         Ok(call
             .store

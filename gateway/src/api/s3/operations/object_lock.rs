@@ -13,7 +13,6 @@ use crate::api::s3::route::Verb::{Get, Put};
 use crate::s3_errors::s3_error;
 use futures::{FutureExt as _, TryFutureExt as _};
 use http::StatusCode;
-use ullage_gateway_core::data::put::PutError;
 use ullage_gateway_core::data::settings::{Bucket, bucket_ref};
 use ullage_model::namespace::lock::{ChangeLock, LockChange, Removal, Retention};
 use ullage_model::namespace::request::Actor;
@@ -286,9 +285,7 @@ async fn change(
     let (needs, to) = ([need], &to);
     let changed =
         call.run_authorized_change(name, (key, version), &needs, |actor, bucket, seen| async move {
-            let bypass = bypasses_governance(call, actor, &bucket, key)
-                .await
-                .map_err(PutError::Rejected)?;
+            let bypass = bypasses_governance(call, actor, &bucket, key).await?;
             let change = ChangeLock {
                 actor,
                 bucket: bucket_ref(&bucket),

@@ -111,7 +111,7 @@ struct RenameAttempt<'a> {
 impl RenameAttempt<'_> {
     async fn attempt(self) -> Attempt<()> {
         let (call, request) = (self.call, self.request);
-        require_editable(&self.bucket).map_err(PutError::Rejected)?;
+        require_editable(&self.bucket)?;
         let digest = request_digest(request, &self.caller).filter(|_| !request.is_prefix);
         if digest.is_some()
             && self
@@ -122,7 +122,7 @@ impl RenameAttempt<'_> {
             return Ok(());
         }
         let keys = self.keys().await?;
-        call.count_batch(keys.len()).await.map_err(PutError::Rejected)?;
+        call.count_batch(keys.len()).await?;
         let prepared = futures::stream::iter(keys).map(|from| self.prepare(from));
         let rename = Rename {
             actor: self.caller.actor,
@@ -183,21 +183,18 @@ impl RenameAttempt<'_> {
             request.source_need(VersionActions::same(Action::RenameObject), &from),
             RequiredPermission::object(Action::RenameObject, &request.bucket, &to),
         ] {
-            self.call
-                .require_not_denied(&self.caller, &self.bucket, &need)
-                .map_err(PutError::Rejected)?;
+            self.call.require_not_denied(&self.caller, &self.bucket, &need)?;
         }
         let (source, replaced) = match futures::future::try_join(self.head(&from), self.head(&to)).await? {
             (Some(source), replaced) => (source, replaced),
             (None, _) if request.is_prefix => return Err(Error::Rejected(Rejection::SourceChanged).into()),
             (None, _) => return Err(self.no_source()),
         };
-        self.authorize(&from, &to, &source).map_err(PutError::Rejected)?;
+        self.authorize(&from, &to, &source)?;
         let encryption = source.metadata.extras().encryption.as_ref();
         self.call
             .check_kms_key(&self.bucket, Some(&to), encryption)
-            .await
-            .map_err(PutError::Rejected)?;
+            .await?;
         check_conditions(&request.source_conditions, Some(&source), "x-amz-rename-source-")?;
         check_conditions(&request.destination_conditions, replaced.as_ref(), "")?;
         Ok(RenameEntry {

@@ -121,7 +121,7 @@ async fn change(call: &Call<'_>, resource: &Resource, action: Action, named: &Ta
         if action == Action::TagResource {
             tags.extend_from_slice(&named.0);
         }
-        let tags = Tags::checked(tags, BUCKET_TAGS_MAX).map_err(PutError::Rejected)?;
+        let tags = Tags::checked(tags, BUCKET_TAGS_MAX)?;
         let document = (!tags.0.is_empty()).then(|| tagging_document(&tags));
         Ok(call
             .store

@@ -416,7 +416,7 @@ impl Call<'_> {
                 Err(PutError::Failed(Error::StaleSettings)) => {}
                 other => return other,
             }
-            let caller = self.reload_caller().await.map_err(PutError::Rejected)?;
+            let caller = self.reload_caller().await?;
             actor = allowed(&caller)?;
         }
         act(actor).await
@@ -485,19 +485,14 @@ impl Call<'_> {
         let mut caller = self.caller.clone();
         let mut tries = 0;
         loop {
-            let row = self
-                .look_up(bucket, expected_owner)
-                .await
-                .map_err(PutError::Rejected)?;
-            let authorization = authorize(&caller, &row).map_err(PutError::Rejected)?;
-            self.check_kms_key_of_upload(&row)
-                .await
-                .map_err(PutError::Rejected)?;
+            let row = self.look_up(bucket, expected_owner).await?;
+            let authorization = authorize(&caller, &row)?;
+            self.check_kms_key_of_upload(&row).await?;
             match act(caller, row, authorization).await {
                 Err(PutError::Failed(Error::StaleSettings)) if tries < STALE_SETTINGS_RETRIES => tries += 1,
                 other => return other,
             }
-            caller = self.reload_caller().await.map_err(PutError::Rejected)?;
+            caller = self.reload_caller().await?;
         }
     }
 }

@@ -73,7 +73,7 @@ impl ObjectPermission<'_> {
         version: impl Fn(&T) -> &VersionRow,
     ) -> std::result::Result<Lookup<T>, PutError<S3Error>> {
         if let Lookup::Found(found) = &found {
-            self.check(&version(found).metadata).map_err(PutError::Rejected)?;
+            self.check(&version(found).metadata)?;
         }
         Ok(found)
     }
@@ -219,9 +219,7 @@ impl<'a> Call<'a> {
                 Err(PutError::Failed(Error::Rejected(Rejection::NoSuchKey | Rejection::NoSuchVersion)))
                     if depends_on_object =>
                 {
-                    permission
-                        .check(&Metadata::default())
-                        .map_err(PutError::Rejected)?;
+                    permission.check(&Metadata::default())?;
                     return Err(Error::Rejected(
                         name.1.map_or(Rejection::NoSuchKey, |_| Rejection::NoSuchVersion),
                     )
@@ -251,7 +249,7 @@ impl<'a> Call<'a> {
         let rejection = match (self.store.head(&permission.bucket, &name).await?, version) {
             (Lookup::Found(found), _) => {
                 let version = found.version;
-                permission.check(&version.metadata).map_err(PutError::Rejected)?;
+                permission.check(&version.metadata)?;
                 return Ok(version);
             }
             (_, None) => Rejection::NoSuchKey,

@@ -49,14 +49,12 @@ async fn update(call: &Call<'_>, body: Body<'_>, request: &ObjectRequest) -> Res
     let (version, needs) = (version_name(version_id)?, [need(request)]);
     let changed =
         call.run_authorized_change(name, (key, version), &needs, |actor, bucket, seen| async move {
-            super::require_signature(call).map_err(PutError::Rejected)?;
+            super::require_signature(call)?;
             let lookup = call
                 .store
                 .head(&bucket, &object_name(call, &bucket, key, version))
                 .await?;
-            let row = found(lookup, "PUT", key, version_id)
-                .map_err(PutError::Rejected)?
-                .version;
+            let row = found(lookup, "PUT", key, version_id)?.version;
             let (object_key, from) = match row.metadata.extras().encryption.clone() {
                 None => (call.store.new_object_key(), None),
                 Some(ObjectEncryption::Kms(from)) => (call.store.unwrap_with_kms(&from).await?, Some(from)),
@@ -75,13 +73,9 @@ async fn update(call: &Call<'_>, body: Body<'_>, request: &ObjectRequest) -> Res
                 context: from.as_ref().map_or("", |from| from.context.as_str()),
                 bucket_key: *bucket_key,
             };
-            let to = requested
-                .wrap(call, &bucket, &object_key)
-                .await
-                .map_err(PutError::Rejected)?;
+            let to = requested.wrap(call, &bucket, &object_key).await?;
             call.check_kms_key(&bucket, None, Some(&ObjectEncryption::Kms(to.clone())))
-                .await
-                .map_err(PutError::Rejected)?;
+                .await?;
             let update = UpdateEncryption {
                 actor,
                 bucket: bucket_ref(&bucket),
