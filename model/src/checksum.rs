@@ -50,7 +50,116 @@ pub enum ChecksumAlgorithm {
     XxHash128,
 }
 
+/// The size of the longest digest.
+pub const DIGEST_BYTES_MAX: usize = 64;
+
 impl ChecksumAlgorithm {
+    pub const ALL: [Self; 10] = [
+        Self::Crc32,
+        Self::Crc32c,
+        Self::Crc64Nvme,
+        Self::Sha1,
+        Self::Sha256,
+        Self::Md5,
+        Self::Sha512,
+        Self::XxHash64,
+        Self::XxHash3,
+        Self::XxHash128,
+    ];
+
+    /// Returns the value for `x-amz-checksum-algorithm`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Crc32 => "CRC32",
+            Self::Crc32c => "CRC32C",
+            Self::Crc64Nvme => "CRC64NVME",
+            Self::Sha1 => "SHA1",
+            Self::Sha256 => "SHA256",
+            Self::Md5 => "MD5",
+            Self::Sha512 => "SHA512",
+            Self::XxHash64 => "XXHASH64",
+            Self::XxHash3 => "XXHASH3",
+            Self::XxHash128 => "XXHASH128",
+        }
+    }
+
+    /// Returns the name of the header (or trailer) that carries the checksum.
+    pub fn header(self) -> &'static str {
+        match self {
+            Self::Crc32 => "x-amz-checksum-crc32",
+            Self::Crc32c => "x-amz-checksum-crc32c",
+            Self::Crc64Nvme => "x-amz-checksum-crc64nvme",
+            Self::Sha1 => "x-amz-checksum-sha1",
+            Self::Sha256 => "x-amz-checksum-sha256",
+            Self::Md5 => "x-amz-checksum-md5",
+            Self::Sha512 => "x-amz-checksum-sha512",
+            Self::XxHash64 => "x-amz-checksum-xxhash64",
+            Self::XxHash3 => "x-amz-checksum-xxhash3",
+            Self::XxHash128 => "x-amz-checksum-xxhash128",
+        }
+    }
+
+    /// Returns the name of the XML element that carries the checksum.
+    pub fn element(self) -> &'static str {
+        match self {
+            Self::Crc32 => "ChecksumCRC32",
+            Self::Crc32c => "ChecksumCRC32C",
+            Self::Crc64Nvme => "ChecksumCRC64NVME",
+            Self::Sha1 => "ChecksumSHA1",
+            Self::Sha256 => "ChecksumSHA256",
+            Self::Md5 => "ChecksumMD5",
+            Self::Sha512 => "ChecksumSHA512",
+            Self::XxHash64 => "ChecksumXXHASH64",
+            Self::XxHash3 => "ChecksumXXHASH3",
+            Self::XxHash128 => "ChecksumXXHASH128",
+        }
+    }
+
+    /// Returns the size of the digest.
+    pub fn digest_bytes(self) -> usize {
+        match self {
+            Self::Crc32 | Self::Crc32c => 4,
+            Self::Crc64Nvme | Self::XxHash64 | Self::XxHash3 => 8,
+            Self::Md5 | Self::XxHash128 => 16,
+            Self::Sha1 => 20,
+            Self::Sha256 => 32,
+            Self::Sha512 => DIGEST_BYTES_MAX,
+        }
+    }
+
+    /// Returns the algorithm for the name of a checksum header or trailer.
+    pub fn from_header(name: &str) -> Option<Self> {
+        Self::ALL
+            .into_iter()
+            .find(|known| known.header().eq_ignore_ascii_case(name))
+    }
+
+    /// Returns the checksum type of an upload that does not specify one.
+    pub fn default_type(self) -> ChecksumKind {
+        match self {
+            Self::Crc64Nvme => ChecksumKind::FullObject,
+            _ => ChecksumKind::Composite,
+        }
+    }
+
+    /// Returns whether an upload with this algorithm may use this checksum type. Full-object checksums
+    /// require a CRC, and CRC64NVME supports only full-object checksums.
+    pub fn allows(self, kind: ChecksumKind) -> bool {
+        match kind {
+            ChecksumKind::FullObject => matches!(self, Self::Crc32 | Self::Crc32c | Self::Crc64Nvme),
+            ChecksumKind::Composite => self != Self::Crc64Nvme,
+        }
+    }
+
+    /// Returns whether a multipart object can have a checksum of this algorithm only if CreateMultipartUpload
+    /// specified it (S3 user guide, "Checking object integrity for data uploads").
+    pub fn must_be_declared_at_creation(self) -> bool {
+        match self {
+            Self::Crc32 | Self::Crc32c | Self::Crc64Nvme | Self::Sha1 | Self::Sha256 => false,
+            Self::Md5 | Self::Sha512 | Self::XxHash64 | Self::XxHash3 | Self::XxHash128 => true,
+        }
+    }
+
     /// Returns the lowest format level at which rows and commands may use this algorithm.
     #[must_use]
     pub fn level(self) -> u32 {
@@ -64,12 +173,22 @@ impl ChecksumAlgorithm {
 }
 
 /// What a multipart object's checksum covers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ChecksumKind {
     /// The object's bytes.
     FullObject,
-    /// The parts' checksums.
+    /// The parts' checksums. The value is written with the suffix `-N`.
     Composite,
+}
+
+impl ChecksumKind {
+    /// Returns the value for `x-amz-checksum-type`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Composite => "COMPOSITE",
+            Self::FullObject => "FULL_OBJECT",
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,7 +10,7 @@ use std::time::Duration;
 use ullage_model::command::Command;
 use ullage_model::ids::VendorId;
 use ullage_model::limits::CHECKOUT_OFFER_MS;
-use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm};
+use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm, parse_algorithm};
 
 const OFFER: (&str, &str) = ("x-ullage-release", "offer");
 const MIB: usize = 1 << 20;
@@ -422,7 +422,7 @@ async fn multipart_object_is_reread_only_for_a_digest_that_is_not_stored() {
         .expect(200);
     let got = client.send("GET", "/cellar/key", &[OFFER], b"").await.expect(200);
     let algorithm = got.header("x-ullage-release-digest").unwrap();
-    let algorithm = ChecksumAlgorithm::parse(algorithm).expect("unknown checksum algorithm");
+    let algorithm = parse_algorithm(algorithm).expect("unknown checksum algorithm");
     let wrong = digest(ChecksumAlgorithm::Sha256, &bytes[..6 * MIB]);
     release(&client, "/cellar/key", &token(&got), &wrong)
         .await

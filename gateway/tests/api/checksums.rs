@@ -5,7 +5,7 @@ mod framing;
 use super::Gateway;
 use super::client::{Client, TestResponse};
 use base64::Engine as _;
-use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm};
+use ullage_s3_protocol::checksum::{Checksum, parse_algorithm};
 
 const MIB: usize = 1 << 20;
 const ALGORITHMS: [&str; 10] = [
@@ -27,7 +27,7 @@ fn header(algorithm: &str) -> String {
 }
 
 fn checksum_of(algorithm: &str, bytes: &[u8]) -> String {
-    let algorithm = ChecksumAlgorithm::parse(algorithm).expect("unknown checksum algorithm");
+    let algorithm = parse_algorithm(algorithm).expect("unknown checksum algorithm");
     Checksum::of(algorithm, bytes).to_base64()
 }
 

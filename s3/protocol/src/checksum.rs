@@ -1,5 +1,5 @@
-//! S3's ten checksum algorithms: their names, their digests, and how part checksums combine into an object
-//! checksum. Other modules determine where in a request a checksum is expected.
+//! Parses and computes S3's ten checksum algorithms, and combines part checksums into an object checksum.
+//! Other modules determine where in a request a checksum is expected.
 
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::md5::ScalarMd5;
@@ -9,186 +9,43 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use crc_fast::CrcAlgorithm;
 use std::hash::Hasher as _;
 use twox_hash::{XxHash3_64, XxHash3_128, XxHash64};
+use ullage_model::checksum::DIGEST_BYTES_MAX;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum ChecksumAlgorithm {
-    /// CRC-32/ISO-HDLC.
-    Crc32,
-    /// CRC-32 with the Castagnoli polynomial.
-    Crc32c,
-    /// CRC-64/NVME, which is S3's default.
-    Crc64Nvme,
-    Sha1,
-    Sha256,
-    Md5,
-    Sha512,
-    XxHash64,
-    /// 64-bit XXH3.
-    XxHash3,
-    /// 128-bit XXH3.
-    XxHash128,
-}
+pub use ullage_model::checksum::{ChecksumAlgorithm, ChecksumKind};
 
-/// The size of the longest digest.
-const DIGEST_BYTES_MAX: usize = 64;
-
-/// How the checksum of a multipart object is computed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum ChecksumType {
-    /// A checksum of the parts' checksums, written with the suffix `-N`.
-    Composite,
-    /// The checksum of all of the object's bytes.
-    FullObject,
-}
-
-impl ChecksumType {
-    /// Returns the value for `x-amz-checksum-type`.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Composite => "COMPOSITE",
-            Self::FullObject => "FULL_OBJECT",
-        }
-    }
-
-    /// Parses `x-amz-checksum-type`. Fails with InvalidRequest for an unknown value.
-    pub fn parse(text: &str) -> Result<Self> {
-        match text {
-            "COMPOSITE" => Ok(Self::Composite),
-            "FULL_OBJECT" => Ok(Self::FullObject),
-            _ => Err(S3Error::new(
-                ErrorCode::InvalidRequest,
-                "Value for x-amz-checksum-type header is invalid.",
-            )),
-        }
+/// Parses `x-amz-checksum-type`. Fails with InvalidRequest for an unknown value.
+pub fn parse_kind(text: &str) -> Result<ChecksumKind> {
+    match text {
+        "COMPOSITE" => Ok(ChecksumKind::Composite),
+        "FULL_OBJECT" => Ok(ChecksumKind::FullObject),
+        _ => Err(S3Error::new(
+            ErrorCode::InvalidRequest,
+            "Value for x-amz-checksum-type header is invalid.",
+        )),
     }
 }
 
-impl ChecksumAlgorithm {
-    pub const ALL: [Self; 10] = [
-        Self::Crc32,
-        Self::Crc32c,
-        Self::Crc64Nvme,
-        Self::Sha1,
-        Self::Sha256,
-        Self::Md5,
-        Self::Sha512,
-        Self::XxHash64,
-        Self::XxHash3,
-        Self::XxHash128,
-    ];
-
-    /// Returns the value for `x-amz-checksum-algorithm`.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Crc32 => "CRC32",
-            Self::Crc32c => "CRC32C",
-            Self::Crc64Nvme => "CRC64NVME",
-            Self::Sha1 => "SHA1",
-            Self::Sha256 => "SHA256",
-            Self::Md5 => "MD5",
-            Self::Sha512 => "SHA512",
-            Self::XxHash64 => "XXHASH64",
-            Self::XxHash3 => "XXHASH3",
-            Self::XxHash128 => "XXHASH128",
-        }
-    }
-
-    /// Returns the name of the header (or trailer) that carries the checksum.
-    pub fn header(self) -> &'static str {
-        match self {
-            Self::Crc32 => "x-amz-checksum-crc32",
-            Self::Crc32c => "x-amz-checksum-crc32c",
-            Self::Crc64Nvme => "x-amz-checksum-crc64nvme",
-            Self::Sha1 => "x-amz-checksum-sha1",
-            Self::Sha256 => "x-amz-checksum-sha256",
-            Self::Md5 => "x-amz-checksum-md5",
-            Self::Sha512 => "x-amz-checksum-sha512",
-            Self::XxHash64 => "x-amz-checksum-xxhash64",
-            Self::XxHash3 => "x-amz-checksum-xxhash3",
-            Self::XxHash128 => "x-amz-checksum-xxhash128",
-        }
-    }
-
-    /// Returns the name of the XML element that carries the checksum.
-    pub fn element(self) -> &'static str {
-        match self {
-            Self::Crc32 => "ChecksumCRC32",
-            Self::Crc32c => "ChecksumCRC32C",
-            Self::Crc64Nvme => "ChecksumCRC64NVME",
-            Self::Sha1 => "ChecksumSHA1",
-            Self::Sha256 => "ChecksumSHA256",
-            Self::Md5 => "ChecksumMD5",
-            Self::Sha512 => "ChecksumSHA512",
-            Self::XxHash64 => "ChecksumXXHASH64",
-            Self::XxHash3 => "ChecksumXXHASH3",
-            Self::XxHash128 => "ChecksumXXHASH128",
-        }
-    }
-
-    /// Returns the size of the digest.
-    pub fn digest_bytes(self) -> usize {
-        match self {
-            Self::Crc32 | Self::Crc32c => 4,
-            Self::Crc64Nvme | Self::XxHash64 | Self::XxHash3 => 8,
-            Self::Md5 | Self::XxHash128 => 16,
-            Self::Sha1 => 20,
-            Self::Sha256 => 32,
-            Self::Sha512 => DIGEST_BYTES_MAX,
-        }
-    }
-
-    /// Parses `x-amz-checksum-algorithm` or `x-amz-sdk-checksum-algorithm`. Fails with InvalidRequest for an
-    /// unknown name.
-    pub fn parse(text: &str) -> Result<Self> {
-        Self::ALL.into_iter().find(|known| known.as_str().eq_ignore_ascii_case(text)).ok_or_else(|| {
+/// Parses `x-amz-checksum-algorithm` or `x-amz-sdk-checksum-algorithm`. Fails with InvalidRequest for an
+/// unknown name.
+pub fn parse_algorithm(text: &str) -> Result<ChecksumAlgorithm> {
+    ChecksumAlgorithm::ALL
+        .into_iter()
+        .find(|known| known.as_str().eq_ignore_ascii_case(text))
+        .ok_or_else(|| {
             S3Error::new(
                 ErrorCode::InvalidRequest,
                 "Checksum algorithm provided is unsupported. Please try again with any of the valid types: \
-                 [CRC32, CRC32C, CRC64NVME, MD5, SHA1, SHA256, SHA512, XXHASH128, XXHASH3, XXHASH64]",
+             [CRC32, CRC32C, CRC64NVME, MD5, SHA1, SHA256, SHA512, XXHASH128, XXHASH3, XXHASH64]",
             )
         })
-    }
+}
 
-    /// Returns the algorithm for the name of a checksum header or trailer.
-    pub fn from_header(name: &str) -> Option<Self> {
-        Self::ALL
-            .into_iter()
-            .find(|known| known.header().eq_ignore_ascii_case(name))
-    }
-
-    /// Returns the checksum type of an upload that does not specify one.
-    pub fn default_type(self) -> ChecksumType {
-        match self {
-            Self::Crc64Nvme => ChecksumType::FullObject,
-            _ => ChecksumType::Composite,
-        }
-    }
-
-    /// Returns whether an upload with this algorithm may use this checksum type. Full-object checksums
-    /// require a CRC, and CRC64NVME supports only full-object checksums.
-    pub fn allows(self, kind: ChecksumType) -> bool {
-        match kind {
-            ChecksumType::FullObject => self.crc().is_some(),
-            ChecksumType::Composite => self != Self::Crc64Nvme,
-        }
-    }
-
-    /// Returns whether a multipart object can have a checksum of this algorithm only if CreateMultipartUpload
-    /// specified it (S3 user guide, "Checking object integrity for data uploads").
-    pub fn must_be_declared_at_creation(self) -> bool {
-        match self {
-            Self::Crc32 | Self::Crc32c | Self::Crc64Nvme | Self::Sha1 | Self::Sha256 => false,
-            Self::Md5 | Self::Sha512 | Self::XxHash64 | Self::XxHash3 | Self::XxHash128 => true,
-        }
-    }
-
-    fn crc(self) -> Option<CrcAlgorithm> {
-        match self {
-            Self::Crc32 => Some(CrcAlgorithm::Crc32IsoHdlc),
-            Self::Crc32c => Some(CrcAlgorithm::Crc32Iscsi),
-            Self::Crc64Nvme => Some(CrcAlgorithm::Crc64Nvme),
-            _ => None,
-        }
+fn crc_variant(algorithm: ChecksumAlgorithm) -> Option<CrcAlgorithm> {
+    match algorithm {
+        ChecksumAlgorithm::Crc32 => Some(CrcAlgorithm::Crc32IsoHdlc),
+        ChecksumAlgorithm::Crc32c => Some(CrcAlgorithm::Crc32Iscsi),
+        ChecksumAlgorithm::Crc64Nvme => Some(CrcAlgorithm::Crc64Nvme),
+        _ => None,
     }
 }
 
@@ -349,10 +206,10 @@ impl ObjectChecksum {
         }
     }
 
-    pub fn kind(&self) -> ChecksumType {
+    pub fn kind(&self) -> ChecksumKind {
         match self.composite_parts {
-            None => ChecksumType::FullObject,
-            Some(_) => ChecksumType::Composite,
+            None => ChecksumKind::FullObject,
+            Some(_) => ChecksumKind::Composite,
         }
     }
 
@@ -395,14 +252,14 @@ impl ObjectChecksum {
     /// Computes the checksum of a multipart object from each part's checksum and length, in order. Returns
     /// `None` if there are no parts, the parts use different algorithms, or the algorithm does not support
     /// the type.
-    pub fn from_parts(kind: ChecksumType, parts: &[(Checksum, u64)]) -> Option<Self> {
+    pub fn from_parts(kind: ChecksumKind, parts: &[(Checksum, u64)]) -> Option<Self> {
         let (first, _) = parts.first()?;
         let algorithm = first.algorithm;
         if !algorithm.allows(kind) || parts.iter().any(|(part, _)| part.algorithm != algorithm) {
             return None;
         }
         match kind {
-            ChecksumType::Composite => {
+            ChecksumKind::Composite => {
                 let mut hasher = ChecksumHasher::new(algorithm);
                 parts.iter().for_each(|(part, _)| hasher.update(part.bytes()));
                 let count = u32::try_from(parts.len()).ok()?;
@@ -411,8 +268,8 @@ impl ObjectChecksum {
                     composite_parts: Some(count),
                 })
             }
-            ChecksumType::FullObject => {
-                let crc = algorithm.crc()?;
+            ChecksumKind::FullObject => {
+                let crc = crc_variant(algorithm)?;
                 let value = parts[1..]
                     .iter()
                     .fold(first.crc_value(), |value, (part, length)| {
@@ -463,7 +320,7 @@ mod tests {
                 ChecksumAlgorithm::from_header(algorithm.header()),
                 Some(algorithm)
             );
-            assert_eq!(ChecksumAlgorithm::parse(algorithm.as_str()), Ok(algorithm));
+            assert_eq!(parse_algorithm(algorithm.as_str()), Ok(algorithm));
         }
     }
 
@@ -529,8 +386,8 @@ mod tests {
             (XxHash3, true, false),
             (XxHash128, true, false),
         ] {
-            assert_eq!(algorithm.allows(ChecksumType::Composite), composite);
-            assert_eq!(algorithm.allows(ChecksumType::FullObject), full);
+            assert_eq!(algorithm.allows(ChecksumKind::Composite), composite);
+            assert_eq!(algorithm.allows(ChecksumKind::FullObject), full);
             assert!(algorithm.allows(algorithm.default_type()));
         }
     }
@@ -545,7 +402,7 @@ mod tests {
             ChecksumAlgorithm::Sha256,
             &[parts[0].0.bytes(), parts[1].0.bytes()].concat(),
         );
-        let whole = ObjectChecksum::from_parts(ChecksumType::Composite, &parts).unwrap();
+        let whole = ObjectChecksum::from_parts(ChecksumKind::Composite, &parts).unwrap();
         assert_eq!(whole.value(), format!("{}-2", expected.to_base64()));
         assert!(whole.matches_claimed(&whole) && whole.matches_claimed(&ObjectChecksum::full(expected)));
         assert!(!whole.matches_claimed(&ObjectChecksum {
@@ -553,8 +410,8 @@ mod tests {
             ..whole
         }));
         assert!(!whole.matches_claimed(&ObjectChecksum::full(parts[0].0)));
-        assert_eq!(ObjectChecksum::from_parts(ChecksumType::FullObject, &parts), None);
-        assert_eq!(ObjectChecksum::from_parts(ChecksumType::Composite, &[]), None);
+        assert_eq!(ObjectChecksum::from_parts(ChecksumKind::FullObject, &parts), None);
+        assert_eq!(ObjectChecksum::from_parts(ChecksumKind::Composite, &[]), None);
     }
 
     proptest::proptest! {
@@ -572,7 +429,7 @@ mod tests {
                     .map(|w| (Checksum::of(algorithm, &bytes[w[0]..w[1]]), (w[1] - w[0]) as u64))
                     .collect();
                 proptest::prop_assert_eq!(
-                    ObjectChecksum::from_parts(ChecksumType::FullObject, &parts),
+                    ObjectChecksum::from_parts(ChecksumKind::FullObject, &parts),
                     Some(ObjectChecksum::full(Checksum::of(algorithm, &bytes)))
                 );
             }

@@ -1,20 +1,20 @@
 //! Completing a multipart upload: validates the request against the stored upload, and computes the ETag and checksum of the object.
 
-use crate::checksum::{ChecksumType, ObjectChecksum};
-use crate::convert::{algorithm, kind, object_checksum, row_object_checksum};
+use crate::checksum::{ChecksumKind, ObjectChecksum};
+use crate::convert::{object_checksum, row_object_checksum};
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::md5::md5;
 use crate::request_xml::CompletedPart;
 use crate::requests::multipart::CompleteMultipartUpload;
 use bytes::Bytes;
-use ullage_model::checksum::{Checksum, ChecksumKind, Etag};
+use ullage_model::checksum::{Checksum, Etag};
 use ullage_model::namespace::request::ListedPart;
 use ullage_model::namespace::rows::UploadRow;
 
 /// Rejects a checksum type that differs from the one the upload was created with.
-pub fn check_type(row: &UploadRow, expected: Option<ChecksumType>) -> Result<()> {
+pub fn check_type(row: &UploadRow, expected: Option<ChecksumKind>) -> Result<()> {
     let Some(expected) = expected else { return Ok(()) };
-    match row.checksum.map(|(_, stored)| kind(stored)) {
+    match row.checksum.map(|(_, kind)| kind) {
         Some(upload_type) if upload_type != expected => Err(S3Error::new(
             ErrorCode::InvalidRequest,
             format!(
@@ -50,7 +50,7 @@ pub fn check_composite(row: &UploadRow, parts: &[CompletedPart]) -> Result<()> {
         return Ok(());
     };
     if let Some(part) = parts.iter().find(|part| part.checksum.is_none()) {
-        let name = algorithm(upload_algorithm).as_str().to_ascii_lowercase();
+        let name = upload_algorithm.as_str().to_ascii_lowercase();
         let message = format!(
             "The upload was created using a {name} checksum. The complete request must include the checksum for \
              each part. It was missing for part {} in the request.",
@@ -68,7 +68,7 @@ pub fn check_composite(row: &UploadRow, parts: &[CompletedPart]) -> Result<()> {
 pub fn listed_part(row: &UploadRow, upload_id: &str, part: &CompletedPart) -> Result<ListedPart> {
     let no_such_part = || no_such_part(upload_id, part);
     if let (Some((upload_algorithm, _)), Some(checksum)) = (row.checksum, &part.checksum)
-        && algorithm(upload_algorithm) != checksum.algorithm()
+        && upload_algorithm != checksum.algorithm()
     {
         return Err(no_such_part());
     }
@@ -103,9 +103,7 @@ pub fn combine_parts(
         .iter()
         .map(|(_, checksum, bytes)| Some((object_checksum(checksum.as_ref()?)?.checksum, *bytes)))
         .collect();
-    let checksum_type = row
-        .checksum
-        .map_or(ChecksumType::FullObject, |(_, checksum_type)| kind(checksum_type));
+    let checksum_type = row.checksum.map_or(ChecksumKind::FullObject, |(_, kind)| kind);
     let checksum = part_checksums.and_then(|parts| ObjectChecksum::from_parts(checksum_type, &parts));
     match (&request.checksum, &checksum) {
         (Some(claimed), Some(computed)) if computed.matches_claimed(claimed) => {}

@@ -1,7 +1,7 @@
 //! Converts between S3 protocol types and namespace rows: ETags, checksums, headers, conditions and upload
 //! IDs. These are pure conversions that make no decisions.
 
-use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumType, ObjectChecksum};
+use crate::checksum::{Checksum, ObjectChecksum};
 use crate::conditions::{DeleteCondition, WriteCondition};
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::etag::{ETag, ETagCondition};
@@ -30,54 +30,6 @@ pub fn time(time: WallTime) -> UnixMs {
     UnixMs(time.0)
 }
 
-/// Converts a checksum algorithm to the stored type.
-pub fn row_algorithm(algorithm: ChecksumAlgorithm) -> stored::ChecksumAlgorithm {
-    match algorithm {
-        ChecksumAlgorithm::Crc32 => stored::ChecksumAlgorithm::Crc32,
-        ChecksumAlgorithm::Crc32c => stored::ChecksumAlgorithm::Crc32c,
-        ChecksumAlgorithm::Crc64Nvme => stored::ChecksumAlgorithm::Crc64Nvme,
-        ChecksumAlgorithm::Sha1 => stored::ChecksumAlgorithm::Sha1,
-        ChecksumAlgorithm::Sha256 => stored::ChecksumAlgorithm::Sha256,
-        ChecksumAlgorithm::Md5 => stored::ChecksumAlgorithm::Md5,
-        ChecksumAlgorithm::Sha512 => stored::ChecksumAlgorithm::Sha512,
-        ChecksumAlgorithm::XxHash64 => stored::ChecksumAlgorithm::XxHash64,
-        ChecksumAlgorithm::XxHash3 => stored::ChecksumAlgorithm::XxHash3,
-        ChecksumAlgorithm::XxHash128 => stored::ChecksumAlgorithm::XxHash128,
-    }
-}
-
-/// Converts a stored checksum algorithm to the protocol type.
-pub fn algorithm(algorithm: stored::ChecksumAlgorithm) -> ChecksumAlgorithm {
-    match algorithm {
-        stored::ChecksumAlgorithm::Crc32 => ChecksumAlgorithm::Crc32,
-        stored::ChecksumAlgorithm::Crc32c => ChecksumAlgorithm::Crc32c,
-        stored::ChecksumAlgorithm::Crc64Nvme => ChecksumAlgorithm::Crc64Nvme,
-        stored::ChecksumAlgorithm::Sha1 => ChecksumAlgorithm::Sha1,
-        stored::ChecksumAlgorithm::Sha256 => ChecksumAlgorithm::Sha256,
-        stored::ChecksumAlgorithm::Md5 => ChecksumAlgorithm::Md5,
-        stored::ChecksumAlgorithm::Sha512 => ChecksumAlgorithm::Sha512,
-        stored::ChecksumAlgorithm::XxHash64 => ChecksumAlgorithm::XxHash64,
-        stored::ChecksumAlgorithm::XxHash3 => ChecksumAlgorithm::XxHash3,
-        stored::ChecksumAlgorithm::XxHash128 => ChecksumAlgorithm::XxHash128,
-    }
-}
-
-/// Converts a checksum type to the stored type.
-pub fn row_kind(kind: ChecksumType) -> stored::ChecksumKind {
-    match kind {
-        ChecksumType::FullObject => stored::ChecksumKind::FullObject,
-        ChecksumType::Composite => stored::ChecksumKind::Composite,
-    }
-}
-
-/// Converts a stored checksum type to the protocol type.
-pub fn kind(kind: stored::ChecksumKind) -> ChecksumType {
-    match kind {
-        stored::ChecksumKind::FullObject => ChecksumType::FullObject,
-        stored::ChecksumKind::Composite => ChecksumType::Composite,
-    }
-}
-
 /// Converts a full-object checksum to the stored type.
 #[inline]
 pub fn row_checksum(checksum: &Checksum) -> stored::Checksum {
@@ -87,8 +39,8 @@ pub fn row_checksum(checksum: &Checksum) -> stored::Checksum {
 /// Converts an object's checksum to the stored type.
 pub fn row_object_checksum(checksum: &ObjectChecksum) -> stored::Checksum {
     stored::Checksum {
-        algorithm: row_algorithm(checksum.checksum.algorithm()),
-        kind: row_kind(checksum.kind()),
+        algorithm: checksum.checksum.algorithm(),
+        kind: checksum.kind(),
         value: Bytes::copy_from_slice(checksum.checksum.bytes()),
         parts: checksum.composite_parts.unwrap_or(0),
     }
@@ -97,7 +49,7 @@ pub fn row_object_checksum(checksum: &ObjectChecksum) -> stored::Checksum {
 /// Converts a stored checksum to the protocol type. Returns `None` if its length is wrong for its algorithm.
 pub fn object_checksum(row: &stored::Checksum) -> Option<ObjectChecksum> {
     Some(ObjectChecksum {
-        checksum: Checksum::from_bytes(algorithm(row.algorithm), &row.value)?,
+        checksum: Checksum::from_bytes(row.algorithm, &row.value)?,
         composite_parts: match row.kind {
             stored::ChecksumKind::FullObject => None,
             stored::ChecksumKind::Composite => Some(row.parts),
@@ -223,6 +175,7 @@ pub fn parse_upload_id(text: &str) -> Result<UploadRef> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::checksum::ChecksumAlgorithm;
 
     #[test]
     fn upload_ids_round_trip_and_invalid_ones_are_rejected() {

@@ -32,7 +32,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use store::{Object, ReleaseOffer, Store};
 use ullage_admin_api::status::GetStatus;
-use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher};
+use ullage_s3_protocol::checksum::{Checksum, ChecksumHasher, parse_algorithm};
 
 pub(super) use receipts::{ReleaseCommand, status};
 
@@ -286,7 +286,7 @@ async fn download_remainder(
 }
 
 fn hasher(checkpoint: &DownloadCheckpoint) -> anyhow::Result<ChecksumHasher> {
-    let algorithm = ChecksumAlgorithm::parse(&checkpoint.algorithm);
+    let algorithm = parse_algorithm(&checkpoint.algorithm);
     let algorithm = algorithm.ok().with_context(|| {
         format!(
             "the store requires an unsupported digest algorithm: {}",

@@ -29,7 +29,7 @@ use ullage_model::namespace::import::ReportEntry;
 use ullage_model::namespace::request::{Actor, BucketRef, Conditions, ListedPart};
 use ullage_model::namespace::rows::Metadata;
 use ullage_s3_client::StreamingResponse;
-use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm, ChecksumType, ObjectChecksum};
+use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind, ObjectChecksum};
 use ullage_s3_protocol::convert::{DEFAULT_CLASS, row_checksum, row_object_checksum};
 use ullage_s3_protocol::md5::{Md5Digest, md5};
 use ullage_s3_protocol::sse::{self, RequestedEncryption};
@@ -320,7 +320,7 @@ impl Transfer<'_> {
         };
         let mut checksum = None;
         if let Some(claimed) = self.checksum {
-            let kinds = [ChecksumType::FullObject, ChecksumType::Composite].into_iter();
+            let kinds = [ChecksumKind::FullObject, ChecksumKind::Composite].into_iter();
             let mut computed = kinds.filter_map(|kind| ObjectChecksum::from_parts(kind, &checksums));
             checksum = Some(
                 computed

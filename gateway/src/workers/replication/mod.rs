@@ -31,8 +31,8 @@ use ullage_model::namespace::outbox::{Outcome, TEXT_BYTES_MAX, Transfer};
 use ullage_model::namespace::rows::Replica;
 use ullage_model::namespace::rows::{Content, Metadata, VersionRow};
 use ullage_s3_client::{Headers, Payload, Response, Upload, UploadedPart};
-use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumType};
-use ullage_s3_protocol::convert::{self, time};
+use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
+use ullage_s3_protocol::convert::time;
 use ullage_s3_protocol::object_lock::{legal_hold_name, retention_mode_name};
 use ullage_s3_protocol::percent::{Slash, encode};
 use ullage_s3_protocol::replication::{REPLICA, STATUS};
@@ -246,7 +246,7 @@ async fn replicate_object(
     let checksum = version
         .checksum
         .as_ref()
-        .map(|it| (convert::algorithm(it.algorithm), convert::kind(it.kind)))
+        .map(|it| (it.algorithm, it.kind))
         .filter(|(algorithm, kind)| parts.is_empty() || algorithm.allows(*kind));
     let mut copy = ObjectCopy {
         source,
@@ -325,7 +325,7 @@ struct ObjectCopy<'a> {
     /// Empty for a single PUT.
     parts: Vec<Range<u64>>,
     headers: Headers,
-    checksum: Option<(ChecksumAlgorithm, ChecksumType)>,
+    checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
 }
 
 impl ObjectCopy<'_> {

@@ -1,7 +1,7 @@
 //! Parses the headers that declare a request body's length, framing and digests.
 
 use super::{BodyUse, DeclaredChecksum, too_large, wrong_length};
-use crate::checksum::{Checksum, ChecksumAlgorithm};
+use crate::checksum::{Checksum, ChecksumAlgorithm, parse_algorithm};
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::head::Head;
 use crate::md5::Md5Digest;
@@ -119,7 +119,7 @@ pub(super) fn declared_checksum(head: &Head<'_>, payload: &Payload) -> Result<De
                      x-amz-trailer headers were found.",
                 ));
             }
-            Some(algorithm) if algorithm != ChecksumAlgorithm::parse(text)? => {
+            Some(algorithm) if algorithm != parse_algorithm(text)? => {
                 return Err(invalid(
                     "Value for x-amz-sdk-checksum-algorithm header is invalid.",
                 ));

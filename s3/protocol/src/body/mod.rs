@@ -11,7 +11,7 @@ mod digests;
 
 pub use digests::BodyDigests;
 
-use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumType};
+use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind};
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::head::Head;
 use crate::limits;
@@ -194,14 +194,14 @@ impl BodyPlan {
 
     /// Checks the checksum of an UploadPart request. It must use the upload's algorithm, and it is mandatory
     /// if the upload's checksum is composite. Fails with InvalidRequest.
-    pub fn check_upload_checksum(&self, upload: Option<(ChecksumAlgorithm, ChecksumType)>) -> Result<()> {
+    pub fn check_upload_checksum(&self, upload: Option<(ChecksumAlgorithm, ChecksumKind)>) -> Result<()> {
         let part = self.declared.algorithm();
         let Some((expected, kind)) = upload else {
             return Ok(());
         };
         let is_valid = match part {
             Some(part) => part == expected,
-            None => kind == ChecksumType::FullObject,
+            None => kind == ChecksumKind::FullObject,
         };
         if is_valid {
             return Ok(());

@@ -527,7 +527,7 @@ fn computes_required_digests() {
 #[test]
 fn part_checksum_must_match_upload_algorithm() {
     use ChecksumAlgorithm::{Crc32, Sha1};
-    use ChecksumType::{Composite, FullObject};
+    use ChecksumKind::{Composite, FullObject};
     let with = [("content-length", "5"), ("x-amz-checksum-crc32", "AAAAAA==")];
     let allowed = |headers: &[(&str, &str)], upload| {
         let plan = signed_plan(headers, BodyUse::Object).unwrap();

@@ -1,7 +1,7 @@
 //! The columns of an inventory report, in file order, and how each column's value is derived from an entry.
 
 use crate::acl::{GROUPS, PERMISSIONS, name_of};
-use crate::convert::{algorithm, etag};
+use crate::convert::etag;
 use crate::error::Result;
 use crate::object_lock::retention_mode_name;
 use crate::owners::{self, owner};
@@ -107,7 +107,7 @@ static OPTIONAL_FIELDS: [Field; 19] = [
     field("ObjectLockLegalHoldStatus", Kind::Text, |it| text(if it.extras()?.legal_hold? { "ON" } else { "OFF" })),
     field("IntelligentTieringAccessTier", Kind::Text, |_| None),
     field("BucketKeyStatus", Kind::Text, bucket_key),
-    field("ChecksumAlgorithm", Kind::Text, |it| text(algorithm(it.object()?.checksum.as_ref()?.algorithm).as_str())),
+    field("ChecksumAlgorithm", Kind::Text, |it| text(it.object()?.checksum.as_ref()?.algorithm.as_str())),
     field("ObjectAccessControlList", Kind::Text, access_control_list),
     field("ObjectOwner", Kind::Text, |it| text(&owner(owners::of_version(it.bucket, it.object()?)).id)),
     field("LifecycleExpirationDate", Kind::Time, expiration),

@@ -3,7 +3,7 @@
 use super::needs::{ObjectWrite, READ, RequiredPermission, RequiredPermissions};
 use super::object_options::ObjectOptions;
 use super::{UploadRequest, bucket, key, storage_class};
-use crate::checksum::ChecksumAlgorithm;
+use crate::checksum::{ChecksumAlgorithm, parse_algorithm};
 use crate::conditions::{ReadConditions, ReadVerdict, WriteCondition, parse_source_conditions};
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::etag::ETag;
@@ -65,7 +65,7 @@ impl CopyObject {
             condition: WriteCondition::parse(head)?,
             checksum: head
                 .amz("x-amz-checksum-algorithm")?
-                .map(ChecksumAlgorithm::parse)
+                .map(parse_algorithm)
                 .transpose()?,
         })
     }

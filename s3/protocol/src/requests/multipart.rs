@@ -3,7 +3,7 @@
 use super::needs::{ObjectWrite, RequiredPermissions};
 use super::object_options::ObjectOptions;
 use super::{UploadRequest, bucket, key, storage_class};
-use crate::checksum::{ChecksumAlgorithm, ChecksumType, ObjectChecksum};
+use crate::checksum::{ChecksumAlgorithm, ChecksumKind, ObjectChecksum, parse_algorithm, parse_kind};
 use crate::conditions::WriteCondition;
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::head::Head;
@@ -22,7 +22,7 @@ pub struct CreateMultipartUpload {
     /// As in PutObject.
     pub storage_class: Option<String>,
     /// The checksum algorithm and type requested for the parts and the object, if any.
-    pub checksum: Option<(ChecksumAlgorithm, ChecksumType)>,
+    pub checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
 }
 
 impl CreateMultipartUpload {
@@ -49,15 +49,12 @@ impl CreateMultipartUpload {
     }
 }
 
-fn upload_checksum(head: &Head<'_>) -> Result<Option<(ChecksumAlgorithm, ChecksumType)>> {
+fn upload_checksum(head: &Head<'_>) -> Result<Option<(ChecksumAlgorithm, ChecksumKind)>> {
     let algorithm = match head.amz("x-amz-checksum-algorithm")? {
-        Some(text) => Some(ChecksumAlgorithm::parse(text)?),
+        Some(text) => Some(parse_algorithm(text)?),
         None => None,
     };
-    let kind = head
-        .amz("x-amz-checksum-type")?
-        .map(ChecksumType::parse)
-        .transpose()?;
+    let kind = head.amz("x-amz-checksum-type")?.map(parse_kind).transpose()?;
     match (algorithm, kind) {
         (None, None) => Ok(None),
         (None, Some(_)) => Err(S3Error::new(
@@ -87,7 +84,7 @@ pub struct CompleteMultipartUpload {
     /// The checksum that the client expects the object to have.
     pub checksum: Option<ObjectChecksum>,
     /// The checksum type that the client expects the upload to have.
-    pub checksum_type: Option<ChecksumType>,
+    pub checksum_type: Option<ChecksumKind>,
     /// `x-amz-mp-object-size`: the total size that the client expects the parts to have.
     pub object_bytes: Option<u64>,
     /// The customer-provided key for SSE-C.
@@ -119,10 +116,7 @@ impl CompleteMultipartUpload {
             upload: UploadRequest::read(head)?,
             condition: WriteCondition::parse(head)?,
             checksum,
-            checksum_type: head
-                .amz("x-amz-checksum-type")?
-                .map(ChecksumType::parse)
-                .transpose()?,
+            checksum_type: head.amz("x-amz-checksum-type")?.map(parse_kind).transpose()?,
             object_bytes,
             customer_key: sse::customer_key(head)?,
         })

@@ -1,7 +1,7 @@
 //! ReleaseObject and GetReleaseReceipts, the S3 extensions used for checkouts, and their tokens and digests.
 
 use super::{bucket, key};
-use crate::checksum::{Checksum, ChecksumAlgorithm};
+use crate::checksum::{Checksum, ChecksumAlgorithm, parse_algorithm};
 use crate::convert::checksum;
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::head::Head;
@@ -133,8 +133,7 @@ fn parse_digest(text: &str) -> Result<Checksum> {
     let invalid_digest = |message: &'static str| S3Error::argument(DIGEST, text, message);
     const FORM: &str = "Expected ALGORITHM=DIGEST, for example sha256=9f86d081... Nothing was released";
     let (algorithm, value) = text.split_once(['=', ':']).ok_or_else(|| invalid_digest(FORM))?;
-    let algorithm =
-        ChecksumAlgorithm::parse(&algorithm.trim().replace('-', "")).map_err(|_| invalid_digest(FORM))?;
+    let algorithm = parse_algorithm(&algorithm.trim().replace('-', "")).map_err(|_| invalid_digest(FORM))?;
     if algorithm.digest_bytes() < DIGEST_BYTES_MIN {
         return Err(invalid_digest(
             "A 32-bit digest is too short: it could match different data by chance. Nothing was released",

@@ -2,7 +2,7 @@
 
 use super::Reply;
 use crate::archive::write_restore_status;
-use crate::checksum::{ChecksumAlgorithm, ChecksumType};
+use crate::checksum::{ChecksumAlgorithm, ChecksumKind};
 use crate::etag::ETag;
 use crate::percent::{self, Slash};
 use crate::requests::listing::{ListObjects, ListObjectsV2, ListingScope};
@@ -41,7 +41,7 @@ pub struct ListEntry {
     pub last_modified: UnixMs,
     pub etag: ETag,
     /// The checksum's algorithm and type, if the object has one.
-    pub checksum: Option<(ChecksumAlgorithm, ChecksumType)>,
+    pub checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
     pub bytes: u64,
     pub storage_class: String,
     /// The object's owner, if it differs from the bucket's owner.

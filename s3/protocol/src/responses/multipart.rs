@@ -3,7 +3,7 @@
 
 use super::Reply;
 use super::object::{AES256, ENCRYPTION};
-use crate::checksum::{ChecksumAlgorithm, ChecksumType, ObjectChecksum};
+use crate::checksum::{ChecksumAlgorithm, ChecksumKind, ObjectChecksum};
 use crate::etag::ETag;
 use crate::percent;
 use crate::xml::XmlWriter;
@@ -15,7 +15,7 @@ pub struct CreateUploadResponse {
     pub key: String,
     pub upload_id: String,
     /// The checksum algorithm and type for the parts and the object, if the client requested one.
-    pub checksum: Option<(ChecksumAlgorithm, ChecksumType)>,
+    pub checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
 }
 
 impl CreateUploadResponse {

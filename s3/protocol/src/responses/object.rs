@@ -2,7 +2,7 @@
 
 use super::Reply;
 use crate::archive::restore_header;
-use crate::checksum::{Checksum, ChecksumType, ObjectChecksum};
+use crate::checksum::{Checksum, ChecksumKind, ObjectChecksum};
 use crate::conditions::ReadVerdict;
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::etag::ETag;
@@ -178,9 +178,9 @@ impl ObjectInfo {
             return;
         };
         let checksum = match (whole.kind(), part.total_parts) {
-            (_, None) | (ChecksumType::FullObject, Some(1)) => Some(*whole),
-            (ChecksumType::FullObject, Some(_)) => return,
-            (ChecksumType::Composite, Some(_)) => part
+            (_, None) | (ChecksumKind::FullObject, Some(1)) => Some(*whole),
+            (ChecksumKind::FullObject, Some(_)) => return,
+            (ChecksumKind::Composite, Some(_)) => part
                 .checksum
                 .filter(|own| own.algorithm() == whole.checksum.algorithm())
                 .map(ObjectChecksum::full),

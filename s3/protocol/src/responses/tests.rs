@@ -1,7 +1,7 @@
 //! Tests that response documents and headers match those of S3.
 
 use super::*;
-use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumType, ObjectChecksum};
+use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind, ObjectChecksum};
 use crate::etag::ETag;
 use crate::metadata::ObjectHeaders;
 use crate::range::RangeRequest;
@@ -40,7 +40,7 @@ fn entry(key: &str) -> ListEntry {
         owner: None,
         last_modified: UnixMs(1_445_412_480_123),
         etag: ETag::parse("e"),
-        checksum: Some((ChecksumAlgorithm::Crc64Nvme, ChecksumType::FullObject)),
+        checksum: Some((ChecksumAlgorithm::Crc64Nvme, ChecksumKind::FullObject)),
         bytes: 7,
         storage_class: "STANDARD".into(),
     }
@@ -131,7 +131,7 @@ fn serializes_multipart_responses() {
         bucket: "b".into(),
         key: "k<".into(),
         upload_id: "u".into(),
-        checksum: Some((ChecksumAlgorithm::Crc32, ChecksumType::Composite)),
+        checksum: Some((ChecksumAlgorithm::Crc32, ChecksumKind::Composite)),
     }
     .into_reply();
     assert_eq!(
@@ -146,7 +146,7 @@ fn serializes_multipart_responses() {
         bucket: "b".into(),
         key: "k".into(),
         etag: ETag::parse("e-1"),
-        checksum: ObjectChecksum::from_parts(ChecksumType::Composite, &parts),
+        checksum: ObjectChecksum::from_parts(ChecksumKind::Composite, &parts),
     };
     let value = complete.checksum.unwrap().value();
     assert!(value.ends_with("-1"));

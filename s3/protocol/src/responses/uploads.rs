@@ -2,7 +2,7 @@
 
 use super::Reply;
 use super::list::{KeyWriter, Owner};
-use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumType};
+use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind};
 use crate::etag::ETag;
 use crate::requests::uploads::{ListMultipartUploads, ListParts};
 use crate::time::UnixMs;
@@ -20,7 +20,7 @@ pub struct UploadEntry {
     /// The storage class that the object will have.
     pub storage_class: String,
     /// The checksum algorithm and type that the object will have, if the client requested one.
-    pub checksum: Option<(ChecksumAlgorithm, ChecksumType)>,
+    pub checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
 }
 
 /// A page of ListMultipartUploads.
@@ -109,7 +109,7 @@ pub struct ListPartsResponse {
     /// The storage class that the object will have.
     pub storage_class: String,
     /// The checksum algorithm and type that the object will have, if the client requested one.
-    pub checksum: Option<(ChecksumAlgorithm, ChecksumType)>,
+    pub checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
 }
 
 impl ListPartsResponse {

@@ -3,7 +3,7 @@
 use super::list::KeyWriter;
 use super::{Owner, Reply};
 use crate::archive::write_restore_status;
-use crate::checksum::{ChecksumAlgorithm, ChecksumType};
+use crate::checksum::{ChecksumAlgorithm, ChecksumKind};
 use crate::error::{ErrorCode, S3Error};
 use crate::etag::ETag;
 use crate::requests::listing::ListObjectVersions;
@@ -103,7 +103,7 @@ pub struct VersionListEntry {
 pub struct ListedObject {
     pub etag: ETag,
     /// The checksum's algorithm and type, if the object has one.
-    pub checksum: Option<(ChecksumAlgorithm, ChecksumType)>,
+    pub checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
     pub bytes: u64,
     pub storage_class: String,
 }

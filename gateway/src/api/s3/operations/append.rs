@@ -22,7 +22,7 @@ use ullage_model::checksum::Etag;
 use ullage_model::namespace::edit::Append;
 use ullage_model::namespace::request::{Actor, BucketRef, Conditions};
 use ullage_model::namespace::rows::{Metadata, VersionRow};
-use ullage_s3_protocol::checksum::{Checksum, ChecksumType, ObjectChecksum};
+use ullage_s3_protocol::checksum::{Checksum, ChecksumKind, ObjectChecksum};
 use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::convert::{etag, object_checksum, row_checksum, row_object_checksum};
 use ullage_s3_protocol::md5::md5;
@@ -231,9 +231,9 @@ impl AppendUpload<'_> {
     /// which requires CRCs of the same algorithm.
     fn whole_checksum(&self, added: &Checksum) -> Option<ObjectChecksum> {
         let before = object_checksum(self.old.checksum.as_ref()?)
-            .filter(|it| it.kind() == ChecksumType::FullObject)?;
+            .filter(|it| it.kind() == ChecksumKind::FullObject)?;
         ObjectChecksum::from_parts(
-            ChecksumType::FullObject,
+            ChecksumKind::FullObject,
             &[(before.checksum, self.old.bytes), (*added, self.added)],
         )
     }

@@ -25,7 +25,7 @@ use ullage_model::namespace::lifecycle::Subject;
 use ullage_model::namespace::request::CopyObject as CopyCommand;
 use ullage_model::namespace::rows::{BucketDocumentKind, Metadata};
 use ullage_s3_policy::Action;
-use ullage_s3_protocol::convert::{algorithm, conditions, etag, object_checksum, row_metadata, time};
+use ullage_s3_protocol::convert::{conditions, etag, object_checksum, row_metadata, time};
 use ullage_s3_protocol::metadata::Headers;
 use ullage_s3_protocol::requests::copy::{CopyObject, check_length};
 use ullage_s3_protocol::requests::needs::{RequestDetails, RequiredPermission, VersionActions};
@@ -305,7 +305,7 @@ impl ObjectCopyAttempt<'_> {
         source: Source<'_>,
     ) -> std::result::Result<(StoredObject, Headers), PutError<S3Error>> {
         let version = &source.version;
-        let source_algorithm = version.checksum.as_ref().map(|known| algorithm(known.algorithm));
+        let source_algorithm = version.checksum.as_ref().map(|known| known.algorithm);
         let wanted = self
             .request
             .checksum

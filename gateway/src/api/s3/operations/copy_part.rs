@@ -30,7 +30,6 @@ use ullage_model::namespace::rows::{UploadRow, VersionRow};
 use ullage_model::rejection::Rejection;
 use ullage_s3_protocol::checksum::ChecksumAlgorithm;
 use ullage_s3_protocol::conditions::WriteCondition;
-use ullage_s3_protocol::convert::algorithm;
 use ullage_s3_protocol::md5::md5;
 use ullage_s3_protocol::range::ByteRange;
 use ullage_s3_protocol::requests::copy::UploadPartCopy;
@@ -95,7 +94,7 @@ impl PartCopyAttempt<'_> {
     async fn copy(mut self) -> std::result::Result<(StoredPart, Option<VersionName>), PutError<S3Error>> {
         let upload = open_upload(self.call, &self.target, &self.request.upload);
         let (upload, row) = upload.await?;
-        let upload_algorithm = row.checksum.map(|(named, _)| algorithm(named));
+        let upload_algorithm = row.checksum.map(|(named, _)| named);
         let source = Source::find(self.call, &self.caller, &self.request.source).await?;
         let range = self.request.resolve(source.version.bytes)?;
         let customer_key = self.request.customer_key.as_ref();

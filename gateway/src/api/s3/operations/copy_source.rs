@@ -27,7 +27,7 @@ use ullage_model::namespace::rows::VersionRow;
 use ullage_model::rejection::Rejection;
 use ullage_s3_protocol::checksum::{ChecksumAlgorithm, ChecksumHasher};
 use ullage_s3_protocol::conditions::WriteCondition;
-use ullage_s3_protocol::convert::{etag, row_algorithm, row_checksum, time};
+use ullage_s3_protocol::convert::{etag, row_checksum, time};
 use ullage_s3_protocol::md5::ScalarMd5;
 use ullage_s3_protocol::requests::copy::CopySource;
 use ullage_s3_protocol::versioning::version_name;
@@ -212,7 +212,7 @@ impl<'a> Source<'a> {
 
 /// Returns whether `checksum` is a full-object checksum with this algorithm.
 pub(super) fn is_full_object(checksum: &stored::Checksum, algorithm: ChecksumAlgorithm) -> bool {
-    checksum.kind == ChecksumKind::FullObject && checksum.algorithm == row_algorithm(algorithm)
+    checksum.kind == ChecksumKind::FullObject && checksum.algorithm == algorithm
 }
 
 /// A stream of verified source data that computes its digests as it is read.

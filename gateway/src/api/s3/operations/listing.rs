@@ -15,7 +15,7 @@ use ullage_gateway_core::memory::MemoryPermit;
 use ullage_model::namespace::lookup::ListRequest;
 use ullage_model::namespace::rows::{BucketRow, LiveRow};
 use ullage_s3_policy::Action;
-use ullage_s3_protocol::convert::{algorithm, etag, kind, time};
+use ullage_s3_protocol::convert::{etag, time};
 use ullage_s3_protocol::requests::listing::{ListObjects, ListObjectsV2, ListingScope};
 use ullage_s3_protocol::requests::needs::RequiredPermissions;
 use ullage_s3_protocol::responses::{ListEntry, ListObjectsResponse, ListObjectsV2Response};
@@ -191,7 +191,7 @@ fn entry((key, row): (String, LiveRow)) -> ListEntry {
         key,
         last_modified: time(row.modified),
         etag: etag(&row.etag),
-        checksum: row.checksum.map(|(named, of)| (algorithm(named), kind(of))),
+        checksum: row.checksum,
         bytes: row.bytes,
         storage_class: row.class,
         owner: None,

@@ -23,7 +23,7 @@ use ullage_s3_protocol::completion::{
     no_such_part,
 };
 use ullage_s3_protocol::convert::{
-    conditions, etag, object_checksum, parse_upload_id, row_algorithm, row_kind, row_metadata, upload_id,
+    conditions, etag, object_checksum, parse_upload_id, row_metadata, upload_id,
 };
 use ullage_s3_protocol::limits::COMPLETE_BODY_MAX;
 use ullage_s3_protocol::request_xml::{CompleteBody, CompletedPart};
@@ -81,9 +81,6 @@ pub(super) const OPERATIONS: &[Operation] = &[
 ];
 
 async fn create(call: &Call<'_>, request: &CreateMultipartUpload) -> Result<Reply> {
-    let checksum = request
-        .checksum
-        .map(|(named, of)| (row_algorithm(named), row_kind(of)));
     let reserved = call.requested_reservation().await?;
     let created = call.run_authorized_as(&request.bucket, |caller, bucket| {
         let mut new = NewUpload {
@@ -92,7 +89,7 @@ async fn create(call: &Call<'_>, request: &CreateMultipartUpload) -> Result<Repl
             key: request.key.clone(),
             class: default_class::of_write(request.storage_class.as_deref(), &bucket).to_owned(),
             metadata: row_metadata(request.headers.clone(), request.tags.clone()),
-            checksum,
+            checksum: request.checksum,
             reservation: reserved.map(|under| under.reserved.0),
         };
         async move {

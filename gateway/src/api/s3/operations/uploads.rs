@@ -14,7 +14,7 @@ use ullage_model::ids::UploadRef;
 use ullage_model::namespace::legacy::UploadRow3;
 use ullage_model::namespace::lookup::{UploadedPart, UploadsRequest};
 use ullage_s3_policy::Action;
-use ullage_s3_protocol::convert::{algorithm, etag, kind, object_checksum, parse_upload_id, time, upload_id};
+use ullage_s3_protocol::convert::{etag, object_checksum, parse_upload_id, time, upload_id};
 use ullage_s3_protocol::requests::needs::RequiredPermissions;
 use ullage_s3_protocol::requests::uploads::{ListMultipartUploads, ListParts};
 use ullage_s3_protocol::responses::{ListPartsResponse, ListUploadsResponse, Owner, PartEntry, UploadEntry};
@@ -111,7 +111,7 @@ fn entry(row: UploadRow3, initiator: Owner, owner: Owner) -> UploadEntry {
         initiator,
         owner,
         storage_class: row.class,
-        checksum: row.checksum.map(|(named, of)| (algorithm(named), kind(of))),
+        checksum: row.checksum,
     }
 }
 
@@ -134,7 +134,7 @@ async fn parts(call: &Call<'_>, request: &ListParts) -> Result<Reply> {
             .named_owner(owners::of_object(&bucket, row.creator, &row.metadata))
             .await?,
         storage_class: row.class,
-        checksum: row.checksum.map(|(named, of)| (algorithm(named), kind(of))),
+        checksum: row.checksum,
     };
     let abort = super::lifecycle::abort_headers(&bucket, &row.key, row.initiated);
     Ok(with_permit(

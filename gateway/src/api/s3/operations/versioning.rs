@@ -20,7 +20,7 @@ use ullage_model::namespace::lookup::{ListedVersion, VersionsRequest};
 use ullage_model::namespace::rows::Versioning;
 use ullage_model::rejection::Rejection;
 use ullage_s3_policy::Action;
-use ullage_s3_protocol::convert::{algorithm, etag, kind, time};
+use ullage_s3_protocol::convert::{etag, time};
 use ullage_s3_protocol::limits::VERSIONING_BODY_MAX;
 use ullage_s3_protocol::requests::BucketRequest;
 use ullage_s3_protocol::requests::listing::ListObjectVersions;
@@ -197,7 +197,7 @@ fn entry((key, is_latest, listed): (String, bool, ListedVersion)) -> VersionList
         ListedVersion::Object(row) => {
             let object = ListedObject {
                 etag: etag(&row.etag),
-                checksum: row.checksum.map(|(named, of)| (algorithm(named), kind(of))),
+                checksum: row.checksum,
                 bytes: row.bytes,
                 storage_class: row.class.clone(),
             };

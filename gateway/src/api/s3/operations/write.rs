@@ -28,9 +28,7 @@ use ullage_s3_policy::Action;
 use ullage_s3_protocol::body::BodyDigests;
 use ullage_s3_protocol::checksum::ChecksumAlgorithm;
 use ullage_s3_protocol::conditions::WriteCondition;
-use ullage_s3_protocol::convert::{
-    algorithm, conditions, etag, kind, object_checksum, row_checksum, row_metadata,
-};
+use ullage_s3_protocol::convert::{conditions, etag, object_checksum, row_checksum, row_metadata};
 use ullage_s3_protocol::requests::needs::RequiredPermissions;
 use ullage_s3_protocol::requests::write::{OFFSET, PutObject, UploadPart};
 use ullage_s3_protocol::responses::{PutObjectResponse, UploadPartResponse};
@@ -170,9 +168,8 @@ pub(super) async fn store_object<S: ByteSource>(
 async fn upload_part(call: &Call<'_>, body: Body<'_>, request: &UploadPart) -> Result<Reply> {
     let bucket = call.bucket(&request.upload.bucket).await?;
     let (upload_ref, row) = open_upload(call, &bucket, &request.upload).await?;
-    let upload_algorithm = row.checksum.map(|(named, _)| algorithm(named));
-    let checksum = row.checksum.map(|(named, of)| (algorithm(named), kind(of)));
-    body.plan.check_upload_checksum(checksum)?;
+    let upload_algorithm = row.checksum.map(|(named, _)| named);
+    body.plan.check_upload_checksum(row.checksum)?;
     let customer_key = request.customer_key.as_ref();
     encryption::check_not_blocked(&bucket, customer_key)?;
     let sealing = encryption::sealing_of_existing(call, &row.metadata, customer_key).await?;

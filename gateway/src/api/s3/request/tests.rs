@@ -5,7 +5,7 @@ use crate::api::s3::testing::request;
 use ullage_model::namespace::rows::{CannedAcl, ObjectOwnership};
 use ullage_s3_protocol::BodyUse;
 use ullage_s3_protocol::acl::RequestAcl;
-use ullage_s3_protocol::checksum::ChecksumType;
+use ullage_s3_protocol::checksum::ChecksumKind;
 use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::etag::{ETag, ETagCondition};
 use ullage_s3_protocol::range::RangeRequest;
@@ -426,7 +426,7 @@ fn parses_multipart_upload_requests() {
         Ok(request) => Ok(request.typed::<CreateMultipartUpload>().checksum),
         Err(error) => Err(error.code()),
     };
-    use ullage_s3_protocol::checksum::{ChecksumAlgorithm as A, ChecksumType as T};
+    use ullage_s3_protocol::checksum::{ChecksumAlgorithm as A, ChecksumKind as T};
     let algorithm = |name| ("x-amz-checksum-algorithm", name);
     let kind = |name| ("x-amz-checksum-type", name);
     assert_eq!(create(&[]), Ok(None));
@@ -499,7 +499,7 @@ fn complete_upload_checksum_applies_to_object_not_request_body() {
         complete.checksum.map(|c| c.value()).as_deref(),
         Some("AAAAAAAAAAA=")
     );
-    assert_eq!(complete.checksum_type, Some(ChecksumType::FullObject));
+    assert_eq!(complete.checksum_type, Some(ChecksumKind::FullObject));
     assert_eq!(complete.object_bytes, Some(12));
     assert_eq!(
         complete.condition,
