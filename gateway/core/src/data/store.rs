@@ -8,7 +8,6 @@
 //! `Error::StaleSettings` means that those versions were outdated and the caches have been invalidated: the
 //! caller should look up the settings, authorize the request and retry, a limited number of times.
 
-mod access;
 mod admin;
 mod audits;
 mod checkout;

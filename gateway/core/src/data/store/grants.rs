@@ -56,9 +56,6 @@ impl Store {
         grants: BucketGrantsRow,
     ) -> Result<(), Error> {
         let bucket = bucket_ref(of);
-        if grants == *of.grants_row() {
-            return self.set_bucket_access(actor, bucket, access).await;
-        }
         let command = grants_command::SetBucket {
             actor,
             bucket,
