@@ -10,22 +10,25 @@
 
 mod admin;
 mod audits;
+mod backups;
 mod checkout;
+mod classes;
 mod copy;
 mod delete_bucket;
 mod deletion_delay;
 pub mod edit;
 pub mod encryption;
+mod fat;
 pub mod grants;
 pub mod identity;
 mod imports;
 mod ledgers;
 pub mod lifecycle;
 pub mod lock;
+mod metad;
 mod move_controls;
 mod multipart;
 pub mod off_site;
-mod operators;
 pub mod outbox;
 mod parts;
 mod placement_history;
@@ -38,12 +41,14 @@ mod tagging;
 mod tenant_limits;
 mod traces;
 mod trust;
+mod users;
+mod vendors;
 mod versions;
 
 pub use checkout::Offer;
+pub use fat::UserObjects;
 pub use imports::SourceSecret;
 pub use multipart::{CompleteRequest, NewUpload};
-pub use operators::UserObjects;
 pub use ullage_model::typed::PartSummary;
 pub use versions::DeleteRequest;
 

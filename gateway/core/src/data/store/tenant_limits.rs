@@ -1,10 +1,10 @@
-//! Account quotas, reservation limits, and the last use of access keys.
+//! Account and bucket quotas, reservation limits, and the last use of access keys.
 
 use super::Store;
 use crate::error::Error;
 use ullage_model::ids::AccountId;
 use ullage_model::ids::UserId;
-use ullage_model::namespace::rows::LimitScope;
+use ullage_model::namespace::rows::{BucketRow, LimitScope, Quota};
 use ullage_model::namespace::tenant_limits::{LimitsCommand, ReservationLimit};
 use ullage_model::typed::{limits_query, session_command};
 
@@ -19,6 +19,20 @@ impl Store {
             .await;
         self.engine.settings.invalidate_account_quotas();
         reply
+    }
+
+    /// Sets a bucket's quota.
+    ///
+    /// # Errors
+    /// `Rejected(NoSuchBucket)` if the bucket does not exist.
+    pub async fn set_quota(&self, bucket: &BucketRow, quota: Quota) -> Result<(), Error> {
+        let command = session_command::SetBucketQuota {
+            bucket: bucket.bucket,
+            quota,
+        };
+        let set = self.submit(command, None).await;
+        self.engine.settings.invalidate_bucket(&bucket.name);
+        set
     }
 
     /// Returns (account, stored bytes, quota) for each account that has a bucket or a quota.
