@@ -6,7 +6,7 @@
 //! so there are never more than `k` buffers; it stays available in case its replacement is no better. Workers
 //! never wait for each other, so a worker that holds capacity on one link cannot block another link.
 
-use super::fetch::CHECK_INTERVAL;
+use super::attempt::CHECK_INTERVAL;
 use super::hedge::{self, Pace};
 use super::shards::{self, Candidate, Standing};
 use super::transfer::{CopyRead, FrameSink, ReadTransfer, has_stalled, record_read_failure};

@@ -9,6 +9,7 @@
 //! again. If its version has been removed by then, it continues until the chunks are erased, which the deletion
 //! delay postpones while space allows.
 
+mod attempt;
 mod choose;
 mod decode;
 pub mod fetch;
