@@ -26,7 +26,8 @@ const COLUMNS: Column<Class>[] = [
   { title: "Survives", cell: (row) => plural(lossesSurvived(row), "lost vendor") },
   {
     title: "Write quorum",
-    cell: ({ least, data_shards }) => (data_shards ? plural(least, "shard") : plural(least, "copy", "copies")),
+    cell: ({ least, data_shards }) =>
+      data_shards ? plural(least, "shard") : plural(least, "copy", "copies"),
   },
   { title: "Placement constraints", cell: (row) => <Name value={describeConstraints(row)} /> },
   {
