@@ -92,9 +92,8 @@ impl PartCopyAttempt<'_> {
     /// Returns the part and the source version to report. The part has a checksum only if the upload
     /// requested checksums.
     async fn copy(mut self) -> std::result::Result<(StoredPart, Option<VersionName>), PutError<S3Error>> {
-        let upload = open_upload(self.call, &self.target, &self.request.upload);
-        let (upload, row) = upload.await?;
-        let upload_algorithm = row.checksum.map(|(named, _)| named);
+        let (upload, row) = open_upload(self.call, &self.target, &self.request.upload).await?;
+        let upload_algorithm = row.checksum.map(|(algorithm, _)| algorithm);
         let source = Source::find(self.call, &self.caller, &self.request.source).await?;
         let range = self.request.resolve(source.version.bytes)?;
         let customer_key = self.request.customer_key.as_ref();

@@ -169,8 +169,8 @@ async fn delete(call: &Call<'_>, bucket: &str, object: &ObjectToDelete) -> Resul
             version,
             conditions,
         };
-        let bypass = object_lock::bypasses_governance(call, actor, &bucket, &object.key).await;
-        Ok(if bypass? {
+        let bypass = object_lock::bypasses_governance(call, actor, &bucket, &object.key).await?;
+        Ok(if bypass {
             call.store.delete_bypassing(delete).await?
         } else {
             call.store.delete(delete).await?

@@ -93,8 +93,7 @@ async fn create(call: &Call<'_>, request: &CreateMultipartUpload) -> Result<Repl
             reservation: reserved.map(|under| under.reserved.0),
         };
         async move {
-            let applied = object_options::apply(&request.options, call, &caller, &bucket, &mut new.metadata);
-            applied.await?;
+            object_options::apply(&request.options, call, &caller, &bucket, &mut new.metadata).await?;
             let requested = &request.options.encryption;
             let sealing = encryption::sealing(requested, call, &bucket).await?;
             sealing.apply(&mut new.metadata);

@@ -168,7 +168,7 @@ pub(super) async fn store_object<S: ByteSource>(
 async fn upload_part(call: &Call<'_>, body: Body<'_>, request: &UploadPart) -> Result<Reply> {
     let bucket = call.bucket(&request.upload.bucket).await?;
     let (upload_ref, row) = open_upload(call, &bucket, &request.upload).await?;
-    let upload_algorithm = row.checksum.map(|(named, _)| named);
+    let upload_algorithm = row.checksum.map(|(algorithm, _)| algorithm);
     body.plan.check_upload_checksum(row.checksum)?;
     let customer_key = request.customer_key.as_ref();
     encryption::check_not_blocked(&bucket, customer_key)?;
