@@ -47,7 +47,7 @@ impl Store {
         self.submit_as(command, actor).await
     }
 
-    /// Changes a bucket's access settings. Requires format level 6 only if `grants` change.
+    /// Changes a bucket's access settings.
     pub async fn set_bucket_grants(
         &self,
         actor: Actor,
@@ -56,9 +56,6 @@ impl Store {
         grants: BucketGrantsRow,
     ) -> Result<(), Error> {
         let bucket = bucket_ref(of);
-        if grants == *of.grants_row() {
-            return self.set_bucket_access(actor, bucket, access).await;
-        }
         let command = grants_command::SetBucket {
             actor,
             bucket,

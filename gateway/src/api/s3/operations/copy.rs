@@ -25,7 +25,7 @@ use ullage_model::namespace::lifecycle::Subject;
 use ullage_model::namespace::request::CopyObject as CopyCommand;
 use ullage_model::namespace::rows::{BucketDocumentKind, Metadata};
 use ullage_s3_policy::Action;
-use ullage_s3_protocol::convert::{algorithm, conditions, etag, object_checksum, row_metadata, time};
+use ullage_s3_protocol::convert::{conditions, etag, object_checksum, row_metadata, time};
 use ullage_s3_protocol::metadata::Headers;
 use ullage_s3_protocol::requests::copy::{CopyObject, check_length};
 use ullage_s3_protocol::requests::needs::{RequestDetails, RequiredPermission, VersionActions};
@@ -128,11 +128,11 @@ impl ObjectCopyAttempt<'_> {
             )));
         }
         let source = Source::find(self.call, &self.caller, &self.request.source).await?;
-        self.authorize(&source).map_err(PutError::Rejected)?;
+        self.authorize(&source)?;
         let requested = &self.request.options.encryption;
         let sealing =
             encryption::sealing_of_copy(requested, self.call, &self.target, &source.version.metadata);
-        let (sealing, may_share) = sealing.await.map_err(PutError::Rejected)?;
+        let (sealing, may_share) = sealing.await?;
         self.sealing = sealing;
         let encryption_headers = self.encryption_headers();
         self.call.progress.set_encryption_headers(&encryption_headers);
@@ -256,7 +256,7 @@ impl ObjectCopyAttempt<'_> {
         }
         let whole_range = (0, version.bytes);
         let compute = async {
-            self.check_size(version.bytes).await.map_err(PutError::Rejected)?;
+            self.check_size(version.bytes).await?;
             let bytes = source.read(self.call, whole_range, requested).await?;
             bytes.compute_checksum().await.map_err(PutError::Rejected)
         };
@@ -275,10 +275,7 @@ impl ObjectCopyAttempt<'_> {
     async fn by_reference(self, source: Source<'_>) -> std::result::Result<StoredObject, PutError<S3Error>> {
         let checksum = self.new_checksum(&source).await?;
         let (store, version) = (self.call.store, source.reference());
-        let metadata = self
-            .metadata(source.version.metadata)
-            .await
-            .map_err(PutError::Rejected)?;
+        let metadata = self.metadata(source.version.metadata).await?;
         let modified = store.wall();
         let copy = CopyCommand {
             actor: self.caller.actor,
@@ -308,30 +305,23 @@ impl ObjectCopyAttempt<'_> {
         source: Source<'_>,
     ) -> std::result::Result<(StoredObject, Headers), PutError<S3Error>> {
         let version = &source.version;
-        let source_algorithm = version.checksum.as_ref().map(|known| algorithm(known.algorithm));
+        let source_algorithm = version.checksum.as_ref().map(|known| known.algorithm);
         let wanted = self
             .request
             .checksum
             .or(source_algorithm)
             .unwrap_or(DEFAULT_CHECKSUM);
-        self.check_size(version.bytes).await.map_err(PutError::Rejected)?;
+        self.check_size(version.bytes).await?;
         let put = PutRequest {
             class: self.class.clone(),
             bytes: Some(version.bytes),
-            reserved: self
-                .call
-                .requested_reservation()
-                .await
-                .map_err(PutError::Rejected)?,
+            reserved: self.call.requested_reservation().await?,
             request_id: self.call.request_id,
         };
         let store = self.call.store;
         let mut upload = ObjectCopyUpload {
             bytes: source.read(self.call, (0, version.bytes), wanted).await?,
-            metadata: self
-                .metadata(source.version.metadata)
-                .await
-                .map_err(PutError::Rejected)?,
+            metadata: self.metadata(source.version.metadata).await?,
             attempt: self,
         };
         let stored = final_result(
