@@ -183,12 +183,11 @@ async fn advice_gives_an_import_new_keys() -> anyhow::Result<()> {
     source_admin.run(&["user", "delete", "reader"])?;
 
     let (admin, copy) = (Admin::for_standalone(&store)?, store.s3()?);
-    let mut resume = advice::paste(&admin, Code::ImportFailing, commands::RESUME_IMPORT, &[]).await?;
-    original.put(BUCKET, "later", Body::Bytes(b"data")).await?;
     let (root, secret) = (source.credentials()?, tempfile::NamedTempFile::new()?);
     std::fs::write(&secret, &root.secret_key)?;
-    let (key, file) = (root.access_key, secret.path().display());
-    resume.line += &format!(" --source-access-key={key} --source-secret-file={file}");
+    let keys = [&*root.access_key, &secret.path().to_string_lossy()];
+    let resume = advice::paste(&admin, Code::ImportFailing, commands::RESUME_IMPORT, &keys).await?;
+    original.put(BUCKET, "later", Body::Bytes(b"data")).await?;
     resume.run()?;
     settle::until(settle::deadline(), async || {
         copy.get(BUCKET, "later").await?.expect(200)?;

@@ -84,7 +84,6 @@ requests! {
         -> () = Done => ();
     SetVersioning { actor: Actor, bucket: BucketRef, versioning: Versioning } -> () = Done => ();
     SetUserPolicy { user: UserId, policy: UserPolicy } -> () = Done => ();
-    SetBucketAccess { actor: Actor, bucket: BucketRef, access: BucketAccess } -> () = Done => ();
     CopyPart(request: super::CopyPart) -> () = Done => ();
     SetBucketQuota { bucket: BucketId, quota: Quota } -> () = Done => ();
     CheckOut(request: super::CheckOut) -> () = Done => ();
