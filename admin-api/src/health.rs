@@ -79,7 +79,6 @@ pub struct FindingSubject {
     pub device: Option<u32>,
 }
 
-
 impl From<LeaderFinding> for Finding {
     fn from(finding: LeaderFinding) -> Self {
         let subject = FindingSubject {

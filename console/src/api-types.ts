@@ -1660,7 +1660,7 @@ export interface RecoveryStep {
 export interface RepairOverview {
   /** No problem is known, but a placement scan is running, so the chunk counts are incomplete. */
   checking: boolean;
-  /** Chunk counts by redundancy, or null at format levels that do not count chunks. */
+  /** Chunk counts by redundancy. */
   chunks: ChunkHealth | null;
   /** The names of vendors that failed repeated audits. Absent if there are none. */
   distrusted?: string[];
@@ -2043,7 +2043,7 @@ export interface Status {
   applied_index: number;
   /** No problem is known, but a placement scan is running, so the chunk counts are incomplete. */
   checking?: boolean;
-  /** Chunk counts by redundancy, or null at format levels that do not count chunks. */
+  /** Chunk counts by redundancy. */
   chunks?: ChunkHealth | null;
   /** The cluster's ID. */
   cluster: string;
@@ -2063,7 +2063,7 @@ export interface Status {
   findings?: Finding[];
   /** True if no finding makes the cluster unhealthy and `checking` is false. */
   healthy?: boolean;
-  /** The inventory reports. Absent if the format level does not support them. */
+  /** The inventory reports. */
   inventories?: InventoryStatus | null;
   /** When the last metadata backup began (RFC 3339). Absent if there never was one. */
   last_backup?: string | null;

@@ -4,7 +4,7 @@ mod files;
 mod single_sign_on;
 
 pub use files::ListenerFiles;
-pub(crate) use single_sign_on::{RoleArn, SingleSignOn};
+pub use single_sign_on::{RoleArn, SingleSignOn};
 
 use crate::oidc_files::OidcFiles;
 use crate::proxies::TrustedProxies;

@@ -10,6 +10,6 @@ pub mod oidc_files;
 pub mod proxies;
 mod run;
 mod s3_errors;
-mod workers;
+pub mod workers;
 
 pub use run::{ClusterConnections, Environment, Links, OptionalVendorPort, connect, root_keys, run};

@@ -33,13 +33,13 @@ const PROXY_HEADERS: [&str; 12] = [
 
 /// The client of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Peer {
+pub struct Peer {
     /// An IPv4 address is never in IPv4-mapped IPv6 form.
-    pub(crate) address: IpAddr,
+    pub address: IpAddr,
     /// Whether `address` is that of a proxy whose client is unknown.
     pub(crate) is_proxy: bool,
     /// Whether the client uses TLS.
-    pub(crate) is_secure: bool,
+    pub is_secure: bool,
     /// The TLS version, if the client's TLS connection terminates at the gateway.
     pub(crate) tls_version: Option<&'static str>,
 }

@@ -3,7 +3,7 @@
 
 use crate::api::context::{CurrentRootKeys, Readiness, RootKeys, StoreSlot};
 use crate::config::{GatewayConfig, Secret};
-use crate::http::{Listeners, ServerParts, ServerSettings};
+use crate::http::{Listeners, ServerParts, ServerSettings, StartAdmin};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, OptionFuture};
 use parking_lot::Mutex;
@@ -137,6 +137,7 @@ impl Environment {
 pub fn run(
     config: GatewayConfig,
     mut environment: Environment,
+    start_admin: StartAdmin,
     stop: CancellationToken,
 ) -> BoxFuture<'static, Result<(), Error>> {
     Box::pin(async move {
@@ -160,6 +161,7 @@ pub fn run(
         let (slot, ready) = (StoreSlot::default(), environment.ready.clone());
         let parts = ServerParts {
             store: slot.clone(),
+            start_admin,
             local_fats: links.local_fats,
             registry: environment.registry.clone(),
             ready: ready.clone(),

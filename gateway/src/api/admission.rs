@@ -30,7 +30,7 @@ pub(crate) async fn admit(store: &Store, identity: &Identity<'_>) -> Result<()> 
 ///
 /// # Errors
 /// SlowDown.
-pub(crate) async fn admit_unless_operator(
+pub async fn admit_unless_operator(
     store: &Store,
     identity: &Identity<'_>,
     rights: AdminRights,

@@ -13,19 +13,19 @@ const UNKNOWN: &str = "unknown";
 /// An audit record that is written when the outcome is known, or at the latest when it is dropped. This
 /// ensures that a change is logged even if its client disconnects.
 #[derive(Debug)]
-pub(crate) struct AuditLine<W: FnOnce(&str)> {
+pub struct AuditLine<W: FnOnce(&str)> {
     /// `None` once the record has been written.
     write: Option<W>,
 }
 
 impl<W: FnOnce(&str)> AuditLine<W> {
     /// `write` receives the outcome and writes the record.
-    pub(crate) fn new(write: W) -> Self {
+    pub fn new(write: W) -> Self {
         Self { write: Some(write) }
     }
 
     /// Runs the change and writes the record, with `done` or the error's `code` as the outcome.
-    pub(crate) async fn during<T, E>(
+    pub async fn during<T, E>(
         mut self,
         change: impl Future<Output = Result<T, E>>,
         code: impl Fn(&E) -> &'static str,

@@ -10,11 +10,11 @@ use super::trace::Recorder;
 use crate::config::GatewayConfig;
 use crate::proxies::Peer;
 use crate::workers::reports::Reports;
+use futures::future::BoxFuture;
 use http::uri::Authority;
 use http::{HeaderMap, StatusCode, header};
 use hyper::body::Incoming;
 use hyper::{Request, Response};
-use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -37,7 +37,7 @@ const HEALTH_LOOKUP_BUCKET: &str = "-";
 const HEALTH_LOOKUP_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The prefix of the name of the console's session cookie.
-pub(crate) const SESSION_COOKIE: &str = "ullage-session";
+pub const SESSION_COOKIE: &str = "ullage-session";
 
 /// Removes the console's cookie from an S3 request. Browsers send it to every port of the host. A
 /// SignatureDoesNotMatch error echoes the headers that the request claims to have signed, which would reveal
@@ -50,13 +50,13 @@ pub(crate) fn drop_session_cookie(headers: &mut HeaderMap) {
 }
 
 /// Serves the requests of a listener.
-pub(crate) trait Api: Send + Sync + 'static {
+pub trait Api: Send + Sync + 'static {
     /// Handles one request from `peer`. The future is dropped if the client disconnects.
     fn respond(
         self: Arc<Self>,
         request: Request<Incoming>,
         peer: Peer,
-    ) -> impl Future<Output = Response<ResponseBody>> + Send;
+    ) -> BoxFuture<'static, Response<ResponseBody>>;
 }
 
 /// The root key pair, which has all permissions.
@@ -174,7 +174,7 @@ impl From<Arc<Store>> for StoreSlot {
 
 /// The scheme and address on which S3 is served.
 #[derive(Debug)]
-pub(crate) struct S3Address {
+pub struct S3Address {
     /// `http` or `https`.
     pub(crate) scheme: &'static str,
     /// The listen address.
@@ -184,7 +184,7 @@ pub(crate) struct S3Address {
 impl S3Address {
     /// Returns the S3 URL for a client that reached the admin listener as `host`, which may include a port.
     /// If S3 listens on all addresses of the machine, the URL uses that host.
-    pub(crate) fn url(&self, host: &str) -> Option<String> {
+    pub fn url(&self, host: &str) -> Option<String> {
         let address = self.address?;
         if !address.ip().is_unspecified() {
             return Some(format!("{}://{address}", self.scheme));
@@ -201,32 +201,32 @@ impl S3Address {
 
 /// The state that the APIs share.
 #[derive(Debug)]
-pub(crate) struct ApiContext {
-    pub(crate) s3: S3Address,
-    pub(crate) config: GatewayConfig,
+pub struct ApiContext {
+    pub s3: S3Address,
+    pub config: GatewayConfig,
     pub(crate) endpoint: Endpoint,
     pub(crate) own_names: OwnNames,
     /// The host names of bucket websites.
     pub(crate) websites: Endpoint,
     pub(crate) reports: Arc<Reports>,
     pub(crate) recorder: Arc<Recorder>,
-    pub(crate) root: CurrentRootKeys,
-    pub(crate) cas: Option<Arc<ClusterCas>>,
-    pub(crate) signing_keys: SigningKeys,
+    pub root: CurrentRootKeys,
+    pub cas: Option<Arc<ClusterCas>>,
+    pub signing_keys: SigningKeys,
     /// The OpenID Connect issuers whose ID tokens STS accepts.
-    pub(crate) issuers: Issuers,
+    pub issuers: Issuers,
     pub(crate) keep_alive_interval: Duration,
     /// Memory budget for listings.
     pub(crate) listings: Budget,
     pub(crate) selects: SelectSlots,
     pub(crate) store: StoreSlot,
     pub(crate) ready: Readiness,
-    pub(crate) startup: Startup,
-    pub(crate) health: HealthWatch,
+    pub startup: Startup,
+    pub health: HealthWatch,
     /// The panic that makes the gateway shut down.
     pub(crate) task_failure: OnceLock<TaskFailure>,
-    pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) random: Arc<dyn Randomness>,
+    pub clock: Arc<dyn Clock>,
+    pub random: Arc<dyn Randomness>,
 }
 
 impl ApiContext {
@@ -237,7 +237,7 @@ impl ApiContext {
     }
 
     /// Returns the response to a liveness check. It needs no authentication, so it omits the panic's message.
-    pub(crate) fn liveness(&self) -> (StatusCode, &'static str) {
+    pub fn liveness(&self) -> (StatusCode, &'static str) {
         match self.task_failure.get() {
             None => (StatusCode::OK, "live\n"),
             Some(_) => (
@@ -253,7 +253,7 @@ impl ApiContext {
     }
 
     /// Returns the data path if it exists, whether or not the gateway is serving S3.
-    pub(crate) fn store(&self) -> Option<&Arc<Store>> {
+    pub fn store(&self) -> Option<&Arc<Store>> {
         self.store.get()
     }
 
@@ -262,7 +262,7 @@ impl ApiContext {
     ///
     /// One usable vendor is enough. A lack of space or of a write quorum affects all gateways alike, so failing
     /// for it would also stop the reads that still work.
-    pub(crate) async fn cluster_health(&self) -> (StatusCode, &'static str) {
+    pub async fn cluster_health(&self) -> (StatusCode, &'static str) {
         let problem = match self.serving().filter(|_| self.is_ready()) {
             None => "not ready\n",
             Some(store) if !store.reaches_quorum() => {
@@ -295,7 +295,7 @@ impl ApiContext {
     }
 
     /// Returns whether the gateway has a session and is not shutting down.
-    pub(crate) fn is_ready(&self) -> bool {
+    pub fn is_ready(&self) -> bool {
         self.ready.is_ready_and_not_leaving() && self.serving().is_some_and(|store| store.is_ready())
     }
 }

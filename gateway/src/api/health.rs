@@ -31,12 +31,12 @@ const RETRY: Backoff = Backoff {
 };
 
 #[derive(Debug, Default)]
-pub(crate) struct HealthWatch {
+pub struct HealthWatch {
     requested: Notify,
     /// `None` unless it was evaluated within [`RESULT_TTL`].
     is_healthy: watch::Sender<Option<bool>>,
     /// The finding that `status` shows from a failed delivery until the next successful one.
-    pub(crate) alert_failure: Mutex<Option<health::Finding>>,
+    pub alert_failure: Mutex<Option<health::Finding>>,
     /// The ports that use TLS, by name.
     certificates: Vec<(&'static str, PublicTls)>,
 }
@@ -53,7 +53,7 @@ impl HealthWatch {
 impl ApiContext {
     /// Returns the field `healthy` of `/v1/status`. [`Self::evaluate_on_request`] does the work, so a caller that disconnects
     /// cannot cancel it.
-    pub(crate) async fn is_healthy(&self) -> bool {
+    pub async fn is_healthy(&self) -> bool {
         let mut result = self.health.is_healthy.subscribe();
         self.health.requested.notify_one();
         let result = result.wait_for(Option::is_some).await;
@@ -115,12 +115,7 @@ impl ApiContext {
     }
 
     /// Posts a message, and records whether that failed.
-    pub(crate) async fn send_alert(
-        &self,
-        url: &Secret,
-        headline: &str,
-        findings: &[Finding],
-    ) -> Result<(), String> {
+    pub async fn send_alert(&self, url: &Secret, headline: &str, findings: &[Finding]) -> Result<(), String> {
         let machine = self.config.machine_name.as_deref().unwrap_or("a gateway");
         let title = format!("Ullage on {machine}: {headline}");
         let result = alerts::post(url.expose(), &title, &alerts::body(&self.config, findings)).await;
@@ -134,7 +129,7 @@ impl ApiContext {
     }
 
     /// Returns the findings about this gateway's TLS certificates, which the leader does not know.
-    pub(crate) fn expiring_certificates(&self) -> impl Iterator<Item = health::Finding> {
+    pub fn expiring_certificates(&self) -> impl Iterator<Item = health::Finding> {
         let now_ms = self.clock.wall().0;
         self.health.certificates.iter().filter_map(move |(port, tls)| {
             let expires_ms = u64::try_from(tls.expires()).unwrap_or(0).saturating_mul(1000);
@@ -169,7 +164,7 @@ impl ApiContext {
 }
 
 /// Whether a query failed because no metadata leader responds.
-pub(super) fn is_outage(error: &Error) -> bool {
+pub fn is_outage(error: &Error) -> bool {
     matches!(
         error,
         Error::Unavailable(_) | Error::OutcomeUnknown(_) | Error::SessionLost

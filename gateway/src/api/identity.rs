@@ -15,14 +15,14 @@ use ullage_s3_protocol::{Credential, ErrorCode, Result, S3Error};
 
 /// The owner of an access key.
 #[derive(Debug)]
-pub(crate) enum Identity<'a> {
+pub enum Identity<'a> {
     /// The holder of the gateway's root keys.
     Root(&'a RootKeys),
     User(Arc<User>),
 }
 
 impl Identity<'_> {
-    pub(crate) fn secret(&self) -> &str {
+    pub fn secret(&self) -> &str {
         match self {
             Self::Root(keys) => &keys.secret_key,
             Self::User(user) => &user.secret,
@@ -30,7 +30,7 @@ impl Identity<'_> {
     }
 
     /// The display name.
-    pub(crate) fn name(&self) -> &str {
+    pub fn name(&self) -> &str {
         match self {
             Self::Root(_) => ROOT_NAME,
             Self::User(user) => &user.row.name,
@@ -38,7 +38,7 @@ impl Identity<'_> {
     }
 
     /// Reads the current rights to the admin API. Temporary credentials have none.
-    pub(crate) async fn admin_rights(&self, store: &Store) -> Result<AdminRights> {
+    pub async fn admin_rights(&self, store: &Store) -> Result<AdminRights> {
         match self {
             Self::Root(_) => Ok(AdminRights::Full),
             Self::User(user) if user.terms().is_some() => Ok(AdminRights::None),
@@ -57,7 +57,7 @@ impl Identity<'_> {
 
     /// Records the caller for traces, and the use of a long-term key for GetAccessKeyLastUsed. Call it only after
     /// the signature was verified.
-    pub(crate) fn record_use(&self, shared: &ApiContext, store: &Store, service: &str) {
+    pub fn record_use(&self, shared: &ApiContext, store: &Store, service: &str) {
         trace::note(|record| {
             record.caller = match self {
                 Self::Root(_) => Some("root".to_owned()),
@@ -111,11 +111,7 @@ pub(crate) async fn identify_signer<'a>(
 ///
 /// # Errors
 /// InvalidAccessKeyId if the key is unknown.
-pub(crate) async fn identify<'a>(
-    shared: &'a ApiContext,
-    store: &Store,
-    access_key: &str,
-) -> Result<Identity<'a>> {
+pub async fn identify<'a>(shared: &'a ApiContext, store: &Store, access_key: &str) -> Result<Identity<'a>> {
     let root = shared.root.get();
     if access_key == root.access_key {
         return Ok(Identity::Root(root));

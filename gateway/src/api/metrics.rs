@@ -66,13 +66,13 @@ metrics! {
         received_by_listener: IntCounterVec,
         /// Bytes of response bodies sent by the S3 listener.
         #[metric("ullage_gateway_http_sent_bytes_total")]
-        pub(crate) sent: IntCounter,
+        pub sent: IntCounter,
     }
     internal {
         operations: HashMap<&'static str, OnceLock<OperationMetrics>> = HashMap::new(),
         unknown: OnceLock<OperationMetrics> = OnceLock::new(),
-        pub(crate) received: IntCounter = received_by_listener.with_label_values(&["s3"]),
-        pub(crate) admin_received: IntCounter = received_by_listener.with_label_values(&["admin"]),
+        pub received: IntCounter = received_by_listener.with_label_values(&["s3"]),
+        pub admin_received: IntCounter = received_by_listener.with_label_values(&["admin"]),
         pub(crate) s3_connections: IntGauge = connections.with_label_values(&["s3"]),
         pub(crate) admin_connections: IntGauge = connections.with_label_values(&["admin"]),
     }
@@ -130,14 +130,14 @@ impl ServerMetrics {
     }
 
     /// Counts a request that failed with `error`, if its cause is one of the tracked rejection reasons.
-    pub(crate) fn record_rejection(&self, error: &S3Error) {
+    pub fn record_rejection(&self, error: &S3Error) {
         if let Some(refusal) = error.refusal() {
             self.refusals.with_label_values(&[refusal.label()]).inc();
         }
     }
 
     /// Returns the number of requests whose three-digit response status satisfies `matches_status`.
-    pub(crate) fn requests_with(&self, matches_status: impl Fn(&str) -> bool) -> u64 {
+    pub fn requests_with(&self, matches_status: impl Fn(&str) -> bool) -> u64 {
         let mut sum = 0;
         for family in self.requests.collect() {
             for metric in family.get_metric() {
@@ -165,7 +165,7 @@ impl ServerMetrics {
 
 /// Counts a request as cancelled if it is dropped before [`CancellationGuard::disarm`] is called.
 #[derive(Debug)]
-pub(crate) struct CancellationGuard(Option<IntCounter>);
+pub struct CancellationGuard(Option<IntCounter>);
 
 impl CancellationGuard {
     pub(crate) fn new(cancelled: &IntCounter) -> Self {

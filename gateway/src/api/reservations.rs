@@ -21,29 +21,29 @@ const PREFIX: &str = "reservation-";
 
 /// A reservation and its provisional FAT.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Reservation {
+pub struct Reservation {
     /// The reservation's name.
-    pub(crate) reservation: String,
+    pub reservation: String,
     /// The ID of the user that owns the reservation.
-    pub(crate) user: u64,
+    pub user: u64,
     /// `active`, `short` (of space), `used up`, `expired` or `returned`.
-    pub(crate) state: &'static str,
-    pub(crate) class: String,
+    pub state: &'static str,
+    pub class: String,
     /// The requested size, in plaintext bytes.
-    pub(crate) bytes: u64,
+    pub bytes: u64,
     /// Bytes stored under the reservation.
-    pub(crate) used: u64,
+    pub used: u64,
     /// Bytes that can still be stored.
-    pub(crate) left: u64,
+    pub left: u64,
     /// Bytes for which no vendor currently has space.
-    pub(crate) short: u64,
+    pub short: u64,
     /// The highest vendor price that is accepted.
-    pub(crate) max_price: Option<u64>,
-    pub(crate) created: String,
+    pub max_price: Option<u64>,
+    pub created: String,
     /// When the reservation ends or ended.
-    pub(crate) until: String,
+    pub until: String,
     /// The space that each vendor has reserved.
-    pub(crate) vendors: Vec<ReservedSpace>,
+    pub vendors: Vec<ReservedSpace>,
 }
 
 impl Reservation {
@@ -107,7 +107,7 @@ impl Reservation {
 ///
 /// # Errors
 /// Fails if the metadata service does not respond.
-pub(crate) async fn list(store: &Store, owner: Option<UserId>) -> Result<Vec<Reservation>, Error> {
+pub async fn list(store: &Store, owner: Option<UserId>) -> Result<Vec<Reservation>, Error> {
     views(store, owner, None).await
 }
 
@@ -116,11 +116,7 @@ pub(crate) async fn list(store: &Store, owner: Option<UserId>) -> Result<Vec<Res
 /// # Errors
 /// Fails if the reservation is unknown or belongs to another user, or if the metadata service does not
 /// respond.
-pub(crate) async fn show(
-    store: &Store,
-    user: UserId,
-    reservation: ReservationId,
-) -> Result<Reservation, Error> {
+pub async fn show(store: &Store, user: UserId, reservation: ReservationId) -> Result<Reservation, Error> {
     let found = views(store, None, Some(reservation)).await?.pop();
     match found {
         None => Err(ReservationProblem::Unknown.of(reservation).into()),
@@ -136,7 +132,7 @@ pub(crate) async fn show(
 /// # Errors
 /// `NoSpace` if there is not enough space. Also fails if the metadata service rejects the request or does not
 /// respond.
-pub(crate) async fn reserve_space(
+pub async fn reserve_space(
     store: &Store,
     new: NewReservation,
     by_operator: bool,
@@ -162,7 +158,7 @@ async fn views(
 }
 
 /// Parses a reservation's name, either as it is displayed or as a bare number.
-pub(crate) fn parse_name(text: &str) -> Option<ReservationId> {
+pub fn parse_name(text: &str) -> Option<ReservationId> {
     let text = text.trim();
     let number = text.strip_prefix(PREFIX).unwrap_or(text);
     let is_number = !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit());

@@ -27,7 +27,7 @@ pub(super) fn explain_to_browser(error: S3Error, parts: &Parts, operation: Optio
 
 /// Returns the error document for a request to the admin port that is signed for S3, IAM or STS. AWS clients
 /// cannot show the message of a JSON error. Requests for the admin API's own routes get its usual errors.
-pub(super) fn explain_to_aws_client(parts: &Parts) -> Option<String> {
+pub fn explain_to_aws_client(parts: &Parts) -> Option<String> {
     let path = parts.uri.path();
     if path.starts_with("/v1/") {
         return None;

@@ -14,30 +14,30 @@ const ROLES_MAX: usize = 64;
 
 /// How the console signs people in with OpenID Connect.
 #[derive(Clone, Debug)]
-pub(crate) struct SingleSignOn {
+pub struct SingleSignOn {
     /// Without a trailing slash.
-    pub(crate) issuer: String,
+    pub issuer: String,
     pub(crate) client_id: String,
     client_secret_file: Option<PathBuf>,
     /// Exactly as configured, because providers compare it as a string.
-    pub(crate) redirect_url: String,
+    pub redirect_url: String,
     /// Includes `openid`.
     pub(crate) scopes: Vec<String>,
     /// Names and values of claims, any one of which gives the root user's permissions.
-    pub(crate) root_claims: Vec<(String, String)>,
-    pub(crate) roles: Vec<RoleArn>,
+    pub root_claims: Vec<(String, String)>,
+    pub roles: Vec<RoleArn>,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct RoleArn {
-    pub(crate) text: String,
-    pub(crate) account: AccountId,
-    pub(crate) name: String,
+pub struct RoleArn {
+    pub text: String,
+    pub account: AccountId,
+    pub name: String,
 }
 
 impl SingleSignOn {
     /// Returns `None` if single sign-on is not configured. An error names the invalid setting.
-    pub(crate) fn of(config: &GatewayConfig) -> Result<Option<Self>, String> {
+    pub fn of(config: &GatewayConfig) -> Result<Option<Self>, String> {
         let root_claims = entries(&config.console_oidc_root_claims).map(root_claim);
         let root_claims = root_claims.collect::<Result<Vec<_>, _>>()?;
         check_not_split(&root_claims)?;
@@ -101,7 +101,7 @@ impl SingleSignOn {
     }
 
     /// Returns a digest of the settings that decide who may sign in.
-    pub(crate) fn digest(&self) -> String {
+    pub fn digest(&self) -> String {
         let roles: Vec<&str> = self.roles.iter().map(|role| role.text.as_str()).collect();
         let settings = serde_json::json!([self.issuer, self.client_id, self.root_claims, roles]);
         blake3::hash(settings.to_string().as_bytes()).to_string()

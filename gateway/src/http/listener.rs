@@ -44,9 +44,9 @@ pub(super) struct ListenerOptions {
 }
 
 /// Serves `listener` until shutdown has closed it and the last request has finished or been aborted.
-pub(super) async fn serve<A: Api>(
+pub(super) async fn serve(
     listener: TcpListener,
-    api: Arc<A>,
+    api: Arc<dyn Api>,
     connections: IntGauge,
     options: ListenerOptions,
 ) {
@@ -104,7 +104,7 @@ async fn accept(
     }
 }
 
-async fn connection<A: Api>(stream: TcpStream, address: IpAddr, api: Arc<A>, options: ListenerOptions) {
+async fn connection(stream: TcpStream, address: IpAddr, api: Arc<dyn Api>, options: ListenerOptions) {
     if let Err(error) = stream.set_nodelay(true) {
         debug!(%error, "cannot set TCP_NODELAY");
     }
@@ -133,10 +133,10 @@ async fn connection<A: Api>(stream: TcpStream, address: IpAddr, api: Arc<A>, opt
 }
 
 /// Serves the requests on one connection from `peer`, one at a time.
-async fn serve_requests<A: Api>(
+async fn serve_requests(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send,
     peer: Peer,
-    api: Arc<A>,
+    api: Arc<dyn Api>,
     options: ListenerOptions,
 ) {
     let ListenerOptions {

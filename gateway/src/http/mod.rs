@@ -10,8 +10,7 @@ pub(crate) mod listener;
 
 pub use graceful_shutdown::ShutdownTiming;
 
-use crate::api::admin::{AdminApi, Console};
-use crate::api::context::{ApiContext, CurrentRootKeys, Readiness, S3Address, StoreSlot};
+use crate::api::context::{Api, ApiContext, CurrentRootKeys, Readiness, S3Address, StoreSlot};
 use crate::api::health::HealthWatch;
 use crate::api::limits::{LISTING_MEMORY, RESPONSE_KEEP_ALIVE_INTERVAL};
 use crate::api::metrics::ServerMetrics;
@@ -41,6 +40,7 @@ use ullage_gateway_core::error::Error;
 use ullage_gateway_core::memory::Budget;
 use ullage_s3_protocol::{Endpoint, SigningKeys};
 use ullage_transport::cluster_cas::ClusterCas;
+use ullage_transport::metrics_token::MetricsToken;
 use ullage_transport::startup::Startup;
 use ullage_transport::supervisor::Supervisor;
 
@@ -94,10 +94,25 @@ pub struct Listeners {
     pub admin: TcpListener,
 }
 
+/// Creates the API of the admin listener. It is in a crate that depends on this one, and is not optimised by `make build`.
+pub type StartAdmin = fn(AdminParts, &Supervisor) -> Arc<dyn Api>;
+
+/// What the admin listener's API needs of the gateway.
+#[derive(Debug)]
+pub struct AdminParts {
+    pub shared: Arc<ApiContext>,
+    pub s3: Arc<S3Api>,
+    pub local_fats: Arc<dyn LocalFats>,
+    pub registry: Registry,
+    pub metrics_token: MetricsToken,
+    pub metrics: Arc<ServerMetrics>,
+}
+
 /// The listeners' dependencies on the rest of the process.
 #[derive(Debug)]
 pub struct ServerParts {
     pub store: StoreSlot,
+    pub start_admin: StartAdmin,
     /// Access to the vendors' local FATs, where this process can query them.
     pub local_fats: Arc<dyn LocalFats>,
     /// The registry behind `/metrics`. The listeners register their own metrics in it.
@@ -206,15 +221,15 @@ pub fn run(
             &reporting,
         );
         let s3 = Arc::new(S3Api::new(Arc::clone(&shared), Arc::clone(&metrics)));
-        let admin = AdminApi::new(
-            Arc::clone(&shared),
-            parts.local_fats,
-            parts.registry,
-            settings.files.metrics_token,
-            Arc::clone(&metrics),
-            &background,
-        );
-        let admin = Arc::new(Console::new(admin, Arc::clone(&s3), Arc::clone(&metrics)));
+        let admin = AdminParts {
+            shared: Arc::clone(&shared),
+            s3: Arc::clone(&s3),
+            local_fats: parts.local_fats,
+            registry: parts.registry,
+            metrics_token: settings.files.metrics_token,
+            metrics: Arc::clone(&metrics),
+        };
+        let admin = (parts.start_admin)(admin, &background);
         let connections = (metrics.s3_connections.clone(), metrics.admin_connections.clone());
         let options = ListenerOptions {
             tls: settings.files.s3_tls,

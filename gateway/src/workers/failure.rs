@@ -5,7 +5,7 @@ use ullage_model::rejection::Rejection;
 
 /// The reason why an entry was not delivered. The text is shown to operators and contains no secrets.
 #[derive(Clone, Debug, thiserror::Error)]
-pub(crate) enum Failure {
+pub enum Failure {
     /// The target as a whole is unavailable. All entries wait, and are retried.
     #[error("{0}")]
     Temporary(String),

@@ -18,7 +18,7 @@ const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 const FORBIDDEN: &str = "link-local, multicast, unspecified and cloud metadata addresses cannot be targets";
 
 /// Parses and validates a target's URL.
-pub(crate) fn url(target: &TargetRow) -> Result<Url, String> {
+pub fn url(target: &TargetRow) -> Result<Url, String> {
     let schemes = match target.endpoint {
         Endpoint::Nats { .. } => ["nats", "tls"],
         Endpoint::Webhook | Endpoint::S3 { .. } => ["http", "https"],
@@ -27,7 +27,7 @@ pub(crate) fn url(target: &TargetRow) -> Result<Url, String> {
 }
 
 /// Parses and validates the URL of an import's source.
-pub(crate) fn store_url(text: &str) -> Result<Url, String> {
+pub fn store_url(text: &str) -> Result<Url, String> {
     parse_url(text, ["http", "https"], false)
 }
 
@@ -130,11 +130,7 @@ pub(super) fn builder(url: &Url, ca_certificates: Option<&str>) -> io::Result<Cl
 
 /// Validates the operator's CA certificates for the server at `url`, and returns those to store. Every gateway polls the rows of
 /// targets and imports, so a bundle that exceeds `bytes_max` is reduced to the certificates that the server's chain refers to.
-pub(crate) async fn cas_to_store(
-    url: &Url,
-    pem: Option<&str>,
-    bytes_max: usize,
-) -> Result<Option<String>, String> {
+pub async fn cas_to_store(url: &Url, pem: Option<&str>, bytes_max: usize) -> Result<Option<String>, String> {
     let Some(pem) = pem else { return Ok(None) };
     let trusted = TrustedCas::parse(pem)
         .map_err(|cause| format!("`ca` does not contain a PEM certificate: {cause}"))?;

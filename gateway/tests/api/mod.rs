@@ -235,6 +235,7 @@ impl Gateway {
         ready.set(true);
         let parts = ServerParts {
             store: Arc::clone(&store).into(),
+            start_admin: ullage_gateway_admin::start,
             local_fats: Arc::new(InMemoryLocalFats(Arc::clone(&agents))),
             registry,
             ready: ready.clone(),

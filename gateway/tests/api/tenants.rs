@@ -9,8 +9,8 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use ullage_admin_api::{Access, Route, routes};
-use ullage_gateway::api::admin::{BUCKET_METRICS, PUBLIC_ROUTES};
 use ullage_gateway::api::limits::{ADMIN_PAGE_OBJECTS, ADMIN_SCAN_ROWS};
+use ullage_gateway_admin::{BUCKET_METRICS, PUBLIC_ROUTES};
 use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm};
 
 const SECRET: &str = "long enough";

@@ -81,7 +81,12 @@ async fn gateway_listens_before_metad_responds_and_ends_its_session_on_shutdown(
     let config = config(directory.path(), vec![node.0.address.clone()]).await;
     let (s3, admin) = (config.listen, config.admin_listen);
     let stop = CancellationToken::new();
-    let running = tokio::spawn(run(config, Environment::real(), stop.clone()));
+    let running = tokio::spawn(run(
+        config,
+        Environment::real(),
+        ullage_gateway_admin::start,
+        stop.clone(),
+    ));
     until_ready(admin, "503").await;
     let early = get(s3, "/").await.unwrap();
     assert!(
@@ -125,7 +130,12 @@ async fn gateway_can_be_stopped_while_waiting_for_the_metadata_service() {
     let config = config(directory.path(), vec![unused_address().await]).await;
     let admin = config.admin_listen;
     let stop = CancellationToken::new();
-    let running = tokio::spawn(run(config, Environment::real(), stop.clone()));
+    let running = tokio::spawn(run(
+        config,
+        Environment::real(),
+        ullage_gateway_admin::start,
+        stop.clone(),
+    ));
     until_ready(admin, "503").await;
     stop.cancel();
     running.await.unwrap().unwrap();
@@ -137,7 +147,14 @@ async fn invalid_configuration_is_reported_at_startup() {
     cluster.gateway(&cluster.addresses()).await;
     let directory = tempfile::tempdir().unwrap();
     let good = config(directory.path(), cluster.addresses()).await;
-    let run = |config| run(config, Environment::real(), CancellationToken::new());
+    let run = |config| {
+        run(
+            config,
+            Environment::real(),
+            ullage_gateway_admin::start,
+            CancellationToken::new(),
+        )
+    };
     let without = |change: fn(&mut GatewayConfig)| {
         let mut config = good.clone();
         change(&mut config);

@@ -259,7 +259,11 @@ async fn files_that_are_copied_in_wait_for_the_next_start() -> anyhow::Result<()
 
         copy(backup.path(), &directory)?;
         settle::until(settle::deadline(), async || {
-            ensure!(store.log()?.contains("restart the store when the copy is complete"));
+            ensure!(
+                store
+                    .log()?
+                    .contains("restart the store when the copy is complete")
+            );
             Ok(())
         })
         .await?;

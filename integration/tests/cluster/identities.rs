@@ -14,7 +14,7 @@ use http_body_util::{BodyExt as _, Full};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use ullage_gateway::api::admin as gateway_admin;
+use ullage_gateway_admin as gateway_admin;
 use ullage_gateway_core::cluster::network::VENDOR_PORT_ROUTES;
 use ullage_gateway_core::kek::Kek;
 use ullage_integration::clients::repository;

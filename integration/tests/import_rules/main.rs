@@ -39,7 +39,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("vendor-agent/test-utils", &["model", "protocol", "vendor-agent"]),
     ("gateway/core", &["model", "protocol", "files", "metrics", "transport", "s3/policy", "s3/protocol"]),
     ("gateway", &["model", "protocol", "files", "metrics", "settings", "transport", "admin-api", "s3/select", "s3/policy", "s3/protocol", "s3/client", "s3/translate", "metad/health", "gateway/core"]),
-    ("node", &["model", "protocol", "files", "metrics", "settings", "transport", "admin-api", "s3/protocol", "s3/client", "metad", "metad/health", "vendor-agent", "gateway/core", "gateway"]),
+    ("gateway/admin", &["model", "protocol", "metrics", "transport", "admin-api", "s3/policy", "s3/protocol", "s3/client", "metad/health", "gateway/core", "gateway"]),
+    ("node", &["model", "protocol", "files", "metrics", "settings", "transport", "admin-api", "s3/protocol", "s3/client", "metad", "metad/health", "vendor-agent", "gateway/core", "gateway", "gateway/admin"]),
     ("cli", &["model", "protocol", "files", "settings", "transport", "admin-api", "s3/protocol", "s3/policy", "s3/client", "s3/translate", "metad", "vendor-agent", "gateway", "node"]),
     ("integration", &["model", "protocol", "admin-api", "s3/protocol", "s3/client"]),
     ("bench", &["model", "protocol", "transport", "admin-api", "s3/protocol", "s3/client", "gateway/core", "metad", "integration"]),
@@ -270,7 +271,6 @@ fn gateway_is_layered() {
             &["api"],
             &["api::iam"],
             &["api::s3"],
-            &["api::admin"],
             &["http"],
             &["run"],
         ],
@@ -283,7 +283,6 @@ fn gateway_is_layered() {
         &["ullage_gateway_core::data"],
     );
     assert_only_in("gateway", &["api", "http", "run"], &["crate::api"]);
-    assert_only_in("gateway", &["api::admin", "http", "run"], &["crate::api::admin"]);
     assert_only_in("gateway", &["http", "run"], &["crate::http"]);
 }
 

@@ -69,7 +69,9 @@ impl Slot for DirectorySlot {
             if !matches!(is_present(directory.clone()).await, Ok(true)) {
                 newest_key = Some(now.saturating_sub(FILE_CLOCK_LAG).as_nanos().cast_signed());
             } else if let Some(newest) = newest_key
-                && key_changed_at(directory.clone()).await.is_none_or(|time| time > newest)
+                && key_changed_at(directory.clone())
+                    .await
+                    .is_none_or(|time| time > newest)
             {
                 if !std::mem::replace(&mut is_logged, true) {
                     let directory = directory.display();
@@ -137,7 +139,9 @@ impl Slot for DirectorySlot {
             agents.mark_stopped_offline().await;
         }
         self.dropped_out.cancel();
-        self.key_at_failure = unless_hung(key_changed_at(self.config.data.clone())).await.flatten();
+        self.key_at_failure = unless_hung(key_changed_at(self.config.data.clone()))
+            .await
+            .flatten();
         Ok(())
     }
 }

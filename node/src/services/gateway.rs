@@ -38,7 +38,12 @@ pub(crate) async fn serve(
         .watch(&supervisor, root_keys.clone())
         .context("cannot start the thread that reloads the root keys")?;
     environment.root_keys = Some(root_keys);
-    let mut running = std::pin::pin!(ullage_gateway::run(config, environment, stop.clone()));
+    let mut running = std::pin::pin!(ullage_gateway::run(
+        config,
+        environment,
+        ullage_gateway_admin::start,
+        stop.clone()
+    ));
     let result = tokio::select! {
         result = &mut running => result,
         failure = supervisor.failed() => {

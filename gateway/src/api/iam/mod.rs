@@ -50,7 +50,7 @@ use ullage_s3_protocol::{Authenticated, BodyPlan, BodyUse, Credential, Head, Rep
 pub(crate) const OPERATION: &str = "IamOrSts";
 /// Maximum size of a form: the longest policy with every byte escaped, and the same again for all other
 /// parameters.
-pub(crate) const FORM_BYTES_MAX: u64 = 2 * 3 * DOCUMENT_BYTES_MAX as u64;
+pub const FORM_BYTES_MAX: u64 = 2 * 3 * DOCUMENT_BYTES_MAX as u64;
 /// How many times a request is authorized and submitted again after a concurrent change. Terraform sends ten
 /// requests at a time.
 const STALE_RETRIES: usize = 16;
@@ -141,17 +141,17 @@ pub(crate) fn is_iam_request(head: &Head<'_>) -> bool {
 
 /// A request for which [`is_iam_request`] is true, and the parts of the gateway that it uses.
 #[derive(Debug)]
-pub(crate) struct IncomingIamRequest<'a> {
-    pub(crate) shared: &'a ApiContext,
-    pub(crate) store: &'a Store,
-    pub(crate) metrics: &'a ServerMetrics,
-    pub(crate) head: &'a Head<'a>,
-    pub(crate) peer: Peer,
-    pub(crate) request_id: u64,
+pub struct IncomingIamRequest<'a> {
+    pub shared: &'a ApiContext,
+    pub store: &'a Store,
+    pub metrics: &'a ServerMetrics,
+    pub head: &'a Head<'a>,
+    pub peer: Peer,
+    pub request_id: u64,
     /// For a sign-in to the console: the ID token's claims together with those from the UserInfo endpoint.
-    pub(crate) console_claims: Option<&'a ClaimSet>,
+    pub console_claims: Option<&'a ClaimSet>,
     /// Memory budget for the form, which must be read before its signature can be verified.
-    pub(crate) memory: &'a Budget,
+    pub memory: &'a Budget,
 }
 
 impl<'a> IncomingIamRequest<'a> {
@@ -166,7 +166,7 @@ impl<'a> IncomingIamRequest<'a> {
     }
 
     /// Like [`IncomingIamRequest::respond`], for a request whose body has already been read.
-    pub(crate) fn respond_to_form(self, form: Bytes) -> BoxFuture<'a, Reply> {
+    pub fn respond_to_form(self, form: Bytes) -> BoxFuture<'a, Reply> {
         Box::pin(async move {
             let reply = match self.request(&form) {
                 Err(error) => error_response(Service::Iam, &error, &self.id()),

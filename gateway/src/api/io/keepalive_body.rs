@@ -14,7 +14,7 @@ use ullage_s3_protocol::responses::{KEEPALIVE_BODY_PREFIX, KEEPALIVE_WHITESPACE}
 
 /// The body of a response whose headers have already been sent. The operation continues while the body is
 /// polled. As with any other request, it is cancelled if the client disconnects.
-pub(crate) struct KeepaliveBody {
+pub struct KeepaliveBody {
     /// The start of the document. `None` once it has been sent.
     first: Option<Bytes>,
     /// The future that produces the rest of the document. `None` once that has been sent.

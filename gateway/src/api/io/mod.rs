@@ -2,5 +2,5 @@
 
 pub(crate) mod form;
 pub(crate) mod keepalive_body;
-pub(crate) mod request_body;
-pub(crate) mod response_body;
+pub mod request_body;
+pub mod response_body;

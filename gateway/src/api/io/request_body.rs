@@ -31,7 +31,7 @@ use ullage_s3_protocol::refusal::Refusal;
 use ullage_s3_protocol::{BodyDecoder, BodyPlan, ErrorCode, RequiredDigests, Result, S3Error};
 
 #[derive(Debug)]
-pub(crate) struct RequestBody {
+pub struct RequestBody {
     incoming: Either<Incoming, Full<Bytes>>,
     received: Option<IntCounter>,
     /// The client waits for `100 Continue` before it sends the body.
@@ -48,7 +48,7 @@ pub(crate) struct RequestBody {
 }
 
 /// Creates the memory budget for the request documents of one listener.
-pub(crate) fn document_memory() -> Budget {
+pub fn document_memory() -> Budget {
     Budget::new(
         DOCUMENT_MEMORY,
         "the memory budget for request bodies is exhausted",
@@ -56,7 +56,7 @@ pub(crate) fn document_memory() -> Budget {
 }
 
 /// Creates the memory budget for documents and forms from unauthenticated clients.
-pub(crate) fn anonymous_memory() -> Budget {
+pub fn anonymous_memory() -> Budget {
     Budget::new(
         ANONYMOUS_MEMORY,
         "the memory budget for unauthenticated request bodies is exhausted",
@@ -65,7 +65,7 @@ pub(crate) fn anonymous_memory() -> Budget {
 
 /// What to do with the connection after the response.
 #[derive(Debug)]
-pub(crate) enum ConnectionAction {
+pub enum ConnectionAction {
     /// Keep it open for the next request.
     KeepAlive,
     Close,
@@ -79,7 +79,7 @@ impl ConnectionAction {
     /// The connection is never reused after a chunked request. Any Content-Length that accompanied
     /// Transfer-Encoding, in either order, is not visible here, and an intermediary may have trusted it (RFC
     /// 9112, section 6.1).
-    pub(crate) fn apply(self, parts: &Parts, response: &mut Response<ResponseBody>) {
+    pub fn apply(self, parts: &Parts, response: &mut Response<ResponseBody>) {
         let close = match self {
             Self::KeepAlive => parts.headers.contains_key(header::TRANSFER_ENCODING),
             Self::Close => true,
@@ -98,7 +98,7 @@ impl ConnectionAction {
 
 impl RequestBody {
     /// `received` counts the bytes that are read.
-    pub(crate) fn new(incoming: Incoming, headers: &HeaderMap, received: IntCounter) -> Self {
+    pub fn new(incoming: Incoming, headers: &HeaderMap, received: IntCounter) -> Self {
         let expects_continue = headers
             .get(header::EXPECT)
             .is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"100-continue"));
@@ -198,7 +198,7 @@ impl RequestBody {
     ///
     /// # Errors
     /// Any decoder error; SlowDown if the memory budget is exhausted; the errors of [`RequestBody::read`].
-    pub(crate) async fn document(&mut self, plan: BodyPlan, memory: &Budget) -> Result<Bytes> {
+    pub async fn document(&mut self, plan: BodyPlan, memory: &Budget) -> Result<Bytes> {
         let (document, _) = self.document_with_response_memory(plan, memory, |_| 0).await?;
         Ok(document)
     }
@@ -240,7 +240,7 @@ impl RequestBody {
 
     /// Discards the unread part of the body before the response is sent, and decides what happens to the
     /// connection.
-    pub(crate) async fn discard_unread(mut self) -> ConnectionAction {
+    pub async fn discard_unread(mut self) -> ConnectionAction {
         if self.empty && self.expects_continue {
             // The final response is sent without `100 Continue`. The AWS CLI (botocore before 1.44) then
             // reuses its status for the next request on the connection, and treats that request's response as

@@ -19,7 +19,7 @@ use ullage_gateway_core::error::{AbortReason, Error};
 /// An object's verified bytes.
 pub(crate) type ObjectBytes = BoxStream<'static, Result<Bytes, Error>>;
 
-pub(crate) enum ResponseBody {
+pub enum ResponseBody {
     /// A body that is entirely in memory. It is taken when it is sent.
     Whole(Option<Bytes>),
     /// An object's bytes. Exactly the number announced in the headers is sent, or the connection is aborted.
@@ -47,7 +47,7 @@ pub(crate) enum ResponseBody {
 }
 
 impl ResponseBody {
-    pub(crate) fn whole(bytes: Bytes) -> Self {
+    pub fn whole(bytes: Bytes) -> Self {
         Self::Whole((!bytes.is_empty()).then_some(bytes))
     }
 

@@ -15,7 +15,7 @@ const EMAIL: &str = "email";
 const EMAIL_VERIFIED: &str = "email_verified";
 
 #[derive(Debug)]
-pub(crate) struct ClaimSet {
+pub struct ClaimSet {
     /// By path.
     values: BTreeMap<String, Fact<'static>>,
     /// The reason for each unusable claim, by its name in lower case.
@@ -24,7 +24,7 @@ pub(crate) struct ClaimSet {
 
 impl ClaimSet {
     /// `trusted_email_issuers` is the setting `oidc_trusted_email_issuers`.
-    pub(crate) fn new(claims: &Value, issuer: &str, trusted_email_issuers: &[String]) -> Self {
+    pub fn new(claims: &Value, issuer: &str, trusted_email_issuers: &[String]) -> Self {
         let mut set = Self {
             values: flatten(claims),
             unusable: BTreeMap::new(),
@@ -50,12 +50,12 @@ impl ClaimSet {
     }
 
     /// Whether the claim equals `expected`, or is a list that contains it.
-    pub(crate) fn matches(&self, name: &str, expected: &str) -> bool {
+    pub fn matches(&self, name: &str, expected: &str) -> bool {
         let has_value = |fact: &Fact<'_>| fact.values().iter().any(|value| value == expected);
         !self.unusable.contains_key(&name.to_lowercase()) && self.values.get(name).is_some_and(has_value)
     }
 
-    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+    pub fn names(&self) -> impl Iterator<Item = &str> {
         self.values.keys().map(String::as_str)
     }
 
@@ -75,7 +75,7 @@ impl ClaimSet {
     }
 
     /// Returns an explanation of each unusable claim, for the message of a refusal.
-    pub(crate) fn problems(&self) -> impl Iterator<Item = String> {
+    pub fn problems(&self) -> impl Iterator<Item = String> {
         let unusable = self.unusable.iter();
         unusable.map(|(name, reason)| format!("The claim {name:.64} cannot be used, because {reason}"))
     }

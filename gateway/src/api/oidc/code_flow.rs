@@ -43,7 +43,7 @@ impl ExtraTokenFields for IdTokenField {}
 
 /// Why a sign-in failed. The messages are shown to the user.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum FlowError {
+pub enum FlowError {
     #[error("the gateway cannot communicate with the identity provider; the cause is in the gateway's log")]
     Provider,
     #[error("the identity provider's response belongs to another sign-in: sign in again")]
@@ -94,28 +94,28 @@ impl Endpoints {
 }
 
 /// An ID token whose signature, issuer, audience, validity period and nonce have been verified.
-pub(crate) struct IdToken {
-    pub(crate) text: String,
-    pub(crate) subject: String,
+pub struct IdToken {
+    pub text: String,
+    pub subject: String,
     /// Includes those from the UserInfo endpoint.
-    pub(crate) claims: Value,
+    pub claims: Value,
     /// Why the provider's UserInfo endpoint contributed no claims.
-    pub(crate) user_info_problem: Option<String>,
+    pub user_info_problem: Option<String>,
 }
 
 /// One attempt to sign in.
-pub(crate) struct CodeFlow<'a> {
-    pub(crate) issuers: &'a Issuers,
-    pub(crate) settings: &'a SingleSignOn,
+pub struct CodeFlow<'a> {
+    pub issuers: &'a Issuers,
+    pub settings: &'a SingleSignOn,
     /// Random, and the same in both steps.
-    pub(crate) secret: &'a str,
+    pub secret: &'a str,
     /// From the monotonic clock.
-    pub(crate) now: MonotonicTime,
+    pub now: MonotonicTime,
 }
 
 impl CodeFlow<'_> {
     /// Returns the provider's page to which the browser is sent.
-    pub(crate) async fn authorization_url(&self) -> Result<Url, FlowError> {
+    pub async fn authorization_url(&self) -> Result<Url, FlowError> {
         let endpoint = AuthUrl::from_url(self.endpoints().await?.authorization);
         let client = self.client()?.set_auth_uri(endpoint);
         let (url, _) = client
@@ -128,7 +128,7 @@ impl CodeFlow<'_> {
     }
 
     /// Exchanges the code with which the browser returned for an ID token.
-    pub(crate) async fn redeem(&self, code: &str, state: &str) -> Result<IdToken, FlowError> {
+    pub async fn redeem(&self, code: &str, state: &str) -> Result<IdToken, FlowError> {
         if state != self.state() {
             return Err(FlowError::State);
         }
@@ -255,7 +255,7 @@ impl CodeFlow<'_> {
         Ok(Client::new(ClientId::new(self.settings.client_id.clone())).set_redirect_uri(redirect_url))
     }
 
-    pub(crate) fn state(&self) -> String {
+    pub fn state(&self) -> String {
         self.derive("ullage console oidc state 1")
     }
 

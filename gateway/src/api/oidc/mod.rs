@@ -7,8 +7,8 @@ mod code_flow;
 mod jwk;
 mod user_info;
 
-pub(crate) use claims::ClaimSet;
-pub(crate) use code_flow::{CodeFlow, FlowError, IdToken};
+pub use claims::ClaimSet;
+pub use code_flow::{CodeFlow, FlowError, IdToken};
 
 use crate::oidc_files::{BearerToken, OidcFiles};
 use code_flow::Endpoints;
@@ -48,7 +48,7 @@ pub(crate) enum KeysError {
 
 /// The issuers that the operator allows.
 #[derive(Debug)]
-pub(crate) struct Issuers {
+pub struct Issuers {
     /// Keyed by URL, without a trailing slash.
     caches: Vec<(String, Arc<Mutex<IssuerKeyCache>>)>,
     files: OidcFiles,

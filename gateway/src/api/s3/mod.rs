@@ -6,10 +6,10 @@
 //! performs it.
 
 mod accepted;
-pub(crate) mod call;
+pub mod call;
 mod minio;
-pub(crate) mod operations;
-pub(crate) mod pipeline;
+pub mod operations;
+pub mod pipeline;
 mod request;
 pub mod route;
 

@@ -57,7 +57,7 @@ pub(crate) fn operation_names() -> Vec<&'static str> {
 
 /// Serves the S3 API.
 #[derive(Debug)]
-pub(crate) struct S3Api {
+pub struct S3Api {
     shared: Arc<ApiContext>,
     metrics: Arc<ServerMetrics>,
     documents: Budget,
@@ -408,7 +408,17 @@ impl S3Api {
 }
 
 impl Api for S3Api {
-    async fn respond(self: Arc<Self>, request: Request<Incoming>, peer: Peer) -> Response<ResponseBody> {
+    fn respond(
+        self: Arc<Self>,
+        request: Request<Incoming>,
+        peer: Peer,
+    ) -> BoxFuture<'static, Response<ResponseBody>> {
+        Box::pin(self.serve(request, peer))
+    }
+}
+
+impl S3Api {
+    async fn serve(self: Arc<Self>, request: Request<Incoming>, peer: Peer) -> Response<ResponseBody> {
         let started = Instant::now();
         end_stage().await;
         let request_id = self.shared.random.number();

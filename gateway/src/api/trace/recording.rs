@@ -50,7 +50,7 @@ pub(crate) fn note_error(error: &S3Error) {
 }
 
 /// Publishes the record when it is dropped.
-pub(crate) struct Recording {
+pub struct Recording {
     recorder: Arc<Recorder>,
     record: Arc<Mutex<RequestRecord>>,
     times: RequestTimes,

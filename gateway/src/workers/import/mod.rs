@@ -27,7 +27,7 @@ mod settings;
 mod source;
 mod tracker;
 
-pub(crate) use source::check_access;
+pub use source::check_access;
 
 use super::context::WorkerContext;
 use failure::Failure;

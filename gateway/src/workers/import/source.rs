@@ -31,7 +31,7 @@ pub(super) struct Source {
 
 /// Checks that the source accepts the keys in `row`, and returns the names of the buckets to import. If the source
 /// expects another region, this updates `row`.
-pub(crate) async fn check_access(
+pub async fn check_access(
     row: &mut ImportRow,
     store: &Store,
     clock: &Arc<dyn Clock>,

@@ -7,7 +7,7 @@
 
 mod backlog;
 mod metrics;
-pub(crate) mod sender;
+pub mod sender;
 mod worker;
 
 use super::context::WorkerContext;

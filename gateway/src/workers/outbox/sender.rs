@@ -16,7 +16,7 @@ use ullage_model::namespace::outbox::{Endpoint, Entry, Outcome, Target, Work};
 use ullage_s3_protocol::notification::events;
 
 /// A client for one target.
-pub(crate) struct Sender {
+pub struct Sender {
     region: String,
     clock: Arc<dyn Clock>,
     store: Arc<Store>,
@@ -32,7 +32,7 @@ enum Connection {
 
 impl Sender {
     /// Creates the client without connecting.
-    pub(crate) fn new(
+    pub fn new(
         region: &str,
         clock: &Arc<dyn Clock>,
         store: &Arc<Store>,
@@ -111,7 +111,7 @@ impl Sender {
 
     /// Sends a test event, bypassing the queue. For an S3 target, checks instead that its bucket has
     /// versioning enabled.
-    pub(crate) fn test(&self) -> BoxFuture<'_, Result<(), Failure>> {
+    pub fn test(&self) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(async move {
             match &self.connection {
                 Connection::S3(remote) => remote.require_versioning().await,

@@ -3,8 +3,8 @@
 
 use super::Metad;
 use bytes::Bytes;
-use futures::{FutureExt as _, TryFutureExt as _};
 use futures::future::join;
+use futures::{FutureExt as _, TryFutureExt as _};
 use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -109,10 +109,13 @@ impl MetadClient for Metad {
             "deliberate panic for the test"
         );
         let level = self.faults.lock().format_level;
-        let reply = self.service.renew_session(request).map_ok(move |reply| RenewSessionReply {
-            format_level: level.unwrap_or(reply.format_level),
-            ..reply
-        });
+        let reply = self
+            .service
+            .renew_session(request)
+            .map_ok(move |reply| RenewSessionReply {
+                format_level: level.unwrap_or(reply.format_level),
+                ..reply
+            });
         self.delayed(reply.boxed())
     }
 

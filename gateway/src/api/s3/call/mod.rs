@@ -2,7 +2,7 @@
 //! operations use to build their responses.
 
 pub(super) mod access_records;
-pub(crate) mod authorize;
+pub mod authorize;
 pub(crate) mod errors;
 pub(crate) mod owners;
 pub(super) mod progress;

@@ -106,7 +106,7 @@ async fn require_bucket_account(call: &Call<'_>, request: &BucketRequest) -> Res
 
 /// A fully validated bucket policy.
 #[derive(Debug)]
-pub(crate) struct BucketPolicy {
+pub struct BucketPolicy {
     text: String,
     policy: Policy,
     /// The other accounts that the policy names.
@@ -118,11 +118,7 @@ impl BucketPolicy {
     ///
     /// # Errors
     /// MalformedPolicy if the policy is invalid or names an unknown principal. Also fails if the metadata service does not respond.
-    pub(crate) async fn read(
-        store: &Store,
-        (account, bucket): (AccountId, &str),
-        document: &[u8],
-    ) -> Result<Self> {
+    pub async fn read(store: &Store, (account, bucket): (AccountId, &str), document: &[u8]) -> Result<Self> {
         let text = ullage_model::text::decode(document)
             .map_err(|_| malformed("Policies must be valid JSON in UTF-8."))?
             .into_owned();
@@ -136,7 +132,7 @@ impl BucketPolicy {
     }
 
     /// Stores the policy on the bucket. A public policy fails with AccessDenied if BlockPublicPolicy is set.
-    pub(crate) async fn set(
+    pub async fn set(
         &self,
         store: &Store,
         actor: Actor,

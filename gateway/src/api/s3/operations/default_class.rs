@@ -61,7 +61,7 @@ async fn get(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
 }
 
 /// Checks that `class` exists, and returns the document that makes it a bucket's default.
-pub(crate) async fn validate(store: &Store, class: &str) -> Result<Option<String>> {
+pub async fn validate(store: &Store, class: &str) -> Result<Option<String>> {
     // The class may be too new for this gateway's view.
     Box::pin(store.refresh()).await.map_err(s3_error)?;
     if !store.view().classes.contains_key(class) {
@@ -76,7 +76,7 @@ pub(crate) async fn validate(store: &Store, class: &str) -> Result<Option<String
 }
 
 /// Returns the class of a new object in `bucket`, given the request's `x-amz-storage-class`.
-pub(crate) fn of_write<'a>(requested: Option<&'a str>, bucket: &'a Bucket) -> &'a str {
+pub fn of_write<'a>(requested: Option<&'a str>, bucket: &'a Bucket) -> &'a str {
     requested.or(bucket.default_class()).unwrap_or(DEFAULT_CLASS)
 }
 

@@ -16,7 +16,7 @@ mod copy;
 mod copy_part;
 mod copy_source;
 mod cors;
-pub(crate) mod default_class;
+pub mod default_class;
 mod delete;
 pub(crate) mod delivery;
 pub(crate) mod encryption;
@@ -52,7 +52,7 @@ pub(crate) mod website;
 pub(super) mod website_endpoint;
 pub(super) mod write;
 
-pub(crate) use bucket_policy::BucketPolicy;
+pub use bucket_policy::BucketPolicy;
 pub(crate) use cors::{add_headers as add_cors_headers, preflight};
 pub(crate) use delivery::WorkerHost;
 pub use headers::RejectedHeader;

@@ -15,9 +15,9 @@ use ullage_s3_protocol::Result;
 const ROOT_ID: &str = "0000000000000000000000000000000000000000000000000000000000000000";
 
 #[derive(Clone, Debug)]
-pub(crate) struct Caller {
+pub struct Caller {
     /// The user, and the version of the user's settings against which the request is authorized.
-    pub(crate) actor: Actor,
+    pub actor: Actor,
     kind: CallerKind,
 }
 
@@ -39,7 +39,7 @@ pub(super) struct Delivery {
 
 impl Caller {
     /// The holder of the gateway's root keys.
-    pub(crate) fn root() -> Self {
+    pub fn root() -> Self {
         Self::without_settings(CallerKind::Root, ROOT_USER)
     }
 
@@ -75,7 +75,7 @@ impl Caller {
         }
     }
 
-    pub(crate) fn is_root(&self) -> bool {
+    pub fn is_root(&self) -> bool {
         matches!(self.kind, CallerKind::Root)
     }
 
@@ -99,7 +99,7 @@ impl Caller {
     }
 
     /// Returns the caller's account. Anonymous callers and services have none.
-    pub(crate) fn account(&self) -> Option<AccountId> {
+    pub fn account(&self) -> Option<AccountId> {
         self.principal().account()
     }
 
@@ -134,7 +134,7 @@ impl Call<'_> {
 
 impl crate::api::identity::Identity<'_> {
     /// Converts the identity to a caller. Call this only after the signature has been verified.
-    pub(crate) fn caller(&self) -> Caller {
+    pub fn caller(&self) -> Caller {
         match self {
             Self::Root(_) => Caller::root(),
             Self::User(user) => Caller::user(user),

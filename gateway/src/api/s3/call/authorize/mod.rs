@@ -16,7 +16,7 @@ mod facts;
 mod kms_key;
 mod object_permission;
 
-pub(crate) use caller::Caller;
+pub use caller::Caller;
 pub(crate) use facts::RequestFacts;
 pub(crate) use kms_key::Authorization;
 pub(crate) use object_permission::ObjectPermission;
