@@ -2,12 +2,7 @@
 //! have finished.
 
 use std::process::ExitCode;
-
-/// RocksDB's C++ code uses this allocator too. It uses a tenth less CPU time per small PUT than glibc's, and
-/// its background thread returns memory after a burst of uploads
-/// (docs/internals/decisions/performance.md).
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+use ullage_allocator as _;
 
 fn main() -> ExitCode {
     ullage_cli::run()

@@ -224,7 +224,7 @@ async fn only_classes_in_use_affect_health_and_planned_work_is_named() -> anyhow
     assert_eq!(blocked[0].caused_by.as_deref(), Some("class_unwritable"));
     let classes = advice::run(&admin, Code::RepairBlocked, commands::CLASSES, &[]).await?;
     ensure!(classes.contains("WIDE"), "{classes}");
-    advice::run(&admin, Code::ClassUnwritable, commands::SET_COPIES, &["2"]).await?;
+    advice::run(&admin, Code::ClassUnwritable, commands::SET_COPIES, &["4"]).await?;
     admin.wait_until_healthy(TIMEOUT).await?;
 
     expect(&admin, "backup_", &[]).await?;

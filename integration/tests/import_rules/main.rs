@@ -41,7 +41,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("gateway", &["model", "protocol", "files", "metrics", "settings", "transport", "admin-api", "s3/select", "s3/policy", "s3/protocol", "s3/client", "s3/translate", "metad/health", "gateway/core"]),
     ("gateway/admin", &["model", "protocol", "metrics", "transport", "admin-api", "s3/policy", "s3/protocol", "s3/client", "metad/health", "gateway/core", "gateway"]),
     ("node", &["model", "protocol", "files", "metrics", "settings", "transport", "admin-api", "s3/protocol", "s3/client", "metad", "metad/health", "vendor-agent", "gateway/core", "gateway", "gateway/admin"]),
-    ("cli", &["model", "protocol", "files", "settings", "transport", "admin-api", "s3/protocol", "s3/policy", "s3/client", "s3/translate", "metad", "vendor-agent", "gateway", "node"]),
+    ("cli/allocator", &[]),
+    ("cli", &["model", "protocol", "files", "settings", "transport", "admin-api", "s3/protocol", "s3/policy", "s3/client", "s3/translate", "metad", "vendor-agent", "gateway", "node", "cli/allocator"]),
     ("integration", &["model", "protocol", "admin-api", "s3/protocol", "s3/client"]),
     ("bench", &["model", "protocol", "transport", "admin-api", "s3/protocol", "s3/client", "gateway/core", "metad", "integration"]),
 ];

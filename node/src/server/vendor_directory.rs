@@ -1,5 +1,5 @@
 //! A vendor in `DIR/vendors`, in a standalone store or in a node that used to be one. It runs while its directory has files, because an
-//! empty one may be an unmounted mount point. Files that are copied in wait for the next start, because the copy may be incomplete.
+//! empty one may be an unmounted mount point. A vendor whose key was copied in waits for the next start, because the copy may be incomplete.
 
 use crate::data_directory::is_vendor_present;
 use crate::services::vendor_agent;
@@ -17,14 +17,11 @@ use ullage_transport::direct_metad::DirectMetad;
 use ullage_transport::node_metrics::NodeMetrics;
 use ullage_vendor_agent::{AgentError, Config as AgentConfig, Service};
 
-/// File times come from a clock that lags by up to a scheduler tick.
-const FILE_CLOCK_LAG: Duration = Duration::from_millis(20);
-
 pub(super) struct DirectorySlot {
     config: AgentConfig,
     home: Home,
     log: FailureLog,
-    /// [`key_changed_at`] after the last attempt that failed.
+    /// [`key_changed_at`] after the last attempt that failed, or the time of that attempt if there was no key.
     key_at_failure: Option<i128>,
     /// The agent for the first attempt, if the start of a standalone store has opened it.
     pub(super) opened: Option<Opened>,
@@ -65,9 +62,9 @@ impl Slot for DirectorySlot {
         let directory = &self.config.data;
         let (mut newest_key, mut is_logged) = (self.key_at_failure.take(), false);
         loop {
-            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+            let now = file_time_now();
             if !matches!(is_present(directory.clone()).await, Ok(true)) {
-                newest_key = Some(now.saturating_sub(FILE_CLOCK_LAG).as_nanos().cast_signed());
+                newest_key = Some(now);
             } else if let Some(newest) = newest_key
                 && key_changed_at(directory.clone())
                     .await
@@ -76,7 +73,7 @@ impl Slot for DirectorySlot {
                 if !std::mem::replace(&mut is_logged, true) {
                     let directory = directory.display();
                     tracing::warn!(
-                        "files were copied into {directory}; restart the store when the copy is complete"
+                        "the key in {directory} is missing or has changed, so files may be being copied in; restart the store when the copy is complete"
                     );
                 }
             } else {
@@ -139,9 +136,8 @@ impl Slot for DirectorySlot {
             agents.mark_stopped_offline().await;
         }
         self.dropped_out.cancel();
-        self.key_at_failure = unless_hung(key_changed_at(self.config.data.clone()))
-            .await
-            .flatten();
+        let key = unless_hung(key_changed_at(self.config.data.clone())).await;
+        self.key_at_failure = Some(key.flatten().unwrap_or_else(file_time_now));
         Ok(())
     }
 }
@@ -155,4 +151,12 @@ async fn key_changed_at(directory: PathBuf) -> Option<i128> {
     let key = detached::run(directory, |directory| directory.join("key").metadata());
     let key = key.await.ok()?;
     Some(i128::from(key.ctime()) * 1_000_000_000 + i128::from(key.ctime_nsec()))
+}
+
+/// File times come from a clock that lags by up to a scheduler tick.
+fn file_time_now() -> i128 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    now.saturating_sub(Duration::from_millis(20))
+        .as_nanos()
+        .cast_signed()
 }
