@@ -11,5 +11,6 @@ pub mod outage;
 pub(crate) mod path_probes;
 pub mod put;
 mod reachability;
+mod s3_rejection;
 pub mod settings;
 pub mod store;

@@ -116,7 +116,8 @@ findings! {
         let drain = DRAIN_DISK.with(&[&format!("{machine}:{}", paths[1])]);
         let (number, paths) = (paths.len(), paths.join(", "));
         "{number} disks of machine {machine} share a drive or file system ({drives}), so they fail together",
-        "Unless this is a trial, add disks on separate drives, and drain all but one of {paths}, starting with {drain}."
+        "Unless this is a trial, first add disks on separate drives. When the store is healthy, drain all but one of {paths}, starting \
+         with {drain}."
     }
     fn unknown_drives(machine: &str, paths: &[(&str, &Drives)], node: Option<&str>)
         -> DrivesUnknown(node.map_or(Cluster, |address| MetadataNode(address.to_owned()))) {

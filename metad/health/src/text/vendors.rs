@@ -63,7 +63,7 @@ findings! {
     fn in_maintenance(row: &VendorRow, left_ms: u64) -> VendorInMaintenance(vendor(row)) {
         let (title, left, cancel) = (title(row), duration(left_ms), CANCEL_VENDOR.of(row));
         "{title} is offline for planned maintenance, which ends in {left}",
-        "Start it again when the work is done. Its chunks are not re-replicated until the maintenance ends or you run {cancel}.",
+        "Bring it back when the work is done. Its chunks are not re-replicated until the maintenance ends or you run {cancel}.",
         cancel
     }
     fn drained(row: &VendorRow) -> VendorDrained(vendor(row)) {

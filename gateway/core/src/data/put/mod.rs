@@ -48,7 +48,6 @@ use tokio::time::Instant;
 use ullage_model::limits::CHUNKS_PER_SLICE;
 use ullage_model::rejection::Rejection;
 use ullage_protocol::sequence::WaitFor;
-use ullage_s3_protocol::S3Error;
 use validate::ValidatedChunk;
 
 /// The caller's side of a PUT. It supplies the body, and decides how the body is finalized.
@@ -90,12 +89,6 @@ pub enum PutError<R> {
     /// The gateway could not store the body.
     #[error(transparent)]
     Failed(#[from] Error),
-}
-
-impl From<S3Error> for PutError<S3Error> {
-    fn from(error: S3Error) -> Self {
-        Self::Rejected(error)
-    }
 }
 
 /// Stores one body. Nothing becomes visible unless this returns `Ok`, except that after
