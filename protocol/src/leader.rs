@@ -239,6 +239,8 @@ pub struct Attempts {
     backoffs: u32,
     /// Set if an attempt may have taken effect, with the reason why its outcome is unknown.
     unknown_outcome: Option<String>,
+    /// The last reason that a node has given for being unavailable. It explains more than a node that is down or is not the leader.
+    stated_reason: Option<String>,
 }
 
 impl Attempts {
@@ -251,6 +253,7 @@ impl Attempts {
             tried: Vec::new(),
             backoffs: 0,
             unknown_outcome: None,
+            stated_reason: None,
         }
     }
 
@@ -305,9 +308,11 @@ impl Attempts {
             }
             CallFailure::NotLeader(named) => {
                 leader = named.filter(|named| !self.tried.contains(named));
-                format!("{address} is not the leader")
+                let stated = self.stated_reason.clone();
+                stated.unwrap_or_else(|| format!("{address} is not the leader"))
             }
-            CallFailure::NotSent(reason) | CallFailure::Unavailable(reason) => reason,
+            CallFailure::NotSent(reason) => self.stated_reason.clone().unwrap_or(reason),
+            CallFailure::Unavailable(reason) => self.stated_reason.insert(reason).clone(),
         };
         if let Some(leader) = leader {
             addresses.set_leader(&leader);

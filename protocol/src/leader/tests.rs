@@ -235,3 +235,14 @@ fn membership_replaces_learned_addresses_and_keeps_configured_ones() {
     let many = (0..2 * ADDRESSES_MAX).map(|number| number.to_string());
     assert_eq!(MetadAddresses::new(many).known().len(), ADDRESSES_MAX);
 }
+
+#[test]
+fn timeout_reports_why_a_node_is_unavailable_whichever_was_tried_last() {
+    for last in [not_sent(), CallFailure::NotLeader(None)] {
+        let (mut known, mut attempts) = (three(), Attempts::new(RetryPolicy::ReadOnly, 1000));
+        let stated = CallFailure::Unavailable("no mirror".to_owned());
+        expect_call(attempts.failed(&mut known, "a", stated, 0, 0));
+        let next = attempts.failed(&mut known, "b", last, 1000, 0);
+        assert!(matches!(next, NextAttempt::Fail(MetadError::Unavailable(reason)) if reason == "no mirror"));
+    }
+}
