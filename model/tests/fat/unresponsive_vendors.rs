@@ -217,8 +217,10 @@ fn only_offline_vendors_allow_a_write_with_fewer_copies() {
             .is_caused_by_offline_vendors()
     );
     // Removed vendors do not return.
-    fixture.set_vendor_state(1, VendorState::Revoked);
-    fixture.set_vendor_state(2, VendorState::Revoked);
+    for vendor in [fixture.vendors[1], fixture.vendors[2]] {
+        let reply = fixture.world.decide(&Command::RevokeVendor { vendor });
+        assert_eq!(reply, Reply::Done);
+    }
     let shortage = chosen(&fixture, LEASE_BYTES).unwrap_err();
     assert!(!shortage.is_caused_by_offline_vendors(), "{shortage}");
     // A full vendor does not count as offline.
