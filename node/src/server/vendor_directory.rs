@@ -73,7 +73,7 @@ impl Slot for DirectorySlot {
                 if !std::mem::replace(&mut is_logged, true) {
                     let directory = directory.display();
                     tracing::warn!(
-                        "the key in {directory} is missing or has changed, so files may be being copied in; restart the store when the copy is complete"
+                        "the key in {directory} is missing or has changed, as during a copy; restart the store when the copy is complete"
                     );
                 }
             } else {
