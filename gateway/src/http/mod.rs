@@ -1,5 +1,5 @@
 //! The gateway's two listeners, S3 for clients and the admin API for operators, with their connections and
-//! limits. [`crate::api`] handles the requests.
+//! limits. [`crate::api`] handles the S3 requests, and [`StartAdmin`] supplies the handler of the others.
 
 mod certificate;
 mod connection;
