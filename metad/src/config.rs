@@ -56,6 +56,8 @@ pub struct Surroundings {
     /// Set in a node, which serves the replica's metrics on its admin port.
     pub node_metrics: Option<NodeMetrics>,
     pub startup: ullage_transport::startup::Startup,
+    /// Set in a process with other services. It is cancelled when a preview has ended, and the whole process must then start again.
+    pub restart: Option<tokio_util::sync::CancellationToken>,
 }
 
 impl Surroundings {

@@ -125,6 +125,8 @@ pub const LONG_DELAY_LEVEL: u32 = 10;
 pub const STORE_WIDE_OFF_SITE_LEVEL: u32 = 10;
 /// Agents that support this level prove their key in backup polls, whatever the cluster's level.
 pub const KEY_PROOF_LEVEL: u32 = 10;
+/// Gateways that support this level restrict the preview of a restore, whatever the cluster's level.
+pub const PREVIEW_LEVEL: u32 = 10;
 /// Lifecycle rules measure ages in running time, and only the operator confirms a date.
 pub const RUNNING_AGE_LEVEL: u32 = 10;
 /// A vendor can name its host, which is then a failure domain.

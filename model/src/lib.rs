@@ -30,6 +30,7 @@ pub mod namespace;
 pub mod origin;
 pub mod parse_error;
 pub mod planted;
+pub mod preview;
 pub mod query;
 pub mod recovery_outcome;
 pub mod rejection;

@@ -156,6 +156,9 @@ calls! {
             GATEWAY | METAD, SMALL_BYTES, 20 s, Slow, Leader;
         OFF_SITE_CHECK "/v1/off-site-check": crate::off_site::CheckRequest => crate::off_site::CheckResponse,
             GATEWAY | METAD, SMALL_BYTES, 20 s, Slow, Leader;
+        /// A node responds if it runs the preview, or belongs to a group with a leader.
+        RESTORE "/v1/restore": crate::restore::RestoreRequest => crate::restore::RestoreStatus,
+            GATEWAY, SMALL_BYTES, 6 s, Idempotent, Receiver;
         /// The leader waits for the vendor's confirmation.
         SCRUB "/v1/scrub": ScrubRequest => ScrubResponse,
             GATEWAY | METAD, SMALL_BYTES, 20 s, Slow, Leader;

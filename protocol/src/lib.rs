@@ -41,6 +41,7 @@ pub mod receipt_verifier;
 pub mod recovery;
 pub mod registration;
 pub mod repair;
+pub mod restore;
 pub mod routes;
 pub mod scrub;
 pub mod sequence;

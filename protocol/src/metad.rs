@@ -40,6 +40,8 @@ pub struct OpenSessionReply {
     pub session: SessionId,
     /// The replicated check value of the KEK, which must equal the one in the request.
     pub kek_value: Bytes,
+    /// The session belongs to the preview of a restore, and ends with it.
+    pub is_preview: bool,
 }
 
 /// Renews a session, to keep it alive.
@@ -311,7 +313,6 @@ impl From<StoreError> for MetadError {
 
 versioned!(
     MetadError, SubmitReply, SubmitManyReply, RenewSessionRequest = 2, RenewSessionReply = 4, ReserveRequest = 2, OpenSessionRequest,
-    OpenSessionReply,
     AllocateRequest,
     AllocateReservedRequest,
     ProvisionalFat,

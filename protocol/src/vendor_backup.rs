@@ -204,6 +204,9 @@ pub struct BackupPoll {
     /// The signature by the vendor's key over [`KEY_PROOF_CONTEXT`] and its ID (8 bytes, big-endian). It identifies the vendor in a restored
     /// state that has another ID for it. `None` from a release before format level 10.
     pub key_proof: Option<Signature>,
+    /// The address at which it serves the reads of a preview, which is empty if it is outbound-only. `None` from a release before
+    /// format level 10, which never gets [`BackupPollReply::Preview`].
+    pub address: Option<String>,
 }
 
 pub const KEY_PROOF_CONTEXT: &[u8] = b"ullage backup poll v1\0";
@@ -227,6 +230,8 @@ pub enum BackupPollReply {
     Idle,
     /// The node needs nothing from this vendor, for example because it is a follower.
     NotNeeded,
+    /// The node has no order, and runs a preview. The vendor polls it again after a second.
+    Preview(crate::restore::PreviewAccess),
 }
 
 /// The sender of an order, with the same values as in its heartbeat responses.

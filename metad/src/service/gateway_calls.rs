@@ -76,6 +76,7 @@ impl Metad {
             epoch: Epoch::of(session.0),
             session,
             kek_value: known,
+            is_preview: self.is_preview(),
         })
     }
 

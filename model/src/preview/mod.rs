@@ -1,0 +1,1 @@
+//! What the operator needs to know about a restored state before accepting it.
