@@ -1,7 +1,6 @@
 //! Settings of the metadata service: [`MetadConfig`] configures a node, and [`MetadFile`] holds the settings
 //! from which every server builds that configuration.
 
-use crate::backup::BackupSource;
 use crate::backup::vendors::{LocalVendor, SecretKeys, WrappingKey};
 use crate::error::Error;
 use crate::raft::GroupConfig;
@@ -158,12 +157,8 @@ pub struct MetadConfig {
     /// The size of the ballast file, which is deleted if the file system fills up anyway, so that deletes can
     /// continue. It is capped at 1/32 of the file system. 0 disables the ballast.
     pub ballast_bytes: u64,
-    /// Whether the backup may have been taken under another cluster secret.
-    pub restore_after_rotation: bool,
-    /// Whether a majority of empty peers may restore from the vendors while the others are unreachable.
-    pub restore_without_peers: bool,
-    /// The backup to restore if this node has no data and bootstraps the cluster.
-    pub restore_from: Option<Arc<dyn BackupSource>>,
+    /// The replica is the throwaway one of a restore that has not been accepted.
+    pub is_preview: bool,
 }
 
 const MIB: usize = 1024 * 1024;
@@ -236,9 +231,7 @@ impl MetadConfig {
             tick_ms: 1_000,
             free_mark_bytes: 256 * 1024 * 1024,
             ballast_bytes: 64 * 1024 * 1024,
-            restore_after_rotation: false,
-            restore_without_peers: false,
-            restore_from: None,
+            is_preview: false,
         }
     }
 }
@@ -277,38 +270,23 @@ settings! {
         /// See [restoring after a rotation](../operating/key-rotation.md#restore-after-a-rotation).
         #[setting(Switch)]
         pub restore_after_rotation: bool = false,
-        /// Restore from the vendors although a minority of the peers is unreachable. Writes that only those peers have are lost.
-        ///
-        /// See [restoring from the vendors](../operating/backup.md#restore-from-the-vendors).
-        #[setting(Switch)]
-        pub restore_without_peers: bool = false,
-        /// Restore from the off-site copy even if some friends do not respond. The data that they hold is lost unless they return.
-        ///
-        /// See [the off-site copy](../operating/off-site.md#restore).
-        #[setting(Switch)]
-        pub restore_without_friends: bool = false,
         /// File with the join key, created by `ullage keygen`. Vendor agents that have the same key need no join token.
         ///
         /// The file is read whenever a vendor joins, so a new [join key](../operating/scaling.md#add-capacity) takes effect at once.
         #[setting(File, shown_default = "none")]
         pub join_key_file: Option<PathBuf>,
-        /// Metadata backup from which a new cluster starts: `vendors` for the one on the store's own vendors, `off-site` for the copy at
-        /// friends, or a file, a directory, or s3://BUCKET/PREFIX with the AWS variables. It is read only while the data directories
-        /// of all metadata nodes are empty, or if `vendors` is added after a rollback.
+        /// Shows a read-only preview of a metadata backup, until `ullage admin restore accept` makes it the store: `vendors` for the one on
+        /// the store's own vendors, `off-site` for the copy at friends, or a file, a directory, or s3://BUCKET/PREFIX with the AWS variables.
+        /// A node that has working metadata ignores it, unless `restore_until` is set too.
         ///
-        /// See [restoring a backup](../operating/backup.md#restore).
+        /// See [restoring a backup](../operating/restore.md).
         #[setting(Place, standalone, shown_default = "none")]
         pub restore_from: Option<PathBuf>,
-        /// Restores the state at this time, such as 2026-12-20T14:00:00+01:00. The zone may be omitted only on a machine in UTC.
+        /// Previews the state at this time, such as 2026-12-20T14:00:00+01:00. The zone may be omitted only on a machine in UTC.
         ///
-        /// See [point-in-time recovery](../operating/backup.md#restore-to-an-earlier-time).
+        /// See [point-in-time recovery](../operating/restore.md#restore-to-an-earlier-time).
         #[setting(Timestamp, standalone, shown_default = "the latest state")]
         pub restore_until: Option<String>,
-        /// Restore even if this node has metadata, which is moved to a subdirectory. This happens once for each `restore_until`.
-        ///
-        /// See [restoring in place](../operating/backup.md#restore-in-place).
-        #[setting(Switch, standalone)]
-        pub restore_in_place: bool = false,
         /// File with the key of a backup that the store's current secrets do not open: the one from `--key-file`, or the secret
         /// file or KEK file from the time of the backup.
         #[setting(File, standalone, shown_default = "none")]
@@ -592,8 +570,6 @@ impl MetadFile {
         config.mirror = self.metadata_mirror.unwrap_or(config.mirror);
         config.first_deletion_delay_ms = self.initial_deletion_delay_ms.unwrap_or(DELAY_MS_DEFAULT);
         config.lifecycle_day_ms = self.lifecycle_day_ms;
-        config.restore_after_rotation = self.restore_after_rotation;
-        config.restore_without_peers = self.restore_without_peers;
         let vendors = &self.vendors;
         config.heartbeat_ms = vendors.heartbeat_ms.unwrap_or(config.heartbeat_ms);
         config.stale_ms = vendors.stale_ms.unwrap_or(config.stale_ms);

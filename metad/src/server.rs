@@ -7,8 +7,8 @@ mod evidence;
 mod full_disk;
 mod member;
 mod peer_stamps;
+mod preview;
 pub mod rebuild;
-mod restore_setting;
 mod start;
 mod watch;
 
@@ -19,10 +19,11 @@ use crate::error::Error;
 use crate::http::StandaloneCalls;
 use crate::node::{FIRST_GROUP, Metad, MetadParts};
 use crate::raft::GroupConfig;
-use crate::store::{Budget, DataDirectory, Databases, NO_CLUSTER};
+use crate::store::{Budget, DataDirectory, Databases, RECOVERED};
 use futures::future::{BoxFuture, FutureExt as _};
 use member::Ports;
 use prometheus::Registry;
+use start::Outcome;
 use rand::Rng;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -89,23 +90,31 @@ pub fn run<'a>(
         let mut rebuilds = 0;
         let mut full_disk = full_disk::FullDisk::default();
         while !stop.is_cancelled() {
-            let mut environment = environment()?;
-            environment.surroundings.startup.set(Step::Opening);
-            Box::pin(restore_in_place(file, &mut environment)).await?;
+            let mut next = environment()?;
+            next.surroundings.startup.set(Step::Opening);
+            crate::store::preview::end(&file.data)?;
             let damage = failure.as_ref().and_then(|error| rebuild::damage(file, error));
             if failure.is_none() || (damage.is_some() && rebuilds < start::REBUILDS_MAX) {
-                let rebuilding = Box::pin(start::run(file, &mut environment, damage));
-                let Some(is_rebuilt) = stop.run_until_cancelled(rebuilding).await else {
-                    break;
-                };
-                if is_rebuilt? {
-                    rebuilds += 1;
-                    failure = None;
+                let deciding = Box::pin(start::run(file, &mut next, damage));
+                match stop.run_until_cancelled(deciding).await.transpose()? {
+                    None => break,
+                    Some(Outcome::Kept) => {}
+                    Some(Outcome::Replaced) => (rebuilds, failure) = (rebuilds + 1, None),
+                    Some(Outcome::Preview(mut start, verdict)) => {
+                        failure = None;
+                        preview::run(file, environment, Box::pin(start.until_changed(verdict)), &stop).await?;
+                        // The other services of the process have run in a read-only mode.
+                        if let Some(restart) = next.surroundings.restart.as_ref().filter(|_| !stop.is_cancelled()) {
+                            restart.cancel();
+                            stop.cancelled().await;
+                        }
+                        continue;
+                    }
                 }
             }
             match failure.take() {
-                Some(error) => rebuild::run(file, environment, rebuild::reason(file, error)?, &stop).await?,
-                None => failure = full_disk.run_replica(file, environment, &stop).await.err(),
+                Some(error) => rebuild::run(file, next, rebuild::reason(file, error)?, &stop).await?,
+                None => failure = full_disk.run_replica(file, next, &stop).await.err(),
             }
         }
         failure.map_or(Ok(()), |error| rebuild::reason(file, error).map(drop))
@@ -126,20 +135,6 @@ pub fn gateway_claim(
     surroundings.replica.gateway_claim()
 }
 
-async fn restore_in_place(file: &MetadFile, environment: &mut Environment) -> Result<(), Error> {
-    let until = environment.backup.as_ref().and_then(|source| source.until());
-    let Some(until) = until.filter(|_| file.restore_in_place) else {
-        return Ok(());
-    };
-    start::check_rewind(file, environment).await?;
-    let has_leader = environment.standalone.is_none() && {
-        let cas = ClusterCas::read(&file.cluster_secret_file).map_err(secret_error)?;
-        let node = environment.random.next_u64();
-        let client = rebuild::client(&cas, node, &environment.network, &environment.wall)?;
-        rebuild::has_leader(file, &client, node).await
-    };
-    crate::store::prepare_restore_in_place(&file.data, until, has_leader)
-}
 
 async fn run_replica(
     file: &MetadFile,
@@ -149,16 +144,9 @@ async fn run_replica(
     let collector = evidence::Collector::new(file, &mut environment);
     let last_backup = environment.surroundings.last_backup.clone();
     let startup = environment.surroundings.startup.clone();
-    let restores = environment.backup.is_some()
-        && DataDirectory::identity_of(&file.data).is_none_or(|identity| identity.cluster == NO_CLUSTER);
+    let restores = file.data.join(RECOVERED).exists();
     startup.set(if restores { Step::Restoring } else { Step::Opening });
-    // A node without peers restores during its start. That can take long, and begins again after an interruption.
-    let is_interruptible = environment.standalone.is_some() && environment.backup.is_some();
-    let mut node = tokio::select! {
-        biased;
-        () = stop.cancelled(), if is_interruptible => return Ok(()),
-        started = Node::start(file, environment) => started.inspect_err(|_| startup.end())?,
-    };
+    let mut node = Node::start(file, environment).await.inspect_err(|_| startup.end())?;
     startup.set(Step::Opening);
     let metad = Arc::clone(node.metad());
     let watched = Arc::clone(&metad);
@@ -197,6 +185,8 @@ pub struct Node {
     tasks: Supervisor,
     admin_task: Supervisor,
     wrong_secret: oneshot::Receiver<Error>,
+    /// What [`Node::serve_alone`] needs, until it is called.
+    unserved: Option<(Standalone, Registry, CancellationToken)>,
 }
 
 impl Node {
@@ -261,7 +251,7 @@ impl Node {
             let (registry, standalone) = (environment.registry, environment.standalone);
             let member = ports.map(|ports| ports.certify(&data, &registry)).transpose()?;
             let mut config = file.node();
-            config.restore_from = environment.backup;
+            config.is_preview = environment.surroundings.replica.is_preview();
             config.surroundings = environment.surroundings;
             if let Some(standalone) = &standalone {
                 config.first_copies = standalone.first_copies;
@@ -287,7 +277,7 @@ impl Node {
             let metad = Metad::assemble(config, parts).await?;
             let (failed, wrong_secret) = oneshot::channel();
             let direct_calls = CancellationToken::new();
-            let node = Self {
+            let mut node = Self {
                 admin: CancellationToken::new(),
                 serving: CancellationToken::new(),
                 direct_calls: direct_calls.clone().drop_guard(),
@@ -296,11 +286,14 @@ impl Node {
                 admin_task: metad.tasks.sibling(),
                 metad,
                 wrong_secret,
+                unserved: None,
             };
             if let Some(member) = member {
-                member.serve(file, &node, registry, direct_calls, failed);
-            } else if let Some(standalone) = standalone
-                && let Err(error) = node.serve_alone(standalone, registry, direct_calls).await
+                member.serve(file, &node, registry.clone(), direct_calls.clone(), failed);
+            }
+            node.unserved = standalone.map(|standalone| (standalone, registry, direct_calls));
+            if !node.metad.is_preview()
+                && let Err(error) = node.serve_alone().await
             {
                 node.stop().await;
                 return Err(error);
@@ -310,12 +303,10 @@ impl Node {
     }
 
     /// Takes over as the leader, and then serves the direct calls and the metrics of a standalone store.
-    async fn serve_alone(
-        &self,
-        standalone: Standalone,
-        registry: Registry,
-        closed: CancellationToken,
-    ) -> Result<(), Error> {
+    async fn serve_alone(&mut self) -> Result<(), Error> {
+        let Some((standalone, registry, closed)) = self.unserved.take() else {
+            return Ok(());
+        };
         let metad = &self.metad;
         // The gateway's session outlasts a replica that is reopened, so it does not present its KEK again.
         let is_open = standalone.is_open.is_cancelled();
@@ -356,7 +347,9 @@ impl Node {
                 ..
             } = self;
             ready.store(false, Ordering::Release);
-            Box::pin(metad.finish_vendor_backup()).await;
+            if !metad.is_preview() {
+                Box::pin(metad.finish_vendor_backup()).await;
+            }
             metad.step_down(LEADERSHIP_TRANSFER_TIMEOUT).await;
             metad.backup_exchange().close();
             serving.cancel();
@@ -391,7 +384,6 @@ fn open_directory(file: &MetadFile, environment: &mut Environment) -> Result<Dat
             .with_databases(&environment.databases),
         (None, Some(_)) => {
             if let Some(path) = &environment.surroundings.cluster_data
-                && environment.backup.is_none()
                 && !file.data.exists()
             {
                 // The group would refuse too, but only after an empty directory has taken the place of the missing one.

@@ -87,6 +87,13 @@ impl Consent {
         ];
         flags.into_iter().filter_map(|(is_missing, flag)| is_missing.then_some(flag)).collect()
     }
+
+    /// Returns why a preview that needs `self` cannot be accepted with `given`, if it cannot.
+    #[must_use]
+    pub fn refusal(self, given: Self) -> Option<String> {
+        let flags = self.missing_flags(given).join(" ");
+        (!flags.is_empty()).then(|| format!("accepting this preview gives up something that `ullage admin restore status` lists; to agree, add {flags}"))
+    }
 }
 
 versioned!(RestoreRequest, RestoreStatus);

@@ -16,38 +16,32 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use ullage_metad_store::{Error, Seed, run_blocking};
 
-/// A restored state that is installed once the members are known.
+/// The state from which a node founds a group alone.
 #[derive(Debug)]
 pub struct RestoredState {
     pub seed: Seed,
     pub position: Position,
-    /// The recovery file, if this node is being recovered alone. The node then waits for no peers, and the
-    /// file is deleted once the group is bootstrapped.
+    /// The file that it was loaded from, which is deleted once the group is bootstrapped.
     pub recovery_file: Option<PathBuf>,
 }
 
-impl RestoredState {
-    /// Whether the node is being recovered alone, and so takes no part in bootstrapping any other group.
-    pub(super) fn is_alone(&self) -> bool {
-        self.recovery_file.is_some()
-    }
-}
 
 impl Core {
-    /// Bootstraps the group with `members`, from the restored state if there is one, and otherwise empty.
-    pub(super) async fn bootstrap(&self, members: BTreeMap<u64, BasicNode>) -> Result<(), Error> {
+    /// Bootstraps a group of which this node is the only member, from the restored state if there is one, and otherwise empty.
+    pub(super) async fn found_alone(&self) -> Result<(), Error> {
+        self.adopt(self.me.cluster().unwrap_or(self.data.fresh_cluster())).await?;
+        let members = BTreeMap::from([(self.me.node, BasicNode::new(&self.config.address))]);
         let restored = self.restored().take();
         let Some(RestoredState {
             seed,
             position,
-            recovery_file: alone,
+            recovery_file,
         }) = restored
         else {
             return self.raft.initialize(members).await.map_err(stopped);
         };
         let last: LogId = position.log_id;
         let voters: BTreeSet<u64> = members.keys().copied().collect();
-        let is_sole_voter = voters.len() == 1;
         let membership = Membership::new(vec![voters], members).map_err(stopped)?;
         let membership = StoredMembership::new(Some(last), membership);
         let rows = vec![
@@ -64,23 +58,16 @@ impl Core {
         let snapshot = SnapshotOf::<TypeConfig, _> { meta, snapshot };
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         installed.map_err(stopped)?;
-        if let Some(recovered) = alone {
-            run_blocking(true, move || {
+        if let Some(recovered) = recovery_file {
+            run_blocking(self.states.blocks(), move || {
                 std::fs::remove_file(&recovered).map_err(Error::io("remove", &recovered))
             })
             .await??;
         }
-        if is_sole_voter {
             // Raft would first wait for the lease of the leader that `vote` names.
-            self.raft.trigger().elect(false).await.map_err(stopped)?;
-        }
-        Ok(())
+        self.raft.trigger().elect(false).await.map_err(stopped)
     }
 
-    /// Whether this node is being recovered alone and has not bootstrapped its group yet.
-    pub(super) fn is_recovering_alone(&self) -> bool {
-        self.restored().as_ref().is_some_and(RestoredState::is_alone)
-    }
 
     /// The restored state, until the group is bootstrapped.
     pub(super) fn restored(&self) -> parking_lot::MutexGuard<'_, Option<RestoredState>> {

@@ -171,7 +171,7 @@ impl Core {
                 .collect(),
             clones: known.recent_clones().cloned(),
             known_clones_error: self.known_clones.read_error(),
-            restore_until: self.recovery.as_ref().and_then(|it| it.restore_until()),
+            restore_until: None,
             is_leaving: known.is_leaving || has_stopped,
         }
     }

@@ -9,7 +9,6 @@ use super::health::Health;
 use super::link::{Link, LocalNode};
 use super::metrics::Metrics;
 use super::recovery::{LogMirror, Recovery};
-use super::restore_formation::PendingRestore;
 use super::rounds::ReadIndexRounds;
 use super::snapshot_receiver::SnapshotReceiveSlot;
 use super::state_machine::StateMachine;
@@ -20,7 +19,6 @@ use openraft::async_runtime::{Instant, WatchReceiver};
 use openraft::metrics::RaftServerMetrics;
 use openraft::{Raft, RaftMetrics, ServerState};
 use parking_lot::Mutex;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
@@ -44,15 +42,12 @@ pub(super) struct Core {
     pub(super) known_clones: Arc<KnownClones>,
     pub(super) metrics: Metrics,
     pub(super) mirrors: Option<Arc<dyn LogMirror>>,
-    pub(super) recovery: Option<Arc<dyn Recovery>>,
     pub(super) receiving: SnapshotReceiveSlot,
     /// The restored state with which the group will start.
     pub(super) restored: Mutex<Option<RestoredState>>,
-    /// The backup that was configured for a restore but does not exist.
-    pub(super) missing_backup: Option<PathBuf>,
-    /// Set if this node started empty, and is configured to restore from the vendors.
-    pub(super) pending_restore: Option<PendingRestore>,
-    /// This node was started to recover from a lost quorum on its own. Other nodes must not count it as
+    /// See [`crate::recovery::FirstState::Preview`].
+    pub(super) is_preview: bool,
+    /// This node was started to found a group alone, from a recovered or restored state. Other nodes must not count it as
     /// empty, even before the recovery has finished.
     pub(super) alone: bool,
     /// Held during a membership change.
@@ -132,10 +127,9 @@ impl Core {
         if self.restored().is_some() {
             return Ok(false);
         }
-        let counts_vote = self.pending_restore.is_none();
         // Avoid `Raft::is_initialized`, which logs an error if the caller has been cancelled.
         self.inspect(move |state| {
-            state.log_ids.last().is_some() || (counts_vote && state.vote_ref().leader_id.term != 0)
+            state.log_ids.last().is_some() || state.vote_ref().leader_id.term != 0
         })
         .await
     }
@@ -155,7 +149,7 @@ impl Core {
         if peer != Peer::Authenticated(Identity::Metad(head.from)) {
             return Err(PeerError::OtherSender);
         }
-        if head.to != self.me.node {
+        if head.to != self.me.node || self.is_preview {
             return Err(PeerError::OtherNode(self.me.node));
         }
         if head.group != self.me.group {
@@ -182,6 +176,9 @@ impl Core {
     /// Returns this node's identity and its view of the cluster.
     pub(super) async fn who(&self) -> Result<PeerInfo, Error> {
         let identity = self.me.identity();
+        if self.is_preview {
+            return Ok(PeerInfo::of_preview(identity.node, identity.group));
+        }
         let nodes = self.membership();
         let lost = self.data.cluster_data().map(|_| (super::wire::LOST_ORIGIN, 0));
         let (origin, founded) = self.origin().or(lost).unwrap_or_default();

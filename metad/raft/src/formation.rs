@@ -5,15 +5,14 @@
 //! returns at another address reports the new address to the leader; see also [`super::discovery`].
 //!
 //! The main hazard is a second cluster. An empty node therefore never bootstraps while any peer is
-//! unreachable or already initialised, and only from a backup if any of their machines holds other data of a
+//! unreachable or already initialised, or if any of their machines holds other data of a
 //! cluster. It also waits for the operator if a peer was adopted by a cluster
 //! whose founder has disappeared. A node that was removed from the cluster does not rejoin automatically.
-//! A restore from the vendors has its own rules: see [`super::restore_formation`].
 //!
 //! The nodes do not need to compare their cluster secrets, because they cannot connect to each other with
 //! different ones.
 
-use super::core::Core;
+use super::core::{Core, stopped};
 use super::link::{ConnectionKind, Link};
 use super::membership::MEMBERS;
 use super::wire::{JOIN, JoinAnnouncement, LOST_ORIGIN, PeerInfo};
@@ -60,15 +59,11 @@ pub(super) async fn run(core: Arc<Core>, first: Vec<String>) {
         }
         is_settled = core.leader().is_some() && !has_moved(&core);
         if is_settled {
-            // A leader may have adopted this node just as its own restore finished.
-            core.restored().take();
             leader_seen = Instant::now();
             warned = leader_seen;
             continue;
         }
         let status = match core.initialised().await {
-            // The node is about to restart, and must not install a restored state before that.
-            Ok(false) if core.recovery.as_ref().is_some_and(|it| it.is_withdrawn()) => continue,
             Ok(false) => form(&core, &link, &first).await,
             Ok(true) if leader_seen.elapsed() < ANNOUNCE_INTERVAL && !has_moved(&core) => {
                 Ok(FormationStatus::Done)
@@ -107,14 +102,9 @@ pub(super) fn has_moved(core: &Core) -> bool {
 /// Runs one step for an empty node: bootstraps a cluster, joins one, or waits for the founder.
 async fn form(core: &Arc<Core>, link: &Link, first: &[String]) -> Result<FormationStatus, Error> {
     let mine = &core.config.address;
-    if core.is_recovering_alone() {
-        let cluster = core.me.cluster().unwrap_or(core.data.fresh_cluster());
-        core.adopt(cluster).await?;
-        tracing::warn!(
-            "recovering from a lost quorum: this node continues as the only member, with its own state"
-        );
-        core.bootstrap(BTreeMap::from([(core.me.node, BasicNode::new(mine))]))
-            .await?;
+    if core.restored().is_some() {
+        tracing::warn!("this node founds the recovered or restored cluster as its only member");
+        core.found_alone().await?;
         return Ok(FormationStatus::Done);
     }
     let others: Vec<&String> = first
@@ -143,10 +133,6 @@ async fn form(core: &Arc<Core>, link: &Link, first: &[String]) -> Result<Formati
             );
             return Ok(FormationStatus::Waiting(message));
         }
-    }
-    if let Some(restore) = core.pending_restore.as_ref().filter(|_| core.config.bootstrap) {
-        let waiting = restore.step(core, link, first, &peers).await?;
-        return Ok(waiting.map_or(FormationStatus::Done, FormationStatus::Waiting));
     }
     if first
         .first()
@@ -178,19 +164,13 @@ async fn form(core: &Arc<Core>, link: &Link, first: &[String]) -> Result<Formati
         let reason = "two of the addresses belong to the same node".to_owned();
         return Err(Error::Setting { key: "peers", reason });
     }
-    if let Some(backup) = &core.missing_backup {
-        return Ok(FormationStatus::Waiting(format!(
-            "waiting for the backup in restore_from: {} does not exist",
-            backup.display()
-        )));
-    }
     if !core.config.bootstrap {
         return Ok(FormationStatus::Waiting(
             "all peers are empty, and this node may not bootstrap a new cluster; check that the data directories are correct and mounted"
                 .to_owned(),
         ));
     }
-    if let Some(data) = cluster_data.filter(|_| core.restored().is_none()) {
+    if let Some(data) = cluster_data {
         return Err(Error::MetadataMissing {
             path: core.data.path().to_owned(),
             data,
@@ -205,7 +185,7 @@ async fn form(core: &Arc<Core>, link: &Link, first: &[String]) -> Result<Formati
         members = members.len(),
         "bootstrapping a new cluster"
     );
-    core.bootstrap(members).await?;
+    core.raft.initialize(members).await.map_err(stopped)?;
     Ok(FormationStatus::Done)
 }
 
@@ -220,10 +200,6 @@ async fn join(core: &Core, link: &Link, peer: &PeerInfo) -> Result<FormationStat
             expected: format!("{:032x}", peer.cluster),
         });
     }
-    // Without a leader, the peer may be only a remnant of a lost cluster, so the restore is kept.
-    if peer.leader.is_some() && core.restored().take().is_some() {
-        tracing::warn!("a cluster already exists; joining it instead of restoring the backup");
-    }
     let is_listed = peer
         .members
         .iter()
@@ -234,7 +210,7 @@ async fn join(core: &Core, link: &Link, peer: &PeerInfo) -> Result<FormationStat
         ));
     }
     let Some((leader, address)) = &peer.leader else {
-        let message = "waiting for the cluster to elect a leader. If a majority of its nodes is lost, run `ullage metad --recover-alone` on a remaining node, or move their data directories (for `ullage node`, only DATA/metad) away and restore a backup";
+        let message = "waiting for the cluster to elect a leader. If a majority of its nodes is lost, run `ullage metad --recover-alone` on a remaining node, or start them with --restore-from";
         return Ok(FormationStatus::Waiting(message.to_owned()));
     };
     send_address(core, link, peer.cluster, *leader, address).await?;

@@ -33,7 +33,6 @@ mod read_demand;
 mod recent;
 pub mod recovery;
 mod respond;
-mod restore_formation;
 mod retention;
 mod rounds;
 mod runtime;
@@ -94,6 +93,6 @@ pub mod stored {
 /// Questions to other metadata nodes, for code that runs before this node has joined them.
 pub mod peers {
     pub use crate::divergence::committed_position;
-    pub use crate::link::{IDENTIFY_TIMEOUT, Link, identify};
+    pub use crate::link::{IDENTIFY_TIMEOUT, identify};
     pub use crate::wire::{PeerError, PeerInfo};
 }

@@ -4,14 +4,12 @@
 use super::bootstrap::RestoredState;
 use super::core::Core;
 use super::health::Health;
-use super::link::Link;
 use super::types::StoredMembership;
 use futures::future::BoxFuture;
 use std::fmt::Debug;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Weak};
-use ullage_metad_store::{Budget, DataDirectory, Error, Identity, LogDatabase, States};
-use ullage_model::cluster_time::WallTime;
+use ullage_metad_store::{DataDirectory, Error, Identity, LogDatabase, States};
 
 pub trait Recovery: Debug + Send + Sync {
     /// Opens the other copies of the log, if there can be any, before Raft reads it. It blocks.
@@ -25,11 +23,7 @@ pub trait Recovery: Debug + Send + Sync {
     /// Decides from which state the group starts. It is called once, before Raft starts.
     fn first_state<'a>(&'a self, opened: OpenedReplica<'a>) -> BoxFuture<'a, Result<FirstState, Error>>;
 
-    /// Whether this empty node must neither create nor join a group for now.
-    fn is_withdrawn(&self) -> bool;
 
-    /// Returns the time at which the next restore would stop, which this node reports to the leader.
-    fn restore_until(&self) -> Option<WallTime>;
 }
 
 /// Copies of the log that are written together with it.
@@ -49,11 +43,7 @@ pub struct OpenedReplica<'a> {
     pub data: &'a Path,
     /// It has neither a log entry nor a state.
     pub is_empty: bool,
-    pub address: &'a str,
-    /// The addresses of the initial members. `None` in a group without a network.
-    pub peers: Option<&'a [String]>,
     pub states: &'a Arc<States>,
-    pub budget: &'a Budget,
 }
 
 #[derive(Debug, Default)]
@@ -61,28 +51,12 @@ pub enum FirstState {
     /// The replica's own state, or that of the group that it joins or creates.
     #[default]
     Own,
+    /// The state of a recovery or of an accepted restore, from which this node founds a group alone.
     Restored(Box<RestoredState>),
-    /// The backup at this place does not exist. The node must not create a group without it, but may join one.
-    Missing(PathBuf),
-    /// The state can be loaded only once the node is listening.
-    Later(Box<dyn LateRestore>),
+    /// The replica is the preview of a restore. It waits for [`crate::Group::found_preview`], and other nodes take it for empty.
+    Preview,
 }
 
-/// A restore that needs the network.
-pub trait LateRestore: Debug + Send + Sync {
-    /// Whether the operator has confirmed that peers which do not respond are lost.
-    fn allows_absent_peers(&self) -> bool;
-
-    fn run<'a>(
-        &'a self,
-        states: &'a Arc<States>,
-        link: &'a Link,
-        absent_peers: &'a [String],
-    ) -> BoxFuture<'a, Result<RestoredState, Error>>;
-
-    /// Returns the error with which the restore fails for `reason`.
-    fn error(&self, reason: String) -> Error;
-}
 
 /// What a background task may know of the running replica.
 #[derive(Clone)]

@@ -65,8 +65,7 @@ impl Core {
             failure: self
                 .health
                 .reason()
-                .or(stopped)
-                .or_else(|| self.pending_restore.as_ref()?.failure()),
+                .or(stopped),
         }
     }
 

@@ -5,9 +5,6 @@
 //! each other's Raft messages because their ids differ, so the old node would never find out through Raft.
 //! This task therefore probes the configured peers and the known members. If one of them belongs to a later
 //! incarnation of the same cluster, the task quarantines this node's data directory.
-//!
-//! During a partition, two nodes can restore from the vendors at once, and only one of them gets a quorum. The other may have
-//! finished later, so a group that was restored from the vendors is superseded only by one that has elected a leader.
 
 use super::core::Core;
 use super::link::Link;
@@ -18,7 +15,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use ullage_model::address;
-use ullage_model::fat::restore;
 use ullage_transport::ticks;
 
 /// The probe interval shortly after startup, and while no leader is known.
@@ -32,9 +28,8 @@ const SLOW_PROBE_INTERVAL: Duration = Duration::from_secs(30);
 pub(super) async fn run(core: Arc<Core>, first: Vec<String>) {
     let Some(link) = core.link.clone() else { return };
     let started = Instant::now();
-    let mut rivals = BTreeSet::new();
     loop {
-        if let Some(successor) = find_successor(&core, &link, &first, &mut rivals).await {
+        if let Some(successor) = find_successor(&core, &link, &first).await {
             core.health
                 .mark_untrusted(superseded_by(&format!("the node at {successor}")));
             return;
@@ -56,13 +51,11 @@ pub fn superseded_by(successor: &str) -> String {
     )
 }
 
-/// Returns the address of a node from a later incarnation of this cluster, if one responds. `rivals` has the nodes
-/// without a quorum that have been logged.
+/// Returns the address of a node from a later incarnation of this cluster, if one responds.
 async fn find_successor(
     core: &Core,
     link: &Link,
     first: &[String],
-    rivals: &mut BTreeSet<u64>,
 ) -> Option<String> {
     let (cluster, founded) = core.origin()?;
     let own_address = &core.config.address;
@@ -77,25 +70,7 @@ async fn find_successor(
         super::displacement::check(core, link, peer).await;
     }
     let later = |info: &PeerInfo| info.origin == cluster && info.founded > founded;
-    for (address, response) in others.iter().zip(responses) {
-        let Some(peer) = response.ok().filter(later) else {
-            continue;
-        };
-        if peer.leader.is_some() || !is_restored_from_vendors(core) {
-            return Some(address.clone());
-        }
-        if rivals.insert(peer.node) {
-            tracing::warn!(
-                %address,
-                "another node restored the metadata later, but has no quorum. To make it join this cluster, restart it with an empty data directory (for `ullage node`, empty only DATA/metad)"
-            );
-        }
-    }
-    None
+    let mut peers = others.into_iter().zip(responses);
+    peers.find_map(|(address, peer)| peer.is_ok_and(|peer| later(&peer)).then_some(address))
 }
 
-fn is_restored_from_vendors(core: &Core) -> bool {
-    let state = core.states.current();
-    let last = restore::last(&**state);
-    matches!(last, Ok(Some(row)) if row.origin.newest_seen.is_some())
-}

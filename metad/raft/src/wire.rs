@@ -150,6 +150,27 @@ pub(super) struct IdentifyRequest {
     pub(super) group: u64,
 }
 
+impl PeerInfo {
+    /// A preview looks like a node that has lost its metadata, so that no peer joins it or founds a new cluster with it.
+    pub(super) fn of_preview(node: u64, group: u64) -> Self {
+        Self {
+            node,
+            cluster: ullage_metad_store::NO_CLUSTER,
+            group,
+            initialised: false,
+            leader: None,
+            members: Vec::new(),
+            origin: LOST_ORIGIN,
+            founded: u64::MAX,
+        }
+    }
+
+    /// Whether the node was started for the preview of a restore.
+    pub fn is_preview(&self) -> bool {
+        (self.origin, self.founded) == (LOST_ORIGIN, u64::MAX)
+    }
+}
+
 /// The origin of a node that has lost its metadata, and with it the cluster's id.
 pub(super) const LOST_ORIGIN: u128 = u128::MAX;
 

@@ -7,30 +7,31 @@
 //! is never overwritten; the operator must move it first.
 
 use crate::MirrorSite;
-use crate::backup::{self, Header, wall_time};
 use crate::history::{History, Report, Source, Witness};
 use crate::mirror::DiskSurvey;
-use crate::restore::applied_position;
+use crate::restore::{self, backup_header};
 use std::path::Path;
-use ullage_files::atomic::AtomicFile;
 use ullage_metad_raft::{Survivor, SurvivorSummary, is_recoverable};
 use ullage_metad_store::{DataDirectory, Error, RECOVERED, Replacement, Salvage, ca_record, quarantine};
-use ullage_model::cluster_time::WallTime;
-use ullage_model::fat::query;
 use ullage_transport::cluster_cas::ClusterCas;
 
 /// The subdirectory in which the old data is kept.
 pub const OLD_DATA_DIRECTORY: &str = "before-recovery";
 
-/// Summarizes the data directory `data` without changing it.
+/// Passes the state that a recovery would use to `read`, without changing the data directory `data`.
 ///
 /// # Errors
 /// Fails if the directory cannot be read, is in use or superseded, or belongs to no cluster.
-pub async fn inspect(data: &Path, site: &MirrorSite) -> Result<SurvivorSummary, Error> {
+pub async fn with_survivor<T>(data: &Path, site: &MirrorSite, read: impl FnOnce(&Survivor) -> T) -> Result<T, Error> {
     let mirror = Mirrored::load(data, site)?;
     let salvage = open(data, mirror.as_ref())?;
     let survivor = read_survivor(data, &salvage, mirror.as_ref(), site).await?;
-    Ok(survivor.summary)
+    Ok(read(&survivor))
+}
+
+/// Summarizes the data directory `data`, as [`with_survivor`] reads it.
+pub async fn inspect(data: &Path, site: &MirrorSite) -> Result<SurvivorSummary, Error> {
+    with_survivor(data, site, |survivor| survivor.summary.clone()).await
 }
 
 /// Makes the node in `data` the only metadata node of its cluster from its next start. A standalone store has no `ca`. Returns
@@ -59,7 +60,9 @@ pub async fn recover_alone(
             ));
         }
         let survivor = read_survivor(data, &salvage, mirror.as_ref(), site).await?;
-        save(&survivor.state.snapshot(), &recovered, ca)?;
+        let rows = survivor.state.snapshot();
+        restore::save(&backup_header(&rows, ca.map(|ca| ca.fingerprint().0))?, &rows, &recovered)?;
+        drop(rows);
         summary = Some(survivor.summary);
     }
     salvage.move_replica(&old_data)?;
@@ -81,9 +84,8 @@ struct Mirrored {
 impl Mirrored {
     fn load(data: &Path, site: &MirrorSite) -> Result<Option<Self>, Error> {
         let survey = DiskSurvey::read(data, site, None);
-        survey.check_for_trial()?;
         let found = survey.into_most_supported();
-        // A trial restore on another machine may have left its mirror on these disks.
+        // A restored copy on another machine may have left its mirror on these disks.
         let found = found.filter(|found| !found.is_moved || DataDirectory::identity_of(data).is_none());
         let Some(directory) = found.map(|found| found.salvage()).transpose()?.flatten() else {
             return Ok(None);
@@ -152,29 +154,3 @@ fn rejected(path: &Path, reason: &str) -> Error {
     }
 }
 
-fn save(
-    state: &ullage_metad_store::StateSnapshot<'_>,
-    path: &Path,
-    ca: Option<&ClusterCas>,
-) -> Result<(), Error> {
-    let cluster = query::cluster(state)?;
-    let cluster = cluster.ok_or_else(|| Error::damaged(path, "the state contains no cluster"))?;
-    let header = Header::new(
-        &cluster,
-        WallTime(query::incarnation(state)?.founded),
-        &applied_position(state)?,
-        ca.map(|ca| ca.fingerprint().0),
-        wall_time(),
-    );
-    let file = AtomicFile::new(path, path.with_extension("new"));
-    let staged = file.stage(&mut |output| {
-        let written = backup::write(&header, state, &mut |block| output.write_all(&block));
-        written.map_err(std::io::Error::other)
-    });
-    staged
-        .and_then(|()| file.commit())
-        .map_err(|error| Error::Backup {
-            path: path.to_path_buf(),
-            reason: error.to_string(),
-        })
-}

@@ -2,16 +2,14 @@
 
 use crate::MirrorSite;
 use crate::backup::vendors::LocalMarks;
-use crate::history::LocalReplica;
 use crate::mirror::{MirrorMetrics, Mirrors};
-use crate::restore::{self, RestoreFrom};
+use crate::restore;
 use futures::future::BoxFuture;
 use prometheus::Registry;
 use std::sync::{Arc, OnceLock};
 use ullage_metad_raft::Health;
 use ullage_metad_raft::recovery::{self, FirstState, LogMirror, OpenedReplica};
 use ullage_metad_store::{DataDirectory, Error, LogDatabase};
-use ullage_model::cluster_time::WallTime;
 use ullage_protocol::machine::MirrorStatus;
 
 #[derive(Debug)]
@@ -19,10 +17,9 @@ pub struct RecoveryConfig {
     pub site: MirrorSite,
     /// Whether the only voter mirrors its metadata, if it has disks.
     pub is_mirror_enabled: bool,
-    /// The backup to restore if the group is empty and this node bootstraps it.
-    pub restore_from: Option<RestoreFrom>,
+    /// The replica is the preview of a restore, which must leave the mirrors as they are.
+    pub is_preview: bool,
     pub local_marks: LocalMarks,
-    pub replica: LocalReplica,
     /// Whether reading the disks may block.
     pub blocks: bool,
 }
@@ -76,6 +73,9 @@ impl recovery::Recovery for Recovery {
         log: &LogDatabase,
         health: Health,
     ) -> Result<Option<Arc<dyn LogMirror>>, Error> {
+        if self.config.is_preview {
+            return Ok(None);
+        }
         let RecoveryConfig {
             site,
             is_mirror_enabled,
@@ -86,18 +86,11 @@ impl recovery::Recovery for Recovery {
     }
 
     fn first_state<'a>(&'a self, opened: OpenedReplica<'a>) -> BoxFuture<'a, Result<FirstState, Error>> {
-        Box::pin(restore::first_state(
-            self.config.restore_from.as_ref(),
-            &self.config.local_marks,
-            opened,
-        ))
+        match self.config.is_preview {
+            true => Box::pin(std::future::ready(Ok(FirstState::Preview))),
+            false => Box::pin(restore::first_state(&self.config.local_marks, opened)),
+        }
     }
 
-    fn restore_until(&self) -> Option<WallTime> {
-        self.config.restore_from.as_ref()?.source.until()
-    }
 
-    fn is_withdrawn(&self) -> bool {
-        self.config.replica.is_withdrawn()
-    }
 }

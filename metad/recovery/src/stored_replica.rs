@@ -21,8 +21,8 @@ pub struct StoredReplica {
     pub history: History,
     /// A leader has recorded a rollback.
     pub is_stopped: bool,
-    /// The incarnation from which it was restored or recovered.
-    pub origin: Option<Incarnation>,
+    /// The request of the restore that was accepted last.
+    pub accepted: Option<String>,
     /// The nodes that it has recently removed. They may not know that, and must not overrule it.
     pub removed: BTreeSet<u64>,
 }
@@ -59,10 +59,7 @@ impl StoredReplica {
         };
         let history = History::of(&state, 0, false)?.unwrap_or_else(|| History::unread(first));
         let mut replica = Self {
-            origin: restore::last(&state)?.map(|restored| Incarnation {
-                founded: restored.origin.founded.0,
-                ..history.incarnation
-            }),
+            accepted: restore::accepted(&state)?.map(|row| row.request),
             history,
             is_stopped: state.rollback()?.is_some(),
             removed: query::members(&state)?.iter().map(|member| member.node).collect(),

@@ -33,6 +33,9 @@ impl Metad {
         leadership: &Leadership,
         rows: &dyn Read,
     ) -> Result<HealthReport, StoreError> {
+        if self.is_preview() {
+            return Ok(ullage_metad_health::preview());
+        }
         let vendors = query::vendors(rows, query::Kinds::All)?;
         ullage_metad_health::evaluate(&facts::collect(self, leadership, rows, &vendors)?)
     }
@@ -44,7 +47,7 @@ impl Metad {
         let uncompared = leadership.uncompared(&**state)?;
         let rows = &state.snapshot();
         let is_standalone = self.client().is_none() && self.config().surroundings.high_water.is_some();
-        if !is_standalone && protection::default_class(rows)?.is_none() {
+        if self.is_preview() || (!is_standalone && protection::default_class(rows)?.is_none()) {
             return Ok(None);
         }
         let vendors = query::vendors(rows, query::Kinds::All)?;
@@ -58,6 +61,9 @@ impl Metad {
 
 /// Runs the background tasks for health until it is dropped.
 pub(crate) async fn run(metad: Arc<Metad>) {
+    if metad.is_preview() {
+        return Box::pin(monitor::run(metad)).await;
+    }
     // The order is fixed, so that a simulation is reproducible.
     tokio::select! {
         biased;

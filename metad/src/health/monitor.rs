@@ -151,7 +151,7 @@ fn awaits_vendors(leadership: &Leadership) -> bool {
 
 fn is_warm(metad: &Metad, leadership: &Leadership, rows: &impl Read) -> Result<bool, StoreError> {
     let state = &leadership.health;
-    if state.last_report().is_some() || state.is_past_warm_up() {
+    if state.last_report().is_some() || state.is_past_warm_up() || metad.is_preview() {
         return Ok(true);
     }
     let members = metad.group.members().members;

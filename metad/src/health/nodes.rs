@@ -20,7 +20,6 @@ use ullage_metad_health::quorum::{Node, Nodes};
 use ullage_protocol::calls;
 use ullage_protocol::members::{Member, MemberSpace, MembersReply};
 use ullage_protocol::metad::EmptyMessage;
-use ullage_transport::startup::Step;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -39,7 +38,6 @@ const OFFLINE_AFTER_MS: u64 = 5000;
 /// Runs on every node until it is dropped.
 pub(super) async fn watch_quorum(metad: Arc<Metad>) {
     let (mut applied, mut progressed) = (metad.group.applied_index(), Instant::now());
-    let mut was_restoring = false;
     loop {
         if metad.group.is_sole_voter_and_leader() {
             metad.pause(POLL_INTERVAL).await;
@@ -54,23 +52,14 @@ pub(super) async fn watch_quorum(metad: Arc<Metad>) {
         let stalled = progressed.elapsed();
         let lacks_quorum = stalled >= NO_QUORUM_AFTER;
         let has_changed = metad.lacks_quorum.swap(lacks_quorum, Ordering::Relaxed) != lacks_quorum;
-        let is_restoring = metad.group.is_restore_under_way() && matches!(metad.history(), Ok(None));
-        let startup = &metad.config().surroundings.startup;
-        if is_restoring {
-            if startup.step().is_none_or(|step| step.advice().is_none()) {
-                startup.set(Step::Restoring);
-            }
-        } else if was_restoring {
-            startup.set(Step::Opening);
-        } else if has_changed && lacks_quorum {
-            startup.end();
+        if has_changed && lacks_quorum {
+            metad.config().surroundings.startup.end();
             tracing::warn!(
                 "no Raft quorum: reads and writes fail until a majority of the metadata nodes is reachable"
             );
         } else if has_changed {
             tracing::info!("Raft quorum is available again");
         }
-        was_restoring = is_restoring;
         metad
             .group
             .allow_elections(!metad.space().is_low() || stalled >= STALLED_AFTER);

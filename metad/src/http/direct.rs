@@ -75,6 +75,7 @@ impl DirectCalls {
             request_id,
         } = call;
         let path = spec.route.path;
+        metad.admit_call(path)?;
         let Some(handler) = self.handlers.get(path) else {
             return Err(MetadError::Unavailable(format!(
                 "{path} is served only on the network"

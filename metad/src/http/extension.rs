@@ -1,5 +1,5 @@
-//! Extends the expired certificates of vendors while this node restores from them. They cannot enrol, because there is no FAT
-//! yet. The old certificate is the credential, and the new one is useless without its private key. The restored FAT still
+//! Extends the expired certificates of vendors during the preview of a restore, with which they cannot
+//! enrol. The old certificate is the credential, and the new one is useless without its private key. The restored FAT still
 //! rejects a revoked vendor.
 
 use super::State;
@@ -23,9 +23,9 @@ pub(super) async fn serve(
     let issuing = state
         .metad
         .issuing()
-        .filter(|_| state.metad.is_restoring_from_vendors());
+        .filter(|_| state.metad.is_preview());
     let issuing =
-        issuing.ok_or_else(|| rejected("certificates are extended only during a restore from vendors"))?;
+        issuing.ok_or_else(|| rejected("certificates are extended only during a restore"))?;
     // The same vendors keep trying to enrol, which may use up the tokens for enrolments.
     if !state.admission.may_join(state.metad.clock().now()) {
         return Err(MetadError::Overloaded);

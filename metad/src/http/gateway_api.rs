@@ -21,6 +21,9 @@ pub(super) fn add(handlers: Handlers) -> Handlers {
 fn sessions(handlers: Handlers) -> Handlers {
     handlers
         .add(calls::SESSION_OPEN, |metad, context, request| async move {
+            if metad.is_preview() && context.level < ullage_model::levels::PREVIEW_LEVEL {
+                return Err(unavailable("this gateway's release cannot serve the preview of a restore; upgrade it"));
+            }
             metad.open_session_for_instance(request, context.gateway()?).await
         })
         .add(calls::SESSION_RENEW, |metad, context, request| async move {
@@ -105,6 +108,7 @@ fn operations(handlers: Handlers) -> Handlers {
         .add(calls::OFF_SITE_CHECK, |metad, _, request| async move {
             metad.check_off_site(request).await
         })
+        .add(calls::RESTORE, |metad, _, request| async move { metad.restore(request).await })
         .add(calls::SCRUB, |metad, _, request| async move {
             metad.request_scrub(request).await
         })

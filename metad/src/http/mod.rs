@@ -17,6 +17,7 @@ mod member_api;
 mod metrics;
 mod old_releases;
 mod owner_api;
+mod previews;
 mod request_ids;
 mod standalone;
 mod upgrade_api;
@@ -86,6 +87,7 @@ pub(crate) fn servers(
     let services = owner_api::add_observed_address(backup_api::add(network))
         .into_router()
         .layer(from_fn_with_state(Arc::clone(metad), cloned_gateways::reject))
+        .layer(from_fn_with_state(Arc::clone(metad), previews::restrict))
         .layer(from_fn_with_state(Arc::clone(metad), old_releases::note))
         .layer(from_fn_with_state(Arc::clone(&state.admission), admission::admit));
     // Raft's routes bypass admission control, so that they never wait behind other calls.

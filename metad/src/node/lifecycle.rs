@@ -10,7 +10,6 @@ use crate::error::Error;
 use crate::propose::{ProposalLimits, Proposer};
 use crate::raft::{Group, GroupConfig, GroupParts, Metrics, ModelMachine, Peers};
 use crate::reads::Reads;
-use crate::recovery::restore::{RestoreCa, RestoreFrom};
 use crate::recovery::{Recovery, RecoveryConfig};
 use crate::space::Space;
 use crate::store::{Budget, DataDirectory, Steps};
@@ -82,23 +81,12 @@ impl Metad {
         let space = Arc::new(space.known_full(data.is_full()));
         let token_signer = AccessTokenSigner::open(data.path(), seed)?;
         let metrics = Metrics::register(registry)?;
-        let ca = RestoreCa {
-            configured: issuing
-                .iter()
-                .flat_map(|issuing| issuing.ca.configured())
-                .copied()
-                .collect(),
-            after_rotation: config.restore_after_rotation,
-        };
         let vendor_backups = VendorBackups::new(&config, random.next_u64());
-        let vendors = vendor_backups.restore(&config, issuing.as_ref());
-        let restore_from = config.restore_from.clone();
         let recovery = RecoveryConfig {
             site: config.surroundings.mirror_site(),
             is_mirror_enabled: config.mirror,
-            restore_from: restore_from.map(|source| RestoreFrom { source, ca, vendors }),
+            is_preview: config.is_preview,
             local_marks: vendor_backups.local_marks(&config, issuing.as_ref()),
-            replica: config.surroundings.replica.clone(),
             blocks,
         };
         let recovery = Arc::new(Recovery::new(recovery, registry)?);
@@ -145,6 +133,7 @@ impl Metad {
             disk_queries: Arc::new(Semaphore::new(DISK_QUERIES_MAX)),
             is_disk_slow: Arc::default(),
             vendor_backups,
+            preview: Default::default(),
             comparisons: Default::default(),
             scratch: parking_lot::Mutex::default(),
             scratch_requested: Notify::new(),

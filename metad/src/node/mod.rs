@@ -5,6 +5,7 @@ mod checkpoint;
 mod comparisons;
 mod lifecycle;
 mod pending_changes;
+pub(crate) mod preview;
 mod raise;
 mod rollback;
 mod roster;
@@ -101,6 +102,7 @@ pub struct Metad {
     /// Whether the last short query that missed the cache took too long for a batch to wait for the next.
     pub(crate) is_disk_slow: Arc<AtomicBool>,
     pub(crate) vendor_backups: vendor_backups::VendorBackups,
+    pub(crate) preview: parking_lot::Mutex<preview::Preview>,
     pub(crate) comparisons: comparisons::Comparisons,
     pub(crate) scratch: parking_lot::Mutex<Option<scratch::Scratch>>,
     pub(crate) scratch_requested: Notify,

@@ -83,6 +83,7 @@ impl Metad {
 
     pub(crate) fn is_witnessed(&self) -> bool {
         self.client.is_none()
+            || self.is_preview()
             || self.bootstrapped_cluster.load(Ordering::Relaxed)
             || self.is_witnessed.load(Ordering::Acquire)
     }

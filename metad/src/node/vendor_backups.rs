@@ -7,7 +7,7 @@ use crate::backup::vendors::{
 };
 use crate::config::MetadConfig;
 use crate::recovery::restore::vendor_replay;
-use crate::recovery::restore::{Replayed, VendorRestore};
+use crate::recovery::restore::Replayed;
 use crate::store::Seed;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
@@ -57,28 +57,6 @@ impl VendorBackups {
         }
     }
 
-    /// Returns `None` unless `restore_from` selects the vendors.
-    pub(super) fn restore(
-        &self,
-        config: &MetadConfig,
-        issuing: Option<&EnrolmentIssuer>,
-    ) -> Option<VendorRestore> {
-        let from = config.restore_from.as_ref()?.vendors()?;
-        Some(VendorRestore {
-            until: from.until,
-            off_site: from.off_site,
-            exchange: Arc::clone(&self.exchange),
-            keys: keys(config, issuing, None),
-            key_ids: issuing
-                .into_iter()
-                .flat_map(|issuing| secret_keys(&issuing.ca))
-                .map(|(ca, key)| (ca, key.id()))
-                .collect(),
-            wait: Duration::from_millis(config.dead_ms),
-            allows_absent_peers: config.restore_without_peers,
-            startup: config.surroundings.startup.clone(),
-        })
-    }
 }
 
 impl Metad {
@@ -101,10 +79,6 @@ impl Metad {
         self.issuing().is_some() || self.is_kek_accepted.load(Ordering::Relaxed)
     }
 
-    #[must_use]
-    pub fn is_restoring_from_vendors(&self) -> bool {
-        self.group.is_restoring_from_vendors()
-    }
 
     /// Replays the backup on `holders` up to `until` into a temporary database, whose directory is named after `purpose`.
     /// Without a time, it replays the off-site point. Vendors respond only to the leader.

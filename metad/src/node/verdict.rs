@@ -43,7 +43,6 @@ impl Metad {
                 awaits_mirror: false,
             },
             mirrors: Vec::new(),
-            has_originals_disks: false,
             witnesses,
             has_other_leader: false,
             restore: None,

@@ -1,11 +1,11 @@
 //! Collects the evidence about a node's replica from its data directory, disks and peers. It changes no replica or disk.
 
-use super::restore_setting::RestoreSetting;
 use super::{Environment, rebuild, secret_error};
+use crate::backup::BackupSource;
 use crate::config::{MetadFile, Surroundings};
 use crate::error::Error;
 use crate::history::{
-    Evidence, History, Incarnation, Mirror, Replica, Report, Restore, Source, Waited, Witness, refutation,
+    Evidence, History, Incarnation, Mirror, Replica, Report, Restore, Source, Waited, Witness,
 };
 use crate::recovery::StoredReplica;
 use crate::recovery::mirror::{DiskSurvey, FoundMirrors};
@@ -55,7 +55,7 @@ impl DataState {
         }
     }
 
-    fn replica(&self, witnesses: &[Witness], awaits_mirror: bool, has_empty_peers: bool) -> Replica {
+    fn replica(&self, awaits_mirror: bool) -> Replica {
         match self {
             Self::Empty => Replica::Empty,
             Self::Damaged(_) => Replica::Damaged,
@@ -64,9 +64,7 @@ impl DataState {
                     true => stored.history.clone(),
                     false => History::unread(stored.history.incarnation),
                 },
-                // A member that was offline or has diverged never gets the leader's record. Lagging behind its disks alone is normal.
-                is_stopped: stored.is_stopped
-                    || (has_empty_peers && refutation(&stored.history, witnesses).is_some()),
+                is_stopped: stored.is_stopped,
                 awaits_mirror,
             },
         }
@@ -81,8 +79,6 @@ pub(super) struct Collected {
     pub(super) mirrors: Vec<Arc<FoundMirrors>>,
     /// The `--disk` paths without a disk that responds.
     pub(super) absent_paths: Vec<String>,
-    /// The incarnation of most of the node's own disks.
-    pub(super) presumed: Option<Incarnation>,
 }
 
 pub(super) struct Collector<'a> {
@@ -93,8 +89,8 @@ pub(super) struct Collector<'a> {
     wall: WallClock,
     /// The node ID for calls to the peers.
     caller: u64,
-    pub(super) restore: Option<Restore>,
-    pub(super) uses_mirrors: bool,
+    pub(super) backup: Option<Arc<dyn BackupSource>>,
+    uses_mirrors: bool,
 }
 
 impl<'a> Collector<'a> {
@@ -106,15 +102,11 @@ impl<'a> Collector<'a> {
             network: Arc::clone(&environment.network),
             wall: Arc::clone(&environment.wall),
             caller: environment.random.next_u64(),
-            restore: environment.backup.as_ref().map(|source| {
-                match source.vendors().is_some() && source.until().is_none() {
-                    true => Restore::Newest,
-                    false => Restore::Older,
-                }
-            }),
+            backup: environment.backup.clone(),
             uses_mirrors: file.metadata_mirror != Some(false),
         }
     }
+
 
     pub(super) fn has_peers(&self) -> bool {
         rebuild::other_peers(self.file).next().is_some()
@@ -123,25 +115,19 @@ impl<'a> Collector<'a> {
     pub(super) async fn collect(
         &self,
         state: &DataState,
-        setting: &mut RestoreSetting,
         waited: Waited,
     ) -> Result<Collected, Error> {
         let stored = state.stored();
         let survey = self
             .survey(stored.map(|stored| stored.history.incarnation))
             .await?;
-        let (absent_paths, presumed) = (survey.absent_paths(), survey.most_supported_incarnation());
-        // Late disks may still change the majority.
-        let has_all_disks = absent_paths.is_empty() || waited == Waited::Timeout;
-        if stored.is_none() && self.uses_mirrors && !self.has_peers() && has_all_disks {
-            survey.check_for_trial()?;
-        }
+        let absent_paths = survey.absent_paths();
         let mut mirrors = survey.mirrors;
-        let restore = setting.request(self.restore, state, presumed).await;
-        // A mirror under another machine's name has come with a disk of a peer or a trial. Only a single server without metadata, or
+        let restore = self.backup.as_ref().map(|source| requested(&**source, stored));
+        // A mirror under another machine's name has come with a disk of a peer or of a restored copy. Only a single server without metadata, or
         // one that is to be restored, takes it for its own.
         let accepts_moved =
-            !self.has_peers() && (matches!(state, DataState::Empty) || restore == Some(Restore::Newest));
+            !self.has_peers() && (matches!(state, DataState::Empty) || restore.is_some());
         mirrors
             .retain(|found| self.uses_mirrors && !found.is_retired() && (accepts_moved || !found.is_moved));
         let disks = survey.witnesses.into_iter();
@@ -149,13 +135,12 @@ impl<'a> Collector<'a> {
             .map(|(path, witness)| (format!("the disk {path}"), witness))
             .collect();
         // A member of a group learns the rest from Raft, and must not wait for its peers here.
-        let needs_peers = stored
-            .is_some_and(|stored| stored.history.is_sole_voter || self.restore == Some(Restore::Newest))
-            || !mirrors.is_empty();
+        let is_sole_voter = stored.is_some_and(|stored| stored.history.is_sole_voter);
+        let needs_peers = is_sole_voter || restore.is_some() || !mirrors.is_empty();
         let mut has_other_leader = false;
         if needs_peers && self.has_peers() {
             let probe = match (state, mirrors.first()) {
-                (DataState::Intact(identity, stored), _) if stored.history.is_sole_voter => Some(PeerProbe {
+                (DataState::Intact(identity, stored), _) if is_sole_voter || restore.is_some() => Some(PeerProbe {
                     ignored: stored.removed.clone(),
                     ..self.probe(*identity, stored.history.incarnation)?
                 }),
@@ -166,35 +151,22 @@ impl<'a> Collector<'a> {
             };
             if let Some(mut probe) = probe {
                 probe.includes_disks = true;
-                witnesses.extend(self.peers(&probe).await);
+                let peers = self.peers(&probe).await.into_iter();
+                witnesses.extend(peers.filter(|(_, peer)| is_sole_voter || stored.is_none() || peer.report != Report::Absent));
             }
-            has_other_leader = rebuild::has_leader(self.file, &self.client()?, self.caller).await;
+            // A damaged replica cannot recognise the group that a restore has founded.
+            let is_any_group = stored.is_none() && restore.is_some();
+            has_other_leader = rebuild::has_leader(self.file, &self.client()?, self.caller, is_any_group).await;
         }
         let (names, witnesses): (_, Vec<_>) = witnesses.into_iter().unzip();
-        let has_empty_peers = match state {
-            DataState::Intact(identity, stored) => {
-                self.are_peers_restoring(*identity, stored.history.incarnation)
-                    .await?
-            }
-            DataState::Empty | DataState::Damaged(_) => false,
-        };
-        let origin = stored.and_then(|stored| stored.origin);
         let describe = |found: &FoundMirrors| Mirror {
             history: History::unread(found.incarnation()),
             is_current: found.obstacle().is_none(),
         };
         Ok(Collected {
             evidence: Evidence {
-                replica: state.replica(
-                    &witnesses,
-                    survey.awaits_mirror && self.uses_mirrors,
-                    has_empty_peers,
-                ),
+                replica: state.replica(survey.awaits_mirror && self.uses_mirrors),
                 mirrors: mirrors.iter().map(describe).collect(),
-                has_originals_disks: self.uses_mirrors
-                    && origin.is_some_and(|origin| {
-                        !survey.older_disks.is_empty() || survey.unlisted_mirrors.contains(&origin)
-                    }),
                 witnesses,
                 has_other_leader,
                 restore,
@@ -202,26 +174,12 @@ impl<'a> Collector<'a> {
             },
             names,
             absent_paths,
-            presumed,
             mirrors: mirrors.into_iter().map(Arc::new).collect(),
         })
     }
 
-    /// Whether this node is set to restore the newest backup, and so many peers are empty that its group has no quorum.
-    pub(super) async fn are_peers_restoring(
-        &self,
-        replica: Identity,
-        incarnation: Incarnation,
-    ) -> Result<bool, Error> {
-        if self.restore != Some(Restore::Newest) || !self.has_peers() {
-            return Ok(false);
-        }
-        let peers = self.peers(&self.probe(replica, incarnation)?).await;
-        let empty = peers.iter().filter(|(_, peer)| peer.report == Report::Blank);
-        Ok(2 * empty.count() > peers.len())
-    }
 
-    pub(super) async fn survey(&self, replica: Option<Incarnation>) -> Result<DiskSurvey, Error> {
+    async fn survey(&self, replica: Option<Incarnation>) -> Result<DiskSurvey, Error> {
         let data = self.file.data.clone();
         let site = self.surroundings.mirror_site();
         run_blocking(self.databases.blocks(), move || {
@@ -267,5 +225,15 @@ impl<'a> Collector<'a> {
             ca_record::load_into(&self.file.data, &cas)?;
         }
         rebuild::client(&cas, self.caller, &self.network, &self.wall)
+    }
+}
+
+/// Returns what the restore settings request of `replica`.
+pub(super) fn requested(source: &dyn BackupSource, replica: Option<&StoredReplica>) -> Restore {
+    match (source.until(), source.vendors()) {
+        _ if replica.is_some_and(|it| it.accepted == Some(source.request())) => Restore::Newest,
+        (Some(_), _) => Restore::Earlier,
+        (None, Some(_)) => Restore::Newest,
+        (None, None) => Restore::External,
     }
 }

@@ -203,7 +203,8 @@ fn health_of(metad: &Arc<Metad>, ready: &Arc<AtomicBool>, registry: Registry) ->
         let can_serve = |metad: Arc<Metad>| {
             metad.is_ready() && !metad.lacks_quorum.load(Ordering::Relaxed) && !metad.group.is_sync_stalled()
         };
-        ready.load(Ordering::Acquire) && for_readiness.upgrade().is_some_and(can_serve)
+        // The operator must be able to reach a preview, also through a node that does not run it.
+        for_readiness.upgrade().is_some_and(|metad| metad.is_preview() || (ready.load(Ordering::Acquire) && can_serve(metad)))
     };
     let to_result = |ok: bool, otherwise| if ok { Ok(()) } else { Err(otherwise) };
     Health::new(registry, move || {
@@ -249,6 +250,7 @@ async fn await_ready(metad: Arc<Metad>, ready: Arc<AtomicBool>, stop: Cancellati
                 tracing::error!(reason, "this node's Raft group has stopped");
                 return;
             }
+            Err(_) if metad.is_preview() => {}
             Err(error) => tracing::warn!(%error, "still waiting to join and catch up with the cluster"),
         }
     }

@@ -109,9 +109,9 @@ async fn try_replace(
     reason: &str,
     blocks: bool,
 ) -> Result<(), String> {
-    if !has_leader(file, client, node).await {
-        return Err("the other metadata nodes have no leader. Start them. If no majority of them is intact, use --recover-alone or \
-                    restore a backup, and then move this node's metadata directory away"
+    if !has_leader(file, client, node, false).await {
+        return Err("the other metadata nodes have no leader. Start them. If no majority of them is intact, use --recover-alone and \
+                    then move this node's metadata directory away, or start them all with --restore-from"
             .to_owned());
     }
     let data = file.data.clone();
@@ -123,7 +123,7 @@ async fn try_replace(
 }
 
 /// Whether one of the other peers leads the Raft group that the replica belongs to. `node` is the ID in the client's certificate.
-pub async fn has_leader(file: &MetadFile, client: &Client, node: u64) -> bool {
+pub(super) async fn has_leader(file: &MetadFile, client: &Client, node: u64, is_any_group: bool) -> bool {
     let own = DataDirectory::identity_of(&file.data).map_or(NO_CLUSTER, |identity| identity.cluster);
     let probes: Vec<_> = other_peers(file)
         .map(|address| cluster_led_at(client, FIRST_GROUP, node, address))
@@ -132,7 +132,7 @@ pub async fn has_leader(file: &MetadFile, client: &Client, node: u64) -> bool {
     clusters
         .into_iter()
         .flatten()
-        .any(|cluster| own == NO_CLUSTER || cluster == own)
+        .any(|cluster| is_any_group || own == NO_CLUSTER || cluster == own)
 }
 
 pub(super) fn client(

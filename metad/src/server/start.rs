@@ -1,21 +1,22 @@
 //! Carries out the verdict of [`evaluate`] before a node starts Raft. Until then the node elects no leader, and its disks' vendors do not
 //! run, so that a stale replica changes nothing.
 
-use super::evidence::{Collected, Collector, DataState};
+use super::evidence::{Collected, Collector, DataState, requested};
 use super::peer_stamps::PeerStamps;
-use super::restore_setting::RestoreSetting;
 use super::{Environment, listen};
+use crate::backup::LOG_TARGET;
 use crate::config::MetadFile;
 use crate::error::Error;
 use crate::history::{
-    self, History, Obstacle, Relation, Replica, Report, Restore, Source, Stamp, Verdict, Waited, Witness,
+    self, History, Obstacle, Relation, Replica, Report, Restore, Source, Verdict, Waited, Witness,
     evaluate,
 };
 use crate::raft::{MEMBERS, superseded_by};
 use crate::recovery::StoredReplica;
-use crate::store::{DataDirectory, Pace, RECOVERED, before_restore, quarantine, run_blocking};
+use crate::store::{DataDirectory, Pace, RECOVERED, preview, quarantine, run_blocking};
 use prometheus::Registry;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -27,19 +28,26 @@ pub(super) const REBUILDS_MAX: usize = 3;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Returns whether the replica was replaced or moved away. `damage` is why it has just failed.
-pub(super) async fn run(
-    file: &MetadFile,
+pub(super) enum Outcome<'a> {
+    Kept,
+    /// The replica was replaced or moved away.
+    Replaced,
+    /// The node is to show a preview, for as long as this verdict stands.
+    Preview(Box<Start<'a>>, Verdict),
+}
+
+/// `damage` is why the replica has just failed.
+pub(super) async fn run<'a>(
+    file: &'a MetadFile,
     environment: &mut Environment,
     damage: Option<String>,
-) -> Result<bool, Error> {
+) -> Result<Outcome<'a>, Error> {
     let state = match damage {
         _ if file.data.join(RECOVERED).exists() => None,
         Some(damage) => Some(DataState::Damaged(damage)),
         None => DataState::read(file, &environment.databases).await?,
     };
     let replica = &environment.surroundings.replica;
-    replica.clear_if_withdrawn();
     match &state {
         Some(DataState::Intact(identity, stored)) => {
             replica.claim(identity.node, file.advertised(), Some(&stored.history))
@@ -51,24 +59,15 @@ pub(super) async fn run(
             None,
         ),
     }
-    let Some(state) = state else { return Ok(false) };
-    let mut collector = Collector::new(file, environment);
-    let until = environment.backup.as_ref().and_then(|source| source.until());
-    // Unless the replica was just moved aside, `--data` was lost, and the setting may be left over from an earlier restore.
-    if matches!(state, DataState::Empty)
-        && until.is_some_and(|until| before_restore(&file.data, until).exists())
-    {
-        collector.uses_mirrors = false;
-    }
+    let Some(state) = state else { return Ok(Outcome::Kept) };
+    let collector = Collector::new(file, environment);
     let data = file.data.clone();
     let peer_stamps = run_blocking(environment.databases.blocks(), move || PeerStamps::load(data)).await?;
-    let restore_setting = RestoreSetting::load(&file.data, environment.databases.blocks()).await?;
-    let mut start = Start {
+    let start = Start {
         collector,
         state,
         rejected_mirror: None,
         peer_stamps,
-        restore_setting,
     };
     if environment.standalone.is_some() {
         return Box::pin(start.decide()).await;
@@ -90,46 +89,47 @@ pub(super) async fn run(
     tokio::join!(serving, deciding).1
 }
 
-/// Rejects a restore in place of a replica from before the last restore. Its settings have returned with it from a snapshot, or were never
-/// removed, and would undo all writes since.
-pub(super) async fn check_rewind(file: &MetadFile, environment: &mut Environment) -> Result<(), Error> {
-    let Some(DataState::Intact(_, stored)) = DataState::read(file, &environment.databases).await? else {
-        return Ok(());
-    };
-    let incarnation = stored.history.incarnation;
-    let collector = Collector::new(file, environment);
-    let deadline = Instant::now() + history::TIMEOUT;
-    let mut witnesses = loop {
-        let survey = collector.survey(Some(incarnation)).await?;
-        let absent = survey.absent_paths().len();
-        let witnesses: Vec<_> = survey.witnesses.into_iter().map(|(_, witness)| witness).collect();
-        if absent == 0 || 2 * absent < witnesses.len() || Instant::now() >= deadline {
-            break witnesses;
-        }
-        sleep(POLL_INTERVAL).await;
-    };
-    witnesses.retain(|witness| witness.report != Report::Absent);
-    match history::refutation(&History::unread(incarnation), &witnesses) {
-        None => Ok(()),
-        Some(_) => Err(Error::Setting {
-            key: "restore_in_place",
-            reason: "the disks show that the store was restored after this copy of the metadata was made. Start without \
-                     --restore-in-place and --restore-until to keep the writes since then".to_owned(),
-        }),
-    }
+
+/// What became of a mirror that was loaded.
+enum Loaded {
+    Installed,
+    /// It is current, but the settings request a preview of an older state.
+    Spared,
+    Unusable,
 }
 
-struct Start<'a> {
+pub(super) struct Start<'a> {
     collector: Collector<'a>,
     state: DataState,
     /// Why a loaded mirror was unusable with these disks. Loading takes long, so it is repeated only when they change.
     rejected_mirror: Option<(Vec<Witness>, String)>,
     peer_stamps: PeerStamps,
-    restore_setting: RestoreSetting,
 }
 
-impl Start<'_> {
-    async fn decide(&mut self) -> Result<bool, Error> {
+impl<'a> Start<'a> {
+    /// Returns when the evidence no longer leads to the preview of `verdict`, for example because a mirror's disk has arrived.
+    pub(super) async fn until_changed(&mut self, verdict: Verdict) {
+        loop {
+            sleep(2 * POLL_INTERVAL).await;
+            match self.collect(Waited::Timeout).await.map(|found| evaluate(&found.evidence)) {
+                Ok(now) if now == verdict => {}
+                Ok(_) => return,
+                Err(error) => tracing::warn!(%error, "cannot check whether the preview is still needed; retrying"),
+            }
+        }
+    }
+
+    async fn collect(&mut self, waited: Waited) -> Result<Collected, Error> {
+        let mut found = self.collector.collect(&self.state, waited).await?;
+        self.peer_stamps.complete(&mut found);
+        self.rejected_mirror.take_if(|(disks, _)| *disks != disks_of(&found));
+        for mirror in &mut found.evidence.mirrors {
+            mirror.is_current &= self.rejected_mirror.is_none();
+        }
+        Ok(found)
+    }
+
+    async fn decide(mut self) -> Result<Outcome<'a>, Error> {
         let started = Instant::now();
         // A process also reopens its replica, for example when the disk fills up.
         let has_waited =
@@ -143,16 +143,7 @@ impl Start<'_> {
         loop {
             let elapsed = started.elapsed();
             let waited = Waited::of(elapsed, timeout);
-            let mut found = self
-                .collector
-                .collect(&self.state, &mut self.restore_setting, waited)
-                .await?;
-            self.peer_stamps.complete(&mut found);
-            self.rejected_mirror
-                .take_if(|(disks, _)| *disks != disks_of(&found));
-            for mirror in &mut found.evidence.mirrors {
-                mirror.is_current &= self.rejected_mirror.is_none();
-            }
+            let found = self.collect(waited).await?;
             let verdict = evaluate(&found.evidence);
             self.save_peer_stamps(&found, verdict).await?;
             let is_log_due = logged.is_none_or(|(last, at)| last != verdict || at.elapsed() >= LOG_INTERVAL);
@@ -172,26 +163,28 @@ impl Start<'_> {
                     absent(&found)
                 ),
                 Verdict::Wait => {}
-                Verdict::Rebuild(index) | Verdict::Stop(Obstacle::NewerMirror(index)) => {
-                    if self.rebuild(found, index).await? {
+                Verdict::Rebuild(index) | Verdict::PreviewOverMirror(index) => match self.rebuild(found, index).await? {
+                    Loaded::Installed => {
                         self.peer_stamps.delete(self.collector.databases.blocks()).await?;
-                        return Ok(true);
+                        return Ok(Outcome::Replaced);
                     }
+                    Loaded::Spared => return Ok(self.preview(verdict)),
+                    Loaded::Unusable => {}
+                },
+                Verdict::Preview => {
+                    if !found.mirrors.is_empty() && !matches!(self.state, DataState::Intact(..)) {
+                        tracing::warn!(obstacle = self.obstacle(&found), "previewing the backup, because no metadata mirror is current and intact");
+                    }
+                    return Ok(self.preview(verdict));
                 }
-                Verdict::Stop(Obstacle::OriginalsDisks) => return Err(takes_over_original()),
                 Verdict::Stop(_) if !self.collector.has_peers() => return Err(self.refusal(&found)),
                 Verdict::Stop(Obstacle::Refuted(_)) => {
-                    if let Some(successor) = self.successor(&found) {
-                        quarantine::begin(&self.collector.file.data, &superseded_by(successor))?;
-                        return Ok(false);
+                    if let Some(reason) = self.superseded(&found) {
+                        quarantine::begin(&self.collector.file.data, &reason)?;
+                        return Ok(Outcome::Kept);
                     }
                     if is_log_due {
                         tracing::error!(error = %self.refusal(&found), "waiting for the other metadata nodes");
-                    }
-                }
-                Verdict::Stop(Obstacle::PeersDisks(peer)) => {
-                    if is_log_due {
-                        tracing::error!(error = %may_be_trial(&found.names[peer]), "waiting for the other metadata nodes");
                     }
                 }
                 Verdict::Stop(Obstacle::NoCurrentMirror) => {
@@ -199,7 +192,7 @@ impl Start<'_> {
                     return Ok(self.keep_replica(&found));
                 }
                 Verdict::Serve => return Ok(self.keep_replica(&found)),
-                Verdict::Join | Verdict::Restore => return self.discard_replica(&found, verdict).await,
+                Verdict::Join => return self.discard_replica(&found).await,
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -215,8 +208,9 @@ impl Start<'_> {
                 startup.set(Step::Waiting { absent, left });
             }
             Verdict::Rebuild(_) => startup.set(Step::RebuildingFromMirror),
+            Verdict::Preview | Verdict::PreviewOverMirror(_) => startup.set(Step::Restoring),
             Verdict::Stop(_) => startup.end(),
-            Verdict::Serve | Verdict::Join | Verdict::Restore => startup.set(Step::Opening),
+            Verdict::Serve | Verdict::Join => startup.set(Step::Opening),
         }
     }
 
@@ -235,76 +229,64 @@ impl Start<'_> {
         }
     }
 
-    fn keep_replica(&self, found: &Collected) -> bool {
-        let is_stopped = matches!(found.evidence.replica, Replica::Intact { is_stopped: true, .. });
-        if is_stopped && found.evidence.restore == Some(Restore::LeftOver) {
-            tracing::error!(
-                "this metadata replica was rolled back. {}",
-                history::LEFT_OVER_ADVICE
-            );
+    fn preview(self, verdict: Verdict) -> Outcome<'a> {
+        self.collector.surroundings.replica.select_none(true);
+        Outcome::Preview(Box::new(self), verdict)
+    }
+
+    fn keep_replica(&self, found: &Collected) -> Outcome<'a> {
+        if found.evidence.restore.is_some() && self.state.stored().is_some() {
+            tracing::info!(target: LOG_TARGET, "ignoring restore_from: this node has the current metadata");
         }
         let replica = &self.collector.surroundings.replica;
         match self.state.stored() {
             Some(stored) => replica.select(&stored.history, stored.history.is_sole_voter),
-            None => self.select_none(found),
+            None => replica.select_none(false),
         }
-        false
+        Outcome::Kept
     }
 
-    fn select_none(&self, found: &Collected) {
-        let prefers_mirror = self.collector.uses_mirrors && found.evidence.restore.is_some();
-        let absent = if prefers_mirror {
-            found.absent_paths.clone()
-        } else {
-            Vec::new()
-        };
-        let replaced = self.state.stored().map(|stored| stored.history.incarnation);
-        self.collector
-            .surroundings
-            .replica
-            .select_none(found.presumed.or(replaced), absent);
-    }
 
-    /// Moves the replica into a subdirectory, so that the node joins or restores as an empty one does.
-    async fn discard_replica(&self, found: &Collected, verdict: Verdict) -> Result<bool, Error> {
-        if verdict == Verdict::Restore && !found.mirrors.is_empty() {
-            let obstacle = self.obstacle(found);
-            tracing::warn!(
-                obstacle,
-                "restoring the backup, because no metadata mirror is current and intact"
-            );
-        }
+    /// Moves the replica into a subdirectory, so that the node joins the others as an empty one does.
+    async fn discard_replica(&self, found: &Collected) -> Result<Outcome<'a>, Error> {
         match self.state {
             DataState::Empty => return Ok(self.keep_replica(found)),
-            // It stays until the others have a leader: see `rebuild`.
-            DataState::Damaged(_) if self.collector.has_peers() => return Ok(self.keep_replica(found)),
+            // See `rebuild`.
+            DataState::Damaged(_) if found.evidence.restore.is_none() => return Ok(self.keep_replica(found)),
             DataState::Damaged(_) | DataState::Intact(..) => {}
         }
         let data = self.collector.file.data.clone();
-        let reason = self.reason(found);
+        let superseded = self.superseded(found);
+        let reason = superseded.clone().unwrap_or_else(|| self.reason(found));
         let recorded = reason.clone();
-        let blocks = self.collector.databases.blocks();
-        let kept = run_blocking(blocks, move || quarantine::move_aside(&data, &recorded)).await??;
-        let source = if verdict == Verdict::Join {
-            "the other nodes"
-        } else {
-            "the backup"
+        let move_aside = move || match superseded {
+            Some(_) => preview::move_aside(&data),
+            None => quarantine::move_aside(&data, &recorded),
         };
-        tracing::warn!(reason, kept = %kept.display(), "rebuilding this metadata replica from {source}");
-        match self.state.stored().filter(|_| verdict == Verdict::Join) {
-            Some(stored) => self.collector.surroundings.replica.select(&stored.history, false),
-            None => self.select_none(found),
+        let kept = run_blocking(self.collector.databases.blocks(), move_aside).await??;
+        tracing::warn!(reason, kept = %kept.display(), "rebuilding this metadata replica from the other nodes");
+        let replica = &self.collector.surroundings.replica;
+        match self.state.stored() {
+            Some(stored) => replica.select(&stored.history, false),
+            None => replica.select_none(false),
         }
-        Ok(true)
+        Ok(Outcome::Replaced)
+    }
+
+    /// Returns why the replica is stale, if a peer leads a later incarnation.
+    fn superseded(&self, found: &Collected) -> Option<String> {
+        let peer = history::successor(&self.state.stored()?.history, &found.evidence.witnesses)?;
+        Some(superseded_by(&found.names[peer]))
     }
 
     /// Loads a mirror, and installs it if the verdict stands now that its log is known.
-    async fn rebuild(&mut self, mut found: Collected, index: usize) -> Result<bool, Error> {
+    async fn rebuild(&mut self, mut found: Collected, index: usize) -> Result<Loaded, Error> {
         let reason = self.reason(&found);
         let disks = disks_of(&found);
         let mirrors = Arc::clone(&found.mirrors[index]);
         let ignores_backup = found.evidence.restore == Some(Restore::Newest);
-        let overwrite = overwrites_mirror(self.collector.file);
+        let (source, is_spared) = (self.collector.backup.clone(), Arc::new(AtomicBool::new(false)));
+        let spares = Arc::clone(&is_spared);
         let objection = move |loaded: &StoredReplica| {
             // It could not serve, so it must not prevent the restore that ends the stop.
             if loaded.is_stopped && found.evidence.restore.is_some() {
@@ -314,10 +296,14 @@ impl Start<'_> {
             }
             let witness = history::refutation(&loaded.history, &found.evidence.witnesses);
             found.evidence.mirrors[index].history = loaded.history.clone();
+            found.evidence.restore = source.map(|source| requested(&*source, Some(loaded)));
             let name = witness.map_or("another disk", |witness| &found.names[witness]);
             match evaluate(&found.evidence) {
                 Verdict::Rebuild(chosen) if chosen == index => Ok(None),
-                Verdict::Stop(Obstacle::NewerMirror(_)) => Err(overwrite),
+                Verdict::PreviewOverMirror(chosen) if chosen == index => {
+                    spares.store(true, Ordering::Relaxed);
+                    Ok(Some(String::new()))
+                }
                 _ => Ok(Some(format!("the mirror lacks writes that {name} has seen"))),
             }
         };
@@ -328,9 +314,10 @@ impl Start<'_> {
             })
             .await
         {
+            Err(Error::NoCurrentMirror { .. }) if is_spared.load(Ordering::Relaxed) => Ok(Loaded::Spared),
             Err(Error::NoCurrentMirror { obstacle, .. }) => {
                 self.rejected_mirror = Some((disks, obstacle));
-                Ok(false)
+                Ok(Loaded::Unusable)
             }
             rebuilt => {
                 let history = rebuilt?;
@@ -340,29 +327,16 @@ impl Start<'_> {
                     );
                 }
                 self.collector.surroundings.replica.select(&history, true);
-                Ok(true)
+                Ok(Loaded::Installed)
             }
         }
     }
 
-    /// Returns a peer that leads a later incarnation.
-    fn successor<'a>(&self, found: &'a Collected) -> Option<&'a str> {
-        let history = &self.state.stored()?.history;
-        let is_successor = |witness: &Witness| {
-            // Only the disks of an empty peer report a position in another incarnation.
-            let is_running = matches!(witness.report, Report::Stamp(Stamp { position: None, .. }));
-            witness.source == Source::Peer && is_running && is_foreign(history, witness)
-        };
-        Some(&found.names[found.evidence.witnesses.iter().position(is_successor)?])
-    }
 
     fn refusal(&self, found: &Collected) -> Error {
         let mut obstacle = self.obstacle(found);
         if !found.absent_paths.is_empty() {
             obstacle += &format!(". No disk responds at {}", found.absent_paths.join(", "));
-        }
-        if found.evidence.restore == Some(Restore::LeftOver) {
-            obstacle += &format!(". {}", history::LEFT_OVER_ADVICE);
         }
         Error::NoCurrentMirror {
             path: self.collector.file.data.clone(),
@@ -382,8 +356,8 @@ impl Start<'_> {
                 match history::refutation(&stored.history, &found.evidence.witnesses) {
                     Some(witness) if is_foreign(&stored.history, &found.evidence.witnesses[witness]) => {
                         format!(
-                            "{} has since been used by a restored copy of the store; if that was only a trial, use --recover-alone and \
-                             not a restore",
+                            "{} has since been used by a restored copy of the store; to keep this metadata instead of that copy's, use \
+                             --recover-alone",
                             found.names[witness]
                         )
                     }
@@ -407,7 +381,7 @@ impl Start<'_> {
         known.unwrap_or_else(|| match found.mirrors.is_empty() {
             true => "the disks hold no mirror of this server. If this server has joined a cluster since, give it its --address and --peers again, and \
                      start the other nodes".to_owned(),
-            false => "too few of the --disk paths confirm the mirror. Remove the flags of dead disks, and of disks from a trial restore".to_owned(),
+            false => "too few of the --disk paths confirm the mirror. Remove the flags of dead disks, and of disks from a restored copy of the store".to_owned(),
         })
     }
 }
@@ -433,37 +407,5 @@ fn absent(found: &Collected) -> String {
         .join(", ")
 }
 
-fn overwrites_mirror(file: &MetadFile) -> Error {
-    let (key, flag, goal) = match file.restore_until {
-        Some(_) => ("restore_until", "--restore-until", "return to that time"),
-        None => ("restore_from", "--restore-from", "restore the backup"),
-    };
-    Error::Setting {
-        key,
-        reason: format!(
-            "the disks hold a current mirror of the metadata, which the restore would overwrite. Start without {flag} to keep every \
-             write. To {goal} anyway, add --metadata-mirror false for this one start"
-        ),
-    }
-}
 
-fn takes_over_original() -> Error {
-    Error::Setting {
-        key: "disk",
-        reason: "this store was restored without these disks, and they belong to the original. Using them \
-                 would undo the original's later writes. If this is a trial, remove their --disk flags. To return to the original, and \
-                 lose the writes since the restore, start with only its disks, and with its own or an empty --data. To keep the restored \
-                 store, add --metadata-mirror false for this one start".to_owned(),
-    }
-}
 
-fn may_be_trial(peer: &str) -> Error {
-    Error::Setting {
-        key: "peers",
-        reason: format!(
-            "the disks of {peer} have been used by a restored copy of the store. If that was only a trial, erase those disks, and start \
-             that node again. If this machine has returned to a snapshot from before a real restore, add \
-             `--restore-from vendors --metadata-mirror false` for one start, which replaces its metadata with the backup"
-        ),
-    }
-}

@@ -16,8 +16,8 @@ impl Metad {
     /// Fails if the leader does not know the vendor, or has revoked it.
     pub async fn poll_backup(&self, poll: BackupPoll) -> Result<BackupPollReply, MetadError> {
         let exchange = self.backup_exchange();
-        if self.is_restoring_from_vendors() {
-            return Ok(exchange.poll(poll, None).await);
+        if self.is_preview() {
+            return self.poll_preview(poll).await;
         }
         if self.may_lack_metadata()? {
             return Ok(self.look_for_backup(poll));
@@ -38,11 +38,11 @@ impl Metad {
         Ok(exchange.poll(poll, Some(leader)).await)
     }
 
-    /// Whether this node is empty without a restore, or has founded a cluster in place of the one that the vendors belong to.
+    /// Whether this node is empty, or has founded a cluster in place of the one that the vendors belong to.
     fn may_lack_metadata(&self) -> Result<bool, MetadError> {
         let is_empty = self.group.leader().is_none() && query::cluster(&**self.stale())?.is_none();
         let rollback = self.rollback()?;
-        Ok((is_empty && self.config().restore_from.is_none())
+        Ok(is_empty
             || rollback.is_some_and(|row| row.replaced_cluster.is_some()))
     }
 

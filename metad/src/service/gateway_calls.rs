@@ -69,7 +69,9 @@ impl Metad {
             )));
         }
         self.is_kek_accepted.store(true, Ordering::Relaxed);
-        Box::pin(self.set_first_layout(&leadership)).await?;
+        if !self.is_preview() {
+            Box::pin(self.set_first_layout(&leadership)).await?;
+        }
         let session = self.execute(command::OpenSession { gateway, instance }).await?;
         Ok(OpenSessionReply {
             cluster: self.cluster(),
@@ -187,7 +189,11 @@ impl Metad {
         } else {
             read()
         };
-        reply.map_err(unavailable)
+        let mut reply = reply.map_err(unavailable)?;
+        if self.is_preview() {
+            reply.vendors.iter_mut().for_each(|info| self.preview.lock().update(&mut info.row));
+        }
+        Ok(reply)
     }
 
     /// Decides a session's command. A rejection is returned as a reply.

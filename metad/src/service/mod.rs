@@ -40,6 +40,7 @@ mod registration;
 mod repair_status;
 mod reserve;
 mod reserved_space;
+mod restore;
 mod scrubs;
 mod secret_rotation;
 mod stalls;
@@ -112,9 +113,12 @@ impl Metad {
             vendor_backup_metrics::register(&metad, registry)?;
             off_site_metrics::register(&metad, registry)?;
             health::register_metric(&metad, registry)?;
-            metad.spawn_until_stopped("leader tasks", tasks::run(Arc::clone(&metad)));
             metad.spawn_until_stopped("cluster time", tasks::clock::run(Arc::clone(&metad)));
             metad.spawn_until_stopped("health checks", health::run(Arc::clone(&metad)));
+            if metad.is_preview() {
+                return Ok(metad);
+            }
+            metad.spawn_until_stopped("leader tasks", tasks::run(Arc::clone(&metad)));
             metad.spawn_until_stopped("backup on vendors", tasks::vendor_backup::run(Arc::clone(&metad)));
             metad
                 .tasks

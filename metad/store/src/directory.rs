@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! DATA/ullage-metad     marker (text): format level, cluster, group and node id
+//! DATA/before-restore-N/ replicas that an accepted restore has replaced (see `preview`)
 //! DATA/before-rebuild-N/ replicas that a mirror has replaced (see `replacement`)
 //! DATA/cluster-ca       the cluster's CAs (see `ca_record`)
 //! DATA/high-water       how far the log was synced (see `high_water`)
@@ -9,6 +10,7 @@
 //! DATA/lock             held while a process uses the directory
 //! DATA/cluster-time     the cluster time of an idle node with mirrors
 //! DATA/mirror-view      which disks hold a current mirror
+//! DATA/preview/         the replica of a restore that has not been accepted (see `preview`)
 //! DATA/quarantine       why the directory must not be used (text); created when its content is found to be bad
 //! DATA/raft-log/        log database
 //! DATA/replaced-N/      earlier replicas (see `quarantine`)
@@ -37,7 +39,7 @@ use ullage_files::directory_lock::{DirectoryLock, LOCK_FILE};
 use ullage_files::vfs::Vfs;
 use ullage_model::codec::FORMAT_LEVEL;
 
-/// The backup file in the data directory that a recovered node starts from. It is deleted once the group is
+/// The backup file in the data directory that a recovered or restored node starts from. It is deleted once the group is
 /// bootstrapped.
 pub const RECOVERED: &str = "recovered.ullage-backup";
 /// The backup from before the metadata of an older release was raised.

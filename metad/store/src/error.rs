@@ -89,8 +89,8 @@ pub enum Error {
     /// The replica is unusable, and no mirror is known to have every acknowledged write. Nothing was changed.
     #[error(
         "the metadata in {} is unusable ({reason}), and cannot be rebuilt from the mirror without risking acknowledged writes: \
-         {obstacle}. Mount any missing disks, and start the node again. If that does not help, remove the --disk flags of dead disks, \
-         and add `--restore-from vendors` to restore the backup, which normally lacks at most the last 10 seconds. To see what else is \
+         {obstacle}. Mount any missing disks, and start the node again. If that does not help, add `--restore-from vendors` \
+         for a preview of the backup, which normally lacks at most the last 10 seconds. To see what else is \
          left, add --recover-alone instead",
         path.display()
     )]

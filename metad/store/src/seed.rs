@@ -27,13 +27,6 @@ pub struct Seed {
 }
 
 impl States {
-    /// Creates an empty seed database.
-    pub fn seed(&self, budget: &Budget) -> Result<Seed, Error> {
-        match self.backend {
-            Backend::Files(_) => Seed::create(self.root(), budget),
-            Backend::Memory(_) => Seed::open(self.root().join(SEED), &self.backend),
-        }
-    }
 
     /// Creates an empty database that shares the memory of the node's own. `purpose` appears in its directory's name.
     pub fn scratch(&self, purpose: &str) -> Result<Seed, Error> {

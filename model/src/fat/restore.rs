@@ -17,6 +17,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 const KEY: &[u8] = b"last-restore";
+const ACCEPTED_KEY: &[u8] = b"accepted-restore";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoreRow {
@@ -43,7 +44,31 @@ pub struct RestoreOrigin {
     pub newest_seen: Option<(WallTime, u64)>,
 }
 
-versioned!(RestoreRow);
+/// The preview that the operator accepted last. It outlasts later recoveries.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AcceptedRow {
+    pub id: String,
+    /// The source and time that the settings requested. The same settings request nothing any more.
+    pub request: String,
+    /// The number of the preview's own incarnation. A state that still has this number has yet to found the accepted one.
+    pub preview_founded: u64,
+    pub origin: RestoreOrigin,
+}
+
+versioned!(RestoreRow, AcceptedRow);
+
+pub fn accepted(rows: &dyn Read) -> Result<Option<AcceptedRow>, StoreError> {
+    rows.row(Column::System, ACCEPTED_KEY)
+}
+
+#[must_use]
+pub fn record_acceptance(row: &AcceptedRow) -> Change {
+    Change {
+        column: Column::System,
+        key: Bytes::from_static(ACCEPTED_KEY),
+        value: Some(crate::codec::encode(row)),
+    }
+}
 
 /// Returns `None` if this incarnation is the first, or was founded by a release that kept an older row.
 pub fn last(rows: &dyn Read) -> Result<Option<RestoreRow>, StoreError> {

@@ -10,7 +10,7 @@ use futures::StreamExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::runtime::Handle;
-use ullage_metad::backup::vendors::{AbsentFriends, FromVendors};
+use ullage_metad::backup::vendors::FromVendors;
 use ullage_metad::backup::{BackupError, BackupSource, Chain, Dated, FILE_EXTENSION, LOG_TARGET, LogSegment};
 use ullage_metad::config::MetadFile;
 use ullage_model::cluster_time::WallTime;
@@ -35,32 +35,20 @@ pub struct Source {
 
 /// Returns the source that the `restore_` settings describe. Nothing is read yet, because a node that has data ignores them.
 pub fn from_settings(settings: &MetadFile) -> Result<Option<Arc<dyn BackupSource>>, BadConfiguration> {
-    let until = settings.restore_until.as_deref().map(parse_time).transpose();
+    let until = settings.restore_until.as_deref().map(parse_until).transpose();
     let until = until.map_err(|reason| BadConfiguration(format!("restore_until: {reason}")))?;
-    if settings.restore_in_place {
-        check_in_place(settings.restore_until.as_deref().zip(until))?;
-    }
     // As paths, the directory `vendors/` would equal the keyword.
     match settings.restore_from.clone() {
         Some(location) if location.as_os_str() == FromVendors::NAME => Ok(Some(Arc::new(FromVendors {
             until: until.map(|until| WallTime(until.0)),
-            off_site: None,
+            is_off_site: false,
         }))),
         Some(location)
             if location.as_os_str() == FromVendors::OFF_SITE_NAME || location.as_os_str() == "offsite" =>
         {
-            if until.is_some() && !settings.restore_in_place {
-                return Err(BadConfiguration(
-                    "the off-site copy has only the state of its announced time; remove restore_until"
-                        .to_owned(),
-                ));
-            }
             Ok(Some(Arc::new(FromVendors {
                 until: until.map(|until| WallTime(until.0)),
-                off_site: Some(match settings.restore_without_friends {
-                    true => AbsentFriends::Ignore,
-                    false => AbsentFriends::Await,
-                }),
+                is_off_site: true,
             })))
         }
         Some(location) => Ok(Some(Arc::new(Source {
@@ -74,20 +62,13 @@ pub fn from_settings(settings: &MetadFile) -> Result<Option<Arc<dyn BackupSource
     }
 }
 
-/// Rejects a mistake before the working metadata is moved. A relative time would be a new request at every start.
-fn check_in_place(until: Option<(&str, UnixMs)>) -> Result<(), BadConfiguration> {
-    let needed = match until {
-        None => "restore_from and restore_until".to_owned(),
-        Some((_, time)) if time.seconds() > system_time().seconds() => format!(
-            "a restore_until in the past, but {} is in the future",
-            time.iso8601()
-        ),
-        Some((text, time)) if !parse_time_span(text, UnixMs(0)).is_ok_and(|span| span.first.0 == time.0) => {
-            format!("a restore_until with a date: use {}", time.iso8601())
-        }
-        Some(_) => return Ok(()),
-    };
-    Err(BadConfiguration(format!("restore_in_place needs {needed}")))
+/// A relative time would be a new request at every start, also after it has been accepted.
+fn parse_until(text: &str) -> Result<UnixMs, String> {
+    let time = parse_time(text)?;
+    match parse_time_span(text, UnixMs(0)).is_ok_and(|span| span.first.0 == time.0) {
+        true => Ok(time),
+        false => Err(format!("the time needs a date: use {}", time.iso8601())),
+    }
 }
 
 pub fn parse_time(text: &str) -> Result<UnixMs, String> {
@@ -99,12 +80,13 @@ impl BackupSource for Source {
         self.until.map(|until| WallTime(until.0))
     }
 
+    fn newest(&self) -> Arc<dyn BackupSource> {
+        Arc::new(Self { until: None, ..self.clone() })
+    }
+
     fn open(&self) -> Result<Option<Chain>, String> {
         if !self.is_s3() && !self.location.try_exists().map_err(|error| error.to_string())? {
             return Ok(None);
-        }
-        if let Some(until) = self.until {
-            tracing::warn!(target: LOG_TARGET, until = until.iso8601(), "restoring an earlier state; remove restore_until afterwards");
         }
         self.chain().map(Some).map_err(|error| format_error_chain(&error))
     }

@@ -75,18 +75,12 @@ impl Group {
         }
     }
 
-    pub fn is_restoring_from_vendors(&self) -> bool {
-        self.core
-            .pending_restore
-            .as_ref()
-            .is_some_and(|restore| restore.is_running())
+    /// Makes the empty replica of a preview the only member of a group with `state`.
+    pub async fn found_preview(&self, state: crate::RestoredState) -> Result<(), Error> {
+        *self.core.restored() = Some(state);
+        self.core.found_alone().await
     }
 
-    /// Whether this node or one of its empty peers is about to restore from the vendors, or has done so.
-    pub fn is_restore_under_way(&self) -> bool {
-        let restore = self.core.pending_restore.as_ref();
-        restore.is_some_and(|restore| restore.is_under_way())
-    }
 
     /// Returns the state databases, in which scratch states are created.
     #[must_use]

@@ -1,7 +1,6 @@
 //! Starts a replication group: opens its databases, creates its Raft and spawns its tasks.
 
 use super::{Group, StoppableTask};
-use crate::bootstrap::RestoredState;
 use crate::config::{GroupConfig, GroupParts, Peers};
 use crate::core::{Core, stopped};
 use crate::digest::DigestPoints;
@@ -12,7 +11,6 @@ use crate::log_store::LogStore;
 use crate::network::Network;
 use crate::quorum::Quorum;
 use crate::recovery::{FirstState, OpenedReplica, RunningReplica};
-use crate::restore_formation::PendingRestore;
 use crate::retention::{LogTrimmer, Retention, cover_purged};
 use crate::rounds::ReadIndexRounds;
 use crate::runtime::{seeded, supervised};
@@ -25,11 +23,9 @@ use crate::{
     auto_promotion, comparison, condition, discovery, formation, log_check, scrub, succession, tasks,
 };
 use futures::future::BoxFuture;
-use openraft::impls::BasicNode;
 use openraft::storage::RaftLogStorage as _;
 use openraft::{Raft, ServerState};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -53,7 +49,7 @@ impl Group {
             let seed = parts.seed;
             let opening: BoxFuture<'_, _> = Box::pin(Self::open(config, parts));
             let group = seeded(seed, opening).await?;
-            if !is_single_node {
+            if !is_single_node || group.core.is_preview {
                 return Ok(group);
             }
             match group.become_sole_leader(config).await {
@@ -131,20 +127,16 @@ impl Group {
         let opened = OpenedReplica {
             data: data.path(),
             is_empty: last_entry.is_none() && states.current().raft_row(APPLIED_ROW)?.is_none(),
-            address: &config.address,
-            peers: peers.as_ref().map(|peers| peers.first.as_slice()),
             states: &states,
-            budget: &budget,
         };
         let first_state = match &recovery {
             Some(recovery) => recovery.first_state(opened).await?,
             None => FirstState::Own,
         };
-        let (restored, missing_backup, pending_restore) = match first_state {
-            FirstState::Own => (None, None, None),
-            FirstState::Restored(state) => (Some(*state), None, None),
-            FirstState::Missing(place) => (None, Some(place), None),
-            FirstState::Later(source) => (None, None, Some(PendingRestore::new(source))),
+        let is_preview = matches!(first_state, FirstState::Preview);
+        let restored = match first_state {
+            FirstState::Restored(state) => Some(*state),
+            FirstState::Own | FirstState::Preview => None,
         };
         let me = Arc::new(LocalNode::new(identity));
         let idle = Duration::from_millis(config.idle_ms);
@@ -184,11 +176,9 @@ impl Group {
             metrics,
             mirrors,
             receiving: SnapshotReceiveSlot::default(),
-            alone: restored.as_ref().is_some_and(RestoredState::is_alone),
+            alone: restored.is_some(),
             restored: Mutex::new(restored),
-            missing_backup,
-            pending_restore,
-            recovery,
+            is_preview,
             membership_lock: tokio::sync::Mutex::default(),
             idle,
             data,
@@ -220,8 +210,7 @@ impl Group {
                     data: path.display().to_string(),
                 });
             }
-            let me = BTreeMap::from([(self.core.me.node, BasicNode::new(&config.address))]);
-            self.core.bootstrap(me).await?;
+            self.core.found_alone().await?;
         }
         let timeout = Duration::from_millis(config.recovery_ms);
         self.core
@@ -345,7 +334,7 @@ fn start_tasks(
     );
     spawn("metadata scrub", Box::pin(scrub::run(Arc::clone(core), log)));
     spawn("replica condition", Box::pin(condition::run(Arc::clone(core))));
-    if let Some(peers) = peers {
+    if let Some(peers) = peers.filter(|_| !core.is_preview) {
         spawn(
             "voter promotion",
             Box::pin(auto_promotion::run(Arc::clone(core), peers.first.clone())),

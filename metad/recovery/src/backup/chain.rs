@@ -13,6 +13,14 @@ pub trait BackupSource: fmt::Debug + fmt::Display + Send + Sync {
     /// A message for the operator.
     fn open(&self) -> Result<Option<Chain>, String>;
 
+    /// Returns the same source without `restore_until`.
+    fn newest(&self) -> std::sync::Arc<dyn BackupSource>;
+
+    /// Describes the settings, so that a start can tell whether they have been accepted.
+    fn request(&self) -> String {
+        format!("{self} until {}", self.until().unwrap_or(WallTime::MAX).0)
+    }
+
     /// Returns the time in `restore_until`.
     fn until(&self) -> Option<WallTime> {
         self.vendors()?.until

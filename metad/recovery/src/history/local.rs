@@ -6,9 +6,7 @@ use http::HeaderValue;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::watch;
 use ullage_model::fat::lineage::HistoryPosition;
 use ullage_model::ids::{ClusterId, VendorId};
@@ -19,32 +17,23 @@ pub struct LocalReplica {
     claim: watch::Sender<Option<HeaderValue>>,
     /// The stamps of the mirrors on the disks that no leader has accepted yet.
     mirror_stamps: Arc<Mutex<BTreeMap<VendorId, Stamp>>>,
-    has_restarted_for_peers: Arc<AtomicBool>,
 }
 
 /// What a disk records about the metadata, before its vendor starts.
 #[derive(Debug)]
 pub struct DiskHistory {
-    pub path: String,
     pub is_registered: bool,
     pub vendor: Option<VendorId>,
     pub incarnation: Option<Incarnation>,
     pub mirror_stamp: Option<Stamp>,
-    /// Its view names current mirrors.
-    pub knows_mirrors: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Selection {
     /// `None` while the node has no metadata.
     incarnation: Option<Incarnation>,
-    /// As in [`History`].
-    unrelated: Range<u64>,
     has_awaited_disks: bool,
-    /// The paths whose disks could still make a restore unnecessary.
-    absent: Vec<String>,
-    /// One of those disks has arrived. No vendor starts until the node has selected again.
-    is_withdrawn: bool,
+    is_preview: bool,
 }
 
 impl Selection {
@@ -56,11 +45,7 @@ impl Selection {
             incarnation,
             position: None,
         };
-        let is_foreign = self
-            .incarnation
-            .is_some_and(|own| History::unread(own).relation(&stamp) == Relation::Foreign);
-        let is_trial = |vendor| incarnation.is_trial_with(vendor, &self.unrelated);
-        is_foreign || disk.vendor.is_some_and(is_trial)
+        self.incarnation.is_some_and(|own| History::unread(own).relation(&stamp) == Relation::Foreign)
     }
 }
 
@@ -101,7 +86,7 @@ impl LocalReplica {
                 .extend(disk.mirror_stamp.map(|stamp| (vendor, stamp)));
         }
         let is_accepted = |selection: &Option<Selection>| {
-            let Some(selection) = selection.as_ref().filter(|selection| !selection.is_withdrawn) else {
+            let Some(selection) = selection else {
                 return false;
             };
             let is_rejected = !disk.is_registered && selection.rejects(disk);
@@ -110,13 +95,7 @@ impl LocalReplica {
             }
             !is_rejected
         };
-        // These cannot fail, because `self` has a sender.
-        drop(self.selection.subscribe().wait_for(Option::is_some).await);
-        self.selection.send_modify(|selection| {
-            if let Some(selection) = selection {
-                selection.is_withdrawn |= disk.knows_mirrors && selection.absent.contains(&disk.path);
-            }
-        });
+        // This cannot fail, because `self` has a sender.
         drop(self.selection.subscribe().wait_for(is_accepted).await);
     }
 
@@ -137,27 +116,22 @@ impl LocalReplica {
             .is_some_and(|selection| selection.has_awaited_disks)
     }
 
-    /// Returns true once. A replica that survives a restart with empty peers would survive the next one too.
-    pub fn is_first_restart_for_peers(&self) -> bool {
-        !self.has_restarted_for_peers.swap(true, Ordering::Relaxed)
+
+    /// Whether the node runs for the preview of a restore, during which its vendors may only read.
+    pub fn is_preview(&self) -> bool {
+        self.selection.borrow().as_ref().is_some_and(|selection| selection.is_preview)
     }
 
-    pub fn is_withdrawn(&self) -> bool {
-        self.selection
-            .borrow()
-            .as_ref()
-            .is_some_and(|selection| selection.is_withdrawn)
+    /// Waits until the history is selected, and returns [`Self::is_preview`].
+    pub async fn until_selected(&self) -> bool {
+        drop(self.selection.subscribe().wait_for(Option::is_some).await);
+        self.is_preview()
     }
 
-    pub fn clear_if_withdrawn(&self) {
-        self.selection
-            .send_if_modified(|selection| selection.take_if(|selection| selection.is_withdrawn).is_some());
-    }
 
     pub fn select(&self, history: &History, has_awaited_disks: bool) {
         let new = Some(Selection {
             incarnation: Some(history.incarnation),
-            unrelated: history.unrelated.clone(),
             has_awaited_disks,
             ..Selection::default()
         });
@@ -165,14 +139,9 @@ impl LocalReplica {
             .send_if_modified(|old| std::mem::replace(old, new.clone()) != new);
     }
 
-    /// Lets the disks of a node without metadata start, because a restore needs them. Those that have joined a later incarnation than the
-    /// `presumed` one wait for the metadata. A disk that arrives at an `absent` path withdraws this selection.
-    pub fn select_none(&self, presumed: Option<Incarnation>, absent: Vec<String>) {
-        self.selection.send_replace(Some(Selection {
-            unrelated: presumed.map_or(0..0, |presumed| presumed.founded.saturating_add(1)..u64::MAX),
-            absent,
-            ..Selection::default()
-        }));
+    /// Lets the disks of a node start that has no metadata, or does not use it.
+    pub fn select_none(&self, is_preview: bool) {
+        self.selection.send_replace(Some(Selection { is_preview, ..Selection::default() }));
     }
 
     /// Follows a running replica, which may join, be restored or get a new leader. One that is being recovered alone has no

@@ -13,13 +13,12 @@ pub use local::GatewayClaim;
 pub use local::{DiskHistory, LocalReplica};
 pub use rule::{
     Evidence, Mirror, Obstacle, Replica, Report, Restore, Source, Verdict, Waited, Witness, evaluate,
-    refutation,
+    refutation, successor,
 };
 pub use stamp::{History, Incarnation, Relation, Stamp, leadership_id};
 
-use std::ops::Range;
 use std::time::Duration;
-use ullage_model::fat::{lineage, query, restore};
+use ullage_model::fat::{lineage, query};
 use ullage_model::store::{Read, StoreError};
 use ullage_protocol::witness::SignedPosition;
 
@@ -27,9 +26,6 @@ use ullage_protocol::witness::SignedPosition;
 pub const GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// How long it waits for the essential ones. A disk is mounted only after it has spun up, but one that is lost must not keep the store down.
 pub const TIMEOUT: Duration = ullage_files::limits::SPIN_UP_TIMEOUT;
-/// How the operator turns a [`Restore::LeftOver`] into a request.
-pub const LEFT_OVER_ADVICE: &str = "A --restore-from that is left over from an earlier restore is ignored, because a restore \
-    loses the writes that the backup lacks. To confirm one, first start once without --restore-from";
 
 impl Waited {
     pub fn of(elapsed: Duration, timeout: Duration) -> Self {
@@ -54,7 +50,6 @@ impl History {
                 cluster: row.cluster,
                 founded: query::incarnation(rows)?.founded,
             },
-            unrelated: unrelated_incarnations(rows)?,
             lineage: lineage::get(rows)?,
             last_index: Some(last_index),
             is_sole_voter,
@@ -62,18 +57,6 @@ impl History {
     }
 }
 
-/// Returns [`History::unrelated`] for a state.
-pub fn unrelated_incarnations(rows: &dyn Read) -> Result<Range<u64>, StoreError> {
-    // An external backup does not show whether the store was restored after it was taken.
-    let unrelated = restore::last(rows)?.and_then(|restored| {
-        let predecessor = match restored.origin.is_recovery {
-            true => restored.origin.founded,
-            false => restored.origin.newest_seen?.0,
-        };
-        Some(predecessor.plus(1).0..restored.founded)
-    });
-    Ok(unrelated.unwrap_or_default())
-}
 
 impl From<&SignedPosition> for Stamp {
     fn from(signed: &SignedPosition) -> Self {

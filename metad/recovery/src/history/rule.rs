@@ -15,9 +15,6 @@ pub struct Evidence {
     pub replica: Replica,
     /// At most one for each incarnation.
     pub mirrors: Vec<Mirror>,
-    /// The replica was restored, and has now been given disks of the store that it was restored from. Either they have a current
-    /// mirror, or it has never used any such disk.
-    pub has_originals_disks: bool,
     pub witnesses: Vec<Witness>,
     /// A quorum of the other nodes has confirmed one of them as the leader.
     pub has_other_leader: bool,
@@ -31,7 +28,7 @@ pub enum Replica {
     Damaged,
     Intact {
         history: History,
-        /// A leader has recorded in it that it was rolled back, or it lacks writes that its disks have seen and most peers are empty.
+        /// A leader has recorded in it that it was rolled back.
         is_stopped: bool,
         /// A disk that it lists as a current mirror is absent.
         awaits_mirror: bool,
@@ -72,15 +69,15 @@ pub enum Report {
     Unreadable,
 }
 
-/// What the restore settings request. An empty node cannot know whether they are left over from an earlier restore.
+/// What the restore settings request. Settings that the metadata records as accepted count as [`Restore::Newest`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Restore {
-    /// The newest backup on the vendors.
+    /// The newest backup on the vendors or at the friends. Any current replica or mirror is better.
     Newest,
-    /// An earlier time, or a backup in another place.
-    Older,
-    /// As `Newest`, but the setting was already there before the replica became unusable, so it requests nothing.
-    LeftOver,
+    /// A backup in another place, which a node with metadata ignores.
+    External,
+    /// An earlier time.
+    Earlier,
 }
 
 /// How long the start has waited for absent witnesses.
@@ -100,8 +97,10 @@ pub enum Verdict {
     Serve,
     /// Replace the replica with the mirror at this index.
     Rebuild(usize),
-    /// Replace the replica with the requested backup.
-    Restore,
+    /// Show the requested backup, and change nothing until the operator accepts it.
+    Preview,
+    /// As `Preview`, unless the current mirror at this index records the restore settings as accepted.
+    PreviewOverMirror(usize),
     Stop(Obstacle),
 }
 
@@ -110,12 +109,6 @@ pub enum Obstacle {
     /// The witness at this index proves that the replica lacks writes, and no mirror has them.
     Refuted(usize),
     NoCurrentMirror,
-    /// The requested restore would overwrite the current mirror at this index.
-    NewerMirror(usize),
-    /// The replica may be a trial, which must not take over the original's disks.
-    OriginalsDisks,
-    /// Only the disks of the empty peer at this index contradict a current mirror, and they may come from a trial restore.
-    PeersDisks(usize),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,11 +130,9 @@ enum Clause {
     AwaitPeers,
     AwaitAllBeforeLoss,
     JoinLeader,
+    JoinSuccessor,
     OlderBackupSparesMirror,
-    RestoreSparesLoneMirror,
-    RestoreSparesAbsentMirror,
-    RestoreStoppedReplica,
-    TrialSparesOriginal,
+    PreviewStoppedReplica,
 }
 
 pub fn evaluate(evidence: &Evidence) -> Verdict {
@@ -151,6 +142,17 @@ pub fn evaluate(evidence: &Evidence) -> Verdict {
 /// Returns the index of a witness that proves that `history` is not the current one.
 pub fn refutation(history: &History, witnesses: &[Witness]) -> Option<usize> {
     Rule::complete(witnesses).refutation(history)
+}
+
+/// Returns the index of a peer that leads a later incarnation.
+pub fn successor(history: &History, witnesses: &[Witness]) -> Option<usize> {
+    witnesses.iter().position(|witness| match &witness.report {
+        // Only the disks of an empty peer report a position in another incarnation.
+        Report::Stamp(stamp @ Stamp { position: None, .. }) => {
+            witness.source == Source::Peer && history.relation(stamp) == Relation::Foreign
+        }
+        _ => false,
+    })
 }
 
 struct Rule<'a> {
@@ -195,8 +197,9 @@ impl<'a> Rule<'a> {
         };
         // The leader of a group decides for its members, unless a mirror shows that the group has ended.
         let is_member = history.last_index.is_none();
-        if !is_member && evidence.has_originals_disks && self.has(Clause::TrialSparesOriginal) {
-            return Verdict::Stop(Obstacle::OriginalsDisks);
+        // The operator has started this node for a restore, and has accepted it on another one.
+        if evidence.restore.is_some() && successor(history, self.witnesses).is_some() && self.has(Clause::JoinSuccessor) {
+            return Verdict::Join;
         }
         if let Some(witness) = self.refutation(history) {
             match self.replace(evidence, Obstacle::Refuted(witness)) {
@@ -208,16 +211,13 @@ impl<'a> Rule<'a> {
                 _ => {}
             }
         }
-        // The disks of a stopped member show whether its restore setting is left over.
-        if (!is_member || *is_stopped) && self.must_wait(history, *awaits_mirror, evidence.waited) {
+        if !is_member && self.must_wait(history, *awaits_mirror, evidence.waited) {
             return Verdict::Wait;
         }
-        let restores = evidence.restore == Some(Restore::Newest)
-            && !evidence.has_other_leader
-            && !self.may_miss_mirror(evidence);
-        match *is_stopped && restores && self.has(Clause::RestoreStoppedReplica) {
-            true => Verdict::Restore,
-            false => Verdict::Serve,
+        let is_unusable = *is_stopped && self.has(Clause::PreviewStoppedReplica);
+        match evidence.restore.filter(|_| !evidence.has_other_leader) {
+            Some(restore) if is_unusable || restore == Restore::Earlier => Verdict::Preview,
+            _ => Verdict::Serve,
         }
     }
 
@@ -226,36 +226,30 @@ impl<'a> Rule<'a> {
         if evidence.has_other_leader && self.has(Clause::JoinLeader) {
             return Verdict::Join;
         }
-        let is_empty = matches!(evidence.replica, Replica::Empty);
-        let restores_older = is_empty && evidence.restore == Some(Restore::Older);
         if let Some(index) = evidence.mirrors.iter().position(|mirror| self.is_usable(mirror)) {
-            // A restored store may be a trial, and the absent disks may be the original's.
+            let wants_older = match evidence.restore {
+                Some(Restore::Earlier) => true,
+                Some(Restore::External) => matches!(evidence.replica, Replica::Empty),
+                Some(Restore::Newest) | None => false,
+            };
+            // A restored store may be a copy, and the absent disks may be the original's.
             let history = &evidence.mirrors[index].history;
             return if self.must_wait(history, history.incarnation.founded > 0, evidence.waited) {
                 Verdict::Wait
-            } else if restores_older && self.has(Clause::OlderBackupSparesMirror) {
-                Verdict::Stop(Obstacle::NewerMirror(index))
+            } else if wants_older && self.has(Clause::OlderBackupSparesMirror) {
+                Verdict::PreviewOverMirror(index)
             } else {
                 Verdict::Rebuild(index)
             };
         }
-        if evidence.mirrors.is_empty() && obstacle == Obstacle::NoCurrentMirror {
-            return Verdict::Serve;
-        }
+        let has_no_evidence = evidence.mirrors.is_empty() && obstacle == Obstacle::NoCurrentMirror;
         let is_any_absent = self.is_absent(Source::Disk) || self.is_absent(Source::Peer);
-        if is_any_absent && evidence.waited != Waited::Timeout && self.has(Clause::AwaitAllBeforeLoss) {
+        if is_any_absent && !has_no_evidence && evidence.waited != Waited::Timeout && self.has(Clause::AwaitAllBeforeLoss) {
             Verdict::Wait
-        } else if let Some(peer) = evidence
-            .mirrors
-            .iter()
-            .find_map(|mirror| self.possible_trial(mirror))
-        {
-            Verdict::Stop(Obstacle::PeersDisks(peer))
-        } else if (restores_older || evidence.restore == Some(Restore::Newest))
-            && !evidence.mirrors.iter().any(|mirror| self.is_undisputed(mirror))
-            && (is_empty || !self.may_miss_mirror(evidence))
-        {
-            Verdict::Restore
+        } else if evidence.restore.is_some() {
+            Verdict::Preview
+        } else if has_no_evidence {
+            Verdict::Serve
         } else {
             Verdict::Stop(obstacle)
         }
@@ -286,9 +280,9 @@ impl<'a> Rule<'a> {
     }
 
     fn is_usable(&self, mirror: &Mirror) -> bool {
-        // Superseded stamps do not count for a mirror, or one disk from a trial restore would take over the store.
+        // Superseded stamps do not count for a mirror, or one disk from a restored copy would take over the store.
         let votes = self.votes(&mirror.history);
-        // A store that was never restored cannot be such a trial, so half of its disks are enough.
+        // A store that was never restored cannot be such a copy, so half of its disks are enough.
         let wins_tie = mirror.history.incarnation.founded == 0 && votes.contradicting == 0;
         let has_most_disks = 2 * votes.included + usize::from(wins_tie) > votes.expected();
         (mirror.is_current || !self.has(Clause::MirrorIsCurrent))
@@ -296,54 +290,8 @@ impl<'a> Rule<'a> {
             && (has_most_disks || !self.has(Clause::MirrorNeedsMostDisks))
     }
 
-    /// Whether only absent disks keep `mirror` from being used. A leftover restore setting must not overwrite it.
-    fn is_undisputed(&self, mirror: &Mirror) -> bool {
-        let votes = self.votes(&mirror.history);
-        mirror.is_current
-            && votes.included > 0
-            && votes.superseded + votes.contradicting == 0
-            && self.refutation(&mirror.history).is_none()
-            && self.has(Clause::RestoreSparesLoneMirror)
-    }
 
-    /// Returns an empty peer whose disks are from a later incarnation, if nothing else disputes `mirror`. The disks of a trial on several
-    /// machines look the same as those of a real restore, so a leftover restore setting must not choose between them.
-    fn possible_trial(&self, mirror: &Mirror) -> Option<usize> {
-        let is_suspect = |witness: &Witness| {
-            // A running peer reports another incarnation without a position.
-            let Report::Stamp(
-                stamp @ Stamp {
-                    position: Some(_), ..
-                },
-            ) = &witness.report
-            else {
-                return false;
-            };
-            witness.source == Source::Peer && mirror.history.relation(stamp) == Relation::Foreign
-        };
-        let others: Vec<_> = self
-            .witnesses
-            .iter()
-            .copied()
-            .filter(|witness| !is_suspect(witness))
-            .collect();
-        let without_suspects = Rule {
-            witnesses: &others,
-            without: self.without,
-        };
-        self.witnesses
-            .iter()
-            .position(is_suspect)
-            .filter(|_| without_suspects.is_undisputed(mirror))
-    }
 
-    /// Whether an absent disk may hold the writes that the backup lacks. A restore setting may be left over, so it does not show that the
-    /// disk is dead. The operator confirms that by removing its path, or by emptying the replica.
-    fn may_miss_mirror(&self, evidence: &Evidence) -> bool {
-        !evidence.mirrors.is_empty()
-            && self.is_absent(Source::Disk)
-            && self.has(Clause::RestoreSparesAbsentMirror)
-    }
 
     fn must_wait(&self, history: &History, awaits_mirror: bool, waited: Waited) -> bool {
         let votes = self.votes(history);

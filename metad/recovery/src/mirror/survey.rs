@@ -15,9 +15,7 @@ use std::path::Path;
 use tokio::time::Instant;
 use ullage_files::vfs::{Open, Vfs};
 use ullage_files::whole_file;
-use ullage_metad_store::{DataDirectory, Error, Identity, NO_CLUSTER};
-use ullage_model::cluster_time::WallTime;
-use ullage_model::fat::epoch::{era_of, era_of_id, is_allocated_since};
+use ullage_metad_store::{DataDirectory, Identity, NO_CLUSTER};
 use ullage_protocol::machine::{MachineReport, PathReport, PathState};
 use ullage_protocol::stamp_file::{self, Slot};
 
@@ -29,11 +27,6 @@ pub struct DiskSurvey {
     pub mirrors: Vec<FoundMirrors>,
     /// A disk that the data directory lists as a current mirror is absent.
     pub awaits_mirror: bool,
-    /// The incarnations that have a current mirror on disks that the node does not list.
-    pub unlisted_mirrors: Vec<Incarnation>,
-    /// The paths of unlisted disks that are older than a restore after which all of the node's own disks have joined, as in a trial.
-    /// If the node has lost its list, the disks of the most supported incarnation count as its own.
-    pub older_disks: Vec<String>,
 }
 
 /// What one disk records.
@@ -52,24 +45,22 @@ impl DiskHistory {
     /// Reads the disk at a `--disk` path. Blocks.
     ///
     /// # Errors
-    /// Fails if the disk is not registered with this node and its stamp cannot be read, because it may come from a trial restore.
+    /// Fails if the disk is not registered with this node and its stamp cannot be read, because it may belong to a restored copy of the store.
     pub fn read(vfs: &Vfs, path: &Path, is_registered: bool) -> io::Result<Self> {
         let disk = Disk::new(vfs, &path.to_string_lossy());
         let records = Records::read(&disk.vfs, &disk.directory());
         if let Some(error) = records.stamp_error.filter(|_| !is_registered) {
             let message = format!(
-                "ullage-disk/device/{}: {error}. If that file is damaged and the disk is not from a trial restore, delete the file",
+                "ullage-disk/device/{}: {error}. If that file is damaged and the disk is not from a restored copy of the store, delete the file",
                 stamp_file::FILE
             );
             return Err(io::Error::new(error.kind(), message));
         }
         Ok(Self {
             is_registered,
-            path: disk.path,
             vendor: records.view.as_ref().map(|found| found.vendor),
             incarnation: records.stamp.map(|stamp| stamp.incarnation),
             mirror_stamp: records.mirror_stamp,
-            knows_mirrors: records.view.is_some_and(|found| !found.view.mirrors.is_empty()),
         })
     }
 }
@@ -94,15 +85,10 @@ impl DiskSurvey {
         let has_list = own.is_some() || report.disks.iter().any(|path| path.vendor.is_some());
         let mut survey = Self::default();
         let mut views = Vec::new();
-        let mut unlisted_stamps = Vec::new();
         for (path, records) in found {
             let stamp = records.as_ref().and_then(|records| records.stamp);
             if stamp.is_some_and(|stamp| !stores.contains(&stamp.incarnation.cluster)) {
                 continue;
-            }
-            if let Some(stamp) = stamp.filter(|_| path.vendor.is_none()) {
-                let vendor = records.as_ref().and_then(|it| Some(it.view.as_ref()?.vendor));
-                unlisted_stamps.push((&path.path, stamp.incarnation.founded, vendor));
             }
             let is_absent = records.is_none() || (stamp.is_none() && path.state == PathState::Failed);
             let is_listed = stamp
@@ -123,35 +109,6 @@ impl DiskSurvey {
             };
             survey.witnesses.push((path.path.clone(), witness));
             views.extend(records.and_then(|records| Some((Disk::new(vfs, &path.path), records.view?))));
-        }
-        if let Some(Incarnation { founded, .. }) = own.or(survey.most_supported_incarnation()) {
-            let listed = report.disks.iter().filter_map(|path| path.vendor);
-            let presumed = unlisted_stamps
-                .iter()
-                .filter(|(_, of, _)| !has_list && *of == founded);
-            let vendors = listed.chain(presumed.filter_map(|(.., vendor)| *vendor));
-            let oldest = vendors.map(|vendor| era_of_id(vendor.0)).min().unwrap_or(0);
-            // A listed disk from before the last restore or recovery shows that the operator has continued the store.
-            let may_be_trial = !has_list || oldest >= era_of(WallTime(founded));
-            // A recovery gives a disk a later stamp, but not a later vendor ID.
-            for (path, of, vendor) in unlisted_stamps {
-                let era = vendor.map_or(era_of(WallTime(of)), |vendor| era_of_id(vendor.0));
-                if may_be_trial && of != founded && era < oldest {
-                    survey.older_disks.push(path.clone());
-                }
-            }
-        }
-        let is_unlisted = |(disk, _): &&(Disk, DiskView)| {
-            report
-                .disks
-                .iter()
-                .any(|path| path.path == disk.path && path.vendor.is_none())
-        };
-        let unlisted: Vec<_> = views.iter().filter(is_unlisted).cloned().collect();
-        for view in newest_views(&unlisted, None, None, None) {
-            if view.obstacle(&unlisted).is_none() {
-                survey.unlisted_mirrors.push(view.origin.incarnation());
-            }
         }
         let is_present = |vendor| views.iter().any(|(_, found)| found.vendor == vendor);
         survey.awaits_mirror = local
@@ -175,18 +132,6 @@ impl DiskSurvey {
         survey
     }
 
-    /// Fails if there are [`Self::older_disks`]. Only the operator knows whether the restore was a trial.
-    pub fn check_for_trial(&self) -> Result<(), Error> {
-        if self.older_disks.is_empty() {
-            return Ok(());
-        }
-        let reason = format!(
-            "some disks were added after a restore, unlike these older disks: {}. Using both could undo writes. If that restore was a \
-             trial, use only the older disks, with their own or an empty --data. If it was real, repeat this command without them",
-            self.older_disks.join(", ")
-        );
-        Err(Error::Setting { key: "disk", reason })
-    }
 
     pub fn absent_paths(&self) -> Vec<String> {
         let absent = self
@@ -196,9 +141,6 @@ impl DiskSurvey {
         absent.map(|(path, _)| path.clone()).collect()
     }
 
-    pub fn most_supported_incarnation(&self) -> Option<Incarnation> {
-        self.votes().max_by_key(|incarnation| self.support(*incarnation))
-    }
 
     /// Returns the mirrors of the incarnation that most of the node's own disks record, for a recovery.
     pub fn into_most_supported(mut self) -> Option<FoundMirrors> {
@@ -208,7 +150,7 @@ impl DiskSurvey {
             .max_by_key(|found| self.support(found.incarnation()))
     }
 
-    /// Ranks incarnations by their votes. The earliest wins a tie, because a later one may be a trial.
+    /// Ranks incarnations by their votes. The earliest wins a tie, because a later one may be a copy.
     fn support(&self, incarnation: Incarnation) -> (usize, Reverse<u64>) {
         let votes = self.votes().filter(|vote| *vote == incarnation).count();
         (votes, Reverse(incarnation.founded))
@@ -296,13 +238,11 @@ fn read_all<'a>(vfs: &Vfs, report: &'a MachineReport) -> Vec<(&'a PathReport, Op
 }
 
 impl Records {
-    /// Returns a position of `incarnation` or a later one. A disk that has joined the later one may come from a trial, so it proves nothing.
+    /// Returns a position of `incarnation` or a later one.
     fn stamp_since(&self, incarnation: Incarnation) -> Option<Stamp> {
         let stamp = self.stamp.filter(|stamp| stamp.position.is_some())?;
         let Incarnation { cluster, founded } = stamp.incarnation;
-        let has_joined_there = |found: &DiskView| is_allocated_since(found.vendor.0, WallTime(founded));
-        let may_be_trial = founded > incarnation.founded && self.view.as_ref().is_some_and(has_joined_there);
-        (cluster == incarnation.cluster && founded >= incarnation.founded && !may_be_trial).then_some(stamp)
+        (cluster == incarnation.cluster && founded >= incarnation.founded).then_some(stamp)
     }
 
     /// `directory` is that of the mirrors.

@@ -6,9 +6,9 @@ use super::disk::BACKGROUND_TIMEOUT;
 use super::files::{self, Reserve};
 use super::format::Mirror;
 use super::state::State;
-use super::view::{DiskView, Origin};
+use super::view::Origin;
 use super::writer::{Fault, Writer};
-use crate::history::{History, Stamp, unrelated_incarnations};
+use crate::history::{History, Stamp};
 use crate::restore::applied_position;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -95,8 +95,6 @@ impl Tasks {
         }
         let identity = self.replica.identity();
         let stamp = confirmed_stamp(&rows.snapshot())?;
-        let unrelated = unrelated_incarnations(&**rows)?;
-        let is_trial = |it: &DiskView| it.view.origin.incarnation().is_trial_with(it.vendor, &unrelated);
         self.mirrors.update(|state| {
             if let Some(stamp) = stamp {
                 state.writers.values_mut().for_each(|writer| writer.stamp(stamp));
@@ -114,7 +112,6 @@ impl Tasks {
             for (vendor, known) in &mut state.disks {
                 known.spare_bytes = spare.get(vendor).copied().flatten();
             }
-            state.foreign.retain(|(_, found)| !is_trial(found));
             state.observe(&report, &draining, losses as usize);
             if state.view() == state.views.current {
                 Ok(())

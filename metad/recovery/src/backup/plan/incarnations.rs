@@ -1,15 +1,15 @@
 //! Selects the incarnation to restore.
 //!
-//! Every restore founds an incarnation with a higher number, but so does a trial restore, so the highest is not always the store's.
-//! Each of the operator's own disks votes for the newest one that it holds. Only those that had begun by the requested time count,
-//! so a restore can be undone by restoring an earlier time. Without such disks, the newest is used, unless an earlier one outlived it.
+//! Every restore founds an incarnation with a higher number, but so does a restored copy of the store, so the highest is not always the store's.
+//! Each disk and vendor votes for the newest one that it holds. Only those that had begun by the requested time count,
+//! so a restore can be undone by restoring an earlier time.
 
 use super::Item;
 use crate::backup::{CLOCK_SKEW_MS, RestoreError, format_time};
 use std::collections::{BTreeMap, BTreeSet};
 use ullage_model::cluster_time::WallTime;
 
-/// An incarnation that has written this much later than another is probably not just a trial.
+/// An incarnation that has written this much later than another is probably not just a copy.
 const OUTLIVED_MS: u64 = 3_600_000;
 
 /// A disk or vendor, and the incarnations of which it holds an authentic file or mark.
@@ -90,31 +90,13 @@ impl Incarnations {
                 if let Some(later) = losers.iter().find(has_outlived) {
                     return Err(RestoreError::OutlivedMajority(describe(winner), describe(later)));
                 }
-                // The only own disks may be those of a trial, while other owners hold the store's backup.
-                let is_on_own_disk =
-                    |founded: &WallTime| witnesses.iter().any(|witness| witness.holds.contains(founded));
-                match self.running_beside(copy) {
-                    Some(original) if !is_on_own_disk(&original) => {
-                        Err(RestoreError::TwoWriters { original, copy })
-                    }
-                    _ => Ok(copy),
-                }
+                Ok(copy)
             }
-            [] => {
-                let copy = self
-                    .0
-                    .keys()
-                    .copied()
-                    .rfind(|it| self.start(*it) <= until)
-                    .unwrap_or_default();
-                self.running_beside(copy).map_or(Ok(copy), |original| {
-                    Err(RestoreError::TwoWriters { original, copy })
-                })
-            }
+            [] => Ok(self.0.keys().copied().rfind(|it| self.start(*it) <= until).unwrap_or_default()),
         }
     }
 
-    /// Returns an earlier incarnation that kept writing after `founded` had begun, as in a trial restore.
+    /// Returns an earlier incarnation that kept writing after `founded` had begun, as the original of a copy does.
     #[must_use]
     pub fn running_beside(&self, founded: WallTime) -> Option<WallTime> {
         let found = self

@@ -21,8 +21,6 @@ pub struct Catalog {
     marks: Vec<(VendorId, BackupMark)>,
     /// Files on this machine's own disks that were written under another secret.
     locked: Vec<BackupName>,
-    /// The vendors whose inventory is complete.
-    pub complete: BTreeSet<VendorId>,
 }
 
 #[derive(Clone)]
@@ -41,6 +39,14 @@ pub struct VendorPlan {
     locked: Option<BackupName>,
     /// The leadership of the segment that ends exactly at the requested time. It selects one side of a fork.
     pub leadership: Option<String>,
+}
+
+/// The newest file or mark of a backup.
+pub struct LaterBackup {
+    /// The incarnation and the log index.
+    pub position: (WallTime, u64),
+    pub time: WallTime,
+    pub holder: String,
 }
 
 /// An authentic file or mark.
@@ -93,11 +99,6 @@ impl Catalog {
             keys: trusted,
             files,
             locked,
-            complete: inventories
-                .iter()
-                .filter(|(_, it)| it.failure.is_none())
-                .map(|(vendor, _)| *vendor)
-                .collect(),
         }
     }
 
@@ -138,32 +139,25 @@ impl Catalog {
         }
     }
 
-    /// Returns the holders that the newest mark names.
-    pub fn holders(&self, cluster: ClusterId) -> &[VendorId] {
-        let marks = self
-            .marks
-            .iter()
-            .map(|(_, mark)| mark)
-            .filter(|mark| mark.cluster == cluster);
-        marks
-            .max_by_key(|mark| (mark.founded, mark.index, mark.time))
-            .map_or(&[], |mark| &mark.holders)
+
+
+    /// Returns how far the backup of `cluster` had come, according to the vendors that `counts` selects.
+    pub fn end(&self, cluster: ClusterId, counts: impl Fn(VendorId) -> bool) -> Option<LaterBackup> {
+        let evidence = self.usable(cluster, WallTime::MAX).into_iter();
+        let held = evidence.filter_map(|it| Some((it.item, it.holders.into_iter().find(|vendor| counts(*vendor))?)));
+        let (item, holder) = held.max_by_key(|(item, _)| (item.founded, item.stored, item.date))?;
+        Some(LaterBackup {
+            position: (item.founded, item.stored),
+            time: item.date,
+            holder: self.exchange.describe(holder),
+        })
     }
 
-    /// Returns each incarnation, with the highest index that its backup is known to have reached.
-    pub fn positions(&self, cluster: ClusterId) -> BTreeMap<WallTime, u64> {
-        let evidence = self.usable(cluster, WallTime::MAX);
-        BTreeSet::from_iter(evidence.iter().map(|it| (it.item.founded, it.item.stored)))
-            .into_iter()
-            .collect()
-    }
-
-    /// Returns the incarnations, and all disks and vendors except `friends`.
+    /// Returns the incarnations, and the disks and vendors that hold them.
     pub fn witnesses(
         &self,
         cluster: ClusterId,
         until: WallTime,
-        friends: &[VendorId],
     ) -> (Incarnations, Vec<Witness>) {
         let evidence = self.usable(cluster, until);
         let mut held: BTreeMap<VendorId, BTreeSet<WallTime>> = BTreeMap::new();
@@ -172,7 +166,7 @@ impl Catalog {
                 held.entry(*vendor).or_default().insert(it.item.founded);
             }
         }
-        held.retain(|vendor, _| !friends.contains(vendor) && !self.exchange.is_duplicate(*vendor));
+        held.retain(|vendor, _| !self.exchange.is_duplicate(*vendor));
         // A vendor writes its marks to only some of its devices. The others may have nothing but old files.
         held.retain(|disk, _| !self.exchange.is_local(*disk) || self.marks.iter().any(|(on, _)| on == disk));
         let witnesses = held.into_iter().map(|(vendor, holds)| Witness {
@@ -341,6 +335,12 @@ impl VendorPlan {
             locked: None,
             leadership: None,
         }
+    }
+
+    /// Names the vendors that hold the full backup.
+    pub fn describe_holders(&self) -> String {
+        let holders = |file: &CatalogFile| file.copies.exchange.describe_all(&Vec::from_iter(file.holders()));
+        self.fulls.first().map(holders).unwrap_or_default()
     }
 
     /// Fails if a log that ends at `reached` lacks writes from before the requested time. `damage` is why it ends.

@@ -31,6 +31,9 @@ const BYTES_PER_SECOND_MIN: u64 = 16_000;
 const LINGER: Duration = Duration::from_secs(60);
 /// Names come from the vendors, and are shortened to this many characters.
 const NAME_CHARS_MAX: usize = 64;
+const ADDRESS_BYTES_MAX: usize = 300;
+/// A vendor that runs polls at least this often.
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(8);
 /// The most vendors that a message names.
 const NAMES_MAX: usize = 20;
 
@@ -83,7 +86,9 @@ struct Activity {
     name: Option<String>,
     key_proof: Option<Signature>,
     wanted_until: Option<Instant>,
-    has_polled: bool,
+    last_poll: Option<Instant>,
+    /// As in [`BackupPoll::address`].
+    address: Option<String>,
     read_time: Duration,
 }
 
@@ -189,7 +194,8 @@ impl Exchange {
         let mailbox = self.mailbox(poll.vendor);
         let is_first = {
             let mut activity = mailbox.activity.lock();
-            activity.has_polled = true;
+            activity.last_poll = Some(Instant::now());
+            activity.address = poll.address.filter(|address| address.len() <= ADDRESS_BYTES_MAX);
             activity.key_proof = poll.key_proof;
             let name = poll
                 .name
@@ -231,13 +237,14 @@ impl Exchange {
         self.closed.cancel();
     }
 
-    /// Returns the vendors that have polled since the previous call.
-    pub fn take_polling(&self) -> Vec<VendorId> {
+    /// Returns the vendors that are polling, each with its [`BackupPoll::address`].
+    pub fn polling(&self) -> BTreeMap<VendorId, Option<String>> {
         let mailboxes = self.mailboxes.lock();
-        let polling = mailboxes
-            .iter()
-            .filter(|(_, mailbox)| std::mem::take(&mut mailbox.activity.lock().has_polled));
-        polling.map(|(vendor, _)| *vendor).collect()
+        let polling = mailboxes.iter().filter_map(|(vendor, mailbox)| {
+            let activity = mailbox.activity.lock();
+            (activity.last_poll?.elapsed() < POLL_INTERVAL_MAX).then(|| (*vendor, activity.address.clone()))
+        });
+        polling.collect()
     }
 
     /// Stops holding the polls of `vendor`, which count against the limit on concurrent calls.

@@ -91,7 +91,7 @@ impl Inventory {
     }
 }
 
-/// Reads the marks on this machine's own disks, for a restore from another source or a recovery.
+/// Reads the marks on this machine's own disks, so that a new incarnation gets a higher number than theirs.
 #[derive(Clone, Debug)]
 pub struct LocalMarks {
     pub exchange: Arc<Exchange>,

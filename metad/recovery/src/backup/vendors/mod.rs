@@ -15,7 +15,7 @@ mod records;
 #[cfg(test)]
 mod tests;
 
-pub use catalog::{Catalog, VendorPlan};
+pub use catalog::{Catalog, LaterBackup, VendorPlan};
 pub use exchange::{CallError, Exchange, LocalVendor};
 pub use inventory::LocalMarks;
 pub use inventory::{INVENTORY_TIMEOUT, Inventories, Inventory};
@@ -35,16 +35,9 @@ pub struct FromVendors {
     /// `None` restores the newest state.
     pub until: Option<WallTime>,
     /// Restores the off-site point instead, and takes all vendors except the friends for lost.
-    pub off_site: Option<AbsentFriends>,
+    pub is_off_site: bool,
 }
 
-/// What a restore from the off-site copy does about friends that do not respond.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AbsentFriends {
-    /// Any of them may know of a newer point, whose end has released the data of the older one.
-    Await,
-    Ignore,
-}
 
 impl FromVendors {
     /// The value of `restore_from`.
@@ -54,7 +47,7 @@ impl FromVendors {
 
 impl fmt::Display for FromVendors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.off_site.is_some() {
+        f.write_str(if self.is_off_site {
             "at the friends"
         } else {
             "on the vendors"
@@ -65,6 +58,10 @@ impl fmt::Display for FromVendors {
 impl BackupSource for FromVendors {
     fn open(&self) -> Result<Option<Chain>, String> {
         Err("only a metadata node can read the backup on the vendors".to_owned())
+    }
+
+    fn newest(&self) -> std::sync::Arc<dyn BackupSource> {
+        std::sync::Arc::new(Self { until: None, ..*self })
     }
 
     fn vendors(&self) -> Option<FromVendors> {

@@ -1,0 +1,265 @@
+//! Runs the preview of a restore, until the operator accepts it or the node no longer needs it.
+//!
+//! The preview is a replica with one voter, in a directory of its own. It runs no background task that changes anything, and its
+//! vendors only serve reads. To its peers it looks empty. It needs a majority of them to be empty or to wait for a preview too, so that
+//! it cannot serve an old state beside a running cluster. The first peer that was started for a preview runs it, and the others wait.
+
+mod report;
+
+use super::{Environment, Node, rebuild};
+use crate::backup::vendors::secret_keys;
+use crate::backup::{BackupSource, LOG_TARGET, format_time};
+use crate::config::MetadFile;
+use crate::error::Error;
+use crate::node::{FIRST_GROUP, Metad};
+use crate::raft::peers::{PeerInfo, identify};
+use crate::recovery::restore::{self, Previewed, Restore, RestoreCa};
+use crate::store::{RECOVERED, preview};
+use futures::future::{BoxFuture, join_all};
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+use ullage_model::address;
+use ullage_model::fat::restore::{AcceptedRow, record_acceptance};
+use ullage_model::fat::{given_up, query};
+use ullage_model::ids::VendorId;
+use ullage_model::preview::count_objects;
+use ullage_model::store::Overlay;
+use ullage_transport::startup::Step;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Every vendor that can serve reads has polled, and so got its access, within this time.
+const ACCESS_TIME: Duration = Duration::from_millis(1500);
+/// The least time that more vendors get if the backup is not enough, whatever `vendors.dead_ms` is.
+const WAIT_MIN: Duration = Duration::from_secs(10);
+
+/// Returns when the preview has been accepted, `changed` has completed, or `stop` is cancelled.
+pub(super) async fn run(
+    file: &MetadFile,
+    environment: &(dyn Fn() -> Result<Environment, Error> + Sync),
+    mut changed: BoxFuture<'_, ()>,
+    stop: &CancellationToken,
+) -> Result<(), Error> {
+    let throwaway = MetadFile {
+        data: preview::directory(&file.data),
+        ..file.clone()
+    };
+    loop {
+        let mut environment = environment()?;
+        let Some(source) = environment.backup.clone() else { return Ok(()) };
+        let site = environment.surroundings.mirror_site();
+        let startup = environment.surroundings.startup.clone();
+        (environment.data, environment.surroundings.high_water, environment.surroundings.cluster_data) = (None, None, None);
+        let mut node = Node::start(&throwaway, environment).await?;
+        let metad = Arc::clone(node.metad());
+        let restore = prepare(file, &metad, source, site);
+        let result = tokio::select! {
+            biased;
+            () = stop.cancelled() => Ok(End::Final),
+            () = &mut changed => {
+                tracing::warn!(target: LOG_TARGET, "ending the preview, because the disks or the other metadata nodes have changed");
+                Ok(End::Final)
+            }
+            never = restore.take_inventories() => match never {},
+            result = Box::pin(build_and_serve(file, &mut node, &restore)) => result,
+        };
+        startup.set(Step::Opening);
+        drop((restore, metad));
+        node.stop().await;
+        preview::end(&file.data)?;
+        if result.inspect_err(|_| startup.end())? == End::Final {
+            return Ok(());
+        }
+    }
+}
+
+#[derive(PartialEq, Eq)]
+enum End {
+    Final,
+    /// Another preview takes its place.
+    Replaced,
+}
+
+fn prepare(file: &MetadFile, metad: &Metad, source: Arc<dyn BackupSource>, site: crate::recovery::MirrorSite) -> Restore {
+    let cas = metad.issuing().map(|issuing| &issuing.ca);
+    Restore {
+        source,
+        data: file.data.clone(),
+        site,
+        states: Arc::clone(metad.group.states()),
+        ca: RestoreCa {
+            configured: cas.iter().flat_map(|cas| cas.configured()).copied().collect(),
+            after_rotation: file.restore_after_rotation,
+        },
+        exchange: Arc::clone(metad.backup_exchange()),
+        keys: metad.backup_keys(),
+        key_ids: cas.iter().flat_map(|cas| secret_keys(cas)).map(|(ca, key)| (ca, key.id())).collect(),
+        wait: cas.map(|_| Duration::from_millis(metad.config().dead_ms).max(WAIT_MIN)),
+        has_peers: rebuild::other_peers(file).next().is_some(),
+        startup: metad.config().surroundings.startup.clone(),
+        responses: Default::default(),
+    }
+}
+
+async fn build_and_serve(file: &MetadFile, node: &mut Node, restore: &Restore) -> Result<End, Error> {
+    let metad = Arc::clone(node.metad());
+    while !is_own_turn(file, &metad).await {
+        sleep(POLL_INTERVAL).await;
+    }
+    metad.preview.lock().is_running = true;
+    let previewed = tokio::select! {
+        biased;
+        () = until_earlier_peer(file, &metad) => return Ok(End::Replaced),
+        loaded = restore.load() => {
+            let (state, previewed) = loaded?;
+            metad.group.found_preview(state).await?;
+            previewed
+        }
+    };
+    metad.wait_for_leadership().await?;
+    node.serve_alone().await?;
+    if metad.client().is_some() {
+        sleep(ACCESS_TIME).await;
+    }
+    tracing::warn!(
+        target: LOG_TARGET, time = format_time(previewed.header.time_ms),
+        "serving a read-only preview of the restore; run `ullage admin restore status`"
+    );
+    tokio::select! {
+        biased;
+        failure = node.failed() => Err(failure),
+        () = until_earlier_peer(file, &metad) => Ok(End::Replaced),
+        () = restore.until_outdated(&previewed) => {
+            tracing::warn!(target: LOG_TARGET, "rebuilding the preview, because the vendors have brought another backup");
+            Ok(End::Replaced)
+        }
+        accepted = until_accepted(file, &metad, restore, &previewed) => accepted.map(|()| End::Final),
+        failed = keep_counted(&metad) => match failed? {},
+    }
+}
+
+/// Returns each of `addresses`, and what it is if it responds.
+async fn identify_all<'a>(metad: &Metad, addresses: impl Iterator<Item = &'a String>) -> Vec<(&'a String, Option<PeerInfo>)> {
+    let Some(client) = metad.client() else { return Vec::new() };
+    let calls: Vec<_> = addresses.map(|address| async move { (address, identify(client, FIRST_GROUP, address).await.ok()) }).collect();
+    join_all(calls).await
+}
+
+async fn has_earlier_peer(file: &MetadFile, metad: &Metad) -> bool {
+    let earlier = Vec::from_iter(file.peers.iter().take_while(|peer| !address::is_same(peer, file.advertised())));
+    let peers = identify_all(metad, earlier.into_iter()).await;
+    peers.iter().any(|(_, peer)| peer.as_ref().is_some_and(PeerInfo::is_preview))
+}
+
+async fn until_earlier_peer(file: &MetadFile, metad: &Metad) {
+    while !has_earlier_peer(file, metad).await {
+        sleep(2 * POLL_INTERVAL).await;
+    }
+}
+
+/// Whether this node is to run the preview. If too few peers agree, `status` says so.
+async fn is_own_turn(file: &MetadFile, metad: &Metad) -> bool {
+    let startup = &metad.config().surroundings.startup;
+    let peers = identify_all(metad, Vec::from_iter(rebuild::other_peers(file)).into_iter()).await;
+    let others = peers.iter().filter(|(_, peer)| peer.as_ref().is_none_or(|peer| peer.initialised));
+    let others = Vec::from_iter(others.map(|(address, _)| address.as_str()));
+    if 2 * others.len() > peers.len() {
+        let cause = format!("it is waiting for the metadata nodes {}", others.join(", "));
+        if !matches!(startup.step(), Some(Step::RestoreBlocked { cause: known, .. }) if known == cause) {
+            tracing::warn!(target: LOG_TARGET, "cannot restore the metadata yet, because {cause}");
+        }
+        let advice = "Start most of the metadata nodes with the same restore flags. Remove those from --peers that are lost for good.";
+        startup.set(Step::RestoreBlocked { cause, advice });
+        return false;
+    }
+    startup.set(Step::Restoring);
+    !has_earlier_peer(file, metad).await
+}
+
+/// Counts the objects again whenever other vendors serve reads.
+async fn keep_counted(metad: &Metad) -> Result<Infallible, Error> {
+    let readers = || BTreeSet::from_iter(metad.preview.lock().readers.keys().copied());
+    loop {
+        if metad.preview.lock().report.as_ref().is_some_and(|report| report.objects.is_none()) {
+            let (state, present) = (metad.stale(), readers());
+            let counted = present.clone();
+            let counts = metad.run_blocking(move || count_objects(&state.snapshot(), &counted)).await??;
+            if present == readers() && let Some(report) = &mut metad.preview.lock().report {
+                report.objects = Some(counts);
+            }
+        }
+        sleep(POLL_INTERVAL / 5).await;
+    }
+}
+
+/// Keeps the report current, and returns once an acceptance is durable.
+async fn until_accepted(file: &MetadFile, metad: &Metad, restore: &Restore, previewed: &Previewed) -> Result<(), Error> {
+    loop {
+        let consent = metad.preview.lock().consent;
+        let known = BTreeSet::from_iter(file.peers.iter().chain(&previewed.members));
+        let others = Vec::from_iter(known.into_iter().filter(|it| !address::is_same(it, file.advertised())));
+        let nodes = identify_all(metad, others.into_iter()).await;
+        let polling = restore.exchange.polling().into_iter();
+        let readers = polling.filter_map(|(vendor, address)| Some((vendor, address?))).collect();
+        let present = restore.present(previewed);
+        let mut report = report::build(file, metad, restore, previewed, &nodes, (&present, &readers))?;
+        if let Some(consent) = consent {
+            report.failure = match report.needs.refusal(consent) {
+                Some(refusal) => Some(refusal),
+                None => match accept(file, metad, restore, previewed, &report.id, present).await {
+                    Ok(()) => return Ok(()),
+                    Err(error) => Some(error.to_string()),
+                },
+            };
+            tracing::warn!(target: LOG_TARGET, reason = report.failure, "cannot accept the restore");
+        }
+        {
+            let mut preview = metad.preview.lock();
+            if let Some(last) = preview.report.take() {
+                report.objects = last.objects.filter(|_| preview.readers.keys().eq(readers.keys()));
+                report.failure = report.failure.or(last.failure);
+            }
+            preview.consent = preview.consent.filter(|_| consent.is_none());
+            (preview.report, preview.readers) = (Some(report), readers);
+        }
+        restore.startup.end();
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn accept(
+    file: &MetadFile,
+    metad: &Metad,
+    restore: &Restore,
+    previewed: &Previewed,
+    id: &str,
+    present: BTreeSet<VendorId>,
+) -> Result<(), Error> {
+    let absent = previewed.vendors.iter().filter(|row| !present.contains(&row.vendor));
+    let unasked = absent.filter(|row| !restore.is_off_site() || row.characteristics.is_off_site());
+    let row = AcceptedRow {
+        id: id.to_owned(),
+        request: restore.source.request(),
+        preview_founded: query::incarnation(&**metad.stale())?.founded,
+        origin: restore.origin(previewed, unasked.map(|row| row.name.clone()).collect()),
+    };
+    let (state, ca, is_off_site) = (metad.stale(), metad.backup_ca(), restore.is_off_site());
+    let backup = metad.data().join(RECOVERED);
+    let path = backup.clone();
+    let save = move || {
+        let snapshot = state.snapshot();
+        let mut rows = Overlay::new(&snapshot);
+        let lost = given_up::declare_absent_lost(&rows, row.origin.index, &present, is_off_site)?;
+        rows.apply(lost);
+        rows.apply(vec![record_acceptance(&row)]);
+        restore::save(&restore::backup_header(&snapshot, ca)?, &rows, &path)
+    };
+    metad.run_blocking(save).await??;
+    // This does not yield, so that a preview which has ended meanwhile is never accepted.
+    preview::accept(&file.data, &backup)?;
+    tracing::warn!(target: LOG_TARGET, id, "the restore was accepted; starting again with its state");
+    Ok(())
+}
