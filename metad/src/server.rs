@@ -108,6 +108,7 @@ pub fn run<'a>(
                             restart.cancel();
                             stop.cancelled().await;
                         }
+                        next.surroundings.replica.clear();
                         continue;
                     }
                 }

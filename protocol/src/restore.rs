@@ -68,6 +68,8 @@ pub struct PreviewAccess {
     /// The key that signs the preview's read tokens.
     pub issuer: PublicKey,
     pub cluster_time: ClusterTime,
+    /// The address that the preview's node advertises.
+    pub metad: Vec<String>,
     /// Where an outbound-only vendor finds the preview's gateways.
     pub gateways: GatewayPorts,
 }

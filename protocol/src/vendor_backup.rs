@@ -204,7 +204,7 @@ pub struct BackupPoll {
     /// The signature by the vendor's key over [`KEY_PROOF_CONTEXT`] and its ID (8 bytes, big-endian). It identifies the vendor in a restored
     /// state that has another ID for it. `None` from a release before format level 10.
     pub key_proof: Option<Signature>,
-    /// The address at which it serves the reads of a preview, which is empty if it is outbound-only. `None` from a release before
+    /// The address that it would register, at which it serves the reads of a preview. `None` from a release before
     /// format level 10, which never gets [`BackupPollReply::Preview`].
     pub address: Option<String>,
 }

@@ -60,6 +60,7 @@ impl Metad {
                 cluster: self.cluster(),
                 issuer: self.token_signer().issuer(),
                 cluster_time: query::cluster_time(&**self.stale())?,
+                metad: vec![self.config().advertise.clone()],
                 gateways: leadership.soft.reachability.gateway_ports(self.clock().now()),
             }),
             _ => reply,

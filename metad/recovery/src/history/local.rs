@@ -139,6 +139,11 @@ impl LocalReplica {
             .send_if_modified(|old| std::mem::replace(old, new.clone()) != new);
     }
 
+    /// Withdraws the selection when a preview has ended.
+    pub fn clear(&self) {
+        self.selection.send_replace(None);
+    }
+
     /// Lets the disks of a node start that has no metadata, or does not use it.
     pub fn select_none(&self, is_preview: bool) {
         self.selection.send_replace(Some(Selection { is_preview, ..Selection::default() }));
