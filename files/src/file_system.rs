@@ -63,7 +63,6 @@ impl FileSystem {
     /// features from its type.
     pub fn of(directory: &Path) -> io::Result<Self> {
         let magic = magic(directory)?;
-        let by_type = FULL_FEATURED.contains(&magic);
         let path = directory.join("punch.tmp");
         let probed = File::create(&path).and_then(|file| {
             let preallocation = preallocate(&file, BLOCK_BYTES);
@@ -83,14 +82,21 @@ impl FileSystem {
                 preallocates: preallocation == Preallocation::Reserved,
                 is_thin: preallocation == Preallocation::Ignored,
             }),
-            Err(error) if is_out_of_space(&error) => Ok(Self {
-                magic,
-                punches: by_type,
-                preallocates: by_type,
-                is_thin: magic == ZFS,
-            }),
+            Err(error) if is_out_of_space(&error) => Self::by_type(directory),
             Err(error) => Err(error),
         }
+    }
+
+    /// Infers the features of the file system of `directory` from its type, and writes nothing.
+    pub fn by_type(directory: &Path) -> io::Result<Self> {
+        let magic = magic(directory)?;
+        let is_full_featured = FULL_FEATURED.contains(&magic);
+        Ok(Self {
+            magic,
+            punches: is_full_featured,
+            preallocates: is_full_featured,
+            is_thin: magic == ZFS,
+        })
     }
 
     /// Returns a number that is equal for paths that share their free space. `device` is the `st_dev` of `path`, which differs

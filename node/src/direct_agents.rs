@@ -111,7 +111,7 @@ impl AgentClient for DirectAgents {
     fn is_local(&self, vendor: VendorId) -> bool {
         self.all()
             .iter()
-            .any(|agent| agent.vendor() == Some(vendor) && agent.is_active())
+            .any(|agent| agent.vendor() == Some(vendor) && (agent.is_active() || agent.can_serve()))
     }
 
     fn can_serve_locally(&self, vendor: VendorId) -> Option<bool> {

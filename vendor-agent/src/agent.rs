@@ -111,6 +111,7 @@ impl Agent {
         {
             return Err(AgentError::OtherCluster { ours, theirs });
         }
+        let config = Arc::new(config);
         let index = LocalFat::open(&data_dir.index_path(), &environment.index, config.index_memory)?;
         let fat = Arc::new(index);
         let metrics = Arc::new(Metrics::register(&environment.registry)?);
@@ -137,12 +138,12 @@ impl Agent {
             data_dir,
             fat,
             to_start,
-            config.compact_rate,
+            &config,
             environment.workers,
             Arc::clone(&report),
             Arc::clone(&metrics),
         )?);
-        let devices = ConfiguredDevices::new(Arc::clone(&storage), config.name.clone(), configured, mounts);
+        let devices = ConfiguredDevices::new(Arc::clone(&storage), Arc::clone(&config), configured, mounts);
         let clock = Arc::clone(&environment.clock);
         let membership = Arc::new(Membership::load(Arc::clone(&storage), &config, clock)?);
         let data_path = DataPath::new(
@@ -164,7 +165,7 @@ impl Agent {
             &report,
         );
         let backups = Backups::new(
-            config.name.clone(),
+            Arc::clone(&config),
             &environment,
             &storage,
             &membership,
@@ -172,7 +173,8 @@ impl Agent {
             &metrics,
             &report,
         );
-        let (config, data_path, maintenance) = (Arc::new(config), Arc::new(data_path), Arc::new(maintenance));
+        let data_path = Arc::new(data_path);
+        let maintenance = Arc::new(maintenance);
         let heartbeats = Arc::new(Heartbeats {
             config: Arc::clone(&config),
             metad: environment.metad,
@@ -197,7 +199,7 @@ impl Agent {
     }
 
     /// Registers the vendor, then runs heartbeats and background tasks until `shutdown` becomes true, and
-    /// stops everything.
+    /// stops everything. A [read-only](Config::is_read_only) agent only polls for backup orders and watches its devices.
     ///
     /// # Errors
     /// If the metadata service rejects this agent or belongs to another cluster.
@@ -206,6 +208,16 @@ impl Agent {
         mut shutdown: watch::Receiver<bool>,
     ) -> BoxFuture<'static, Result<(), AgentError>> {
         Box::pin(async move {
+            if self.config.is_read_only {
+                tokio::select! {
+                    biased;
+                    () = self.heartbeats.backups.run() => {}
+                    () = self.devices.watch_forever(|| {}) => {}
+                    () = stopped(&mut shutdown) => {}
+                }
+                self.stop_accepting();
+                return self.storage.shut_down().await;
+            }
             // A restoring node needs the backups before any vendor can register.
             let mut backups = self.heartbeats.backups.run();
             let mut registered = tokio::select! {
@@ -305,7 +317,10 @@ impl Agent {
 
     /// Records how many bytes a gateway has received and verified. This is idempotent, and does no disk I/O.
     pub fn confirm_downloads(&self, confirmation: DownloadConfirmation) {
-        self.data_path.downloads.confirm(confirmation);
+        // The downloads of a preview are not counted.
+        if self.membership.preview().is_none() {
+            self.data_path.downloads.confirm(confirmation);
+        }
     }
 
     /// Streams all stored bytes of a shard to a vendor that rebuilds another shard of its chunk. The caller
@@ -365,10 +380,11 @@ impl Agent {
         self.storage.signer.public_key()
     }
 
-    /// Returns the vendor's ID, once it is registered.
+    /// Returns the vendor's ID, once it is registered or serves a preview.
     #[must_use]
     pub fn vendor(&self) -> Option<VendorId> {
-        self.membership.vendor()
+        let in_preview = || Some(self.membership.preview()?.vendor);
+        self.membership.vendor().or_else(in_preview)
     }
 
     /// Returns the ID of the vendor's cluster, once it is registered.
@@ -384,10 +400,15 @@ impl Agent {
         self.membership.is_ready()
     }
 
-    /// Whether the agent is ready and has a device that is online. This does no disk I/O.
+    /// Whether the agent is ready, or serves the preview of a restore.
+    pub(crate) fn accepts_reads(&self) -> bool {
+        self.is_ready() || self.membership.preview().is_some()
+    }
+
+    /// Whether the agent accepts reads and has a device that is online. This does no disk I/O.
     #[must_use]
     pub fn can_serve(&self) -> bool {
-        self.is_ready() && self.storage.devices.is_any_online()
+        self.accepts_reads() && self.storage.devices.is_any_online()
     }
 
     /// Whether all devices are healthy, and have not changed for a while. This does no disk I/O.

@@ -148,6 +148,9 @@ settings! {
         pub is_former_standalone: bool,
         /// The HOST:PORT at which the owner reaches a metadata node. It replaces the stored addresses and those in the token.
         pub cluster_address: Option<String>,
+        /// Set for a node's own vendors during the preview of a restore. The agent then only delivers its backups and serves the
+        /// preview's reads. It changes no file on its devices, but may create or update the identity and the index in `data`.
+        pub is_read_only: bool,
     }
 }
 

@@ -9,6 +9,7 @@ use crate::environment::{MetadClient, MetadError, PeerSender};
 use crate::error::AgentError;
 use crate::maintenance::Maintenance;
 use crate::membership::Membership;
+use crate::membership::known_services::redirect;
 use crate::metrics::Metrics;
 use crate::storage::Storage;
 use crate::storage::device::clone_marker;
@@ -502,6 +503,7 @@ impl Heartbeats {
             return false;
         };
         self.backups.follow(&reply);
+        self.membership.end_preview();
         self.membership.time.advance_to(reply.cluster_time);
         self.membership.findings.report(&reply.findings);
         self.data_path
@@ -515,11 +517,12 @@ impl Heartbeats {
         if let Some(directory) = reply.directory.take() {
             self.peers.set_addresses(&directory.vendors);
             services.set_directory(directory);
-            self.metad
-                .set_addresses(&services.redirect(services.metad(), chosen));
+            let metad = services.metad();
+            self.metad.set_addresses(&redirect(metad.clone(), &metad, chosen));
         }
         let gateways = std::mem::take(&mut reply.gateways.addresses);
-        self.peers.set_gateways(services.redirect(gateways, chosen));
+        self.peers
+            .set_gateways(redirect(gateways, &services.metad(), chosen));
         if reply.scrubs.request > 0 && reply.lost_chunks > 0 {
             self.maintenance.lost_devices.search_all(reply.scrubs.request);
         }

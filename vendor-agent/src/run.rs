@@ -88,8 +88,13 @@ impl Service {
     ) -> BoxFuture<'static, Result<Self, AgentError>> {
         Box::pin(async move {
             let new_devices = environment.new_devices.take();
-            let (host, inbound) =
-                HostState::bind(&config, environment, SharedMemory::default(), Agent::is_ready).await?;
+            let (host, inbound) = HostState::bind(
+                &config,
+                environment,
+                SharedMemory::default(),
+                Agent::accepts_reads,
+            )
+            .await?;
             let media = Media::of(&host.environment);
             let mut service = Self::start_on(host, media, config, new_devices, shutdown).await?;
             service.host.accept(inbound);
@@ -134,7 +139,7 @@ impl Service {
             let wall = Arc::clone(&host.environment.wall);
             let traffic = &agent.data_path.traffic;
             // The traffic of a shared port cannot be attributed to its disks.
-            if is_default {
+            if is_default && !agent.config.is_read_only {
                 let storage = Arc::clone(&agent.storage);
                 let meter = Arc::clone(&host.meter);
                 let recording = record_usage(
@@ -159,11 +164,6 @@ impl Service {
             };
             let serving = running.sibling();
             serving.spawn("chunk server", server);
-            let known = rejoin_when_unknown(
-                Arc::downgrade(&agent.membership),
-                enrolled.enroller.clone(),
-                enrolled.credentials.clone(),
-            );
             let extending = extend_when_expiring(
                 enrolled.credentials.clone(),
                 enrolled.enroller.clone(),
@@ -171,37 +171,44 @@ impl Service {
                 Arc::clone(&wall),
             );
             running.spawn("certificate extension", run_until(stop.clone(), extending));
-            let renewing = renew_certificate_forever(
-                enrolled.credentials,
-                enrolled.enroller,
-                Arc::downgrade(&agent.storage),
-                wall,
-                stop.clone(),
-            );
-            running.spawn("certificate renewal", renewing);
-            running.spawn("CA rotation", run_until(stop.clone(), enrolled.ca_follower.run()));
-            running.spawn("readmission", run_until(stop.clone(), known));
-            if let Some(new_devices) = new_devices {
+            if !agent.config.is_read_only {
+                let known = rejoin_when_unknown(
+                    Arc::downgrade(&agent.membership),
+                    enrolled.enroller.clone(),
+                    enrolled.credentials.clone(),
+                );
+                let renewing = renew_certificate_forever(
+                    enrolled.credentials,
+                    enrolled.enroller,
+                    Arc::downgrade(&agent.storage),
+                    wall,
+                    stop.clone(),
+                );
+                running.spawn("certificate renewal", renewing);
+                running.spawn("CA rotation", run_until(stop.clone(), enrolled.ca_follower.run()));
+                running.spawn("readmission", run_until(stop.clone(), known));
+                if let Some(new_devices) = new_devices {
+                    running.spawn(
+                        "device settings",
+                        run_until(
+                            stop.clone(),
+                            apply_device_settings(Arc::clone(&agent), new_devices),
+                        ),
+                    );
+                }
                 running.spawn(
-                    "device settings",
+                    "metadata addresses",
                     run_until(
                         stop.clone(),
-                        apply_device_settings(Arc::clone(&agent), new_devices),
+                        persist_metad_addresses(Arc::clone(&agent.membership)),
                     ),
                 );
-            }
-            running.spawn(
-                "metadata addresses",
-                run_until(
-                    stop.clone(),
-                    persist_metad_addresses(Arc::clone(&agent.membership)),
-                ),
-            );
-            if agent.storage.workers == Workers::Threads {
-                running.spawn(
-                    "listing socket",
-                    run_until(stop.clone(), serve_listing_socket(Arc::clone(&agent))),
-                );
+                if agent.storage.workers == Workers::Threads {
+                    running.spawn(
+                        "listing socket",
+                        run_until(stop.clone(), serve_listing_socket(Arc::clone(&agent))),
+                    );
+                }
             }
             let (failed, errors) = mpsc::unbounded_channel();
             let report = move |result: Result<(), AgentError>| {

@@ -116,13 +116,10 @@ fn open(config: &Config) -> Result<(LocalFat, DataDir), AgentError> {
     let metrics = Metrics::register(&prometheus::Registry::new())?;
     // Skip devices that were never used. They are empty, and a listing must not create them.
     let known = data_dir.device_paths();
-    let used: Vec<_> = config
-        .device
-        .iter()
-        .filter(|device| known.iter().any(|(_, path)| *path == device.path))
-        .cloned()
-        .collect();
-    for start in opening::open_devices(&config.name, &used, &mut data_dir, &Mounts::default())? {
+    let mut used = config.clone();
+    used.device
+        .retain(|device| known.iter().any(|(_, path)| *path == device.path));
+    for start in opening::open_devices(&used, &mut data_dir, &Mounts::default())? {
         opening::replay(&fat, start, &metrics);
     }
     Ok((fat, data_dir))

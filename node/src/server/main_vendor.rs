@@ -3,6 +3,7 @@
 //! A vendor that was removed, is a clone or cannot enrol must not cost the cluster a metadata node. For example, a replaced machine
 //! cannot enrol until the operator has removed the old vendor with its name.
 
+use super::preview;
 use crate::services::vendor_agent;
 use crate::supervisor::{FailureLog, Running, Slot, Starting};
 use tokio::sync::watch;
@@ -25,10 +26,14 @@ pub(super) struct MainSlot {
 impl Slot for MainSlot {
     type Contents = ();
 
-    async fn until_ready(&mut self, _retries: u32) {}
+    async fn until_ready(&mut self, _retries: u32) {
+        self.config.device.clone_from(&self.devices.borrow_and_update());
+        if self.config.is_read_only {
+            self.config.device = preview::until_any_exists(&self.config.device, || {}).await;
+        }
+    }
 
     fn start(&mut self, (): &(), shutdown: CancellationToken) -> anyhow::Result<Starting> {
-        self.config.device.clone_from(&self.devices.borrow_and_update());
         let new_devices = Some(self.devices.clone());
         Ok(Running::service(match &self.host {
             Some(host) => host.start(self.config.clone(), new_devices, shutdown),

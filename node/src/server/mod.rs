@@ -17,6 +17,7 @@ mod layout;
 mod lost_secret;
 mod main_vendor;
 pub mod preset;
+mod preview;
 mod protection;
 mod restore;
 mod root_keys;

@@ -28,7 +28,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use ullage_admin_api::redundancy::Redundancy;
 use ullage_gateway::Links;
@@ -42,7 +42,7 @@ use ullage_metad::store::Budget;
 use ullage_model::command::Command;
 use ullage_model::fat::layout::{self, is_new_store};
 use ullage_model::fat::query;
-use ullage_model::fat::rows::VendorState;
+use ullage_model::fat::rows::{VendorRow, VendorState};
 use ullage_model::ids::ClusterId;
 use ullage_model::reply::Reply;
 use ullage_transport::network::bind;
@@ -199,7 +199,7 @@ impl Store {
     async fn prepare(&mut self, services: &mut Services, agents: &Agents) -> anyhow::Result<()> {
         let (settings, layout) = (&*self.settings, &mut self.layout);
         let metad = agents.store.calls.until_running().await;
-        if settings.metad.restore_from.is_some() {
+        if !metad.is_preview() {
             vendors::follow_restore(layout, &metad, self.started_ms)?;
         }
         if !is_new_store(&**metad.rows())? {
@@ -212,7 +212,13 @@ impl Store {
 
         let cluster = metad.cluster();
         let config = |number| agent_config(settings, layout, cluster, number);
-        let open = |number| agents.open(config(number));
+        if metad.is_preview() {
+            let rows = vendors::registered(&metad)?;
+            drop(metad);
+            start_read_only(rows, config, agents, services).await;
+            return Ok(());
+        }
+        let open = |number| agents.open(config(number), None);
         let opened = tokio::task::block_in_place(|| vendors::open_usable(layout, &metad, &open))?;
         let absent = (1..=layout.topology.vendors).filter(|number| !opened.contains_key(number));
         let absent = Vec::from_iter(absent.map(config));
@@ -272,6 +278,48 @@ async fn start_opened(
     }
     while !started.iter().all(|has_reached| has_reached(Agent::is_ready)) {
         sleep(AGENTS_POLL_INTERVAL).await;
+    }
+}
+
+/// Starts the vendors that a preview lists. Returns when each serves its reads, is absent or has failed.
+async fn start_read_only(
+    rows: Vec<VendorRow>,
+    config: impl Fn(u32) -> AgentConfig,
+    agents: &Agents,
+    services: &mut Services,
+) {
+    let mut awaited = Vec::new();
+    for row in rows {
+        let Some(number) = vendors::number_of(&row).filter(|_| row.state != VendorState::Revoked) else {
+            continue;
+        };
+        let config = AgentConfig {
+            is_read_only: true,
+            ..config(number)
+        };
+        let slot = DirectorySlot::new(config, Home::Standalone(agents.clone()));
+        awaited.push((row.vendor, slot.dropped_out.clone()));
+        services.start(Stage::Vendors, |stop| {
+            supervise(slot, agents.running.clone(), stop)
+        });
+    }
+    let deadline = Instant::now() + AGENTS_READY_TIMEOUT;
+    for (vendor, dropped_out) in awaited {
+        // A read-only agent has an ID once the preview has responded to its poll.
+        let is_serving = || {
+            agents
+                .running
+                .all()
+                .iter()
+                .any(|agent| agent.vendor() == Some(vendor))
+        };
+        while !is_serving() && !dropped_out.is_cancelled() {
+            if Instant::now() >= deadline {
+                tracing::warn!(%vendor, "the vendor is still starting; the preview cannot read its copies yet");
+                break;
+            }
+            sleep(AGENTS_POLL_INTERVAL).await;
+        }
     }
 }
 

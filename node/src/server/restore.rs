@@ -38,7 +38,8 @@ pub(super) fn report_backups(config: &NodeConfig, devices: &[PathBuf]) {
 /// Adapts the settings of a `--device` vendor that has lost its data directory. It recovers its identity only under its previous name,
 /// and only if every path holds one of its devices.
 pub(super) fn recover_vendor(config: &mut NodeConfig) -> anyhow::Result<()> {
-    if config.agent.data.exists() && !DataDir::is_uninitialized(&config.agent.data) {
+    // A preview recovers the key, but does not register the vendor.
+    if !DataDir::is_unbound(&config.agent.data) {
         return Ok(());
     }
     let paths = config.agent.device.iter().map(|it| it.path.clone()).collect();

@@ -167,6 +167,11 @@ impl NodeConfig {
         }
     }
 
+    /// Whether this start may become the preview of a restore. Nothing is then written to a disk until the replica has decided.
+    pub(super) fn may_preview(&self) -> bool {
+        self.restores && self.metad.is_some()
+    }
+
     pub(super) fn disk_paths(&self) -> Vec<PathBuf> {
         self.disks.iter().map(|disk| disk.path.clone()).collect()
     }

@@ -5,7 +5,7 @@ use super::main_vendor::MainSlot;
 use super::preset::Store;
 use super::settings::NodeConfig;
 use super::vendor_directory::{DirectorySlot, Home};
-use super::{LoadDevices, Notice, Notify, layout, protection};
+use super::{LoadDevices, Notice, Notify, layout, preview, protection};
 use crate::direct_agents::DirectAgents;
 use crate::lifecycle::{Services, Stage};
 use crate::process_metrics;
@@ -28,21 +28,34 @@ pub(super) struct Parts {
     pub(super) store: Option<Store>,
 }
 
-/// Serves until `stop` is cancelled or a service fails. After a failed start, it also stops the services that already run.
+/// Serves until `stop` is cancelled or a service fails. After a failed start, it also stops the services that already run. When a preview
+/// has ended, it stops all services and restarts the process.
 pub(super) async fn serve(
-    parts: Parts,
+    mut parts: Parts,
     load_devices: LoadDevices,
     notify: Notify,
     metad_runtime: &Handle,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
-    let mut services = Services::new(stop.clone());
+    // A signal cancels all three tokens, and a failure only the last.
+    let restart = stop.child_token();
+    let end = restart.child_token();
+    parts.surroundings.restart = Some(restart.clone());
+    let data = parts.config.data.clone();
+    preview::delete_data_directories(&data);
+    let mut services = Services::new(end.clone());
     let starting = Box::pin(start(&mut services, parts, load_devices, notify, metad_runtime));
-    let started = stop.run_until_cancelled(starting).await.unwrap_or(Ok(()));
+    let started = end.run_until_cancelled(starting).await.unwrap_or(Ok(()));
     if started.is_err() {
-        stop.cancel();
+        end.cancel();
     }
-    services.run().await.and(started)
+    let result = services.run().await.and(started);
+    preview::delete_data_directories(&data);
+    // The runtime still runs here, so no signal is missed.
+    if result.is_ok() && restart.is_cancelled() && !stop.is_cancelled() {
+        return Err(preview::restart_process());
+    }
+    result
 }
 
 async fn start(
@@ -70,7 +83,10 @@ async fn start(
     let local = DirectAgents::sharing_at_most(config.gateway.upload_memory / 4);
     let direct = surroundings.direct.clone();
     let ready = Readiness::default();
+    let may_preview = config.may_preview();
+    let replica = surroundings.replica.clone();
     let mut host = None;
+    let mut keeper = None;
     if let Some(roster) = roster.map(Arc::new) {
         signals::log_hangups("the list of disks changes only with a restart")?;
         let environment = vendor_agent::environment_in_node(direct.clone(), &metrics)?;
@@ -84,7 +100,8 @@ async fn start(
                     agent: config.agent.clone(),
                     host: Host::clone(host),
                     roster: Arc::clone(&roster),
-                    replica: config.metad.as_ref().map(|_| surroundings.replica.clone()),
+                    replica: config.metad.as_ref().map(|_| replica.clone()),
+                    may_preview,
                     stop: stop.clone(),
                     previous: None,
                 };
@@ -92,13 +109,8 @@ async fn start(
             });
         }
         if config.metad.is_some() {
-            let keeper = ShareKeeper::new(&config, Arc::clone(&roster), surroundings.key_shares.clone())?;
-            let gateway = ready.clone();
-            // It stops before the vendors, whose disks would otherwise seem to fail.
-            services.start(Stage::Gateway, |stop| async move {
-                stop.run_until_cancelled(keeper.run(gateway)).await;
-                Ok(())
-            });
+            let shares = surroundings.key_shares.clone();
+            keeper = Some(ShareKeeper::new(&config, Arc::clone(&roster), shares)?);
         }
         services.start(Stage::Vendors, |stop| async move {
             stop.run_until_cancelled(roster.end_boot()).await;
@@ -120,14 +132,61 @@ async fn start(
             .map(|settings| ullage_metad::server::gateway_claim(settings, &surroundings)),
         direct_metad: direct.clone(),
         startup: surroundings.startup.clone(),
-        ready,
+        ready: ready.clone(),
         machine_name: Some(config.agent.name.clone()).filter(|name| !name.is_empty()),
         default_vendor_port: config.default_vendor_port,
         ..ullage_gateway::Environment::real()
     };
-    if let Some(machine) = surroundings.disks.clone() {
+    let banner = surroundings.disks.clone().map(|machine| {
         let peers = config.gateway.metad.clone();
-        let report = protection::report_when_known(config.secret_file.clone(), peers, machine, notify);
+        protection::report_when_known(config.secret_file.clone(), peers, machine, notify)
+    });
+    if let Some(settings) = config.metad {
+        let preset = store.as_ref().map(|store| store.metad.clone());
+        metad::start(services, metad_runtime, settings, surroundings, preset);
+    }
+    let main = match config.agent.device.is_empty() {
+        true => None,
+        false => Some(MainSlot {
+            devices: vendor_agent::reload_devices_on_sighup(&config.agent, move || load_devices())?,
+            config: config.agent,
+            host,
+            direct: direct.clone(),
+            metrics: metrics.clone(),
+            log: FailureLog::default(),
+        }),
+    };
+    let root_keys_file = store.is_none().then_some(config.secret_file.as_path());
+    let key_files = RootKeyFiles::new(root_keys_file, root_keys_file);
+    if let Some(store) = store {
+        environment.links = Some(store.start_vendors(services, metrics.clone()).await?);
+    }
+    services.start(Stage::Gateway, |stop| {
+        gateway::serve(config.gateway, key_files, environment, stop)
+    });
+
+    let is_preview = may_preview && replica.until_selected().await;
+    if let Some(mut slot) = main {
+        slot.config.is_read_only = is_preview;
+        services.start(Stage::Vendors, |stop| supervise(slot, local.clone(), stop));
+    }
+    for mut config in former {
+        config.is_read_only = is_preview;
+        let home = Home::Cluster {
+            direct: direct.clone(),
+            metrics: metrics.clone(),
+        };
+        let slot = DirectorySlot::new(config, home);
+        services.start(Stage::Vendors, |stop| supervise(slot, local.clone(), stop));
+    }
+    if let Some(keeper) = keeper.filter(|_| !is_preview) {
+        // It stops before the vendors, whose disks would otherwise seem to fail.
+        services.start(Stage::Gateway, |stop| async move {
+            stop.run_until_cancelled(keeper.run(ready)).await;
+            Ok(())
+        });
+    }
+    if let Some(report) = banner.filter(|_| !is_preview) {
         services.start(Stage::Gateway, |stop| async move {
             if let Some(Err(error)) = stop.run_until_cancelled(report).await {
                 tracing::warn!(
@@ -137,36 +196,5 @@ async fn start(
             Ok(())
         });
     }
-    if let Some(settings) = config.metad {
-        let preset = store.as_ref().map(|store| store.metad.clone());
-        metad::start(services, metad_runtime, settings, surroundings, preset);
-    }
-    if !config.agent.device.is_empty() {
-        let slot = MainSlot {
-            devices: vendor_agent::reload_devices_on_sighup(&config.agent, move || load_devices())?,
-            config: config.agent,
-            host,
-            direct: direct.clone(),
-            metrics: metrics.clone(),
-            log: FailureLog::default(),
-        };
-        services.start(Stage::Vendors, |stop| supervise(slot, local.clone(), stop));
-    }
-    for config in former {
-        let home = Home::Cluster {
-            direct: direct.clone(),
-            metrics: metrics.clone(),
-        };
-        let slot = DirectorySlot::new(config, home);
-        services.start(Stage::Vendors, |stop| supervise(slot, local.clone(), stop));
-    }
-    let root_keys_file = store.is_none().then_some(config.secret_file.as_path());
-    let key_files = RootKeyFiles::new(root_keys_file, root_keys_file);
-    if let Some(store) = store {
-        environment.links = Some(store.start_vendors(services, metrics).await?);
-    }
-    services.start(Stage::Gateway, |stop| {
-        gateway::serve(config.gateway, key_files, environment, stop)
-    });
     Ok(())
 }

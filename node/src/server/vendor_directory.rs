@@ -1,6 +1,7 @@
 //! A vendor in `DIR/vendors`, in a standalone store or in a node that used to be one. It runs while its directory has files, because an
 //! empty one may be an unmounted mount point. A vendor whose key was copied in waits for the next start, because the copy may be incomplete.
 
+use super::preview;
 use crate::data_directory::is_vendor_present;
 use crate::services::vendor_agent;
 use crate::standalone::agents::{Agents, Opened};
@@ -49,15 +50,8 @@ impl DirectorySlot {
             dropped_out: CancellationToken::new(),
         }
     }
-}
 
-impl Slot for DirectorySlot {
-    type Contents = ();
-
-    async fn until_ready(&mut self, _retries: u32) {
-        if self.opened.is_some() {
-            return;
-        }
+    async fn until_present(&mut self) {
         self.dropped_out.cancel();
         let directory = &self.config.data;
         let (mut newest_key, mut is_logged) = (self.key_at_failure.take(), false);
@@ -82,9 +76,24 @@ impl Slot for DirectorySlot {
             sleep(TICK).await;
         }
     }
+}
 
-    fn start(&mut self, (): &(), shutdown: CancellationToken) -> anyhow::Result<Starting> {
-        let config = self.config.clone();
+impl Slot for DirectorySlot {
+    type Contents = AgentConfig;
+
+    async fn until_ready(&mut self, _retries: u32) -> AgentConfig {
+        let mut config = self.config.clone();
+        if config.is_read_only {
+            config.data = preview::data_directory(&config.data);
+            config.device = preview::until_any_exists(&config.device, || self.dropped_out.cancel()).await;
+        } else if self.opened.is_none() {
+            self.until_present().await;
+        }
+        config
+    }
+
+    fn start(&mut self, config: &AgentConfig, shutdown: CancellationToken) -> anyhow::Result<Starting> {
+        let config = config.clone();
         Ok(match &self.home {
             Home::Cluster { direct, metrics } => {
                 let mut environment = vendor_agent::environment_in_node(direct.clone(), metrics)?;
@@ -95,7 +104,7 @@ impl Slot for DirectorySlot {
         })
     }
 
-    async fn until_lost(&self, (): &(), vendor: Option<&Vendor>) {
+    async fn until_lost(&self, _: &AgentConfig, vendor: Option<&Vendor>) {
         let directory = &self.config.data;
         let mut check = Box::pin(is_present(directory.clone()));
         loop {
@@ -116,7 +125,12 @@ impl Slot for DirectorySlot {
         }
     }
 
-    async fn report(&mut self, (): &(), error: AgentError, _retries: u32) -> anyhow::Result<()> {
+    async fn report(&mut self, _: &AgentConfig, error: AgentError, _retries: u32) -> anyhow::Result<()> {
+        if self.config.is_read_only {
+            self.log.write(&self.config.data, &error);
+            self.dropped_out.cancel();
+            return Ok(());
+        }
         let directory = self.config.data.display();
         match (&self.home, &error) {
             (Home::Standalone(_), AgentError::Removed { .. }) => tracing::warn!(

@@ -12,6 +12,7 @@ use std::time::{Duration, SystemTime};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use ullage_metad::server::Standalone;
+use ullage_model::ids::VendorId;
 use ullage_transport::node_metrics::NodeMetrics;
 use ullage_vendor_agent::storage::local_fat::{IndexBackend, IndexMemory};
 use ullage_vendor_agent::{Agent, AgentError, Config as AgentConfig, Environment, SystemClock, Workers};
@@ -37,7 +38,8 @@ pub(crate) struct Opened {
 
 impl Agents {
     /// Creates a new vendor if the directory is empty, so the caller must know that it is not an unmounted mount point. Blocks.
-    pub(crate) fn open(&self, config: AgentConfig) -> Result<Opened, AgentError> {
+    /// A read-only agent cannot register, so it needs the `id` that the metadata lists.
+    pub(crate) fn open(&self, config: AgentConfig, id: Option<VendorId>) -> Result<Opened, AgentError> {
         let registry = named_registry(&config.name)?;
         let environment = Environment {
             clock: Arc::new(SystemClock::default()),
@@ -48,7 +50,7 @@ impl Agents {
             index: IndexBackend::SharedMemory(self.memory.clone()),
             registry: registry.clone(),
             devices: None,
-            certified_vendor: None,
+            certified_vendor: id,
             workers: Workers::Threads,
         };
         Ok(Opened {
@@ -110,7 +112,8 @@ impl Agents {
     fn reopen(&self, config: AgentConfig) -> anyhow::Result<Opened> {
         let rows = vendors::registered(&*self.store.calls.metad()?)?;
         let name = config.name.clone();
-        let opened = self.open(config)?;
+        let row = rows.iter().rfind(|row| config.is_read_only && row.name == name);
+        let opened = self.open(config, row.map(|row| row.vendor))?;
         anyhow::ensure!(
             !vendors::is_stranger(&rows, &name, &opened.agent),
             vendors::STRANGER

@@ -9,6 +9,7 @@
 //! DIR/metad/          the metadata service
 //! DIR/metad-high-water  how far its log was synced, which reveals an older copy of DIR/metad
 //! DIR/vendors/vN/     vendor N: its agent's data, and its devices in dM/
+//! DIR/preview-vendors/  only during the preview of a restore: temporary data of the agents
 //! ```
 
 use super::settings::{DEVICE_BYTES_MIN, DEVICES_PER_VENDOR, Settings, StoreSettings, VENDORS};

@@ -25,17 +25,21 @@ use ullage_vendor_agent::{Agent, AgentError, DataDir};
 
 pub(super) const STRANGER: &str = "it contains only a new vendor that never joined the store";
 
-/// Updates `layout` after a start with `--restore-from`, which began at `started_ms` on the wall clock.
+/// Updates `layout` if the metadata was restored. This start began at `started_ms` on the wall clock. The flags do not show a restore,
+/// because the first start after its acceptance founds the incarnation, with or without them.
 pub(crate) fn follow_restore(layout: &mut Layout, metad: &Metad, started_ms: u64) -> anyhow::Result<()> {
     // An earlier attempt leaves an empty replica behind, so the files do not show whether this start has restored.
     layout.resumes_metadata &= query::incarnation(&**metad.rows())?.founded < started_ms;
     // A recreated `store.toml` lacks the last vendors if their directories are missing.
     let rows = registered(metad)?;
-    let numbers = rows
-        .iter()
-        .filter_map(|row| row.name.strip_prefix('v')?.parse().ok());
+    let numbers = rows.iter().filter_map(number_of);
     layout.topology.vendors = numbers.fold(layout.topology.vendors, u32::max);
     Ok(())
+}
+
+/// Returns the number in the name of the vendor and of its directory.
+pub(crate) fn number_of(row: &VendorRow) -> Option<u32> {
+    row.name.strip_prefix('v')?.parse().ok()
 }
 
 /// Calls `open` for the vendors that may start, and returns those that did by their numbers. Blocks.

@@ -4,6 +4,8 @@
 //! certified may list and read, also before the vendor has registered, because a restoring node has no FAT yet. Only the leader
 //! whose heartbeat responses the vendor follows may change a file. A deposed leader, or a new cluster that was started with the
 //! same secret, therefore cannot destroy the backups.
+//!
+//! A node that runs the preview of a restore responds to polls with the access for its reads.
 
 mod marks;
 mod polling;
@@ -13,8 +15,9 @@ mod store;
 pub use crate::data_path::traffic::saved_backup_traffic;
 pub use reading::{read, read_device, stored_bytes};
 
+use crate::config::Config;
 use crate::data_path::traffic::Traffic;
-use crate::environment::{Environment, MetadClient};
+use crate::environment::{Environment, MetadClient, PeerSender};
 use crate::membership::Membership;
 use crate::metrics::Metrics;
 use crate::storage::Storage;
@@ -38,12 +41,13 @@ const DELETION_GRACE: Duration = Duration::from_secs(10);
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) struct Backups {
-    name: String,
+    config: Arc<Config>,
     certified_vendor: Option<VendorId>,
     store: BackupStore,
     /// Receivers are notified only when the leader or its request to poll changes.
     following: watch::Sender<Following>,
     metad: Arc<dyn MetadClient>,
+    peers: Arc<dyn PeerSender>,
     storage: Arc<Storage>,
     membership: Arc<Membership>,
     traffic: Arc<Traffic>,
@@ -68,7 +72,7 @@ impl Following {
 
 impl Backups {
     pub(crate) fn new(
-        name: String,
+        config: Arc<Config>,
         environment: &Environment,
         storage: &Arc<Storage>,
         membership: &Arc<Membership>,
@@ -80,7 +84,7 @@ impl Backups {
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
         Self {
-            name,
+            config,
             certified_vendor: environment.certified_vendor,
             store: BackupStore::new(
                 Arc::clone(storage),
@@ -88,6 +92,7 @@ impl Backups {
             ),
             following: watch::Sender::new(Following::default()),
             metad: Arc::clone(&environment.metad),
+            peers: Arc::clone(&environment.peers),
             storage: Arc::clone(storage),
             membership: Arc::clone(membership),
             traffic: Arc::clone(traffic),

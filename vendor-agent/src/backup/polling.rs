@@ -5,13 +5,14 @@
 //! election takes, and then probe less often than they retry their heartbeats.
 
 use super::Backups;
+use crate::membership::known_services::redirect;
 use crate::storage::idleness::IDLE_POLL_INTERVAL;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use ullage_protocol::vendor_backup::{
     BackupLeader, BackupPoll, BackupPollReply, FinishedOrder, KEY_PROOF_CONTEXT,
 };
@@ -21,6 +22,7 @@ const HOLDER_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const WITNESS_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// How overdue a heartbeat response must be before a vendor without files probes.
 const ELECTION_TIME: Duration = Duration::from_secs(3);
+const PREVIEW_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The addresses that are being polled, with the last order from each.
 type Sessions = Mutex<BTreeMap<String, Option<LastOrder>>>;
@@ -67,6 +69,10 @@ impl Backups {
         self.store.file_count() > 0 || self.following.borrow().should_poll
     }
 
+    fn has_lost_leader(&self) -> bool {
+        self.following.borrow().is_overdue_by(HOLDER_PROBE_INTERVAL)
+    }
+
     fn probe_interval(&self) -> Duration {
         if self.is_holder() {
             return HOLDER_PROBE_INTERVAL;
@@ -95,13 +101,14 @@ impl Backups {
         while let Some(vendor) = self.membership.vendor().or(self.certified_vendor) {
             let poll = BackupPoll {
                 vendor,
-                name: self.name.clone(),
+                name: self.config.name.clone(),
                 finished: finished.take(),
                 key_proof: Some(
                     self.storage
                         .signer
                         .signature(KEY_PROOF_CONTEXT, &vendor.0.to_be_bytes()),
                 ),
+                address: Some(self.config.characteristics().address),
             };
             match self.metad.poll_backup(&node, poll).await {
                 Ok(BackupPollReply::Order { id, leader, order }) => {
@@ -112,7 +119,15 @@ impl Backups {
                     finished = Some(FinishedOrder { id, result });
                 }
                 Ok(BackupPollReply::Idle) => {}
-                Ok(BackupPollReply::NotNeeded) => break,
+                // A vendor whose leader responds belongs to that leader's gateways.
+                Ok(BackupPollReply::Preview(access)) if self.has_lost_leader() => {
+                    self.membership.set_preview(vendor, &access);
+                    let chosen = self.config.cluster_address.as_deref();
+                    self.peers
+                        .set_gateways(redirect(access.gateways.addresses, &access.metad, chosen));
+                    sleep(PREVIEW_POLL_INTERVAL).await;
+                }
+                Ok(BackupPollReply::Preview(_) | BackupPollReply::NotNeeded) => break,
                 Err(error) => {
                     // Heartbeats report an unreachable service.
                     tracing::debug!(node, %error, "cannot poll a metadata node for backup orders");

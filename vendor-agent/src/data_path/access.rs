@@ -1,11 +1,12 @@
-//! Decides whether a request may be served: the vendor must be ready, and the request's access token valid.
+//! Decides whether a request may be served: the vendor must be ready, and the request's access token valid. The preview of a
+//! restore may read from a vendor that is not ready.
 
 use super::access_tokens::{TokenContext, TokenValidator};
 use crate::membership::Membership;
 use std::sync::Arc;
 use tokio::sync::Notify;
-use ullage_model::ids::SessionId;
-use ullage_protocol::chunk::{AccessToken, ChunkRejection, TokenAction};
+use ullage_model::ids::{Epoch, SessionId};
+use ullage_protocol::chunk::{AccessToken, AccessTokenBody, ChunkRejection, TokenAction};
 use ullage_protocol::rebuild::ShardReadRequest;
 
 pub(crate) struct Access {
@@ -67,9 +68,36 @@ impl Access {
         session: SessionId,
     ) -> Result<TokenContext, ChunkRejection> {
         let context = self.context(Some(token), session).await?;
-        if self.tokens.check(token, &context)?.action != TokenAction::Read {
-            return Err(ChunkRejection::AccessToken("it does not allow reads".to_owned()));
-        }
+        require_read(&self.tokens.check(token, &context)?)?;
         Ok(context)
+    }
+
+    /// Like [`Access::check_read`], but also accepts the token of a preview. Returns whether it is one.
+    pub(super) async fn check_read_or_preview(
+        &self,
+        token: &AccessToken,
+        session: SessionId,
+    ) -> Result<bool, ChunkRejection> {
+        let preview = self.membership.preview();
+        let Some(preview) = preview.filter(|preview| preview.issuer == token.issuer) else {
+            return self.check_read(token, session).await.map(|_| false);
+        };
+        let context = TokenContext {
+            cluster: preview.cluster,
+            vendor: preview.vendor,
+            // The backup may be from any earlier epoch.
+            epoch: Epoch(0),
+            now: preview.now(),
+            session,
+        };
+        require_read(&self.tokens.check_trusted(token, &context)?)?;
+        Ok(true)
+    }
+}
+
+fn require_read(token: &AccessTokenBody) -> Result<(), ChunkRejection> {
+    match token.action {
+        TokenAction::Read => Ok(()),
+        _ => Err(ChunkRejection::AccessToken("it does not allow reads".to_owned())),
     }
 }

@@ -73,10 +73,19 @@ impl TokenValidator {
         token: &AccessToken,
         context: &TokenContext,
     ) -> Result<AccessTokenBody, ChunkRejection> {
-        let reject = |reason: String| Err(ChunkRejection::AccessToken(reason));
         if !self.issuers.lock().contains(&token.issuer) {
-            return reject("its issuer is unknown".to_owned());
+            return Err(ChunkRejection::AccessToken("its issuer is unknown".to_owned()));
         }
+        self.check_trusted(token, context)
+    }
+
+    /// Like [`TokenValidator::check`], for a token whose issuer the caller trusts.
+    pub(super) fn check_trusted(
+        &self,
+        token: &AccessToken,
+        context: &TokenContext,
+    ) -> Result<AccessTokenBody, ChunkRejection> {
+        let reject = |reason: String| Err(ChunkRejection::AccessToken(reason));
         let body = self.verify(token)?;
         if body.cluster != context.cluster {
             return reject(format!("it was issued for another cluster, {}", body.cluster));

@@ -63,6 +63,8 @@ struct CopyRead {
     failed: bool,
     /// The session of the reading gateway; `None` for a background task.
     client: Option<SessionId>,
+    /// The session belongs to a preview, so its ID may mean another session in the download totals.
+    is_preview: bool,
     /// Decrypts the frames for a gateway in this process.
     key: Option<CopyKey>,
     has_prefetched: bool,
@@ -174,6 +176,7 @@ impl Reader {
             entry,
             failed: false,
             client: None,
+            is_preview: false,
             key: None,
             has_prefetched: false,
             request_id: 0,
@@ -181,8 +184,9 @@ impl Reader {
     }
 
     async fn begin_read(self: &Arc<Self>, request: &ReadRequest) -> Result<CopyRead, ChunkRejection> {
-        self.access
-            .check_read(&request.access_token, request.session)
+        let is_preview = self
+            .access
+            .check_read_or_preview(&request.access_token, request.session)
             .await?;
         self.traffic.check_read()?;
         let entry = self.find_live_copy(request.copy).await?;
@@ -196,6 +200,7 @@ impl Reader {
         self.clients.record();
         Ok(CopyRead {
             client: Some(request.session),
+            is_preview,
             request_id: request.request_id,
             ..self.reading(request.copy, entry, request.first_frame..end_frame)
         })
@@ -308,7 +313,7 @@ impl CopyRead {
             bytes
         };
         self.reader.metrics.bytes_read.inc_by(stored);
-        if let Some(session) = self.client {
+        if let Some(session) = self.client.filter(|_| !self.is_preview) {
             self.reader.downloads.count_sent(session, stored);
         }
         Some(Ok(Ok(part)))

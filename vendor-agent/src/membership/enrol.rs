@@ -147,6 +147,8 @@ impl EnrolmentState {
         let known = config.metad.iter().chain(from_stored).chain(from_token);
         let addresses = match &config.cluster_address {
             Some(chosen) => vec![chosen.clone()],
+            // The stored addresses may lead to the original store, where another agent acts as this vendor.
+            None if config.is_read_only => config.metad.clone(),
             None => known.cloned().collect(),
         };
         // A restored cluster may not know this vendor's key, so a token from the new CA is still needed.

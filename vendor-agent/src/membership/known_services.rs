@@ -29,20 +29,6 @@ impl KnownServices {
         self.metad.lock().clone()
     }
 
-    /// Moves the `advertised` addresses on the host of the only metadata node to the owner's `chosen` address for that node, because
-    /// a server behind a router may advertise its LAN address. The ports keep their distance. One address cannot replace those
-    /// of several metadata nodes, so they remain as advertised.
-    pub(crate) fn redirect(&self, mut advertised: Vec<String>, chosen: Option<&str>) -> Vec<String> {
-        if let (Some(chosen), [metad]) = (chosen, self.metad.lock().as_slice()) {
-            for address in &mut advertised {
-                if let Some(moved) = move_address(address, metad, chosen) {
-                    *address = moved;
-                }
-            }
-        }
-        advertised
-    }
-
     /// Returns the revision of the last directory that was passed to the clients, or 0 before the first.
     pub(crate) fn revision(&self) -> u64 {
         self.revision.load(Ordering::Relaxed)
@@ -57,6 +43,20 @@ impl KnownServices {
     }
 }
 
+/// Moves the `advertised` addresses on the host of the only `metad` node to the owner's `chosen` address for that node, because
+/// a server behind a router may advertise its LAN address. The ports keep their distance. One address cannot replace those
+/// of several metadata nodes, so they remain as advertised.
+pub(crate) fn redirect(mut advertised: Vec<String>, metad: &[String], chosen: Option<&str>) -> Vec<String> {
+    if let (Some(chosen), [metad]) = (chosen, metad) {
+        for address in &mut advertised {
+            if let Some(moved) = move_address(address, metad, chosen) {
+                *address = moved;
+            }
+        }
+    }
+    advertised
+}
+
 /// Returns `None` if `address` is not on the host of `from`.
 fn move_address(address: &str, from: &str, to: &str) -> Option<String> {
     let [address, from, to] = [address, from, to].map(|it| it.rsplit_once(':'));
@@ -68,13 +68,10 @@ fn move_address(address: &str, from: &str, to: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::KnownServices;
-
     fn redirect(metad: &[&str], chosen: Option<&str>) -> Vec<String> {
-        let services = KnownServices::default();
-        *services.metad.lock() = metad.iter().map(|it| (*it).to_owned()).collect();
+        let metad: Vec<String> = metad.iter().map(|it| (*it).to_owned()).collect();
         let advertised = ["lan:9310", "lan:9330", "lan:443", "other:9330"];
-        services.redirect(advertised.map(str::to_owned).to_vec(), chosen)
+        super::redirect(advertised.map(str::to_owned).to_vec(), &metad, chosen)
     }
 
     #[test]

@@ -9,7 +9,8 @@ pub(crate) mod enrol;
 pub(crate) mod extension;
 mod findings;
 mod joining;
-mod known_services;
+pub(crate) mod known_services;
+mod preview;
 pub(crate) mod readmission;
 mod removal;
 pub(crate) mod renewal;
@@ -24,6 +25,7 @@ use clock::ClusterClock;
 use findings::Findings;
 use known_services::KnownServices;
 use parking_lot::Mutex;
+use preview::Preview;
 use readmission::RegistrationStatus;
 use removal::Removal;
 use shutdown_approval::ApprovalState;
@@ -39,6 +41,7 @@ pub(crate) struct Membership {
     identity: Mutex<Option<(ClusterId, VendorId)>>,
     /// The incarnation of the metadata that this vendor follows, as recorded in the data directory.
     incarnation: Mutex<ClusterIncarnation>,
+    preview: Mutex<Option<Preview>>,
     ready: AtomicBool,
     active: AtomicBool,
     stopping: AtomicBool,
@@ -70,6 +73,7 @@ impl Membership {
             name: config.name.clone(),
             identity: Mutex::new(identity),
             incarnation: Mutex::new(incarnation),
+            preview: Mutex::default(),
             ready: AtomicBool::new(false),
             active: AtomicBool::new(false),
             stopping: AtomicBool::new(false),

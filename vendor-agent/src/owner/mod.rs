@@ -113,7 +113,7 @@ fn open(config: &Config, seed: [u8; 32]) -> Result<DataDir, AgentError> {
         opening::choose_identity(config, known, || seed)
     })?;
     if data_dir.identity()?.is_none() {
-        opening::open_devices(&config.name, &config.device, &mut data_dir, &Mounts::default())?;
+        opening::open_devices(config, &mut data_dir, &Mounts::default())?;
     }
     Ok(data_dir)
 }

@@ -68,6 +68,14 @@ pub(super) async fn enrol_and_open(
         move || open_data_dir(&config, &files, &random)
     };
     let mut data_dir = workers.blocking(opening).await??;
+    if config.is_read_only && data_dir.credentials()?.is_none() {
+        tracing::warn!(
+            vendor = config.name,
+            "this vendor has no certificate yet, so its copies cannot be read until the restore is accepted"
+        );
+        stop.cancelled().await;
+        return Err(AgentError::Stopped);
+    }
     let network = Arc::clone(&environment.network);
     let reading = Box::pin(EnrolmentState::read(
         &config,
@@ -82,7 +90,15 @@ pub(super) async fn enrol_and_open(
     let key = data_dir.key().clone();
     let enroller = entry.enroller(&config, key, network, &environment.wall, &environment.random)?;
     let mut addresses = entry.addresses.clone();
-    let enrolling = Box::pin(entry.credentials(&enroller, &environment.wall));
+    let enrolling = Box::pin(async {
+        if !config.is_read_only {
+            return entry.credentials(&enroller, &environment.wall).await;
+        }
+        match entry.valid_credentials(&environment.wall) {
+            Some(valid) => Ok((valid, None)),
+            None => std::future::pending().await,
+        }
+    });
     let extending = Box::pin(wait_for_restore(&enroller, data_dir.credentials()?));
     let (credentials, new) = tokio::select! {
         biased;
@@ -150,19 +166,20 @@ pub(super) async fn enrol_and_open(
     };
     let memory = host.memory.clone();
     // A node reports the progress of its disks itself.
-    let is_disk = config.disk.is_some();
+    let is_reported = config.disk.is_none() && !config.is_read_only;
     let reporting = Box::pin(report_indexing(&metad, files.clone()));
     let random = Arc::clone(&environment.random);
     let opening = move || {
         if let Some(device) = config.disk_device() {
-            disk_opening::start_generation(&data_dir, device, &files.mounts, random())?;
+            let new = (!config.is_read_only).then(|| random());
+            disk_opening::start_generation(&data_dir, device, &files.mounts, new)?;
         }
         Agent::open_in(config, data_dir, parts, memory, files)
     };
     let agent = tokio::select! {
         biased;
         opened = workers.blocking(opening) => opened??,
-        never = reporting, if !is_disk => match never {},
+        never = reporting, if is_reported => match never {},
     };
     let ca_follower = CaFollower {
         name: agent.config.name.clone(),

@@ -43,7 +43,7 @@ impl ConfiguredDevice {
         metrics: &Arc<Metrics>,
     ) -> Result<(Vec<Self>, Vec<DeviceToStart>), AgentError> {
         data_dir.reserve_device_ids(fat.devices());
-        let opened = open_devices(&config.name, &config.device, data_dir, mounts)?;
+        let opened = open_devices(config, data_dir, mounts)?;
         let both = config.device.iter().zip(&opened);
         let all: Vec<Self> = both
             .map(|(device, start)| Self::new(device.clone(), start.id))
@@ -69,7 +69,7 @@ impl ConfiguredDevice {
 /// Keeps the set of devices in service consistent with the settings and with the state of their mounts.
 pub(crate) struct ConfiguredDevices {
     storage: Arc<Storage>,
-    vendor_name: String,
+    vendor: Arc<Config>,
     /// The configured devices. The lock is held while devices are opened or closed.
     configured: tokio::sync::Mutex<Vec<ConfiguredDevice>>,
     mounts: Mounts,
@@ -78,13 +78,13 @@ pub(crate) struct ConfiguredDevices {
 impl ConfiguredDevices {
     pub(crate) fn new(
         storage: Arc<Storage>,
-        vendor_name: String,
+        vendor: Arc<Config>,
         configured: Vec<ConfiguredDevice>,
         mounts: Mounts,
     ) -> Self {
         Self {
             storage,
-            vendor_name,
+            vendor,
             configured: tokio::sync::Mutex::new(configured),
             mounts,
         }
@@ -203,11 +203,12 @@ impl ConfiguredDevices {
         if self.storage.devices.is_blocked(id) {
             return Err(unresponsive(id).into());
         }
+        let is_read_only = self.vendor.is_read_only;
         let check_marker = move |storage: &Storage| {
             let expected = marker(id, &storage.data_dir.lock());
             let checked = path.clone();
             mounts.run(&path, move || {
-                check_device(&checked, &expected).and_then(|()| check_device_unused(&checked))
+                check_device(&checked, &expected, is_read_only).and_then(|()| check_device_unused(&checked))
             })
         };
         self.storage.blocking(check_marker).await??;
@@ -221,11 +222,12 @@ impl ConfiguredDevices {
 
     /// Opens a device, replays it and puts it into service. It must not be open anywhere else.
     async fn open_device(&self, config: DeviceConfig, taken: Vec<DeviceId>) -> Result<DeviceId, AgentError> {
-        let (name, mounts) = (self.vendor_name.clone(), self.mounts.clone());
+        let vendor = Arc::clone(&self.vendor);
+        let mounts = self.mounts.clone();
         let opening = move |storage: &Storage| {
             // The data directory is never locked while the device's file system is accessed.
             let found = read_marker(&config, &mounts);
-            let identified = identify(&name, &config, found, &mut storage.data_dir.lock(), &taken)?;
+            let identified = identify(&vendor, &config, found, &mut storage.data_dir.lock(), &taken)?;
             let id = identified.id();
             let start = if storage.devices.is_blocked(id) {
                 let class = config.class.clone();

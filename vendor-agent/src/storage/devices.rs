@@ -169,6 +169,8 @@ pub struct DeviceParts {
     pub metrics: Arc<Metrics>,
     /// The rate limit for compaction, in bytes per second.
     pub compact_rate: u64,
+    /// No device is compacted or counts as writable.
+    pub is_read_only: bool,
     pub supervisor: Supervisor,
     pub workers: Workers,
 }
@@ -253,6 +255,9 @@ impl Devices {
             Arc::clone(&self.links),
             parts.compact_rate,
         ));
+        if parts.is_read_only {
+            compactor.stop();
+        }
         let runner = Arc::clone(&compactor);
         let name = format!("compactor-{}", device.id().0);
         let compactor_worker = Worker::start(parts.workers, &parts.supervisor, name, async move {
@@ -401,6 +406,9 @@ impl Devices {
     /// Returns the devices that currently accept control records.
     #[must_use]
     pub fn writable(&self) -> Vec<DeviceId> {
+        if self.parts.is_read_only {
+            return Vec::new();
+        }
         let slots = self.slots();
         let spaces = self.spaces.lock();
         slots

@@ -26,7 +26,7 @@ pub(crate) fn open_data_dir(
     })?;
     if !has_device && data_dir.identity()?.is_none() {
         // The disk gets the key before the cluster does. Otherwise losing the data directory in between would leave its name taken.
-        opening::open_devices(&config.name, &config.device, &mut data_dir, mounts)?;
+        opening::open_devices(config, &mut data_dir, mounts)?;
     }
     data_dir.discard_stale_index(inspect(device, mounts, generation::of_device)?)?;
     clone_marker::check(&config.data)?;
@@ -34,15 +34,23 @@ pub(crate) fn open_data_dir(
 }
 
 /// Makes the index in `data_dir` the only one that matches `device`. This must precede opening either. Blocks.
+///
+/// Without a `new` generation, the device is only read, so every index that matches it stays valid.
 pub(crate) fn start_generation(
     data_dir: &DataDir,
     device: &Path,
     mounts: &Mounts,
-    new: Generation,
+    new: Option<Generation>,
 ) -> Result<(), AgentError> {
     // The disk may have been elsewhere while the agent waited for its enrolment.
     let old = inspect(device, mounts, generation::of_device)?;
     data_dir.discard_stale_index(old)?;
+    let Some(new) = new else {
+        if let Some(old) = old {
+            data_dir.save_generations([old, old]);
+        }
+        return Ok(());
+    };
     data_dir.save_generations([old.unwrap_or(new), new]);
     let path = device.to_owned();
     if mounts.run(device, move || Ok(generation::store_on_device(&path, &new)))? {

@@ -25,6 +25,7 @@ mod source_shards;
 mod worker;
 pub(crate) mod writer;
 
+use crate::config::Config;
 use crate::error::{AgentError, DeviceError};
 use crate::metrics::Metrics;
 use crate::workers::Workers;
@@ -73,7 +74,7 @@ impl Storage {
         data_dir: DataDir,
         fat: Arc<LocalFat>,
         devices: Vec<DeviceToStart>,
-        compact_rate: u64,
+        config: &Config,
         workers: Workers,
         report: Arc<Notify>,
         metrics: Arc<Metrics>,
@@ -91,7 +92,8 @@ impl Storage {
             signer: Arc::clone(&signer),
             report: Arc::clone(&report),
             metrics: Arc::clone(&metrics),
-            compact_rate,
+            compact_rate: config.compact_rate,
+            is_read_only: config.is_read_only,
             supervisor,
             workers,
         };

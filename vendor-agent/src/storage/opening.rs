@@ -52,7 +52,17 @@ pub(crate) fn choose_identity(
         Some(key) if !key_copy::belongs_to_other_vendor(&key.public_key(), paths()) => {
             Ok(Identity::from(key))
         }
-        _ => Ok(key_copy::recover_identity(name, paths())?.unwrap_or_else(|| Identity::new(&seed()))),
+        _ => {
+            let recovered = key_copy::recover_identity(name, paths())?;
+            // A read-only agent may have a temporary data directory.
+            if recovered.is_some() && !config.is_read_only {
+                tracing::warn!(
+                    data = %config.data.display(),
+                    "the data directory has no vendor identity, but the devices do; recovering the vendor from the key stored on them"
+                );
+            }
+            Ok(recovered.unwrap_or_else(|| Identity::new(&seed())))
+        }
     }
 }
 
@@ -85,24 +95,24 @@ pub(super) fn in_parallel<D: Send, T: Send>(
 /// Opens the configured devices. A known device that cannot be opened counts as offline, and the agent starts
 /// without it.
 pub(crate) fn open_devices(
-    name: &str,
-    configs: &[DeviceConfig],
+    vendor: &Config,
     data_dir: &mut DataDir,
     mounts: &Mounts,
 ) -> Result<Vec<DeviceToStart>, AgentError> {
-    let markers = in_parallel(configs, |config| {
+    let markers = in_parallel(&vendor.device, |config| {
         let path = config.path.clone();
         let vendor_key = hex::encode(data_dir.key().public_key().0);
         let known = data_dir.known_device(&path);
+        let is_read_only = vendor.is_read_only;
         mounts.run(&config.path, move || {
-            marker_copy::read_or_restore(&path, &vendor_key, known)
+            marker_copy::read_or_restore(&path, &vendor_key, known, is_read_only)
         })
     });
     data_dir.reserve_device_ids(markers.iter().flatten().flatten().map(|marker| marker.device));
     let mut identified = Vec::new();
-    for (config, found) in configs.iter().zip(markers) {
+    for (config, found) in vendor.device.iter().zip(markers) {
         let taken: Vec<DeviceId> = identified.iter().map(IdentifiedDevice::id).collect();
-        identified.push(identify(name, config, found, data_dir, &taken)?);
+        identified.push(identify(vendor, config, found, data_dir, &taken)?);
     }
     // New devices are created in order, so that two paths to one directory cannot both succeed.
     let opened: Result<Vec<DeviceToStart>, AgentError> = match identified.iter().any(|device| device.is_new) {
@@ -121,15 +131,16 @@ pub(crate) struct IdentifiedDevice {
     config: DeviceConfig,
     marker: DeviceMarker,
     is_new: bool,
+    is_read_only: bool,
     key_copy: KeyCopy,
     /// The error from reading its marker, if any.
     failure: Option<AgentError>,
 }
 
-/// Determines which device of the vendor called `name` is at the path in `config`. Its id must not be in
+/// Determines which device of `vendor` is at the path in `config`. Its id must not be in
 /// `taken`. The device's file system is not accessed.
 pub(crate) fn identify(
-    name: &str,
+    vendor: &Config,
     config: &DeviceConfig,
     found: MarkerResult,
     data_dir: &mut DataDir,
@@ -154,7 +165,8 @@ pub(crate) fn identify(
         config: config.clone(),
         marker: marker(id, data_dir),
         is_new,
-        key_copy: KeyCopy::of(name, data_dir)?,
+        is_read_only: vendor.is_read_only,
+        key_copy: KeyCopy::of(&vendor.name, data_dir)?,
         failure,
     })
 }
@@ -170,16 +182,23 @@ impl IdentifiedDevice {
             config,
             marker,
             is_new,
+            is_read_only,
             key_copy,
             failure,
         } = self;
         let (id, path, class) = (marker.device, config.path.clone(), config.class.clone());
         let open = move || {
-            let opened = open_directory(&config, marker.clone(), is_new)?;
+            let opened = DirectoryDevice::open(DirectoryOptions {
+                keep_free: config.keep_free,
+                neighbours: config.neighbours.clone(),
+                is_read_only,
+                ..DirectoryOptions::new(config.path.clone(), marker.clone(), is_new, config.capacity)
+            })?;
             // A device that is full or read-only can still serve reads.
-            if let Err(error) = key_copy
-                .store(&config.path)
-                .and_then(|()| marker_copy::store(&config.path, &marker))
+            if !is_read_only
+                && let Err(error) = key_copy
+                    .store(&config.path)
+                    .and_then(|()| marker_copy::store(&config.path, &marker))
             {
                 tracing::warn!(device = %id, %error, "cannot store a copy of the vendor's key or of the marker on the device");
             }
@@ -198,18 +217,6 @@ impl IdentifiedDevice {
         };
         Ok(DeviceToStart { id, class, device })
     }
-}
-
-fn open_directory(
-    config: &DeviceConfig,
-    marker: DeviceMarker,
-    is_new: bool,
-) -> Result<DirectoryDevice, AgentError> {
-    DirectoryDevice::open(DirectoryOptions {
-        keep_free: config.keep_free,
-        neighbours: config.neighbours.clone(),
-        ..DirectoryOptions::new(config.path.clone(), marker, is_new, config.capacity)
-    })
 }
 
 /// Returns the expected marker of this vendor's device `id`.

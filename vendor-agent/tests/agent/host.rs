@@ -20,12 +20,12 @@ use ullage_vendor_agent::{AgentError, Config, DeviceFailure, Disk, Host};
 const PLAINTEXT: u64 = 20_000;
 const DEADLINE: Duration = Duration::from_secs(60);
 
-async fn bind(cluster: &Cluster) -> Host {
+pub async fn bind(cluster: &Cluster) -> Host {
     Host::bind(cluster.config("host"), environment()).await.unwrap()
 }
 
 /// Returns the settings of `disk` in `machine`. Each machine has its own data directory for the disk.
-fn disk(cluster: &Cluster, machine: &str, disk: &str) -> Config {
+pub fn disk(cluster: &Cluster, machine: &str, disk: &str) -> Config {
     Config {
         disk: Some(Disk {
             machine: machine.to_owned(),
@@ -36,7 +36,7 @@ fn disk(cluster: &Cluster, machine: &str, disk: &str) -> Config {
     }
 }
 
-async fn start(host: &Host, config: &Config) -> RunningService {
+pub async fn start(host: &Host, config: &Config) -> RunningService {
     let stop = CancellationToken::new();
     let service = host.start(config.clone(), None, stop.clone()).await.unwrap();
     until("the agent is ready", || service.agent().is_ready()).await;

@@ -20,6 +20,7 @@ mod keys;
 mod maintenance;
 mod moves;
 mod network;
+mod preview;
 mod quarantine;
 mod rebuilds;
 mod summaries;

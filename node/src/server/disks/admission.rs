@@ -58,8 +58,8 @@ impl Unusable {
 
     pub(super) fn restored_elsewhere(path: &Path) -> Self {
         Self::failed(format!(
-            "the disk belongs to a copy of this store that was restored from a backup, and is left untouched. If that was only a trial, \
-             delete {} to use it as a new disk. If it has ever held this store's data, read docs/operating/metadata-rollback.md first",
+            "the disk belongs to a copy of this store that was restored from a backup, and is left untouched. If that copy is no longer \
+             needed, delete {} to use it as a new disk. If it has ever held this store's data, read docs/operating/metadata-rollback.md first",
             disk::directory(path).display()
         ))
     }
@@ -123,6 +123,11 @@ impl Observation {
         }
     }
 
+    /// Whether the path is blank, and may be initialised.
+    pub(super) fn is_new(&self) -> bool {
+        self.is_admitted && self.is_blank()
+    }
+
     /// Gives a blank, admitted path its identity. Blocks.
     pub(super) fn initialize(mut self) -> Result<Self, Unusable> {
         let inode = match self.contents {
@@ -154,6 +159,13 @@ impl Observation {
                 return Err(Unusable::failed(format!(
                     "both identity files of the disk are damaged or missing. Run {init}, which keeps its data"
                 )));
+            }
+            // The node may be a preview, which initialises no disk.
+            _ if self.is_new() => {
+                return Err(Unusable {
+                    state: PathState::Starting,
+                    cause: String::new(),
+                });
             }
             (_, Kind::Unmounted(point)) => {
                 return Err(Unusable {

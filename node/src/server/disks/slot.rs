@@ -4,12 +4,15 @@
 //! can fail on a machine that is short of file descriptors. If only the agent finds a failure, it closes the device's files, reports its
 //! copies as lost and keeps trying to reopen it; restarting it would postpone the repair again and again. A read-only disk keeps its
 //! vendor too, because its copies can still be read and drained.
+//!
+//! In the preview of a restore, no disk is written: a disk with data gets a read-only vendor, and a blank one stays blank.
 
 use super::admission::{Observation, Unusable};
 use super::roster::{Conflict, Roster, drives_of};
 use crate::disk::identity::{DiskId, Identity};
 use crate::disk::{self, Contents, Disk};
 use crate::supervisor::{Running, Slot, Starting, Vendor};
+use futures::FutureExt as _;
 use futures::future::OptionFuture;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -42,6 +45,7 @@ pub(in crate::server) struct DiskSlot {
     pub(in crate::server) roster: Arc<Roster>,
     /// `None` if the node stores no metadata.
     pub(in crate::server) replica: Option<LocalReplica>,
+    pub(in crate::server) may_preview: bool,
     pub(in crate::server) stop: CancellationToken,
     /// The disk that the path last held.
     pub(in crate::server) previous: Option<DiskId>,
@@ -62,11 +66,12 @@ impl Slot for DiskSlot {
                 false if retries == 0 => self.roster.set_state(self.path(), PathState::Starting, ""),
                 false => {}
             }
-            tokio::select! {
+            let is_preview = tokio::select! {
                 biased;
-                () = Box::pin(self.until_accepted(&disk)) => {}
+                is_preview = Box::pin(self.until_startable(&disk)) => is_preview,
                 () = Box::pin(self.until_gone(&disk, None)) => continue,
-            }
+            };
+            self.agent.is_read_only = is_preview;
             return disk;
         }
     }
@@ -96,11 +101,27 @@ impl Slot for DiskSlot {
 }
 
 impl DiskSlot {
-    /// Waits until the node has selected its history, and that accepts the disk. Starting the vendor would already write to the disk.
-    async fn until_accepted(&self, disk: &Disk) {
-        let Some(replica) = self.replica.as_ref().filter(|_| disk.has_joined()) else {
-            return;
+    /// Waits until the vendor may start, which would already write to the disk. Returns whether the node is a preview.
+    async fn until_startable(&self, disk: &Disk) -> bool {
+        let Some(replica) = self
+            .replica
+            .as_ref()
+            .filter(|_| self.may_preview || disk.has_joined())
+        else {
+            return false;
         };
+        if disk.has_joined() {
+            self.until_accepted(replica).await;
+        }
+        let is_preview = replica.until_selected().await;
+        if is_preview && !(disk.has_device && disk.has_data) {
+            std::future::pending::<()>().await;
+        }
+        is_preview
+    }
+
+    /// Waits until the node has selected its history, and that accepts the disk.
+    async fn until_accepted(&self, replica: &LocalReplica) {
         let history = loop {
             let path = self.path().to_owned();
             let is_registered = self.roster.has_registered(&path);
@@ -146,8 +167,16 @@ impl DiskSlot {
         let path = self.path().to_owned();
         let is_device = self.is_device;
         let mount = Mount::containing(&path);
+        let is_new_directory = self.roster.is_new_directory(&path);
+        // The replica needs the state of the paths for its selection, so the poll cannot wait for that.
+        let replica = self.replica.as_ref().filter(|_| self.may_preview);
+        let may_write = replica.is_none_or(|replica| replica.until_selected().now_or_never() == Some(false));
+        let initialize = move |mut found: Observation| {
+            found.is_admitted |= is_new_directory;
+            if may_write { found.initialize() } else { Ok(found) }
+        };
         let mut poll = Box::pin(detached::run(path, move |path| {
-            Ok(Observation::read(path.to_owned(), is_device).and_then(Observation::initialize))
+            Ok(Observation::read(path.to_owned(), is_device).and_then(initialize))
         }));
         for tick in 1.. {
             if let Ok(found) = timeout(TICK, &mut poll).await {
@@ -277,6 +306,10 @@ impl DiskSlot {
                         self.update_identity(disk, Box::new(edit)).await;
                     }
                     self.roster.set_state(self.path(), PathState::Running, "");
+                }
+                // The path may still show an earlier failure.
+                _ if self.agent.is_read_only && !disk.identity.is_removed => {
+                    self.roster.set_state(self.path(), PathState::Starting, "");
                 }
                 _ => {}
             }

@@ -30,8 +30,15 @@ pub(in crate::server) struct Survey {
 }
 
 impl Survey {
-    /// Reads the paths, and rejects settings that contradict them. Writes nothing.
+    /// Reads the paths for a command that initialises no disk, and rejects settings that contradict them.
     pub(in crate::server) fn read(config: &NodeConfig, cas: Option<&ClusterCas>) -> anyhow::Result<Self> {
+        let mut survey = Self::admit(config, cas)?;
+        survey.admit_none();
+        Ok(survey)
+    }
+
+    /// Like [`Self::read`], but decides which blank paths may be initialised. Writes nothing.
+    fn admit(config: &NodeConfig, cas: Option<&ClusterCas>) -> anyhow::Result<Self> {
         let paths = config
             .disks
             .iter()
@@ -59,10 +66,10 @@ impl Survey {
         // A node initialises its disks before it creates its secret file, so that file is evidence of an earlier store.
         let has_lost_store =
             survey.may_bootstrap && (config.restores || is_created_by_node(&config.secret_file));
-        if !has_lost_store
-            && !Record::exists(&config.data)
-            && !config.disks.iter().any(|it| config.is_device(&it.path))
-        {
+        // A preview leaves a record behind, but initialises no disk.
+        let is_first_start = !Record::exists(&config.data)
+            || (config.may_preview() && survey.record.as_ref().is_some_and(Record::is_empty));
+        if !has_lost_store && is_first_start && !config.disks.iter().any(|it| config.is_device(&it.path)) {
             admit_directories(&mut survey.found);
         }
         // A blank disk may be a replacement in a store whose other disks are unmounted or unreadable.
@@ -70,24 +77,24 @@ impl Survey {
             true => survey.found.len(),
             false => survey.found.len() / 2 + 1,
         };
-        if survey.must_wait() && survey.found.iter().flatten().filter(|it| it.is_admitted).count() < required
+        if survey.lacks_disks()
+            && survey.found.iter().flatten().filter(|it| it.is_admitted).count() < required
         {
-            survey
-                .found
-                .iter_mut()
-                .flatten()
-                .for_each(|it| it.is_admitted = false);
+            survey.admit_none();
         }
         Ok(survey)
     }
 
-    /// Also initialises the new disks. A store is not created until a disk is usable, because all may just be unmounted. Returns `None`
+    /// Also initialises the new disks, unless the node may be a preview. A store is not created until a disk is usable, because all may just be unmounted. Returns `None`
     /// if a signal ends that wait.
     pub(in crate::server) fn prepare(
         config: &NodeConfig,
         cas: Option<&ClusterCas>,
     ) -> anyhow::Result<Option<Self>> {
-        let attempt = || Self::read(config, cas)?.initialize();
+        let attempt = || match config.may_preview() {
+            true => Self::admit(config, cas),
+            false => Self::admit(config, cas)?.initialize(),
+        };
         let mut survey = attempt()?;
         if !survey.must_wait() {
             return Ok(Some(survey));
@@ -163,12 +170,23 @@ impl Survey {
         recorded.or_else(|| most_common(on_disks.map(|it| it.cluster.as_str()).collect()))
     }
 
+    fn admit_none(&mut self) {
+        self.found
+            .iter_mut()
+            .flatten()
+            .for_each(|it| it.is_admitted = false);
+    }
+
     fn initialize(mut self) -> anyhow::Result<Self> {
         self.found = or_hung(detached::run_all(self.found, |found| found?.initialize())?);
         Ok(self)
     }
 
     fn must_wait(&self) -> bool {
+        self.lacks_disks() && !self.found.iter().flatten().any(Observation::is_new)
+    }
+
+    fn lacks_disks(&self) -> bool {
         self.may_bootstrap
             && self
                 .found

@@ -205,10 +205,6 @@ pub(crate) fn recover_identity<'a>(
             ),
         ));
     }
-    tracing::warn!(
-        device = %device.display(),
-        "the data directory has no vendor identity, but the devices do; recovering the vendor from the key stored on them"
-    );
     identity(device, &copy).map(Some)
 }
 

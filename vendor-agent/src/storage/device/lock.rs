@@ -28,8 +28,13 @@ static HELD: Mutex<BTreeMap<(u64, u64), Weak<File>>> = Mutex::new(BTreeMap::new(
 
 /// Locks the device at `path` until the file is dropped. Returns `None` if the file system is full, read-only or has no locks,
 /// because the device's copies must stay readable.
-pub(super) fn acquire(path: &Path) -> Result<Option<Arc<File>>, AgentError> {
-    match open(path, OFlags::CREATE).and_then(lock) {
+pub(super) fn acquire(path: &Path, is_read_only: bool) -> Result<Option<Arc<File>>, AgentError> {
+    let flags = if is_read_only {
+        OFlags::empty()
+    } else {
+        OFlags::CREATE
+    };
+    match open(path, flags).and_then(lock) {
         Ok(file) => Ok(Some(file)),
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
             Err(AgentError::DeviceInUse(path.to_owned()))

@@ -47,14 +47,13 @@ pub(crate) fn read_marker(path: &Path) -> Result<Option<DeviceMarker>, AgentErro
 }
 
 /// Checks that a device's directory exists and belongs to this vendor, and that its disk can be read.
-pub(crate) fn check_device(path: &Path, marker: &DeviceMarker) -> Result<(), AgentError> {
-    let found = match read_marker(path) {
-        // The marker may be on a bad sector.
-        Err(AgentError::File { .. }) => {
-            super::marker_copy::read_or_restore(path, &marker.vendor_key, Some(marker.device))
-        }
-        found => found,
-    };
+pub(crate) fn check_device(path: &Path, marker: &DeviceMarker, is_read_only: bool) -> Result<(), AgentError> {
+    let mut found = read_marker(path);
+    // The marker may be on a bad sector, and a read-only agent has not restored a damaged one.
+    if is_read_only || matches!(found, Err(AgentError::File { .. })) {
+        found =
+            super::marker_copy::read_or_restore(path, &marker.vendor_key, Some(marker.device), is_read_only);
+    }
     match found? {
         Some(found) => {
             check_marker(path, &found, marker)?;

@@ -23,11 +23,13 @@ pub(crate) fn store(path: &Path, marker: &DeviceMarker) -> Result<(), AgentError
 }
 
 /// Reads the marker at `path`, and restores it if necessary and if the copy belongs to the vendor with
-/// `vendor_key`. `known` is the device that was last seen at that path.
+/// `vendor_key`. `known` is the device that was last seen at that path. With `is_read_only`, the copy is returned without
+/// restoring the marker.
 pub(crate) fn read_or_restore(
     path: &Path,
     vendor_key: &str,
     known: Option<DeviceId>,
+    is_read_only: bool,
 ) -> Result<Option<DeviceMarker>, AgentError> {
     let found = read_marker(path);
     let Some(copy) = read_copy(path).filter(|copy| copy.vendor_key == vendor_key) else {
@@ -53,6 +55,9 @@ pub(crate) fn read_or_restore(
             }
         }
         _ => {}
+    }
+    if is_read_only {
+        return Ok(Some(copy));
     }
     keep_evidence(&marker_path);
     write_json(&marker_path, &copy)?;

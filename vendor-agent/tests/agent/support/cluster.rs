@@ -26,6 +26,7 @@ use ullage_protocol::enrol::{EnrolReply, EnrolRequest, JoinToken};
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::registration::Registration;
 use ullage_protocol::routes;
+use ullage_protocol::vendor_backup::{BackupPoll, BackupPollReply};
 use ullage_transport::api::{Api, Route};
 use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret, Fingerprint};
 use ullage_transport::client::{CallError, Client, ClientLimits, IncomingBody, Target};
@@ -68,7 +69,7 @@ impl ClusterRegistry {
         Directory::new(addresses.collect(), self.metad_addresses())
     }
 
-    fn metad_addresses(&self) -> Vec<String> {
+    pub fn metad_addresses(&self) -> Vec<String> {
         let more = self.extra_metad.lock().clone();
         std::iter::once(self.address.lock().clone()).chain(more).collect()
     }
@@ -159,6 +160,12 @@ impl ClusterRegistry {
         reply.map_err(|error| MetadError::Unavailable(error.to_string()))
     }
 
+    async fn poll_backup(&self, poll: BackupPoll) -> Result<BackupPollReply, MetadError> {
+        let metad = self.metad(poll.vendor);
+        let reply = metad.poll_backup("", poll).await;
+        reply.map_err(|error| MetadError::Unavailable(error.to_string()))
+    }
+
     async fn evaluate_copies(&self, request: CopyVerdictRequest) -> Result<CopyVerdictReply, MetadError> {
         let reply = self.metad(request.vendor).evaluate_copies(request).await;
         reply.map_err(|error| MetadError::Unavailable(error.to_string()))
@@ -224,6 +231,12 @@ impl Cluster {
                 |registry: Arc<ClusterRegistry>, peer: Peer, heartbeat: Heartbeat| {
                     assert_eq!(peer, Peer::Authenticated(Identity::Vendor(heartbeat.vendor)));
                     async move { registry.heartbeat(heartbeat).await }.boxed()
+                },
+            )
+            .call(
+                route(routes::BACKUP_POLL, Callers::VENDOR),
+                |registry: Arc<ClusterRegistry>, _: Peer, poll: BackupPoll| {
+                    async move { registry.poll_backup(poll).await }.boxed()
                 },
             )
             .call(

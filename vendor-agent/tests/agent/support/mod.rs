@@ -30,6 +30,7 @@ use ullage_protocol::chunk::{
 use ullage_protocol::ed25519::{SigningKey, verify_strict};
 use ullage_protocol::rebuild::{RebuildOrder, RebuildResult, ShardReadRequest};
 use ullage_protocol::repair::{OfferReply, OfferRequest, SendOrder, SendResult};
+use ullage_protocol::restore::PreviewAccess;
 use ullage_protocol::vendor_backup::{BackupOrders, BackupPoll, BackupPollReply, BackupResult};
 use ullage_protocol::witness::WitnessOrders;
 use ullage_transport::metad_call::{AnyCall, AnyMessage};
@@ -110,6 +111,8 @@ pub struct MetadState {
     pub backup_order: Option<BackupPollReply>,
     pub backup_result: Option<BackupResult>,
     pub backup_polls: u64,
+    /// The response to polls while there is no order.
+    pub preview: Option<PreviewAccess>,
 }
 
 impl FakeMetad {
@@ -156,6 +159,7 @@ impl FakeMetad {
             backup_order: None,
             backup_result: None,
             backup_polls: 0,
+            preview: None,
         };
         Arc::new(Self {
             vendor: VendorId(vendor),
@@ -238,7 +242,8 @@ impl MetadClient for FakeMetad {
         });
         Box::pin(async move {
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;
-            self.with(|state| match state.backup_order.take() {
+            let preview = self.with(|state| state.preview.clone().map(BackupPollReply::Preview));
+            self.with(|state| match state.backup_order.take().or(preview) {
                 Some(order) => Ok(order),
                 None if state.backup.should_poll => Ok(BackupPollReply::Idle),
                 None => Ok(BackupPollReply::NotNeeded),

@@ -49,6 +49,13 @@ impl AgentMarker {
 }
 
 impl DataDir {
+    /// Whether the directory at `path` has never been bound to a vendor id. [`DataDir::open`] reports an unreadable marker.
+    #[must_use]
+    pub fn is_unbound(path: &Path) -> bool {
+        read_json::<AgentMarker>(&path.join(AGENT_MARKER))
+            .is_ok_and(|marker| marker.is_none_or(|marker| marker.vendor.is_none()))
+    }
+
     #[must_use]
     pub fn key(&self) -> &SigningKey {
         &self.key

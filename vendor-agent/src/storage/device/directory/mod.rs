@@ -89,6 +89,8 @@ pub struct DirectoryOptions {
     pub marker: DeviceMarker,
     /// The device is not expected to have a marker yet.
     pub is_new: bool,
+    /// Opening and scanning the device change no file, and writes are rejected. It is not created even if it is new.
+    pub is_read_only: bool,
     /// The limit on the total size of its segments, in bytes. 0 means the size of the file system, which may
     /// grow and shrink.
     pub capacity: u64,
@@ -107,6 +109,7 @@ impl DirectoryOptions {
             path,
             marker,
             is_new,
+            is_read_only: false,
             capacity,
             keep_free: KeepFree::Bytes(0),
             segment_bytes: SEGMENT_BYTES,
@@ -211,7 +214,11 @@ impl DirectoryDevice {
             return Ok(Arc::clone(file));
         }
         let path = self.segments_path.join(segment::file_name(segment));
-        let opened = match File::options().read(true).write(true).open(&path) {
+        let opened = match File::options()
+            .read(true)
+            .write(!self.options.is_read_only)
+            .open(&path)
+        {
             // A file system that became read-only after an error still has the data.
             Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => File::open(&path),
             opened => opened,

@@ -11,7 +11,7 @@ use crate::storage::device::owner_space::OwnerGuard;
 use crate::storage::device::read_ahead::ReadAhead;
 use crate::storage::device::reclaim::Reclaim;
 use crate::storage::device::summary::trailer_start;
-use crate::storage::device::{lock, marker, segment};
+use crate::storage::device::{Fault, lock, marker, segment};
 use parking_lot::Mutex;
 use std::fs::{DirEntry, File};
 use std::io;
@@ -29,17 +29,20 @@ impl DirectoryDevice {
     /// system reports no size.
     pub fn open(mut options: DirectoryOptions) -> Result<Self, AgentError> {
         let path = &options.path.clone();
-        if options.is_new {
+        let is_read_only = options.is_read_only;
+        if options.is_new && !is_read_only {
             marker::create_device(path, &options.marker)?;
         } else {
-            marker::check_device(path, &options.marker)?;
+            marker::check_device(path, &options.marker, is_read_only)?;
         }
-        let lock = lock::acquire(path)?;
+        let lock = lock::acquire(path, is_read_only)?;
         let segments_path = path.join("segments");
-        match std::fs::create_dir(&segments_path) {
-            Ok(()) => sync_directory(path)?,
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-            Err(error) => return Err(AgentError::file("create", &segments_path)(error)),
+        if !is_read_only {
+            match std::fs::create_dir(&segments_path) {
+                Ok(()) => sync_directory(path)?,
+                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+                Err(error) => return Err(AgentError::file("create", &segments_path)(error)),
+            }
         }
         let id = options.marker.device;
         let file_system_bytes = file_system::space(&segments_path)
@@ -52,8 +55,11 @@ impl DirectoryDevice {
             }
             .into());
         }
-        let file_system = FileSystem::of(&segments_path)
-            .map_err(AgentError::file("test the file system of", &segments_path))?;
+        let file_system = match is_read_only {
+            true => FileSystem::by_type(&segments_path),
+            false => FileSystem::of(&segments_path),
+        };
+        let file_system = file_system.map_err(AgentError::file("test the file system of", &segments_path))?;
         let reclaim = Reclaim::of(file_system);
         if reclaim == Reclaim::RewriteSegments {
             tracing::info!(device = %id, path = %path.display(), "compaction alone reclaims space on this file system");
@@ -90,7 +96,7 @@ impl DirectoryDevice {
             staging: Mutex::default(),
             write_rate: Mutex::default(),
             files: Mutex::default(),
-            fault: Mutex::default(),
+            fault: Mutex::new(is_read_only.then(|| Fault::Poisoned("it was opened read-only".to_owned()))),
             shortage: Mutex::default(),
             is_solid_state: block_device.as_ref().is_some_and(BlockDevice::is_solid_state),
             has_share: options.capacity != configured_capacity,
@@ -133,7 +139,7 @@ impl DirectoryDevice {
                 if trailer_start(metadata.len()).is_none() {
                     table.request_summary(segment);
                 }
-            } else if name.ends_with(".tmp") {
+            } else if name.ends_with(".tmp") && !self.options.is_read_only {
                 std::fs::remove_file(&path).map_err(AgentError::file("remove", &path))?;
             }
         }

@@ -134,6 +134,13 @@ impl Device for DirectoryDevice {
             let file = self.file(segment)?;
             segment::drop_cached(&file).map_err(|error| self.io_fault("sync a segment file", &error))?;
             let found = self.scan_file(segment, start..u64::MAX, PayloadCheck::Verified, each)?;
+            // Records are written before the segment's name is synced, and the process may have died in between.
+            fsync::open_directory(&self.open_directory()?)
+                .map_err(|error| self.io_fault("sync the segment directory", &error))?;
+            if self.options.is_read_only {
+                summary.add(found);
+                continue;
+            }
             let end = if found.has_unreadable_tail {
                 // A bad sector may hide acknowledged records, so what follows the last readable one is no torn write.
                 self.length(segment, &file)?
@@ -147,15 +154,14 @@ impl Device for DirectoryDevice {
             // The records that were found may be only in the page cache. Seal the segment, because they
             // count as durable from now on.
             self.seal(segment, &file, end)?;
-            // Records are written before the segment's name is synced, and the process may have died in between.
-            fsync::open_directory(&self.open_directory()?)
-                .map_err(|error| self.io_fault("sync the segment directory", &error))?;
             self.table.lock().unsynced = None;
             summary.add(found);
         }
-        // Do this after sealing, which may have freed the only space on a full file system.
-        self.replenish_reserve();
-        self.replenish_spare();
+        if !self.options.is_read_only {
+            // Do this after sealing, which may have freed the only space on a full file system.
+            self.replenish_reserve();
+            self.replenish_spare();
+        }
         Ok(summary)
     }
 
