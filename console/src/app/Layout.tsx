@@ -3,6 +3,7 @@
 import { useErrorBoundary, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { signOut, useAdminRights, useSession } from "../api/session";
 import { UploadTray } from "../buckets";
+import { RestoreBanner } from "../restore/RestoreBanner";
 import { href, useRoute } from "../router";
 import {
   Button,
@@ -22,7 +23,7 @@ import { SECTIONS, type Section, useListedSections } from "./sections";
 import { ThemeSwitch } from "./ThemeSwitch";
 
 export function Layout() {
-  const { token, person } = useSession();
+  const { token, person, root } = useSession();
   const { canView, canChange } = useAdminRights();
   const { path } = useRoute();
   const canWrite = useCanWrite(path[0] === "buckets" ? path[1] : undefined);
@@ -41,6 +42,7 @@ export function Layout() {
     <div class="layout">
       <Sidebar sections={listed} current={current} onSkip={() => main.current?.focus()} />
       <main ref={main} tabIndex={-1} class="page">
+        {root && current?.path !== "restore" && <RestoreBanner />}
         {canView && !canChange && current?.userAccess && (
           <Notice>Your admin rights are read-only, so you cannot change the store's configuration.</Notice>
         )}

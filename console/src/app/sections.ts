@@ -13,6 +13,7 @@ import { EncryptionPage } from "../encryption/EncryptionPage";
 import { useLoad } from "../hooks";
 import { ImportsPage } from "../imports/ImportsPage";
 import { ReservationsPage } from "../reservations/ReservationsPage";
+import { RestorePage } from "../restore/RestorePage";
 import { TargetsPage } from "../targets/TargetsPage";
 import type { IconName } from "../ui";
 
@@ -29,6 +30,8 @@ export interface Section {
   userAccess?: "denied" | "unlisted" | "managers";
   /** Roles have no access keys and cannot call the admin API. */
   deniedToRoles?: true;
+  /** The section is in no user's navigation. */
+  linkOnly?: true;
 }
 
 export const SECTIONS: Section[] = [
@@ -49,6 +52,14 @@ export const SECTIONS: Section[] = [
   { path: "imports", title: "Imports", icon: "download", page: ImportsPage, userAccess: "denied" },
   { path: "access", title: "Access", icon: "user", page: AccessPage, userAccess: "managers" },
   { path: "keys", title: "My keys", icon: "key", page: OwnKeysPage, deniedToRoles: true },
+  {
+    path: "restore",
+    title: "Restore",
+    icon: "refresh",
+    page: RestorePage,
+    userAccess: "denied",
+    linkOnly: true,
+  },
 ];
 
 /** Returns the sections to show in the signed-in user's navigation. */
@@ -58,7 +69,7 @@ export function useListedSections(): Section[] {
   const { data, error } = useLoad(async () => canView || iam("ListUsers", { MaxItems: 1 }), [canView]);
   // If the check fails with an error other than 403, list the section and let its page report the error.
   const canListUsers = error instanceof ApiError ? error.status !== 403 : Boolean(data);
-  return SECTIONS.filter((section) => !(person?.role && section.deniedToRoles)).filter(
+  return SECTIONS.filter((section) => !section.linkOnly && !(person?.role && section.deniedToRoles)).filter(
     ({ userAccess }) => canView || !userAccess || (userAccess === "managers" && canListUsers),
   );
 }

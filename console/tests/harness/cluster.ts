@@ -47,6 +47,7 @@ export class Cluster implements Target {
   private readonly services = new Map<string, Service>();
   private metad = "";
   private hosts = 0;
+  private nodeFlags?: Host & Flags;
 
   /** Resolves when every vendor is ready. A metadata node's service name is its address. */
   static start(vendors: VendorOptions[], { metadataNodes = 3 } = {}): Promise<Cluster> {
@@ -77,14 +78,16 @@ export class Cluster implements Target {
         writeFileSync(join(folder, name), value, { mode: 0o600 });
       cluster.region = flags.region;
       const port = PORTS.local + 2 * network.number;
-      await cluster.run("node", "node", {
+      cluster.nodeFlags = {
+        data: join(folder, "data-0"),
         // The browser resolves LAN_HOST to 127.0.0.1, where each network has two ports.
         ...cluster.useGateway({ listen: `127.0.0.1:${port}`, "admin-listen": `127.0.0.1:${port + 1}` }),
         address: `${network.prefix}.1:${PORTS.node}`,
         "secret-file": folder,
         disk: DISKS.map((it) => join(folder, it)).join(";"),
         ...flags,
-      });
+      };
+      await cluster.run("node", "node", cluster.nodeFlags);
       // The node is ready as soon as one disk is online.
       await eventually(async () => {
         const { protection } = await admin(cluster, "GET", "status");
@@ -145,6 +148,13 @@ export class Cluster implements Target {
     this.hasKilledService = true;
     service.child.kill("SIGKILL");
     await service.closed;
+  }
+
+  /** Kills the node of `startNode`, and starts it again with additional `flags`. */
+  async restartNode(flags: Flags): Promise<void> {
+    const usual = this.nodeFlags ?? assert.fail("the cluster is not a node");
+    await this.kill("node");
+    await this.run("restarted node", "node", { ...usual, ...flags });
   }
 
   /** Stops all services and deletes their data. Fails if a service has logged an ERROR that is not `expected`. */

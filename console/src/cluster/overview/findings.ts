@@ -15,6 +15,8 @@ export function verdictOf({ healthy, checking, findings = [] }: Status): {
   tone: FindingTone | "good";
 } {
   if (healthy === undefined) return { title: "Status unknown", tone: "warn" };
+  if (findings.some((it) => it.code === "restore_preview"))
+    return { title: "Restore not accepted", tone: "bad" };
   if (findings.some((it) => it.code === "data_lost" || it.code === "data_unreadable"))
     return { title: "Data unavailable", tone: "bad" };
   if (!healthy && !checking) return { title: "At risk", tone: "bad" };
