@@ -2,12 +2,14 @@
 
 import re
 from collections.abc import Iterator
+from itertools import product
 from pathlib import Path
 
 import yaml
 
+import cluster
 from objects import POD_NAME_LABEL
-from rendering import RELEASE, Chart, Object, name_of, of_kind, parsed, pods
+from rendering import RELEASE, Chart, Object, RenderError, is_hook, name_of, of_kind, parsed, pods
 
 NAME = f"{RELEASE}-ullage"
 
@@ -26,7 +28,9 @@ def problems(chart: Chart, everything: Path, readme: Path) -> Iterator[str]:
     yield from vendors_name_their_hosts(chart)
     yield from outside_vendors_reach_each_pod(chart)
     yield from shards_replace_default_copies(chart)
-    yield from restore_suspends_backups(chart, everything)
+    yield from backups_continue_with_restore_values(chart)
+    yield from helm_does_not_wait_for_writes_to_preview(chart)
+    yield from earlier_time_needs_stopped_metadata_nodes(chart)
     yield from restore_from_vendors_needs_no_location(chart)
     yield from readme_pods_are_restricted(readme.read_text())
 
@@ -155,9 +159,51 @@ def restore_from_vendors_needs_no_location(chart: Chart) -> Iterator[str]:
                 yield f"a restore from the vendors mounts the external backup in {component}"
 
 
-def restore_suspends_backups(chart: Chart, everything: Path) -> Iterator[str]:
-    if named(chart.objects(everything), "Deployment", "backup")["spec"]["replicas"] != 0:
-        yield "the continuous backup runs during a restore"
-    nightly = chart.objects(everything, values={"backup": {"follow": False}})
-    if not named(nightly, "CronJob", "backup")["spec"].get("suspend"):
-        yield "the nightly backup runs during a restore"
+def backups_continue_with_restore_values(chart: Chart) -> Iterator[str]:
+    """A backup that shares its volume with the metadata nodes must also share their host."""
+    for component, follow, from_vendors in product(("metad", "node"), (False, True), (False, True)):
+        values = {
+            "node": {"enabled": component == "node"},
+            "backup": {"enabled": True, "follow": follow, "existingClaim": "backups"},
+            "restore": {"enabled": True, "fromVendors": from_vendors},
+        }
+        objects = chart.objects(values=values)
+        [(backup, pod)] = pods([named(objects, "Deployment" if follow else "CronJob", "backup")])
+        if backup["spec"].get("suspend") or backup["spec"].get("replicas") == 0:
+            yield f"{values} stops the backup"
+        terms = pod["spec"].get("affinity", {}).get("podAffinity", {}).get("requiredDuringSchedulingIgnoredDuringExecution", [])
+        expected = [] if from_vendors else [named(objects, "StatefulSet", component)["spec"]["selector"]]
+        if [term["labelSelector"] for term in terms] != expected:
+            yield f"{values} gives the backup the affinity {terms}"
+
+
+def helm_does_not_wait_for_writes_to_preview(chart: Chart) -> Iterator[str]:
+    for restores in (False, True):
+        jobs = of_kind(chart.objects(values={"restore": {"enabled": restores}}), "Job")
+        [job] = [job for job in jobs if job["metadata"]["name"].startswith(f"{NAME}-apply-")]
+        if is_hook(job) == restores or ("activeDeadlineSeconds" in job["spec"]) == restores:
+            yield f"with restore.enabled={restores}, the apply Job has the wrong hook or deadline"
+
+
+def earlier_time_needs_stopped_metadata_nodes(chart: Chart) -> Iterator[str]:
+    """A rolling update cannot start the preview of an earlier time. Values that stay set must not block an upgrade."""
+    earlier = {"enabled": True, "until": "2026-12-20T14:00:00Z"}
+    node: Object = {"node": {"enabled": True}}
+    cases: list[tuple[Object, Object, str]] = [
+        ({}, {"restore": earlier}, f"delete statefulset {NAME}-metad "),
+        (node, {"restore": earlier}, f"delete statefulset {NAME}-node "),
+        (node, {"restore": {"enabled": True}}, ""),
+        (node | {"restore": earlier}, {}, ""),
+        (node | {"restore": earlier}, {"backup": {"existingClaim": "backups"}}, "restore.enabled=false"),
+        (node | {"restore": earlier}, {"restore": earlier | {"enabled": False}}, ""),
+    ]
+    for installed, change, expected in cases:
+        replicas = {} if installed else {"metad": 3}
+        with cluster.running(chart.objects(values=installed), RELEASE, replicas, "20Gi") as url:
+            try:
+                chart.text(values=installed | change, flags=(*cluster.SERVER_FLAGS, url))
+                error = ""
+            except RenderError as failure:
+                error = str(failure)
+        if bool(error) != bool(expected) or expected not in error:
+            yield f"{change} after {installed}: {error or 'accepted'}"

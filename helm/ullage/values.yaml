@@ -484,13 +484,14 @@ backup:
   # -- Secret whose entry `key`, created by `ullage keygen`, encrypts the backups. If empty, the store's own secrets do
   encryptionSecret: ""
 
-# Restores the metadata from the location that `backup` describes, or else from the vendors. Metadata nodes that have data ignore it.
+# Previews a restore from the location that `backup` describes, or else from the vendors. Nothing changes until you run
+# `ullage admin restore accept`, and these values can stay set afterwards. See "Restore" in the README.
 restore:
-  # -- Give the metadata nodes access to the backups, and restore if all of their volumes are empty
+  # -- Give the metadata nodes access to the backups, and start a preview if they cannot serve their own metadata
   enabled: false
   # -- Restore from the vendors even if `backup` describes a location
   fromVendors: false
-  # -- Restore the state at this time, such as `2026-12-20T14:00:00Z`. If empty, the latest state is restored
+  # -- Preview the state at this time, such as `2026-12-20T14:00:00Z`, even if the store works. If empty, the latest state is used
   until: ""
 
 # The Pods that run during installs, upgrades, backups and tests.

@@ -1,17 +1,20 @@
-"""A store loses the volumes of all metadata nodes, and is restored as the chart's README describes."""
+"""A store loses the volumes of all metadata nodes, and its restore is previewed and accepted as the chart's README describes."""
 
 import json
 import secrets
 import time
 from datetime import UTC, datetime
+from typing import Any
 
 from disks import NODES, wait_until_healthy
 from load import BUCKET, Load, client
 from node import wait
-from release import SMALL, Release, Values, expect, release, step
+from release import SMALL, Release, Values, expect, expect_failure, release, step
 
 # The lag that the documentation promises.
 LAG_SECONDS = 10
+S3_PLACE = "s3://backups/store/"
+VOLUME_PLACE = '"/backups/'
 TO_VAULT = {"to": [{"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "vault"}}}], "ports": [{"port": 9000}]}
 CLAIM = {
     "apiVersion": "v1",
@@ -40,30 +43,39 @@ def restore() -> None:
             store.put_secret("vault-keys", AWS_ACCESS_KEY_ID=access_key, AWS_SECRET_ACCESS_KEY=secret_key)
             store.put_secret("backup-encryption", key=secrets.token_hex(32))
             store.install()
-            wait_for_full_backup(store, "s3://backups/store/")
+            wait_for_full_backup(store, S3_PLACE)
 
-        with step("objects written after the full backup survive the loss of all metadata nodes"):
+        with step("a preview has the objects written after the full backup, and is neither changed nor backed up"):
             load = store.store_objects()
-            lose_and_restore(store, load, {})
+            lose_metadata(store)
+            backups = full_backups(store, S3_PLACE)
+            preview(store, load, {"buckets": [{"name": "declared"}]})
+            expect("declared" not in bucket_names(store), "a bucket was created in the preview")
+            expect(full_backups(store, S3_PLACE) == backups, "the preview was backed up")
 
-        with step("end the restore, and back up to a volume instead"):
+        with step("after acceptance, the values are applied and the backup resumes, without another upgrade"):
+            accept(store, load)
+            wait("the bucket from the values", 120, lambda: "declared" in bucket_names(store))
+            wait_for_full_backup(store, S3_PLACE, backups)
+
+        with step("with the restore values still set, back up to a volume instead"):
             store.kubectl("apply", "--filename=-", stdin=json.dumps(CLAIM))
-            store.upgrade({"restore.enabled": False, "backup.target": "", "backup.existingClaim": "backups"})
-            wait_for_full_backup(store, '"/backups/')
+            store.upgrade({"backup.target": "", "backup.existingClaim": "backups"})
+            wait_for_full_backup(store, VOLUME_PLACE)
+            expect(report(store)["state"] == "none", "the upgrade started another preview")
 
         with step("restore an earlier time from the volume"):
-            s3 = client(store.endpoint(), store.root_keys())
-            s3.put_object(Bucket=BUCKET, Key="note", Body=b"original")
-            time.sleep(LAG_SECONDS)
-            until = datetime.now(UTC).isoformat()
-            s3.put_object(Bucket=BUCKET, Key="note", Body=b"mistake")
-            lose_and_restore(store, load, {"restore.until": until, "metad.replicas": 1})
-            body = s3.get_object(Bucket=BUCKET, Key="note")["Body"].read()
-            expect(body == b"original", f"the restored object contains {body!r}")
+            until = overwrite_note(store)
+            lose_metadata(store)
+            backups = full_backups(store, VOLUME_PLACE)
+            preview(store, load, {"restore.until": until, "metad.replicas": 1})
+            expect_failure(lambda: store.admin("restore", "accept", "--yes"), "--discard-later")
+            accept(store, load)
+            expect_note(store, b"original")
+            wait_for_full_backup(store, VOLUME_PLACE, backups)
 
-        with step("end the restore; the backup continues"):
+        with step("remove the restore values, and return to three metadata nodes"):
             store.upgrade({"restore.enabled": False, "restore.until": "", "metad.replicas": 3})
-            wait_for_full_backup(store, '"/backups/')
             load.check()
 
 
@@ -73,9 +85,20 @@ def restore_from_vendors() -> None:
         with step("separate services without backup settings survive the loss of all metadata nodes"):
             store.install()
             load = store.store_objects()
-            lose_and_restore(store, load, {})
-        with step("end the restore"):
-            store.upgrade({"restore.enabled": False})
+            lose_metadata(store)
+            preview(store, load, {})
+            accept(store, load)
+        with step("preview an earlier time of the working store"):
+            until = overwrite_note(store)
+            expect_failure(lambda: store.upgrade({"restore.until": until}), "delete statefulset ullage-metad")
+            stop_metadata_nodes(store)
+            preview(store, load, {})
+            expect_note(store, b"original")
+        with step("cancel the preview"):
+            stop_metadata_nodes(store)
+            store.upgrade({"restore.enabled": False, "restore.until": ""})
+            wait("a working store", 180, lambda: store.admin("doctor"))
+            expect_note(store, b"mistake")
             load.check()
 
     with release("from-disks", NODES | {"node.replicas": 3, "node.disks.count": 2}) as store:
@@ -89,7 +112,9 @@ def restore_from_vendors() -> None:
             store.kubectl("delete", "statefulset", "ullage-node", "--cascade=orphan")
             store.kubectl("delete", "pods", *(f"ullage-node-{number}" for number in range(3)), "--grace-period=1")
             store.kubectl("delete", "pvc", "disk-1-ullage-node-0", *(f"data-ullage-node-{number}" for number in range(3)))
-            store.upgrade({"restore.enabled": True})
+            preview(store, load, {}, has_absent=True)
+            expect_failure(lambda: store.admin("restore", "accept", "--yes"), "--without-absent")
+            accept(store, load)
             wait("six online disks", 300, lambda: disk_states(store).count("online") == 6)
             load.check()
         with step("the restored store accepts writes"):
@@ -100,18 +125,66 @@ def disk_states(store: Release) -> list[str]:
     return [disk["state"] for disk in json.loads(store.admin("--json", "disk", "list"))]
 
 
-def wait_for_full_backup(store: Release, place: str) -> None:
-    def is_complete() -> bool:
-        lines = store.kubectl("logs", "deploy/ullage-backup").splitlines()
-        return any("full backup complete" in line and place in line for line in lines)
-
-    wait("a full backup", 180, is_complete)
+def bucket_names(store: Release) -> list[str]:
+    return [bucket["Name"] for bucket in client(store.endpoint(), store.root_keys()).list_buckets()["Buckets"]]
 
 
-def lose_and_restore(store: Release, load: Load, changes: Values) -> None:
+def full_backups(store: Release, place: str) -> int:
+    """Returns the number of full backups that the current backup Pod has completed."""
+    lines = store.kubectl("logs", "deploy/ullage-backup").splitlines()
+    return sum("full backup complete" in line and place in line for line in lines)
+
+
+def wait_for_full_backup(store: Release, place: str, earlier: int = 0) -> None:
+    wait("a full backup", 180, lambda: full_backups(store, place) > earlier)
+
+
+def overwrite_note(store: Release) -> str:
+    """Writes an object twice, and returns a time between the writes."""
+    s3 = client(store.endpoint(), store.root_keys())
+    s3.put_object(Bucket=BUCKET, Key="note", Body=b"original")
     time.sleep(LAG_SECONDS)
-    store.kubectl("delete", "statefulset", "ullage-metad")
+    between = datetime.now(UTC).isoformat()
+    s3.put_object(Bucket=BUCKET, Key="note", Body=b"mistake")
+    return between
+
+
+def expect_note(store: Release, expected: bytes) -> None:
+    body = client(store.endpoint(), store.root_keys()).get_object(Bucket=BUCKET, Key="note")["Body"].read()
+    expect(body == expected, f"the object contains {body!r} instead of {expected!r}")
+
+
+def stop_metadata_nodes(store: Release) -> None:
+    """Stops them once the backups have all writes."""
+    time.sleep(LAG_SECONDS)
+    store.kubectl("delete", "statefulset", "ullage-metad", "--cascade=foreground")
+
+
+def lose_metadata(store: Release) -> None:
+    stop_metadata_nodes(store)
     store.kubectl("delete", "pvc", "--selector=app.kubernetes.io/instance=ullage,app.kubernetes.io/component=metad")
+
+
+def report(store: Release) -> Any:
+    return json.loads(store.admin("restore", "status", "--json"))
+
+
+def preview(store: Release, load: Load, changes: Values, *, has_absent: bool = False) -> None:
+    """Starts a preview with `helm upgrade --wait`, and reads all objects from it."""
+
+    def is_complete() -> bool:
+        found = report(store)
+        return (found["state"], found["unreadable_objects"], found["needs"]["without_absent"]) == ("preview", 0, has_absent)
+
     store.upgrade({"restore.enabled": True} | changes)
+    wait("a preview with all objects", 180, is_complete)
+    load.check()
+
+
+def accept(store: Release, load: Load) -> None:
+    """Accepts the preview with the consents that it needs, and reads all objects from the restored store."""
+    found = report(store)
+    flags = [f"--{name.replace('_', '-')}" for name, is_needed in found["needs"].items() if is_needed]
+    store.admin("restore", "accept", found["id"], "--yes", *flags)
     wait("a working store", 180, lambda: store.admin("doctor"))
     load.check()

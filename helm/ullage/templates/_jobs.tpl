@@ -1,5 +1,5 @@
 {{/* A Pod that runs one `ullage admin` command with the root user's keys. Takes (dict "root" $ "args" LIST), and optionally "env",
-"mounts", "volumes", "account", "component" and "restartPolicy". */}}
+"mounts", "volumes", "account", "affinity", "component" and "restartPolicy". */}}
 {{- define "ullage.admin.pod" -}}
 {{- $root := .root }}
 {{- $context := dict "root" $root "component" (.component | default "admin") "settings" $root.Values.jobs -}}
@@ -13,7 +13,7 @@ spec:
 {{- $root := .root }}
 {{- $context := dict "root" $root "component" (.component | default "admin") "settings" $root.Values.jobs }}
 {{- $caKey := and ($root.Values.adminTls).certSecret ($root.Values.adminTls).caKey }}
-{{- include "ullage.pod.spec" (merge (pick . "account") $context) }}
+{{- include "ullage.pod.spec" (merge (pick . "account" "affinity") $context) }}
 restartPolicy: {{ .restartPolicy | default "Never" }}
 containers:
   - {{ include "ullage.container" $context | indent 4 | trim }}
@@ -49,18 +49,21 @@ helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 {{- end }}
 
 {{/* A hook Job: (dict "root" $ "component" … "suffix" … "hook" (list EVENTS WEIGHT) "spec" TEXT), and optionally "input", the text
-that the Job reads from a ConfigMap.
+that the Job reads from a ConfigMap. Without "hook", it is an ordinary Job, which the next upgrade deletes.
 
 `helm template | kubectl apply` treats hooks as ordinary objects, and a Job's Pod template is immutable. The name therefore ends in a
-hash, so that a change creates a new Job. Finished Jobs expire, so that they do not pile up and can run again. */}}
+hash, so that a change creates a new Job. Finished hooks expire, so that they do not pile up and can run again. */}}
 {{- define "ullage.job" -}}
 {{- $suffix := printf "%s-%s" .suffix (print .spec .input | sha256sum | trunc 8) }}
-{{- $hook := include "ullage.hook" .hook | fromYaml -}}
+{{- $hook := dict }}
+{{- with .hook }}{{ $hook = include "ullage.hook" . | fromYaml }}{{ end -}}
 apiVersion: batch/v1
 kind: Job
 metadata:
   {{- include "ullage.metadata" (dict "root" .root "component" .component "suffix" $suffix "annotations" $hook) | nindent 2 }}
 spec:
+  {{- if $hook }}
   ttlSecondsAfterFinished: 600
+  {{- end }}
   {{- .spec | trim | nindent 2 }}
 {{- end }}

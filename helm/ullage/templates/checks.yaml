@@ -115,6 +115,18 @@
     {{- end }}
   {{- end }}
 {{- end }}
+{{- /* A preview of an earlier time needs a majority of the metadata nodes, so a rolling update would stall at the first Pod. */}}
+{{- if and (.Values.restore).enabled .Values.restore.until }}
+  {{- $name := printf "%s-%s" (include "ullage.fullname" .) (empty (.Values.node).enabled | ternary "metad" "node") }}
+  {{- $place := (include "ullage.restore.access" . | fromYaml).place }}
+  {{- range dig "spec" "template" "spec" "containers" list (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}
+    {{- $env := dict }}
+    {{- range .env }}{{ $_ := set $env .name (.value | default "") }}{{ end }}
+    {{- if or (ne (get $env "ULLAGE_RESTORE_FROM") $place) (ne (get $env "ULLAGE_RESTORE_UNTIL") $.Values.restore.until) }}
+      {{- fail (printf "restore.until would start a new read-only preview of the store at %s. If you do not want that, set restore.enabled=false. Otherwise stop all metadata nodes with this command, which keeps their volumes, and upgrade again:\n\n  kubectl -n %s delete statefulset %s --cascade=foreground\n" $.Values.restore.until $.Release.Namespace $name) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
 {{- /* A removed metadata node can rejoin only with an empty volume. Count the current nodes by their list of peers, because the
 StatefulSet may have been scaled by hand. */}}
 {{- $name := printf "%s-metad" (include "ullage.fullname" .) }}

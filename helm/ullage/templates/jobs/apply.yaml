@@ -25,8 +25,18 @@ data:
   store.yaml: |
     {{- toYaml $document | nindent 4 }}
 ---
-{{- $args := list "apply" "--wait" "10m" "/etc/ullage/apply/store.yaml" }}
+{{- $restores := not (empty (.Values.restore).enabled) }}
+{{- $args := list "apply" "--wait" ($restores | ternary "720h" "10m") "/etc/ullage/apply/store.yaml" }}
 {{- $pod := include "ullage.admin.pod" (dict "root" . "args" $args "volumes" $volumes "mounts" $mounts) | fromYaml }}
 {{- /* The retries take over two minutes, in which changed root keys reach all gateways. */}}
-{{- $spec := dict "backoffLimit" 4 "activeDeadlineSeconds" 900 "template" $pod | toYaml }}
-{{ include "ullage.job" (merge (dict "hook" (list "post-install,post-upgrade" "0") "spec" $spec "input" (toYaml $document)) $context) }}
+{{- $spec := dict "backoffLimit" 4 "template" $pod }}
+{{- $job := dict "input" (toYaml $document) }}
+{{- if $restores }}
+{{- /* A preview rejects writes, so a hook would fail the upgrade. Helm does not wait for an ordinary Job, which finishes once the
+restore is accepted. The revision makes it run on every upgrade, like the hook. */}}
+{{- $_ := print $job.input .Release.Revision | set $job "input" }}
+{{- else }}
+{{- $_ := set $spec "activeDeadlineSeconds" 900 }}
+{{- $_ := list "post-install,post-upgrade" "0" | set $job "hook" }}
+{{- end }}
+{{ include "ullage.job" (merge (set $job "spec" (toYaml $spec)) $context) }}

@@ -7,6 +7,12 @@
 {{- with $pod.keyFile }}{{ $args = concat $args (list "--key-file" .) }}{{ end }}
 {{- if $backup.follow }}{{ $args = concat $args (list "--follow" "--full-every" ($backup.fullEvery | default "24h")) }}{{ end }}
 {{- $_ := set (set $pod "root" .) "args" $args }}
+{{- /* The backup keeps running during a restore, because a preview refuses to be backed up. If the metadata nodes mount its volume
+too, it runs on their host. Otherwise it could take a ReadWriteOnce volume away from them. */}}
+{{- if and (.Values.restore).enabled (not .Values.restore.fromVendors) $backup.existingClaim }}
+{{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "ullage.podsOf" (list . "metad") | fromYaml)) }}
+{{- $_ := dict "podAffinity" (dict "requiredDuringSchedulingIgnoredDuringExecution" (list $term)) | set $pod "affinity" }}
+{{- end }}
 {{- if $backup.follow }}
 {{- $_ := set (set $pod "component" "backup") "restartPolicy" "Always" }}
 apiVersion: apps/v1
@@ -14,8 +20,7 @@ kind: Deployment
 metadata:
   {{- include "ullage.metadata" (dict "root" . "component" "backup" "suffix" "backup") | nindent 2 }}
 spec:
-  {{- /* During a restore, the metadata nodes need the volume, and a drill must not write to the original's backups. */}}
-  replicas: {{ if (.Values.restore).enabled }}0{{ else }}1{{ end }}
+  replicas: 1
   strategy: {type: Recreate}
   selector:
     matchLabels:
@@ -29,9 +34,6 @@ metadata:
   {{- include "ullage.metadata" (dict "root" . "component" "admin" "suffix" "backup") | nindent 2 }}
 spec:
   schedule: {{ $backup.schedule | quote }}
-  {{- if (.Values.restore).enabled }}
-  suspend: true
-  {{- end }}
   concurrencyPolicy: Forbid
   startingDeadlineSeconds: 3600
   successfulJobsHistoryLimit: 1
