@@ -61,6 +61,7 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
     cluster.kill_all()?;
     wipe_metadata(&mut cluster, &file.display().to_string())?;
     start_and_read(&mut cluster, None).await?;
+    accept_and_read(&cluster).await?;
     drop(scratch);
 
     announce("backing up to the vendors");
@@ -80,11 +81,13 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
     wipe_metadata(&mut cluster, "vendors")?;
     let restoring = Instant::now();
     start_and_read(&mut cluster, Some(0)).await?;
+    let previewed = restoring.elapsed();
+    accept_and_read(&cluster).await?;
     let elapsed = restoring.elapsed();
     check_samples(&cluster, options.objects, logged).await?;
     println!(
-        "| objects in the full backup | in the log | full backup | log | serving after | peak memory |\n|---|---|---|---|---|---|\n\
-         | {} | {logged} | {} MB | {} MB | {elapsed:.1?} | {} MiB |",
+        "| objects in the full backup | in the log | full backup | log | preview after | serving after | peak memory |\n|---|---|---|---|---|---|---|\n\
+         | {} | {logged} | {} MB | {} MB | {previewed:.1?} | {elapsed:.1?} | {} MiB |",
         options.objects,
         full.bytes / 1_000_000,
         (chain.bytes - full.bytes) / 1_000_000,
@@ -130,7 +133,7 @@ fn wipe_metadata(cluster: &mut Cluster, restore_from: &str) -> anyhow::Result<()
     Ok(std::fs::remove_dir_all(node.data())?)
 }
 
-/// Starts all services except `lost_vendor`, and waits until the real object is served.
+/// Starts all services except `lost_vendor`, and waits until the preview serves the real object.
 async fn start_and_read(cluster: &mut Cluster, lost_vendor: Option<usize>) -> anyhow::Result<()> {
     cluster.metads[0].spawn()?;
     for (number, vendor) in cluster.agents.iter_mut().enumerate() {
@@ -141,6 +144,24 @@ async fn start_and_read(cluster: &mut Cluster, lost_vendor: Option<usize>) -> an
     cluster.gateways[0].spawn()?;
     cluster.metads[0].wait_ready(TIMEOUT).await?;
     cluster.gateways[0].wait_ready(TIMEOUT).await?;
+    read_real_object(cluster).await
+}
+
+/// Uses the command, because the tests' helper allows less time than a large store needs.
+async fn accept_and_read(cluster: &Cluster) -> anyhow::Result<()> {
+    let accept = [
+        "restore",
+        "accept",
+        "--yes",
+        "--discard-later",
+        "--without-absent",
+        "--widen-access",
+    ];
+    cluster.admin(0).run(&accept)?;
+    read_real_object(cluster).await
+}
+
+async fn read_real_object(cluster: &Cluster) -> anyhow::Result<()> {
     let s3 = cluster.s3(0);
     let get = async || s3.get(BUCKET, REAL_KEY).await?.expect(200);
     let response = settle::during(Fault::Restore, TIMEOUT, get).await?;

@@ -8,11 +8,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
-use ullage_integration::admin_json::Id;
-use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
+use ullage_integration::admin_json::{Admin, Id};
+use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::daemon::{output_within, ready_deadline};
 use ullage_integration::http1::Body;
+use ullage_integration::preview::{self, Report};
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
 use ullage_integration::traffic::{self, Traffic};
@@ -79,19 +80,60 @@ fn number(value: &Value, name: &str) -> u64 {
     value[name].as_u64().unwrap_or(0)
 }
 
-/// Kills all metadata nodes, deletes their data directories, and restarts them from `backup`.
-async fn lose_and_restore(cluster: &mut Cluster, backup: &Path) -> anyhow::Result<()> {
+/// Waits until every vendor and metadata node has reached the preview. An earlier acceptance would declare the slower ones lost.
+pub(crate) async fn wait_for_complete_preview(admin: &Admin) -> anyhow::Result<Report> {
+    settle::until(settle::deadline(), async || {
+        let report = preview::wait(admin).await?;
+        ensure!(!report.needs.without_absent, "{:?}", report.absent);
+        Ok(report)
+    })
+    .await
+}
+
+pub(crate) async fn accept_complete_preview(admin: &Admin) -> anyhow::Result<()> {
+    wait_for_complete_preview(admin).await?;
+    preview::accept(admin).await.map(drop)
+}
+
+/// Starts all stopped services, accepts the preview of the metadata nodes, and waits until every service is ready.
+pub(crate) async fn start_and_accept(cluster: &mut Cluster) -> anyhow::Result<()> {
+    for node in cluster.nodes_mut().filter(|node| !node.daemon.is_started()) {
+        node.spawn()?;
+    }
+    accept_complete_preview(&cluster.admin(0)).await?;
+    cluster.restart_all().await
+}
+
+/// Accepts the preview once all running vendors have reached it, which declares the others lost.
+pub(crate) async fn accept_without_stopped_vendors(cluster: &Cluster) -> anyhow::Result<()> {
+    let admin = cluster.admin(0);
+    settle::until(settle::deadline(), async || {
+        let report = preview::wait(&admin).await?;
+        let absent = report.absent.join(" ");
+        let mut running = cluster.agents.iter().filter(|node| node.daemon.is_started());
+        ensure!(
+            report.needs.without_absent && !running.any(|node| absent.contains(&node.name)),
+            "absent: {absent}"
+        );
+        Ok(())
+    })
+    .await?;
+    preview::accept(&admin).await.map(drop)
+}
+
+/// Kills all metadata nodes, deletes their data directories, and restarts them for a preview of `backup`.
+fn lose_and_preview(cluster: &mut Cluster, backup: &Path) -> anyhow::Result<()> {
     for node in &mut cluster.metads {
         node.kill()?;
         fs::remove_dir_all(node.data())?;
         node.environment = vec![("ULLAGE_RESTORE_FROM".to_owned(), backup.display().to_string())];
     }
-    for node in &mut cluster.metads {
-        node.spawn()?;
-    }
-    for node in &mut cluster.metads {
-        node.wait_ready(ready_deadline()).await?;
-    }
+    cluster.metads.iter_mut().try_for_each(|node| node.spawn())
+}
+
+async fn lose_and_restore(cluster: &mut Cluster, backup: &Path) -> anyhow::Result<()> {
+    lose_and_preview(cluster, backup)?;
+    start_and_accept(cluster).await?;
     cluster.wait_for_vendors(cluster.agents.len()).await
 }
 
@@ -330,8 +372,10 @@ async fn vendor_that_joined_after_backup_rejoins_automatically() -> anyhow::Resu
     );
     wait_until_writable(&s3, BUCKET, "new/1").await?;
 
-    // The newer backup knows the vendor by its original id.
-    lose_and_restore(&mut cluster, &newer).await?;
+    // The newer backup knows the vendor by its original id, so the preview may report it as absent.
+    lose_and_preview(&mut cluster, &newer)?;
+    preview::accept(&cluster.admin(0)).await?;
+    cluster.wait_for_vendors(2).await?;
     ensure!(
         vendor_id(&cluster)? == original_id,
         "the vendor should have its original id"
@@ -536,30 +580,30 @@ async fn restore_rejects_incomplete_damaged_or_foreign_backup() -> anyhow::Resul
         }
         let path = folder.path().join("refused");
         fs::write(&path, content)?;
-        let node = &mut other.metads[0];
-        node.environment = vec![("ULLAGE_RESTORE_FROM".to_owned(), path.display().to_string())];
-        let rejection = node
-            .restart()
+        expect_exit(&mut other.metads[0], &path.to_string_lossy(), reason)
             .await
-            .err()
-            .with_context(|| format!("the {case} backup was accepted"))?;
-        let rejection = format!("{rejection:#}");
-        ensure!(rejection.contains(reason), "{case}: {rejection}");
+            .with_context(|| format!("the {case} backup"))?;
     }
     let folder = folder.path().display().to_string();
     for (source, reason) in [(folder.as_str(), "directory"), ("s3:///newest", "no bucket name")] {
-        let node = &mut other.metads[0];
-        node.environment = vec![("ULLAGE_RESTORE_FROM".to_owned(), source.to_owned())];
-        let rejection = node
-            .restart()
-            .await
-            .err()
-            .with_context(|| format!("{source} was accepted as a backup"))?;
-        let rejection = format!("{rejection:#}");
-        ensure!(rejection.contains(reason), "{source}: {rejection}");
+        expect_exit(&mut other.metads[0], source, reason).await?;
     }
     // The failed restores left no state behind: without the restore setting, the node bootstraps a new
     // cluster.
     other.metads[0].environment.clear();
     other.metads[0].restart().await
+}
+
+/// Starts a restore from `source`, which must end the process with `reason`.
+async fn expect_exit(node: &mut Node, source: &str, reason: &str) -> anyhow::Result<()> {
+    node.environment = vec![("ULLAGE_RESTORE_FROM".to_owned(), source.to_owned())];
+    let logged = node.daemon.log().unwrap_or_default().len();
+    node.spawn()?;
+    let status = node.daemon.wait_exit(ready_deadline()).await?;
+    let log = node.daemon.log()?.split_off(logged);
+    ensure!(
+        !status.success() && log.contains(reason),
+        "{source}: {status}: {log}"
+    );
+    Ok(())
 }

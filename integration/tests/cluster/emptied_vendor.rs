@@ -1,5 +1,6 @@
 //! A standalone store, and a node that grew from one, start without a vendor whose directory is empty, missing or unusable.
 
+use super::backup::accept_complete_preview;
 use super::nodes::BUCKET;
 use super::operations::rollback::Snapshot;
 use anyhow::{Context as _, ensure};
@@ -233,6 +234,7 @@ async fn advised_restore_keeps_the_writes_that_a_rollback_has_lost() -> anyhow::
     store.kill()?;
     store.set_environment(vec![("ULLAGE_RESTORE_FROM".to_owned(), "vendors".to_owned())]);
     store.restart().await?;
+    accept_complete_preview(&admin).await?;
     settle::during(Fault::Restore, settle::deadline(), async || {
         read(&store.s3()?, 0..8).await
     })

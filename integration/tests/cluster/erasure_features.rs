@@ -24,6 +24,7 @@ use ullage_model::health::Code;
 use ullage_model::units::stored_bytes;
 use ullage_s3_protocol::time::UnixMs;
 
+use crate::backup::{accept_without_stopped_vendors, start_and_accept, wait_for_complete_preview};
 use crate::health::advice;
 
 const BUCKET: &str = "cellar";
@@ -175,12 +176,16 @@ impl Fixture {
         Ok(path)
     }
 
-    async fn restore(&mut self, backup: String) -> anyhow::Result<()> {
+    /// Loses the metadata, and starts a preview of `backup`.
+    fn start_preview(&mut self, backup: String) -> anyhow::Result<()> {
         let metad = &mut self.cluster.metads[0];
         metad.kill()?;
         fs::remove_dir_all(metad.data())?;
         metad.environment = vec![("ULLAGE_RESTORE_FROM".to_owned(), backup)];
-        metad.restart().await?;
+        metad.spawn()
+    }
+
+    async fn wait_for_vendors(&self) -> anyhow::Result<()> {
         self.cluster.wait_for_vendors(self.cluster.agents.len()).await
     }
 }
@@ -344,7 +349,9 @@ async fn restore_adopts_a_shard_that_moved_after_the_backup() -> anyhow::Result<
     let unmoved = fixture.cluster.agent_named(unmoved)?;
     fixture.cluster.agents.remove(unmoved).kill()?;
 
-    fixture.restore(backup).await?;
+    fixture.start_preview(backup)?;
+    accept_without_stopped_vendors(&fixture.cluster).await?;
+    fixture.wait_for_vendors().await?;
     settle::during(Fault::Restore, settle::deadline(), async || {
         let events = fixture.history().await?;
         ensure!(
@@ -376,7 +383,9 @@ async fn restore_recovers_objects_that_were_converted_after_the_backup() -> anyh
         fixture.convert(class, key, layout, copies).await?;
     }
 
-    fixture.restore(backup).await?;
+    fixture.start_preview(backup)?;
+    start_and_accept(&mut fixture.cluster).await?;
+    fixture.wait_for_vendors().await?;
     let progress = advice::run(
         &fixture.admin,
         Code::RestoreChecking,
@@ -425,9 +434,15 @@ async fn quarantined_shards_are_protected_while_a_former_vendor_hides_the_loss_o
     fixture
         .convert(CLASS, KEY, "--data-shards 3 --parity-shards 2", 5)
         .await?;
+    fixture.start_preview(backup)?;
+    wait_for_complete_preview(&fixture.admin).await?;
+    // The vendor fails too late to be declared lost by the acceptance, and too early to compare its copies.
     let former = fixture.cluster.agent_named(&holders[0])?;
+    fixture.cluster.agents[former].pause()?;
+    let accept = ["restore", "accept", "--yes", "--discard-later", "--widen-access"];
+    fixture.admin.run(&accept)?;
     fixture.cluster.agents.remove(former).kill()?;
-    fixture.restore(backup).await?;
+    fixture.wait_for_vendors().await?;
 
     let only_quarantine = settle::until(settle::deadline(), async || {
         let mut vendors: Vec<Value> = fixture.admin.get("/v1/vendors")?;

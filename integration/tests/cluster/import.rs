@@ -14,6 +14,7 @@ use ullage_integration::standalone::{Options, Standalone};
 use ullage_metad_health::commands;
 use ullage_model::health::Code;
 
+use crate::backup::accept_complete_preview;
 use crate::health::advice;
 
 const BUCKET: &str = "imported";
@@ -217,6 +218,7 @@ async fn restore_during_import() -> anyhow::Result<(Standalone, Standalone)> {
     std::fs::remove_dir_all(layout::metad(store.data()))?;
     store.set_environment(vec![("ULLAGE_RESTORE_FROM".to_owned(), backup)]);
     store.restart().await?;
+    accept_complete_preview(&admin).await?;
     Ok((source, store))
 }
 

@@ -1,5 +1,6 @@
 //! `ullage node` with a stalled disk, wrong settings, a removed replica, and lost metadata.
 
+use super::backup::accept_complete_preview;
 use super::nodes::{BUCKET, agent_metric, ensure_rejected, read, write};
 use anyhow::ensure;
 use std::time::Duration;
@@ -174,6 +175,8 @@ async fn nodes_recover_from_lost_quorum_and_restore_a_backup() -> anyhow::Result
         std::fs::remove_dir_all(machine.data.join("metad"))?;
     }
     set_flag(&mut nodes.machines[0], "--restore-from", backup);
+    nodes.machines.iter_mut().try_for_each(Machine::spawn)?;
+    accept_complete_preview(&nodes.admin(1)).await?;
     nodes.start(3).await?;
     write(&nodes.s3(2).retrying(Fault::Restore), "restored").await?;
     for prefix in ["first", "second", "recovered", "restored"] {

@@ -1,5 +1,6 @@
 //! A vendor's price increase waits for the operator's approval, also when the vendor rejoins a restored cluster.
 
+use crate::backup::start_and_accept;
 use crate::controls::{expect_rejection, has_line, succeeds};
 use crate::health::advice;
 use anyhow::{Context as _, ensure};
@@ -178,7 +179,7 @@ async fn vendor_rejoining_after_restore_needs_price_approval() -> anyhow::Result
     metad.kill()?;
     std::fs::remove_dir_all(metad.data())?;
     metad.environment.push(("ULLAGE_RESTORE_FROM".to_owned(), backup));
-    metad.restart().await?;
+    start_and_accept(&mut cluster).await?;
     expect(&admin, "vendor-2", (0, Some(10)), Some("from 0 to 10")).await?;
     expect(&admin, "vendor-1", (10, None), None).await?;
     succeeds(&admin, "vendor approve-price vendor-2 --price 10").await?;

@@ -1,5 +1,6 @@
 //! Rotates the cluster secret as docs/operating/key-rotation.md describes, and starts services with the wrong secret.
 
+use crate::backup::start_and_accept;
 use crate::nodes::ensure_rejected;
 use anyhow::{Context as _, ensure};
 use std::fs;
@@ -442,7 +443,7 @@ async fn offline_vendor_and_earlier_backup_return_under_the_new_secret() -> anyh
     metad.arguments = restore(&before, true);
     // A setting that is left over from an earlier rotation is ignored.
     cluster.agents[0].arguments = vec![format!("--cluster-ca={}", rotating.ca)];
-    cluster.restart_all().await?;
+    start_and_accept(&mut cluster).await?;
     wait_until_readable(&cluster.s3(0), "only copy").await?;
     // A vendor that joined after the backup needs a new invitation. The one in the backup is cancelled.
     late.arguments = vec![format!("--cluster-ca={}", retired.ca)];
@@ -529,7 +530,7 @@ async fn rotation_survives_mistakes_and_is_restored_from_a_continuous_backup() -
         format!("--restore-from={}", place.display()),
         format!("--restore-key-file={}", cluster.kek().display()),
     ];
-    cluster.restart_all().await?;
+    start_and_accept(&mut cluster).await?;
     wait_until_readable(&cluster.s3(0), "after").await?;
     let restored = step(&admin, &["status"]).await?;
     ensure!((restored.ca, restored.retired_cas) == (retired.ca, retired.retired_cas));

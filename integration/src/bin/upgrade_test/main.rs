@@ -7,6 +7,7 @@
 
 mod clients;
 mod elections;
+mod friend;
 mod older_services;
 mod secret;
 mod single_server;
@@ -60,6 +61,7 @@ async fn run() -> anyhow::Result<()> {
     let seed = announce("upgrade-test");
     single_server::check(&released, &current).await?;
     older_services::check(&released, &current).await?;
+    friend::check(&released).await?;
     elections::check(&released, &current).await?;
     secret::check(&released, &current).await?;
 

@@ -1,5 +1,7 @@
 //! The only voter's metadata is mirrored to its disks, and `--data` is rebuilt from a mirror only if that is current.
 
+use crate::backup::wait_for_complete_preview;
+use crate::recovery::bucket::mark_time;
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use std::fs::{self, File};
@@ -13,7 +15,8 @@ use ullage_integration::http1::{Body, http_get};
 use ullage_integration::nodes::{ADMIN_PORT, NODE_PORT};
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
-use ullage_integration::{faults, metrics, process, settle};
+use ullage_integration::vendor_backup::wait_for_backup;
+use ullage_integration::{faults, metrics, preview, process, settle};
 
 const REBUILDING: &str = "rebuilding the metadata from its mirror";
 const DEGRADED: &str = "metadata_mirror_degraded";
@@ -204,11 +207,9 @@ async fn uses_a_dropped_mirror_only_if_the_operator_accepts_the_loss() -> anyhow
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refuses_changes_without_its_disks_and_a_restore_over_a_current_mirror() -> anyhow::Result<()> {
+async fn refuses_changes_without_its_disks() -> anyhow::Result<()> {
     let (mut store, mut ledger) = start(2).await?;
     wait_for_mirrors(&store, 1, None).await?;
-    let backup = store.nodes.directory().join("early.ullage-backup");
-    store.admin(0).run(&["backup", &backup.to_string_lossy()])?;
     ledger.put(&store.s3(0), INLINE_BYTES).await?;
 
     store.machine(0).daemon.freeze()?;
@@ -230,16 +231,64 @@ async fn refuses_changes_without_its_disks_and_a_restore_over_a_current_mirror()
     store.machine(0).arguments = arguments;
 
     store.lose_data(0)?;
+    restart(&mut store, &mut ledger).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn earlier_state_replaces_a_current_mirror_only_when_it_is_accepted() -> anyhow::Result<()> {
+    let (mut store, mut ledger) = start(2).await?;
+    let admin = store.admin(0);
+    wait_for_mirrors(&store, 1, None).await?;
+    let backup = store.nodes.directory().join("early.ullage-backup");
+    admin.run(&["backup", &backup.to_string_lossy()])?;
+    let early = mark_time(&admin).await?;
+    ledger.put(&store.s3(0), INLINE_BYTES).await?;
+    wait_for_backup(&admin)?;
+
+    store.lose_data(0)?;
     store.set_flag(0, "--restore-from", "vendors");
-    store.set_flag(0, "--restore-until", "1s ago");
-    expect_refusal(&mut store, "Start without --restore-until")?;
+    store.set_flag(0, "--restore-until", early);
+    expect_preview_of_empty_bucket(&mut store).await?;
+
+    // The preview has left the mirror intact, and a request for the newest state uses it without an acceptance.
+    store.kill(0)?;
     store.remove_flag(0, "--restore-until");
+    restart(&mut store, &mut ledger).await?;
+    ledger.put(&s3(&store), INLINE_BYTES).await?;
+    wait_for_mirrors(&store, 1, None).await?;
+
+    store.lose_data(0)?;
     store.set_flag(0, "--restore-from", backup.display());
-    expect_refusal(&mut store, "--metadata-mirror false")?;
+    expect_preview_of_empty_bucket(&mut store).await?;
+    preview::accept(&admin).await?;
+    wait_for_mirrors(&store, 1, None).await?;
+    assert!(s3(&store).list_keys(BUCKET, "").await?.is_empty());
+    s3(&store).put(BUCKET, "new", Body::Bytes(b"x")).await?;
+
+    // The accepted flag is still set, and does not keep the node from rebuilding the new history.
+    store.lose_data(0)?;
+    store.start().await?;
+    assert_eq!(s3(&store).list_keys(BUCKET, "").await?, ["new"]);
+
+    store.stop(0).await?;
     store.set_flag(0, "--metadata-mirror", false);
     store.start().await?;
-    assert!(s3(&store).list_keys(BUCKET, "").await?.is_empty());
     wait_until_retired(&store, 0, 2).await
+}
+
+/// Starts the node, which must give a preview that cannot be accepted without discarding the later writes.
+async fn expect_preview_of_empty_bucket(store: &mut DiskStore) -> anyhow::Result<()> {
+    store.start_machine(0).await?;
+    let admin = store.admin(0);
+    wait_for_complete_preview(&admin).await?;
+    assert!(s3(store).list_keys(BUCKET, "").await?.is_empty());
+    let refusal = admin.output(&["restore", "accept", "--yes"])?;
+    ensure!(
+        refusal.status.code() == Some(1)
+            && String::from_utf8_lossy(&refusal.stderr).contains("--discard-later"),
+        "{refusal:?}"
+    );
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -21,6 +21,7 @@ use ullage_integration::{clients, faults, layout, settle};
 use ullage_metad_health::commands;
 use ullage_model::health::Code;
 
+use crate::backup::accept_complete_preview;
 use crate::health::advice;
 
 const OBJECT_BYTES: u64 = 300_000;
@@ -415,6 +416,8 @@ async fn shutdown_backs_up_the_only_write_after_an_idle_minute() -> anyhow::Resu
 
     store.lose_data(0)?;
     store.set_flag(0, "--restore-from", "vendors");
+    store.machine(0).spawn()?;
+    accept_complete_preview(&store.admin(0)).await?;
     store.start().await?;
     ledger.check(&store.s3(0)).await
 }
@@ -437,6 +440,7 @@ async fn restore_waits_for_a_disk_that_spins_up() -> anyhow::Result<()> {
     store.machine(0).spawn()?;
     tokio::time::sleep(std::time::Duration::from_secs(18)).await;
     store.disk(0, 0).resume()?;
+    accept_complete_preview(&store.admin(0)).await?;
     store.start().await?;
     let log = store.log(0)?;
     ensure!(!log.contains("does not respond"), "{log}");

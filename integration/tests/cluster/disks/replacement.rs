@@ -1,5 +1,6 @@
 //! What still works after a disk was replaced and `--data` was lost.
 
+use crate::backup::accept_complete_preview;
 use crate::nodes::agent_metric;
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
@@ -53,6 +54,8 @@ async fn checkout_ends_and_scrub_dates_remain_after_a_replacement_and_a_restore(
     store.lose_data(0)?;
     store.set_flag(0, "--restore-from", backups.display());
     store.set_flag(0, "--metadata-mirror", false);
+    store.machine(0).spawn()?;
+    accept_complete_preview(&store.admin(0)).await?;
     store.start().await?;
     admin.wait_until_healthy(settle::deadline()).await?;
     let scrubs = settle::until(settle::deadline(), async || has_two_scrubs(&store).await).await;

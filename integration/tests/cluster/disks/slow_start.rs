@@ -1,6 +1,7 @@
 //! Disks that are mounted after their node has started, or that take long to index, are waited for without an alarm or a rebuild.
 
-use anyhow::{Context as _, ensure};
+use crate::backup::wait_for_complete_preview;
+use anyhow::{Context as _, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::path::Path;
@@ -235,6 +236,22 @@ async fn restore_from_the_disks_is_not_reported_as_a_lost_quorum() -> anyhow::Re
         ensure!(has_quorum && Instant::now() < deadline, "{findings:?}");
         sleep(POLL_INTERVAL).await;
     }
+
+    let admin = store.admin(0);
+    wait_for_complete_preview(&admin).await?;
+    // The backup is current, so the acceptance needs no further consent.
+    let mut acceptance = admin.command(&["restore", "accept", "--yes"])?.spawn()?;
+    while acceptance.try_wait()?.is_none() {
+        // The admin port is closed while the node starts again.
+        let findings = admin.findings().unwrap_or_default();
+        if findings.iter().any(|it| it.code == "metadata_no_quorum") || Instant::now() >= deadline {
+            acceptance.kill()?;
+            acceptance.wait()?;
+            bail!("{findings:?}");
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    ensure!(acceptance.wait()?.success(), "the acceptance has failed");
     Ok(())
 }
 

@@ -1,5 +1,6 @@
 //! A node refuses a start that would hide an existing store, and following its advice brings the data back.
 
+use crate::backup::accept_complete_preview;
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use std::fs;
@@ -38,6 +39,8 @@ async fn chunks_alone_prevent_a_new_store() -> anyhow::Result<()> {
     store.wait_for_log(0, "refusing to create an empty one").await?;
     store.stop(0).await?;
     store.set_flag(0, "--restore-from", "vendors");
+    store.machine(0).spawn()?;
+    accept_complete_preview(&store.admin(0)).await?;
     store.start().await?;
     ledger.check(&store.s3(0)).await
 }

@@ -12,9 +12,10 @@ use ullage_metad_health::commands;
 use ullage_model::health::Code;
 
 use super::fixture::{BUCKET, Fixture, TIMEOUT, lost_keys, plan};
+use crate::backup::{accept_without_stopped_vendors, start_and_accept};
 use crate::health::advice;
 
-/// A vendor is declared dead within seconds, but its chunks are not re-replicated for ten minutes.
+/// A vendor is declared dead within seconds, but is not automatically declared lost for ten minutes.
 const SLOW_REPAIR: &str = "vendors.heartbeat_ms = 300\nvendors.stale_ms = 3000\nvendors.dead_ms = 4000";
 
 #[tokio::test(flavor = "multi_thread")]
@@ -73,7 +74,7 @@ async fn restore_on_three_new_nodes(cluster: &mut Cluster, backup: &str) -> anyh
     for node in &cluster.metads {
         set_restore_from(node, backup)?;
     }
-    cluster.restart_all().await?;
+    start_and_accept(cluster).await?;
     Ok(addresses)
 }
 
@@ -105,7 +106,8 @@ async fn vendors_removed_since_the_backup_return_and_can_be_removed_again() -> a
     node.kill()?;
     std::fs::remove_dir_all(node.data())?;
     set_restore_from(node, &backup)?;
-    node.restart().await?;
+    node.spawn()?;
+    accept_without_stopped_vendors(&store.cluster).await?;
     store.cluster.agents[intact_agent].restart().await?;
     store
         .wait_for_vendor(&intact, |row| row.vendor == intact_id && row.state == "alive")
@@ -114,10 +116,10 @@ async fn vendors_removed_since_the_backup_return_and_can_be_removed_again() -> a
         .wait_for_vendor(&gone, |row| row.vendor == gone_id && row.state == "dead")
         .await?;
 
-    // The restored metadata still lists the copy at the lost vendor.
+    // The acceptance has declared both vendors lost, but the copies of the one that has returned count again.
     settle::until(TIMEOUT, async || {
         let chunks = store.admin.status()?.chunks.context("chunks are not counted")?;
-        ensure!(chunks.unreadable == 1 && chunks.lost == 0, "{chunks:?}");
+        ensure!(chunks.lost == 1, "{chunks:?}");
         Ok(())
     })
     .await?;

@@ -17,9 +17,11 @@ use ullage_integration::http1::Body;
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::standalone::{Options, Standalone};
-use ullage_integration::{layout, seed, settle};
+use ullage_integration::vendor_backup::wait_for_backup;
+use ullage_integration::{layout, preview, seed, settle};
 
 use super::fixture::{BUCKET, OBJECT_BYTES, TIMEOUT, json, lost_keys};
+use crate::backup::wait_for_complete_preview;
 
 const NOTIFICATION: &[u8] =
     b"<NotificationConfiguration><QueueConfiguration><Event>s3:ObjectCreated:*</Event>\
@@ -40,15 +42,11 @@ async fn standalone_store_is_restored_to_the_state_of_its_backup() -> anyhow::Re
     for key in ["kept", "deleted"] {
         s3.put(BUCKET, key, Body::Content(content(key))).await?;
     }
-    let created = json(&admin, &["user", "create", "alice", "--policy=readwrite"])?;
-    let field = |name: &str| created[name].as_str().map(str::to_owned).context("no key");
-    let alice = Credentials {
-        access_key: field("access_key")?,
-        secret_key: field("secret_key")?,
-    };
+    let alice = create_user(&admin, "alice")?;
+    let revoked = create_user(&admin, "mallory")?;
     admin.run(&["backup", &backup])?;
 
-    admin.run(&["key", "delete", &alice.access_key])?;
+    admin.run(&["key", "delete", &revoked.access_key])?;
     s3.put(BUCKET, "later", Body::Content(content("later"))).await?;
     s3.delete(BUCKET, "deleted").await?;
     settle::until(TIMEOUT, async || {
@@ -63,6 +61,7 @@ async fn standalone_store_is_restored_to_the_state_of_its_backup() -> anyhow::Re
         Ok(())
     })
     .await?;
+    wait_for_backup(&admin)?;
     store.kill()?;
     std::fs::remove_dir_all(layout::metad(&data))?;
     std::fs::create_dir(layout::metad(&data))?;
@@ -73,6 +72,9 @@ async fn standalone_store_is_restored_to_the_state_of_its_backup() -> anyhow::Re
     };
     let store = Standalone::start(options).await?;
     let (s3, admin) = (store.s3()?, Admin::for_standalone(&store)?);
+    let report = wait_for_complete_preview(&admin).await?;
+    ensure!(report.needs.discard_later, "the vendors have a newer backup");
+    preview::accept(&admin).await?;
     let as_alice = S3::new(store.s3_address(), alice);
     settle::during(Fault::Restore, TIMEOUT, async || {
         as_alice.check(BUCKET, "kept", content("kept")).await?;
@@ -83,6 +85,13 @@ async fn standalone_store_is_restored_to_the_state_of_its_backup() -> anyhow::Re
         Ok(())
     })
     .await?;
+
+    // A key that was deleted after the backup works again only if the report has named it.
+    let access = report.access.join(" ");
+    if !access.contains(&revoked.access_key) && !access.contains("mallory") {
+        let as_mallory = S3::new(store.s3_address(), revoked);
+        as_mallory.get(BUCKET, "kept").await?.expect(403)?;
+    }
 
     // Once the lost object is deleted, the quarantined copies can be deleted without `--force`.
     settle::until(TIMEOUT, async || {
@@ -110,6 +119,15 @@ async fn standalone_store_is_restored_to_the_state_of_its_backup() -> anyhow::Re
         }
     }
     bail!("the webhook received no event for the new object")
+}
+
+fn create_user(admin: &Admin, name: &str) -> anyhow::Result<Credentials> {
+    let created = json(admin, &["user", "create", name, "--policy=readwrite"])?;
+    let field = |name: &str| created[name].as_str().map(str::to_owned).context("no key");
+    Ok(Credentials {
+        access_key: field("access_key")?,
+        secret_key: field("secret_key")?,
+    })
 }
 
 /// Starts a webhook that accepts every message. Returns its URL and the messages.

@@ -148,8 +148,8 @@ impl Home {
         Ok(total)
     }
 
-    /// Destroys the server, and starts a restore on new disks at a new address, which it returns.
-    fn destroy_and_restore(&mut self, flags: &[&str]) -> anyhow::Result<String> {
+    /// Destroys the server, and starts the preview of a restore on new disks at a new address, which it returns.
+    fn destroy_and_preview(&mut self) -> anyhow::Result<String> {
         self.store.lose_data(0)?;
         for disk in 0..DISKS {
             self.store.disk(0, disk).replace(Medium::MOUNT)?;
@@ -157,9 +157,7 @@ impl Home {
         let address = format!("{}:{}", self.network.own_address(), NODE_PORT + 1000);
         self.store.set_flag(0, "--address", &address);
         self.store.set_flag(0, "--restore-from", "off-site");
-        let machine = self.store.machine(0);
-        machine.arguments.extend(flags.iter().copied().map(str::to_owned));
-        machine.spawn()?;
+        self.store.machine(0).spawn()?;
         Ok(address)
     }
 }

@@ -8,10 +8,10 @@ use std::path::Path;
 use std::process::Stdio;
 use ullage_integration::clients::Client;
 use ullage_integration::content::Content;
-use ullage_integration::daemon::ready_deadline;
 use ullage_integration::http1::Body;
+use ullage_integration::preview::{self, Report};
 use ullage_integration::retry::Fault;
-use ullage_integration::s3::S3;
+use ullage_integration::s3::{Request, S3};
 use ullage_integration::{seed, settle};
 use ullage_metad_health::commands;
 use ullage_model::health::Code;
@@ -162,24 +162,28 @@ async fn server_that_is_destroyed_during_a_prune_returns_to_the_announced_time()
         announced < pruned && status.behind_ms > DELETION_DELAY_MS,
         "{status:#?}"
     );
-    let address = home.destroy_and_restore(&[])?;
+    let address = home.destroy_and_preview()?;
     prune.kill()?;
     prune.wait()?;
 
-    wait_until_blocked(&home, "no vendor has offered a backup", "--cluster-address").await?;
+    settle::until(settle::deadline(), async || {
+        let finding = home.store.wait_for_finding(0, "metadata_starting").await?;
+        ensure!(
+            finding.cause.contains("no vendor has offered a backup")
+                && finding.next_step.contains("--cluster-address"),
+            "{finding:?}"
+        );
+        Ok(())
+    })
+    .await?;
 
     // Either friend may have the newest metadata, and each has half of the chunks.
     home.friends[0].run(&["--cluster-address", &address])?;
-    let missing = format!("these friends: {}", NAMES[1]);
-    wait_until_blocked(&home, &missing, "--restore-without-friends").await?;
-    let waiting = home.store.wait_for_log(0, "waiting for all friends").await?;
-    ensure!(
-        waiting.contains(NAMES[1]) && !waiting.contains(NAMES[0]),
-        "{waiting}"
-    );
+    expect_refusal_without(&home, NAMES[1]).await?;
     let before = home.traffic()?.0;
     home.friends[1].run(&["--cluster-address", &address])?;
-    home.store.machine(0).daemon.wait_ready(ready_deadline()).await?;
+    wait_for_all_friends(&home).await?;
+    preview::accept(&home.admin()).await?;
     let s3 = home.s3();
     // The time is taken just before the command that fixes the state is proposed.
     settle::during(Fault::Restore, settle::deadline(), async || {
@@ -231,9 +235,11 @@ async fn restore_without_a_lost_friend_returns_the_rest_and_reports_the_loss() -
     home.wait_until_safe().await?;
 
     home.friends[1].daemon.kill()?;
-    let address = home.destroy_and_restore(&["--restore-without-friends"])?;
+    let address = home.destroy_and_preview()?;
     home.friends[0].run(&["--cluster-address", &address])?;
-    home.store.machine(0).daemon.wait_ready(ready_deadline()).await?;
+    let report = expect_refusal_without(&home, NAMES[1]).await?;
+    assert_eq!(report.unreadable_objects, Some(1));
+    preview::accept(&home.admin()).await?;
     let s3 = home.s3();
     settle::during(Fault::Restore, settle::deadline(), async || {
         s3.check(BUCKET, "kept", content("kept", MIB)).await
@@ -245,11 +251,22 @@ async fn restore_without_a_lost_friend_returns_the_rest_and_reports_the_loss() -
     let lost = home.admin().run(&["fat", "lost"])?;
     ensure!(lost.contains("lost") && !lost.contains("kept"), "{lost}");
 
+    // The friend may still return, so its object stays until the friend is removed.
+    let skipped = delete_lost.output()?;
+    let keys = s3.list_keys(BUCKET, "").await?;
+    ensure!(keys.iter().any(|key| key == "lost"), "{skipped:?}");
+
     // The deleted objects stay on the lost disks for two weeks, which must not keep the restore from ending.
     home.admin()
         .run(&["vendor", "remove", NAMES[1], "--force", "--yes"])?;
     // Both commands are refused while the chunks are being counted.
-    settle::until(settle::deadline(), async || delete_lost.run()).await?;
+    settle::until(settle::deadline(), async || {
+        delete_lost.run()?;
+        let keys = s3.list_keys(BUCKET, "").await?;
+        ensure!(keys.iter().all(|key| key != "lost"), "{keys:?}");
+        Ok(())
+    })
+    .await?;
     let complete = ["vendor", "delete-quarantined", "--yes"];
     settle::until(settle::deadline(), async || home.admin().run(&complete)).await?;
     home.admin().wait_until_healthy(settle::deadline()).await?;
@@ -285,19 +302,15 @@ async fn nothing_is_announced_that_a_restore_from_a_stale_friend_would_miss() ->
     home.wait_for_status(|it| !it.friends[0].online).await?;
     home.put("newest", 100_000).await?;
     home.wait_until_safe().await?;
-    let address = home.destroy_and_restore(&[])?;
+    let address = home.destroy_and_preview()?;
     home.friends[0].run(&["--cluster-address", &address])?;
-    home.store.wait_for_log(0, "waiting for all friends").await?;
+    expect_refusal_without(&home, NAMES[1]).await?;
     home.friends[1].run(&["--cluster-address", &address])?;
-    home.store.machine(0).daemon.wait_ready(ready_deadline()).await?;
-    settle::during(Fault::Restore, settle::deadline(), async || {
-        home.check("newest", 100_000).await
-    })
-    .await
+    read_and_accept(&home, &["newest"]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn restore_waits_for_a_friend_that_was_declared_lost_and_has_returned() -> anyhow::Result<()> {
+async fn preview_names_a_friend_that_was_declared_lost_and_has_returned() -> anyhow::Result<()> {
     let timeouts = [("--vendors-dead-ms", "10s"), ("--vendors-lost-after-ms", "15s")];
     let Some(mut home) = Home::start("1GiB", &timeouts).await? else {
         return Ok(());
@@ -320,21 +333,16 @@ async fn restore_waits_for_a_friend_that_was_declared_lost_and_has_returned() ->
     home.put("new", 100_000).await?;
     home.wait_until_safe().await?;
 
-    let address = home.destroy_and_restore(&[])?;
+    let address = home.destroy_and_preview()?;
     home.friends[1].run(&["--cluster-address", &address])?;
-    let missing = format!("these friends: {}", NAMES[0]);
-    wait_until_blocked(&home, &missing, "--restore-without-friends").await?;
+    // This friend's state does not show that the other one has returned and has a later point.
+    wait_for_preview_without(&home, NAMES[0]).await?;
     home.friends[0].run(&["--cluster-address", &address])?;
-    home.store.machine(0).daemon.wait_ready(ready_deadline()).await?;
-    settle::during(Fault::Restore, settle::deadline(), async || {
-        home.check("new", 100_000).await?;
-        home.check("old", 100_000).await
-    })
-    .await
+    read_and_accept(&home, &["new", "old"]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn restore_stops_waiting_for_removed_friends_once_a_current_one_connects() -> anyhow::Result<()> {
+async fn preview_from_a_removed_friend_is_replaced_once_a_current_one_connects() -> anyhow::Result<()> {
     let Some(mut home) = Home::start_alone(&[]).await? else {
         return Ok(());
     };
@@ -353,29 +361,81 @@ async fn restore_stops_waiting_for_removed_friends_once_a_current_one_connects()
     home.put("new", 100_000).await?;
     home.wait_until_safe().await?;
 
-    let address = home.destroy_and_restore(&[])?;
+    let address = home.destroy_and_preview()?;
     home.friends[0].run(&["--cluster-address", &address])?;
-    wait_until_blocked(&home, NAMES[1], "--restore-without-friends").await?;
+    let stale = expect_refusal_without(&home, NAMES[1]).await?;
+    let stale_id = stale.id.context("the preview has no ID")?;
+    let write = Request::object("PUT", BUCKET, "forked");
+    home.s3().send(&write, Body::Bytes(b"x")).await?.expect(503)?;
+
     home.friends[2].run(&["--cluster-address", &address])?;
-    home.store.machine(0).daemon.wait_ready(ready_deadline()).await?;
-    settle::during(Fault::Restore, settle::deadline(), async || {
-        home.check("new", 100_000).await?;
-        home.check("old", 100_000).await
+    wait_for_all_friends(&home).await?;
+    let accept_stale = [
+        "restore",
+        "accept",
+        &stale_id,
+        "--yes",
+        "--discard-later",
+        "--without-absent",
+        "--widen-access",
+    ];
+    let refusal = home.admin().output(&accept_stale)?;
+    ensure!(refusal.status.code() == Some(1), "{refusal:?}");
+    read_and_accept(&home, &["new", "old"]).await
+}
+
+/// Waits until the preview reports `absent`, and not the other friend in [`NAMES`], as absent.
+async fn wait_for_preview_without(home: &Home, absent: &str) -> anyhow::Result<Report> {
+    settle::until(settle::deadline(), async || {
+        let report = preview::wait(&home.admin()).await?;
+        let text = report.absent.join(" ");
+        ensure!(
+            NAMES
+                .into_iter()
+                .all(|name| text.contains(name) == (name == absent)),
+            "absent: {text}"
+        );
+        Ok(report)
     })
     .await
 }
 
-/// Waits until `status` says why the restore cannot continue, and what to do.
-async fn wait_until_blocked(home: &Home, cause: &str, advice: &str) -> anyhow::Result<()> {
+/// Checks that the preview cannot be accepted unless the operator gives up the `absent` friend.
+async fn expect_refusal_without(home: &Home, absent: &str) -> anyhow::Result<Report> {
+    let report = wait_for_preview_without(home, absent).await?;
+    let accept = ["restore", "accept", "--yes", "--discard-later", "--widen-access"];
+    let refusal = home.admin().output(&accept)?;
+    ensure!(
+        refusal.status.code() == Some(1)
+            && String::from_utf8_lossy(&refusal.stderr).contains("--without-absent"),
+        "{refusal:?}"
+    );
+    Ok(report)
+}
+
+async fn wait_for_all_friends(home: &Home) -> anyhow::Result<()> {
     settle::until(settle::deadline(), async || {
-        let finding = home.store.wait_for_finding(0, "metadata_starting").await?;
-        ensure!(
-            finding.cause.contains(cause) && finding.next_step.contains(advice),
-            "{finding:?}"
-        );
+        let report = preview::wait(&home.admin()).await?;
+        ensure!(!report.needs.without_absent, "{:?}", report.absent);
         Ok(())
     })
     .await
+}
+
+/// Reads objects of 100,000 bytes from the preview, accepts it, and reads them from the store.
+async fn read_and_accept(home: &Home, keys: &[&str]) -> anyhow::Result<()> {
+    wait_until_readable(home, keys).await.context("in the preview")?;
+    wait_for_all_friends(home).await?;
+    preview::accept(&home.admin()).await?;
+    wait_until_readable(home, keys).await
+}
+
+async fn wait_until_readable(home: &Home, keys: &[&str]) -> anyhow::Result<()> {
+    for key in keys {
+        let read = async || home.check(key, 100_000).await;
+        settle::during(Fault::Restore, settle::deadline(), read).await?;
+    }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -394,9 +454,10 @@ async fn restore_from_a_removed_friend_is_reported_and_can_be_repeated() -> anyh
     home.put("new", 100_000).await?;
     home.wait_until_safe().await?;
 
-    let address = home.destroy_and_restore(&[])?;
+    let address = home.destroy_and_preview()?;
     home.friends[0].run(&["--cluster-address", &address])?;
-    home.store.machine(0).daemon.wait_ready(ready_deadline()).await?;
+    wait_for_all_friends(&home).await?;
+    preview::accept(&home.admin()).await?;
     // Nothing that the store can reach shows that the state is old, so it asks the operator to check.
     let review = home
         .store
@@ -404,7 +465,7 @@ async fn restore_from_a_removed_friend_is_reported_and_can_be_repeated() -> anyh
         .await?
         .next_step;
     ensure!(
-        review.contains("every current friend") && !review.contains("--restore-in-place"),
+        review.contains("every current friend") && !review.contains("--restore-until"),
         "{review}"
     );
     // The friend rejoins with a new ID and a new name, so the next restore can recognise only its key.
@@ -421,11 +482,16 @@ async fn restore_from_a_removed_friend_is_reported_and_can_be_repeated() -> anyh
     let arguments = &mut home.store.machine(0).arguments;
     arguments.extend(flags.split(' ').map(str::to_owned));
     home.store.start_machine(0).await?;
+    // The first preview may come from the removed friend.
     settle::during(Fault::Restore, settle::deadline(), async || {
-        home.check("new", 100_000).await?;
-        home.check("old", 100_000).await
+        let keys = home.s3().list_keys(BUCKET, "").await?;
+        ensure!(keys == ["new", "old"], "{keys:?}");
+        Ok(())
     })
     .await?;
+    wait_for_all_friends(&home).await?;
+    preview::accept(&home.admin()).await?;
+    wait_until_readable(&home, &["new", "old"]).await?;
     ensure!(home.admin().status()?.finding("restore_missed_backup").is_none());
     Ok(())
 }

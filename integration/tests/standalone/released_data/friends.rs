@@ -5,15 +5,15 @@
 use std::path::PathBuf;
 use std::time::UNIX_EPOCH;
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use ullage_admin_api::off_site::{GetOffSite, OffSite};
 use ullage_integration::admin_json::Admin;
-use ullage_integration::daemon::{ready_deadline, ullage};
+use ullage_integration::daemon::ullage;
 use ullage_integration::disks::{DiskStore, Medium};
 use ullage_integration::friend::Friend;
 use ullage_integration::nodes::NODE_PORT;
 use ullage_integration::retry::Fault;
-use ullage_integration::{faults, settle};
+use ullage_integration::{faults, preview, settle};
 
 use super::{content, node, releases};
 
@@ -94,7 +94,7 @@ fn resume_friends(store: &DiskStore) -> anyhow::Result<Vec<Friend>> {
     FRIENDS.into_iter().map(resume).collect()
 }
 
-/// Leaves only the secret file, restores the store from the friends, and reads the recorded objects.
+/// Leaves only the secret file, restores the store from the friends, and reads the recorded objects before and after the acceptance.
 async fn destroy_and_restore(store: &mut DiskStore, friends: &mut [Friend]) -> anyhow::Result<()> {
     store.lose_data(0)?;
     for disk in 0..node::DISKS {
@@ -110,7 +110,13 @@ async fn destroy_and_restore(store: &mut DiskStore, friends: &mut [Friend]) -> a
     for friend in friends {
         friend.run(&[])?;
     }
-    store.machine(0).daemon.wait_ready(ready_deadline()).await?;
+    node::wait_for_complete_preview(store).await?;
+    check_objects(store).await.context("in the preview")?;
+    preview::accept(&store.admin(0)).await?;
+    check_objects(store).await
+}
+
+async fn check_objects(store: &DiskStore) -> anyhow::Result<()> {
     let s3 = store.s3(0);
     settle::during(Fault::Restore, settle::deadline(), async || {
         for (key, length) in objects() {

@@ -12,9 +12,10 @@ use ullage_admin_api::deletion_delay::DeletionDelay;
 use ullage_integration::clients::Client;
 use ullage_integration::disks::{DiskStore, Ledger, Medium};
 use ullage_integration::nodes::{S3_PORT, root_credentials};
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
 use ullage_integration::vendor_backup::wait_for_backup;
-use ullage_integration::{faults, settle};
+use ullage_integration::{faults, preview, settle};
 use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::fat::ledger::DAY_MS;
 
@@ -69,6 +70,10 @@ async fn restores_a_released_vendor_backup() -> anyhow::Result<()> {
             fs::remove_dir_all(store.path(0, disk).join("ullage-disk/metadata"))?;
         }
         store.set_flag(0, "--restore-from", "vendors");
+        store.machine(0).spawn()?;
+        wait_for_complete_preview(&store).await?;
+        check_inventory(&store.s3(0).retrying(Fault::Restore), &release, "in the preview").await?;
+        preview::accept(&store.admin(0)).await?;
         start_and_check(&mut store, &release).await?;
         finalize_and_write(&store).await?;
     }
@@ -161,8 +166,22 @@ pub fn unpack_archive(release: &Path, name: &str) -> anyhow::Result<DiskStore> {
 pub async fn start_and_check(store: &mut DiskStore, release: &Path) -> anyhow::Result<()> {
     store.start().await?;
     store.admin(0).wait_until_healthy(settle::deadline()).await?;
+    check_inventory(&store.s3(0), release, "after the start").await
+}
+
+async fn check_inventory(s3: &S3, release: &Path, when: &str) -> anyhow::Result<()> {
     let recorded: Inventory = serde_json::from_slice(&fs::read(release.join(INVENTORY))?)?;
-    recorded.assert_matches(&take_inventory(&store.s3(0)).await?, "after the start")
+    recorded.assert_matches(&take_inventory(s3).await?, when)
+}
+
+/// Waits until no disk or friend is absent from the preview.
+pub async fn wait_for_complete_preview(store: &DiskStore) -> anyhow::Result<()> {
+    settle::until(settle::deadline(), async || {
+        let report = preview::wait(&store.admin(0)).await?;
+        ensure!(!report.needs.without_absent, "{:?}", report.absent);
+        Ok(())
+    })
+    .await
 }
 
 /// Also checks that the backup on the vendors continues at the new format level.

@@ -5,9 +5,10 @@ use std::fs;
 use anyhow::{Context as _, ensure};
 use ullage_integration::admin_json::Admin;
 use ullage_integration::daemon::{output_within, ullage};
+use ullage_integration::retry::Fault;
 use ullage_integration::single_server::SingleServer;
 use ullage_integration::standalone::Standalone;
-use ullage_integration::{layout, settle};
+use ullage_integration::{layout, preview, settle};
 use ullage_metad::backup::Reader;
 use ullage_node::backups::catalog::ChainFile;
 
@@ -52,9 +53,9 @@ async fn backup_reveals_no_name_and_the_kek_restores_it_without_the_cluster_secr
     fs::write(server.secret_file(), secrets)?;
     let source = format!("--restore-from={}", place.location);
     server.replace_at_new_address(&[&source, "--restore-after-rotation"])?;
-    settle::until(TIMEOUT, async || {
-        let keys = server.s3().list_keys(BUCKET, "").await;
-        let keys = keys.map_err(|error| anyhow::anyhow!("{error:#}: {}", server.daemon().log_tail()))?;
+    preview::accept(&server.admin()).await?;
+    settle::during(Fault::Restore, TIMEOUT, async || {
+        let keys = server.s3().list_keys(BUCKET, "").await?;
         ensure!(keys == ["diagnosis-0"], "{keys:?}");
         Ok(())
     })

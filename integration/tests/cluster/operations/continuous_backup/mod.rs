@@ -26,6 +26,7 @@ use ullage_model::health::Code;
 
 use super::fixture::{BUCKET, Fixture, TIMEOUT, json, metric, plan};
 use super::restore::wait_for_findings;
+use crate::backup::{accept_complete_preview, start_and_accept};
 use crate::health::advice;
 use place::{LAG, Place, now, wait_for_log, wait_until_backed_up};
 use relay::Relay;
@@ -68,11 +69,11 @@ async fn every_object_survives_the_loss_of_all_metadata_nodes() -> anyhow::Resul
 
     restore(&mut store, &place).await?;
     store.read_all_during(Fault::Restore).await?;
-    // The follower moves on to the new incarnation without a restart.
+    // The follower stores nothing of the preview, and moves on to the new incarnation without a restart.
     store.store_during(Fault::Restore, 1).await?;
     backed_up(&store).await?;
     assert_eq!(place.full_backups()?.len(), 2);
-    assert_eq!(place.verify(&[])?["epoch"], 1);
+    assert_eq!(place.verify(&[])?["epoch"], 2);
     assert_eq!(files_that_name_the_bucket(&place)?, 0);
     Ok(())
 }
@@ -439,15 +440,11 @@ async fn restore(store: &mut Fixture, place: &Place) -> anyhow::Result<()> {
     for node in nodes.iter_mut().filter(|node| node.daemon.is_started()) {
         node.kill()?;
     }
-    for node in nodes.iter_mut() {
+    for node in nodes {
         fs::remove_dir_all(node.data())?;
         node.environment = place.restore_environment();
-        node.spawn()?;
     }
-    for node in nodes {
-        node.wait_ready(TIMEOUT).await?;
-    }
-    Ok(())
+    start_and_accept(&mut store.cluster).await
 }
 
 async fn standalone() -> anyhow::Result<Standalone> {
@@ -460,7 +457,8 @@ async fn restore_standalone(store: &mut Standalone, place: &Place) -> anyhow::Re
     store.kill()?;
     fs::remove_dir_all(layout::metad(store.data()))?;
     store.set_environment(place.restore_environment());
-    store.restart().await
+    store.restart().await?;
+    accept_complete_preview(&Admin::for_standalone(store)?).await
 }
 
 fn place_of(store: &Standalone) -> anyhow::Result<Place> {
