@@ -6,7 +6,7 @@
 //!    other small modules.
 //! 2. [`fat`]: vendors, their space, and where each chunk is stored.
 //! 3. [`namespace`]: buckets, objects, uploads and users.
-//! 4. [`admin`] and [`session`]: changes that span both.
+//! 4. [`admin`], [`session`] and [`preview`]: changes that span both.
 //! 5. [`command`] and [`decide`] for writes, [`query`] for reads, and [`typed`] for their response types.
 
 pub mod address;

@@ -147,7 +147,7 @@ fn model_is_layered() {
         &[
             &["fat"],
             &["namespace"],
-            &["admin", "session"],
+            &["admin", "session", "preview"],
             &["command", "decide", "query", "typed"],
         ],
     );

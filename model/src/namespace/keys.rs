@@ -271,10 +271,13 @@ pub fn parts(upload: UploadId) -> Bytes {
     join(&[b"p", &upload.0.to_be_bytes()])
 }
 
+/// `Column::Users`: the prefix of [`user`].
+pub(crate) const USERS: &[u8] = b"i";
+
 /// `Column::Users`: `i`, user ID.
 #[must_use]
 pub fn user(user: UserId) -> Bytes {
-    join(&[b"i", &user.0.to_be_bytes()])
+    join(&[USERS, &user.0.to_be_bytes()])
 }
 
 /// `Column::Users`: `n`, name. The value is the 8-byte user ID.

@@ -96,7 +96,7 @@ pub(crate) fn is_beyond_repair(rows: &dyn Read, version: &VersionRow) -> Result<
 
 /// Returns whether `test` holds for any page of the extents of `version`. The number of manifest extents read
 /// is subtracted from `left`.
-fn any_extents(
+pub(crate) fn any_extents(
     rows: &dyn Read,
     version: &VersionRow,
     left: &mut usize,
@@ -116,7 +116,7 @@ fn any_extents(
 }
 
 /// Returns whether any of the extents covers a chunk for which `test` holds.
-fn any_chunk(
+pub(crate) fn any_chunk(
     rows: &dyn Read,
     extents: &[Extent],
     left: &mut usize,

@@ -162,7 +162,8 @@ fn places(extent: &Extent) -> impl Iterator<Item = ChunkLocation> {
     })
 }
 
-fn object_name(rows: &dyn Read, name: &VersionKey) -> Result<String, StoreError> {
+/// Returns `BUCKET/KEY`.
+pub(crate) fn object_name(rows: &dyn Read, name: &VersionKey) -> Result<String, StoreError> {
     let bucket: Option<BucketRow> = rows.row(Column::Buckets, &keys::bucket(name.bucket))?;
     Ok(format!(
         "{}/{}",

@@ -240,23 +240,27 @@ pub fn scan(
 ) -> Result<(), StoreError> {
     let mut failed = None;
     rows.scan(Column::Versions, range, Direction::Forward, &mut |key, value| {
-        let visited = match keys::parse_version(key) {
-            Some(key) if key.version.is_none() => match decode_row(Column::Versions, value) {
-                Ok(NullRow::Here(version)) => visit(key, VersionEntry::Object(version)),
-                Ok(NullRow::At(_)) => Ok(ControlFlow::Continue(())),
-                Err(error) => Err(error),
-            },
-            Some(key) => decode_row(Column::Versions, value).and_then(|entry| visit(key, entry)),
-            None => Err(StoreError::Inconsistent(
-                "a version's row key is malformed".to_owned(),
-            )),
-        };
+        let visited = decode(key, value)
+            .and_then(|found| found.map_or(Ok(ControlFlow::Continue(())), |(key, entry)| visit(key, entry)));
         visited.unwrap_or_else(|error| {
             failed = Some(error);
             ControlFlow::Break(())
         })
     })?;
     failed.map_or(Ok(()), Err)
+}
+
+/// Decodes a row of `Column::Versions`. Returns `None` if it only points to a `null` version.
+pub(crate) fn decode(key: &[u8], value: &[u8]) -> Result<Option<(VersionKey, VersionEntry)>, StoreError> {
+    let key = keys::parse_version(key)
+        .ok_or_else(|| StoreError::Inconsistent("a version's row key is malformed".to_owned()))?;
+    if key.version.is_some() {
+        return Ok(Some((key, decode_row(Column::Versions, value)?)));
+    }
+    Ok(match decode_row(Column::Versions, value)? {
+        NullRow::Here(version) => Some((key, VersionEntry::Object(version))),
+        NullRow::At(_) => None,
+    })
 }
 
 /// Checks S3 preconditions against the current version. A key whose newest entry is a delete marker has no

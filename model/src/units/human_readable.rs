@@ -282,6 +282,7 @@ pub fn count<N: std::fmt::Display + PartialEq + From<u8>>(number: N, noun: &str)
     match noun {
         _ if number == N::from(1) => format!("1 {noun}"),
         "copy" => format!("{number} copies"),
+        "policy" => format!("{number} policies"),
         _ => format!("{number} {noun}s"),
     }
 }

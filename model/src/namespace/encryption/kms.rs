@@ -117,7 +117,7 @@ pub(super) fn find(
     Ok(found.map(|row| (key, row.material)))
 }
 
-pub(super) fn all(rows: &dyn Read) -> Result<Vec<KmsKey>, StoreError> {
+pub(crate) fn all(rows: &dyn Read) -> Result<Vec<KmsKey>, StoreError> {
     let found = rows.rows::<KmsKey>(Column::System, &KeyRange::prefix(KEYS), usize::MAX)?;
     Ok(found.into_iter().map(|(_, key)| key).collect())
 }

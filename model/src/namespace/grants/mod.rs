@@ -28,7 +28,7 @@ pub(super) fn bucket_key(bucket: BucketId) -> Bytes {
     [b"Gb".as_slice(), &bucket.0.to_be_bytes()].concat().into()
 }
 
-fn block_key(account: AccountId) -> Bytes {
+pub(crate) fn block_key(account: AccountId) -> Bytes {
     [b"Ga".as_slice(), &account.0.to_be_bytes()].concat().into()
 }
 
@@ -44,13 +44,16 @@ pub(crate) fn index_key(level: u32, bucket: &BucketRow) -> Option<Bytes> {
     (level >= FEATURES_LEVEL && account != AccountId::FIRST).then(|| name_key(account, &bucket.name))
 }
 
-fn bucket_row(rows: &dyn Read, bucket: BucketId) -> Result<BucketGrantsRow, StoreError> {
+pub(crate) fn bucket_row(rows: &dyn Read, bucket: BucketId) -> Result<BucketGrantsRow, StoreError> {
     Ok(rows
         .row(Column::Buckets, &bucket_key(bucket))?
         .unwrap_or_default())
 }
 
-fn account_block(rows: &dyn Read, account: AccountId) -> Result<Option<PublicAccessBlock>, StoreError> {
+pub(crate) fn account_block(
+    rows: &dyn Read,
+    account: AccountId,
+) -> Result<Option<PublicAccessBlock>, StoreError> {
     let row: Option<AccountBlockRow> = rows.row(Column::Buckets, &block_key(account))?;
     Ok(row.map(|row| row.block))
 }

@@ -57,7 +57,7 @@ pub(in crate::namespace) fn require_account(rows: &dyn Read, id: AccountId) -> R
 }
 
 /// Returns all accounts, ordered by ID.
-pub(super) fn all(rows: &dyn Read) -> Result<Vec<AccountRow>, StoreError> {
+pub(crate) fn all(rows: &dyn Read) -> Result<Vec<AccountRow>, StoreError> {
     let later = rows.rows::<AccountRow>(
         Column::Users,
         &KeyRange::prefix(keys::ACCOUNTS),

@@ -9,6 +9,8 @@ use std::collections::BTreeSet;
 
 /// The key prefix of all `AccountRow`s.
 pub(super) const ACCOUNTS: &[u8] = b"Ia";
+/// The key prefix of all `EntityRow`s.
+pub(crate) const ENTITIES: &[u8] = b"Ie";
 /// Holds the ID of the root user of the most recently created account.
 pub(super) const LAST_ACCOUNT: &[u8] = b"Ic";
 /// Holds the last serial number that was allocated in any account except the first.
@@ -37,7 +39,7 @@ pub(super) fn account_by_email(email: &str) -> Bytes {
 }
 
 pub(super) fn entity(id: UserId) -> Bytes {
-    join(&[b"Ie", &id.0.to_be_bytes()])
+    join(&[ENTITIES, &id.0.to_be_bytes()])
 }
 
 /// The key of a role's `UserRow`, which is stored separately from those of users.
@@ -133,7 +135,7 @@ pub(super) fn entries(row: &EntityRow) -> BTreeSet<Bytes> {
 }
 
 /// Returns a user's name as it is stored in its `UserRow` and shown to operators.
-pub(super) fn qualified(account: AccountId, name: &str) -> String {
+pub(crate) fn qualified(account: AccountId, name: &str) -> String {
     match account {
         AccountId::FIRST => name.to_owned(),
         _ => format!("{account}/{name}"),

@@ -21,6 +21,7 @@ pub(crate) mod sign_outs;
 mod summary;
 mod update;
 
+pub(crate) use accounts::all as all_accounts;
 pub(super) use accounts::require_account;
 pub use accounts::{AccountName, account};
 pub use change::{Change, OPERATOR_POLICY};
@@ -31,10 +32,10 @@ pub(super) use entities::{is_managed, is_operator_created, remove_key};
 pub use key_use::{KEY_USES_PER_COMMAND, KeyUseRow};
 pub use name_stamps::{NameHolder, NamesInPolicy, PolicyOwner};
 pub use operators::{AdminRights, SetAdminRights};
-pub(crate) use query::respond;
 pub use query::{
     Entity, IdentityQuery, IdentityResponse, Link, Listing, PAGE_ENTITIES_MAX, PolicyText, Rights,
 };
+pub(crate) use query::{respond, rights, signer};
 pub use quota::{DOCUMENT_BYTES_MAX, POLICIES_PER_ENTITY, TAGS_PER_ENTITY};
 pub use rows::{
     AccountRow, Detail, EntityRow, KeyState, Kind, PolicyDetail, PolicyName, PolicyVersion, ProviderDetail,

@@ -72,7 +72,7 @@ pub(crate) fn set(step: &mut Step<'_>, command: &SetAdminRights) -> Result<(), T
     Ok(())
 }
 
-pub(super) fn rights(rows: &dyn Read, user: UserId) -> Result<AdminRights, StoreError> {
+pub(crate) fn rights(rows: &dyn Read, user: UserId) -> Result<AdminRights, StoreError> {
     if user == ROOT_USER {
         return Ok(AdminRights::Full);
     }

@@ -243,7 +243,10 @@ pub(crate) fn respond(rows: &dyn Read, query: &IdentityQuery) -> Result<Identity
     })
 }
 
-fn signer(rows: &dyn Read, access_key: &str) -> Result<Option<(WrappedKey, Box<Rights>)>, StoreError> {
+pub(crate) fn signer(
+    rows: &dyn Read,
+    access_key: &str,
+) -> Result<Option<(WrappedKey, Box<Rights>)>, StoreError> {
     let Some(key) = rows.row::<AccessKeyRow>(Column::Users, &user_keys::access_key(access_key))? else {
         return Ok(None);
     };
@@ -255,7 +258,11 @@ fn signer(rows: &dyn Read, access_key: &str) -> Result<Option<(WrappedKey, Box<R
     Ok(found.map(|rights| (key.sealed_secret, rights)))
 }
 
-fn rights(rows: &dyn Read, id: UserId, session: &[PolicyName]) -> Result<Option<Box<Rights>>, StoreError> {
+pub(crate) fn rights(
+    rows: &dyn Read,
+    id: UserId,
+    session: &[PolicyName],
+) -> Result<Option<Box<Rights>>, StoreError> {
     let account = AccountId::of(id);
     let text = |name: &PolicyName| policy_text(rows, account, name);
     let session = session

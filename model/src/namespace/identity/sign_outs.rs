@@ -71,6 +71,6 @@ pub(crate) fn record(step: &mut Step<'_>, user: UserId, new: &SignOutsRow) -> Re
     Ok(Reply::Done)
 }
 
-pub(super) fn load(rows: &dyn Read, user: UserId) -> Result<Option<SignOutsRow>, StoreError> {
+pub(crate) fn load(rows: &dyn Read, user: UserId) -> Result<Option<SignOutsRow>, StoreError> {
     rows.row(Column::Users, &keys::sign_outs(user))
 }

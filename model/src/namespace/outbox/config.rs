@@ -156,7 +156,7 @@ pub(super) fn get(
     Ok(Some(Configuration { rules, document }))
 }
 
-pub(super) fn notification(rows: &dyn Read, bucket: BucketId) -> Result<Vec<NotificationRule>, StoreError> {
+pub(crate) fn notification(rows: &dyn Read, bucket: BucketId) -> Result<Vec<NotificationRule>, StoreError> {
     match rows.row(Column::Buckets, &keys::configuration(bucket, Notification))? {
         Some(Rules::Notification(rules)) => Ok(rules),
         _ => Ok(Vec::new()),

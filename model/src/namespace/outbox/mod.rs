@@ -23,7 +23,7 @@ pub use config::{
     Configuration, ConfigurationKind, DESTINATIONS_MAX, DOCUMENT_BYTES_MAX, NOTIFICATIONS_MAX,
     NotificationRule, REPLICATION_RULES_MAX, ReplicationRule, Rules,
 };
-pub(crate) use config::{check_suspension, forget_bucket, has_notifications, replication};
+pub(crate) use config::{check_suspension, forget_bucket, has_notifications, notification, replication};
 pub use failures::failed_buckets;
 pub use queue::{ENTRIES_PER_PAGE, Entry, EventRecord, Outcome, QueueRow, TEXT_BYTES_MAX, Transfer, Work};
 pub use record::{Change, CommandWithOrigin, Event, ROWS_PER_RECORD};

@@ -138,7 +138,7 @@ fn is_full(rows: &dyn Read, bucket: BucketId) -> Result<bool, StoreError> {
 }
 
 /// The key in `Column::Uploads`: `Rc`, bucket, kind, id.
-pub(super) fn key(bucket: BucketId, kind: ConfigurationKind, id: &str) -> Bytes {
+pub(crate) fn key(bucket: BucketId, kind: ConfigurationKind, id: &str) -> Bytes {
     [&prefix(bucket)[..], &[kind as u8], id.as_bytes()]
         .concat()
         .into()

@@ -6,10 +6,10 @@ mod configurations;
 mod page;
 mod schedule;
 
-pub(crate) use configurations::forget_bucket;
 pub use configurations::{
     CONFIGURATION_BYTES_MAX, ConfigurationKind, ConfigurationRow, ID_BYTES_MAX, SetConfiguration,
 };
+pub(crate) use configurations::{forget_bucket, key as configuration_key};
 pub use page::{Cursor, InventoryEntry, InventoryPage, PageRequest};
 pub(crate) use schedule::follow_clock;
 pub use schedule::{Backlog, FAILURE_BYTES_MAX, Frequency, Schedule, backlog};

@@ -19,6 +19,7 @@ mod lost;
 mod objects;
 mod off_site;
 mod parts;
+mod preview;
 mod reasons;
 mod recovery;
 mod reference_model;
