@@ -258,12 +258,14 @@ codes! {
     OffSiteBlocked = "off_site_blocked", Warning, unhealthy: false;
     /// Changes have been waiting for the off-site copy for more than three days.
     OffSiteBehind = "off_site_behind", Warning, unhealthy: false;
+    /// The store is the read-only preview of a restore.
+    RestorePreview = "restore_preview", Critical, unhealthy: true;
+    /// The data of the disks that were absent at a restore is being copied back or rebuilt.
+    RestoreInProgress = "restore_in_progress", Info, unhealthy: true;
     /// It is not known yet whether the restored objects have their chunks.
     RestoreChecking = "restore_checking", Warning, unhealthy: true;
     /// A restore or recovery has undone changes that the operator may have to repeat.
     RestoreNeedsReview = "restore_needs_review", Info, unhealthy: false;
-    /// A metadata node still has `restore_until`, so its next restore would omit all later writes.
-    RestoreUntilSet = "restore_until_set", Warning, unhealthy: false;
     /// A vendor knows of a newer backup than the one that was restored from the vendors.
     RestoreMissedBackup = "restore_missed_backup", Critical, unhealthy: true;
     /// Vendors keep copies that the FAT has not named since a restore.

@@ -4,7 +4,8 @@ use super::client::Client;
 use super::names::{self, Names};
 use super::print::{self, Cell, Column, Printer, Table, ToCell as _};
 use super::units::Unit;
-use super::{fat_summary, parse_object_path, proof, vendors, what_if, why};
+use super::{fat_summary, findings, parse_object_path, proof, vendors, what_if, why};
+use crate::escape;
 use crate::progress::{Measure, Progress};
 use clap::Subcommand;
 use std::collections::BTreeMap;
@@ -13,6 +14,8 @@ use ullage_admin_api::fat::{
     ListLostObjects, ListUserObjects, ListedObject,
 };
 use ullage_admin_api::history::{GetHistory, HistoryEntry};
+use ullage_admin_api::status::GetStatus;
+use ullage_model::health::Code;
 
 const OBJECT_COLUMNS: [Column<ListedObject>; 6] = [
     ("BUCKET", |object| object.bucket.cell()),
@@ -46,7 +49,7 @@ pub(super) enum FatCommand {
         user: Option<String>,
     },
     /// List objects that cannot be read, including old versions: `lost` if a chunk has no copy or too few
-    /// shards left, `unreadable` if its copies or shards are offline, or are still being searched for after a restore.
+    /// shards left, `unreadable` if one of its holders is merely offline, or a restore is still searching for its copies.
     Lost,
     /// Permanently delete the object versions that `fat lost` lists as `lost`, except locked ones. In a versioned
     /// bucket, the previous version becomes the current one.
@@ -54,7 +57,7 @@ pub(super) enum FatCommand {
         /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
-        /// Delete them even while vendors or devices that may hold their data are offline.
+        /// Proceed even while disks or vendors are offline. Objects that have an offline holder are still kept.
         #[arg(long)]
         force: bool,
     },
@@ -174,6 +177,17 @@ async fn delete_lost(client: &Client, forced: bool, out: Printer) -> anyhow::Res
     }
     drop(progress);
     out.facts(&serde_json::to_value(&totals)?)?;
+    if totals.contains_key("unreadable") {
+        let status = client.call(&GetStatus {}).await?;
+        let findings = findings::in_status(&status);
+        let with_code = |code: Code| findings.iter().find(|it| it.code == code.name());
+        let finding = with_code(Code::DataLost).or_else(|| with_code(Code::DataUnreadable));
+        let advice = finding.map_or("See `ullage admin status`.", |it| it.next_step.as_str());
+        anyhow::bail!(
+            "some versions were kept, because a disk or vendor that may hold their data is offline. {}",
+            escape::line(advice)
+        );
+    }
     anyhow::ensure!(
         !totals.contains_key("locked") && !totals.contains_key("importing"),
         "some lost versions were kept, because they are locked or their bucket is being imported. `ullage admin fat lost` \

@@ -9,7 +9,7 @@
 //! Lost data is never a consequence, and neither is a finding whose advice is the only way out, such as `metadata_mirror_unreachable`.
 
 use crate::checks::backups::FRIEND_GRACE_MS;
-use crate::checks::disks;
+use crate::checks::{disks, history};
 use crate::facts::{Dispute, Facts, Vendor, is_of_standalone_store};
 use crate::text;
 use Rule::{Excuse, Explain, Hide, HideWhile};
@@ -51,6 +51,8 @@ const RULES: &[Rule] = &[
     Hide(|it| it.is_any(DRAIN), draining_disks),
     // `disk_starting` keeps the store from being reported as healthy meanwhile.
     HideWhile(BOOT_CONSEQUENCES, is_only_booting),
+    // `restore_in_progress` shows how new writes are protected meanwhile.
+    HideWhile(LACK_OF_DISKS, history::awaits_disks),
     // The other findings would advise replacing the evidence.
     Hide(is_other_than_dispute, holders_of_another_history),
     Explain(&[Code::ReleaseTooOld], &[Code::VendorOffline, Code::VendorLost]),
@@ -65,6 +67,7 @@ const RULES: &[Rule] = &[
     Explain(FULL, CLASS),
     Explain(OUTAGE, CLASS),
     Explain(OUTAGE, DATA),
+    Explain(&[Code::RestoreInProgress], DATA),
     Explain(AWARE_OF_UNREADABLE_DATA, &[Code::DataUnreadable]),
     Explain(OUTAGE, BACKUP),
     Explain(OUTAGE, &[Code::MetadataUnconfirmed, Code::WitnessUnsaved]),
@@ -107,6 +110,15 @@ const BACKUP: &[Code] = &[
     Code::VendorBackupLagging,
     Code::VendorBackupDegraded,
     Code::VendorBackupFailing,
+];
+/// The findings that advise more disks or another layout.
+const LACK_OF_DISKS: &[Code] = &[
+    Code::ClassUnwritable,
+    Code::ClassDegraded,
+    Code::ConversionStalled,
+    Code::RepairBlocked,
+    Code::LayoutSaferAvailable,
+    Code::LayoutSmallerAvailable,
 ];
 /// The findings about the store that booting disks cause.
 const BOOT_CONSEQUENCES: &[Code] = &[

@@ -84,6 +84,7 @@ commands! {
     REMOVE_VENDOR = "vendor remove NAME";
     REPLICATION_STATUS = "replication status BUCKET";
     REQUIRE_APPROVAL = "vendor price-approval required";
+    RESTORE_STATUS = "restore status";
     RESUME_CONVERSION = "conversion resume";
     RESUME_IMPORT = "import resume NAME --source-access-key KEY --source-secret-file FILE";
     RESUME_REBALANCING = "rebalance resume";

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use ullage_model::cluster_time::{ClusterTime, MonotonicTime, WallTime};
 use ullage_model::fat::choice::Outlook;
+use ullage_model::fat::given_up;
 use ullage_model::fat::lineage::RollbackRow;
 use ullage_model::fat::offline::{AtRisk, Offline, Weakened};
 use ullage_model::fat::query::{self, VendorWithSpace};
@@ -30,6 +31,10 @@ pub struct Facts<'a> {
     pub(crate) rows: &'a dyn Read,
     pub(crate) vendor_rows: &'a [VendorWithSpace],
     pub(crate) vendors: BTreeMap<VendorId, Vendor<'a>>,
+    /// The disks that were absent when a restore was accepted, and still are.
+    pub(crate) given_up: BTreeSet<VendorId>,
+    /// Their data is being copied back or rebuilt, or the layout has yet to be adapted to their loss.
+    pub(crate) is_restoring: bool,
     pub(crate) now: ClusterTime,
     /// What findings about the whole store call a vendor.
     pub(crate) noun: &'static str,
@@ -43,7 +48,7 @@ impl<'a> Facts<'a> {
         mut seen: BTreeMap<VendorId, Seen>,
         leader: Leader<'a>,
     ) -> Result<Self, StoreError> {
-        let mut vendors = BTreeMap::new();
+        let mut vendors: BTreeMap<VendorId, Vendor<'a>> = BTreeMap::new();
         for (row, spaces) in vendor_rows {
             let plan = query::vendor_plan(rows, row.vendor)?;
             let seen = seen.remove(&row.vendor).unwrap_or_default();
@@ -57,7 +62,14 @@ impl<'a> Facts<'a> {
                 },
             );
         }
+        let (given_up, counts) = (given_up::disks(rows)?, query::chunk_counts(rows)?);
+        let mut old_disks = given_up.iter().filter_map(|disk| vendors.get(disk));
+        // The counts are incomplete until the disks have been scanned.
+        let lacks_copies = counts.last + counts.degraded > 0;
+        let is_copying = old_disks.any(|it| it.holds_copies() && (lacks_copies || it.plan.scan.is_some()));
         Ok(Self {
+            is_restoring: is_copying || leader.history.is_layout_pending,
+            given_up,
             noun: crate::noun(vendor_rows.iter().map(|(row, _)| row), &leader.machines),
             now: query::cluster_time(rows)?,
             leader,
@@ -67,11 +79,11 @@ impl<'a> Facts<'a> {
         })
     }
 
-    /// Returns the vendors that have not been removed.
+    /// Returns the vendors that have been neither removed nor given up.
     pub(crate) fn admitted(&self) -> impl Iterator<Item = &Vendor<'a>> {
         self.vendors
             .values()
-            .filter(|it| it.row.state != VendorState::Revoked)
+            .filter(|it| it.row.state != VendorState::Revoked && !self.given_up.contains(&it.row.vendor))
     }
 
     /// Returns the vendors that are not reserved for off-site copies.
@@ -247,8 +259,6 @@ pub struct History {
     pub newest_lost_index: Option<u64>,
     /// The leader has the cluster secret, which a restore from the vendors needs.
     pub has_secret: bool,
-    /// How to confirm a `restore_from` that may be left over from an earlier restore.
-    pub left_over_advice: Option<&'static str>,
     pub has_backup_of_lost_cluster: bool,
     /// If requests fail because most disks have not confirmed the history, the timeout after which the leader continues without them.
     pub unconfirmed_timeout: Option<Duration>,
@@ -257,6 +267,8 @@ pub struct History {
     pub restore_stage: RestoreStage,
     /// The vendors that have not completed that stage.
     pub unchecked: BTreeSet<VendorId>,
+    /// The restored layout does not fit the disks that have reported, and will be changed unless more do.
+    pub is_layout_pending: bool,
 }
 
 /// The backup of the metadata on the store's own vendors.

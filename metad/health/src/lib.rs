@@ -40,6 +40,15 @@ pub fn evaluate(facts: &Facts<'_>) -> Result<HealthReport, StoreError> {
     Ok(HealthReport { findings, unreadable })
 }
 
+/// Returns the health of a restore's preview, which runs no checks.
+#[must_use]
+pub fn preview() -> HealthReport {
+    HealthReport {
+        findings: vec![text::history::preview()],
+        ..HealthReport::default()
+    }
+}
+
 /// Replaces the findings beyond `FINDINGS_PER_CODE` of each code with one that counts them.
 #[must_use]
 pub fn bounded(mut report: HealthReport) -> HealthReport {

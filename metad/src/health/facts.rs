@@ -2,10 +2,10 @@
 //! another is taken.
 
 use super::{classes, full_disks, nodes, off_site, outages};
-use crate::history::{GRACE_PERIOD, LEFT_OVER_ADVICE, TIMEOUT};
+use crate::history::{GRACE_PERIOD, TIMEOUT};
 use crate::leader::leadership::Leadership;
 use crate::leader::machines::REPORT_TTL;
-use crate::leader::{disks, empty_vendors};
+use crate::leader::{disks, empty_vendors, layout};
 use crate::node::{DEFAULT_CLASS, Metad};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -193,8 +193,7 @@ fn history(
         let awaited = leadership.unchecked_vendors(rows, vendors, restore_stage.search())?;
         unchecked.extend(awaited.iter().map(|row| row.vendor));
     }
-    let source = metad.config().restore_from.as_ref();
-    let may_be_left_over = source.is_some_and(|it| it.vendors().is_some() && it.until().is_none());
+    let is_layout_pending = layout::adaptation(leadership, rows, metad.clock().now())?.is_some();
     // Requests wait for that long without failing.
     let is_unconfirmed = !metad.is_witnessed() && leadership.health.started.elapsed() > 2 * GRACE_PERIOD;
     let (rollback, newer_backup) = (metad.rollback()?, metad.newer_backup()?);
@@ -206,7 +205,6 @@ fn history(
         disputes: witnesses.disputing.clone(),
         newest_lost_index: witnesses.newest_lost_index(),
         has_secret,
-        left_over_advice: may_be_left_over.then_some(LEFT_OVER_ADVICE),
         has_backup_of_lost_cluster: metad
             .vendor_backups
             .has_found_lost_cluster
@@ -215,6 +213,7 @@ fn history(
         newer_backup: newer_backup.map(|it| (it.vendor, it.name)),
         restore_stage,
         unchecked,
+        is_layout_pending,
     })
 }
 

@@ -129,7 +129,7 @@ impl Leadership {
         let epoch = query::incarnation(rows)?.epoch;
         let report = self.soft.last_heartbeat(row.vendor);
         let has_compared = report.is_some_and(|report| report.compared == epoch);
-        Ok(!has_compared && query::quarantine_ends(rows)? < epoch)
+        Ok(!has_compared && query::is_quarantining(rows)?)
     }
 
     /// Whether the vendor is online, but may lack copies that the FAT lists, because it has not compared them since it returned.

@@ -9,6 +9,7 @@ pub(crate) mod empty_vendors;
 pub(crate) mod free_space;
 pub(crate) mod health;
 pub(crate) mod heartbeat_state;
+pub(crate) mod layout;
 pub(crate) mod leadership;
 pub(crate) mod machines;
 pub mod moves;

@@ -1,24 +1,20 @@
 //! Gives a new store with disks its layout, before any gateway becomes ready.
 //!
 //! The first session is refused until every peer has reported its disks and these have registered. Whether a store is
-//! new is read from the replicated state, so another leader simply starts over. A path that is listed but does not work
-//! counts as a disk of typical size: a mistake at the first start then narrows writes only until it is corrected.
+//! new is read from the replicated state, so another leader simply starts over.
 
 use super::unavailable;
+use crate::leader::layout::Hardware;
 use crate::leader::leadership::Leadership;
 use crate::node::{DEFAULT_CLASS, Metad, member_target};
 use futures::future::join_all;
-use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 use ullage_model::command::Command;
-use ullage_model::fat::layout::{self, Disk, Layout};
-use ullage_model::fat::rows::{DeviceState, VendorRow};
-use ullage_model::fat::{placement, query};
-use ullage_model::ids::VendorId;
+use ullage_model::fat::layout::{self, Layout};
+use ullage_model::fat::query;
 use ullage_model::reply::Reply;
 use ullage_protocol::calls;
-use ullage_protocol::machine::{MachineReport, PathReport, PathState};
+use ullage_protocol::machine::PathState;
 use ullage_protocol::members::HasDisks;
 use ullage_protocol::metad::{EmptyMessage, MetadError};
 
@@ -53,30 +49,11 @@ impl Metad {
         )
         .await;
         let now = self.clock().now();
-        let reports = leadership.soft.machines.current(now);
-        if reports.is_empty() && !peers.contains(&Some(true)) {
+        let hardware = Hardware::read(leadership, &**self.stale(), now)?;
+        if hardware.reports.is_empty() && !peers.contains(&Some(true)) {
             return Ok(());
         }
-        let mut vendors = query::vendor_rows(&**self.stale(), query::Kinds::Own)?;
-        let mut unknown_sizes = BTreeSet::new();
-        for row in &mut vendors {
-            match leadership.soft.last_heartbeat(row.vendor) {
-                None => row.devices.clear(),
-                // Vendors on one file system get equal shares only after some heartbeats, so their sizes are unknown.
-                Some(report)
-                    if leadership
-                        .soft
-                        .space
-                        .sharing_full_file_systems(&report.disks)
-                        .len()
-                        > 1 =>
-                {
-                    unknown_sizes.insert(row.vendor);
-                }
-                Some(_) => {}
-            }
-        }
-        if let Some(awaited) = awaited(&peers, &reports, &vendors) {
+        if let Some(awaited) = awaited(&peers, &hardware) {
             if now < leadership.since + DISKS_TIMEOUT {
                 return Err(unavailable(format!(
                     "the store is still being created; waiting for {awaited}"
@@ -84,9 +61,9 @@ impl Metad {
             }
             tracing::warn!("timed out waiting for {awaited}; choosing the layout from the known disks");
         }
-        let disks = expected_disks(&reports, &vendors, &unknown_sizes);
+        let disks = hardware.expected_disks();
         let class = query::class(&**self.stale(), DEFAULT_CLASS)?;
-        let Some(class) = class.filter(|_| !reports.is_empty()) else {
+        let Some(class) = class.filter(|_| !hardware.reports.is_empty()) else {
             return Ok(());
         };
         let class = layout::recommend(&class, &disks);
@@ -149,7 +126,8 @@ impl Metad {
 }
 
 /// Describes something that has yet to start. `peers` says for each peer whether it has disks.
-fn awaited(peers: &[Option<bool>], reports: &[Arc<MachineReport>], vendors: &[VendorRow]) -> Option<String> {
+fn awaited(peers: &[Option<bool>], hardware: &Hardware) -> Option<String> {
+    let Hardware { reports, vendors, .. } = hardware;
     let without_disks = peers.iter().filter(|peer| **peer == Some(false)).count();
     if reports.iter().filter(|report| report.metad.is_some()).count() + without_disks < peers.len() {
         return Some("all peers to report their disks".to_owned());
@@ -160,67 +138,5 @@ fn awaited(peers: &[Option<bool>], reports: &[Arc<MachineReport>], vendors: &[Ve
     if ordinary.count() < without_disks {
         return Some("the vendors of the peers without --disk".to_owned());
     }
-    let is_starting = |path: &&PathReport| match path.state {
-        PathState::Starting => true,
-        PathState::Running => vendor_of(path, vendors).is_none_or(|row| row.devices.is_empty()),
-        _ => false,
-    };
-    reports.iter().find_map(|report| {
-        let path = report.disks.iter().find(is_starting)?;
-        Some(format!("disk {}:{}", report.machine, path.path))
-    })
-}
-
-fn expected_disks<'a>(
-    reports: &'a [Arc<MachineReport>],
-    vendors: &'a [VendorRow],
-    unknown_sizes: &BTreeSet<VendorId>,
-) -> Vec<Disk<'a>> {
-    // A working disk offers nothing if it is too small for its reserves.
-    let capacity = |row: &VendorRow| {
-        let is_working = row
-            .devices
-            .iter()
-            .any(|device| device.state == DeviceState::Healthy);
-        (is_working && !unknown_sizes.contains(&row.vendor))
-            .then(|| row.devices.iter().map(|device| device.capacity).sum::<u64>())
-    };
-    let mut sizes: Vec<u64> = vendors
-        .iter()
-        .filter_map(capacity)
-        .filter(|bytes| *bytes > 0)
-        .collect();
-    sizes.sort_unstable();
-    // If no size is known, it only matters that all are equal.
-    let typical = sizes.get(sizes.len() / 2).copied().unwrap_or(1 << 40);
-    let size = |row: Option<&VendorRow>| row.and_then(capacity).unwrap_or(typical);
-    let mut disks = Vec::new();
-    for report in reports {
-        let zone = report
-            .disks
-            .iter()
-            .find_map(|path| placement::zone(vendor_of(path, vendors)?));
-        disks.extend(report.disks.iter().map(|path| Disk {
-            machine: &report.machine,
-            zone,
-            bytes: size(vendor_of(path, vendors)),
-        }));
-    }
-    for row in vendors {
-        let machine = match row.characteristics.disk() {
-            Some(disk) if reports.iter().any(|report| report.machine == disk.machine) => continue,
-            Some(disk) => disk.machine,
-            None => &row.name,
-        };
-        disks.push(Disk {
-            machine,
-            zone: placement::zone(row),
-            bytes: size(Some(row)),
-        });
-    }
-    disks
-}
-
-fn vendor_of<'a>(path: &PathReport, vendors: &'a [VendorRow]) -> Option<&'a VendorRow> {
-    vendors.iter().find(|row| Some(row.vendor) == path.vendor)
+    hardware.starting_disk()
 }

@@ -28,6 +28,7 @@ mod reclaim;
 mod replaced_disks;
 mod reservations;
 mod restore_check;
+mod restored_layout;
 mod scans;
 mod sessions;
 mod unbacked;
@@ -128,6 +129,10 @@ fn all() -> Vec<(&'static str, Box<dyn Task>)> {
         ("lineage", Box::new(lineage::next)),
         ("survey", Box::new(scans::next)),
         ("restore_check", Box::<restore_check::RestoreCheck>::default()),
+        (
+            "restored_layout",
+            Box::<restored_layout::RestoredLayout>::default(),
+        ),
         ("moves", Box::<moves::MovePlanner>::default()),
         ("lifecycle", Box::<lifecycle::Lifecycle>::default()),
         ("audits", Box::<audits::AuditScheduler>::default()),

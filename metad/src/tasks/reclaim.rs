@@ -19,7 +19,7 @@ use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::command::Command;
 use ullage_model::fat::retained::{self, RetainedCommand, accounts, erasing};
 use ullage_model::fat::rows::{DeviceState, SpaceRow, VendorPlan, VendorRow, VendorState};
-use ullage_model::fat::{query, replacement};
+use ullage_model::fat::{given_up, query, replacement};
 use ullage_model::ids::{AccountId, VendorId};
 use ullage_model::store::Read;
 
@@ -242,7 +242,10 @@ fn candidates(
 }
 
 fn is_being_emptied(rows: &impl Read, vendor: VendorId, plan: &VendorPlan) -> Result<bool, Error> {
-    Ok(plan.drain.is_some() || plan.declared_lost && replacement::is_marked(rows, vendor)?)
+    let is_replaced = plan.declared_lost && replacement::is_marked(rows, vendor)?;
+    // A disk that a restore has given up may return, and keeps its deleted data until the operator completes the restore.
+    let is_spared = is_replaced && query::is_quarantining(rows)? && given_up::disks(rows)?.contains(&vendor);
+    Ok(plan.drain.is_some() || is_replaced && !is_spared)
 }
 
 /// Returns how much of the headroom will still be missing when the pending deletions are done.

@@ -1,4 +1,5 @@
-//! Starts the rebuild of a disk that a new one has replaced, and removes it when nothing depends on it.
+//! Starts the rebuild of a disk that a new one has replaced, and removes it when nothing depends on it. A disk that a restore
+//! has given up is removed in the same way.
 
 use super::{Task, TaskAction, TaskContext};
 use crate::error::Error;
@@ -7,8 +8,8 @@ use std::time::Duration;
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::command::Command;
 use ullage_model::fat::departure::DepartureChange;
-use ullage_model::fat::query;
 use ullage_model::fat::replacement::{self, Stage};
+use ullage_model::fat::{given_up, query};
 use ullage_protocol::machine::DiskState;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -33,16 +34,18 @@ impl Task for ReplacedDisks {
         let state = metad.stale();
         let rows = state.snapshot();
         let vendors = query::vendors(&rows, query::Kinds::Own)?;
-        for disk in disks::list(leadership, &rows, &vendors, &machines)? {
-            let Some(row) = disk.row.filter(|_| disk.status.state == DiskState::Replaced) else {
-                continue;
-            };
+        let given_up = query::vendors_by_id(&rows, given_up::disks(&rows)?.into_iter())?;
+        let listed = disks::list(leadership, &rows, &vendors, &machines)?;
+        let replaced = listed
+            .iter()
+            .filter(|disk| disk.status.state == DiskState::Replaced);
+        for row in replaced.filter_map(|disk| disk.row).chain(&given_up) {
             let vendor = row.vendor;
             match replacement::due(&rows, row)? {
                 Some(Stage::Rebuild) => tracing::info!(%vendor, "disk was replaced; rebuilding its data"),
                 Some(Stage::Remove) if disks::may_hold_unlisted(leadership, &rows, row)? => continue,
                 Some(Stage::Remove) => {
-                    tracing::info!(%vendor, "replaced disk is no longer needed; removing it")
+                    tracing::info!(%vendor, "old disk is no longer needed; removing it")
                 }
                 None => match query::lease_to_recall(&rows, &[vendor].into())? {
                     Some(lease) if query::vendor_plan(&rows, vendor)?.declared_lost => {

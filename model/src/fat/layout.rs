@@ -10,7 +10,7 @@ use crate::fat::cluster::STANDARD;
 use crate::fat::rows::{ClassRow, default_write_quorum};
 use crate::fat::site::Site;
 use crate::fat::trust::Limits;
-use crate::fat::{class, machines, query};
+use crate::fat::{class, machines, placement, query};
 use crate::levels::DISKS_LEVEL;
 use crate::limits::CHUNK_BYTES_DEFAULT;
 use crate::rejection::check_level;
@@ -240,6 +240,18 @@ pub fn recommend(class: &ClassRow, disks: &[Disk<'_>]) -> ClassRow {
         class.write_quorum = 1;
     }
     class
+}
+
+/// Whether a full chunk of `class` can be placed on disks in these `zones`, one for each disk, whoever owns them.
+#[must_use]
+pub fn fits<'a>(class: &ClassRow, zones: impl Iterator<Item = Option<(&'a str, &'a str)>>) -> bool {
+    let rule = full_chunk_rule(class);
+    let sites = Vec::from_iter(zones.map(|zone| Site {
+        zone,
+        ..Site::default()
+    }));
+    let limits = Limits::new(rule.copies, None).with_zone_limit(rule.max_copies_per_zone());
+    limits.useful_copies(&sites, placement::required_zones(&rule)) >= rule.copies as usize
 }
 
 /// Whether no gateway has ever opened a session, so that nothing was stored and no operator has set a class.

@@ -13,7 +13,7 @@ use crate::cluster_time::{ClusterTime, WallTime};
 use crate::codec::versioned;
 use crate::fat::class::BUILT_IN;
 use crate::fat::cluster::STANDARD;
-use crate::fat::rows::{ChunkLocation, ClassRow, InviteRow, PlacementConstraints, StoredChunk, VendorState};
+use crate::fat::rows::{ChunkLocation, ClassRow, InviteRow, PlacementConstraints, StoredChunk};
 use crate::fat::{
     at_home, keys, ledger, machines, off_site_transition, placement_scan, plan, query, retained, vendor,
     vendor_backup,
@@ -23,8 +23,8 @@ use crate::levels::{OFF_SITE_LEVEL, STORE_WIDE_OFF_SITE_LEVEL};
 use crate::limits::CHUNK_BYTES_MAX;
 use crate::rejection::{Rejection, VendorReason, check_level};
 use crate::reply::Reply;
-use crate::step::{LogPosition, ReadRows, Step, TransitionError};
-use crate::store::{Change, Column, Direction, KeyRange, Read, StoreError};
+use crate::step::{ReadRows, Step, TransitionError};
+use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -500,33 +500,6 @@ pub(super) fn on_restore(step: &mut Step<'_>) -> Result<(), StoreError> {
         row.behind_since = None;
         row.invalidate(PointState::Outdated);
     })
-}
-
-/// Returns the changes that declare all vendors except the friends that are `present` lost, in a state that was restored from the off-site copy.
-/// Reads then go to the friends at once. A vendor that has survived counts again as soon as it returns.
-pub fn declare_site_lost(
-    rows: &dyn Read,
-    index: u64,
-    present: &BTreeSet<VendorId>,
-) -> Result<Vec<Change>, StoreError> {
-    let at = LogPosition {
-        index,
-        cluster_time: query::cluster_time(rows)?,
-    };
-    let mut step = Step::new(rows, at, super::member::supported_level(rows)?);
-    update(&mut step, |row| row.restored_index = Some(index))?;
-    for row in query::vendor_rows(rows, query::Kinds::All)? {
-        if row.state != VendorState::Revoked
-            && !(row.characteristics.is_off_site() && present.contains(&row.vendor))
-            && let Err(error) = plan::declare_lost_now(&mut step, row.vendor)
-        {
-            return Err(match error {
-                TransitionError::Store(error) => error,
-                TransitionError::Rejected(rejection) => StoreError::Inconsistent(rejection.to_string()),
-            });
-        }
-    }
-    Ok(step.into_changes())
 }
 
 pub(super) fn update(step: &mut Step<'_>, change: impl FnOnce(&mut OffSiteRow)) -> Result<(), StoreError> {

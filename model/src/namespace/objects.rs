@@ -2,6 +2,7 @@
 //! unreadable chunks.
 
 use crate::fat;
+use crate::fat::given_up::OfflineHolders;
 use crate::fat::offline::Offline;
 use crate::fat::query::scan_rows;
 use crate::fat::rows::{ChunkLocation, Health, StoredChunk};
@@ -40,8 +41,8 @@ pub struct UnreadableObject {
     pub key: String,
     /// The version's row, without inline data.
     pub version: VersionRow,
-    /// Whether one of its chunks has no good copy left. If false, the copies of a chunk are merely offline,
-    /// or are still being searched for after a restore.
+    /// Whether one of its chunks has no good copy left. It is false while one of its holders is merely offline,
+    /// or while its copies are being searched for after a restore.
     pub is_lost: bool,
 }
 
@@ -57,6 +58,7 @@ pub fn unreadable(
     if offline.is_empty() && !has_lost {
         return Ok((Vec::new(), None));
     }
+    let holders = OfflineHolders::read(rows)?;
     let mut are_lost = Vec::new();
     let (found, next) = walk(rows, after, limit, |version, left| {
         let is_lost = has_lost && any_extents(rows, version, left, |extents, _| any_lost(rows, extents))?;
@@ -64,7 +66,11 @@ pub fn unreadable(
             any_chunk(rows, extents, left, |chunk| offline.is_unreadable(&chunk.row))
         };
         let is_match = is_lost || (!offline.is_empty() && any_extents(rows, version, left, is_offline)?);
-        are_lost.extend(is_match.then_some(is_lost));
+        let may_return = |extents: &[Extent], left: &mut usize| {
+            any_chunk(rows, extents, left, |chunk| holders.may_hold(&chunk.row))
+        };
+        let is_final = is_lost && !any_extents(rows, version, left, may_return)?;
+        are_lost.extend(is_match.then_some(is_final));
         Ok(is_match)
     })?;
     let found = found.into_iter().zip(are_lost);

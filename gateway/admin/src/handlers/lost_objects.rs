@@ -1,4 +1,5 @@
-//! Deletes the object versions whose data is lost, one page of the listing for each request.
+//! Deletes the object versions whose data is lost, one page of the listing for each request. The listing counts no version as lost
+//! while one of its holders is merely offline, so even a forced request keeps those.
 
 use super::fat::after_object;
 use super::objects::object_position;
@@ -21,7 +22,7 @@ const UNDECIDED: [Code; 3] = [
     Code::PlacementScanRunning,
 ];
 /// With one of these findings, a lost chunk may return with its vendor or device.
-const MAY_RETURN: [Code; 9] = [
+const MAY_RETURN: [Code; 8] = [
     Code::VendorOffline,
     Code::VendorLost,
     Code::VendorUnreachable,
@@ -29,16 +30,14 @@ const MAY_RETURN: [Code; 9] = [
     Code::MachineOffline,
     Code::DiskFailed,
     Code::DiskStarting,
-    Code::DiskRebuilding,
     Code::DeviceFailed,
 ];
 
 pub(super) async fn delete(call: &Call, request: DeleteLostObjects) -> Result<ObjectPage> {
     let after = after_object(request.after)?;
     let is_first_page = after.is_none();
-    let (mut objects, next) = call.store.unreadable_objects(after, ADMIN_PAGE_OBJECTS).await?;
-    objects.retain(|object| object.is_lost);
-    if is_first_page || !objects.is_empty() {
+    let (objects, next) = call.store.unreadable_objects(after, ADMIN_PAGE_OBJECTS).await?;
+    if is_first_page || objects.iter().any(|object| object.is_lost) {
         check_losses_are_final(call, request.forced).await?;
     }
     let deletions = futures::stream::iter(objects).map(|object| delete_one(call, object));
@@ -65,7 +64,8 @@ async fn check_losses_are_final(call: &Call, is_forced: bool) -> Result<()> {
     }
     match find(&MAY_RETURN) {
         Some(finding) if !is_forced => Err(AdminError::conflict(format!(
-            "lost objects may become readable again: {}. Bring it back if you can. If it is gone for good, add `--force`",
+            "lost objects may become readable again: {}. Bring it back if you can. With `--force`, the command deletes the objects \
+             that have no offline holder, and names the holders of the others",
             finding.cause
         ))),
         _ => Ok(()),
@@ -73,6 +73,9 @@ async fn check_losses_are_final(call: &Call, is_forced: bool) -> Result<()> {
 }
 
 async fn delete_one(call: &Call, object: UnreadableObject) -> Result<ListedObject> {
+    if !object.is_lost {
+        return Ok(object.into());
+    }
     let version = LostVersion {
         bucket: object.bucket.clone(),
         key: object.key.clone(),

@@ -3,8 +3,9 @@
 use super::{Findings, history};
 use crate::facts::{Facts, Vendor};
 use crate::text::data::{self as text, Progress, Wording};
+use ullage_model::fat::given_up::OfflineHolders;
 use ullage_model::fat::offline::Weakened;
-use ullage_model::fat::rows::{ChunkCounts, Health};
+use ullage_model::fat::rows::{Health, VendorRow};
 use ullage_model::fat::tolerance::may_have_shards;
 use ullage_model::fat::{chunks, conversion, move_controls, query, retained};
 use ullage_model::health::Finding;
@@ -14,6 +15,9 @@ use ullage_model::traffic::TrafficState;
 
 /// A failed conversion is reported only if no chunk was converted for this long, in ms of cluster time.
 const FAILING_MS: u64 = 5000;
+/// The same during a restore. A chunk can take minutes on a friend's link, and a gateway keeps reporting a failure from before the new
+/// disks had started until it has passed over the whole queue.
+const RESTORE_FAILING_MS: u64 = 600_000;
 
 pub(super) fn unreadable(facts: &Facts<'_>) -> Findings {
     let (scan, words) = (&facts.leader.scan, wording(facts)?);
@@ -25,7 +29,12 @@ pub(super) fn unreadable(facts: &Facts<'_>) -> Findings {
     Ok(match (scan.unreadable.chunks, scan.at_risk.unreadable) {
         (0, 0) => Vec::new(),
         (0, chunks) => vec![text::maybe_unreadable(chunks, words)],
-        _ => vec![text::unreadable(scan.unreadable, is_any_at_limit, words)],
+        _ => vec![text::unreadable(
+            scan.unreadable,
+            &offline_holders(facts)?,
+            is_any_at_limit,
+            words,
+        )],
     })
 }
 
@@ -53,7 +62,7 @@ pub(super) fn redundancy(facts: &Facts<'_>) -> Findings {
         let is_running = !control.paused && (repair.time_left_ms.is_some() || repair.is_in_flight);
         let progress = match missing {
             _ if is_running => Progress::Running(repair.time_left_ms),
-            _ if is_copying_back(facts.rows, &counts)? => Progress::CopyingBack,
+            _ if counts.last > 0 && is_copying_back(facts)? => Progress::CopyingBack,
             _ if is_blocked => Progress::Blocked,
             _ if control.paused => Progress::Paused,
             0 => Progress::NotDue,
@@ -83,11 +92,13 @@ pub(super) fn background_work(facts: &Facts<'_>) -> Findings {
         .claim
         .map_or(state.progressed, |(_, at)| at.max(state.progressed));
     let (queued, has_lost) = (state.queued, counts.lost > 0);
+    let may_be_stalled =
+        queued > 0 && (!facts.is_restoring || facts.now.since(state.progressed) > RESTORE_FAILING_MS);
     if queued > 0 && controls.conversion.paused {
         findings.push(text::conversion_paused(queued, has_lost));
-    } else if queued > 0 && facts.now.since(claimed) > CONVERSION_CLAIM_MS {
+    } else if may_be_stalled && facts.now.since(claimed) > CONVERSION_CLAIM_MS {
         findings.push(text::conversion_unclaimed(queued, has_lost));
-    } else if queued > 0 && !state.failure.is_empty() && facts.now.since(state.progressed) > FAILING_MS {
+    } else if may_be_stalled && !state.failure.is_empty() && facts.now.since(state.progressed) > FAILING_MS {
         findings.push(text::conversion_failing(
             queued,
             has_lost,
@@ -116,9 +127,15 @@ fn wording(facts: &Facts<'_>) -> Result<Wording, StoreError> {
 fn lost(facts: &Facts<'_>, chunks: u64, words: Wording) -> Result<Finding, StoreError> {
     Ok(match history::last_restore(facts)? {
         Some(restore) if restore.is_checking => text::not_found_yet(chunks),
-        Some(restore) if restore.is_open => text::lost_after_restore(chunks, restore.is_from_off_site, words),
-        _ => text::lost(chunks, words),
+        restore => {
+            let restore = restore.filter(|it| it.is_open);
+            text::lost(chunks, &offline_holders(facts)?, restore.as_ref(), words)
+        }
     })
+}
+
+fn offline_holders(facts: &Facts<'_>) -> Result<Vec<VendorRow>, StoreError> {
+    Ok(OfflineHolders::read(facts.rows)?.vendors.into_values().collect())
 }
 
 /// Returns the chunks whose copies on offline disks already count as missing. Those on other vendors count only once the vendor
@@ -132,13 +149,16 @@ fn weakened(facts: &Facts<'_>) -> Weakened {
     }
 }
 
-/// Whether gateways are converting, and the first chunk on its last copy has only its off-site copy.
-fn is_copying_back(rows: &dyn Read, counts: &ChunkCounts) -> Result<bool, StoreError> {
-    let state = conversion::state(rows)?;
-    let is_working = state.failure.is_empty() && !move_controls::get(rows)?.conversion.paused;
-    if counts.last == 0 || state.queued == 0 || !is_working {
-        return Ok(false);
-    }
+/// Whether gateways are converting, and need the friends for it.
+fn is_copying_back(facts: &Facts<'_>) -> Result<bool, StoreError> {
+    let state = conversion::state(facts.rows)?;
+    let is_working = (state.failure.is_empty() || facts.is_restoring)
+        && !move_controls::get(facts.rows)?.conversion.paused;
+    Ok(state.queued > 0 && is_working && needs_friends(facts.rows)?)
+}
+
+/// Whether the first chunk on its last copy has only its off-site copy.
+pub(super) fn needs_friends(rows: &dyn Read) -> Result<bool, StoreError> {
     let first = query::unhealthy(rows, Health::Last, None, 1)?.pop();
     let chunk = first.map(|(place, _)| chunks::require(rows, place)).transpose()?;
     Ok(chunk.is_some_and(|chunk| !chunk.row.is_locally_readable()))

@@ -1,14 +1,18 @@
 //! Checks for a rollback of the metadata, and guides the operator through the time after a restore or recovery.
 
-use super::Findings;
-use crate::facts::{Dispute, Facts, RestoreStage, Vendor};
-use crate::text::history::{self as text, Awaited, Restore};
+use super::{Findings, data};
+use crate::facts::{Facts, RestoreStage, Vendor};
+use crate::text::history::{self as text, Awaited, NewWrites, Restore};
+use ullage_model::fat::cluster::STANDARD;
+use ullage_model::fat::layout::Layout;
 use ullage_model::fat::lineage::RollbackRow;
+use ullage_model::fat::rows::VendorState;
 use ullage_model::fat::{off_site, query, restore, vendor_backup};
 use ullage_model::health::Finding;
 use ullage_model::ids::Epoch;
 use ullage_model::namespace::encryption::kek;
 use ullage_model::store::StoreError;
+use ullage_protocol::machine::DiskState;
 
 pub(super) fn rollback(facts: &Facts<'_>) -> Findings {
     let (history, noun) = (&facts.leader.history, facts.noun);
@@ -17,7 +21,12 @@ pub(super) fn rollback(facts: &Facts<'_>) -> Findings {
     }
     let mut findings = Vec::from_iter(history.unconfirmed_timeout.map(text::unconfirmed));
     let mut leftover_bytes = 0_u64;
-    for vendor in facts.admitted() {
+    // A dispute may be the reason why a disk that was given up cannot return.
+    for vendor in facts
+        .vendors
+        .values()
+        .filter(|it| it.row.state != VendorState::Revoked)
+    {
         let row = vendor.row;
         let dispute = history.disputes.get(&row.vendor);
         findings.extend(dispute.map(|it| text::disputed(row, *it, noun)));
@@ -36,10 +45,26 @@ pub(super) fn rollback(facts: &Facts<'_>) -> Findings {
 pub(super) fn restore(facts: &Facts<'_>) -> Findings {
     let mut findings = Vec::new();
     if let Some(restore) = last_restore(facts)? {
-        findings.extend(restore.is_checking.then(|| progress(facts)));
+        findings.extend(
+            facts
+                .is_restoring
+                .then(|| in_progress(facts, &restore))
+                .transpose()?,
+        );
+        findings.extend(restore.is_checking.then(|| checking(facts)));
         findings.extend(restore.is_open.then(|| review(facts, &restore)).transpose()?);
     }
     Ok(findings)
+}
+
+/// Whether a restore waits for listed disks to come into service, or for its layout to be adapted.
+pub(crate) fn awaits_disks(facts: &Facts<'_>) -> bool {
+    let is_any_awaited = facts.leader.disks.iter().any(|disk| match disk.status.state {
+        DiskState::Starting => true,
+        DiskState::Missing | DiskState::Empty => disk.row.is_none(),
+        _ => false,
+    });
+    facts.is_restoring && (is_any_awaited || facts.leader.history.is_layout_pending)
 }
 
 pub(super) fn newer_backup(facts: &Facts<'_>) -> Findings {
@@ -78,7 +103,7 @@ pub(super) fn last_restore(facts: &Facts<'_>) -> Result<Option<Restore>, StoreEr
     Ok(Some(Restore {
         epoch: cluster.epoch,
         is_checking: restore::needs_check(facts.rows)?,
-        is_open: query::quarantine_ends(facts.rows)? < cluster.epoch,
+        is_open: query::is_quarantining(facts.rows)?,
         is_from_off_site: off_site::get(facts.rows)?.restored_index == Some(row.origin.index),
         row,
     }))
@@ -91,26 +116,58 @@ fn rolled_back(facts: &Facts<'_>, rollback: &RollbackRow) -> Result<Finding, Sto
     let should_restore = (!is_node || history.newest_lost_index > Some(rollback.index))
         && history.has_secret
         && vendor_backup::get(facts.rows)?.enabled;
-    let is_after_trial = history
-        .disputes
-        .values()
-        .any(|it| *it == Dispute::LaterIncarnation);
     Ok(text::rolled_back(
         rollback,
         history,
         is_node,
         should_restore,
-        is_after_trial,
         facts.noun,
     ))
 }
 
-fn progress(facts: &Facts<'_>) -> Finding {
+fn in_progress(facts: &Facts<'_>, restore: &Restore) -> Result<Finding, StoreError> {
+    let counts = query::chunk_counts(facts.rows)?;
+    let old_disks = facts.given_up.iter().filter_map(|disk| facts.vendors.get(disk));
+    let bytes: u64 = old_disks
+        .flat_map(|disk| disk.spaces)
+        .map(|(_, space)| space.used)
+        .sum();
+    let mut friends: Vec<&str> = Vec::new();
+    if restore.is_from_off_site || data::needs_friends(facts.rows)? {
+        let holders = facts
+            .admitted()
+            .filter(|it| it.holds_copies() && !it.plan.declared_lost);
+        let off_site = holders.filter(|it| it.row.characteristics.is_off_site());
+        friends.extend(off_site.map(|it| it.row.name.as_str()));
+    }
+    let impaired = facts
+        .leader
+        .impaired
+        .iter()
+        .find(|(class, _)| class.name == STANDARD);
+    let writes = match (impaired, query::class(facts.rows, STANDARD)?) {
+        (None, Some(class)) => NewWrites::Complete(Layout::of(&class)),
+        (Some((_, outlook)), _) if outlook.is_writable => NewWrites::Reduced,
+        _ => NewWrites::Refused,
+    };
+    let chunks = counts.last + counts.degraded;
+    Ok(text::in_progress(
+        chunks,
+        bytes,
+        &friends,
+        writes,
+        awaits_disks(facts),
+    ))
+}
+
+fn checking(facts: &Facts<'_>) -> Finding {
     let (stage, unchecked) = (
         facts.leader.history.restore_stage,
         &facts.leader.history.unchecked,
     );
     let mut awaited = Vec::from_iter(facts.admitted().filter(|it| unchecked.contains(&it.row.vendor)));
+    // Only the leader's own scan waits for a vendor that was declared lost.
+    awaited.retain(|it| !it.plan.declared_lost);
     awaited.sort_by_key(|it| it.is_online());
     let first = match awaited.first() {
         Some(vendor) if !vendor.is_online() => Awaited::Offline(vendor.row),
@@ -118,16 +175,8 @@ fn progress(facts: &Facts<'_>) -> Finding {
         None if stage == RestoreStage::Converting => Awaited::Conversion,
         _ => Awaited::Working,
     };
-    let may_be_trial = awaited.iter().any(|it| it.heartbeat().is_none());
     let names = Vec::from_iter(awaited.iter().map(|it| it.row.name.as_str()));
-    text::checking(
-        stage,
-        &names,
-        facts.admitted().count(),
-        first,
-        may_be_trial,
-        facts.noun,
-    )
+    text::checking(stage, &names, facts.admitted().count(), first, facts.noun)
 }
 
 /// Lists what the restore has undone and only the operator can repeat.

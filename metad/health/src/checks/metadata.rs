@@ -51,11 +51,9 @@ pub(super) fn replicas(facts: &Facts<'_>) -> Findings {
             replica.clones.as_ref().map(|it| text::cloned(at, it)),
             damage.or_else(|| unreadable.map(|it| text::known_clones_unreadable(at, it))),
             replica.scrub_error.as_ref().map(|it| text::scrub_failing(at, it)),
-            replica.restore_until.map(|it| text::restore_until_set(at, it)),
         ];
         findings.extend(faults.into_iter().flatten());
         if !replica.replaced.is_empty() {
-            // A leftover setting may have started the restore without the operator's knowledge.
             let restored = restore::last(facts.rows)?.filter(|row| !row.origin.is_recovery);
             findings.push(text::rebuilt(at, &replica.replaced, restored.as_ref()));
         }

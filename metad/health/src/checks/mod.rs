@@ -4,7 +4,7 @@ pub(crate) mod backups;
 pub(crate) mod classes;
 mod data;
 pub(crate) mod disks;
-mod history;
+pub(crate) mod history;
 mod layout;
 mod metadata;
 mod services;

@@ -1,13 +1,14 @@
 //! Findings about the redundancy of stored chunks, and about repair, rebalancing and conversion.
 
-use super::{after, chunks_have, estimate, vendor, when};
+use super::history::Restore;
+use super::{after, chunks_have, estimate, names, vendor, when};
 use crate::commands::{
-    CLASSES, DELETE_LOST, FORCE_DELETE_LOST, LIMIT_CONVERSION, LIMIT_REPAIR, LOST, RESUME_CONVERSION,
-    RESUME_REBALANCING, RESUME_REPAIR, SET_SHARDS, STATUS, list,
+    CLASSES, DELETE_LOST, FORCE_DELETE_LOST, FORCE_FORGET_DISK, FORCE_REMOVE_VENDOR, LIMIT_CONVERSION,
+    LIMIT_REPAIR, LOST, RESUME_CONVERSION, RESUME_REBALANCING, RESUME_REPAIR, SET_SHARDS, STATUS, list,
 };
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
-use ullage_model::fat::rows::{ChunkCounts, VendorRow};
+use ullage_model::fat::rows::{ChunkCounts, VendorRow, VendorState};
 use ullage_model::health::{Subject::Cluster, Unreadable};
 use ullage_model::units::{count, format_bytes};
 
@@ -25,9 +26,9 @@ pub(crate) enum Progress {
 }
 
 findings! {
-    fn unreadable(found: Unreadable, is_any_at_limit: bool, words: Wording) -> DataUnreadable(Cluster) {
+    fn unreadable(found: Unreadable, holders: &[VendorRow], is_any_at_limit: bool, words: Wording) -> DataUnreadable(Cluster) {
         let bound = when(found.scanning, "at least ");
-        let (chunks, restore_access) = (words.offline(found.chunks), words.restore_access());
+        let (chunks, restore_access) = (words.offline(found.chunks), words.restore_access(holders));
         let limited = when(is_any_at_limit, ", or on vendors at their monthly traffic limit");
         let omitted = when(is_any_at_limit, " It omits those on vendors at their limit, which can be read again next month, or when an \
             owner raises `monthly_traffic`.");
@@ -44,18 +45,21 @@ findings! {
         "{chunks} not been found yet since the restore",
         "Delete nothing. Chunks that were moved or converted after the restored state are found automatically."
     }
-    fn lost(chunks: u64, words: Wording) -> DataLost(Cluster) {
-        let (cause, restore_access) = (words.lost(chunks), words.restore_access());
-        "{cause}", "{restore_access}"
-    }
-    fn lost_after_restore(chunks: u64, is_from_off_site: bool, words: Wording) -> DataLost(Cluster) {
-        let (cause, noun) = (words.lost(chunks), words.noun);
-        // The old disks never report, so the command cannot confirm that they lack the chunks.
-        let delete = if is_from_off_site { FORCE_DELETE_LOST } else { DELETE_LOST };
-        let condition = when(is_from_off_site, ", but only while all friends and all of the new disks are online");
-        "{cause}",
-        "The search after the restore has ended. {LOST} lists the objects, which may have been deleted or overwritten after the restored \
-         state. Start all {noun}s that still exist, including those that joined later. If the objects stay lost, run {delete}{condition}."
+    /// The `holders` are merely offline.
+    fn lost(chunks: u64, holders: &[VendorRow], restore: Option<&Restore>, words: Wording) -> DataLost(Cluster) {
+        let (cause, restore_access) = (words.lost(chunks), words.restore_access(holders));
+        let origin = match restore {
+            Some(restore) if restore.is_from_off_site => " The friends that are online have no copy of them.".to_owned(),
+            Some(_) => format!(" They may have been deleted or overwritten after the restored state. Start all {}s that still exist, \
+                including those that joined later.", words.noun),
+            None => String::new(),
+        };
+        let delete = match holders.first() {
+            Some(row) => format!("{FORCE_DELETE_LOST} deletes only those that have no offline holder. If {} is gone for good, {}, and then \
+                run {DELETE_LOST}.", row.name, give_up(row)),
+            None => format!("To delete them permanently, run {DELETE_LOST}."),
+        };
+        "{cause}", "{restore_access}{origin} {delete}"
     }
     fn on_last_copy(chunks: u64, is_bound: bool, words: Wording) -> DataOnLastCopy(Cluster) {
         let (bound, chunks) = (when(is_bound, "up to "), chunks_have(chunks));
@@ -150,11 +154,16 @@ impl Wording {
         format!("{chunks} {copies} on offline {}s{devices}", self.noun)
     }
 
-    fn restore_access(self) -> String {
+    fn restore_access(self, holders: &[VendorRow]) -> String {
         let (noun, list) = (self.noun, list(self.noun));
+        let names = names(&Vec::from_iter(holders.iter().map(|row| &row.name)));
+        let bring_back = format!(
+            "Bring the offline holders back: {names}. Do not remove or erase them, because they may hold the last copies. {list} shows the \
+             {noun}s, and "
+        );
         format!(
-            "Bring the offline {noun}s back online ({list} shows them). Do not remove or erase them, because they may hold the last \
-             copies. {LOST} lists the affected objects."
+            "{}{LOST} lists the affected objects.",
+            when(!holders.is_empty(), bring_back)
         )
     }
 
@@ -177,6 +186,15 @@ impl Wording {
             Progress::Postponed => format!("repair waits for offline {noun}s that are expected back"),
             Progress::Pending => "repair is pending".to_owned(),
         }
+    }
+}
+
+/// Describes how the operator declares that the copies of an offline holder will not return.
+fn give_up(row: &VendorRow) -> String {
+    match row.characteristics.disk() {
+        Some(_) => format!("run {}", FORCE_FORGET_DISK.of(row)),
+        None if row.state == VendorState::Healthy => "remove its failed device from its settings".to_owned(),
+        None => format!("run {}", FORCE_REMOVE_VENDOR.of(row)),
     }
 }
 

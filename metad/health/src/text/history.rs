@@ -1,13 +1,14 @@
 //! Findings about rollbacks, restores and recoveries.
 
-use super::{after, duration, names, time, vendor, when};
+use super::{duration, names, time, vendor, when};
 use crate::commands::{
-    CONVERSION_STATUS, DELETE_QUARANTINED, FORCE_FORGET_DISK, FORCE_REMOVE_VENDOR, ROTATE_KEK, SET_OWNER,
-    START_PROBATION,
+    CONVERSION_STATUS, DELETE_QUARANTINED, FORCE_FORGET_DISK, FORCE_REMOVE_VENDOR, RESTORE_STATUS,
+    ROTATE_KEK, SET_OWNER, START_PROBATION,
 };
 use crate::facts::{Dispute, History, RestoreStage};
 use std::time::Duration;
 use ullage_model::cluster_time::WallTime;
+use ullage_model::fat::layout::Layout;
 use ullage_model::fat::lineage::RollbackRow;
 use ullage_model::fat::restore::RestoreRow;
 use ullage_model::fat::rows::VendorRow;
@@ -36,9 +37,38 @@ pub(crate) enum Awaited<'a> {
     Conversion,
 }
 
+/// How the default class stores new objects during a restore.
+#[derive(Clone, Copy)]
+pub(crate) enum NewWrites {
+    Complete(Layout),
+    Reduced,
+    Refused,
+}
+
 findings! {
-    fn rolled_back(row: &RollbackRow, history: &History, is_node: bool, should_restore: bool, is_after_trial: bool, noun: &str)
-        -> MetadataRolledBack(Cluster) {
+    fn preview() -> RestorePreview(Cluster) {
+        "this is the read-only preview of a restore, which has not been accepted",
+        "Run {RESTORE_STATUS}, which shows what it contains and how to accept it."
+    }
+    /// The `bytes` on the old disks include parity and lost objects. Without `friends`, the data comes from the other disks.
+    fn in_progress(chunks: u64, bytes: u64, friends: &[&str], writes: NewWrites, awaits_disks: bool) -> RestoreInProgress(Cluster) {
+        let (work, sources) = match friends.is_empty() {
+            true => ("rebuild from the other disks".to_owned(), "disks"),
+            false => (format!("copy back from {}", names(friends)), "friends"),
+        };
+        let left = when(chunks > 0, format!(", with {} (at most {}) left to {work}", count(chunks, "chunk"), format_bytes(bytes)));
+        let writes = match writes {
+            NewWrites::Complete(Layout { parity: 0, .. }) => "are stored as 1 copy, which is not protected".to_owned(),
+            NewWrites::Complete(layout) => format!("are protected as {layout}"),
+            NewWrites::Reduced => "have reduced protection".to_owned(),
+            NewWrites::Refused => "are refused".to_owned(),
+        };
+        let waiting = when(awaits_disks, "The store is waiting for its machines and their `--disk` paths. If its layout does not fit them, it \
+            is changed automatically. ");
+        "the restore is in progress{left}; new writes {writes}",
+        "{waiting}Keep the {sources} online, and follow any other findings. Objects can be read meanwhile."
+    }
+    fn rolled_back(row: &RollbackRow, history: &History, is_node: bool, should_restore: bool, noun: &str) -> MetadataRolledBack(Cluster) {
         let RollbackRow { witness, index, replaced_cluster } = row;
         let cause = match replaced_cluster {
             Some(cluster) => format!("the metadata nodes started empty and founded a new cluster, but the {noun}s belong to cluster \
@@ -58,19 +88,15 @@ findings! {
                 and keep the old file."),
             None if should_restore => format!("Do not erase anything. Start any offline metadata node, because it may have the lost writes. \
                 If this advice remains, stop all metadata nodes, and then start each with `--restore-from vendors` added to its usual \
-                command. That keeps everything that was backed up, unless the store has served since the rollback: only one of the two \
-                histories can be kept. A single server restores only when every --disk is mounted, so remove the flags of dead disks. \
-                See {GUIDE}.{later}"),
+                command. That gives a read-only preview, which you can check and accept. It has everything that was backed up, unless the \
+                store has served since the rollback: only one of the two histories can be kept. See {GUIDE}.{later}"),
             None => format!("Do not erase any metadata directory. First bring all nodes and {noun}s online. If this advice remains, stop all \
                 metadata nodes, and add `--recover-alone` to the command of {survivor}. With a backup, you can restore that instead. A \
                 standalone store can continue without those writes after `ullage standalone --data DIR --accept-loss`. See {GUIDE}."),
         };
-        let trial = when(is_after_trial, "If a trial restore has used these disks, do not restore a backup, which would select the trial's \
-            history: use --recover-alone, as docs/operating/backup.md#test-a-restore describes. Otherwise continue as follows. ");
-        let left_over = after(" ", history.left_over_advice.map(|advice| format!("{advice}.")));
-        let backup = when(history.has_backup_of_lost_cluster, format!(" The {noun}s hold a backup, which `--restore-from vendors` restores. \
-            If only friends have it, follow docs/tasks/lost-server.md instead."));
-        "{cause}", "{trial}{remedy}{left_over}{backup}"
+        let backup = when(history.has_backup_of_lost_cluster, format!(" The {noun}s hold a backup, of which `--restore-from vendors` gives a \
+            preview. If only friends have it, follow docs/tasks/lost-server.md instead."));
+        "{cause}", "{remedy}{backup}"
     }
     fn unconfirmed(timeout: Duration) -> MetadataUnconfirmed(Cluster) {
         let seconds = timeout.as_secs();
@@ -87,8 +113,8 @@ findings! {
         let next_step = match dispute {
             Dispute::UnknownSigner => format!("If an older copy of the metadata was put back, follow {GUIDE}. Otherwise stop it, delete the \
                 file `witness` in its data directory and `ullage-stamp` on its devices, and start it again."),
-            Dispute::LaterIncarnation => format!("If an older copy of the metadata was put back, follow {GUIDE}. If it only took part in a \
-                trial restore, remove it, unless data is unreadable. In that case, see docs/operating/backup.md#test-a-restore."),
+            Dispute::LaterIncarnation => format!("If an older copy of the metadata was put back, follow {GUIDE}. If it belongs to a restored \
+                copy of the store that you do not want, remove it, unless data is unreadable."),
             Dispute::Fork => format!("It may hold the only copy of what was written there, so it is left untouched. See {GUIDE} before you \
                 replace it."),
             Dispute::LostLeases => format!("Follow {GUIDE}. The copies of those writes are kept until then. If there was no rollback, run \
@@ -131,8 +157,7 @@ findings! {
         "the metadata was restored to {state}, but {noun} {name} has returned, and holds or knows of a newer backup",
         "{goal} {undo}. To keep the current state, run {DELETE_QUARANTINED}."
     }
-    fn checking(stage: RestoreStage, awaited: &[&str], total: usize, first: Awaited<'_>, may_be_trial: bool, noun: &str)
-        -> RestoreChecking(Cluster) {
+    fn checking(stage: RestoreStage, awaited: &[&str], total: usize, first: Awaited<'_>, noun: &str) -> RestoreChecking(Cluster) {
         let done = format!("{} of {}", total - awaited.len(), count(total, noun));
         let stage = match stage {
             RestoreStage::Comparing | RestoreStage::Finished => format!("copies were compared on {done}"),
@@ -140,8 +165,6 @@ findings! {
             RestoreStage::Converting => "chunks that were converted since are being recovered".to_owned(),
         };
         let waiting = when(!awaited.is_empty(), format!("; waiting for {}", names(awaited)));
-        let trial = when(may_be_trial, format!("If this restore is only a trial, offline {noun}s are expected: never give it the original's \
-            {noun}s. The rest applies to a real restore. "));
         let next_step = match first {
             Awaited::Offline(row) => {
                 let remove = match row.characteristics.disk() {
@@ -157,7 +180,7 @@ findings! {
             Awaited::Working => format!("Wait; the store serves requests meanwhile. If one {noun} takes long, read its log. It must run a \
                 current release, and must be drained and removed if it has a failed device that will not return."),
         };
-        "the restored objects are being checked: {stage}{waiting}", "{trial}{next_step}"
+        "the restored objects are being checked: {stage}{waiting}", "{next_step}"
     }
     fn review(restore: &Restore, age_ms: u64, has_unused_kek: bool, joined: &[&str], can_undo: bool, noun: &str)
         -> RestoreNeedsReview(Cluster) {
@@ -170,16 +193,17 @@ findings! {
         let kek = when(has_unused_kek, format!("The gateways have a KEK that the metadata does not use: keep both keys, and run {ROTATE_KEK}. "));
         let owners = when(!joined.is_empty(), format!("If {} had an assigned owner or was on probation, run {SET_OWNER} or {START_PROBATION} \
             again. ", names(joined)));
+        // A restore to an earlier time could read the later revocations, and has kept them.
+        let keys = when(origin.newest_seen.is_none_or(|(_, index)| index != u64::MAX), "A deleted access key is valid again if no backup has \
+            recorded its deletion. ");
         let later_writes = match restore.is_from_off_site {
-            true => "Check that the restored time is that of your last change to the store. A friend whom you have removed has only an old \
-                state, so give every current friend this server's address before you go on. ".to_owned(),
-            false => when(can_undo, format!("The {noun}s keep any later writes for a week. To undo this restore, for example if a trial was \
-                given the original's disks, {}. ", undo(&restore.row, "vendors"))),
+            true => "Give every current friend this server's address, because one of them may have a later state. ".to_owned(),
+            false => when(can_undo, format!("The {noun}s keep any later writes for a week. To undo this restore, {}. ",
+                undo(&restore.row, "vendors"))),
         };
         "the metadata was {event}{unasked}",
-        "Repeat any later changes to users, policies, classes and locks: an access key that was deleted since is valid again. \
-         {kek}{owners}{later_writes}When you are sure that you will not restore another backup or time, complete the restore with \
-         {DELETE_QUARANTINED}."
+        "Repeat any later changes to users, policies, classes and locks. {keys}{kek}{owners}{later_writes}When you are sure that you will \
+         not restore another backup or time, complete the restore with {DELETE_QUARANTINED}."
     }
 }
 
@@ -187,6 +211,6 @@ findings! {
 fn undo(restored: &RestoreRow, source: &str) -> String {
     let until = time(WallTime(restored.founded).minus(1));
     format!(
-        "stop all metadata nodes and start them with `--restore-in-place --restore-from {source} --restore-until {until}`"
+        "stop all metadata nodes, start them with `--restore-from {source} --restore-until {until}`, and accept the preview that this gives"
     )
 }

@@ -78,17 +78,11 @@ findings! {
         "metadata node {address} cannot scrub its replica, so damage may go unnoticed: {error}",
         "Check its disk, its free space and its limit of open files. The scrub is retried every 10 minutes."
     }
-    fn restore_until_set(address: &str, until: WallTime) -> RestoreUntilSet(node(address)) {
-        let until = time(until);
-        "metadata node {address} has restore_until set, so its next restore would omit all writes after {until}",
-        "Once the restore has succeeded, remove restore_until and restore_in_place from its settings, and restart it."
-    }
     fn rebuilt(address: &str, kept: &[String], restored: Option<&RestoreRow>) -> MetadataNodeRebuilt(node(address)) {
         let period = restored.map(|it| format!("{} and {}", time(it.origin.time), time(WallTime(it.founded))));
         let (kept, undone) = (kept.join(", "), after("; the store's last restore undid any writes between ", period));
-        let remove = when(restored.is_some(), " Remove restore_from if it is still set.");
         "metadata node {address} has replaced an unusable replica, and keeps it in {kept}{undone}",
-        "Read the cause in the file `quarantine` there, and check the disk. Delete that directory once the store is healthy.{remove}"
+        "Read the cause in the file `quarantine` there, and check the disk. Delete that directory once the store is healthy."
     }
     fn mirror_unreachable(address: &str, mirrors: &MirrorStatus) -> MetadataMirrorUnreachable(node(address)) {
         let failure = after(LAST_FAILURE, mirrors.last_failure.as_ref());

@@ -69,6 +69,11 @@ pub fn quarantine_ends(rows: &dyn Read) -> Result<Epoch, StoreError> {
     Ok(row.map_or(Epoch::default(), |row| row.ends))
 }
 
+/// Whether the metadata was restored or recovered, and the operator has not ended the quarantine since.
+pub fn is_quarantining(rows: &dyn Read) -> Result<bool, StoreError> {
+    Ok(quarantine_ends(rows)? < incarnation(rows)?.epoch)
+}
+
 /// Returns the inline settings and usage. Inlining is off before the cluster is initialised.
 pub fn inline(rows: &dyn Read) -> Result<InlineRow, StoreError> {
     let off = InlineRow {

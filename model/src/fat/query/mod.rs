@@ -16,8 +16,8 @@ pub use audits::{challenged_copy, distrusted, random_copy, standing, standings};
 pub use checkout::{CheckoutPage, CheckoutReceipt, checkout, partition_by_receipt};
 pub use cluster::{
     Counts, backup_time, class, classes, cluster, cluster_time, committed_time, counters, counts,
-    defined_class, incarnation, inline, invite, invites, is_unused, issuers, kek_value, keks, member,
-    member_addresses, members, quarantine_ends,
+    defined_class, incarnation, inline, invite, invites, is_quarantining, is_unused, issuers, kek_value,
+    keks, member, member_addresses, members, quarantine_ends,
 };
 pub use garbage::{
     DeletionPermit, collected_index, deletion_orders, deletion_orders_from, garbage_entries, garbage_index,

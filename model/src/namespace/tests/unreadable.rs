@@ -1,15 +1,18 @@
 //! Chunks and objects whose copies are all offline, and the search for classes in use.
 
 use super::world::{CHUNK, World};
+use crate::cluster_time::ClusterTime;
 use crate::command::Command;
 use crate::fat::damage::DamagedCopy;
+use crate::fat::departure::DepartureChange;
 use crate::fat::offline::{Offline, Position};
-use crate::fat::query;
-use crate::fat::rows::{DeviceState, VendorState};
+use crate::fat::rows::{DeviceState, DiskLocation, VendorState};
+use crate::fat::vendor::RegisterRequest;
+use crate::fat::{given_up, query};
 use crate::ids::VendorId;
 use crate::namespace::{class_usage, objects};
 use crate::reply::Reply;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Checks the count of unreadable chunks and the listed objects at every page size. A `!` suffix marks a key
 /// as lost.
@@ -86,7 +89,71 @@ fn counts_each_chunk_with_only_offline_copies_once() {
     damage_all_copies(&mut world, 2);
     assert_unreadable(&world, 6, &["at-1-2", "at-2-3", "at-3-1", "parts"]);
     damage_all_copies(&mut world, 3);
-    assert_unreadable(&world, 4, &["at-1-2", "at-2-3!", "at-3-1", "parts!"]);
+    // The missing devices may come back with their copies.
+    assert_unreadable(&world, 4, &["at-1-2", "at-2-3", "at-3-1", "parts"]);
+    assert_eq!(world.run(&Command::RevokeVendor { vendor }), Reply::Done);
+    assert_unreadable(&world, 4, &["at-1-2", "at-2-3!", "at-3-1", "parts"]);
+}
+
+fn scan(world: &mut World, vendor: VendorId) {
+    while world.run(&Command::ScanVendor { vendor }) == (Reply::Progress { more: true }) {}
+}
+
+fn time_out(world: &mut World, vendor: VendorId) {
+    set_state(world, vendor.0, VendorState::Dead);
+    assert_eq!(world.run(&Command::DeclareVendorLost { vendor }), Reply::Done);
+    scan(world, vendor);
+}
+
+#[test]
+fn object_is_lost_only_while_the_operator_has_given_up_its_holders() {
+    let mut world = World::upgraded();
+    for key in ["at-2-3", "at-3-1", "at-1-2"] {
+        world.put(key, 1, CHUNK);
+    }
+    let [first, second, present] = [1, 2, 3].map(VendorId);
+    for (vendor, path) in [(first, "/a"), (second, "/b")] {
+        let mut row = query::vendor(&world.rows, vendor).unwrap().unwrap();
+        row.characteristics.location = DiskLocation { machine: "nas", path }.in_rack("");
+        let request = RegisterRequest {
+            public_key: row.public_key,
+            name: row.name,
+            characteristics: row.characteristics,
+            devices: row.devices,
+        };
+        assert_eq!(
+            world.run(&Command::RegisterVendor(request)),
+            Reply::Vendor(vendor)
+        );
+        time_out(&mut world, vendor);
+    }
+    assert_unreadable(&world, 0, &["at-1-2"]);
+
+    let changes = given_up::declare_absent_lost(&world.rows, world.at.index, &[present].into(), false);
+    world.rows.apply(changes.unwrap());
+    assert_eq!(
+        given_up::disks(&world.rows).unwrap(),
+        BTreeSet::from([first, second])
+    );
+    assert_unreadable(&world, 0, &["at-1-2!"]);
+
+    world.run(&Command::Tick {
+        to: ClusterTime(1000),
+    });
+    set_state(&mut world, first.0, VendorState::Healthy);
+    assert_unreadable(&world, 0, &["at-1-2"]);
+    scan(&mut world, first);
+    assert_unreadable(&world, 0, &[]);
+    time_out(&mut world, first);
+    assert_eq!(given_up::disks(&world.rows).unwrap(), BTreeSet::from([second]));
+    assert_unreadable(&world, 0, &["at-1-2"]);
+
+    let forget = Command::ChangeDeparture {
+        vendor: first,
+        change: DepartureChange::Forget,
+    };
+    assert_eq!(world.run(&forget), Reply::Done);
+    assert_unreadable(&world, 0, &["at-1-2!"]);
 }
 
 #[test]
