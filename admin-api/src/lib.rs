@@ -37,6 +37,7 @@ pub mod recovery;
 pub mod redundancy;
 pub mod repair;
 pub mod reservations;
+pub mod restore;
 mod route;
 mod router;
 pub mod scrubs;

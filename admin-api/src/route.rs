@@ -86,12 +86,13 @@ pub struct Route {
 impl Route {
     /// Whether the gateway writes an audit log entry for a call, even if it denies the call. It audits changes, and
     /// the reads that need full rights because they return keys. The continuous backup's requests for the log and its
-    /// keys, and its progress reports, are exempt, because they arrive every few seconds.
+    /// keys, its progress reports and the polls of a restore are exempt, because they arrive every few seconds.
     #[must_use]
     pub fn is_audited(&self, has_full_rights: bool) -> bool {
         let is_periodic = self.name == crate::backups::RecordBackupProgress::ROUTE.name
             || self.name == crate::backups::GetBackupKeys::ROUTE.name
-            || self.name == crate::backups::GetBackupLog::ROUTE.name;
+            || self.name == crate::backups::GetBackupLog::ROUTE.name
+            || self.name == crate::restore::GetRestore::ROUTE.name;
         if has_full_rights && is_periodic {
             return false;
         }

@@ -24,6 +24,7 @@ pub(crate) const FAMILIES: &[(&str, &[Route])] = &[
     ("backups", crate::backups::ROUTES),
     ("backups", crate::deletion_delay::ROUTES),
     ("backups", crate::off_site::ROUTES),
+    ("backups", crate::restore::ROUTES),
     ("encryption", crate::encryption::ROUTES),
     ("fat", crate::fat::ROUTES),
     ("fat", crate::history::ROUTES),

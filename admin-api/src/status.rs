@@ -9,6 +9,7 @@ use crate::vendors::SpaceByState;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use ullage_model::cluster_time::ClusterTime;
+use ullage_model::health::Code;
 use ullage_model::namespace::lifecycle;
 use ullage_model::namespace::reports::Backlog;
 use ullage_protocol::metad::StatusReply;
@@ -87,6 +88,13 @@ impl Status {
     #[must_use]
     pub fn has_disks(&self) -> bool {
         self.usable_bytes.is_none() && self.upkeep.as_ref().is_some_and(|it| it.protection.is_some())
+    }
+
+    /// Whether this is the preview of a restore. Only its findings are then meaningful, because no background task measures the rest.
+    #[must_use]
+    pub fn is_preview(&self) -> bool {
+        let mut findings = self.upkeep.iter().flat_map(|it| &it.findings);
+        findings.any(|it| it.code == Code::RestorePreview.name())
     }
 }
 

@@ -48,6 +48,7 @@ pub(crate) fn summary(inputs: &SummaryInputs<'_>) -> (String, Verdict) {
             {
                 "unavailable"
             }
+            _ if findings.iter().any(|finding| finding.is(Code::RestorePreview)) => "read-only preview",
             true => "data at risk",
             false => "at risk",
         };

@@ -161,6 +161,7 @@ pub fn run(
         let (slot, ready) = (StoreSlot::default(), environment.ready.clone());
         let parts = ServerParts {
             store: slot.clone(),
+            metad: Arc::clone(&links.metad),
             start_admin,
             local_fats: links.local_fats,
             registry: environment.registry.clone(),

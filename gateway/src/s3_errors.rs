@@ -4,7 +4,7 @@
 use parking_lot::Mutex;
 use std::time::{Duration, Instant};
 use tracing::{error, warn};
-use ullage_gateway_core::error::{AbortReason, Error, METAD_OVERLOADED};
+use ullage_gateway_core::error::{AbortReason, Error, METAD_OVERLOADED, ReadFault};
 use ullage_model::ids::ReservationId;
 use ullage_model::limits;
 use ullage_model::rejection::{Rejection, ReservationProblem};
@@ -111,6 +111,11 @@ pub(crate) fn s3_error(error: Error) -> S3Error {
             )
         }
         // The read path has logged the cause.
+        Error::Unreadable { reason, .. } if reason.last_fault() == Some(&ReadFault::AbsentFromPreview) => S3Error::new(
+            ErrorCode::ServiceUnavailable,
+            "A disk or vendor that this object needs is not connected to this preview of a restore. `ullage admin restore status` lists the absent ones.",
+        )
+        .with_cause(Refusal::Vendors),
         Error::Unreadable { is_offline: true, .. } => S3Error::new(
             ErrorCode::ServiceUnavailable,
             "Too many of the disks or servers that store this object are offline. Try again later. If they do not return, it is lost.",

@@ -6,6 +6,7 @@ use super::users::KeyCommand;
 use super::{Command, findings};
 use reqwest::StatusCode;
 use ullage_model::health::Code;
+use ullage_protocol::restore::PREVIEW_REASON;
 
 /// Appends a suggested next step to `error`, if one is known.
 pub(super) fn with_advice(error: anyhow::Error, command: Option<&Command>) -> anyhow::Error {
@@ -36,7 +37,9 @@ fn remedy(error: &anyhow::Error) -> Option<&'static str> {
             }
         });
     }
-    Some(match error.downcast_ref::<AdminApiError>()?.code.as_str() {
+    let api_error = error.downcast_ref::<AdminApiError>()?;
+    Some(match api_error.code.as_str() {
+        _ if api_error.message.contains(PREVIEW_REASON) => return None,
         _ if is_starting(error) => {
             "wait until the node has started; `ullage admin status` shows what it is waiting for"
         }

@@ -15,6 +15,7 @@ use std::time::Duration;
 use ullage_admin_api::status::{GetStatus, Status};
 use ullage_admin_api::{EncodedRequest, ErrorBody, JsonRequest, PagedRequest, SERVICE};
 use ullage_node::credentials::Credentials;
+use ullage_protocol::restore::PREVIEW_REASON;
 use ullage_s3_client::ServiceError;
 use ullage_s3_client::signing::{self, Signer};
 use ullage_transport::trusted_cas::TrustedCas;
@@ -314,7 +315,11 @@ impl Client {
             .as_ref()
             .err()
             .and_then(|it| it.downcast_ref::<AdminApiError>());
-        let is_rejected = error.is_some_and(|it| KEYS_REJECTED.contains(&it.code.as_str()));
+        // The preview of a restore rejects a read only because of its keys.
+        let is_rejected = error.is_some_and(|it| {
+            KEYS_REJECTED.contains(&it.code.as_str())
+                || (request.method == "GET" && it.message == PREVIEW_REASON)
+        });
         let Some(fallback) = self.fallback.as_ref().filter(|_| is_rejected) else {
             return result;
         };

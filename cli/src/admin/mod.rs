@@ -39,6 +39,7 @@ mod print;
 mod proof;
 mod recover;
 mod reserve;
+mod restore;
 mod rotation;
 mod scrub;
 mod secret;
@@ -141,6 +142,9 @@ enum Command {
     /// Back up the metadata. A full restore needs this backup, the vendors, the key-encryption key and, in a
     /// cluster, the cluster secret.
     Backup(Backup),
+    /// Review and accept the read-only preview that --restore-from gives.
+    #[command(subcommand)]
+    Restore(restore::RestoreCommand),
     /// Show or set how long deleted data is kept before it is erased.
     #[command(subcommand)]
     DeletionDelay(deletion_delay::DelayCommand),
@@ -331,6 +335,7 @@ async fn dispatch(client: &Client, global: &Options, command: &Command, out: Pri
         Command::Apply(options) => apply::run(client, options, out).await,
         Command::Status(options) => status::run(client, options, out).await,
         Command::Backup(options) => backup::run(client, options, out).await,
+        Command::Restore(command) => restore::run(client, command, out).await,
         Command::Doctor(options) => doctor::run(client, global, options, out).await,
         Command::Alert(alerts::AlertCommand::Test) => alerts::test(client, out).await,
         Command::Trace(options) => trace::run(client, options, out).await,

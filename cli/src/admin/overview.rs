@@ -160,6 +160,9 @@ fn steps(state: State, status: &Status, options: &Options) -> Vec<Step> {
 /// Returns suggestions for the root user: first those for current problems, the most urgent first, and then
 /// the general ones.
 fn root_steps(status: &Status) -> Vec<(&'static str, &'static str)> {
+    if status.is_preview() {
+        return vec![("restore status", "review the preview, and see how to accept it")];
+    }
     let repair_status = status.upkeep.as_ref();
     let chunks = repair_status.and_then(|repair_status| repair_status.chunks.as_ref());
     let outbox = status.outbox.as_ref();
@@ -213,6 +216,10 @@ mod tests {
             (json!({"chunks": {"lost": 0}}), "doctor"),
             (json!({"chunks": {"lost": 1}, "distrusted": ["v1"]}), "fat lost"),
             (json!({"distrusted": ["v1"]}), "vendor audits"),
+            (
+                json!({"findings": [{"code": "restore_preview"}]}),
+                "restore status",
+            ),
             (json!({"room": {"capacity": 0}}), "invite vendor"),
             (json!({"outbox": {"full": ["hook"]}}), "target list"),
         ] {

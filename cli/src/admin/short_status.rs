@@ -21,7 +21,7 @@ pub(super) async fn paragraphs(client: &Client, status: &Status, numbers: Number
     };
     let report = String::from_iter(fields(status).into_iter().map(line));
     let mut paragraphs = vec![suggestion::connect(&report)];
-    if status.has_disks() {
+    if status.has_disks() && !status.is_preview() {
         paragraphs.push(match client.call(&ListDisks {}).await {
             Ok(disks) => Table::rows(&disks, &disks::COLUMNS[..DISK_COLUMNS]).to_text(numbers),
             Err(error) => format!("The disks cannot be listed: {error}"),
@@ -62,6 +62,9 @@ fn fields(status: &Status) -> Vec<(&'static str, String)> {
     };
     let hidden = notes.split_off((FINDING_LINES.saturating_sub(fields.len()) / 2).min(notes.len()));
     fields.insert(0, ("state", state.to_owned()));
+    if status.is_preview() {
+        return fields;
+    }
     fields.extend(notes.into_iter().flatten());
     fields.extend(health.protection.iter().flat_map(|protection| protection.lines()));
     let free = |bytes| format!("{} free for large objects", format_bytes(bytes));
@@ -118,6 +121,21 @@ mod tests {
             "details|`ullage admin status --all`, with 3 more notes",
         ];
         assert_eq!(lines(status), expected);
+    }
+
+    #[test]
+    fn preview_has_only_its_finding() {
+        let finding = json!({"code": "restore_preview", "severity": "critical", "unhealthy": true, "cause": "c", "next_step": "Review."});
+        let lines =
+            lines(json!({"summary": "read-only preview: c", "findings": [finding], "usable_bytes": 5}));
+        assert_eq!(
+            lines,
+            [
+                "state|read-only preview",
+                "cause|c (restore_preview)",
+                "action|Review."
+            ]
+        );
     }
 
     #[test]

@@ -137,6 +137,9 @@ fn paragraphs(status: &Raw<Status>, numbers: Numbers) -> Vec<String> {
     }
     tables.push(("Deleted data", deleted));
     tables.push(("Metadata service", Table::facts(&rest)));
+    if status.typed.is_preview() {
+        tables.clear();
+    }
     let tables = tables.iter().filter(|(_, table)| !table.is_empty());
     let tables = tables.map(|(title, table)| format!("{title}:\n{}", table.to_text(numbers)));
     repair_status

@@ -8,7 +8,7 @@ use clap::Command;
 const ADMIN_GROUPS: [(&str, &str); 6] = [
     (
         "Everyday commands",
-        "status doctor alert disk user key bucket deletion-delay backup off-site",
+        "status doctor alert disk user key bucket deletion-delay backup restore off-site",
     ),
     ("Access and encryption", "account kms kek secret trace"),
     ("Data and placement", "apply import class fat target replication"),

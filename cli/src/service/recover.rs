@@ -39,7 +39,8 @@ pub fn run(settings: &MetadFile, surroundings: &Surroundings, accept_loss: bool)
         if settings.peers.len() > remains.members.len() {
             println!(
                 "Warning: this replica knows fewer nodes than --peers lists. If it has returned to a snapshot from before they joined, \
-                 a recovery loses every write since then. In that case, start all nodes with `--restore-from vendors` instead."
+                 a recovery loses every write since then. In that case, start all nodes with `--restore-from vendors` instead, \
+                 and run `ullage admin restore status`."
             );
         }
         let members: Vec<String> = remains
@@ -87,7 +88,8 @@ pub fn accept(data: &Path, surroundings: &Surroundings, ca: Option<&ClusterCas>)
     }
     println!(
         "Vendors will quarantine the chunks of any lost writes. The previous data is in {}; delete that once the store is healthy.\n\
-         To restore such writes from a backup later, set --restore-until to a time before this recovery.",
+         To restore such writes from a backup later, start with --restore-from, and with --restore-until at a time before this recovery. \
+         That gives a preview, which `ullage admin restore status` describes.",
         data.join(recover::OLD_DATA_DIRECTORY).display()
     );
     Ok(())

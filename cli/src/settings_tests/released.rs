@@ -1,5 +1,6 @@
 //! Every TOML key, flag and variable of the releases up to 0.4.0 is still accepted. Renaming a field renames all three, which would break
-//! operators' files and units, so nothing may be removed from these samples.
+//! operators' files and units, so nothing may be removed from these samples. The exceptions are `restore_in_place`, `restore_without_peers`
+//! and `restore_without_friends`, whose decisions `ullage admin restore accept` takes.
 
 use crate::Arguments;
 use clap::{CommandFactory as _, Parser as _};
@@ -26,7 +27,6 @@ const METAD_AND_STANDALONE: &str = r#"
     restore_from = "backup"
     restore_until = "2026-12-20T14:00:00Z"
     restore_key_file = "key"
-    restore_in_place = true
     lifecycle_day_ms = "10s"
     initial_deletion_delay_ms = "24h"
     metadata_memory = "1GiB"
@@ -34,8 +34,6 @@ const METAD_AND_STANDALONE: &str = r#"
 
 const METAD_AND_NODE: &str = r#"
     restore_after_rotation = true
-    restore_without_peers = true
-    restore_without_friends = true
     metadata_mirror = false
     [raft]
     heartbeat_ms = 100

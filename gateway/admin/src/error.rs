@@ -11,7 +11,7 @@ use ullage_metad_health::gateway;
 use ullage_model::rejection::IdentityProblem;
 use ullage_model::rejection::{Rejection, ReservationProblem};
 use ullage_s3_client::signing::Unsignable;
-use ullage_s3_protocol::{Credential, S3Error};
+use ullage_s3_protocol::S3Error;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct AdminError {
@@ -48,12 +48,7 @@ impl AdminError {
 
     /// Returns the error of a gateway that has no session yet. Only the root keys can be verified then, so no other caller learns the
     /// paths of disks or the addresses of peers.
-    pub(super) fn starting(shared: &ApiContext, credential: Option<Credential>) -> Self {
-        let root = shared.root.get();
-        let is_root = credential.is_some_and(|credential| {
-            credential.access_key() == root.access_key
-                && credential.verify(&root.secret_key, &shared.signing_keys).is_ok()
-        });
+    pub(super) fn starting(shared: &ApiContext, is_root: bool) -> Self {
         let finding = match shared.startup.step() {
             Some(step) if is_root => gateway::starting(&step.to_string(), step.advice()),
             Some(_) => gateway::starting("its metadata service is not ready yet", None),

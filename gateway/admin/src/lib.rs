@@ -12,11 +12,13 @@ mod handlers;
 mod invitation;
 mod response;
 
+use bytes::Bytes;
 use call::Call;
 use console::Console;
 use counters::Counters;
 use error::{AdminError, Result};
 use futures::FutureExt as _;
+use handlers::restore;
 use http::request::Parts;
 use http::{Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
@@ -32,6 +34,7 @@ use ullage_gateway::api::context::{Api, ApiContext};
 use ullage_gateway::api::io::request_body::{RequestBody, document_memory};
 use ullage_gateway::api::io::response_body::ResponseBody;
 use ullage_gateway::api::limits::{ADMIN_BODY_BYTES_MAX, ROOT_ADMIN_BODY_BYTES_MAX};
+use ullage_gateway::api::preview::reject_in_preview;
 use ullage_gateway::api::s3::call::authorize::Caller;
 use ullage_gateway::api::wrong_port;
 use ullage_gateway::http::AdminParts;
@@ -41,7 +44,7 @@ use ullage_gateway_core::tenant;
 use ullage_model::namespace::identity::AdminRights;
 use ullage_model::namespace::rows::ANONYMOUS_USER;
 use ullage_s3_protocol::time::UnixMs;
-use ullage_s3_protocol::{BodyPlan, BodyUse, Credential, Endpoint, Head, Realm};
+use ullage_s3_protocol::{Authenticated, BodyPlan, BodyUse, Credential, Endpoint, Head, Realm};
 use ullage_transport::health;
 use ullage_transport::metrics_token::MetricsToken;
 use ullage_transport::supervisor::Supervisor;
@@ -160,16 +163,19 @@ impl AdminApi {
             let message = "the admin API does not accept temporary credentials: sign the request with a user's long-term access key";
             return Err(AdminError::new(StatusCode::BAD_REQUEST, "InvalidToken", message));
         }
+        let rest = head.key().filter(|_| head.bucket() == Some("v1"));
+        let path = format!("/v1/{}", rest.unwrap_or_default());
         let Some(store) = self.shared.store() else {
-            return Err(AdminError::starting(&self.shared, Some(credential)));
+            return Box::pin(self.perform_without_session(&head, &path, credential, body)).await;
         };
         let identity =
             ullage_gateway::api::identity::identify(&self.shared, store, credential.access_key()).await?;
         let authenticated = credential.verify(identity.secret(), &self.shared.signing_keys)?;
         identity.record_use(&self.shared, store, SERVICE);
-        let rest = head.key().filter(|_| head.bucket() == Some("v1"));
-        let path = format!("/v1/{}", rest.unwrap_or_default());
         let (route, parameter) = find_route(parts.method.as_str(), &path)?;
+        if route.method != "GET" && !restore::serves(route) {
+            reject_in_preview(store)?;
+        }
         let mut rights = identity.admin_rights(store).await?;
         admission::admit_unless_operator(store, &identity, rights).await?;
         let bytes_max = if rights == AdminRights::Full {
@@ -177,12 +183,7 @@ impl AdminApi {
         } else {
             ADMIN_BODY_BYTES_MAX
         };
-        let body_use = BodyUse::Document {
-            bytes_max: bytes_max as u64,
-            checksummed: true,
-        };
-        let plan = BodyPlan::new(&head, &authenticated, body_use)?;
-        let document = body.document(plan, &self.documents).await?;
+        let document = self.document(&head, &authenticated, body, bytes_max).await?;
         if rights != AdminRights::None {
             // The client may have delayed the body until after a revocation.
             rights = identity.admin_rights(store).await?;
@@ -229,6 +230,45 @@ impl AdminApi {
             );
         });
         line.during(response, |error| error.code).await
+    }
+
+    /// Without a session, only the root keys can be verified, and only the routes of a restore work.
+    async fn perform_without_session(
+        &self,
+        head: &Head<'_>,
+        path: &str,
+        credential: Credential,
+        body: &mut RequestBody,
+    ) -> Result<Response<ResponseBody>> {
+        let root = self.shared.root.get();
+        let is_root_key = credential.access_key() == root.access_key;
+        let verified = credential.verify(&root.secret_key, &self.shared.signing_keys);
+        let Some(authenticated) = verified.ok().filter(|_| is_root_key) else {
+            return Err(AdminError::starting(&self.shared, false));
+        };
+        let route = match find_route(head.method().as_str(), path) {
+            Ok((route, _)) if restore::serves(route) => route,
+            _ => return Err(AdminError::starting(&self.shared, true)),
+        };
+        let document = self
+            .document(head, &authenticated, body, ADMIN_BODY_BYTES_MAX)
+            .await?;
+        restore::handle_without_session(&self.shared, route, &document).await
+    }
+
+    async fn document(
+        &self,
+        head: &Head<'_>,
+        authenticated: &Authenticated,
+        body: &mut RequestBody,
+        bytes_max: usize,
+    ) -> Result<Bytes> {
+        let body_use = BodyUse::Document {
+            bytes_max: bytes_max as u64,
+            checksummed: true,
+        };
+        let plan = BodyPlan::new(head, authenticated, body_use)?;
+        Ok(body.document(plan, &self.documents).await?)
     }
 
     async fn respond(&self, request: Request<Incoming>) -> Response<ResponseBody> {

@@ -148,6 +148,8 @@ pub struct SequenceLimits {
 pub const SESSION_RENEW_OVERDUE_AFTER: Duration = Duration::from_secs(5);
 /// How often the session is renewed.
 pub const SESSION_RENEW_INTERVAL: Duration = Duration::from_millis(SESSION_MS / 3);
+/// The same in the preview of a restore. Only a renewal shows that a vendor has arrived, or that the preview has ended.
+pub const PREVIEW_RENEW_INTERVAL: Duration = Duration::from_secs(1);
 /// A session may have expired if its last successful renewal is this old.
 pub const SESSION_MAY_EXPIRE_AFTER: Duration = Duration::from_millis(SESSION_MS);
 /// The minimum interval between refreshes of the view that are caused by something missing from it.

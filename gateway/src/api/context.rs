@@ -20,6 +20,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::SetOnce;
+use ullage_gateway_core::cluster::metad_client::MetadClient;
 use ullage_gateway_core::data::outage::VendorOutage;
 use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::environment::{Clock, Randomness};
@@ -220,6 +221,8 @@ pub struct ApiContext {
     pub(crate) listings: Budget,
     pub(crate) selects: SelectSlots,
     pub(crate) store: StoreSlot,
+    /// For calls that must work before the gateway has a session.
+    pub metad: Arc<dyn MetadClient>,
     pub(crate) ready: Readiness,
     pub startup: Startup,
     pub health: HealthWatch,
@@ -257,6 +260,11 @@ impl ApiContext {
         self.store.get()
     }
 
+    /// Returns whether the gateway serves the preview of a restore.
+    pub fn is_preview(&self) -> bool {
+        self.store().is_some_and(|store| store.is_preview())
+    }
+
     /// The check for load balancers. Readiness ignores the quorum, because Kubernetes would otherwise also cut off the admin API,
     /// which reports the outage.
     ///
@@ -268,6 +276,8 @@ impl ApiContext {
             Some(store) if !store.reaches_quorum() => {
                 "this gateway cannot reach a quorum of the metadata nodes\n"
             }
+            // A preview checks no vendors, and may read from friends alone.
+            Some(store) if store.is_preview() => return (StatusCode::OK, "ready\n"),
             Some(store) => {
                 let check = Box::pin(async {
                     // Sessions are renewed even while the metadata service refuses to serve objects, as after a rollback.

@@ -1,6 +1,7 @@
 //! Resolves the credentials in a request to the identity that owns them.
 
 use super::context::{ApiContext, RootKeys};
+use super::preview::reject_in_preview;
 use crate::api::trace;
 use crate::s3_errors::s3_error;
 use std::sync::Arc;
@@ -88,6 +89,7 @@ pub(crate) async fn identify_signer<'a>(
     let Some(text) = credential.session_token() else {
         return identify(shared, store, access_key).await.inspect(note_key);
     };
+    reject_in_preview(store)?;
     let token = store
         .open_session_token(access_key, text)
         .ok_or(ErrorCode::InvalidToken)?;
@@ -116,6 +118,7 @@ pub async fn identify<'a>(shared: &'a ApiContext, store: &Store, access_key: &st
     if access_key == root.access_key {
         return Ok(Identity::Root(root));
     }
+    reject_in_preview(store)?;
     let found = store.user(access_key).await;
     found
         .map(Identity::User)

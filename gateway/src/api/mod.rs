@@ -13,6 +13,7 @@ pub mod limits;
 pub mod metrics;
 pub mod oidc;
 pub(crate) mod own_names;
+pub mod preview;
 pub mod reservations;
 pub mod s3;
 pub(crate) mod select_slots;

@@ -35,6 +35,7 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use ullage_gateway_core::cluster::local_fats::LocalFats;
+use ullage_gateway_core::cluster::metad_client::MetadClient;
 use ullage_gateway_core::environment::{Clock, Randomness};
 use ullage_gateway_core::error::Error;
 use ullage_gateway_core::memory::Budget;
@@ -112,6 +113,7 @@ pub struct AdminParts {
 #[derive(Debug)]
 pub struct ServerParts {
     pub store: StoreSlot,
+    pub metad: Arc<dyn MetadClient>,
     pub start_admin: StartAdmin,
     /// Access to the vendors' local FATs, where this process can query them.
     pub local_fats: Arc<dyn LocalFats>,
@@ -191,6 +193,7 @@ pub fn run(
             listings: Budget::new(LISTING_MEMORY, "the gateway's listing memory is exhausted"),
             selects: SelectSlots::default(),
             store: parts.store,
+            metad: parts.metad,
             ready: parts.ready,
             startup: parts.startup,
             health: HealthWatch::new(certificates.clone()),

@@ -27,7 +27,7 @@ pub(crate) struct WorkerContext {
 
 /// The gateway that the workers run in.
 pub(crate) trait Host: Send + Sync {
-    /// Returns the data path, or `None` while the gateway is not serving S3.
+    /// Returns the data path, or `None` while the gateway is not serving S3, or serves the preview of a restore.
     fn serving(&self) -> Option<&Arc<Store>>;
 
     /// Stores a file about the bucket `source` at `destination`, as a PutObject of the destination's service.

@@ -112,7 +112,7 @@ impl Keys {
         response
     }
 
-    async fn expect_error(&self, request: &str, code: &str) {
+    pub async fn expect_error(&self, request: &str, code: &str) {
         let response = self.call(request).await;
         assert_eq!(
             response.element("Code").as_deref(),

@@ -34,6 +34,7 @@ mod partial_credentials;
 mod parts;
 mod policies;
 mod policy_text;
+mod preview;
 mod proofs;
 mod public_access;
 mod regions;
@@ -235,6 +236,7 @@ impl Gateway {
         ready.set(true);
         let parts = ServerParts {
             store: Arc::clone(&store).into(),
+            metad: metad.clone(),
             start_admin: ullage_gateway_admin::start,
             local_fats: Arc::new(InMemoryLocalFats(Arc::clone(&agents))),
             registry,

@@ -107,6 +107,18 @@ async fn start(hops: [Option<u8>; 3], objects: u32) -> (Harness, Arc<Client>) {
 }
 
 #[tokio::test(start_paused = true)]
+async fn reads_of_a_preview_are_never_confirmed() {
+    let (gateway, client) = start([None; 3], 1).await;
+    for is_preview in [true, false] {
+        gateway.metad.set_preview(is_preview).await;
+        gateway.store.refresh().await.unwrap();
+        gateway.get("0").await.unwrap().unwrap();
+        let confirmed: u64 = client.take(2).await.iter().map(|(_, bytes)| bytes).sum();
+        assert_eq!(confirmed, if is_preview { 0 } else { stored_bytes(OBJECT_BYTES) });
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn reads_spread_over_the_equal_paths_with_the_fewest_hops() {
     for (hops, expected) in [
         ([Some(4), Some(4), Some(4)], vec![1, 2, 3]),

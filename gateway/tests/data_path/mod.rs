@@ -10,6 +10,7 @@ mod deleted_reads;
 mod downloads;
 mod network_links;
 mod outcomes;
+mod preview;
 mod slow_reads;
 mod slow_writes;
 mod tenants;

@@ -127,6 +127,7 @@ fn poll_with_key_proof() {
         name: "oak".to_owned(),
         finished: None,
         key_proof: Some(Signature(Bytes::from_static(&[4; 64]))),
+        address: Some("oak:9320".to_owned()),
     };
     check("key-proof", &poll);
 }

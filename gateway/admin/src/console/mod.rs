@@ -54,7 +54,7 @@ const PUBLIC_ROUTES: [(&str, &str); 4] = [
 ];
 /// The routes that must work without a metadata quorum: the session itself, and the overview that reports the
 /// outage. All others fail if the stored sign-outs cannot be read.
-const OUTAGE_ROUTES: [(&str, &str); 9] = [
+const OUTAGE_ROUTES: [(&str, &str); 10] = [
     ("GET", "/session"),
     ("PUT", "/session"),
     ("DELETE", "/session"),
@@ -64,6 +64,7 @@ const OUTAGE_ROUTES: [(&str, &str); 9] = [
     ("GET", "/v1/disks"),
     ("GET", "/v1/metad"),
     ("GET", "/v1/rates"),
+    ("GET", "/v1/restore"),
 ];
 /// Maximum size of a request body for the console's own routes: enough for a 1024-byte key with every byte
 /// escaped, plus a few names.
@@ -297,7 +298,7 @@ impl Console {
     fn store(&self) -> Result<&Arc<Store>> {
         self.shared
             .store()
-            .ok_or_else(|| AdminError::starting(&self.shared, None))
+            .ok_or_else(|| AdminError::starting(&self.shared, false))
     }
 
     fn iam_request<'a>(&'a self, head: &'a Head<'a>, peer: Peer) -> Result<iam::IncomingIamRequest<'a>> {

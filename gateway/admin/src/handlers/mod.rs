@@ -26,6 +26,7 @@ mod proof;
 mod recovery;
 mod repair;
 mod reservations;
+pub(super) mod restore;
 mod scrubs;
 mod secret;
 mod settlement;
@@ -67,6 +68,7 @@ const FAMILIES: &[&[Handler]] = &[
     date::HANDLERS,
     deletion_delay::HANDLERS,
     off_site::HANDLERS,
+    restore::HANDLERS,
     secret::HANDLERS,
     settlement::HANDLERS,
     status::HANDLERS,

@@ -92,7 +92,9 @@ pub(crate) async fn follow_rotation(kek: Kek, keeper: Arc<SessionKeeper>) {
             }
             Ok::<(), Error>(())
         };
-        if let Err(error) = round.await {
+        if !session.is_preview
+            && let Err(error) = round.await
+        {
             tracing::warn!(%error, "cannot synchronize the key-encryption key rotation with the cluster; will retry");
         }
         tokio::time::sleep(SESSION_MAINTENANCE_INTERVAL).await;

@@ -65,6 +65,7 @@ use ullage_protocol::metad::{
     AllocateRequest, AllocateReservedRequest, MetadError, OpenSessionReply, ProvisionalFat, QueryReply,
     RenewSessionReply, ResolveRequest, SubmitReply, SubmitRequest, VendorInfo,
 };
+use ullage_protocol::restore::PREVIEW_REASON;
 use ullage_transport::supervisor::Supervisor;
 
 /// The gateway's snapshot of the cluster state. Each session renewal replaces it as a whole.
@@ -206,6 +207,8 @@ pub struct Session {
     pub id: SessionId,
     pub cluster: ClusterId,
     pub epoch: Epoch,
+    /// The session belongs to the preview of a restore. It only reads, and reports nothing to the metadata service or to vendors.
+    pub is_preview: bool,
     /// The leases for general use.
     pub lease_pool: Arc<LeasePool>,
     /// The leases from reservations.
@@ -238,6 +241,7 @@ impl Session {
             id: opened.session,
             cluster: opened.cluster,
             epoch: opened.epoch,
+            is_preview: opened.is_preview,
             lease_pool: Arc::new(LeasePool::default()),
             reserved: ReservationPools::default(),
             readers: Arc::new(Readers::default()),
@@ -356,6 +360,9 @@ impl Session {
     /// A rejection, or `OutcomeUnknown` if the outcome could not be determined in time. After any other
     /// error, the command has definitely not been applied.
     pub async fn submit(&self, command: SessionCommand) -> Result<Reply, Error> {
+        if self.is_preview {
+            return Err(Error::Unavailable(PREVIEW_REASON.to_owned()));
+        }
         let _wait = crate::request_times::wait_for_metadata();
         let command = origin::attach(importing::attach(command), &*self.context.clock);
         let began = self.context.clock.monotonic();

@@ -23,14 +23,15 @@ use crate::cluster::recalls;
 use crate::cluster::session::{ClusterView, GatewayContext, Session};
 use crate::error::Error;
 use crate::limits::{
-    METAD_ALLOCATE_TIMEOUT, METAD_BACKOFF, RECALL_POLL_INTERVAL, SESSION_MAINTENANCE_INTERVAL,
-    SESSION_MAY_EXPIRE_AFTER, SESSION_RENEW_INTERVAL, SESSION_RENEW_OVERDUE_AFTER, VIEW_REFRESH_INTERVAL_MIN,
+    METAD_ALLOCATE_TIMEOUT, METAD_BACKOFF, PREVIEW_RENEW_INTERVAL, RECALL_POLL_INTERVAL,
+    SESSION_MAINTENANCE_INTERVAL, SESSION_MAY_EXPIRE_AFTER, SESSION_RENEW_INTERVAL,
+    SESSION_RENEW_OVERDUE_AFTER, SETTINGS_CACHE_TTL, VIEW_REFRESH_INTERVAL_MIN,
 };
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -54,6 +55,8 @@ pub struct SessionKeeper {
     context: Arc<GatewayContext>,
     pub(crate) gateway: String,
     current: RwLock<Arc<Session>>,
+    /// The cluster of the ended sessions. A preview does not count, because its successor may come from another cluster's backup.
+    cluster: OnceLock<ClusterId>,
     wake_renewal: Arc<Notify>,
     wake_maintenance: Notify,
     ticks: Ticks,
@@ -78,6 +81,7 @@ impl SessionKeeper {
             context,
             gateway,
             current: RwLock::new(session),
+            cluster: OnceLock::new(),
             wake_renewal: wake,
             wake_maintenance: Notify::new(),
             ticks: Ticks::start(),
@@ -106,6 +110,12 @@ impl SessionKeeper {
     #[must_use]
     pub fn session(&self) -> Arc<Session> {
         Arc::clone(&self.current.read())
+    }
+
+    /// Returns whether the current session belongs to the preview of a restore.
+    #[must_use]
+    pub fn is_preview(&self) -> bool {
+        self.current.read().is_preview
     }
 
     /// Returns the current session, or opens a new one if it has ended. A session that has not been renewed
@@ -266,13 +276,15 @@ impl SessionKeeper {
         for lease_pool in session.lease_pools() {
             let _ = lease_pool.retire_all();
         }
-        let confirmations = &self.context.transfers.confirmations;
-        futures::future::join3(
-            confirmations.send_at_shutdown(&*self.context.agents),
-            self.context.transfers.report_at_shutdown(&session),
-            self.context.key_uses.report_at_shutdown(&session),
-        )
-        .await;
+        if !session.is_preview {
+            let confirmations = &self.context.transfers.confirmations;
+            futures::future::join3(
+                confirmations.send_at_shutdown(&*self.context.agents),
+                self.context.transfers.report_at_shutdown(&session),
+                self.context.key_uses.report_at_shutdown(&session),
+            )
+            .await;
+        }
         self.context
             .metad
             .end_session(session.id)
@@ -284,8 +296,12 @@ impl SessionKeeper {
         Box::pin(async move {
             let called_at = self.context.clock.monotonic();
             let _guard = self.renewing.lock().await;
-            if !self.session().has_ended() {
+            let previous = self.session();
+            if !previous.has_ended() {
                 return Ok(());
+            }
+            if !previous.is_preview {
+                self.cluster.get_or_init(|| previous.cluster);
             }
             let now = self.context.clock.monotonic();
             self.check_failure_since(called_at)?;
@@ -293,10 +309,15 @@ impl SessionKeeper {
                 &self.context,
                 &self.gateway,
                 &self.wake_renewal,
-                Some(self.session().cluster),
+                self.cluster.get().copied(),
             )
             .await;
             let session = opened.map_err(|error| self.record_failure(now, error))?;
+            if previous.is_preview {
+                // The new session may have another history. The preview's cached rows must expire before they could authorize a request.
+                tokio::time::sleep(SETTINGS_CACHE_TTL).await;
+                self.context.paths.retain_vendors(|_| false);
+            }
             *self.current.write() = session;
             Ok(())
         })
@@ -350,12 +371,13 @@ impl SessionKeeper {
     }
 
     async fn run_renewal(&self) {
-        let mut due = SESSION_RENEW_INTERVAL;
+        let mut due = self.renew_interval();
         loop {
             let _ = tokio::time::timeout(due, self.wake_renewal.notified()).await;
             self.wake_maintenance.notify_one();
             due = match self.renew_if_due().await {
-                Ok(()) => SESSION_RENEW_INTERVAL
+                Ok(()) => self
+                    .renew_interval()
                     .saturating_sub(self.view_age())
                     .max(METAD_BACKOFF.first),
                 Err(error) => {
@@ -373,7 +395,7 @@ impl SessionKeeper {
         if session.has_ended() {
             return self.reopen().await;
         }
-        if self.view_age() + Duration::from_millis(1) >= SESSION_RENEW_INTERVAL
+        if self.view_age() + Duration::from_millis(1) >= self.renew_interval()
             || session.sequences.should_renew_early()
             || self.view_age() >= VIEW_REFRESH_INTERVAL_MIN
                 && session.awaits_space.swap(false, Ordering::Relaxed)
@@ -381,6 +403,13 @@ impl SessionKeeper {
             return self.renew().await;
         }
         Ok(())
+    }
+
+    fn renew_interval(&self) -> Duration {
+        match self.is_preview() {
+            true => PREVIEW_RENEW_INTERVAL,
+            false => SESSION_RENEW_INTERVAL,
+        }
     }
 
     /// Returns the next multiple of `interval` since the start. Periodic tasks that wait for it share one wake-up of the process.
@@ -420,12 +449,14 @@ impl SessionKeeper {
             let due = self.next_tick(SESSION_MAINTENANCE_INTERVAL);
             let _ = tokio::time::timeout_at(due, self.wake_maintenance.notified()).await;
             let session = self.session();
-            self.maintain_leases(&session).await;
-            self.flush_deferred_work(&session).await;
-            let now = self.context.clock.monotonic();
-            self.context.transfers.report_if_due(&session, now).await;
-            let wall = self.context.clock.wall();
-            self.context.key_uses.report_if_due(&session, now, wall).await;
+            if !session.is_preview {
+                self.maintain_leases(&session).await;
+                self.flush_deferred_work(&session).await;
+                let now = self.context.clock.monotonic();
+                self.context.transfers.report_if_due(&session, now).await;
+                let wall = self.context.clock.wall();
+                self.context.key_uses.report_if_due(&session, now, wall).await;
+            }
             self.update_metrics(&session);
         }
     }

@@ -22,6 +22,9 @@ pub async fn run(engine: Arc<Engine>) {
         }
         // If the report is lost, the leader orders the same checks again.
         let previous = std::mem::take(&mut report);
+        if engine.keeper.is_preview() {
+            continue;
+        }
         match engine.context.metad.call(calls::ADDRESS_CHECKS, previous).await {
             Ok(orders) => {
                 let checks = orders.checks.into_iter();

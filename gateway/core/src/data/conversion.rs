@@ -90,7 +90,7 @@ impl Converter<'_> {
     /// Works on the next page of the queue, and returns how long to wait before the next step.
     async fn step(&mut self) -> Result<Duration, Error> {
         let session = self.engine.keeper.session();
-        if session.view().unconverted == 0 {
+        if session.view().unconverted == 0 || session.is_preview {
             self.failure.clear();
             return Ok(self.engine.keeper.next_tick(POLL_INTERVAL) - Instant::now());
         }

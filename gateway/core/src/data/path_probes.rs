@@ -99,9 +99,10 @@ pub async fn run(engine: Arc<Engine>) {
 }
 
 /// Schedules a first probe soon, with jitter, for each new vendor, and stops probing those that are removed,
-/// dead or revoked.
+/// dead or revoked. The preview of a restore probes none.
 fn update_schedule(engine: &Engine, view: &ClusterView, due: &mut BTreeMap<VendorId, Instant>) {
-    let is_retired = |state| matches!(state, VendorState::Dead | VendorState::Revoked);
+    let is_preview = engine.keeper.is_preview();
+    let is_retired = |state| is_preview || matches!(state, VendorState::Dead | VendorState::Revoked);
     due.retain(|&vendor, _| !is_retired(view.state(vendor)));
     for (&vendor, info) in &view.vendors {
         if !is_retired(info.row.state) && !due.contains_key(&vendor) {

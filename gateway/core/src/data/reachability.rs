@@ -91,9 +91,10 @@ async fn keep_checking(engine: &Engine, results: &Mutex<Results>) {
 }
 
 fn vendors_to_check(engine: &Engine) -> BTreeMap<VendorId, String> {
-    let view = engine.keeper.session().view();
+    let session = engine.keeper.session();
+    let view = session.view();
     let rows = view.vendors.values().map(|info| &info.row);
-    rows.filter(|row| expects_connections(row))
+    rows.filter(|row| !session.is_preview && expects_connections(row))
         .map(|row| (row.vendor, row.characteristics.address.clone()))
         .collect()
 }

@@ -218,6 +218,12 @@ impl Store {
         !self.engine.keeper.session().has_ended()
     }
 
+    /// Returns whether the gateway's latest session belongs to the preview of a restore.
+    #[must_use]
+    pub fn is_preview(&self) -> bool {
+        self.engine.keeper.is_preview()
+    }
+
     /// Returns whether a quorum of the metadata service has responded recently.
     #[must_use]
     pub fn reaches_quorum(&self) -> bool {

@@ -39,20 +39,29 @@ impl ReadError {
     /// Whether the last vendor that was tried is starting, stopping or unreachable, or cannot access the copy's
     /// device. The cluster view shows that late or not at all.
     pub(crate) fn is_vendor_unready(&self) -> bool {
-        match self {
-            Self::CopyFailed { fault, .. } => matches!(
-                fault,
+        matches!(
+            self.last_fault(),
+            Some(
                 ReadFault::Unresponsive
+                    | ReadFault::AbsentFromPreview
                     | ReadFault::Refused(
                         ChunkRejection::NotReady | ChunkRejection::Devices(_) | ChunkRejection::Link(_)
                     )
-            ),
+            )
+        )
+    }
+
+    /// Returns the fault of the last copy that was tried.
+    #[must_use]
+    pub fn last_fault(&self) -> Option<&ReadFault> {
+        match self {
+            Self::CopyFailed { fault, .. } => Some(fault),
             Self::TooFewSources {
                 last_failure: Some(cause),
                 ..
             }
-            | Self::Undecodable { cause, .. } => cause.is_vendor_unready(),
-            _ => false,
+            | Self::Undecodable { cause, .. } => cause.last_fault(),
+            _ => None,
         }
     }
 }
@@ -82,6 +91,8 @@ pub enum ReadFault {
     /// The gateway has no access token for the vendor.
     #[error("the vendor is no longer a member of this cluster")]
     UnknownVendor,
+    #[error("the vendor is not connected to this preview of a restore")]
+    AbsentFromPreview,
 }
 
 /// Why stored bytes could not be decrypted.

@@ -32,6 +32,13 @@ pub(super) enum ActionKind {
     CallerIdentity,
 }
 
+impl ActionKind {
+    /// Whether the action changes nothing and issues no credentials.
+    pub(super) fn is_read(self) -> bool {
+        matches!(self, Read(..) | List(_) | Self::Report(_) | Self::CallerIdentity)
+    }
+}
+
 /// Looks up a supported action by name.
 pub(super) fn find(name: &str) -> Option<(&'static str, ActionKind)> {
     ACTIONS.iter().copied().find(|(known, _)| *known == name)

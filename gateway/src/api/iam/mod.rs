@@ -24,6 +24,7 @@ use super::context::ApiContext;
 use super::identity::{Identity, identify_signer, reload_user};
 use super::io::request_body::RequestBody;
 use super::metrics::ServerMetrics;
+use super::preview::reject_in_preview;
 use crate::api::oidc::ClaimSet;
 use crate::api::trace;
 use crate::proxies::Peer;
@@ -223,6 +224,9 @@ impl<'a> IncomingIamRequest<'a> {
     }
 
     async fn perform(&self, request: &Request<'_>, form: &[u8]) -> Result<String> {
+        if !request.work.is_read() {
+            reject_in_preview(self.store)?;
+        }
         if matches!(request.work, ActionKind::WebIdentity) {
             // Verify the token first, so that unauthenticated clients cannot write to the audit log.
             let claims = web_identity::verify(request).await?;
@@ -242,12 +246,9 @@ impl<'a> IncomingIamRequest<'a> {
         })?;
         admission::admit(self.store, &signer).await?;
         let work = Box::pin(run_as_signer(request, &signer));
-        match request.work {
-            ActionKind::Read(..)
-            | ActionKind::List(_)
-            | ActionKind::Report(_)
-            | ActionKind::CallerIdentity => work.await,
-            _ => audited(request, Some(&user_of(&signer)), work).await,
+        match request.work.is_read() {
+            true => work.await,
+            false => audited(request, Some(&user_of(&signer)), work).await,
         }
     }
 
@@ -259,6 +260,7 @@ impl<'a> IncomingIamRequest<'a> {
         let service = Service::of(request.work).name();
         let Some(credential) = Credential::of_query_api(self.head, service, form, UnixMs(request.now.0))?
         else {
+            reject_in_preview(self.store)?;
             return Ok(None);
         };
         let signer = identify_signer(self.shared, self.store, &credential).await?;

@@ -8,7 +8,7 @@ use super::call::progress::{Progress, wait_or_respond_early};
 use super::call::{Call, OperationResponse};
 use super::operations::internal_request::InternalRequestContext;
 use super::operations::operation::{Discovery, Work};
-use super::operations::website_endpoint;
+use super::operations::{select, website_endpoint};
 use super::route::selects_operation;
 use super::{Operation, minio, operations};
 use crate::api::context::{Api, ApiContext, drop_session_cookie};
@@ -17,6 +17,7 @@ use crate::api::io::keepalive_body::KeepaliveBody;
 use crate::api::io::request_body::{ConnectionAction, RequestBody, anonymous_memory, document_memory};
 use crate::api::io::response_body::ResponseBody;
 use crate::api::metrics::{CancellationGuard, ServerMetrics};
+use crate::api::preview::reject_in_preview;
 use crate::api::trace::{self, Recording};
 use crate::api::{iam, s3, wrong_port};
 use crate::proxies::Peer;
@@ -132,6 +133,7 @@ impl S3Api {
             Discovery::None | Discovery::RegionHeader => self.realm(),
         };
         let Some(credential) = Credential::find(head, realm, now)? else {
+            reject_in_preview(store)?;
             return Ok((Authenticated::anonymous(head)?, Caller::anonymous()));
         };
         let identity = identify_signer(&self.shared, store, &credential).await?;
@@ -161,6 +163,7 @@ impl S3Api {
             .with_cause(Refusal::NotReady));
         };
         if self.shared.websites.is_host_of(parts) {
+            reject_in_preview(store)?;
             let origin = InternalRequestContext {
                 shared: &self.shared,
                 store,
@@ -196,6 +199,11 @@ impl S3Api {
         if let Some(operation) = requested {
             progress.set_operation(operation.name);
             Span::current().record("operation", operation.name);
+        }
+        let is_read = matches!(parts.method, Method::GET | Method::HEAD)
+            || requested.is_some_and(|operation| operation.name == select::NAME);
+        if !is_read {
+            reject_in_preview(store)?;
         }
         let operation_work = requested.map(|operation| &operation.work);
         if let Some(Work::Preflight) = operation_work {

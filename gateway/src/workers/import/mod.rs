@@ -63,6 +63,7 @@ pub(crate) async fn run_workers(shared: Arc<WorkerContext>) {
     let mut interval = POLL_INTERVAL;
     loop {
         let Some(store) = shared.host.serving() else {
+            workers.clear();
             sleep(POLL_INTERVAL).await;
             continue;
         };

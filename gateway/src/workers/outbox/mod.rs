@@ -46,7 +46,10 @@ pub(crate) fn run_workers(
         loop {
             let pause = match queues.shared.host.serving().cloned() {
                 Some(store) => queues.poll(&store).await,
-                None => Ok(QUEUE_POLL_INTERVAL),
+                None => {
+                    queues.workers.clear();
+                    Ok(QUEUE_POLL_INTERVAL)
+                }
             };
             // Debug level is enough, because the session keeper already logs an unavailable metadata service.
             let pause = pause.inspect_err(|error| debug!(%error, "cannot poll the outbox queues"));

@@ -6,13 +6,14 @@ use bytes::Bytes;
 use futures::future::join;
 use futures::{FutureExt as _, TryFutureExt as _};
 use std::collections::VecDeque;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::sleep;
 use ullage_gateway_core::cluster::metad_client::{BackupBytes, MetadClient, MetadFuture};
 use ullage_model::codec;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::query;
-use ullage_model::fat::rows::VendorState;
+use ullage_model::fat::rows::{SessionState, VendorState};
 use ullage_model::ids::SessionId;
 use ullage_model::limits::LEASE_MS;
 use ullage_model::namespace::rows::Quota;
@@ -32,6 +33,7 @@ use ullage_protocol::metad::{
 use ullage_protocol::off_site::{CheckRequest, CheckResponse};
 use ullage_protocol::recovery::{RecoveryRequest, RecoveryResponse};
 use ullage_protocol::repair::RepairStatusReply;
+use ullage_protocol::restore::{RestoreRequest, RestoreStatus};
 use ullage_protocol::routes;
 use ullage_protocol::scrub::{ScrubRequest, ScrubResponse};
 use ullage_protocol::trace::OpenTraces;
@@ -67,6 +69,12 @@ pub struct MetadFaults {
     pub format_level: Option<u32>,
     /// Requesting a lease panics in the caller's task.
     pub panic_on_lease: bool,
+    /// New sessions belong to the preview of a restore. The service itself still accepts every call.
+    pub is_preview: bool,
+    /// Renewals list every vendor as dead, as those of a preview do until it has polled.
+    pub are_vendors_absent: bool,
+    /// The status of the restore. Without one, no node responds to that call.
+    pub restore: Option<RestoreStatus>,
 }
 
 /// How a command is lost in transit.
@@ -90,7 +98,11 @@ impl MetadClient for Metad {
             routes::OLDER_SERVICES => Ok(Box::new(OlderServices::default())),
             routes::LIST_DISKS => Ok(Box::new(DiskList::default())),
             routes::REACHABILITY => Ok(Box::new(EmptyMessage)),
-            routes::ADDRESS_CHECKS => Ok(Box::new(AddressCheckOrders::default())),
+            routes::ADDRESS_CHECKS => {
+                self.changes.fetch_add(1, Ordering::Relaxed);
+                Ok(Box::new(AddressCheckOrders::default()))
+            }
+            routes::RESTORE => self.restore(*call.request().downcast().unwrap()),
             routes::TRACE_REPORT => Ok(Box::new(OpenTraces::default())),
             routes::TRACE_READ => rejected("this metadata client cannot relay traces"),
             routes::CA_ROTATION => rejected("a standalone store has no cluster secret"),
@@ -100,7 +112,13 @@ impl MetadClient for Metad {
     }
 
     fn open_session(&self, request: OpenSessionRequest) -> MetadFuture<'_, OpenSessionReply> {
-        self.delayed(self.service.open_session(request).boxed())
+        let is_preview = self.faults.lock().is_preview;
+        let reply = self.service.open_session(request);
+        self.delayed(
+            reply
+                .map_ok(move |reply| OpenSessionReply { is_preview, ..reply })
+                .boxed(),
+        )
     }
 
     fn renew_session(&self, request: RenewSessionRequest) -> MetadFuture<'_, RenewSessionReply> {
@@ -108,14 +126,14 @@ impl MetadClient for Metad {
             !self.faults.lock().panic_on_renewal,
             "deliberate panic for the test"
         );
-        let level = self.faults.lock().format_level;
-        let reply = self
-            .service
-            .renew_session(request)
-            .map_ok(move |reply| RenewSessionReply {
-                format_level: level.unwrap_or(reply.format_level),
-                ..reply
-            });
+        let faults = self.faults();
+        let reply = self.service.renew_session(request).map_ok(move |mut reply| {
+            reply.format_level = faults.format_level.unwrap_or(reply.format_level);
+            for info in reply.vendors.iter_mut().filter(|_| faults.are_vendors_absent) {
+                info.row.state = VendorState::Dead;
+            }
+            reply
+        });
         self.delayed(reply.boxed())
     }
 
@@ -136,6 +154,7 @@ impl MetadClient for Metad {
     }
 
     fn submit(&self, request: SubmitRequest) -> MetadFuture<'_, SubmitReply> {
+        self.changes.fetch_add(1, Ordering::Relaxed);
         Box::pin(async move {
             if matches!(request.command, SessionCommand::CreateBucket { .. })
                 && self.take_fault(|faults| &mut faults.stale_creates)
@@ -180,6 +199,7 @@ impl MetadClient for Metad {
     }
 
     fn report_damaged(&self, request: ReportDamagedRequest) -> MetadFuture<'_, ()> {
+        self.changes.fetch_add(1, Ordering::Relaxed);
         self.delayed(self.service.report_damaged(request).boxed())
     }
 
@@ -235,6 +255,34 @@ impl MetadClient for Metad {
 }
 
 impl Metad {
+    /// Starts or ends the preview of a restore. As in a real one, the open sessions end.
+    pub async fn set_preview(&self, is_preview: bool) {
+        self.faults.lock().is_preview = is_preview;
+        for row in self.read(|rows| query::sessions(rows).unwrap()) {
+            if row.state == SessionState::Live {
+                self.end_session(row.session).await.unwrap();
+            }
+        }
+    }
+
+    /// Returns the number of commands, damage reports and polls for address checks so far. A preview would refuse all of them.
+    pub fn changes(&self) -> u64 {
+        self.changes.load(Ordering::Relaxed)
+    }
+
+    fn restore(&self, request: RestoreRequest) -> AnyResult {
+        let status = self.faults().restore.ok_or_else(no_leader)?;
+        let RestoreRequest::Accept { id, consent } = request else {
+            return Ok(Box::new(status));
+        };
+        match status {
+            RestoreStatus::Preview(report) if report.id == id && report.needs == consent => {
+                Ok(Box::new(RestoreStatus::Accepting))
+            }
+            _ => Err(MetadError::Refused(Rejection::Invalid("not accepted".to_owned()))),
+        }
+    }
+
     /// Delays `call` like a network, or fails it for lack of a leader.
     fn delayed<'a, T: Send + 'a>(&'a self, call: MetadFuture<'a, T>) -> MetadFuture<'a, T> {
         Box::pin(async move {

@@ -57,6 +57,7 @@ pub struct Metad {
     agents: Arc<Agents>,
     heartbeats: Mutex<BTreeMap<VendorId, JoinHandle<()>>>,
     faults: Mutex<MetadFaults>,
+    changes: AtomicU64,
     random: Random,
     /// With an odd seed, access tokens for writes expire at a lease's first deadline. Gateways then rotate
     /// leases instead of renewing them.
@@ -110,6 +111,7 @@ impl Metad {
             agents: Arc::clone(agents),
             heartbeats: Mutex::default(),
             faults: Mutex::default(),
+            changes: AtomicU64::new(0),
             random: Random::new(seed ^ 0x6d65_7461),
             short_lived_tokens: seed % 2 == 1,
             _directory: directory,

@@ -106,8 +106,10 @@ impl<'a> Gather<'a> {
     }
 
     fn credit(&self, copy: &CopyRow, bytes: u64) {
-        let transfers = &self.engine.context.transfers;
-        transfers.read(self.session.id, copy.vendor, &copy.device_class, bytes);
+        if !self.session.is_preview {
+            let transfers = &self.engine.context.transfers;
+            transfers.read(self.session.id, copy.vendor, &copy.device_class, bytes);
+        }
     }
 
     async fn read_any(&self, claims: &Mutex<Claims<'a>>) -> Result<Source<'a>, ReadError> {

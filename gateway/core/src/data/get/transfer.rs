@@ -17,7 +17,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::damage::DamagedCopy;
-use ullage_model::fat::rows::{ChunkRow, CopyRow};
+use ullage_model::fat::rows::{ChunkRow, CopyRow, VendorState};
 use ullage_model::ids::{SessionId, VendorId};
 use ullage_model::units::stored_bytes;
 use ullage_protocol::chunk::{ChunkRejection, ReadRequest};
@@ -130,7 +130,8 @@ impl FrameSink for BlockReceiver<'_> {
 /// A request in flight. Dropping it cancels the request.
 pub(super) struct ReadTransfer<'a, S: FrameSink = BlockReceiver<'a>> {
     engine: &'a Engine,
-    session: SessionId,
+    /// The session under which the vendor is credited with the bytes. A preview credits nothing.
+    session: Option<SessionId>,
     pub(super) copy: &'a CopyRow,
     permit: Permit,
     /// Stored bytes, unless `is_plain`.
@@ -162,6 +163,10 @@ impl<'a, S: FrameSink> ReadTransfer<'a, S> {
         let copy = read.copy;
         let view = session.view();
         let info = view.vendors.get(&copy.vendor).ok_or(ReadFault::UnknownVendor)?;
+        // Its recorded address may time out, or lead to a vendor that still serves the original store.
+        if session.is_preview && info.row.state == VendorState::Dead {
+            return Err(ReadFault::AbsentFromPreview);
+        }
         let request = ReadRequest {
             session: session.id,
             access_token: info.read_token.clone(),
@@ -182,7 +187,7 @@ impl<'a, S: FrameSink> ReadTransfer<'a, S> {
         let plain = sink.read_plain(&*context.agents, copy.vendor, &request);
         Ok(Self {
             engine,
-            session: session.id,
+            session: (!session.is_preview).then_some(session.id),
             copy,
             expected,
             permit,
@@ -315,11 +320,14 @@ impl<S: FrameSink> Drop for ReadTransfer<'_, S> {
     fn drop(&mut self) {
         let context = &self.engine.context;
         context.paths.ended(self.copy.vendor);
-        if S::AUTHENTICATES && self.contributed > 0 {
+        if S::AUTHENTICATES
+            && self.contributed > 0
+            && let Some(session) = self.session
+        {
             let bytes = stored_bytes(self.contributed);
             context
                 .transfers
-                .read(self.session, self.copy.vendor, &self.copy.device_class, bytes);
+                .read(session, self.copy.vendor, &self.copy.device_class, bytes);
         }
     }
 }
@@ -359,7 +367,7 @@ pub(super) fn record_read_failure(
         }
         ReadFault::Refused(_) => ("failed", Some(Fault::Failed), None),
         ReadFault::Unresponsive => ("silent", Some(Fault::Unresponsive), None),
-        ReadFault::UnknownVendor => ("unknown_vendor", None, None),
+        ReadFault::UnknownVendor | ReadFault::AbsentFromPreview => ("unknown_vendor", None, None),
     };
     engine.context.metrics.reads.with_label_values(&[label]).inc();
     tracing::debug!(vendor = %copy.vendor, copy = %copy_id, %fault, "cannot read a copy from a vendor");

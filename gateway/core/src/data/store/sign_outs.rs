@@ -77,7 +77,7 @@ impl Store {
         });
         // Notify first, because the client may disconnect and cancel this request.
         known.retry.notify_one();
-        if engine.keeper.reaches_quorum() {
+        if can_store(engine) {
             let stored = tokio::time::timeout(STORE_TIMEOUT, Box::pin(store(engine, known, user))).await;
             if !matches!(stored, Ok(Ok(()))) {
                 warn!(result = ?stored, "cannot store a console sign-out for the other gateways; will retry");
@@ -104,6 +104,10 @@ impl Store {
     }
 }
 
+fn can_store(engine: &Engine) -> bool {
+    engine.keeper.reaches_quorum() && !engine.keeper.is_preview()
+}
+
 async fn store(engine: &Engine, known: &KnownSignOuts, user: UserId) -> Result<(), Error> {
     let session = engine.keeper.live_session().await?;
     let row = known.update(user, |entry| entry.row.clone());
@@ -120,7 +124,7 @@ pub(super) async fn retry_pending(engine: Arc<Engine>, known: Arc<KnownSignOuts>
     loop {
         known.retry.notified().await;
         tokio::time::sleep(RETRY_INTERVAL).await;
-        if !engine.keeper.reaches_quorum() {
+        if !can_store(&engine) {
             known.retry.notify_one();
             continue;
         }

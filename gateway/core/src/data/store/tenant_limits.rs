@@ -47,6 +47,9 @@ impl Store {
 
     /// Records in memory that `user` signed a request for `service` with a long-term key.
     pub fn record_key_use(&self, access_key: &str, user: UserId, service: &str, region: &str) {
+        if self.is_preview() {
+            return;
+        }
         let context = &self.engine.context;
         context
             .key_uses
@@ -56,6 +59,9 @@ impl Store {
     /// Stores the uses of access keys that this gateway has not reported yet.
     pub async fn report_key_uses(&self) -> Result<(), Error> {
         let session = self.engine.keeper.live_session().await?;
+        if session.is_preview {
+            return Ok(());
+        }
         Box::pin(self.engine.context.key_uses.report(&session)).await
     }
 }

@@ -144,7 +144,7 @@ impl CompletedRequest<'_> {
         if !state.has_call {
             state.subjects.extend(self.subject());
         }
-        if state.subjects.is_empty() {
+        if state.subjects.is_empty() || self.shared.is_preview() {
             return;
         }
         let mut pending = PendingLogRecords {

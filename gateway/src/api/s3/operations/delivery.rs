@@ -120,7 +120,7 @@ impl Host for WorkerHost {
     }
 
     fn serving(&self) -> Option<&Arc<Store>> {
-        self.shared.serving()
+        self.shared.serving().filter(|store| !store.is_preview())
     }
 
     fn deliver<'a>(

@@ -23,6 +23,9 @@ use ullage_s3_protocol::versioning::version_name;
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
 use ullage_s3_select::limits::EXPRESSION_BYTES_MAX;
 
+/// The only POST request that changes nothing.
+pub(crate) const NAME: &str = "SelectObjectContent";
+
 pub(super) const OPERATIONS: &[Operation] = &[Operation {
     support: Yes(
         "see [select.md](../using-s3/select.md); CSV, JSON and Parquet, `ScanRange`, SSE-C, and also `versionId`",
@@ -42,7 +45,7 @@ pub(super) const OPERATIONS: &[Operation] = &[Operation {
         },
         perform: |call, body, (it, key)| respond(perform(call, body, it, key.as_ref())),
     }),
-    ..Operation::new("SelectObjectContent", Post.object(&["select"]))
+    ..Operation::new(NAME, Post.object(&["select"]))
 }];
 
 /// Enough for the longest statement with every second character escaped as an XML entity.
