@@ -340,6 +340,11 @@ impl Admin {
         }
     }
 
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
     /// Sends one request to the admin API.
     ///
     /// # Errors
@@ -565,6 +570,19 @@ impl Admin {
 
     pub fn members(&self) -> anyhow::Result<Members> {
         self.get("/v1/metad")
+    }
+
+    /// Waits until the metadata has exactly `count` members, all of which vote.
+    pub async fn wait_for_voters(&self, count: usize) -> anyhow::Result<()> {
+        settle::until(settle::deadline(), async || {
+            let members = self.members()?.members;
+            ensure!(
+                members.len() == count && members.iter().all(|member| member.voter),
+                "{members:?}"
+            );
+            Ok(())
+        })
+        .await
     }
 
     pub fn paths(&self) -> anyhow::Result<Vec<PathRow>> {

@@ -23,6 +23,7 @@
 //! - [`admin_json`] runs `ullage admin` and calls the admin API. [`layout`] is the only module that knows the
 //!   layout of the data directory. [`metrics`] parses `/metrics`.
 //! - [`settle`] and [`vendor_backup`] wait for background work. [`seed`] provides the random seed of a test.
+//! - [`preview`] waits for the preview of a restore, and accepts it.
 //! - [`retry`] lists the faults during which a request may be retried.
 //! - [`latencies`] computes quantiles of response times.
 //!
@@ -45,6 +46,7 @@ pub mod layout;
 pub mod linearizability;
 pub mod metrics;
 pub mod nodes;
+pub mod preview;
 pub mod process;
 pub mod retry;
 pub mod s3;

@@ -13,7 +13,7 @@ use std::process::Command;
 use tempfile::TempDir;
 
 /// The first three machines store the metadata.
-const PEERS: u8 = 3;
+pub(crate) const PEERS: u8 = 3;
 // These differ from the defaults, which another program may be listening at on all addresses.
 pub const NODE_PORT: u16 = 19310;
 pub const S3_PORT: u16 = 19000;
@@ -139,6 +139,12 @@ impl Nodes {
         }))
     }
 
+    /// Starts the machines that are not running, without waiting for them.
+    pub fn spawn(&mut self) -> anyhow::Result<()> {
+        let mut stopped = self.machines.iter_mut().filter(|it| !it.daemon.is_started());
+        stopped.try_for_each(Machine::spawn)
+    }
+
     /// Starts the machines that are not running, and waits until the cluster is healthy with this many `vendors`.
     pub async fn start(&mut self, vendors: usize) -> anyhow::Result<()> {
         self.start_until_joined(vendors).await?;
@@ -179,9 +185,7 @@ impl Nodes {
 
     /// As [`Nodes::start`], but the cluster may be unhealthy.
     pub async fn start_until_joined(&mut self, vendors: usize) -> anyhow::Result<()> {
-        for machine in self.machines.iter_mut().filter(|it| !it.daemon.is_started()) {
-            machine.spawn()?;
-        }
+        self.spawn()?;
         for machine in &mut self.machines {
             machine.daemon.wait_ready(ready_deadline()).await?;
         }

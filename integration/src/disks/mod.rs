@@ -10,7 +10,8 @@ pub use ledger::{BUCKET, Ledger};
 
 use crate::admin_json::{Admin, Finding, Vendor};
 use crate::daemon::ready_deadline;
-use crate::nodes::{Machine, NODE_PORT, Nodes};
+use crate::nodes::{Machine, NODE_PORT, Nodes, PEERS};
+use crate::preview::{self, Report};
 use crate::s3::S3;
 use crate::{clients, faults, seed, settle};
 use anyhow::{Context as _, ensure};
@@ -127,19 +128,23 @@ impl DiskStore {
 
     /// Starts the machines that are not running, and waits until all disks that the test has not broken are online.
     pub async fn start(&mut self) -> anyhow::Result<()> {
-        for machine in self
-            .nodes
-            .machines
-            .iter_mut()
-            .filter(|it| !it.daemon.is_started())
-        {
-            machine.spawn()?;
-        }
+        self.nodes.spawn()?;
         for machine in &mut self.nodes.machines {
             machine.daemon.wait_ready(ready_deadline()).await?;
         }
         self.wait_for_disks(self.disks.iter().flatten().filter(|it| it.works()).count())
             .await
+    }
+
+    /// As [`DiskStore::start`], for machines that give a preview. Accepts it through the first machine, and returns its report.
+    pub async fn start_and_accept(&mut self) -> anyhow::Result<Report> {
+        self.nodes.spawn()?;
+        let report = preview::accept(&self.admin(0)).await?;
+        // The other machines restart a moment later.
+        let peers = self.nodes.machines.len().min(PEERS.into());
+        self.admin(0).wait_for_voters(peers).await?;
+        self.start().await?;
+        Ok(report)
     }
 
     /// Starts one machine, and waits only until its gateway is ready.
@@ -197,6 +202,26 @@ impl DiskStore {
                 Value::from(disks)
             );
             Ok(())
+        })
+        .await
+    }
+
+    /// Waits until a disk of a single server has a metadata mirror, and returns its index.
+    pub async fn wait_for_mirror(&self) -> anyhow::Result<usize> {
+        settle::until(settle::deadline(), async || {
+            let disks: Vec<Value> = self.admin(0).get("/v1/disks")?;
+            let mirror = disks.iter().position(|disk| disk["metadata_mirror"] == true);
+            mirror.context("no disk has a mirror")
+        })
+        .await
+    }
+
+    /// Waits until the machine serves, and neither loads nor shows a preview. Returns the ID of the preview that was accepted last.
+    pub async fn wait_for_no_preview(&self, machine: usize) -> anyhow::Result<Option<String>> {
+        settle::until(settle::deadline(), async || {
+            let report = preview::status(&self.admin(machine)).await?;
+            ensure!(report.state == "none", "{report:?}");
+            Ok(report.id)
         })
         .await
     }

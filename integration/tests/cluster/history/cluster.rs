@@ -1,9 +1,6 @@
 //! Three machines, of which some return to snapshots or are cloned.
 
-use super::{
-    ADVICE, CONFIRM, Snapshot, check, copy, start, wait_until_restore_flag_is_used, write,
-    write_until_stamped,
-};
+use super::{ADVICE, Snapshot, check, copy, start, write, write_until_stamped};
 use anyhow::ensure;
 use rustix::process::Signal;
 use std::time::Duration;
@@ -24,13 +21,12 @@ async fn three_older_system_disks_stop_the_store_and_the_advised_restore_loses_n
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leftover_restore_flag_waits_for_a_leaders_verdict_and_a_node_that_missed_it_follows()
--> anyhow::Result<()> {
+async fn node_that_missed_the_leaders_verdict_of_a_rollback_follows_the_restore() -> anyhow::Result<()> {
     roll_back_three_system_disks(true).await
 }
 
-/// If the restore flag `is_left_over`, the third machine also stays off until the store has stopped.
-async fn roll_back_three_system_disks(is_left_over: bool) -> anyhow::Result<()> {
+/// If the third machine `is_late`, it stays off until the store has stopped.
+async fn roll_back_three_system_disks(is_late: bool) -> anyhow::Result<()> {
     let (mut store, mut ledger) = start(3, 1).await?;
     let snapshots = [0, 1, 2].map(|machine| Snapshot::take(&mut store, machine, &[]));
     write(&store, 0, &mut ledger).await?;
@@ -45,10 +41,7 @@ async fn roll_back_three_system_disks(is_left_over: bool) -> anyhow::Result<()> 
     snapshots
         .into_iter()
         .try_for_each(|snapshot| snapshot?.put_back())?;
-    if is_left_over {
-        store.set_flag_on_all("--restore-from", "vendors");
-    }
-    let running = 0..if is_left_over { 2 } else { 3 };
+    let running = 0..if is_late { 2 } else { 3 };
     running
         .clone()
         .try_for_each(|machine| store.machine(machine).spawn())?;
@@ -70,50 +63,13 @@ async fn roll_back_three_system_disks(is_left_over: bool) -> anyhow::Result<()> 
 
     running.into_iter().try_for_each(|machine| store.kill(machine))?;
     store.set_flag_on_all("--restore-from", "vendors");
-    if is_left_over {
+    if is_late {
         store.machine(2).spawn()?;
         store.wait_for_finding(2, "metadata_no_quorum").await?;
     }
-    store.start().await?;
+    store.start_and_accept().await?;
     check(&store, 1, &mut ledger).await?;
     write(&store, 2, &mut ledger).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn cluster_that_has_served_with_the_restore_flag_restores_only_after_a_start_without_it()
--> anyhow::Result<()> {
-    let (mut store, mut ledger) = start(3, 1).await?;
-    (0..3).try_for_each(|machine| store.kill(machine))?;
-    store.set_flag_on_all("--restore-from", "vendors");
-    store.start().await?;
-    for machine in 0..3 {
-        wait_until_restore_flag_is_used(&store, machine).await?;
-    }
-    let snapshots = [0, 1, 2].map(|machine| Snapshot::take(&mut store, machine, &[]));
-    let disks = [0, 1, 2].map(|machine| store.path(machine, 0));
-    write_until_stamped(&store, &mut ledger, &disks).await?;
-    wait_for_backup(&store.admin(0))?;
-    (0..3).try_for_each(|machine| store.kill(machine))?;
-    snapshots
-        .into_iter()
-        .try_for_each(|snapshot| snapshot?.put_back())?;
-
-    // The first start records the rollback, so the second one could restore.
-    for has_flag in [true, true, false] {
-        if !has_flag {
-            (0..3).for_each(|machine| store.remove_flag(machine, "--restore-from"));
-        }
-        (0..3).try_for_each(|machine| store.machine(machine).spawn())?;
-        for machine in 0..3 {
-            let finding = store.wait_for_finding(machine, "metadata_rolled_back").await?;
-            assert_eq!(finding.next_step.contains(CONFIRM), has_flag, "{finding:?}");
-        }
-        (0..3).try_for_each(|machine| store.kill(machine))?;
-    }
-    for machine in 0..3 {
-        ensure!(!store.machine(machine).data.join("metad/replaced-1").exists());
-    }
-    restore(&mut store, &mut ledger).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -147,7 +103,7 @@ async fn first_server_rejoins_after_returning_to_a_snapshot_from_before_it_had_p
     store.start().await?;
     check(&store, 0, &mut ledger).await?;
     write(&store, 1, &mut ledger).await?;
-    wait_for_three_voters(&store).await?;
+    store.admin(1).wait_for_voters(3).await?;
 
     // The outcome is the same if its peers start later.
     (0..3).try_for_each(|machine| store.kill(machine))?;
@@ -236,15 +192,6 @@ async fn restores_ignore_a_mirror_and_a_replica_from_before_the_first_server_had
     // The peers' disks now have the stamps of a later incarnation.
     store.admin(0).wait_until_healthy(settle::deadline()).await?;
     roll_back_first_server_and_empty_its_peers(&mut store, &mut ledger, &snapshot).await?;
-    // The disks of a trial would look the same, so the leftover restore flag is not enough.
-    let logged = store.log(0)?.len();
-    (0..3).try_for_each(|machine| store.machine(machine).spawn())?;
-    store
-        .wait_for_log(0, "`--restore-from vendors --metadata-mirror false`")
-        .await?;
-    ensure!(!store.log(0)?[logged..].contains("rebuilding this metadata replica"));
-    store.kill(0)?;
-    store.set_flag(0, "--metadata-mirror", "false");
     restore(&mut store, &mut ledger).await
 }
 
@@ -290,7 +237,7 @@ async fn roll_back_first_server_and_empty_its_peers(
 
 async fn restore(store: &mut DiskStore, ledger: &mut Ledger) -> anyhow::Result<()> {
     store.set_flag_on_all("--restore-from", "vendors");
-    store.start().await?;
+    store.start_and_accept().await?;
     check(store, 0, ledger).await?;
     write(store, 1, ledger).await
 }
@@ -354,7 +301,7 @@ async fn grow() -> anyhow::Result<(DiskStore, Ledger, Snapshot)> {
         store.add_machine(&[Medium::Directory])?;
     }
     store.start().await?;
-    wait_for_three_voters(&store).await?;
+    store.admin(1).wait_for_voters(3).await?;
     store
         .admin(1)
         .run(&["class", "set", "STANDARD", "--copies=3", "--chunk=4MiB"])?;
@@ -369,16 +316,4 @@ async fn grow() -> anyhow::Result<(DiskStore, Ledger, Snapshot)> {
     })
     .await?;
     Ok((store, ledger, snapshot))
-}
-
-async fn wait_for_three_voters(store: &DiskStore) -> anyhow::Result<()> {
-    settle::until(settle::deadline(), async || {
-        let members = store.admin(1).members()?.members;
-        ensure!(
-            members.len() == 3 && members.iter().all(|member| member.voter),
-            "{members:?}"
-        );
-        Ok(())
-    })
-    .await
 }

@@ -1,8 +1,7 @@
 //! A server keeps serving after a rollback, because the only current disk is missing, and takes a new full backup. A restore with
 //! that disk lets the operator choose between the two histories.
 
-use super::single_server::mirror_disk;
-use super::{Snapshot, check, start};
+use super::{Snapshot, check_after_restore, start};
 use anyhow::{Context as _, ensure};
 use std::fs;
 use std::path::PathBuf;
@@ -12,7 +11,7 @@ use ullage_integration::http1::Body;
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::Request;
 use ullage_integration::vendor_backup::wait_for_backup;
-use ullage_integration::{process, settle};
+use ullage_integration::{preview, process, settle};
 
 const DISKS: usize = 4;
 
@@ -60,7 +59,7 @@ async fn fork_on_another_owners_disk_is_reported_and_the_other_time_keeps_the_se
 impl Fork {
     async fn create(is_late_disk_a_friends: bool) -> anyhow::Result<Self> {
         let (mut store, ledger) = start(1, DISKS).await?;
-        let mirror = mirror_disk(&store).await?;
+        let mirror = store.wait_for_mirror().await?;
         wait_for_backup(&store.admin(0))?;
         let late = (0..DISKS)
             .find(|disk| *disk != mirror && !full_backups(&store, &[*disk]).is_empty())
@@ -123,10 +122,11 @@ impl Fork {
 
     async fn expect_restore_of(&mut self, history: &str) -> anyhow::Result<()> {
         self.store.start_machine(0).await?;
-        check(&self.store, 0, &mut self.ledger).await?;
+        preview::accept(&self.store.admin(0)).await?;
+        check_after_restore(&self.store, &mut self.ledger).await?;
         ensure!(
-            !self.store.machine(0).data.join("metad/replaced-2").exists(),
-            "each attempt keeps another replica"
+            !self.store.machine(0).data.join("metad/before-restore-2").exists(),
+            "the failed attempt has moved a replica aside"
         );
         for bucket in ["first", "second"] {
             let response = self

@@ -1,9 +1,9 @@
 //! Accidents that leave several histories of a store with `--disk` and default settings: docs/operating/metadata-rollback.md.
 
+mod accepted_copy;
 mod cluster;
 mod forked_backup;
 mod single_server;
-mod trial;
 
 use anyhow::{Context as _, ensure};
 use std::collections::BTreeMap;
@@ -18,7 +18,6 @@ use ullage_protocol::stamp_file::{self, Slot};
 /// An object that exists only in the metadata, and a stripe.
 const LENGTHS: [u64; 2] = [1000, 600_000];
 const ADVICE: &str = "`--restore-from vendors`";
-const CONFIRM: &str = "start once without --restore-from";
 
 async fn start(machines: usize, disks: usize) -> anyhow::Result<(DiskStore, Ledger)> {
     let mut store = DiskStore::plan_in_memory(machines, &vec![Medium::Directory; disks])?
@@ -43,6 +42,14 @@ async fn check(store: &DiskStore, machine: usize, ledger: &mut Ledger) -> anyhow
     ledger.check(&store.s3(machine).retrying(Fault::Kill)).await
 }
 
+/// As [`check`] on the first machine, whose vendors may still be starting.
+async fn check_after_restore(store: &DiskStore, ledger: &mut Ledger) -> anyhow::Result<()> {
+    settle::during(Fault::Restore, settle::deadline(), async || {
+        check(store, 0, ledger).await
+    })
+    .await
+}
+
 /// Writes a small object, and waits until each of the `disks` has a stamp that is later than all snapshots so far. That write sends them no copy.
 async fn write_until_stamped(
     store: &DiskStore,
@@ -62,16 +69,6 @@ async fn write_until_stamped(
                 "{disk:?} has an old stamp"
             );
         }
-        Ok(())
-    })
-    .await
-}
-
-/// Waits until `machine` has recorded that it serves with `--restore-from vendors`.
-async fn wait_until_restore_flag_is_used(store: &DiskStore, machine: usize) -> anyhow::Result<()> {
-    let file = store.nodes.machines[machine].data.join("metad/restore-setting");
-    settle::until(settle::deadline(), async || {
-        ensure!(fs::read(&file)? == b"used\n");
         Ok(())
     })
     .await

@@ -1,6 +1,7 @@
 //! What a store does and reports between a restore and the operator's last command.
 
 use super::bucket::mark_time;
+use super::preview::wait_for_report;
 use crate::controls::has_line;
 use crate::health::advice;
 use crate::operations::fixture::{BUCKET, Fixture, TIMEOUT, json, lost_keys, metric, plan};
@@ -19,7 +20,7 @@ use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, content_md5};
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::vendor_backup::wait_for_backup;
-use ullage_integration::{layout, seed, settle};
+use ullage_integration::{layout, preview, seed, settle};
 use ullage_metad_health::commands;
 use ullage_model::codec::OLDEST_SERVED_LEVEL;
 use ullage_model::health::Code;
@@ -62,8 +63,6 @@ async fn is_never_healthy_before_the_check_and_deletes_only_what_stays_lost() ->
     add_vendor(&mut store.cluster).await?;
     rotate_kek(&mut store).await?;
 
-    store.cluster.agents[0].kill()?;
-    store.cluster.agents[1].kill()?;
     for node in &mut store.cluster.metads {
         node.kill()?;
         fs::remove_dir_all(node.data())?;
@@ -74,6 +73,14 @@ async fn is_never_healthy_before_the_check_and_deletes_only_what_stays_lost() ->
         .metads
         .iter_mut()
         .try_for_each(|node| node.spawn())?;
+    // Two vendors fail too late to be declared lost, so the check has to wait for them.
+    wait_for_report(&store.admin, |it| it.absent.is_empty()).await?;
+    store.cluster.agents[0].pause()?;
+    store.cluster.agents[1].pause()?;
+    let report = preview::accept(&store.admin).await?;
+    ensure!(report.absent.is_empty(), "{report:?}");
+    store.cluster.agents[0].kill()?;
+    store.cluster.agents[1].kill()?;
     let status = while_checking(&store.admin, "; waiting for vendor-1").await?;
     ensure!(status.finding("backup_missing").is_none(), "{status:?}");
     ensure!(store.admin.get::<Value>("/v1/status")?["last_backup"].is_string());
@@ -140,17 +147,7 @@ async fn is_never_healthy_before_the_check_and_deletes_only_what_stays_lost() ->
     store.run(&COMPLETE).await?;
     store.admin.wait_until_healthy(TIMEOUT).await?;
     ensure!(store.admin.status()?.finding(REVIEW).is_none());
-    store.read_all_during(Fault::Restart).await?;
-
-    // A rolling restart cannot restore in place.
-    let follower = (store.cluster.wait_for_leader(0).await? + 1) % 3;
-    let node = &mut store.cluster.metads[follower];
-    node.kill()?;
-    node.arguments
-        .extend(["--restore-until=2020-01-01", "--restore-in-place"].map(str::to_owned));
-    let error = node.restart().await.err().context("the node has started")?;
-    ensure!(format!("{error:#}").contains("stop all of them"), "{error:#}");
-    Ok(())
+    store.read_all_during(Fault::Restart).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -182,9 +179,9 @@ async fn restores_in_place_only_once_and_replaces_a_disk_again() -> anyhow::Resu
     store.kill(0)?;
     store.set_flag(0, "--restore-from", backups.path().display());
     store.set_flag(0, "--restore-until", until);
-    store.machine(0).arguments.push("--restore-in-place".into());
     store.start_machine(0).await?;
     let admin = store.admin(0);
+    preview::accept(&admin).await?;
     admin.wait_until_healthy(TIMEOUT).await?;
     s3.get("later", "").await?.expect(404)?;
     settle::until(TIMEOUT, async || json(&admin, &COMPLETE)).await?;
@@ -197,18 +194,13 @@ async fn restores_in_place_only_once_and_replaces_a_disk_again() -> anyhow::Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn failed_restore_in_place_can_be_undone_and_repeated() -> anyhow::Result<()> {
+async fn failed_restore_to_an_earlier_time_leaves_the_store_as_it_was() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let data = directory.path().join("data");
     let restore = |until: &str| Options {
-        arguments: [
-            "--restore-from=vendors",
-            "--restore-in-place",
-            "--restore-until",
-            until,
-        ]
-        .map(str::to_owned)
-        .into(),
+        arguments: ["--restore-from=vendors", "--restore-until", until]
+            .map(str::to_owned)
+            .into(),
         ..Options::default().at(&data)
     };
     let mut store = Standalone::start(Options::default().at(&data)).await?;
@@ -216,14 +208,11 @@ async fn failed_restore_in_place_can_be_undone_and_repeated() -> anyhow::Result<
     wait_for_backup(&Admin::for_standalone(&store)?)?;
     store.kill()?;
 
-    for (until, reason) in [("10m ago", "with a date"), ("2100-01-01", "in the future")] {
+    for (until, reason) in [("10m ago", "needs a date"), ("2100-01-01", "in the future")] {
         let error = Standalone::start(restore(until)).await.err().context(until)?;
         ensure!(format!("{error:#}").contains(reason), "{error:#}");
     }
     ensure!(Standalone::start(restore("2020-01-01")).await.is_err());
-    let failed = directory.path().join("failed");
-    fs::rename(layout::metad(&data), &failed)?;
-    fs::rename(failed.join("before-restore-1577836800000"), layout::metad(&data))?;
     let mut store = Standalone::start(Options::default().at(&data)).await?;
     store.s3()?.list_keys(BUCKET, "").await?;
     let until = mark_time(&Admin::for_standalone(&store)?).await?;
@@ -231,6 +220,7 @@ async fn failed_restore_in_place_can_be_undone_and_repeated() -> anyhow::Result<
 
     let store = Standalone::start(restore(&until)).await?;
     let admin = Admin::for_standalone(&store)?;
+    preview::accept(&admin).await?;
     admin.wait_until_healthy(TIMEOUT).await?;
     ensure!(admin.status()?.finding(REVIEW).is_some());
     store.s3()?.list_keys(BUCKET, "").await.map(drop)
@@ -260,6 +250,7 @@ async fn backup_from_before_an_upgrade_is_restored_and_raised_without_changing_t
         };
         let store = Standalone::start(options).await?;
         let admin = Admin::for_standalone(&store)?;
+        preview::accept(&admin).await?;
         assert_eq!(store.s3()?.list_keys("plain", "").await?, keys);
         ensure!(fs::read(&backup)? == saved, "the restore has changed the backup");
         // A background task copies the level to the marker.
@@ -366,6 +357,7 @@ async fn replace_leader(cluster: &mut Cluster) -> anyhow::Result<usize> {
     for node in &mut cluster.metads {
         node.wait_ready(ready_deadline()).await?;
     }
+    cluster.admin(0).wait_for_voters(3).await?;
     let leader = cluster.wait_for_leader(0).await?;
     cluster.metads[leader].stop().await?;
     cluster.metads[leader].restart().await?;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use ullage_integration::cluster::{AgentPlan, Node};
 use ullage_integration::retry::Fault;
-use ullage_integration::settle;
+use ullage_integration::{preview, settle};
 use ullage_model::ids::VendorId;
 use ullage_protocol::enrol::VendorCertificates;
 use ullage_protocol::metad::MetadError;
@@ -65,7 +65,7 @@ async fn restoring_node_extends_only_the_certificates_of_its_own_vendors() -> an
     cluster.metads[0].spawn()?;
     wait_for_log(&cluster.agents[1], EXTENDED).await?;
 
-    // The restore waits for vendor 0.
+    // The restore has not been accepted yet, so vendor 0 can still take part.
     let other = CertificateAuthority::derive(&ClusterSecret::new([7; 32]))?;
     let foreign = Chain {
         ca: own.ca.clone(),
@@ -76,8 +76,8 @@ async fn restoring_node_extends_only_the_certificates_of_its_own_vendors() -> an
     ensure!(!is_extended(&cluster.metads[0], &gateway).await?);
     ensure!(is_extended(&cluster.metads[0], &own).await?);
     start_until_logged(&mut cluster.agents[0], EXTENDED).await?;
-    let log = wait_for_log(&cluster.metads[0], "metadata restored").await?;
-    ensure!(!log.contains("could not be queried"), "{log}");
+    let report = preview::accept(&store.admin).await?;
+    ensure!(report.absent.is_empty(), "{report:?}");
     cluster.agents[0].wait_ready(TIMEOUT).await?;
     ensure!(
         !is_extended(&cluster.metads[0], &own).await?,
@@ -125,11 +125,11 @@ async fn is_extended(node: &Node, chain: &Chain) -> anyhow::Result<bool> {
     }
 }
 
-async fn wait_for_log(node: &Node, text: &str) -> anyhow::Result<String> {
+async fn wait_for_log(node: &Node, text: &str) -> anyhow::Result<()> {
     settle::until(TIMEOUT, async || {
         let log = node.daemon.log()?;
         ensure!(log.contains(text), "{text:?} was not logged:\n{log}");
-        Ok(log)
+        Ok(())
     })
     .await
 }

@@ -8,11 +8,11 @@ use std::path::PathBuf;
 use ullage_integration::daemon::ready_deadline;
 use ullage_integration::disks::{DiskStore, Medium};
 use ullage_integration::vendor_backup::wait_for_backup;
-use ullage_integration::{seed, settle};
+use ullage_integration::{preview, seed, settle};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn disk_of_a_trial_restore_is_outvoted_and_a_tie_is_refused() -> anyhow::Result<()> {
-    let seed = seed::announce("disk_of_a_trial_restore_is_outvoted_and_a_tie_is_refused");
+async fn disk_of_an_accepted_copy_is_outvoted_and_a_tie_is_refused() -> anyhow::Result<()> {
+    let seed = seed::announce("disk_of_an_accepted_copy_is_outvoted_and_a_tie_is_refused");
     let mut store = directories(1, 2)?;
     store.start().await?;
     let backup = store.nodes.directory().join("early.ullage-backup");
@@ -34,6 +34,7 @@ async fn disk_of_a_trial_restore_is_outvoted_and_a_tie_is_refused() -> anyhow::R
     );
     store.set_flag(0, "--restore-from", backup.display());
     store.start_machine(0).await?;
+    preview::accept(&store.admin(0)).await?;
     wait_for_files(&store, spare, "marks").await?;
 
     prepare_restore(&mut store, &[0, spare])?;
@@ -44,9 +45,8 @@ async fn disk_of_a_trial_restore_is_outvoted_and_a_tie_is_refused() -> anyhow::R
     );
     prepare_restore(&mut store, &[0, 1, spare])?;
     store.start_machine(0).await?;
-    store
-        .wait_for_log(0, "ignoring the history of a later restore")
-        .await?;
+    preview::accept(&store.admin(0)).await?;
+    // The copy's history has none of these objects.
     check(&mut ledger, &store.s3(0)).await
 }
 
@@ -97,6 +97,7 @@ async fn two_histories_are_refused_and_the_advised_time_restores_all_of_the_firs
         time.split_inclusive('Z').next().context("no time")?,
     );
     store.start_machine(0).await?;
+    preview::accept(&store.admin(0)).await?;
     check(&mut ledger, &store.s3(0)).await?;
     store.s3(0).list_keys("first-history", "").await?;
     ensure!(store.s3(0).list_keys("second-history", "").await.is_err());

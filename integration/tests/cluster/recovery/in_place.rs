@@ -1,6 +1,6 @@
-//! Returns a working cluster to an earlier time with `--restore-in-place`.
+//! Returns a working cluster to an earlier time with `--restore-until`.
 
-use super::bucket::{mark_instant, mark_time};
+use super::bucket::mark_time;
 use super::nodes::{RESTORE, check, write_objects};
 use crate::operations::fixture::{TIMEOUT, lost_keys};
 use anyhow::{Context as _, ensure};
@@ -12,7 +12,7 @@ use ullage_integration::http1::Body;
 use ullage_integration::nodes::Nodes;
 use ullage_integration::retry::Fault;
 use ullage_integration::vendor_backup::wait_for_backup;
-use ullage_integration::{layout, seed, settle};
+use ullage_integration::{layout, preview, seed, settle};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_get_deleted_objects_back_and_tolerate_erased_retained_data() -> anyhow::Result<()> {
@@ -26,8 +26,7 @@ async fn three_nodes_get_deleted_objects_back_and_tolerate_erased_retained_data(
     s3.put(BUCKET, "erased", other).await?;
     s3.delete(BUCKET, "erased").await?;
     wait_for_deleted_data(&admin, |it| it.retained_bytes > 0).await?;
-    let until = mark_instant(&admin).await?;
-    let at = until.iso8601();
+    let at = mark_time(&admin).await?;
 
     // The restored metadata will list retained copies that no vendor has any longer.
     admin.run(&["deletion-delay", "set", "--yes", "0"])?;
@@ -42,13 +41,16 @@ async fn three_nodes_get_deleted_objects_back_and_tolerate_erased_retained_data(
 
     for machine in &mut nodes.machines {
         machine.daemon.kill()?;
-        let flags = [RESTORE, "--restore-in-place", "--restore-until", at.as_str()];
+        let flags = [RESTORE, "--restore-until", at.as_str()];
         machine.arguments.extend(flags.map(str::to_owned));
     }
+    nodes.spawn()?;
+    preview::accept(&admin).await?;
+    admin.wait_for_voters(3).await?;
     // This also waits until the store is healthy.
     nodes.start(3).await?;
     for machine in &nodes.machines {
-        let kept = layout::metad(&machine.data).join(format!("before-restore-{}", until.0));
+        let kept = layout::metad(&machine.data).join("before-restore-1");
         ensure!(kept.is_dir(), "{kept:?} is missing");
     }
     let s3 = nodes.s3(0).retrying(Fault::Restore);
@@ -77,13 +79,6 @@ async fn three_nodes_get_deleted_objects_back_and_tolerate_erased_retained_data(
         s3.delete(BUCKET, key).await?;
     }
     recover(&after_restore)?;
-    settle::until(TIMEOUT, async || {
-        let mut findings = admin.findings()?;
-        findings.retain(|it| it.code == "restore_until_set");
-        ensure!(findings.len() == 3, "{findings:?}");
-        Ok(())
-    })
-    .await?;
     check(&mut ledger, &s3).await?;
     admin.wait_until_healthy(TIMEOUT).await
 }

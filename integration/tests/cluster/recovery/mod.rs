@@ -8,6 +8,7 @@ mod histories;
 mod in_place;
 mod new_address;
 mod nodes;
+mod preview;
 mod restore;
 mod skipped_objects;
 mod standalone;

@@ -14,9 +14,9 @@ use ullage_integration::daemon::{output_within, ready_deadline};
 use ullage_integration::friend::Friend;
 use ullage_integration::http1::Body;
 use ullage_integration::retry::Fault;
-use ullage_integration::settle;
 use ullage_integration::single_server::SingleServer;
 use ullage_integration::vendor_backup::wait_for_backup;
+use ullage_integration::{preview, settle};
 
 const BUCKET: &str = "photos";
 const OBJECT_BYTES: u64 = 600_000;
@@ -90,8 +90,7 @@ async fn destroyed_server_is_restored_from_a_friend_at_a_new_address() -> anyhow
     .await?;
 
     friend.run(&["--cluster-address", &server.address().to_string()])?;
-    println!("{}", friend.wait_for_output(UNREACHABLE).await?);
-    server.daemon_mut().wait_ready(ready_deadline()).await?;
+    preview::accept(&server.admin()).await?;
     friend.wait_for_output("Offering").await?;
     // Only the friend has this object.
     let get = async || server.s3().check(BUCKET, "old", content("old")).await;
@@ -146,7 +145,7 @@ async fn moved_directory_keeps_its_copies_and_uses_forwarded_ports() -> anyhow::
     wait_for_backup(&server.admin())?;
     server.replace_at_new_address(&[RESTORE, "--vendors-dead-ms=10000"])?;
     friend.run(&["--cluster-address", &server.address().to_string()])?;
-    server.daemon_mut().wait_ready(ready_deadline()).await?;
+    preview::accept(&server.admin()).await?;
     let get = async || server.s3().check(BUCKET, "old", content("old")).await;
     settle::during(Fault::Restore, settle::deadline(), get).await
 }

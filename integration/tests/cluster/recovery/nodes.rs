@@ -1,7 +1,7 @@
 //! `ullage node --restore-from vendors`, with nothing but the data disks and the secret file.
 
 use crate::health::advice;
-use crate::nodes::{BUCKET, ensure_rejected, wait_for_log};
+use crate::nodes::{BUCKET, ensure_rejected};
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use std::fs;
@@ -18,7 +18,7 @@ use ullage_integration::nodes::{NODE_PORT, Nodes};
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, S3, content_md5};
 use ullage_integration::vendor_backup::wait_for_backup;
-use ullage_integration::{layout, seed, settle};
+use ullage_integration::{layout, preview, seed, settle};
 use ullage_metad_health::commands;
 use ullage_model::health::Code;
 use ullage_s3_protocol::time::UnixMs;
@@ -27,7 +27,7 @@ pub(super) const RESTORE: &str = "--restore-from=vendors";
 pub(super) const HINT: &str = "--restore-from vendors";
 /// An inline object, whole copies, and a stripe if the class has shards.
 const LENGTHS: [u64; 3] = [1000, 40_000, 600_000];
-/// A restore waits this long for missing vendors.
+/// A restore whose backup is incomplete waits this long for more vendors.
 const DEAD_MS: u64 = 10_000;
 const LAG_MAX: Duration = Duration::from_secs(10);
 const LOAD_PAUSE: Duration = Duration::from_millis(100);
@@ -68,17 +68,12 @@ async fn three_nodes_lose_all_metadata_and_the_first_machine_under_load() -> any
     nodes.machines[1].spawn()?;
     nodes.machines[2].spawn()?;
     // The missing machine might have later writes, so the operator must confirm that it is lost.
-    // A node logs that advice only while a majority is running, so neither restarts until both have logged it.
-    for machine in &nodes.machines[1..] {
-        wait_for_log(&machine.daemon, "--restore-without-peers").await?;
-    }
-    for machine in &mut nodes.machines[1..] {
-        machine.daemon.kill()?;
-        machine.arguments.push("--restore-without-peers".to_owned());
-        machine.spawn()?;
-    }
-    // Each of these waits includes a timeout for the missing machine.
-    wait_for_log(&nodes.machines[1].daemon, "starting the restored cluster without").await?;
+    let report = preview::accept(&nodes.admin(1)).await?;
+    let lost_peer = format!("{}:{NODE_PORT}", nodes.ip(1));
+    ensure!(
+        report.needs.without_absent && report.absent.concat().contains(&lost_peer),
+        "{report:?}"
+    );
     nodes.wait_until_serving([1, 2]).await?;
 
     let s3 = nodes.s3(2).retrying(Fault::Restore);
@@ -146,7 +141,7 @@ async fn disks_of_three_machines_are_restored_on_new_machines() -> anyhow::Resul
     store.wait_for_log(1, HINT).await?;
     store.kill(1)?;
     store.set_flag_on_all("--restore-from", "vendors");
-    store.start().await?;
+    store.start_and_accept().await?;
     check(&mut ledger, &store.s3(0)).await
 }
 
@@ -160,23 +155,19 @@ async fn single_server_prefers_a_current_mirror_and_restores_the_backup_without_
     store.lose_data(0)?;
     store.set_flag(0, "--restore-from", "vendors");
 
-    // The mount points are not taken for the new disks of a trial.
+    // The mount points are not taken for new disks.
     (0..3).try_for_each(|disk| store.disk(0, disk).unmount())?;
     store.machine(0).spawn()?;
     store.wait_for_log(0, "waiting for a disk").await?;
     store.kill(0)?;
     (0..3).try_for_each(|disk| store.disk(0, disk).mount())?;
     store.start().await?;
-    store.wait_for_log(0, "using the metadata mirror instead").await?;
+    assert_eq!(store.wait_for_no_preview(0).await?, None);
     check(&mut ledger, &store.s3(0)).await?;
 
     store.admin(0).wait_until_healthy(settle::deadline()).await?;
     wait_for_backup(&store.admin(0))?;
-    let listed: Vec<Value> = store.admin(0).get("/v1/disks")?;
-    let mirror = listed
-        .iter()
-        .position(|it| it["metadata_mirror"] == true)
-        .context("no mirror")?;
+    let mirror = store.wait_for_mirror().await?;
     // Only the shutdown backs this object up.
     ledger.put(&store.s3(0), LENGTHS[0]).await?;
     store.stop(0).await?;
@@ -185,11 +176,29 @@ async fn single_server_prefers_a_current_mirror_and_restores_the_backup_without_
     store.swap((0, (mirror + 1) % 3), (0, (mirror + 2) % 3))?;
     store.set_flag(0, "--name", "new");
     store.set_flag(0, "--address", format!("{}:{NODE_PORT}", store.nodes.ip(11)));
-    store.start().await?;
-    store.wait_for_log(0, "no metadata mirror is current").await?;
+    let report = store.start_and_accept().await?;
+    ensure!(report.needs.without_absent, "{report:?}");
     check(&mut ledger, &store.s3(0)).await?;
+    // The unmounted disk was declared lost, so the check after the restore does not wait for it.
+    store.wait_for_no_finding(0, "restore_checking").await?;
+    check(&mut ledger, &store.s3(0)).await
+}
 
-    // The check after the restore waits for the unmounted disk.
+#[tokio::test(flavor = "multi_thread")]
+async fn check_after_a_recovery_waits_for_a_missing_disk_until_it_is_forgotten() -> anyhow::Result<()> {
+    let seed = seed::announce("check_after_a_recovery_waits_for_a_missing_disk_until_it_is_forgotten");
+    let mut store = directories(1, 3)?;
+    store.start().await?;
+    let mut ledger = write_objects(&store.s3(0), seed).await?;
+    store.admin(0).wait_until_healthy(settle::deadline()).await?;
+    let missing = (store.wait_for_mirror().await? + 1) % 3;
+    store.stop(0).await?;
+    let mut recovery = store.machine(0).command()?;
+    recovery.args(["--recover-alone", "--accept-loss"]);
+    let output = output_within(&mut recovery, ready_deadline())?;
+    ensure!(output.status.success(), "{output:?}");
+    store.disk(0, missing).unmount()?;
+    store.start_machine(0).await?;
     advice::run(
         &store.admin(0),
         Code::RestoreChecking,
@@ -238,6 +247,7 @@ async fn disk_init_keeps_a_disk_whose_removal_a_restore_can_undo() -> anyhow::Re
     store.set_flag(0, "--restore-until", until.iso8601());
     store.set_flag(0, "--metadata-mirror", false);
     store.start_machine(0).await?;
+    preview::accept(&admin).await?;
     check(&mut ledger, &store.s3(0)).await?;
     ensure_rejected(&mut init(&store, 2)?, "does not list it as removed")?;
     store.stop(0).await?;

@@ -13,14 +13,14 @@ use ullage_integration::http1::Body;
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::vendor_backup::wait_for_backup;
-use ullage_integration::{seed, settle};
+use ullage_integration::{preview, seed, settle};
 use ullage_protocol::vendor_backup::KeptMarks;
 use ullage_s3_protocol::time::UnixMs;
 
-/// A restore waits ten seconds for missing vendors.
+/// A restore whose backup is incomplete waits ten seconds for more vendors.
 const TIMINGS: &str = "vendors.heartbeat_ms = 300\nvendors.dead_ms = 10000";
 const PROMISED_LAG: Duration = Duration::from_secs(10);
-const STARTED: &str = "restoring the metadata from the vendors";
+const STARTED: &str = "restoring the metadata for a preview";
 const FLAG: &str = "--restore-from vendors";
 
 #[tokio::test(flavor = "multi_thread")]
@@ -57,9 +57,9 @@ async fn survives_the_loss_of_all_metadata_and_one_vendor_under_load() -> anyhow
     let lost = store.cluster.agent_named(holder)?;
     store.cluster.agents[lost].kill()?;
 
-    // The restore is interrupted twice while it waits for the lost vendor.
-    let (first, others) = store.cluster.metads.split_first_mut().context("no node")?;
-    others.iter_mut().try_for_each(Node::spawn)?;
+    // The preview is interrupted twice. The third node starts last, so that the second has no majority to take over with.
+    store.cluster.metads[1].spawn()?;
+    let first = &mut store.cluster.metads[0];
     start_until_logged(first, STARTED).await?;
     first.daemon.wait_live(TIMEOUT).await?;
     first.stop().await?;
@@ -67,10 +67,11 @@ async fn survives_the_loss_of_all_metadata_and_one_vendor_under_load() -> anyhow
     first.kill()?;
     let log = start_until_logged(first, "metadata restored").await?;
     ensure!(log.contains("reached"), "{log}");
+    store.cluster.metads[2].spawn()?;
+    let report = preview::accept(&store.admin).await?;
     ensure!(
-        log.lines()
-            .any(|line| line.contains("could not be queried") && line.contains(holder)),
-        "{log}"
+        report.needs.without_absent && report.absent.concat().contains(holder),
+        "{report:?}"
     );
     store.read_all_during(Fault::Restore).await?;
     let as_reader = S3::new(store.s3.address(), reader).retrying(Fault::Restore);
@@ -90,6 +91,7 @@ async fn survives_the_loss_of_all_metadata_and_one_vendor_under_load() -> anyhow
     wait_for_finding(&store, "restore_needs_review", holder).await?;
 
     // With the setting left on, an emptied node joins the others.
+    store.admin.wait_for_voters(3).await?;
     for node in &mut store.cluster.metads {
         node.wait_ready(TIMEOUT).await?;
     }
@@ -133,10 +135,11 @@ async fn outbound_only_vendors_of_other_owners_restore_a_node_at_a_new_address()
         .nodes_mut()
         .try_for_each(|node| node.edit_settings(&old, &new))?;
     cluster.agents.iter_mut().try_for_each(Node::spawn)?;
-    // Without the flag, the node founds an empty cluster, and says what to do instead.
-    start_until_logged(&mut cluster.metads[0], FLAG).await?;
-    restore(&mut store, None).await?;
+    // Without the flag, the node says what to do instead.
+    start_until_logged(&mut cluster.metads[0], "--restore-from").await?;
+    start_preview(&mut store, None).await?;
     store.cluster.gateways[0].restart().await?;
+    preview::accept(&store.admin).await?;
     store.read_all_during(Fault::Restore).await?;
     store.store_during(Fault::Restore, 1).await
 }
@@ -244,11 +247,10 @@ async fn restores_deleted_objects_across_a_rotation_of_the_secret() -> anyhow::R
         .context("no full backup")?;
     *bytes.last_mut().context("it is empty")? ^= 1;
     fs::write(path, bytes)?;
-    let log = restore(&mut store, None).await?;
-    ensure!(
-        log.contains("skipping an unreadable full backup") && !log.contains("could not be queried"),
-        "{log}"
-    );
+    let log = start_preview(&mut store, None).await?;
+    ensure!(log.contains("skipping an unreadable full backup"), "{log}");
+    let report = preview::accept(&store.admin).await?;
+    ensure!(report.absent.is_empty(), "{report:?}");
     expect_keys(&store, &store.keys[3..]).await?;
 
     // The new secret alone opens the history before the rotation and before both restores.
@@ -280,13 +282,16 @@ pub(super) fn lose_metadata(cluster: &mut Cluster, until: Option<&str>) -> anyho
     Ok(())
 }
 
-/// Destroys and restores the only metadata node, and returns what it has logged.
-async fn restore(store: &mut Fixture, until: Option<&str>) -> anyhow::Result<String> {
+/// Destroys and restores the only metadata node.
+async fn restore(store: &mut Fixture, until: Option<&str>) -> anyhow::Result<()> {
+    start_preview(store, until).await?;
+    preview::accept(&store.admin).await.map(drop)
+}
+
+/// Destroys the only metadata node, starts it again, and returns what it has logged while it built the preview.
+async fn start_preview(store: &mut Fixture, until: Option<&str>) -> anyhow::Result<String> {
     lose_metadata(&mut store.cluster, until)?;
-    let node = &mut store.cluster.metads[0];
-    let log = start_until_logged(node, "metadata restored").await?;
-    node.wait_ready(TIMEOUT).await?;
-    Ok(log)
+    start_until_logged(&mut store.cluster.metads[0], "metadata restored").await
 }
 
 pub(super) async fn start_until_logged(node: &mut Node, text: &str) -> anyhow::Result<String> {

@@ -12,7 +12,7 @@ use ullage_integration::http1::Body;
 use ullage_integration::nodes::{NODE_PORT, Nodes};
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::vendor_backup::wait_for_backup;
-use ullage_integration::{layout, seed, settle};
+use ullage_integration::{layout, preview, seed, settle};
 use ullage_s3_protocol::time::UnixMs;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -52,10 +52,11 @@ async fn store_is_restored_elsewhere_from_two_vendors_and_its_rotated_key() -> a
     expect_failure(restoring(&data), "the metadata node failed").await?;
     fs::write(layout::kek(&data), new_key)?;
     let mut store = Standalone::start(restoring(&data)).await?;
+    let report = preview::accept(&Admin::for_standalone(&store)?).await?;
     check(&mut ledger, &store.s3()?).await?;
     ensure!(
-        store.log()?.contains(r#"vendors="v3""#),
-        "the missing vendor is not reported"
+        report.absent.concat().contains("v3"),
+        "the missing vendor is not reported: {report:?}"
     );
     ensure!(
         !vendors.join("v3").exists(),
@@ -91,11 +92,13 @@ async fn cluster_restores_the_backups_of_the_standalone_store_that_it_grew_from(
         nodes.machines[0]
             .arguments
             .push(format!("--restore-from={place}"));
+        nodes.spawn()?;
+        let report = preview::accept(&nodes.admin(0)).await?;
+        ensure!(report.absent.is_empty(), "{report:?}");
         nodes.start_until_joined(4).await?;
         check(&mut ledger, &nodes.s3(0))
             .await
             .with_context(|| format!("restored from {place}"))?;
-        ensure!(!nodes.machines[0].daemon.log()?.contains("could not be queried"));
         nodes.machines[0].daemon.kill()?;
         nodes.machines[0].arguments.pop();
         fs::remove_dir_all(layout::metad(store.data()))?;
@@ -137,6 +140,7 @@ async fn start_with_a_wrong_clock_does_not_shorten_a_later_restore() -> anyhow::
         .arguments
         .extend([RESTORE.to_owned(), format!("--restore-until={}", until.iso8601())]);
     let restored = Standalone::start(options).await?;
+    preview::accept(&Admin::for_standalone(&restored)?).await?;
     check(&mut ledger, &restored.s3()?).await?;
     restored.s3()?.get(BUCKET, "later").await?.expect(404).map(drop)
 }
