@@ -2,15 +2,15 @@ import re
 import time
 from datetime import UTC, datetime
 
-from machines import Machine, wait_until
+from machines import USER, Machine, wait_until
 from manual import ManualTest, follows_pages, wait_until_healthy
 from pages import Page
 
 PUBLIC_NAME = "home.example.org"
 VENDOR_UNIT = "/etc/systemd/system/ullage-vendor.service"
 FRIEND_SECTION = "3. What your friend runs"
-# The pages show whole seconds or minutes where the real output has fractions.
-TIMESTAMP = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z?"
+PREVIEW_SECTION = "4. Check the preview"
+SECRET_FILE = "/etc/ullage/node.secret"
 
 
 def store_photos(nas: Machine) -> None:
@@ -39,6 +39,24 @@ def resolve(machine: Machine, name: str, target: Machine) -> None:
     """Stands in for DNS and the router's port forwarding."""
     others = [line for line in machine.read("/etc/hosts").splitlines() if name not in line.split()]
     machine.write("/etc/hosts", "\n".join([*others, f"{target.address} {name}\n"]))
+
+
+def forward_ports(friends: tuple[Machine, Machine], target: Machine) -> None:
+    for friend in friends:
+        resolve(friend, PUBLIC_NAME, target)
+
+
+def wait_until_photos_are_readable(machine: Machine) -> None:
+    """A friend behind a router connects to a preview's gateway shortly after the report has counted it."""
+    wait_until("the friends serve the preview", lambda: machine.run("aws s3 sync s3://photos/holiday downloaded").status == 0)
+
+
+def time_after(label: str, output: str) -> datetime:
+    """Returns the time that follows `label`, in whole seconds. The machines are in UTC."""
+    match = re.search(rf"{label} +(\d{{4}}-\d\d-\d\d[T ]\d\d:\d\d:\d\d)", output)
+    if match is None:
+        raise AssertionError(f'no time follows "{label}" in:\n{output}')
+    return datetime.fromisoformat(match[1]).replace(tzinfo=UTC)
 
 
 def at_section(path: str, heading: str) -> Page:
@@ -83,40 +101,34 @@ class Recovery(ManualTest):
         store_photos(nas)
         anna, ben = self.copy_to_friends(nas)
         photos = checksums(nas, "holiday")
-        secret = nas.read("/etc/ullage/node.secret")
+        secret = nas.read(SECRET_FILE)
         lost_at = datetime.now(UTC)
         nas.cut_power()
 
-        new = self.lan.machine("new-nas", disks=4)
-        new.sh("sudo hostname nas")
-        for name in ("nas", "nas.example.org", PUBLIC_NAME):
-            resolve(new, name, new)
-        self.install(new)
-        for heading in ("1. Prepare the disks", "3. Create a certificate"):
-            at_section("getting-started/single-server.md", heading).follow(new, heading)
         page = self.page("tasks/lost-server.md")
-        page.allow_to_vary(TIMESTAMP)
-        page.follow(new, "1. Prepare the new machine")
-        new.write("/etc/ullage/node.secret", secret)
-        page.follow(new, "2. Start the restore")
+        new = self.start_preview(page, secret)
 
         # Anna follows the old name, and Ben is given a new one.
         resolve(anna, PUBLIC_NAME, new)
         page.run(new)
-        self.assertIn("metadata_starting", new.run("sudo ullage admin status").output)
+        refusal = new.run("sudo ullage admin restore accept --yes")
+        self.assertEqual(refusal.status, 1, refusal.output)
+        self.assertIn("--without-absent", refusal.output)
         resolve(ben, "new-home.example.org", new)
         ben.write(VENDOR_UNIT, re.sub("ExecStart=.*", r"\g<0> --cluster-address new-home.example.org", ben.read(VENDOR_UNIT)))
         page.run(ben)
 
-        page.follow(new, "4. Check the time of the restored state")
-        restored = re.search(TIMESTAMP, page.output)
-        assert restored
-        self.assertLess(datetime.fromisoformat(restored[0]), lost_at)
+        page.follow(new, PREVIEW_SECTION)
+        self.assertLess(time_after("Time of this state:", page.output), lost_at)
+        # The terminal does not echo the reader's input.
+        page.replace("[y/N] y", "[y/N]")
+        page.expect_section("5. Accept it")
+        page.run(new, typed="y\n")
         page.follow(new)
         self.assertNotIn("Findings", new.sh("sudo ullage admin status --all"))
         new.sh("sudo ullage admin off-site check")
 
-        # The new disks have all data, and the node starts without the restore setting.
+        # The new disks have all data, and the setting does not repeat the restore.
         anna.cut_power()
         ben.cut_power()
         new.sh("sudo systemctl restart ullage-node")
@@ -124,6 +136,85 @@ class Recovery(ManualTest):
         at_section("getting-started/single-server.md", "5. Store a file").run(new)
         self.assertEqual(stored_checksums(new), photos)
         self.assertEqual(new.sh("aws s3 cp s3://photos/hello.txt -"), "Hello\n")
+
+    @follows_pages
+    def test_rehearsal_leaves_the_server_with_its_friends(self) -> None:
+        nas = self.server()
+        store_photos(nas)
+        friends = self.copy_to_friends(nas)
+        page = self.page("tasks/rehearse-a-restore.md")
+        page.follow(nas, "1. Stop the server")
+        announced = time_after("everything up to", page.output)
+
+        restore = at_section("tasks/lost-server.md", "1. Prepare the new machine")
+        spare = self.start_preview(restore, nas.read(SECRET_FILE))
+        forward_ports(friends, spare)
+        restore.jump_to(PREVIEW_SECTION)
+        restore.follow(spare, PREVIEW_SECTION)
+        self.assertGreaterEqual(time_after("Time of this state:", restore.output), announced)
+
+        at_section("getting-started/single-server.md", "5. Store a file").run(spare)
+        wait_until_photos_are_readable(spare)
+        page.follow(spare, "3. Read your files")
+        self.assertEqual(checksums(spare, "rehearsal/holiday"), checksums(nas, "holiday"))
+        page.follow(spare, "4. Clean up the spare machine")
+        self.assertEqual(spare.sh("sudo find /mnt/disk-* -mindepth 1 -not -name lost+found"), "")
+
+        forward_ports(friends, nas)
+        page.follow(nas)
+        self.check_that_friends_protect(nas)
+
+    @follows_pages
+    def test_laptop_gets_a_folder_back_from_the_friends(self) -> None:
+        nas = self.server()
+        store_photos(nas)
+        friends = self.copy_to_friends(nas)
+        photos = checksums(nas, "holiday")
+        secret = nas.read(SECRET_FILE)
+        nas.sh("sudo systemctl stop ullage-node")
+
+        laptop = self.lan.machine("laptop")
+        self.install(laptop)
+        resolve(laptop, PUBLIC_NAME, laptop)
+        forward_ports(friends, laptop)
+        page = self.page("tasks/get-a-folder-back.md")
+        page.run(laptop)
+        laptop.write("node.secret", secret)
+        # A service stands in for the first terminal, and gets the signal of Ctrl+C.
+        page.save(laptop, "terminal.sh")
+        properties = "--property=KillSignal=SIGINT --property=SyslogIdentifier=ullage"
+        laptop.sh(f"sudo systemd-run --unit=terminal --uid={USER} --same-dir {properties} bash terminal.sh")
+        page.follow(laptop, "3. Wait for the friends")
+        page.run(laptop)
+        wait_until_photos_are_readable(laptop)
+        page.follow(laptop, "4. Download the folder")
+        self.assertEqual(checksums(laptop, "holiday"), photos)
+        laptop.sh("sudo systemctl stop terminal")
+        page.follow(laptop)
+
+        forward_ports(friends, nas)
+        nas.sh("sudo systemctl start ullage-node")
+        self.check_that_friends_protect(nas)
+
+    def start_preview(self, page: Page, secret: str) -> Machine:
+        """Follows the first two steps of "Restore a lost server" on a new machine."""
+        new = self.lan.machine("new-nas", disks=4)
+        for name in ("nas.example.org", PUBLIC_NAME):
+            resolve(new, name, new)
+        self.install(new)
+        for heading in ("1. Prepare the disks", "3. Create a certificate"):
+            at_section("getting-started/single-server.md", heading).follow(new, heading)
+        page.follow(new, "1. Prepare the new machine")
+        new.write(SECRET_FILE, secret)
+        page.follow(new, "2. Start the preview")
+        return new
+
+    def check_that_friends_protect(self, nas: Machine) -> None:
+        """Checks that the server was never restored, and that a fifth object reaches its friends."""
+        wait_until_healthy(nas)
+        nas.sh("aws s3 cp holiday/beach.jpg s3://photos/later.jpg")
+        wait_until("the new object is off-site", lambda: ": 5 objects" in nas.run("sudo ullage admin off-site check").output)
+        self.assertNotIn("restore_needs_review", nas.sh("sudo ullage admin status --all"))
 
     def copy_to_friends(self, nas: Machine) -> tuple[Machine, Machine]:
         resolve(nas, PUBLIC_NAME, nas)

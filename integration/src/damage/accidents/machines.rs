@@ -136,7 +136,7 @@ impl Machines {
         self.kill_all().await
     }
 
-    /// Follows "Recover from lost quorum" in docs/operating/backup.md. All machines must be stopped.
+    /// Follows "Recover from lost quorum" in docs/operating/restore.md. All machines must be stopped.
     pub(super) fn recover_alone(&mut self) -> anyhow::Result<()> {
         let mut longest = None;
         let mut reports = String::new();

@@ -1,4 +1,4 @@
-//! Restores separate metadata nodes from the backups on their vendors, as docs/operating/backup.md describes.
+//! Restores separate metadata nodes from the backups on their vendors, as docs/operating/restore.md describes.
 
 use super::nodes::create_reader_and_locked_object;
 use crate::nodes;
