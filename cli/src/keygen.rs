@@ -1,4 +1,4 @@
-//! `ullage keygen`: generates 32 random bytes as 64 hexadecimal digits, and stores them in a Kubernetes
+//! `ullage keygen`: generates a secret of 64 hexadecimal digits, and stores it in a Kubernetes
 //! Secret or in a new file that only its owner can read.
 
 mod api_server;
@@ -6,7 +6,7 @@ mod kubernetes;
 
 use std::path::PathBuf;
 use ullage_node::key_shares::recovery;
-use ullage_node::secrets::{create_for_cluster, write_secret};
+use ullage_node::secrets::{create_for_cluster, generate_dated_secret, write_private};
 
 /// Options of `ullage keygen`.
 #[derive(Debug, clap::Args)]
@@ -46,7 +46,8 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         );
         return Ok(());
     }
-    write_secret(file)?;
+    // Any single secret may become a cluster secret.
+    write_private(file, format!("{}\n", generate_dated_secret()?).as_bytes())?;
     println!(
         "wrote a new secret to {}; keep a copy in a safe place",
         file.display()

@@ -174,6 +174,22 @@ impl Mount {
     }
 }
 
+/// Returns why the absolute `directory` seems to belong on a volume that is not mounted. Unlike a disk, it may be a bind mount, or be
+/// on a file system that is mounted at `/mnt` itself.
+pub fn missing_volume(directory: &Path) -> Option<String> {
+    // A file in the directory is never a mount point.
+    let file = directory.join("file");
+    let mount = Mount::containing(&resolve(&file))?;
+    let is_at_parent = MOUNT_PARENTS
+        .iter()
+        .any(|parent| mount.point == Path::new(parent));
+    match Location::of(&file).kind {
+        Kind::Unmounted(point) => Some(format!("nothing is mounted on {}", point.display())),
+        Kind::Doubtful(reason) if !is_at_parent => Some(reason),
+        Kind::Doubtful(_) | Kind::Mounted | Kind::Within(_) => None,
+    }
+}
+
 /// Returns a number that is equal for the subvolumes of a Btrfs file system, and for the datasets of a ZFS pool.
 pub(crate) fn share(path: &Path) -> io::Result<u64> {
     let file = File::open(path)?;

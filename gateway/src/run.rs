@@ -240,6 +240,8 @@ async fn join_cluster(
     let mut connections = connect(cas, &config.metad, instance.number(), environment)?;
     if let Some(claim) = environment.local_replica.clone() {
         connections.metad.claim_local_replica(claim);
+    } else if let Some(data) = &config.data {
+        connections.metad.load_history(data);
     }
     expiry::register_credentials_expiry(&environment.registry, "gateway", &connections.credentials)
         .map_err(|error| Error::Config(error.to_string()))?;
@@ -511,6 +513,7 @@ impl ClusterConnections {
                     biased;
                     () = stop.cancelled() => {}
                     () = metad.refresh_members() => {}
+                    () = metad.store_history() => {}
                     () = metad.follow_cas(&cas, &credentials, &wall) => {}
                 }
             };

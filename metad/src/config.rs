@@ -313,6 +313,12 @@ settings! {
         /// file or KEK file from the time of the backup.
         #[setting(File, standalone, shown_default = "none")]
         pub restore_key_file: Option<PathBuf>,
+        /// Creates an empty store although its secret may have had one, or its volume seems not to be mounted. Give the current time
+        /// in UTC, as the error message shows it. The setting has no effect an hour later.
+        ///
+        /// See [creating a store](../operating/damaged-metadata.md#when-a-store-is-created).
+        #[setting(Timestamp, standalone, shown_default = "none")]
+        pub create_store_at: Option<String>,
         /// How long a new store keeps deleted data before it erases it. For an existing store, run `ullage admin deletion-delay set`.
         ///
         /// The maximum is 30 days. See [deleted data](../operating/deleted-data.md).

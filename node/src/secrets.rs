@@ -1,4 +1,8 @@
 //! Creates and reads secrets: single keys, and the file with all secrets of a cluster.
+//!
+//! A secret that has had a store must not create another by accident. A node therefore marks the file if it can write to it. That misses
+//! read-only files, and copies that were saved before the first start, so a cluster secret also ends in the time of its generation.
+//! Unlike a line of the file, those digits survive in a Kubernetes Secret, a systemd credential or a password manager.
 
 use crate::BadConfiguration;
 use crate::credentials::{CREDENTIALS_FILE, Credentials};
@@ -6,16 +10,27 @@ use crate::environment::variable;
 use anyhow::Context as _;
 use rand::TryRng;
 use rand::rngs::SysRng;
-use std::io::{ErrorKind, Write as _};
+use std::fs::File;
+use std::io::{ErrorKind, Read as _, Write as _};
+use std::ops::Range;
 use std::path::Path;
 use ullage_files::fsync;
 use ullage_files::vfs::{Backend as _, Open, Os};
 use ullage_gateway_core::kek::Kek;
 use ullage_model::text;
+use ullage_s3_client::signing::system_time;
+use ullage_s3_protocol::time::UnixMs;
 use ullage_transport::secret_file;
+use zeroize::Zeroizing;
 
-/// The `origin` of a file that a node has created for a new store.
-const NODE_ORIGIN: &str = "node";
+/// A comment, so that the file stays valid if it is appended twice or in part.
+const USED_MARK: &str = "# A store has used this secret.\n";
+/// A dated secret has this many random hexadecimal digits, which are 208 bits. The other 12 are its time in Unix seconds.
+const RANDOM_DIGITS: usize = 52;
+/// Other values in those digits show that a secret is random throughout.
+const DATES_S: Range<u64> = 1_750_000_000..1 << 32;
+/// How long after its generation a secret counts as new.
+const NEW_SECRET_TTL_S: u64 = 24 * 60 * 60;
 
 /// Creates the secret file of a cluster. It keeps the KEKs and the root keys of the `standalone` store that becomes the cluster.
 pub fn create_for_cluster(file: &Path, standalone: Option<&Path>) -> anyhow::Result<()> {
@@ -30,25 +45,54 @@ pub fn create_for_cluster(file: &Path, standalone: Option<&Path>) -> anyhow::Res
         ),
         None => (vec![generate_secret()?], Credentials::generate()?),
     };
-    write(file, &keks, &root, standalone.map(|_| "standalone"))
+    write(file, &keks, &root, standalone.is_some())
 }
 
 /// Creates the secret file of a new store of one machine.
 pub fn create_for_node(file: &Path, root: Option<Credentials>) -> anyhow::Result<()> {
     let root = root.map_or_else(Credentials::generate, Ok)?;
-    write(file, &[generate_secret()?], &root, Some(NODE_ORIGIN))
+    write(file, &[generate_secret()?], &root, false)
 }
 
-pub fn is_created_by_node(file: &Path) -> bool {
-    secret_file::read_named(file, "origin").is_ok_and(|it| it.trim() == NODE_ORIGIN)
+/// Returns why the cluster secret in `file` may have had a store, as a predicate. An unreadable file is left for its reader to report.
+pub(crate) fn earlier_use(file: &Path) -> Option<String> {
+    let text = secret_file::read(&secret_file::locate(file, "cluster_secret")).ok()?;
+    if text.contains(USED_MARK.trim_end()) {
+        return Some("has had a store".to_owned());
+    }
+    let secrets = secret_file::read_named(file, "cluster_secret").ok()?;
+    let generated_s = secrets
+        .split_whitespace()
+        .filter_map(|secret| u64::from_str_radix(secret.get(RANDOM_DIGITS..)?, 16).ok())
+        .find(|generated_s| generated_s.abs_diff(system_time().seconds()) > NEW_SECRET_TTL_S)?;
+    if DATES_S.contains(&generated_s) {
+        let time = UnixMs::from_seconds(generated_s).iso8601();
+        return Some(format!("was generated at {time} and may have had a store"));
+    }
+    // Other tools generate single secrets, but a node's file without a date usually comes from release 0.4.0 or earlier.
+    secret_file::is_combined(&text).then(|| "has an unknown age and may have had a store".to_owned())
 }
 
-fn write(file: &Path, keks: &[String], root: &Credentials, origin: Option<&str>) -> anyhow::Result<()> {
-    let origin = origin.map(|it| format!("origin = {it}\n")).unwrap_or_default();
+/// Records in `file` that its cluster secret has a store. The file is only appended to, because it may be the only copy of the keys.
+pub(crate) fn mark_used(file: &Path) -> std::io::Result<()> {
+    let path = secret_file::locate(file, "cluster_secret");
+    let mut file = File::options().read(true).append(true).open(path)?;
+    let mut text = Zeroizing::new(String::new());
+    // This fails for UTF-16, which the mark would corrupt.
+    file.read_to_string(&mut text)?;
+    if !text.contains(USED_MARK.trim_end()) {
+        let line_break = if text.ends_with('\n') { "" } else { "\n" };
+        file.write_all([line_break, USED_MARK].concat().as_bytes())?;
+    }
+    file.sync_all()
+}
+
+fn write(file: &Path, keks: &[String], root: &Credentials, has_store: bool) -> anyhow::Result<()> {
+    let mark = if has_store { USED_MARK } else { "" };
     let text = format!(
         "# The secrets of an Ullage cluster. Every node needs this file. Without it, all stored data is lost.\n\
-         cluster_secret = {}\nkek = {}\njoin_key = {}\nroot_access_key = {}\nroot_secret_key = {}\n{origin}",
-        generate_secret()?,
+         cluster_secret = {}\nkek = {}\njoin_key = {}\nroot_access_key = {}\nroot_secret_key = {}\n{mark}",
+        generate_dated_secret()?,
         keks.join("\nkek = "),
         generate_secret()?,
         quoted(&root.access_key),
@@ -121,6 +165,13 @@ pub fn generate_secret() -> anyhow::Result<String> {
     Ok(hex::encode(secret))
 }
 
+/// Returns a secret that ends in the current time, so that it can create a store for a day.
+pub fn generate_dated_secret() -> anyhow::Result<String> {
+    let mut secret = generate_secret()?;
+    secret.replace_range(RANDOM_DIGITS.., &format!("{:012x}", system_time().seconds()));
+    Ok(secret)
+}
+
 /// Durably writes a new file that only its owner can read. Fails if the file already exists.
 pub fn write_private(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     let mut file = match Os.open(path, Open::CreatePrivate) {
@@ -138,8 +189,33 @@ pub fn write_private(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use super::write_secret;
+    use super::{earlier_use, mark_used, write_private, write_secret};
     use std::os::unix::fs::PermissionsExt;
+
+    #[test]
+    fn mark_keeps_the_secret_readable_in_every_encoding() -> anyhow::Result<()> {
+        let directory = tempfile::tempdir()?;
+        let secret = "5a".repeat(32);
+        let utf16 = Vec::from_iter(
+            format!("\u{feff}{secret}")
+                .encode_utf16()
+                .flat_map(u16::to_le_bytes),
+        );
+        for (name, bytes, is_marked) in [("utf-8", secret.as_bytes(), true), ("utf-16", &utf16[..], false)] {
+            let path = directory.path().join(name);
+            write_private(&path, bytes)?;
+            assert_eq!(earlier_use(&path), None);
+            assert_eq!(mark_used(&path).is_ok(), is_marked);
+            assert_eq!(earlier_use(&path).is_some(), is_marked);
+            assert_eq!(
+                super::secret_file::read_named(&path, "cluster_secret")
+                    .expect(name)
+                    .trim(),
+                secret
+            );
+        }
+        Ok(())
+    }
 
     #[test]
     fn secret_file_is_private_hex_encoded_and_never_overwritten() -> anyhow::Result<()> {

@@ -17,5 +17,7 @@ pub const FORMAT_LEVEL: &str = "x-ullage-format-level";
 pub const REQUEST_ID: &str = "x-ullage-request-id";
 /// The header with which a node's gateway names the metadata replica in its process, so that a clone's gateway can be rejected.
 pub const LOCAL_REPLICA: &str = "x-ullage-local-replica";
+/// The header with which a metadata node names its history to a gateway without a local replica, which repeats it in later calls.
+pub const SEEN_HISTORY: &str = "x-ullage-seen-history";
 /// The optional header of [`CHUNK_PUT`] with the chunk's [`crate::sequence::Sequence`].
 pub const SEQUENCE: &str = "x-ullage-sequence";

@@ -129,11 +129,15 @@ impl Default for ClientLimits {
 /// A streaming request body. An error in it resets the stream.
 pub type StreamBody = http_body_util::combinators::UnsyncBoxBody<Bytes, std::io::Error>;
 
+/// The last header [`routes::SEEN_HISTORY`] that a response had.
+pub type SeenHistory = tokio::sync::watch::Sender<Option<http::HeaderValue>>;
+
 /// Calls other services. Clones share connections.
 #[derive(Clone, Debug)]
 pub struct Client {
     pool: Arc<Pool>,
     extends_deadlines: bool,
+    seen_history: Option<SeenHistory>,
 }
 
 /// How many attempts a call gets, as long as it was definitely not executed, before the error is returned to
@@ -149,6 +153,7 @@ impl Client {
         Self {
             pool: Pool::new(network, credentials, limits),
             extends_deadlines: false,
+            seen_history: None,
         }
     }
 
@@ -157,6 +162,11 @@ impl Client {
     #[must_use]
     pub fn for_slow_links(mut self) -> Self {
         self.extends_deadlines = true;
+        self
+    }
+
+    pub(crate) fn recording(mut self, seen_history: SeenHistory) -> Self {
+        self.seen_history = Some(seen_history);
         self
     }
 
@@ -325,6 +335,11 @@ impl Client {
             }
         };
         accept_level(target, &response, &slot)?;
+        if let Some(seen) = &self.seen_history
+            && let Some(new) = response.headers().get(routes::SEEN_HISTORY)
+        {
+            seen.send_if_modified(|old| old.replace(new.clone()).as_ref() != Some(new));
+        }
         self.read_response(target, path, response, slot).await
     }
 

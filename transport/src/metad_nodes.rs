@@ -5,7 +5,7 @@
 //! In a node, each call is first offered to the replica in the same process. It continues on the network only if the replica has
 //! changed nothing, or if repeating the call is harmless.
 
-use crate::client::{CallError, Client, Target};
+use crate::client::{CallError, Client, SeenHistory, Target};
 use crate::direct_metad::{DirectCaller, DirectMetad, DirectService};
 use crate::identity::Expect;
 use crate::metad_call::{AnyCall, AnyResult, Message, downcast, erase, leader_field};
@@ -34,6 +34,7 @@ pub struct MetadNodes {
     addresses: Mutex<MetadAddresses>,
     random: Random,
     local_replica: OnceLock<watch::Receiver<Option<HeaderValue>>>,
+    seen_history: SeenHistory,
     direct: OnceLock<DirectMetad>,
 }
 
@@ -41,12 +42,14 @@ impl MetadNodes {
     /// Creates a client for the nodes at `addresses` (`host:port`) that uses the connections of `channel`.
     #[must_use]
     pub fn new(client: Client, channel: u8, addresses: Vec<String>, random: Random) -> Self {
+        let seen_history = SeenHistory::new(None);
         Self {
-            client,
+            client: client.recording(seen_history.clone()),
             channel,
             addresses: Mutex::new(MetadAddresses::new(addresses)),
             random,
             local_replica: OnceLock::new(),
+            seen_history,
             direct: OnceLock::new(),
         }
     }
@@ -54,6 +57,12 @@ impl MetadNodes {
     /// Sends `claim` as the header [`routes::LOCAL_REPLICA`] of all later calls.
     pub fn claim_local_replica(&self, claim: watch::Receiver<Option<HeaderValue>>) {
         self.local_replica.get_or_init(|| claim);
+    }
+
+    /// Returns what a gateway without a local replica sends as the header [`routes::SEEN_HISTORY`].
+    #[must_use]
+    pub fn seen_history(&self) -> &SeenHistory {
+        &self.seen_history
     }
 
     /// Offers all later calls to the replica in this process first.
@@ -280,8 +289,12 @@ impl MetadNodes {
             value.set_sensitive(true);
             headers.insert(routes::REQUEST_ID, value);
         }
-        if let Some(claim) = self.local_replica.get().and_then(|claim| claim.borrow().clone()) {
-            headers.insert(routes::LOCAL_REPLICA, claim);
+        let (name, claim) = match self.local_replica.get() {
+            Some(claim) => (routes::LOCAL_REPLICA, claim.borrow().clone()),
+            None => (routes::SEEN_HISTORY, self.seen_history.borrow().clone()),
+        };
+        if let Some(claim) = claim {
+            headers.insert(name, claim);
         }
         headers
     }

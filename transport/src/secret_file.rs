@@ -24,7 +24,7 @@ use zeroize::Zeroizing;
 
 /// The size limit of a file. Keys and tokens are much shorter.
 const BYTES_MAX: u64 = 64 * 1024;
-/// The entries that a combined file may hold. `origin` is not a secret: it records that the keys came from a standalone store.
+/// The entries that a combined file may hold. `origin` is ignored, but files of release 0.4.0 have it.
 pub const NAMES: [&str; 6] = [
     "cluster_secret",
     "kek",
@@ -105,7 +105,9 @@ fn is_container_secret(path: &Path) -> bool {
         && file_system::space(path).is_ok_and(|it| it.is_read_only)
 }
 
-fn locate(path: &Path, name: &str) -> PathBuf {
+/// Returns the file that holds the secret `name`, which is `path` unless that is a directory.
+#[must_use]
+pub fn locate(path: &Path, name: &str) -> PathBuf {
     match NAMES.contains(&name) && path.is_dir() {
         true => path.join(name),
         false => path.to_owned(),

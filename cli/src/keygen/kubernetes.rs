@@ -15,7 +15,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 use ullage_node::credentials::Credentials;
-use ullage_node::secrets::generate_secret;
+use ullage_node::secrets::{generate_dated_secret, generate_secret};
 
 /// The keys in the root user's Secret. The names match those in the Helm charts of other stores.
 const ROOT_KEYS: [&str; 2] = ["rootUser", "rootPassword"];
@@ -225,17 +225,17 @@ fn secrets(options: &Options) -> anyhow::Result<Secrets> {
             ))),
         }
     };
-    for (location, key) in [
-        (&options.cluster_secret, "cluster-secret"),
-        (&options.kek, "kek"),
-        (&options.join_key, "join-key"),
+    for (location, key, secret) in [
+        (
+            &options.cluster_secret,
+            "cluster-secret",
+            generate_dated_secret()?,
+        ),
+        (&options.kek, "kek", generate_secret()?),
+        (&options.join_key, "join-key", generate_secret()?),
     ] {
         if let Some(location) = location {
-            add(
-                &location.name,
-                location.key.as_deref().unwrap_or(key),
-                generate_secret()?,
-            )?;
+            add(&location.name, location.key.as_deref().unwrap_or(key), secret)?;
         }
     }
     if let Some(name) = &options.root_keys {

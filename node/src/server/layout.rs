@@ -29,6 +29,7 @@ use crate::data_directory::{
 };
 use crate::endpoint;
 use crate::secrets::read_keks;
+use crate::services::metad::new_store;
 use crate::standalone::{StoreTopology, reject_lost_store};
 use crate::{BadConfiguration, text_file};
 use anyhow::{Context as _, bail};
@@ -37,7 +38,6 @@ use ullage_files::directory_lock::DirectoryLock;
 use ullage_metad::backup::vendors::secret_keys;
 use ullage_metad::config::Surroundings;
 use ullage_transport::cluster_cas::ClusterCas;
-use ullage_transport::secret_file;
 use ullage_vendor_agent::{Config as AgentConfig, DeviceConfig};
 
 const STORE_FILE: &str = "store.toml";
@@ -145,43 +145,29 @@ pub(super) fn check(config: &NodeConfig) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The secrets of a standalone store belong to a Raft group that exists already. If that store's directory is mistyped or not mounted,
-/// all peers are empty, and would bootstrap a second cluster with the same keys. Only a restore may do that.
-pub(super) fn prevent_second_cluster(
-    config: &mut NodeConfig,
-    disks_have_data: bool,
-) -> Result<(), BadConfiguration> {
-    let is_converted =
-        secret_file::read_named(&config.secret_file, "origin").is_ok_and(|it| it.trim() == "standalone");
-    let Some(metad) = config
-        .metad
-        .as_mut()
-        .filter(|it| is_converted && it.restore_from.is_none())
-    else {
-        return Ok(());
-    };
-    if metad.peers.len() == 1 && !has_files(&metad.data) && !disks_have_data {
-        return Err(BadConfiguration(format!(
-            "--data {}: the secret file was created from a standalone store, but this is not that store's directory. If \
-             its metadata is lost, add --restore-from vendors",
-            config.data.display()
-        )));
+/// Returns what forbids a new store: a `--disk` or another directory with data, or else the secret file. Fails if the node has no
+/// reason to start then.
+pub(super) fn cluster_data(
+    config: &NodeConfig,
+    disk_data: Option<PathBuf>,
+) -> Result<Option<PathBuf>, BadConfiguration> {
+    match (disk_data.or_else(|| vendor_data(config)), &config.metad) {
+        (None, Some(metad)) => new_store::check(metad),
+        (found, _) => Ok(found),
     }
-    metad.raft.bootstrap = Some(false);
-    Ok(())
 }
 
-/// Describes the node's other data to its metadata service. `disk_data` is a `--disk` that has any.
+/// Describes the node's other data to its metadata service.
 pub(super) fn surroundings(
     config: &NodeConfig,
     cas: &ClusterCas,
-    disk_data: Option<PathBuf>,
+    cluster_data: Option<PathBuf>,
     roster: Option<&Roster>,
     devices: Vec<PathBuf>,
 ) -> anyhow::Result<Surroundings> {
     Ok(Surroundings {
         high_water: Some(config.data.join(HIGH_WATER_FILE)),
-        cluster_data: disk_data.or_else(|| vendor_data(config)),
+        cluster_data,
         disks: roster.map(Roster::subscribe),
         kek_keys: local::keys(&read_keks(&config.secret_file)?),
         mirror_keys: secret_keys(cas),

@@ -73,8 +73,8 @@ pub struct Checked {
     /// `None` if the secret file has to be created.
     cas: Option<ClusterCas>,
     survey: Option<Survey>,
-    /// A disk with data of an existing store.
-    disk_data: Option<PathBuf>,
+    /// Evidence of an existing store, beside which no new one may be created.
+    cluster_data: Option<PathBuf>,
 }
 
 impl Checked {
@@ -121,12 +121,12 @@ impl Checked {
         if let Some(cas) = &cas {
             cluster_ca::configure_vendor(&mut config, cas)?;
         }
-        layout::prevent_second_cluster(&mut config, disk_data.is_some())?;
+        let cluster_data = layout::cluster_data(&config, disk_data)?;
         Ok(Some(Self {
             config,
             cas,
             survey,
-            disk_data,
+            cluster_data,
         }))
     }
 
@@ -135,7 +135,7 @@ impl Checked {
             mut config,
             cas,
             survey,
-            disk_data,
+            cluster_data,
         } = self;
         let lock = layout::open(&config)?;
         let cas = match cas {
@@ -152,7 +152,7 @@ impl Checked {
         let roster = survey
             .map(|survey| Roster::open(&config, &cas, &survey))
             .transpose()?;
-        let surroundings = layout::surroundings(&config, &cas, disk_data, roster.as_ref(), devices)?;
+        let surroundings = layout::surroundings(&config, &cas, cluster_data, roster.as_ref(), devices)?;
         let parts = Parts {
             config,
             surroundings,

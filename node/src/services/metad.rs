@@ -1,5 +1,7 @@
 //! Runs the metadata service of a process, and gives it its places in the stop order.
 
+pub mod new_store;
+
 use super::signals;
 use crate::lifecycle::{Services, Stage};
 use crate::{BadConfiguration, backups, process_metrics};
@@ -28,7 +30,11 @@ pub(crate) struct Preset {
 
 /// Runs `ullage metad`.
 pub fn run(settings: MetadFile) -> anyhow::Result<()> {
-    signals::serve(|stop| serve(settings, Surroundings::default(), None, stop))
+    let surroundings = Surroundings {
+        cluster_data: new_store::check(&settings)?,
+        ..Surroundings::default()
+    };
+    signals::serve(|stop| serve(settings, surroundings, None, stop))
 }
 
 /// Starts the service on `runtime`.
@@ -79,7 +85,11 @@ async fn serve(
             standalone: preset.as_ref().map(|preset| preset.standalone.clone()),
         })
     };
-    let result = server::run(&settings, &environment, stop).await;
+    let result = tokio::select! {
+        biased;
+        never = new_store::mark_secret(&settings), if preset.is_none() => match never {},
+        result = server::run(&settings, &environment, stop) => result,
+    };
     result.map_err(|error| match error {
         Error::Setting { .. } => BadConfiguration(error.to_string()).into(),
         other => anyhow::Error::from(other).context("the metadata node failed"),

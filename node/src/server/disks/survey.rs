@@ -9,10 +9,10 @@ use crate::BadConfiguration;
 use crate::data_directory::has_files;
 use crate::disk::identity::StoreRecord;
 use crate::disk::{self, Contents};
-use crate::secrets::is_created_by_node;
 use crate::server::address::METAD;
 use crate::server::settings::NodeConfig;
 use crate::server::{disk_setting, layout, lost_secret};
+use crate::services::metad::new_store;
 use crate::services::signals;
 use anyhow::bail;
 use std::path::{Path, PathBuf};
@@ -56,9 +56,7 @@ impl Survey {
         survey.check_unused(config)?;
         survey.check_secret(config)?;
         survey.check_peers(config)?;
-        // A node initialises its disks before it creates its secret file, so that file is evidence of an earlier store.
-        let has_lost_store =
-            survey.may_bootstrap && (config.restores || is_created_by_node(&config.secret_file));
+        let has_lost_store = survey.may_bootstrap && (config.restores || secret_objection(config)?.is_some());
         if !has_lost_store
             && !Record::exists(&config.data)
             && !config.disks.iter().any(|it| config.is_device(&it.path))
@@ -98,7 +96,9 @@ impl Survey {
                 tracing::error!("--disk {}: {}", disk.path.display(), unusable.cause);
             }
         }
-        if !config.restores {
+        if let Some(objection) = secret_objection(config)? {
+            tracing::error!("{objection}");
+        } else if !config.restores {
             tracing::warn!(
                 "if this server had a store, make its disks available first; `disk init` would now create a new store"
             );
@@ -268,6 +268,10 @@ impl Survey {
 
 pub(super) fn fingerprints(cas: &ClusterCas) -> Vec<String> {
     cas.configured().iter().map(ToString::to_string).collect()
+}
+
+fn secret_objection(config: &NodeConfig) -> Result<Option<BadConfiguration>, BadConfiguration> {
+    config.metad.as_ref().map_or(Ok(None), new_store::objection)
 }
 
 fn store_of(found: &Observation) -> Option<&StoreRecord> {

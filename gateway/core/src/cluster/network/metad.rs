@@ -11,8 +11,12 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use http::HeaderValue;
 use std::ops::ControlFlow;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use tokio::sync::watch;
+use ullage_files::atomic::AtomicFile;
+use ullage_files::whole_file;
 use ullage_model::codec;
 use ullage_model::command::Command;
 use ullage_model::limits::{COMMAND_BATCH_BYTES_MAX, COMMANDS_PER_BATCH, QUERIES_PER_BATCH};
@@ -33,6 +37,9 @@ use ullage_transport::metad_call::{AnyCall, AnyMessage, Message, downcast, erase
 use ullage_transport::metad_nodes::MetadNodes;
 use ullage_transport::ticks;
 
+/// The file in the data directory that keeps [`MetadNodes::seen_history`] across restarts.
+const HISTORY_FILE: &str = "seen-history";
+
 /// A call, and the ID of the S3 request that it serves.
 type WithRequestId<T> = (T, Option<u64>);
 
@@ -42,6 +49,7 @@ pub struct NetworkMetad {
     nodes: Arc<MetadNodes>,
     /// With one configured address, the gateway learns all members, because that node may be cut off from the leader.
     has_single_address: bool,
+    history_file: OnceLock<PathBuf>,
     random: Arc<dyn Randomness>,
     commands: Arc<Batches<WithRequestId<Bytes>, SubmitReply>>,
     queries: Arc<Batches<WithRequestId<Query>, Option<QueryReply>>>,
@@ -63,6 +71,7 @@ impl NetworkMetad {
         Self {
             nodes: Arc::new(nodes),
             has_single_address,
+            history_file: OnceLock::new(),
             random,
             commands: Batches::new(BatchLimits {
                 calls: COMMANDS_PER_BATCH,
@@ -76,8 +85,44 @@ impl NetworkMetad {
     }
 
     /// See [`MetadNodes::claim_local_replica`].
-    pub fn claim_local_replica(&self, claim: tokio::sync::watch::Receiver<Option<HeaderValue>>) {
+    pub fn claim_local_replica(&self, claim: watch::Receiver<Option<HeaderValue>>) {
         self.nodes.claim_local_replica(claim);
+    }
+
+    /// Loads the history that the gateway with the directory `data` has last used. Call it before the first call.
+    pub fn load_history(&self, data: &Path) {
+        let file = self.history_file.get_or_init(|| data.join(HISTORY_FILE));
+        match whole_file::read(file, whole_file::SMALL) {
+            Ok(bytes) => {
+                self.nodes
+                    .seen_history()
+                    .send_replace(HeaderValue::from_bytes(&bytes).ok());
+            }
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+            Err(error) => tracing::warn!(%error, "cannot read {}; ignoring it", file.display()),
+        }
+    }
+
+    /// Stores each new history, if [`Self::load_history`] was called. Never returns.
+    pub async fn store_history(&self) {
+        let Some(file) = self.history_file.get() else {
+            return std::future::pending().await;
+        };
+        let mut seen = self.nodes.seen_history().subscribe();
+        // The first session may be open already.
+        seen.mark_changed();
+        // This cannot fail, because `self` has the sender.
+        while seen.changed().await.is_ok() {
+            let Some(history) = seen.borrow_and_update().clone() else {
+                continue;
+            };
+            let path = file.clone();
+            let write = move || AtomicFile::new(&path, path.with_extension("new")).write(history.as_bytes());
+            let written = tokio::task::spawn_blocking(write).await;
+            if let Err(error) = written.unwrap_or_else(|panic| Err(std::io::Error::other(panic))) {
+                tracing::warn!(%error, "cannot write {}", file.display());
+            }
+        }
     }
 
     /// See [`MetadNodes::prefer_direct`].

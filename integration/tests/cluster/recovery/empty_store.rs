@@ -1,0 +1,278 @@
+//! No start creates an empty store by accident, and the separate gateway of a clone cannot change the original.
+
+use crate::nodes::{ensure_rejected, wait_for_log};
+use anyhow::{Context as _, ensure};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::UNIX_EPOCH;
+use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
+use ullage_integration::daemon::{output_within, ready_deadline, ullage};
+use ullage_integration::disks::{BUCKET, DiskStore, Ledger, Medium};
+use ullage_integration::nodes::{NODE_PORT, Nodes, root_credentials};
+use ullage_integration::retry::Fault;
+use ullage_integration::standalone::{self, Options, Standalone};
+use ullage_integration::{clients, faults, layout, settle};
+use ullage_s3_protocol::time::UnixMs;
+
+const CONFIRM: &str = "--create-store-at";
+const HAS_HAD_A_STORE: &str = "has had a store";
+const OBJECT_BYTES: u64 = 300_000;
+const HOUR_S: u64 = 60 * 60;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn used_secret_creates_a_store_only_with_a_current_confirmation() -> anyhow::Result<()> {
+    let mut store = server()?;
+    store.start().await?;
+    store.lose_data(0)?;
+    store.disk(0, 0).replace(Medium::Directory)?;
+
+    // The directory may be the mount point of the old disk.
+    store.machine(0).spawn()?;
+    store.wait_for_log(0, HAS_HAD_A_STORE).await?;
+    store.kill(0)?;
+    ensure!(fs::read_dir(store.path(0, 0))?.count() == 0);
+
+    initialise_disk(&store)?;
+    ensure_rejected(&mut store.machine(0).command()?, "--restore-from")?;
+    let expired = UnixMs::from_seconds(UNIX_EPOCH.elapsed()?.as_secs() - 2 * HOUR_S).iso8601();
+    for left_over in ["now", "1m ago", expired.as_str()] {
+        store.set_flag(0, CONFIRM, left_over);
+        ensure_rejected(&mut store.machine(0).command()?, HAS_HAD_A_STORE)?;
+    }
+    ensure!(fs::read_dir(&store.machine(0).data)?.count() == 0);
+
+    let time = advised_time(&mut store.machine(0).command()?)?;
+    store.set_flag(0, CONFIRM, time);
+    store.start().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copy_from_before_the_first_start_is_recognised_by_its_age() -> anyhow::Result<()> {
+    let mut store = server()?;
+    initialise_disk(&store)?;
+    let file = store.nodes.secret_file.clone();
+    let text = fs::read_to_string(&file)?;
+    let secret = text
+        .lines()
+        .find_map(|line| line.strip_prefix("cluster_secret = "));
+    let secret = secret.context("the file has no cluster secret")?;
+    let (random, date) = secret.split_at(52);
+    let two_days_earlier = format!("{random}{:012x}", u64::from_str_radix(date, 16)? - 48 * HOUR_S);
+    // Release 0.4.0 generated secrets without a date.
+    for (other, expected) in [
+        (two_days_earlier, "was generated at"),
+        ("5a".repeat(32), "unknown age"),
+    ] {
+        fs::write(&file, text.replace(secret, &other))?;
+        ensure_rejected(&mut store.machine(0).command()?, expected)?;
+    }
+
+    fs::rename(&file, file.with_extension("old"))?;
+    faults::run(ullage(&[])?.args(["keygen", "--node"]).arg(&file))?;
+    store.nodes.credentials = root_credentials(&file)?;
+    store.start().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn interrupted_first_start_of_a_cluster_can_be_repeated() -> anyhow::Result<()> {
+    let mut nodes = Nodes::plan(3, None)?;
+    let first = &mut nodes.machines[0];
+    first.spawn()?;
+    let marker = first.data.join("metad/ullage-metad");
+    settle::until(ready_deadline(), async || {
+        ensure!(marker.exists(), "the node has not opened its metadata");
+        Ok(())
+    })
+    .await?;
+    first.daemon.kill()?;
+    nodes.start(3).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn empty_metadata_nodes_join_their_peers_but_create_no_second_cluster() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(separate_services(3)).await?;
+    let mut ledger = Ledger::create(&cluster.s3(0), 1).await?;
+    ledger.put(&cluster.s3(0), OBJECT_BYTES).await?;
+
+    for metad in &mut cluster.metads {
+        metad.kill()?;
+        fs::rename(metad.data(), metad.data().with_extension("unmounted"))?;
+    }
+    cluster.metads.iter_mut().try_for_each(|metad| metad.spawn())?;
+    wait_for_log(&cluster.metads[0].daemon, "refusing to create an empty one").await?;
+
+    // The first peer stays empty.
+    for metad in &mut cluster.metads[1..] {
+        metad.kill()?;
+        fs::remove_dir_all(metad.data())?;
+        fs::rename(metad.data().with_extension("unmounted"), metad.data())?;
+        metad.spawn()?;
+    }
+    for metad in &mut cluster.metads {
+        metad.wait_ready(ready_deadline()).await?;
+    }
+    settle::during(Fault::Restore, settle::deadline(), async || {
+        ledger.check(&cluster.s3(0)).await
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn saved_kek_creates_no_standalone_store() -> anyhow::Result<()> {
+    let mut lost = Standalone::start(Options::single()).await?;
+    lost.stop().await?;
+    let directory = tempfile::tempdir()?;
+    let data = directory.path();
+    fs::copy(layout::kek(lost.data()), layout::kek(data))?;
+    let mut options = Options::single().at(data);
+    let mut command = standalone_command(&options, data)?;
+    ensure_rejected(&mut command, "comes from an earlier store")?;
+
+    let time = advised_time(&mut standalone_command(&options, data)?)?;
+    options.arguments.push(format!("{CONFIRM}={time}"));
+    Standalone::start(options).await?.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_service_creates_a_store_on_a_volume_that_is_not_mounted() -> anyhow::Result<()> {
+    const REFUSAL: &str = "nothing is mounted on";
+    if !rustix::process::geteuid().is_root() {
+        clients::skip(
+            "no_service_creates_a_store_on_a_volume_that_is_not_mounted",
+            "needs root",
+        );
+        return Ok(());
+    }
+    let mut cluster = Cluster::prepare(separate_services(1))?;
+    let metad = &mut cluster.metads[0];
+    metad.wrapper = with_fstab_entry(&metad.data())?;
+    metad.spawn()?;
+    let status = metad.daemon.wait_exit(ready_deadline()).await?;
+    ensure!(
+        status.code() == Some(2) && metad.daemon.log()?.contains(REFUSAL),
+        "{}",
+        metad.daemon.log_tail()
+    );
+
+    let mut store = server()?;
+    let volume = store.nodes.directory().join("volume");
+    let options = Options {
+        wrapper: with_fstab_entry(&volume)?,
+        ..Options::single()
+    };
+    ensure_rejected(&mut standalone_command(&options, &volume.join("data"))?, REFUSAL)?;
+
+    store.machine(0).data = volume.join("data");
+    store.machine(0).wrapper = options.wrapper;
+    ensure_rejected(&mut store.machine(0).command()?, REFUSAL)?;
+    ensure!(!volume.exists());
+    let time = advised_time(&mut store.machine(0).command()?)?;
+    store.set_flag(0, CONFIRM, time);
+    store.start().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn separate_gateway_follows_a_move_and_then_cannot_change_the_original() -> anyhow::Result<()> {
+    let mut store = server()?;
+    store.start().await?;
+    let mut ledger = Ledger::create(&store.s3(0), 1).await?;
+    let key = ledger.put(&store.s3(0), OBJECT_BYTES).await?;
+    let clone = store.add_machine(&[Medium::Directory])?;
+    store.remove_flag(clone, "--peers");
+    store.set_flag(clone, "--name", "node-1");
+    // It has the addresses of both machines.
+    let gateway = clone + 1;
+    let seen_history = store.nodes.add_gateway()?.data.join("seen-history");
+    store.start_machine(gateway).await?;
+    wait_until_seen(&store, 0, &seen_history).await?;
+    store.stop(gateway).await?;
+
+    store.stop(0).await?;
+    copy(&store.path(0, 0), &store.path(clone, 0))?;
+    copy(&store.nodes.machines[0].data, &store.nodes.machines[clone].data)?;
+    store.start_machine(clone).await?;
+    store.start_machine(gateway).await?;
+    store
+        .s3(gateway)
+        .retrying(Fault::Restart)
+        .delete(BUCKET, &key)
+        .await?;
+    wait_until_seen(&store, clone, &seen_history).await?;
+
+    store.kill(clone)?;
+    store.start_machine(0).await?;
+    ensure!(store.s3(gateway).delete(BUCKET, &key).await.is_err());
+    store.kill(gateway)?;
+    store.machine(gateway).spawn()?;
+    wait_for_log(&store.nodes.machines[0].daemon, "delete the file seen-history").await?;
+    ensure!(store.s3(gateway).delete(BUCKET, &key).await.is_err());
+
+    store.kill(gateway)?;
+    fs::remove_file(&seen_history)?;
+    store.start_machine(gateway).await?;
+    settle::during(Fault::Restore, settle::deadline(), async || {
+        ledger.check(&store.s3(gateway)).await
+    })
+    .await
+}
+
+fn server() -> anyhow::Result<DiskStore> {
+    DiskStore::plan(1, &[Medium::Directory])?.context("directories need no privileges")
+}
+
+fn separate_services(metads: usize) -> Plan {
+    Plan {
+        metads,
+        agents: vec![AgentPlan::default()],
+        gateways: 1,
+        copies: 1,
+        ..Plan::default()
+    }
+}
+
+fn initialise_disk(store: &DiskStore) -> anyhow::Result<()> {
+    faults::run(
+        ullage(&[])?
+            .args(["admin", "disk", "init", "--yes"])
+            .arg(store.path(0, 0)),
+    )
+}
+
+fn standalone_command(options: &Options, data: &Path) -> anyhow::Result<Command> {
+    let (s3, admin) = standalone::free_addresses()?;
+    standalone::command(options, data, s3, admin)
+}
+
+/// Returns the value of [`CONFIRM`] in the error of a refused start.
+fn advised_time(command: &mut Command) -> anyhow::Result<String> {
+    let output = output_within(command, ready_deadline())?;
+    let message = String::from_utf8_lossy(&output.stderr);
+    let flag = message.split('`').find_map(|quoted| quoted.strip_prefix(CONFIRM));
+    Ok(flag.with_context(|| format!("{output:?}"))?.trim().to_owned())
+}
+
+/// Returns a wrapper under which a program sees an fstab that lists `point`.
+fn with_fstab_entry(point: &Path) -> anyhow::Result<Vec<String>> {
+    let fstab = point.with_extension("fstab");
+    fs::write(&fstab, format!("LABEL=absent {} ext4 nofail", point.display()))?;
+    let script = format!(r#"mount --bind {} /etc/fstab && exec "$0" "$@""#, fstab.display());
+    Ok(["unshare", "--mount", "sh", "-c", &script]
+        .map(str::to_owned)
+        .into())
+}
+
+fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
+    faults::run(Command::new("cp").arg("-aT").args([from, to]))
+}
+
+/// Waits until the gateway's `file` names the metadata node on `machine`.
+async fn wait_until_seen(store: &DiskStore, machine: usize, file: &Path) -> anyhow::Result<()> {
+    let address = format!("{}:{NODE_PORT}", store.nodes.machines[machine].ip);
+    settle::until(ready_deadline(), async || {
+        let text = fs::read_to_string(file)?;
+        ensure!(text.contains(&address), "{text}");
+        Ok(())
+    })
+    .await
+}
