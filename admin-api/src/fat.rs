@@ -43,7 +43,7 @@ routes! {
     DeleteLostObjects = DELETE "/v1/fat/lost", Root, query(
         /// The `next` of the previous page.
         after: Option<String> = optional,
-        /// Proceeds even while vendors or devices that may hold the data are offline.
+        /// Proceeds even while vendors or devices are offline. An object that one of them holds is still kept.
         forced: bool = strict_flag,
     ) -> ObjectPage;
 

@@ -89,7 +89,8 @@ impl Route {
     /// keys, its progress reports and the polls of a restore are exempt, because they arrive every few seconds.
     #[must_use]
     pub fn is_audited(&self, has_full_rights: bool) -> bool {
-        let is_periodic = self.name == crate::backups::RecordBackupProgress::ROUTE.name
+        let is_periodic = self.name == crate::restore::GetRestore::ROUTE.name
+            || self.name == crate::backups::RecordBackupProgress::ROUTE.name
             || self.name == crate::backups::GetBackupKeys::ROUTE.name
             || self.name == crate::backups::GetBackupLog::ROUTE.name
             || self.name == crate::restore::GetRestore::ROUTE.name;

@@ -315,9 +315,10 @@ pub fn run(mut options: Options) -> anyhow::Result<()> {
 }
 
 impl Options {
-    /// Returns whether the AWS environment variables refer to another store, as they do for a backup to S3.
+    /// Returns whether the AWS environment variables refer to another store, as they do for a backup to S3 or a restore from there.
     fn targets_other_store(&self) -> bool {
         matches!(&self.command, Some(Command::Backup(backup)) if backup.targets_other_store())
+            || std::env::var("ULLAGE_RESTORE_FROM").is_ok_and(|place| place.starts_with("s3:"))
     }
 
     /// Returns a client with the keys and the region of `--data`, if the AWS environment variables override them.

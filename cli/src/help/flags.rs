@@ -143,7 +143,7 @@ const VENDOR: &[Group] = &[
 const METAD: &[Group] = &[
     group(
         "Restore and recovery",
-        "restore-* recover-alone accept-loss metadata-mirror",
+        "restore-* recover-alone accept-loss metadata-mirror create-store-at",
     ),
     group(
         "Deletion and lifecycle",

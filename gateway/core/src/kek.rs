@@ -2,8 +2,8 @@
 //! protects the data keys of blobs, users' secrets, KMS keys and the previous KEK. No KEK leaves this module
 //! unwrapped.
 //!
-//! `ullage keygen` creates the file with mode 0600. It contains 32 random bytes as 64 hexadecimal digits and
-//! a newline; during a rotation it has one line per key. BLAKE3 `derive_key` derives three values from each
+//! `ullage keygen` creates the file with mode 0600. It contains 64 hexadecimal digits, of which the last 12 are its date and the others are random,
+//! and a newline; during a rotation it has one line per key. BLAKE3 `derive_key` derives three values from each
 //! key, each with its own context: the ID (the first 8 bytes, big-endian), the check value (32 bytes) and the
 //! wrapping key (`wrapping.rs`).
 

@@ -277,7 +277,7 @@ async fn standalone_store_becomes_a_cluster_that_survives_its_machine() -> anyho
     nodes.machines[0].daemon.spawn(mistyped)?;
     nodes.machines[1].spawn()?;
     nodes.machines[2].spawn()?;
-    wait_for_log(&nodes.machines[0].daemon, "may not bootstrap").await?;
+    wait_for_log(&nodes.machines[0].daemon, "refusing to create an empty one").await?;
     nodes.machines[0].daemon.stop().await?;
     nodes.machines[0].data = store.data().to_owned();
 

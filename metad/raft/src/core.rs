@@ -8,7 +8,7 @@ use super::digest::DigestPoints;
 use super::health::Health;
 use super::link::{Link, LocalNode};
 use super::metrics::Metrics;
-use super::recovery::{LogMirror, Recovery};
+use super::recovery::LogMirror;
 use super::rounds::ReadIndexRounds;
 use super::snapshot_receiver::SnapshotReceiveSlot;
 use super::state_machine::StateMachine;

@@ -24,7 +24,11 @@ fn sessions(handlers: Handlers) -> Handlers {
             if metad.is_preview() && context.level < ullage_model::levels::PREVIEW_LEVEL {
                 return Err(unavailable("this gateway's release cannot serve the preview of a restore; upgrade it"));
             }
-            metad.open_session_for_instance(request, context.gateway()?).await
+            let reply = metad.open_session_for_instance(request, context.gateway()?).await?;
+            if reply.is_preview {
+                metad.preview.lock().gateways.insert(context.gateway()?);
+            }
+            Ok(reply)
         })
         .add(calls::SESSION_RENEW, |metad, context, request| async move {
             match metad.check_session_owner(request.session, context).await {
@@ -70,10 +74,12 @@ fn sessions(handlers: Handlers) -> Handlers {
 fn queries(handlers: Handlers) -> Handlers {
     handlers
         .add(calls::QUERY, |metad, context, query| async move {
+            metad.check_reader(context)?;
             let result = timeout(context.timeout, metad.query(query)).await;
             result.unwrap_or_else(|_| Err(unavailable("the query timed out")))
         })
         .add(calls::QUERY_MANY, |metad, context, batch| async move {
+            metad.check_reader(context)?;
             if batch.queries.len() > QUERIES_PER_BATCH {
                 return Err(invalid_call("too many queries in one batch"));
             }
@@ -145,6 +151,14 @@ fn reports(handlers: Handlers) -> Handlers {
 }
 
 impl Metad {
+    /// A gateway that still has the original's session would serve a preview to every user.
+    fn check_reader(&self, context: CallContext) -> Result<(), MetadError> {
+        match self.is_preview() && !self.preview.lock().gateways.contains(&context.gateway()?) {
+            true => Err(unavailable(ullage_protocol::restore::PREVIEW_REASON)),
+            false => Ok(()),
+        }
+    }
+
     /// Rejects a call for a session that belongs to another gateway or does not exist.
     async fn check_session_owner(&self, session: SessionId, context: CallContext) -> Result<(), MetadError> {
         let instance = context.gateway()?;

@@ -3,7 +3,7 @@
 use super::Metad;
 use ullage_model::fat::rows::{VendorRow, VendorState};
 use ullage_model::ids::VendorId;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use ullage_protocol::calls;
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::restore::{Consent, PREVIEW_REASON, PreviewReport};
@@ -41,6 +41,8 @@ pub(crate) struct Preview {
     pub(crate) report: Option<PreviewReport>,
     /// The vendors that serve its reads, with their addresses.
     pub(crate) readers: BTreeMap<VendorId, String>,
+    /// The gateways that have opened a session, and so know that it is a preview.
+    pub(crate) gateways: BTreeSet<u64>,
     /// Set while the operator's acceptance is being carried out.
     pub(crate) consent: Option<Consent>,
 }

@@ -7,7 +7,7 @@ use super::{Environment, listen, secret_error};
 use crate::config::MetadFile;
 use crate::error::Error;
 use crate::node::FIRST_GROUP;
-use crate::raft::{cluster_led_at, is_repairable};
+use crate::raft::{cluster_led_at, is_recoverable, is_repairable};
 use crate::store::{DataDirectory, NO_CLUSTER, ca_record, quarantine, run_blocking};
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +43,9 @@ pub(super) fn damage(file: &MetadFile, error: &Error) -> Option<String> {
         (Error::Damaged { .. }, _) => error.to_string(),
         _ => return None,
     };
-    is_repairable(&reason).then_some(reason)
+    // A node that was started for a restore follows the one that the operator has accepted elsewhere.
+    let follows_restore = file.restore_from.is_some() && !is_recoverable(&reason);
+    (is_repairable(&reason) || follows_restore).then_some(reason)
 }
 
 /// Waits until the replica can be rebuilt, and moves it aside. Returns early if `stop` is cancelled.

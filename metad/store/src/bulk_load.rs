@@ -100,7 +100,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let budget = Budget::new(4 << 20, 4 << 20);
         let states = States::open(&directory.path().join("state"), &budget, Steps::default(), &[]).unwrap();
-        let seed = states.seed(&budget).unwrap();
+        let seed = states.scratch("test").unwrap();
         let rows = [Column::Live, Column::Inline].into_iter().flat_map(|column| {
             (0..4000_u32).map(move |number| Change {
                 column,

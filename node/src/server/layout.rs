@@ -12,6 +12,7 @@
 //! DIR/device/          the default device
 //! DIR/disks/ID/        the key and index of a disk's vendor
 //! DIR/disk-paths       the disk that was last seen at each --disk path
+//! DIR/preview-vendors/ the indexes of DIR/vendors during the preview of a restore
 //! DIR/standalone.toml  only in a former standalone store: its store.toml
 //! DIR/vendors/vN/      only in a former standalone store: its vendors
 //! ```

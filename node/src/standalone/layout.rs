@@ -51,7 +51,7 @@ impl Layout {
     /// The root key variables are invalid, or the directory is in use or contains unrelated files.
     pub fn check(settings: &Settings) -> anyhow::Result<()> {
         let source = crate::backups::source::from_settings(&settings.metad)?;
-        let settings = &settings.store;
+        let (metad, settings) = (&settings.metad, &settings.store);
         crate::ownership::check(&settings.data, None, Vec::new())?;
         if let Some(given) = Credentials::from_variables(secret)?
             && !Credentials::read(&settings.data.join(CREDENTIALS_FILE)).is_ok_and(|stored| stored == given)
@@ -89,7 +89,8 @@ impl Layout {
             ))),
             _ => super::damage::reject_lost_store(root)?,
         }
-        reject_foreign_files(root, &[])
+        reject_foreign_files(root, &[])?;
+        Ok(crate::services::metad::new_store::check_standalone(metad, root)?)
     }
 
     /// Opens and locks the directory, creating it if necessary. Call [`Self::check`] first.

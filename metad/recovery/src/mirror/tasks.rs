@@ -6,7 +6,7 @@ use super::disk::BACKGROUND_TIMEOUT;
 use super::files::{self, Reserve};
 use super::format::Mirror;
 use super::state::State;
-use super::view::Origin;
+use super::view::{DiskView, Origin};
 use super::writer::{Fault, Writer};
 use crate::history::{History, Stamp};
 use crate::restore::applied_position;

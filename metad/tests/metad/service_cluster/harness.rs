@@ -105,6 +105,7 @@ impl Cluster {
             join_key_file: self.join_key.clone(),
             restore_from: None,
             restore_until: None,
+            create_store_at: None,
             restore_key_file: None,
             restore_after_rotation: false,
             lifecycle_day_ms: None,
