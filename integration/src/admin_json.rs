@@ -166,7 +166,7 @@ pub struct Vendor {
     pub name: String,
     /// `alive`, `stale`, `dead`, `revoked`.
     pub state: String,
-    /// `stay`, `drain`, `maintenance`, `given up`, `removed`.
+    /// `stay`, `drain`, `maintenance`, `written off`, `removed`.
     #[serde(default)]
     pub plan: String,
     pub room: SpaceUsage,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use ullage_model::cluster_time::{ClusterTime, MonotonicTime, WallTime};
 use ullage_model::fat::choice::Outlook;
-use ullage_model::fat::given_up;
+use ullage_model::fat::written_off;
 use ullage_model::fat::lineage::RollbackRow;
 use ullage_model::fat::offline::{AtRisk, Offline, Weakened};
 use ullage_model::fat::query::{self, VendorWithSpace};
@@ -32,7 +32,7 @@ pub struct Facts<'a> {
     pub(crate) vendor_rows: &'a [VendorWithSpace],
     pub(crate) vendors: BTreeMap<VendorId, Vendor<'a>>,
     /// The disks that were absent when a restore was accepted, and still are.
-    pub(crate) given_up: BTreeSet<VendorId>,
+    pub(crate) written_off: BTreeSet<VendorId>,
     /// Their data is being copied back or rebuilt, or the layout has yet to be adapted to their loss.
     pub(crate) is_restoring: bool,
     pub(crate) now: ClusterTime,
@@ -62,14 +62,14 @@ impl<'a> Facts<'a> {
                 },
             );
         }
-        let (given_up, counts) = (given_up::disks(rows)?, query::chunk_counts(rows)?);
-        let mut old_disks = given_up.iter().filter_map(|disk| vendors.get(disk));
+        let (written_off, counts) = (written_off::disks(rows)?, query::chunk_counts(rows)?);
+        let mut old_disks = written_off.iter().filter_map(|disk| vendors.get(disk));
         // The counts are incomplete until the disks have been scanned.
         let lacks_copies = counts.last + counts.degraded > 0;
         let is_copying = old_disks.any(|it| it.holds_copies() && (lacks_copies || it.plan.scan.is_some()));
         Ok(Self {
             is_restoring: is_copying || leader.history.is_layout_pending,
-            given_up,
+            written_off,
             noun: crate::noun(vendor_rows.iter().map(|(row, _)| row), &leader.machines),
             now: query::cluster_time(rows)?,
             leader,
@@ -79,11 +79,11 @@ impl<'a> Facts<'a> {
         })
     }
 
-    /// Returns the vendors that have been neither removed nor given up.
+    /// Returns the vendors that have been neither removed nor written off.
     pub(crate) fn admitted(&self) -> impl Iterator<Item = &Vendor<'a>> {
         self.vendors
             .values()
-            .filter(|it| it.row.state != VendorState::Revoked && !self.given_up.contains(&it.row.vendor))
+            .filter(|it| it.row.state != VendorState::Revoked && !self.written_off.contains(&it.row.vendor))
     }
 
     /// Returns the vendors that are not reserved for off-site copies.

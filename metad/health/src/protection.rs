@@ -108,7 +108,7 @@ impl<'a> DiskState<'a> {
                     && local.plan.accepts_copies(facts.now),
                 holds_data: local.holds_copies()
                     && (row.state == VendorState::Healthy || offline.affects(vendor)),
-                is_removed: row.state == VendorState::Revoked || facts.given_up.contains(&vendor),
+                is_removed: row.state == VendorState::Revoked || facts.written_off.contains(&vendor),
                 is_former_standalone: row.characteristics.is_former_standalone(),
             });
         }

@@ -21,7 +21,7 @@ pub(super) fn add(handlers: Handlers) -> Handlers {
 fn sessions(handlers: Handlers) -> Handlers {
     handlers
         .add(calls::SESSION_OPEN, |metad, context, request| async move {
-            if metad.is_preview() && context.level < ullage_model::levels::PREVIEW_LEVEL {
+            if metad.is_preview() && context.format_level < ullage_model::levels::PREVIEW_LEVEL {
                 return Err(unavailable("this gateway's release cannot serve the preview of a restore; upgrade it"));
             }
             let reply = metad.open_session_for_instance(request, context.gateway()?).await?;

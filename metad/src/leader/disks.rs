@@ -2,7 +2,7 @@
 //! replacement of disks all use this one view.
 //!
 //! Either side can be absent: a machine that is down sends no report, and a path that never worked has no vendor. A path can also
-//! have two vendors, the old disk and its replacement. A disk that a restore has given up is left out, as if it had been removed.
+//! have two vendors, the old disk and its replacement. A disk that a restore has written off is left out, as if it had been removed.
 
 use super::leadership::Leadership;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,7 +11,7 @@ use ullage_metad_health::describe_indexing;
 pub(crate) use ullage_metad_health::{facts::Disk, noun};
 use ullage_model::fat::query::{self, VendorWithSpace};
 use ullage_model::fat::rows::{DeviceState, DiskLocation, VendorRow, VendorState};
-use ullage_model::fat::{departure, given_up, replacement};
+use ullage_model::fat::{departure, written_off, replacement};
 use ullage_model::ids::VendorId;
 use ullage_model::store::{Read, StoreError};
 use ullage_protocol::machine::{DiskState, DiskStatus, Indexing, MachineReport, PathReport, PathState};
@@ -48,13 +48,13 @@ pub(crate) fn list<'a>(
         .filter_map(|path| path.indexing.map(|indexing| (indexing.vendor, indexing)))
         .collect();
     let mut unclaimed = paths.clone();
-    let given_up = given_up::disks(rows)?;
+    let written_off = written_off::disks(rows)?;
     let mut disks = Vec::new();
     for (row, spaces) in vendors {
         let Some(location) = row
             .characteristics
             .disk()
-            .filter(|_| row.state != VendorState::Revoked && !given_up.contains(&row.vendor))
+            .filter(|_| row.state != VendorState::Revoked && !written_off.contains(&row.vendor))
         else {
             continue;
         };

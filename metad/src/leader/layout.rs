@@ -10,7 +10,7 @@ use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::cluster::STANDARD;
 use ullage_model::fat::layout::{self, Disk, Layout};
 use ullage_model::fat::rows::{ClassRow, DeviceState, VendorRow, VendorState};
-use ullage_model::fat::{given_up, placement, query};
+use ullage_model::fat::{written_off, placement, query};
 use ullage_model::ids::VendorId;
 use ullage_model::store::{Read, StoreError};
 use ullage_protocol::machine::{MachineReport, PathReport, PathState};
@@ -28,9 +28,9 @@ impl Hardware {
         rows: &dyn Read,
         now: MonotonicTime,
     ) -> Result<Self, StoreError> {
-        let (soft, given_up) = (&leadership.soft, given_up::disks(rows)?);
+        let (soft, written_off) = (&leadership.soft, written_off::disks(rows)?);
         let mut vendors = query::vendor_rows(rows, query::Kinds::Own)?;
-        vendors.retain(|row| row.state != VendorState::Revoked && !given_up.contains(&row.vendor));
+        vendors.retain(|row| row.state != VendorState::Revoked && !written_off.contains(&row.vendor));
         let mut unknown_sizes = BTreeSet::new();
         for row in &mut vendors {
             match soft.last_heartbeat(row.vendor) {
@@ -129,7 +129,7 @@ pub(crate) fn adaptation(
     rows: &dyn Read,
     now: MonotonicTime,
 ) -> Result<Option<Adaptation>, StoreError> {
-    let Some(restored) = given_up::restored_class(rows)? else {
+    let Some(restored) = written_off::restored_class(rows)? else {
         return Ok(None);
     };
     let hardware = Hardware::read(leadership, rows, now)?;
@@ -148,7 +148,7 @@ pub(crate) fn adaptation(
     let changed = classes
         .iter()
         .find_map(|class| Some(layout::recommend(class, &disks)).filter(|new| new != class));
-    let lacks_machines = hardware.reports.len() < given_up::get(rows)?.machines;
+    let lacks_machines = hardware.reports.len() < written_off::get(rows)?.machines;
     Ok(changed.map(|class| Adaptation {
         class,
         expects_more: lacks_machines || hardware.starting_disk().is_some(),

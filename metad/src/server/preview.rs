@@ -24,7 +24,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use ullage_model::address;
 use ullage_model::fat::restore::{AcceptedRow, record_acceptance};
-use ullage_model::fat::{given_up, query};
+use ullage_model::fat::{written_off, query};
 use ullage_model::ids::VendorId;
 use ullage_model::preview::count_objects;
 use ullage_model::store::Overlay;
@@ -252,7 +252,7 @@ async fn accept(
     let save = move || {
         let snapshot = state.snapshot();
         let mut rows = Overlay::new(&snapshot);
-        let lost = given_up::declare_absent_lost(&rows, row.origin.index, &present, is_off_site)?;
+        let lost = written_off::declare_absent_lost(&rows, row.origin.index, &present, is_off_site)?;
         rows.apply(lost);
         rows.apply(vec![record_acceptance(&row)]);
         restore::save(&restore::backup_header(&snapshot, ca)?, &rows, &path)

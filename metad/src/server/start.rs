@@ -8,7 +8,7 @@ use crate::backup::LOG_TARGET;
 use crate::config::MetadFile;
 use crate::error::Error;
 use crate::history::{
-    self, History, Obstacle, Relation, Replica, Report, Restore, Source, Verdict, Waited, Witness,
+    self, History, Obstacle, Relation, Report, Restore, Source, Verdict, Waited, Witness,
     evaluate,
 };
 use crate::raft::{MEMBERS, superseded_by};

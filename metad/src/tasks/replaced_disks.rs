@@ -1,5 +1,5 @@
 //! Starts the rebuild of a disk that a new one has replaced, and removes it when nothing depends on it. A disk that a restore
-//! has given up is removed in the same way.
+//! has written off is removed in the same way.
 
 use super::{Task, TaskAction, TaskContext};
 use crate::error::Error;
@@ -9,7 +9,7 @@ use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::command::Command;
 use ullage_model::fat::departure::DepartureChange;
 use ullage_model::fat::replacement::{self, Stage};
-use ullage_model::fat::{given_up, query};
+use ullage_model::fat::{written_off, query};
 use ullage_protocol::machine::DiskState;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -34,12 +34,12 @@ impl Task for ReplacedDisks {
         let state = metad.stale();
         let rows = state.snapshot();
         let vendors = query::vendors(&rows, query::Kinds::Own)?;
-        let given_up = query::vendors_by_id(&rows, given_up::disks(&rows)?.into_iter())?;
+        let written_off = query::vendors_by_id(&rows, written_off::disks(&rows)?.into_iter())?;
         let listed = disks::list(leadership, &rows, &vendors, &machines)?;
         let replaced = listed
             .iter()
             .filter(|disk| disk.status.state == DiskState::Replaced);
-        for row in replaced.filter_map(|disk| disk.row).chain(&given_up) {
+        for row in replaced.filter_map(|disk| disk.row).chain(&written_off) {
             let vendor = row.vendor;
             match replacement::due(&rows, row)? {
                 Some(Stage::Rebuild) => tracing::info!(%vendor, "disk was replaced; rebuilding its data"),

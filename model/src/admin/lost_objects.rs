@@ -3,7 +3,7 @@
 //! The version is named by its internal ID and is evaluated in the command, so an object that was uploaded again or
 //! repaired after it was listed stays. No event is queued, because a replica may be the only intact copy.
 //!
-//! The listing of lost objects leaves out those with an offline holder: see [`crate::fat::given_up::OfflineHolders`].
+//! The listing of lost objects leaves out those with an offline holder: see [`crate::fat::written_off::OfflineHolders`].
 
 use crate::cluster_time::WallTime;
 use crate::fat::restore;

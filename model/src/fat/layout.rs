@@ -242,7 +242,7 @@ pub fn recommend(class: &ClassRow, disks: &[Disk<'_>]) -> ClassRow {
     class
 }
 
-/// Whether a full chunk of `class` can be placed on disks in these `zones`, one for each disk, whoever owns them.
+/// Whether a full chunk of `class` can be placed on disks in these `zones`, one for each disk, regardless of their owners.
 #[must_use]
 pub fn fits<'a>(class: &ClassRow, zones: impl Iterator<Item = Option<(&'a str, &'a str)>>) -> bool {
     let rule = full_chunk_rule(class);

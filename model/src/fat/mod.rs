@@ -61,7 +61,7 @@ pub mod damage;
 pub mod departure;
 pub mod epoch;
 pub mod garbage;
-pub mod given_up;
+pub mod written_off;
 pub mod history;
 pub mod invite;
 pub mod keys;

@@ -3,7 +3,7 @@
 //! Only the first registration of a disk shows that it is new, so that registration marks the earlier disks of its path. Disks that
 //! swap paths are never marked, and a disk that returns at any path loses its mark. A mark alone has no effect, because any vendor
 //! can claim a path: the leader calls [`advance`] only after the machine's own node has confirmed the new disk, or for a
-//! disk that a restore has marked and [given up](super::given_up).
+//! disk that a restore has marked and [written off](super::written_off).
 
 use crate::fat::rows::{VendorRow, VendorState};
 use crate::fat::{departure, keys, lost_after, plan, query, vendor};
@@ -23,7 +23,7 @@ pub enum Stage {
     Remove,
 }
 
-/// Whether `vendor` was given up, or a new disk has registered at its path, since it last came online.
+/// Whether `vendor` was written off, or a new disk has registered at its path, since it last came online.
 pub fn is_marked(rows: &dyn Read, vendor: VendorId) -> Result<bool, StoreError> {
     Ok(rows.get(Column::Vendors, &keys::replaced_disk(vendor))?.is_some())
 }

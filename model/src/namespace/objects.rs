@@ -2,7 +2,7 @@
 //! unreadable chunks.
 
 use crate::fat;
-use crate::fat::given_up::OfflineHolders;
+use crate::fat::written_off::OfflineHolders;
 use crate::fat::offline::Offline;
 use crate::fat::query::scan_rows;
 use crate::fat::rows::{ChunkLocation, Health, StoredChunk};

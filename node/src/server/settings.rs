@@ -231,7 +231,8 @@ impl Settings {
         let peers = peers.map(|peer| Ok(NodeAddress::parse("--peers", peer)?.of(METAD)));
         let mut peers = peers.collect::<Result<Vec<String>, BadConfiguration>>()?;
         let has_peers = !peers.is_empty();
-        if !has_peers && node.disk.is_empty() {
+        // A preview needs no disk.
+        if !has_peers && node.disk.is_empty() && metad.restore_from.is_none() {
             anyhow::bail!(
                 "{}. A store of one machine needs --disk instead",
                 missing_setting(None, "peers")

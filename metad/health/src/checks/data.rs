@@ -3,7 +3,7 @@
 use super::{Findings, history};
 use crate::facts::{Facts, Vendor};
 use crate::text::data::{self as text, Progress, Wording};
-use ullage_model::fat::given_up::OfflineHolders;
+use ullage_model::fat::written_off::OfflineHolders;
 use ullage_model::fat::offline::Weakened;
 use ullage_model::fat::rows::{Health, VendorRow};
 use ullage_model::fat::tolerance::may_have_shards;

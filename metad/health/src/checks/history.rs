@@ -21,7 +21,7 @@ pub(super) fn rollback(facts: &Facts<'_>) -> Findings {
     }
     let mut findings = Vec::from_iter(history.unconfirmed_timeout.map(text::unconfirmed));
     let mut leftover_bytes = 0_u64;
-    // A dispute may be the reason why a disk that was given up cannot return.
+    // A dispute may be the reason why a disk that was written off cannot return.
     for vendor in facts
         .vendors
         .values()
@@ -127,7 +127,7 @@ fn rolled_back(facts: &Facts<'_>, rollback: &RollbackRow) -> Result<Finding, Sto
 
 fn in_progress(facts: &Facts<'_>, restore: &Restore) -> Result<Finding, StoreError> {
     let counts = query::chunk_counts(facts.rows)?;
-    let old_disks = facts.given_up.iter().filter_map(|disk| facts.vendors.get(disk));
+    let old_disks = facts.written_off.iter().filter_map(|disk| facts.vendors.get(disk));
     let bytes: u64 = old_disks
         .flat_map(|disk| disk.spaces)
         .map(|(_, space)| space.used)

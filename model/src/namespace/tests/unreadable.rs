@@ -8,7 +8,7 @@ use crate::fat::departure::DepartureChange;
 use crate::fat::offline::{Offline, Position};
 use crate::fat::rows::{DeviceState, DiskLocation, VendorState};
 use crate::fat::vendor::RegisterRequest;
-use crate::fat::{given_up, query};
+use crate::fat::{written_off, query};
 use crate::ids::VendorId;
 use crate::namespace::{class_usage, objects};
 use crate::reply::Reply;
@@ -106,7 +106,7 @@ fn time_out(world: &mut World, vendor: VendorId) {
 }
 
 #[test]
-fn object_is_lost_only_while_the_operator_has_given_up_its_holders() {
+fn object_is_lost_only_while_the_operator_has_written_off_its_holders() {
     let mut world = World::upgraded();
     for key in ["at-2-3", "at-3-1", "at-1-2"] {
         world.put(key, 1, CHUNK);
@@ -129,10 +129,10 @@ fn object_is_lost_only_while_the_operator_has_given_up_its_holders() {
     }
     assert_unreadable(&world, 0, &["at-1-2"]);
 
-    let changes = given_up::declare_absent_lost(&world.rows, world.at.index, &[present].into(), false);
+    let changes = written_off::declare_absent_lost(&world.rows, world.at.index, &[present].into(), false);
     world.rows.apply(changes.unwrap());
     assert_eq!(
-        given_up::disks(&world.rows).unwrap(),
+        written_off::disks(&world.rows).unwrap(),
         BTreeSet::from([first, second])
     );
     assert_unreadable(&world, 0, &["at-1-2!"]);
@@ -145,7 +145,7 @@ fn object_is_lost_only_while_the_operator_has_given_up_its_holders() {
     scan(&mut world, first);
     assert_unreadable(&world, 0, &[]);
     time_out(&mut world, first);
-    assert_eq!(given_up::disks(&world.rows).unwrap(), BTreeSet::from([second]));
+    assert_eq!(written_off::disks(&world.rows).unwrap(), BTreeSet::from([second]));
     assert_unreadable(&world, 0, &["at-1-2"]);
 
     let forget = Command::ChangeDeparture {

@@ -1,6 +1,6 @@
 //! The vendors that were absent when a restore was accepted, and the difference between a holder that is gone and one that is offline.
 //!
-//! Acceptance declares every absent vendor lost. An absent *disk* is also *given up*: the store no longer expects or reports it, and
+//! Acceptance declares every absent vendor lost. An absent *disk* is also *written off*: the store no longer expects or reports it, and
 //! removes it like a [replaced](super::replacement) one. That waits until no chunk lists the disk and the operator has ended the
 //! quarantine, because it may hold copies that the restored FAT does not list. A disk that returns before then is an ordinary one again.
 //!
@@ -19,11 +19,11 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// `Column::System`.
-const KEY: &[u8] = b"given-up";
+const KEY: &[u8] = b"written-off";
 
 /// The store at the time at which its last restore was accepted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GivenUpRow {
+pub struct WrittenOffRow {
     pub at: ClusterTime,
     /// The disks that were absent. [`disks`] returns those that still are.
     pub disks: BTreeSet<VendorId>,
@@ -33,7 +33,7 @@ pub struct GivenUpRow {
     pub class_version: u64,
 }
 
-versioned!(GivenUpRow);
+versioned!(WrittenOffRow);
 
 /// Returns the changes that declare every vendor lost that is not `present`, and give up the disks among them. `index` is the restored
 /// log position.
@@ -61,7 +61,7 @@ pub fn declare_absent_lost(
         }
     }
     let locations = vendors.iter().filter_map(|row| row.characteristics.disk());
-    let row = GivenUpRow {
+    let row = WrittenOffRow {
         at: cluster_time,
         disks,
         machines: BTreeSet::from_iter(locations.map(|disk| disk.machine)).len(),
@@ -71,11 +71,11 @@ pub fn declare_absent_lost(
     Ok(step.into_changes())
 }
 
-pub fn get(rows: &dyn Read) -> Result<GivenUpRow, StoreError> {
+pub fn get(rows: &dyn Read) -> Result<WrittenOffRow, StoreError> {
     Ok(rows.row(Column::System, KEY)?.unwrap_or_default())
 }
 
-/// Returns the disks that were given up, and have neither returned nor been removed since.
+/// Returns the disks that were written off, and have neither returned nor been removed since.
 pub fn disks(rows: &dyn Read) -> Result<BTreeSet<VendorId>, StoreError> {
     let accepted = get(rows)?;
     let mut disks = BTreeSet::new();
@@ -88,7 +88,7 @@ pub fn disks(rows: &dyn Read) -> Result<BTreeSet<VendorId>, StoreError> {
     Ok(disks)
 }
 
-/// Returns the default class if disks are given up, and the class has not been changed since.
+/// Returns the default class if disks are written off, and the class has not been changed since.
 pub fn restored_class(rows: &dyn Read) -> Result<Option<ClassRow>, StoreError> {
     if disks(rows)?.is_empty() {
         return Ok(None);
