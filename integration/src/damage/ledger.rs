@@ -15,7 +15,7 @@ use anyhow::{Context as _, ensure};
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 use ullage_admin_api::fat::GetFatObject;
 
 pub(super) const BUCKET: &str = "ledger";
@@ -29,10 +29,17 @@ pub(super) struct Ledger {
     random: StdRng,
     lengths: &'static [u64],
     history: History,
-    /// The same history, but with every write since the snapshot in doubt.
-    since_snapshot: History,
+    /// Everything in `history`, in order.
+    operations: Vec<Operation>,
     /// The chunks of each object that was written before the fault.
     chunks: BTreeMap<String, Vec<String>>,
+}
+
+struct Operation {
+    key: String,
+    state: State,
+    /// The Unix time of its acknowledgement. It is `None` without one, and once a restore may have undone it.
+    acknowledged_ms: Option<u64>,
 }
 
 impl Ledger {
@@ -43,7 +50,7 @@ impl Ledger {
     pub(super) fn with_lengths(seed: u64, lengths: &'static [u64]) -> Self {
         Self {
             lengths,
-            since_snapshot: History::default(),
+            operations: Vec::new(),
             random: generator(seed, 3),
             history: History::default(),
             chunks: BTreeMap::new(),
@@ -67,7 +74,7 @@ impl Ledger {
                 State::Holds(content) => s3.put(BUCKET, &key, Body::Content(content)).await,
             })
             .await?;
-            self.history.record(&key, state, Outcome::Acknowledged);
+            self.record_acknowledgement()?;
         }
         Ok(())
     }
@@ -83,7 +90,7 @@ impl Ledger {
                 send(s3, &Request::object("PUT", BUCKET, &key), Body::Content(content))
                     .await?
                     .expect(200)?;
-                self.history.record(&key, state, Outcome::Acknowledged);
+                self.record_acknowledgement()?;
             }
         }
         Ok(())
@@ -91,16 +98,41 @@ impl Ledger {
 
     fn record_attempt(&mut self, key: &str, state: State) {
         self.history.record(key, state, Outcome::Unknown);
-        self.since_snapshot.record(key, state, Outcome::Unknown);
+        self.operations.push(Operation {
+            key: key.to_owned(),
+            state,
+            acknowledged_ms: None,
+        });
     }
 
-    pub(super) fn mark_snapshot(&mut self) {
-        self.since_snapshot = self.history.clone();
+    fn record_acknowledgement(&mut self) -> anyhow::Result<()> {
+        let last = self.operations.last_mut().context("nothing was attempted")?;
+        last.acknowledged_ms = Some(now_ms()?);
+        self.history.record(&last.key, last.state, Outcome::Acknowledged);
+        Ok(())
     }
 
-    /// Allows each key to have any state that it has had since the snapshot.
-    pub(super) fn accept_loss_since_snapshot(&mut self) {
-        self.history = self.since_snapshot.clone();
+    /// Allows each key to have any state that it has had since the Unix time `time_ms`. Returns whether that affects a write.
+    pub(super) fn accept_loss_since(&mut self, time_ms: u64) -> bool {
+        self.history = self.as_of(time_ms).history;
+        let mut has_loss = false;
+        for operation in &mut self.operations {
+            has_loss |= operation.acknowledged_ms.take_if(|at| *at >= time_ms).is_some();
+        }
+        has_loss
+    }
+
+    /// Returns a ledger for checking a state that has every write from before `time_ms`, and may have later ones.
+    pub(super) fn as_of(&self, time_ms: u64) -> Self {
+        let mut earlier = Self::with_lengths(0, self.lengths);
+        for operation in &self.operations {
+            let outcome = match operation.acknowledged_ms {
+                Some(at) if at < time_ms => Outcome::Acknowledged,
+                _ => Outcome::Unknown,
+            };
+            earlier.history.record(&operation.key, operation.state, outcome);
+        }
+        earlier
     }
 
     pub(super) async fn record_chunks(&mut self, admin: &Admin) -> anyhow::Result<()> {
@@ -204,6 +236,21 @@ impl Ledger {
         );
         Ok(())
     }
+}
+
+pub(super) fn now_ms() -> anyhow::Result<u64> {
+    Ok(u64::try_from(UNIX_EPOCH.elapsed()?.as_millis())?)
+}
+
+/// Checks that a preview rejects a write.
+pub(super) async fn check_read_only(s3: &S3) -> anyhow::Result<()> {
+    let request = Request::object("PUT", BUCKET, "in-preview");
+    let status = send(s3, &request, Body::Empty).await?.status();
+    ensure!(
+        status == 503,
+        Violation::WrongData.with(format!("a write to a preview got status {status}"))
+    );
+    Ok(())
 }
 
 async fn chunks_of(admin: &Admin, key: &str) -> anyhow::Result<Vec<String>> {

@@ -14,7 +14,7 @@ pub enum Outcome {
     Stopped,
     /// As `Stopped`, and the store then starts after `--accept-loss`, or from a backup that lacks the last writes.
     LossAccepted,
-    /// It stops, and the command that it prints brings back all metadata.
+    /// It stops, and the command that it prints brings back every acknowledged write.
     Restored,
 }
 

@@ -5,7 +5,7 @@ use crate::history::History;
 use crate::linearizability::{Action, Condition, Value};
 use crate::metad::count_start;
 use crate::network::SimulatedNetwork;
-use crate::plan::recovery::REPLACEMENTS;
+use crate::plan::recovery::{Disaster, REPLACEMENTS};
 use crate::plan::{GATEWAYS, Host, Plan, Shape, sub_generator};
 use crate::progress::{Milestone, Phase, Progress};
 use crate::raft::metad_addresses;
@@ -145,6 +145,16 @@ pub async fn run(host: GatewayHost) -> anyhow::Result<()> {
         upload_memory: UPLOAD_MEMORY,
         read_memory: READ_MEMORY,
     };
+    let has_restore = matches!(
+        host.plan.disaster(),
+        Some(Disaster::MetadataLoss { .. } | Disaster::SiteLoss)
+    );
+    if host.number == 0 && has_restore {
+        tokio::spawn(operator::watch_preview(
+            Arc::clone(&parts.metad),
+            host.progress.clone(),
+        ));
+    }
     let store = loop {
         match Store::start(parts.clone()).await {
             Ok(store) => break store,

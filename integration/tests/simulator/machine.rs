@@ -1,7 +1,8 @@
 //! A simulated machine: one host that runs a gateway, a metadata replica and a vendor for each disk, as `ullage node --disk` does.
 //!
 //! The metadata service is `ullage_metad::server::run`, and the vendors run under the node's own supervisor. The node's code for
-//! `--disk` paths needs real mounts, so [`slot`] stands in for it.
+//! `--disk` paths needs real mounts, so [`slot`] stands in for it. A real node replaces its process when a preview ends. Here, the metadata
+//! service starts again within the process, the slots restart their vendors, and the gateway opens a new session.
 
 pub mod data_disk;
 mod gateway;
@@ -9,7 +10,7 @@ mod settings;
 mod slot;
 pub mod system_disk;
 
-pub use settings::backup_file;
+pub use settings::{backup_file, create_secret_file};
 
 use crate::history::History;
 use crate::network::SimulatedNetwork;
@@ -125,6 +126,7 @@ impl Machine {
 
     pub fn on_crash(&self) {
         self.state().jobs = None;
+        self.progress.operator().preview = None;
         self.system.crash_indexes();
     }
 
@@ -176,6 +178,7 @@ impl Machine {
                 host: host.clone(),
                 report: report.clone(),
                 replica: surroundings.replica.clone(),
+                may_preview: settings.restore_from.is_some(),
             };
             supervise(slot, agents.clone(), stop.clone())
         });
@@ -260,10 +263,10 @@ impl Machine {
     fn defective_report(&self, report: &MachineReport) -> Option<MachineReport> {
         let mut report = report.clone();
         match self.plan.defect? {
-            Defect::TrialDiskWins => {
+            Defect::CopyDiskWins => {
                 let state = self.state();
-                let trial = state.disks.iter().find(|disk| disk.is_stray)?;
-                report.disks = vec![trial.report(trial.vendor())];
+                let stray = state.disks.iter().find(|disk| disk.is_stray)?;
+                report.disks = vec![stray.report(stray.vendor())];
                 // A mirror that was written under another machine's name would be ignored.
                 report.machine = Host::Machine(SPARE).to_string();
             }

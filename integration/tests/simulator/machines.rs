@@ -1,4 +1,4 @@
-//! The scenario of the recommended layouts: one or three machines with disks, and a spare one for a trial restore.
+//! The scenario of the recommended layouts: one or three machines with disks, and a spare one for a restored copy.
 
 use crate::driver::Hosts;
 use crate::history::History;

@@ -428,6 +428,7 @@ fn fail_with_defect(shape: Shape, defect: &str, has_accidents: impl Fn(&accident
             && accidents.missing.is_empty()
             && accidents.emptied.is_none()
             && accidents.leftover.is_none()
+            && accidents.rehearsal.is_none()
             && !accidents.changes_leadership
             && plan.after_snapshot.is_empty()
             && plan.during_recovery.is_empty()
@@ -445,8 +446,8 @@ fn fail_with_defect(shape: Shape, defect: &str, has_accidents: impl Fn(&accident
 }
 
 #[test]
-fn detects_a_trial_disk_that_takes_over_the_store() {
-    assert_rewind_is_detected(Shape::OneMachine, "trial-disk-wins", |plan| {
+fn detects_a_disk_of_a_copy_that_takes_over_the_store() {
+    assert_rewind_is_detected(Shape::OneMachine, "copy-disk-wins", |plan| {
         plan.stray.is_some() && plan.rolled_back.is_empty() && plan.late.is_empty() && plan.growth.is_none()
     });
 }

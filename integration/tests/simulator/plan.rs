@@ -176,7 +176,7 @@ pub enum Defect {
     /// The off-site copy announces the present time, instead of that of its last round.
     AnnouncesUnsentData,
     /// A node considers only the disk of the most recently founded incarnation.
-    TrialDiskWins,
+    CopyDiskWins,
     /// A start does not wait for absent disks, and only a mirror can reveal a rollback.
     IgnoresLateDisks,
     /// Only the system disks record how far the metadata has come.
@@ -197,7 +197,7 @@ impl Defect {
             "erases-unlisted-copies" => Some(Self::ErasesUnlistedCopies),
             "restores-older-state" => Some(Self::RestoresOlderState),
             "announces-unsent-data" => Some(Self::AnnouncesUnsentData),
-            "trial-disk-wins" => Some(Self::TrialDiskWins),
+            "copy-disk-wins" => Some(Self::CopyDiskWins),
             "ignores-late-disks" => Some(Self::IgnoresLateDisks),
             "no-device-stamps" => Some(Self::NoDeviceStamps),
             "ignores-peers" => Some(Self::IgnoresPeers),

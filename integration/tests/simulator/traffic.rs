@@ -196,8 +196,11 @@ impl Client {
         }
     }
 
-    /// Sends one random request.
+    /// Sends one random request. The S3 API would keep these clients from a preview.
     pub async fn step(&mut self, requests: Requests) {
+        if self.store.is_preview() {
+            return;
+        }
         let key = format!("key-{}", self.random.random_range(0..KEYS));
         let Ok(Ok(bucket)) = tokio::time::timeout(TIMEOUT, self.store.settings_cache().bucket(BUCKET)).await
         else {
@@ -311,7 +314,7 @@ impl Client {
         match tokio::time::timeout(TIMEOUT, self.try_get(bucket, key, version)).await {
             Ok(Ok(seen)) => {
                 if version.is_none() {
-                    self.history.read(self.number, key, invoked, seen);
+                    self.record_read(key, invoked, seen);
                 }
                 true
             }
@@ -386,7 +389,14 @@ impl Client {
             let key = format!("key-{number}");
             let found = page.objects.iter().find(|(name, _)| *name == key);
             let seen = found.map(|(_, row)| expect_value(&key, &row.etag));
-            self.history.read(self.number, &key, invoked, seen);
+            self.record_read(&key, invoked, seen);
+        }
+    }
+
+    /// A preview may be thrown away, so its reads are no part of the store's history.
+    pub fn record_read(&self, key: &str, invoked: u64, seen: Option<Value>) {
+        if !self.store.is_preview() {
+            self.history.read(self.number, key, invoked, seen);
         }
     }
 

@@ -1,12 +1,7 @@
 //! Reads the flags that a stopped store tells the operator to add.
 
-/// Updates the `advised` flags after a stop with `message`. Leftover flags must be removed for one start before they count as a request.
-pub fn follow(advised: &mut Vec<String>, has_leftover: &mut bool, message: &str) {
-    if *has_leftover && message.contains("start once without --restore-from") {
-        *has_leftover = false;
-        advised.clear();
-        return;
-    }
+/// Updates the `advised` flags after a stop with `message`.
+pub fn follow(advised: &mut Vec<String>, message: &str) {
     for flag in flags(message) {
         advised.retain(|it| it.split('=').next() != flag.split('=').next());
         advised.push(flag);

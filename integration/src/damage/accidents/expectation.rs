@@ -33,10 +33,12 @@ impl Expectation {
             plan.stop == Stop::Clean && restarts_several && !systems.is_disjoint(&plan.rolled_back);
         let has_majority = 2 * current(&systems, absent) > systems.len() && !may_lack_last_entries;
         let paths = disks.len() + usize::from(plan.stray.is_some()) + usize::from(plan.cloned.is_some());
+        // A server that has lost only its system disk has nothing older to serve while disks are missing, so they count once they return.
+        let is_only_emptied = plan.emptied.is_some() && stale.len() == 1;
+        let unused = if is_only_emptied { absent } else { &plan.missing };
         let has_mirror = plan.leftover != Some(Leftover::MirrorDisabled)
-            && !plan.requests_rewind()
-            && current(mirrors, &plan.missing) > 0
-            && 2 * current(&disks, &plan.missing) > paths;
+            && current(mirrors, unused) > 0
+            && 2 * current(&disks, unused) > paths;
         // Without most of its disks, a single server commits nothing.
         let can_commit = systems.len() > 1 || 2 * absent.len() < disks.len() || absent.len() <= plan.parity;
 

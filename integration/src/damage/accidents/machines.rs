@@ -1,6 +1,6 @@
 //! Starts and stops the machines of a round, and handles their disks. Every disk is an ext4 image, so a snapshot is a copy of its blocks.
 
-use super::plan::{ADDED_DISKS, Slot, Slots, WrongClock};
+use super::plan::{ADDED_DISKS, Boot, Slot, Slots, WrongClock};
 use crate::daemon::{Daemon, output_within, ready_deadline};
 use crate::damage::plan::Stop;
 use crate::damage::store::{check_voters, stop};
@@ -11,6 +11,7 @@ use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 const SYSTEM_DISK: Medium = Medium::Ext4 { mib: 4096 };
@@ -22,6 +23,16 @@ const SECONDS_PER_DAY: i64 = 86_400;
 #[must_use]
 pub fn unavailable() -> Option<String> {
     Drive::unavailable()
+}
+
+/// Returns the time in `days` from now, as the flags accept it.
+pub(super) fn utc_time(days: i64) -> anyhow::Result<String> {
+    let offset = format!("--date={days:+} days");
+    let output = Command::new("date")
+        .args(["-u", &offset, "+%FT%T.%3NZ"])
+        .output()?;
+    ensure!(output.status.success(), "{output:?}");
+    Ok(String::from_utf8(output.stdout)?.trim().to_owned())
 }
 
 pub(super) struct Machines {
@@ -61,7 +72,7 @@ impl Machines {
         }
     }
 
-    fn slots(&self, machines: &[usize]) -> Slots {
+    pub(super) fn slots(&self, machines: &[usize]) -> Slots {
         let of_machine = |&machine: &usize| {
             let disks = (0..self.order[machine].len()).map(move |disk| Slot::Data(machine, disk));
             disks.chain([Slot::System(machine)])
@@ -81,6 +92,26 @@ impl Machines {
                 command.args(&self.flags).envs(environment.iter().cloned());
                 self.daemon(machine).spawn(command)?;
             }
+        }
+        Ok(())
+    }
+
+    /// Starts all machines with an empty `--data` and `flags`, and without the `omitted` disks. Later starts use the usual command.
+    pub(super) fn spawn_elsewhere(&mut self, omitted: &Slots, flags: &[String]) -> anyhow::Result<()> {
+        let paths = omitted
+            .iter()
+            .map(|it| format!("--disk={}", self.disk(*it).path().display()));
+        let omitted = Vec::from_iter(paths);
+        for machine in &mut self.store.nodes.machines {
+            let data = machine.data.with_extension("rehearsal");
+            std::fs::create_dir(&data)?;
+            let usual_data = std::mem::replace(&mut machine.data, data);
+            let usual_arguments = machine.arguments.clone();
+            machine.arguments.retain(|it| !omitted.contains(it));
+            machine.arguments.extend_from_slice(flags);
+            machine.spawn()?;
+            machine.data = usual_data;
+            machine.arguments = usual_arguments;
         }
         Ok(())
     }
@@ -130,7 +161,14 @@ impl Machines {
         let environment = clock_skew_environment(&library, &(clock.days * SECONDS_PER_DAY).to_string());
         let machines = clock.machine.map_or(self.all(), |it| vec![it]);
         self.stop(&machines, Stop::Kill).await?;
+        let flags = self.flags.clone();
+        // With this clock, the new secret may look old.
+        if clock.boot == Boot::First {
+            self.flags
+                .push(format!("--create-store-at={}", utc_time(clock.days)?));
+        }
         self.spawn_with(&machines, &environment)?;
+        self.flags = flags;
         self.spawn()?;
         tokio::time::sleep(WRONG_CLOCK_TIME).await;
         self.kill_all().await
@@ -199,6 +237,14 @@ impl Machines {
         Ok(self.store.path(machine, disk))
     }
 
+    /// Removes a path that [`Self::attach`] has returned from the command.
+    pub(super) fn detach(&mut self, path: &Path) {
+        let flag = format!("--disk={}", path.display());
+        for machine in &mut self.store.nodes.machines {
+            machine.arguments.retain(|it| *it != flag);
+        }
+    }
+
     pub(super) fn number_mirrors_first(&mut self) -> anyhow::Result<()> {
         let mirrors = self.mirrors()?;
         self.order[0].sort_by_key(|disk| !mirrors.contains(&Slot::Data(0, *disk)));
@@ -209,18 +255,24 @@ impl Machines {
         self.listed_disks(|disk| self.order.len() == 1 && disk["metadata_mirror"] == true)
     }
 
-    /// Waits until the backup on the vendors has every acknowledged write, and returns the disks that hold it.
-    pub(super) fn wait_for_backup(&self) -> anyhow::Result<Slots> {
-        let backup = vendor_backup::wait_for_backup(&self.store.admin(0))?;
+    /// Waits until the backup on the vendors has every acknowledged write.
+    pub(super) fn wait_for_backup(&self) -> anyhow::Result<()> {
+        vendor_backup::wait_for_backup(&self.store.admin(0)).map(drop)
+    }
+
+    /// Returns the Unix time that the backup on the vendors has reached, unless only `stale` disks have all of it.
+    pub(super) fn backed_up_ms(&self, stale: &Slots) -> anyhow::Result<Option<u64>> {
+        let status: Value = self.store.admin(0).get("/v1/upkeep")?;
+        let backup = &status["vendor_backup"];
         let holders = backup["holders"]
             .as_array()
             .context("the backup has no holders")?;
-        let slots = self.listed_disks(|disk| holders.iter().any(|it| it["vendor"] == disk["vendor"]))?;
-        ensure!(
-            slots.len() == holders.len(),
-            "{slots:?} are not the holders of {backup}"
-        );
-        Ok(slots)
+        let current = self.listed_disks(|disk| {
+            holders
+                .iter()
+                .any(|it| it["vendor"] == disk["vendor"] && it["current"] == true)
+        })?;
+        Ok(backup["time_ms"].as_u64().filter(|_| !current.is_subset(stale)))
     }
 
     /// Returns the disks whose row in `disk list` matches.

@@ -9,10 +9,13 @@ use crate::settle;
 use anyhow::{anyhow, ensure};
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
+use ullage_admin_api::restore::GetRestore;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const PREVIEW: &str = "restore_preview";
 /// The findings that count as a stop, and how long each must last. A node can heal a rollback, and a start waits 35 s for its peers.
-const STOPS: [(&str, Duration); 4] = [
+const STOPS: [(&str, Duration); 5] = [
+    (PREVIEW, Duration::ZERO),
     ("metadata_rolled_back", Duration::from_secs(10)),
     ("restore_missed_backup", Duration::from_secs(10)),
     ("metadata_no_quorum", Duration::from_secs(100)),
@@ -23,6 +26,7 @@ pub(super) enum State {
     Serving,
     /// Some reads fail, and the store reports that.
     LacksChunks,
+    Preview,
     /// Has the message with which a node has exited, or the text of the finding.
     Stopped(String),
 }
@@ -63,11 +67,15 @@ impl Observer<'_> {
                 Err(error) if !self.is_fatal(&error) => error,
                 result => return result,
             };
-            if let Some((finding, duration)) = self.stop_finding() {
+            if let Some((code, finding, duration)) = self.stop_finding() {
                 stopped_since.take_if(|(_, before)| *before != duration);
                 let (since, _) = stopped_since.get_or_insert((Instant::now(), duration));
-                if since.elapsed() > duration && !self.expected.must_serve {
-                    return Ok(State::Stopped(finding));
+                if since.elapsed() >= duration && !self.expected.must_serve {
+                    return Ok(if code == PREVIEW {
+                        State::Preview
+                    } else {
+                        State::Stopped(finding)
+                    });
                 }
                 error = Violation::Refused.with(finding);
             } else {
@@ -98,17 +106,30 @@ impl Observer<'_> {
     async fn read(&self) -> anyhow::Result<bool> {
         let mut result = Ok(true);
         for machine in self.running() {
-            let s3 = self.machines.store.s3(machine);
-            let read = self
-                .ledger
-                .check_except(&s3, |_| self.expected.may_lack_chunks)
-                .await;
+            let read = self.read_through(machine).await;
             match read.map_err(|error| error.context(format!("node-{}", machine + 1))) {
                 Err(error) if error.is::<Violation>() => return Err(error),
                 read => result = result.and_then(|so_far| Ok(read? && so_far)),
             }
         }
         result
+    }
+
+    async fn read_through(&self, machine: usize) -> anyhow::Result<bool> {
+        let store = &self.machines.store;
+        // The root keys can also read a preview, which has an older state.
+        if self
+            .machines
+            .flags
+            .iter()
+            .any(|it| it.starts_with("--restore-from"))
+        {
+            let restore = store.admin(machine).call(&GetRestore {}).await?;
+            ensure!(restore.state == "none", "{restore:?}");
+        }
+        self.ledger
+            .check_except(&store.s3(machine), |_| self.expected.may_lack_chunks)
+            .await
     }
 
     async fn check_serving(&mut self, prefix: &str) -> anyhow::Result<State> {
@@ -156,7 +177,7 @@ impl Observer<'_> {
     }
 
     /// A node that does not respond yet has no findings.
-    fn stop_finding(&self) -> Option<(String, Duration)> {
+    fn stop_finding(&self) -> Option<(&'static str, String, Duration)> {
         let responses = self
             .running()
             .into_iter()
@@ -164,7 +185,11 @@ impl Observer<'_> {
         let findings: Vec<_> = responses.flatten().collect();
         STOPS.into_iter().find_map(|(code, duration)| {
             let finding = findings.iter().find(|it| it.code == code)?;
-            Some((format!("{}. {}", finding.cause, finding.next_step), duration))
+            Some((
+                code,
+                format!("{}. {}", finding.cause, finding.next_step),
+                duration,
+            ))
         })
     }
 }

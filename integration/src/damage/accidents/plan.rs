@@ -8,9 +8,12 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 use std::collections::BTreeSet;
 use std::fmt;
+use std::time::Duration;
 
 /// The number of data disks in each machine that growth adds.
 pub const ADDED_DISKS: usize = 1;
+/// A node needs about this long to save an accepted state, restart and found the new incarnation.
+const ACCEPTANCE_MS: u64 = 2_500;
 
 /// A disk, by its machine and number. A single server's data disks are numbered with those that hold a mirror first, so that a
 /// seed affects the same roles in every run.
@@ -43,7 +46,8 @@ pub enum Growth {
 /// The origin of a disk that is added without being erased. Both kinds have the store's secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stray {
-    TrialRestore,
+    /// A restore that was accepted on another machine.
+    AcceptedCopy,
     OtherStore,
 }
 
@@ -73,10 +77,23 @@ pub enum Boot {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Leftover {
     RestoreFromVendors,
-    RestoreWithoutPeers,
+    /// The flags of a restore to an earlier time, which was accepted before the first write.
+    AcceptedRestore,
     RestoreFromOldBackup,
+    /// The flags of a preview that was never accepted.
     RestoreUntilSnapshot,
     MirrorDisabled,
+}
+
+/// A preview that runs on the stopped machines with another `--data`, and is thrown away.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Rehearsal {
+    /// Of the external backup, without these disks. Each machine keeps at least one.
+    OldBackup { omitted: Slots },
+    /// Of the newest backup on the vendors, with all disks.
+    Vendors,
+    /// Of the stale friend's off-site copy, without any disk.
+    Friend,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -91,6 +108,8 @@ enum Kind {
     Cloned,
     WrongClock,
     Leftover,
+    Rehearsal,
+    StaleFriend,
     PowerCut,
 }
 
@@ -119,7 +138,12 @@ pub struct Plan {
     pub cloned: Option<ClonedDisk>,
     pub wrong_clock: Option<WrongClock>,
     pub leftover: Option<Leftover>,
+    pub rehearsal: Option<Rehearsal>,
+    /// A friend has the off-site copy, and is offline from the snapshot until the other accidents.
+    pub has_stale_friend: bool,
     pub cuts_power: bool,
+    /// If the round accepts a preview, the power fails this long after the request.
+    pub(super) acceptance_cut: Option<Duration>,
     /// Only rounds with real disks have it.
     pub(super) wear: Option<Wear>,
 }
@@ -139,7 +163,7 @@ impl Plan {
         let random = &mut generator(seed, 6);
         loop {
             let plan = Self::draw(seed, random);
-            if plan.is_detectable() && plan.is_accident() && is_wanted(&plan) {
+            if plan.is_detectable() && plan.is_consistent() && is_wanted(&plan) {
                 return plan;
             }
         }
@@ -171,19 +195,26 @@ impl Plan {
             cloned: None,
             wrong_clock: None,
             leftover: None,
+            rehearsal: None,
+            has_stale_friend: false,
             cuts_power: false,
+            acceptance_cut: random
+                .random_bool(0.5)
+                .then(|| Duration::from_millis(random.random_range(0..ACCEPTANCE_MS))),
             wear: None,
         };
         let weights = [
             (Kind::Growth, if shape.0 == 1 { 2 } else { 0 }),
             (Kind::Rollback, 10),
-            (Kind::Emptied, 1),
+            (Kind::Emptied, 2),
             (Kind::Late, 3),
             (Kind::Missing, 2),
             (Kind::Stray, 2),
             (Kind::Cloned, 2),
             (Kind::WrongClock, 2),
-            (Kind::Leftover, 2),
+            (Kind::Leftover, 3),
+            (Kind::Rehearsal, 2),
+            (Kind::StaleFriend, if shape.0 == 1 { 2 } else { 0 }),
             (Kind::PowerCut, 2),
         ];
         let (count, mut kinds) = (random.random_range(2..=3), BTreeSet::new());
@@ -216,7 +247,7 @@ impl Plan {
             Kind::Missing => self.missing = self.draw_absent(random),
             Kind::Stray => {
                 self.stray = Some((
-                    weighted(random, &[(Stray::TrialRestore, 3), (Stray::OtherStore, 1)]),
+                    weighted(random, &[(Stray::AcceptedCopy, 3), (Stray::OtherStore, 1)]),
                     machine,
                 ));
             }
@@ -245,13 +276,19 @@ impl Plan {
             Kind::Leftover => {
                 let flags = [
                     (Leftover::RestoreFromVendors, 3),
-                    (Leftover::RestoreWithoutPeers, 1),
+                    (Leftover::AcceptedRestore, 1),
                     (Leftover::RestoreFromOldBackup, 1),
                     (Leftover::RestoreUntilSnapshot, 1),
                     (Leftover::MirrorDisabled, 1),
                 ];
                 self.leftover = Some(weighted(random, &flags));
             }
+            Kind::Rehearsal => {
+                let rehearsal = self.draw_rehearsal(random);
+                self.has_stale_friend = rehearsal == Rehearsal::Friend;
+                self.rehearsal = Some(rehearsal);
+            }
+            Kind::StaleFriend => self.has_stale_friend = true,
             Kind::PowerCut => (self.cuts_power, self.stop) = (true, Stop::Kill),
         }
     }
@@ -287,22 +324,47 @@ impl Plan {
         }
     }
 
+    fn draw_rehearsal(&self, random: &mut StdRng) -> Rehearsal {
+        match random.random_range(0..4) {
+            0 => Rehearsal::Vendors,
+            1 if self.machines() == 1 => Rehearsal::Friend,
+            _ => {
+                let mut omitted = self.slots();
+                omitted.retain(|it| !it.is_system());
+                for machine in 0..self.machines() {
+                    let disks = omitted.iter().copied().filter(|it| it.machine() == machine);
+                    let attached = subset(disks.collect(), random);
+                    omitted.retain(|it| !attached.contains(it));
+                }
+                Rehearsal::OldBackup { omitted }
+            }
+        }
+    }
+
     /// Nothing can reveal a rollback of every disk.
     fn is_detectable(&self) -> bool {
         self.stale() != self.slots()
     }
 
-    /// Rejects contradictory plans, and those in which an empty `--data` is the documented way to request a new or older store.
-    fn is_accident(&self) -> bool {
-        let is_valid = |emptied: Slot| {
-            let present = &(&self.slots() - &self.late) - &self.missing;
-            let is_new_store = present.iter().all(|it| it.is_system());
-            // Only a usable mirror shows that the flags of a rewind are left over.
-            let may_lack_mirror = self.stale().len() > 1 || !self.missing.is_empty();
-            let is_request = is_new_store || (self.requests_rewind() && may_lack_mirror);
-            !self.rolled_back.contains(&emptied) && (self.machines() > 1 || !is_request)
-        };
-        self.late.is_disjoint(&self.missing) && self.emptied.is_none_or(is_valid)
+    /// Rejects contradictory plans. After a wrong clock, a requested time is ambiguous, and a friend's certificate may have expired.
+    fn is_consistent(&self) -> bool {
+        let needs_right_clock = self.has_stale_friend
+            || self.rehearsal == Some(Rehearsal::Vendors)
+            || self.leftover == Some(Leftover::AcceptedRestore);
+        self.late.is_disjoint(&self.missing)
+            && self.emptied.is_none_or(|it| !self.rolled_back.contains(&it))
+            && (!needs_right_clock || self.wrong_clock.is_none())
+            && (!self.has_stale_friend || self.machines() == 1)
+    }
+
+    /// Whether a single server starts without metadata, disks or restore flags. Only its secret file then shows that it had a store.
+    #[must_use]
+    pub fn looks_new(&self) -> bool {
+        let present = &(&self.slots() - &self.late) - &self.missing;
+        self.machines() == 1
+            && self.emptied.is_some()
+            && present.iter().all(|it| it.is_system())
+            && self.leftover.is_none_or(|it| it == Leftover::MirrorDisabled)
     }
 
     #[must_use]
@@ -310,13 +372,22 @@ impl Plan {
         self.stop == Stop::Clean
     }
 
-    /// Whether an empty node has the flags that restore an older state.
-    pub fn requests_rewind(&self) -> bool {
-        self.emptied.is_some()
-            && matches!(
-                self.leftover,
-                Some(Leftover::RestoreFromOldBackup | Leftover::RestoreUntilSnapshot)
-            )
+    /// Whether the leftover flags request a preview even of an intact store.
+    #[must_use]
+    pub fn requests_preview(&self) -> bool {
+        match self.leftover {
+            Some(Leftover::RestoreUntilSnapshot) => true,
+            Some(Leftover::RestoreFromOldBackup) => self.emptied.is_some(),
+            _ => false,
+        }
+    }
+
+    /// Whether the round needs an external backup from the time of the snapshot.
+    #[must_use]
+    pub fn needs_old_backup(&self) -> bool {
+        self.stray.is_some()
+            || self.leftover == Some(Leftover::RestoreFromOldBackup)
+            || matches!(self.rehearsal, Some(Rehearsal::OldBackup { .. }))
     }
 
     /// Returns the number of machines after any growth.
@@ -356,11 +427,15 @@ impl Plan {
             .collect()
     }
 
-    /// Returns the machines that are stopped for the accidents. A trial restore must not reach a running original.
+    /// Returns the machines that are stopped for the accidents. A copy must not reach a running original, and a rehearsal needs its disks.
     pub fn restarting(&self) -> Vec<usize> {
         let mut slots = &(&self.stale() | &self.late) | &self.missing;
         slots.extend(self.cloned.map(|it| it.original));
-        let all = self.restarts_all || slots.is_empty() || self.stray.is_some() || self.wrong_clock.is_some();
+        let all = self.restarts_all
+            || slots.is_empty()
+            || self.stray.is_some()
+            || self.rehearsal.is_some()
+            || self.wrong_clock.is_some();
         (0..self.machines())
             .filter(|machine| all || slots.iter().any(|it| it.machine() == *machine))
             .collect()
@@ -396,6 +471,10 @@ impl fmt::Display for Plan {
             self.cloned.map(|it| format!("{it:?}")),
             self.wrong_clock.map(|it| format!("{it:?}")),
             self.leftover.map(|it| format!("leftover {it:?}")),
+            self.rehearsal.as_ref().map(|it| format!("rehearsal {it:?}")),
+            self.has_stale_friend.then(|| "stale friend".to_owned()),
+            self.acceptance_cut
+                .map(|it| format!("power cut {it:?} after any acceptance")),
             self.wear.as_ref().map(|it| format!("{it:?}")),
         ];
         formatter.write_str(&parts.into_iter().flatten().collect::<Vec<_>>().join("; "))

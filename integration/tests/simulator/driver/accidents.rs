@@ -1,31 +1,32 @@
 //! Runs the shapes with whole machines. A run follows a round of `make test-damage`, and shares its accidents and its expectations.
 //!
 //! It fills a store, takes a snapshot of every disk, and writes more, all under brief faults. It then stops machines, rearranges their
-//! disks, and starts them again while clients send requests. The operator follows the advice of a store that stops. In the end, the store
-//! must survive a restart, and the permanent loss of as many disks as its layout tolerates.
+//! disks, and starts them again while clients send requests. The operator follows the advice of a store that stops, and accepts the
+//! preview that it gives. In the end, the store must survive a restart, and the permanent loss of as many disks as its layout tolerates.
 
 mod observe;
 mod operator;
 
 use super::Driver;
 use crate::machine::backup_file;
-use crate::machine::data_disk::DiskImage;
+use crate::machine::data_disk::{DataDisk, DiskImage};
 use crate::machine::system_disk::SystemImage;
 use crate::machines::MachinesScenario;
 use crate::plan::machines::{DiskFault, POWER_FAILURE_MS, SPARE};
 use crate::plan::{Event, Fault, Host, sub_generator};
 use crate::progress::{Phase, Requests};
 use crate::{expected, monitor, system_clock};
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use observe::{Outcome, State};
 use rand::RngExt;
 use rand::seq::SliceRandom;
 use std::collections::BTreeMap;
+use std::io;
 use std::ops::Range;
 use ullage_integration::damage::accidents::advice;
 use ullage_integration::damage::accidents::expectation::Expectation;
 use ullage_integration::damage::accidents::plan::{
-    self as accidents, ADDED_DISKS, Growth, Leftover, Slot, Slots,
+    self as accidents, ADDED_DISKS, Growth, Leftover, Rehearsal, Slot, Slots,
 };
 use ullage_s3_protocol::time::UnixMs;
 
@@ -35,12 +36,17 @@ const STAMP_MS: u64 = 6_000;
 const MARK_MS: u64 = 15_000;
 /// A start waits 35 s for absent disks.
 const MISSING_MS: u64 = 45_000;
-/// How long a trial restore runs. It waits 35 s for the original's disks before it writes stamps and backups to its own.
-const TRIAL_MS: Range<u64> = 20_000..45_000;
+/// How long an accepted copy runs. It waits 35 s for the original's disks before it writes stamps and backups to its own.
+const COPY_MS: Range<u64> = 20_000..45_000;
+/// How long a rehearsal continues once it shows its preview. Vendors that followed it would have saved a stamp by then.
+const REHEARSAL_MS: u64 = 8_000;
+/// A preview notices an arriving disk within this time.
+const ARRIVAL_MS: u64 = 2_000;
 /// How long clients send requests in a step without faults.
 const TRAFFIC_MS: u64 = 1_500;
 /// A restore may stop again to have a loss confirmed.
 const COMMANDS_MAX: usize = 3;
+const FROM_VENDORS: &str = "--restore-from=vendors";
 
 struct Round<'a, 'b> {
     driver: &'a mut Driver<'b, MachinesScenario>,
@@ -57,6 +63,10 @@ struct Round<'a, 'b> {
     has_current_backup: bool,
     /// A voter was rolled back before all others had its last entries.
     may_lack_last_entries: bool,
+    /// The machine that has the stray disk, and the disk's contents, while it is attached.
+    stray: Option<(usize, DiskImage)>,
+    /// The nodes have the plan's leftover flags.
+    has_leftover: bool,
     /// Counts the calls of `store_lasting_objects`.
     batches: usize,
 }
@@ -73,6 +83,8 @@ impl Driver<'_, MachinesScenario> {
             mirrors: Slots::new(),
             has_current_backup: true,
             may_lack_last_entries: false,
+            stray: None,
+            has_leftover: false,
             batches: 0,
         };
         let result = round.run();
@@ -85,61 +97,79 @@ impl Driver<'_, MachinesScenario> {
 impl Round<'_, '_> {
     fn run(&mut self) -> anyhow::Result<()> {
         self.driver.log(&self.plan.to_string());
-        self.fill().context("before the snapshot")?;
-        let leftover_flags = self.leftover_flags();
+        let accepted_flags = self.fill().context("before the snapshot")?;
+        let leftover_flags = self.leftover_flags(accepted_flags);
         self.advance().context("after the snapshot")?;
 
         let accidents_began = self.driver.sim.elapsed();
         self.stop().context("before the accidents")?;
-        let stray = self.attach_stray().context("during the trial restore")?;
+        self.rehearse().context("during the rehearsal")?;
+        self.attach_stray().context("while the copy is restored")?;
         self.roll_back()?;
         self.set_flags(&leftover_flags);
+        self.has_leftover = self.plan.leftover.is_some();
         self.boot().context("while disks are absent")?;
         let outcome = self.recover()?;
         println!("outcome: {outcome:?}");
 
         // Wrong evidence that this start has left behind takes effect only at the next.
+        if self.requests_preview() {
+            self.remove_leftover_flags();
+        }
         self.restart_all();
         self.wait_until_serving(&Slots::new(), outcome)
             .context("at the restart after the accidents")?;
         if outcome == Outcome::Serving {
             self.lose_disks().context("after the permanent loss of disks")?;
         }
-        if let Some((machine, image)) = stray {
-            let state = self.driver.scenario.machines[machine].state();
-            let is_untouched = state
-                .disks
-                .last()
-                .context("the stray disk is gone")?
-                .matches(&image)?;
-            ensure!(is_untouched, "the stray disk has changed");
-        }
+        self.detach_stray()?;
         monitor::discard_errors(|error| {
             expected::follows_machine_faults(self.driver.plan.machines(), accidents_began, error)
         });
         Ok(())
     }
 
-    fn fill(&mut self) -> anyhow::Result<()> {
+    /// Returns the flags of the restore that the plan accepts before the first write, if any.
+    fn fill(&mut self) -> anyhow::Result<Vec<String>> {
         let (machines, disks) = self.plan.shape;
         self.driver.crash(&self.driver.plan.shape.hosts());
         self.install(machines, disks);
         self.create_bucket()?;
         self.wait_until_healthy()?;
+        let accepted_flags = match self.plan.leftover {
+            Some(Leftover::AcceptedRestore) => self.restore_new_store()?,
+            _ => Vec::new(),
+        };
         self.driver.progress.enter(Phase::Faults);
         self.store_lasting_objects()?;
         if self.plan.growth == Some(Growth::BeforeSnapshot) {
             self.grow()?;
         }
         self.run_traffic(self.driver.plan.machines().before_snapshot.clone())?;
-        if self.plan.stray.is_some() || self.plan.leftover == Some(Leftover::RestoreFromOldBackup) {
+        if self.plan.needs_old_backup() {
             std::fs::write(backup_file(&self.driver.scenario.scratch), self.take_backup(0)?)?;
         }
         let mirrors = self.mirrors()?;
         self.order[0].sort_by_key(|disk| !mirrors.contains(&Slot::Data(0, *disk)));
         self.confirmed_at_snapshot = self.driver.history.instant();
         self.wait_for_backup()?;
-        self.take_snapshot()
+        self.take_snapshot()?;
+        Ok(accepted_flags)
+    }
+
+    /// Restores the store to a time before its first write, and returns the flags for that.
+    fn restore_new_store(&mut self) -> anyhow::Result<Vec<String>> {
+        // The requested time must follow the bucket's creation by a tick, and precede the end of the backup.
+        self.wait_for_backup()?;
+        self.driver.run_for(TRAFFIC_MS)?;
+        let flags = self.until_now_flags();
+        self.wait_for_backup()?;
+        self.set_flags(&flags);
+        self.restart_all();
+        self.accept_preview(hosts(self.all()), Vec::new())?;
+        self.wait_until_healthy()?;
+        self.set_flags(&[]);
+        Ok(flags)
     }
 
     fn advance(&mut self) -> anyhow::Result<()> {
@@ -246,30 +276,85 @@ impl Round<'_, '_> {
         Ok(())
     }
 
-    /// Restores the backup on the spare machine, and moves its disk to the store. Returns the machine that gets it, and its contents.
-    fn attach_stray(&mut self) -> anyhow::Result<Option<(usize, DiskImage)>> {
+    /// Runs a preview on the stopped machines with an empty `--data`, and throws it away. No disk may change.
+    fn rehearse(&mut self) -> anyhow::Result<()> {
+        let (omitted, flags) = match self.plan.rehearsal.clone() {
+            None => return Ok(()),
+            Some(Rehearsal::OldBackup { omitted }) => (omitted, vec![self.restore_from_file()]),
+            // Without a time, an empty node would rebuild the store from its mirror.
+            Some(Rehearsal::Vendors) => (Slots::new(), self.until_now_flags()),
+            Some(Rehearsal::Friend) => bail!("these shapes have no friends"),
+        };
+        let machines = self.driver.scenario.machines[..self.order.len()].to_vec();
+        let mut images = Vec::new();
+        for machine in &machines {
+            let disks: io::Result<Vec<_>> = machine.state().disks.iter().map(DataDisk::snapshot).collect();
+            images.push((machine.system.take_contents()?, disks?));
+        }
+        let absences = Vec::from_iter(
+            omitted
+                .iter()
+                .map(|slot| self.absence(*slot, DiskFault::Unmounted)),
+        );
+        absences.iter().for_each(|fault| self.driver.inject(fault));
+        self.set_flags(&flags);
+        self.driver.restart(&hosts(self.all()));
+        self.repeat("the preview is complete", |round| {
+            let report = round.driver.progress.operator().preview.clone();
+            ensure!(
+                report.as_ref().is_some_and(|it| it.objects.is_some()),
+                "{report:?}"
+            );
+            Ok(())
+        })?;
+        self.driver.run_for(REHEARSAL_MS)?;
+        self.driver.crash(&hosts(self.all()));
+        absences.iter().for_each(|fault| self.driver.clear(fault));
+        for (machine, (system, disks)) in machines.iter().zip(&images) {
+            machine.system.roll_back(system)?;
+            for (disk, image) in machine.state().disks.iter().zip(disks) {
+                ensure!(disk.matches(image)?, "{} has changed", disk.path);
+            }
+        }
+        Ok(())
+    }
+
+    /// Accepts a restore of the backup on the spare machine, and moves its disk to the store.
+    fn attach_stray(&mut self) -> anyhow::Result<()> {
         let Some((_, number)) = self.plan.stray else {
-            return Ok(None);
+            return Ok(());
         };
         let spare = self.driver.scenario.machines[SPARE].clone();
         spare.add_disk();
         spare.state().flags = vec![self.restore_from_file()];
         self.driver.restart(&hosts([SPARE]));
+        self.accept_preview(Vec::new(), Vec::new())?;
         self.repeat("the spare disk has a mirror", |round| {
             let disks = round.status(SPARE)?.disks;
             ensure!(disks.iter().any(|disk| disk.has_mirror), "{disks:?}");
             Ok(())
         })?;
-        let trial_ms = sub_generator(self.driver.plan.seed, 9).random_range(TRIAL_MS);
-        self.driver.run_for(trial_ms)?;
+        let copy_ms = sub_generator(self.driver.plan.seed, 9).random_range(COPY_MS);
+        self.driver.run_for(copy_ms)?;
         self.driver.crash(&hosts([SPARE]));
         let image = spare.state().disks[0].snapshot()?;
         let machine = &self.driver.scenario.machines[number];
         let disk = machine.add_disk();
-        let disk = &mut machine.state().disks[disk];
-        disk.is_stray = true;
-        disk.restore(&image)?;
-        Ok(Some((number, image)))
+        machine.state().disks[disk].is_stray = true;
+        machine.state().disks[disk].restore(&image)?;
+        self.stray = Some((number, image));
+        Ok(())
+    }
+
+    /// Removes the stray disk, and checks that it is unchanged. Its machine must not take another step without a restart.
+    fn detach_stray(&mut self) -> anyhow::Result<()> {
+        let Some((machine, image)) = self.stray.take() else {
+            return Ok(());
+        };
+        let disk = self.driver.scenario.machines[machine].state().disks.pop();
+        let is_untouched = disk.context("the stray disk is gone")?.matches(&image)?;
+        ensure!(is_untouched, "the stray disk has changed");
+        Ok(())
     }
 
     fn roll_back(&mut self) -> anyhow::Result<()> {
@@ -322,6 +407,9 @@ impl Round<'_, '_> {
             self.driver.run_for(MISSING_MS)?;
         }
         missing.iter().for_each(|fault| self.driver.clear(fault));
+        if self.has_leftover {
+            self.driver.run_for(ARRIVAL_MS)?;
+        }
         // A node that has exited for lack of its disks is started again with them.
         for machine in self.all() {
             if self.driver.scenario.machines[machine].state().exit.is_some() {
@@ -331,13 +419,12 @@ impl Round<'_, '_> {
         Ok(())
     }
 
-    /// Waits until the store serves. Whenever it stops, restarts all nodes with the flags that it names, if any.
+    /// Waits until the store serves. If it does not, the operator first removes any leftover flags. After each further stop, the operator
+    /// restarts all nodes with the flags that it names, and accepts the preview that those give.
     fn recover(&mut self) -> anyhow::Result<Outcome> {
         let mut messages = Vec::new();
         let mut advised: Vec<String> = Vec::new();
-        let mut has_leftover = self.plan.leftover.is_some();
-        // Removing a leftover flag takes one more command.
-        let commands_max = COMMANDS_MAX + usize::from(has_leftover);
+        let mut may_accept = false;
         loop {
             let mut expected = self.expectation(&Slots::new());
             expected.may_detect_late &= messages.is_empty();
@@ -345,19 +432,40 @@ impl Round<'_, '_> {
             let message =
                 match state.with_context(|| format!("with all disks, after the stops {messages:?}"))? {
                     State::Running(outcome) => return Ok(outcome),
+                    _ if self.has_leftover => {
+                        self.remove_leftover_flags();
+                        self.restart_all();
+                        continue;
+                    }
+                    // Only a later incarnation's disk is rejected, so the operator removes it before founding one.
+                    State::Preview if self.stray.is_some() => {
+                        self.restart_all();
+                        self.detach_stray()?;
+                        continue;
+                    }
+                    State::Preview => {
+                        ensure!(
+                            std::mem::take(&mut may_accept),
+                            "{advised:?} gave another preview after its acceptance"
+                        );
+                        let events = self.driver.plan.machines().during_recovery.clone();
+                        self.accept_preview(hosts(self.all()), events)?;
+                        continue;
+                    }
                     State::Stopped(message) => message,
                 };
-            advice::follow(&mut advised, &mut has_leftover, &message);
+            may_accept = true;
+            advice::follow(&mut advised, &message);
             println!("the store has stopped, and restarts with {advised:?}: {message}");
             messages.push(message);
             ensure!(
-                messages.len() <= commands_max,
+                messages.len() <= COMMANDS_MAX,
                 "{advised:?} did not end the stops {messages:?}"
             );
             self.restart_all();
             if !self.has_current_backup {
-                // The allowance below also discards reads, but only a restore may lose writes. Leftover flags can have started one.
-                if messages.len() == 1 && self.plan.leftover.is_none() {
+                // The allowance below also discards reads, but only a restore may lose writes.
+                if messages.len() == 1 {
                     self.driver.check_history().context("before the first restore")?;
                 }
                 let history = &self.driver.history;
@@ -367,7 +475,7 @@ impl Round<'_, '_> {
             if advised.pop_if(|it| it == "--recover-alone").is_some() {
                 let machines = &self.driver.scenario.machines[..self.order.len()];
                 machines.iter().try_for_each(|it| it.system.erase_metadata())?;
-                advised = vec!["--restore-from=vendors".to_owned()];
+                advised = vec![FROM_VENDORS.to_owned()];
             }
             self.set_flags(&advised);
             self.driver.progress.allow_requests(Some(Requests::Reads));
@@ -424,8 +532,18 @@ impl Round<'_, '_> {
 
     fn expectation(&self, absent: &Slots) -> Expectation {
         let mut expected = Expectation::new(&self.plan, &self.mirrors, absent);
-        expected.must_serve &= !self.may_lack_last_entries;
+        expected.must_serve &= !self.may_lack_last_entries && !self.requests_preview();
         expected
+    }
+
+    fn requests_preview(&self) -> bool {
+        self.has_leftover && self.plan.requests_preview()
+    }
+
+    fn remove_leftover_flags(&mut self) {
+        self.driver.log("removing the leftover flags");
+        self.has_leftover = false;
+        self.set_flags(&[]);
     }
 
     /// A machine is down while its system disk is absent.
@@ -465,19 +583,23 @@ impl Round<'_, '_> {
     }
 
     /// Returns the flags that a restore to the present moment could have left in the command.
-    fn leftover_flags(&self) -> Vec<String> {
-        let vendors = "--restore-from=vendors".to_owned();
-        let now = UnixMs(system_clock::EPOCH.as_secs() * 1000 + self.driver.now());
+    fn leftover_flags(&self, accepted: Vec<String>) -> Vec<String> {
         match self.plan.leftover {
             None => Vec::new(),
-            Some(Leftover::RestoreFromVendors) => vec![vendors],
-            Some(Leftover::RestoreWithoutPeers) => vec![vendors, "--restore-without-peers".to_owned()],
+            Some(Leftover::RestoreFromVendors) => vec![FROM_VENDORS.to_owned()],
+            Some(Leftover::AcceptedRestore) => accepted,
             Some(Leftover::RestoreFromOldBackup) => vec![self.restore_from_file()],
-            Some(Leftover::RestoreUntilSnapshot) => {
-                vec![vendors, format!("--restore-until={}", now.iso8601())]
-            }
+            Some(Leftover::RestoreUntilSnapshot) => self.until_now_flags(),
             Some(Leftover::MirrorDisabled) => vec!["--metadata-mirror=false".to_owned()],
         }
+    }
+
+    fn until_now_flags(&self) -> Vec<String> {
+        let now = UnixMs(system_clock::EPOCH.as_secs() * 1000 + self.driver.now());
+        vec![
+            FROM_VENDORS.to_owned(),
+            format!("--restore-until={}", now.iso8601()),
+        ]
     }
 
     fn restore_from_file(&self) -> String {

@@ -10,7 +10,7 @@ use crate::traffic::{TIMEOUT, fresh_large_value};
 use crate::{expected, monitor, system_clock};
 use anyhow::{Context, ensure};
 use std::cmp::Reverse;
-use ullage_metad::backup::vendors::{AbsentFriends, FromVendors};
+use ullage_metad::backup::vendors::FromVendors;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::restore::{self, RestoreOrigin};
 use ullage_model::fat::{off_site, query, retained};
@@ -65,10 +65,11 @@ impl Driver<'_, ClusterScenario> {
 
         let destroyed = self.history.instant();
         let began = self.sim.elapsed();
-        self.destroy_metadata(FromVendors {
+        let from = FromVendors {
             until,
-            off_site: None,
-        })?;
+            is_off_site: false,
+        };
+        self.destroy_metadata(from, |number| number != vendor)?;
         self.inject(&Fault::Death(vendor));
         if disturbs_restore {
             self.run_random_faults()?;
@@ -117,10 +118,11 @@ impl Driver<'_, ClusterScenario> {
         monitor::discard_errors(|error| expected::is_unreachable_chunk(&self.plan, began, error));
 
         let (destroyed, began) = (self.history.instant(), self.sim.elapsed());
-        self.destroy_metadata(FromVendors {
+        let from = FromVendors {
             until: None,
-            off_site: Some(AbsentFriends::Await),
-        })?;
+            is_off_site: true,
+        };
+        self.destroy_metadata(from, |number| !OWN.contains(&number))?;
         for fault in OWN.map(Fault::Death) {
             self.inject(&fault);
             // This only explains errors, because no more events are injected.
@@ -188,13 +190,20 @@ impl Driver<'_, ClusterScenario> {
         })
     }
 
-    fn destroy_metadata(&mut self, from: FromVendors) -> anyhow::Result<()> {
+    /// Starts the emptied nodes for a preview. The operator accepts it once they and each vendor that `survives` are present.
+    fn destroy_metadata(
+        &mut self,
+        from: FromVendors,
+        survives: impl Fn(usize) -> bool,
+    ) -> anyhow::Result<()> {
         let hosts: Vec<Host> = (0..METADS).map(Host::Metad).collect();
         self.crash(&hosts);
         for host in &self.scenario.metads {
             host.wipe_for_restore(from)?;
         }
         self.restart(&hosts);
+        let vendors = (0..self.plan.shape.vendors()).filter(|number| survives(*number));
+        self.progress.operator().awaited = Some(vendors.map(Host::Vendor).chain(hosts).collect());
         self.log("all metadata is destroyed");
         Ok(())
     }

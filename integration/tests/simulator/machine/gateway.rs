@@ -3,7 +3,7 @@
 use super::Machine;
 use crate::network::SimulatedNetwork;
 use crate::time::SeededRandomness;
-use crate::traffic::Client;
+use crate::traffic::{Client, operator};
 use prometheus::Registry;
 use rand::{Rng, RngExt};
 use std::sync::Arc;
@@ -70,6 +70,9 @@ impl Machine {
         let metad = Arc::clone(&connected.metad) as Arc<dyn MetadClient>;
         tokio::spawn(connected.run_background(CancellationToken::new()));
         tokio::spawn(report_disks(Arc::clone(&metad), reports));
+        if settings.restore_from.is_some() {
+            tokio::spawn(operator::watch_preview(Arc::clone(&metad), self.progress.clone()));
+        }
         let parts = StoreParts {
             name: self.name(),
             metad,

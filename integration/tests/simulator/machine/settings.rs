@@ -28,7 +28,7 @@ impl Machine {
     }
 
     pub(super) fn metad_settings(&self) -> anyhow::Result<MetadFile> {
-        self.create_secret_file()?;
+        create_secret_file(&self.secret_file())?;
         let mut settings = MetadFile {
             data: self.system.root().join("metad"),
             advertise: Some(metad_address(self.number)),
@@ -49,8 +49,6 @@ impl Machine {
             match flag.split_once('=').unwrap_or((flag.as_str(), "")) {
                 ("--restore-from", source) => settings.restore_from = Some(source.into()),
                 ("--restore-until", time) => settings.restore_until = Some(time.to_owned()),
-                ("--restore-in-place", "") => settings.restore_in_place = true,
-                ("--restore-without-peers", "") => settings.restore_without_peers = true,
                 ("--metadata-mirror", "false") => settings.metadata_mirror = Some(false),
                 _ => bail!("the flag {flag} is not simulated"),
             }
@@ -77,23 +75,24 @@ impl Machine {
     fn secret_file(&self) -> PathBuf {
         self.scratch.join("node.secret")
     }
+}
 
-    fn create_secret_file(&self) -> std::io::Result<()> {
-        if self.secret_file().exists() {
-            return Ok(());
-        }
-        let mut file = File::options()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(self.secret_file())?;
-        writeln!(
-            file,
-            "cluster_secret = {}\njoin_key = {}",
-            "5e".repeat(32),
-            "7a".repeat(32)
-        )
+/// Writes the secrets of the simulated cluster to `path`, unless that exists.
+pub fn create_secret_file(path: &Path) -> std::io::Result<()> {
+    if path.exists() {
+        return Ok(());
     }
+    let mut file = File::options()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path)?;
+    writeln!(
+        file,
+        "cluster_secret = {}\njoin_key = {}",
+        "5e".repeat(32),
+        "7a".repeat(32)
+    )
 }
 
 fn metad_address(machine: usize) -> String {
@@ -111,9 +110,10 @@ pub(super) fn backup_source(settings: &MetadFile) -> anyhow::Result<Option<Arc<d
 #[derive(Debug)]
 struct BackupFile(PathBuf);
 
+/// The path is random, and must not enter a preview's ID or the metadata.
 impl std::fmt::Display for BackupFile {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}", self.0.display())
+        f.write_str("the backup file")
     }
 }
 
@@ -122,5 +122,9 @@ impl BackupSource for BackupFile {
         let file = File::open(&self.0).map_err(|error| error.to_string())?;
         let chain = Chain::open(self.to_string(), Box::new(file));
         chain.map(Some).map_err(|error| error.to_string())
+    }
+
+    fn newest(&self) -> Arc<dyn BackupSource> {
+        Arc::new(Self(self.0.clone()))
     }
 }

@@ -1,5 +1,5 @@
 //! Runs the vendor of one `--disk` path, as the node's `DiskSlot` does with a real mount: it waits until the selected history accepts the
-//! disk, publishes the state of the path, and stops the vendor after a fault.
+//! disk, publishes the state of the path, and stops the vendor after a fault. During a preview, the vendor is read-only.
 
 use super::Machine;
 use super::data_disk::DataDisk;
@@ -35,13 +35,19 @@ pub(super) struct DiskSlot {
     pub(super) host: Host,
     pub(super) report: watch::Sender<MachineReport>,
     pub(super) replica: LocalReplica,
+    pub(super) may_preview: bool,
+}
+
+pub(super) struct Contents {
+    /// The number of faults that the disk has had.
+    interruptions: u64,
+    is_preview: bool,
 }
 
 impl Slot for DiskSlot {
-    /// The number of faults that the disk has had.
-    type Contents = u64;
+    type Contents = Contents;
 
-    async fn until_ready(&mut self, retries: u32) -> u64 {
+    async fn until_ready(&mut self, retries: u32) -> Contents {
         loop {
             let (state, interruptions) = self.observe();
             if retries == 0 || state != PathState::Starting {
@@ -51,18 +57,21 @@ impl Slot for DiskSlot {
                 sleep(TICK).await;
                 continue;
             }
-            tokio::select! {
+            let is_preview = tokio::select! {
                 biased;
-                () = self.until_accepted() => {}
-                () = self.until_gone(interruptions) => {}
-            }
+                is_preview = self.until_startable() => is_preview,
+                () = self.until_gone(interruptions) => continue,
+            };
             if self.observe().1 == interruptions {
-                return interruptions;
+                return Contents {
+                    interruptions,
+                    is_preview,
+                };
             }
         }
     }
 
-    fn start(&mut self, _: &u64, shutdown: CancellationToken) -> anyhow::Result<Starting> {
+    fn start(&mut self, contents: &Contents, shutdown: CancellationToken) -> anyhow::Result<Starting> {
         self.restore_keys()?;
         let keeps_stamps = !self
             .machine
@@ -73,10 +82,17 @@ impl Slot for DiskSlot {
         let shared = self.machine.agent_settings();
         let data = self.data_directory();
         let mut disk = self.disk();
-        let previous = std::mem::replace(&mut disk.identity.generation, generation);
-        disk.identity.vendor_name = format!("{}:{}#{:08x}", shared.name, disk.path, disk.identity.id);
+        let previous = disk.identity.generation;
+        if !contents.is_preview {
+            disk.identity.generation = generation;
+            disk.identity.vendor_name = format!("{}:{}#{:08x}", shared.name, disk.path, disk.identity.id);
+        }
+        let index = self
+            .machine
+            .system
+            .open_index(&disk.path, previous, disk.identity.generation);
         let media = Media {
-            index: IndexBackend::InMemory(self.machine.system.open_index(&disk.path, previous, generation)),
+            index: IndexBackend::InMemory(index),
             devices: Some(vec![(
                 DeviceConfig::default().class,
                 disk.open_device(keeps_stamps),
@@ -89,21 +105,23 @@ impl Slot for DiskSlot {
                 machine: shared.name.clone(),
                 path: disk.path.clone(),
             }),
+            is_read_only: contents.is_preview,
             ..shared
         };
         let host = self.host.clone().with_media(media);
         Ok(Running::service(host.start(config, None, shutdown)))
     }
 
-    async fn until_lost(&self, interruptions: &u64, vendor: Option<&Vendor>) {
+    async fn until_lost(&self, contents: &Contents, vendor: Option<&Vendor>) {
         tokio::select! {
             biased;
-            () = self.until_gone(*interruptions) => {}
+            () = self.until_gone(contents.interruptions) => {}
+            () = self.until_preview_ends(), if contents.is_preview => {}
             () = self.follow_agent(vendor) => {}
         }
     }
 
-    async fn report(&mut self, _: &u64, error: AgentError, _retries: u32) -> anyhow::Result<()> {
+    async fn report(&mut self, _: &Contents, error: AgentError, _retries: u32) -> anyhow::Result<()> {
         let state = match error {
             AgentError::Enrol(_) if !self.disk().has_joined() => PathState::Starting,
             _ => PathState::Failed,
@@ -121,6 +139,28 @@ impl DiskSlot {
     fn observe(&self) -> (PathState, u64) {
         let disk = self.disk();
         (disk.path_state(), disk.interruptions)
+    }
+
+    /// Returns whether the node is a preview, in which a blank disk gets no vendor.
+    async fn until_startable(&self) -> bool {
+        let has_joined = self.disk().has_joined();
+        if !has_joined && !self.may_preview {
+            return false;
+        }
+        loop {
+            self.until_accepted().await;
+            let is_preview = self.replica.until_selected().await;
+            if has_joined || !is_preview {
+                return is_preview;
+            }
+            self.until_preview_ends().await;
+        }
+    }
+
+    async fn until_preview_ends(&self) {
+        while self.replica.is_preview() {
+            sleep(AGENT_POLL_INTERVAL).await;
+        }
     }
 
     async fn until_accepted(&self) {

@@ -15,7 +15,8 @@ use ullage_model::ids::VendorId;
 use ullage_model::store::Memory;
 use ullage_vendor_agent::storage::local_fat::MemoryIndex;
 
-/// In place of the log's directory, this file holds the number of a replica. The metadata service moves it like the real one.
+/// In place of the log's directory, this file holds the number of a replica. The metadata service moves and deletes it like the
+/// real one, so a preview and a restored replica each get new databases.
 const REPLICA_FILE: &str = "raft-log";
 
 /// Clones refer to the same disk.
@@ -159,6 +160,14 @@ impl SystemDisk {
             replicas: contents.replicas.iter().map(MemoryDisk::copy).collect(),
             paths: copy_records(&contents.paths),
         })
+    }
+
+    /// Empties the disk of a stopped machine, and returns everything that it had, for [`Self::roll_back`].
+    pub fn take_contents(&self) -> io::Result<SystemImage> {
+        self.boot()?;
+        let image = self.snapshot()?;
+        self.erase()?;
+        Ok(image)
     }
 
     pub fn roll_back(&self, image: &SystemImage) -> io::Result<()> {

@@ -7,7 +7,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use ullage_integration::damage::accidents::plan::{self as accidents, ADDED_DISKS, Growth, Stray};
 
-/// The machine on which a trial restore runs.
+/// The machine on which a restored copy of the store runs.
 pub const SPARE: usize = 3;
 /// A series of brief faults ends after this time. A start waits 35 seconds for essential disks and peers.
 const SERIES_MS: u64 = 10_000;
@@ -31,7 +31,7 @@ pub struct MachinesPlan {
     pub accidents: accidents::Plan,
     pub before_snapshot: Vec<Event>,
     pub after_snapshot: Vec<Event>,
-    /// These interrupt the start after the accidents, and each restore.
+    /// These interrupt the start after the accidents, each preview and each acceptance.
     pub during_recovery: Vec<Event>,
     /// The bytes of log that trigger a snapshot, and that are retained after one. `None` uses the defaults.
     pub log_bytes: Option<(u64, u64)>,
@@ -49,7 +49,9 @@ impl Plan {
                 && !plan.stops_cleanly()
                 && plan.cloned.is_none()
                 && plan.wrong_clock.is_none()
-                && plan.stray.is_none_or(|(origin, _)| origin == Stray::TrialRestore)
+                && plan.stray.is_none_or(|(origin, _)| origin == Stray::AcceptedCopy)
+                && !plan.has_stale_friend
+                && !plan.looks_new()
         };
         let accidents = accidents::Plan::matching(self.seed, is_simulated);
         let random = &mut sub_generator(self.seed, 7);

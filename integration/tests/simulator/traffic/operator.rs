@@ -1,22 +1,31 @@
-//! The operator in a run with a disaster. The operator watches the backup, and runs one job at a time for the driver. A job starts
-//! over when its gateway crashes, as a killed command would be repeated.
+//! The operator in a run with a disaster. The operator watches the backup, accepts previews, and runs one job at a time for the driver.
+//! A job starts over when its gateway crashes, as a killed command would be repeated.
 
 use super::{BUCKET, Client, ROOT, TIMEOUT};
 use crate::linearizability::{Condition, Value};
+use crate::plan::Host;
 use crate::progress::Progress;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
+use ullage_gateway_core::cluster::metad_client::MetadClient;
 use ullage_gateway_core::data::settings::bucket_ref;
 use ullage_gateway_core::data::store::{DeleteRequest, Store};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::namespace::recovery::{Cursor, RecoveryRequest, Report};
 use ullage_model::namespace::request::Conditions;
 use ullage_protocol::backup::VendorBackupStatus;
+use ullage_protocol::calls;
+use ullage_protocol::restore::{PreviewReport, RestoreRequest, RestoreStatus};
 
 /// No other client uses keys with this prefix.
 pub const PREFIX: &str = "undo-";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long the operator reads a complete report. The vendor that has arrived last may still replace the preview.
+const READING_TIME: Duration = Duration::from_secs(3);
+/// A vendor that has lost a device may stay absent. This outlasts every series of faults.
+const ABSENCE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The value of each key, or `None` if it has no object.
 pub type Objects = BTreeMap<String, Option<Value>>;
@@ -40,6 +49,10 @@ pub struct OperatorState {
     pub backup: Option<VendorBackupStatus>,
     /// The time up to which everything is off-site, in the latest status.
     pub announced: Option<WallTime>,
+    /// The report, while the latest status shows a preview.
+    pub preview: Option<PreviewReport>,
+    /// Makes the operator accept a preview from which none of these hosts is absent. The operator clears it once the store serves.
+    pub awaited: Option<Vec<Host>>,
 }
 
 impl OperatorState {
@@ -63,6 +76,55 @@ pub async fn watch_backup(store: Store, progress: Progress) {
             }
         }
         sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Polls `ullage admin restore status`, and accepts the preview with the consent that it needs if the driver requests that.
+pub async fn watch_preview(metad: Arc<dyn MetadClient>, progress: Progress) {
+    let mut last_id = None;
+    let mut shown_since = Instant::now();
+    let mut complete_since = shown_since;
+    loop {
+        sleep(POLL_INTERVAL).await;
+        // A response to an earlier call must not end a new request.
+        let awaited = progress.operator().awaited.clone();
+        let report = match metad.call(calls::RESTORE, RestoreRequest::Status).await {
+            Ok(RestoreStatus::Preview(report)) => Some(*report),
+            Ok(RestoreStatus::None { .. }) if awaited.is_some() => {
+                progress.operator().awaited = None;
+                None
+            }
+            Ok(_) | Err(_) => None,
+        };
+        progress.operator().preview.clone_from(&report);
+        let id = report.as_ref().map(|report| report.id.clone());
+        if id != last_id {
+            last_id = id;
+            shown_since = Instant::now();
+            complete_since = shown_since;
+        }
+        let Some((report, awaited)) = report.zip(awaited) else {
+            complete_since = Instant::now();
+            continue;
+        };
+        let is_absent = |host: &Host| {
+            report
+                .absent
+                .iter()
+                .any(|sentence| sentence.contains(&host.to_string()))
+        };
+        if awaited.iter().any(is_absent) {
+            complete_since = Instant::now();
+        }
+        if complete_since.elapsed() >= READING_TIME || shown_since.elapsed() >= ABSENCE_TIMEOUT {
+            let request = RestoreRequest::Accept {
+                id: report.id,
+                consent: report.needs,
+            };
+            if let Err(error) = metad.call(calls::RESTORE, request).await {
+                progress.record_failure(format!("cannot accept the preview: {error}"));
+            }
+        }
     }
 }
 

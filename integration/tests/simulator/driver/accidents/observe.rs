@@ -29,6 +29,8 @@ const UNPROTECTED: [Code; 7] = [
     Code::MetadataMirrorDegraded,
     Code::MetadataMirrorUnreachable,
 ];
+/// A shorter preview may be that of a node which has not noticed the new leader yet.
+const PREVIEW_MS: u64 = 5_000;
 const CONVERGENCE_TIMEOUT_MS: u64 = 5_000;
 const PAGE_OBJECTS: usize = 100;
 
@@ -41,6 +43,7 @@ pub(super) enum Outcome {
 
 pub(super) enum State {
     Running(Outcome),
+    Preview,
     /// Has the message with which a node has exited, or the text of the finding.
     Stopped(String),
 }
@@ -50,11 +53,18 @@ impl Round<'_, '_> {
     pub(super) fn observe(&mut self, absent: &Slots, expected: Expectation) -> anyhow::Result<State> {
         let deadline = self.driver.now() + PHASE_TIMEOUT_MS;
         let mut stopped_since: Option<(Code, u64)> = None;
+        let mut without_preview_at = self.driver.now();
         loop {
             let mut machines = self.driver.scenario.machines.iter();
             if let Some(message) = machines.find_map(|it| it.state().exit.clone()) {
                 ensure!(!expected.must_serve, "an intact store has stopped: {message}");
                 return Ok(State::Stopped(message));
+            }
+            let has_preview = self.driver.progress.operator().preview.is_some();
+            if !has_preview {
+                without_preview_at = self.driver.now();
+            } else if !expected.must_serve && self.driver.now() - without_preview_at > PREVIEW_MS {
+                return Ok(State::Preview);
             }
             let statuses: Vec<_> = self
                 .running()
@@ -64,6 +74,7 @@ impl Round<'_, '_> {
             let stop = stop_finding(&statuses);
             stopped_since.take_if(|(before, _)| stop.as_ref().is_none_or(|(code, ..)| code != before));
             let error = match stop {
+                _ if has_preview => anyhow!("the store is a preview"),
                 Some((code, duration_ms, message)) => {
                     let (_, since) = *stopped_since.get_or_insert((code, self.driver.now()));
                     if self.driver.now() - since > duration_ms && !expected.must_serve {
@@ -210,7 +221,7 @@ impl Round<'_, '_> {
                 }
                 let invoked = client.history.instant();
                 let found = client.head(&bucket, &key).await?;
-                client.history.read(client.number, &key, invoked, found);
+                client.record_read(&key, invoked, found);
                 Ok(Some(key))
             })?;
             match failed {

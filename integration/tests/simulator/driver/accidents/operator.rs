@@ -4,6 +4,7 @@ use super::Round;
 use crate::driver::PHASE_TIMEOUT_MS;
 use crate::linearizability::{Action, Condition, Value};
 use crate::machine::Job;
+use crate::plan::{Event, Host};
 use crate::system_clock;
 use crate::traffic::{BUCKET, Client, ROOT, fresh_large_value};
 use anyhow::{Context, bail, ensure};
@@ -88,6 +89,20 @@ impl Round<'_, '_> {
             }
             self.driver.run_for(RETRY_DELAY_MS)?;
         }
+    }
+
+    /// Lets the operator accept the preview during `events`, once none of the `awaited` hosts is absent. Returns when the store serves or a
+    /// node has exited.
+    pub(super) fn accept_preview(&mut self, awaited: Vec<Host>, events: Vec<Event>) -> anyhow::Result<()> {
+        let progress = self.driver.progress.clone();
+        progress.operator().awaited = Some(awaited);
+        self.run_events(events)?;
+        self.driver.run_until("the preview is accepted", |scenario| {
+            let has_exited = scenario.machines.iter().any(|it| it.state().exit.is_some());
+            has_exited || progress.operator().awaited.is_none()
+        })?;
+        progress.operator().awaited = None;
+        Ok(())
     }
 
     pub(super) fn create_bucket(&mut self) -> anyhow::Result<()> {

@@ -94,9 +94,9 @@ fn operator_chooses_between_two_occurrences_of_a_time() {
 }
 
 #[test]
-fn most_witnesses_outvote_a_trial_restore_and_a_tie_is_refused() {
-    let (original, trial) = (WallTime(0), minute(10));
-    let incarnations = Incarnations::new(&[full(original, 1, minute(1)), full(trial, 2, trial)]);
+fn most_witnesses_outvote_a_restored_copy_and_a_tie_is_refused() {
+    let (original, copy) = (WallTime(0), minute(10));
+    let incarnations = Incarnations::new(&[full(original, 1, minute(1)), full(copy, 2, copy)]);
     let choose = |disks: &[&[WallTime]], until| {
         let witness = |holds: &&[WallTime]| Witness {
             name: String::new(),
@@ -108,17 +108,17 @@ fn most_witnesses_outvote_a_trial_restore_and_a_tie_is_refused() {
     };
     for until in [minute(11), WallTime::MAX] {
         assert_eq!(
-            choose(&[&[original], &[original], &[trial]], until),
+            choose(&[&[original], &[original], &[copy]], until),
             Some(original)
         );
         assert_eq!(
-            choose(&[&[original], &[original, trial], &[trial]], until),
-            Some(trial)
+            choose(&[&[original], &[original, copy], &[copy]], until),
+            Some(copy)
         );
-        assert_eq!(choose(&[&[original], &[trial]], until), None);
-        assert_eq!(choose(&[], until), Some(trial));
+        assert_eq!(choose(&[&[original], &[copy]], until), None);
+        assert_eq!(choose(&[], until), Some(copy));
     }
-    assert_eq!(choose(&[&[original, trial], &[trial]], minute(9)), Some(original));
+    assert_eq!(choose(&[&[original, copy], &[copy]], minute(9)), Some(original));
 }
 
 #[test]
@@ -151,11 +151,18 @@ fn refuses_a_majority_whose_history_another_has_outlived() {
         choose(9, 999, &[original, original, restored]),
         Err(RestoreError::OutlivedMajority(..))
     ));
-    assert!(matches!(
-        choose(999, 11, &[restored]),
-        Err(RestoreError::TwoWriters { .. })
-    ));
     assert_eq!(choose(9, 999, &[restored]).unwrap(), restored);
+}
+
+#[test]
+fn finds_an_original_that_kept_writing_beside_its_copy() {
+    let (original, copy) = (WallTime(0), minute(10));
+    let running_beside = |original_end| {
+        let items = [full(original, 1, minute(original_end)), full(copy, 2, minute(11))];
+        Incarnations::new(&items).running_beside(copy)
+    };
+    assert_eq!(running_beside(999), Some(original));
+    assert_eq!(running_beside(9), None);
 }
 
 #[test]

@@ -102,6 +102,7 @@ async fn serve(exchange: Arc<Exchange>, id: VendorId, vendor: Vendor) {
             name: String::new(),
             finished: finished.take(),
             key_proof: None,
+            address: None,
         };
         let BackupPollReply::Order { id, order, .. } = exchange.poll(poll, None).await else {
             tokio::time::sleep(Duration::from_secs(1)).await;
@@ -148,7 +149,7 @@ async fn catalog(keys: &BackupKeys, vendors: Vec<Vendor>) -> Catalog {
 async fn restore(catalog: &Catalog, until_ms: u64) -> Result<u64, String> {
     let attempt = async {
         let (cluster, until) = (catalog.cluster()?, WallTime(until_ms));
-        let (incarnations, witnesses) = catalog.witnesses(cluster, until, &[]);
+        let (incarnations, witnesses) = catalog.witnesses(cluster, until);
         let plan = catalog
             .plan(cluster, incarnations.choose(&witnesses, until)?, until)
             .await?;
@@ -354,6 +355,7 @@ async fn recognises_a_vendor_only_by_a_proof_for_its_own_id() {
             name: "anna".to_owned(),
             finished: None,
             key_proof,
+            address: None,
         };
         exchange.poll(poll, None).await;
         assert_eq!(

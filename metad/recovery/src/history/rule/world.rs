@@ -1,7 +1,8 @@
 //! A small model of a store: one server with three disks and a friend, which may grow by two machines with a disk each.
 //!
 //! Raft commits and changes of the mirror's view are atomic. Dates are not modelled, because the rule reads none. A stamp is stored as
-//! the whole log up to its position, so that the properties can compare writes without using the rule's own comparison.
+//! the whole log up to its position, so that the properties can compare writes without using the rule's own comparison. That log
+//! is also the backup which the disk holds. A start only returns an outcome, and the search carries out those that serve or are accepted.
 
 use super::super::stamp::{History, Incarnation, leadership_id};
 use super::{Clause, Evidence, Mirror, Replica, Report, Restore, Rule, Source, Verdict, Waited, Witness};
@@ -9,8 +10,8 @@ use ullage_model::fat::lineage::{HistoryPosition, LineageRow};
 use ullage_model::ids::ClusterId;
 
 pub const DISKS: usize = 3;
-/// The incarnation of a trial restore, which is later than all real ones.
-pub const TRIAL: u8 = 99;
+/// The incarnation of a restore that was accepted on another machine, which is later than all of the store's own.
+pub const COPY: u8 = 99;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Entry {
@@ -26,12 +27,12 @@ pub struct Log {
 }
 
 impl Log {
-    pub fn trial() -> Self {
+    pub fn copy() -> Self {
         Self {
-            founded: TRIAL,
+            founded: COPY,
             entries: Vec::new(),
         }
-        .led(TRIAL)
+        .led(COPY)
     }
 
     pub fn is_sole(&self) -> bool {
@@ -50,6 +51,14 @@ impl Log {
         self
     }
 
+    /// Returns the IDs of its writes as a bit set.
+    pub fn writes(&self) -> u128 {
+        self.entries.iter().fold(0, |writes, entry| match *entry {
+            Entry::Write(id) => writes | (1 << id),
+            Entry::Lead { .. } | Entry::Grow => writes,
+        })
+    }
+
     fn history(&self) -> History {
         let mut lineage = LineageRow::default();
         for (index, entry) in (1..).zip(&self.entries) {
@@ -63,7 +72,6 @@ impl Log {
                 cluster: ClusterId(1),
                 founded: self.founded.into(),
             },
-            unrelated: 0..0,
             lineage,
             last_index: Some(self.entries.len() as u64),
             is_sole_voter: self.is_sole(),
@@ -100,14 +108,27 @@ pub struct Start {
     pub peers: usize,
     pub waited: Waited,
     pub restore: Option<Restore>,
+    /// The incarnation that records these restore settings as accepted, if they are left over.
+    pub accepted_by: Option<u8>,
     pub without: Option<Clause>,
+}
+
+impl Start {
+    /// Returns what the settings request of a replica or mirror with `log`.
+    fn requested(self, log: Option<&Log>) -> Option<Restore> {
+        match log {
+            Some(log) if self.accepted_by == Some(log.founded) => self.restore.and(Some(Restore::Newest)),
+            _ => self.restore,
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Waits,
     Serves(Log),
-    Restores,
+    /// The preview lasts for as long as the evidence leads to this verdict.
+    Previews(Verdict),
     Stops,
 }
 
@@ -143,7 +164,6 @@ impl World {
                 awaits_mirror: false,
             },
             mirrors: Vec::new(),
-            has_originals_disks: false,
             witnesses,
             has_other_leader: false,
             restore: None,
@@ -157,12 +177,82 @@ impl World {
     }
 
     pub fn start_node(&self, start: Start, is_stopped: bool) -> Outcome {
+        let mirrors = self.mirrors(start);
+        let mut evidence = self.evidence(start, is_stopped, &mirrors);
+        let group = || self.peers.clone().map_or(Outcome::Stops, Outcome::Serves);
+        let first = verdict(&evidence, start);
+        match (first, &self.replica) {
+            (Verdict::Serve, Some(log)) if log.is_sole() => {
+                // A replica catches up with its own mirror when it opens it.
+                let longer = mirrors.iter().find(|mirror| mirror.contains(log));
+                Outcome::Serves(longer.copied().unwrap_or(log).clone())
+            }
+            // A running member stops when it finds a later incarnation.
+            (Verdict::Serve, Some(_)) if start.peers > 0 && self.is_superseded() => Outcome::Stops,
+            (Verdict::Serve, Some(_)) if start.peers > 0 => group(),
+            (Verdict::Join, _) => group(),
+            (Verdict::Serve | Verdict::Wait, _) => Outcome::Waits,
+            (Verdict::Rebuild(index) | Verdict::PreviewOverMirror(index), _) => {
+                let Some(&mirror) = mirrors.get(index) else {
+                    return Outcome::Stops;
+                };
+                // Only the loaded mirror shows whether it has accepted the settings.
+                let earlier = std::mem::replace(&mut evidence.restore, start.requested(Some(mirror)));
+                let loaded = match earlier == evidence.restore {
+                    true => first,
+                    false => verdict(&evidence, start),
+                };
+                match loaded {
+                    Verdict::Rebuild(_) => Outcome::Serves(mirror.clone()),
+                    _ => Outcome::Previews(first),
+                }
+            }
+            (Verdict::Preview, _) => Outcome::Previews(first),
+            (Verdict::Stop(_), _) => Outcome::Stops,
+        }
+    }
+
+    /// Returns the verdict that a running preview compares with its own. It loads no mirror for that.
+    pub fn verdict_during_preview(&self, start: Start) -> Verdict {
+        verdict(&self.evidence(start, false, &self.mirrors(start)), start)
+    }
+
+    /// Whether the peers have founded a later incarnation than the replica's.
+    pub fn is_superseded(&self) -> bool {
+        let logs = self.replica.as_ref().zip(self.peers.as_ref());
+        logs.is_some_and(|(replica, peers)| peers.founded > replica.founded)
+    }
+
+    /// Returns the newest backup on the store's own disks.
+    pub fn backup(&self) -> Option<&Log> {
+        let logs = self.disks.iter().map(|disk| &disk.stamp);
+        logs.filter(|log| log.founded != COPY)
+            .max_by_key(|log| (log.founded, log.entries.len()))
+    }
+
+    /// Returns the writes that any disk, replica or friend still proves, as in [`Log::writes`].
+    pub fn proven_writes(&self) -> u128 {
+        let on_disks = self
+            .disks
+            .iter()
+            .flat_map(|disk| disk.mirror.iter().chain([&disk.stamp]));
+        let logs = on_disks
+            .chain(&self.replica)
+            .chain(&self.peers)
+            .chain([&self.friend]);
+        logs.fold(0, |writes, log| writes | log.writes())
+    }
+
+    fn mirrors(&self, start: Start) -> Vec<&Log> {
         let attached = self
             .disks
             .iter()
             .zip(start.disks)
             .filter(|(_, is_attached)| *is_attached);
-        let mirrors: Vec<&Log> = attached.filter_map(|(disk, _)| disk.mirror.as_ref()).collect();
+        attached.filter_map(|(disk, _)| disk.mirror.as_ref()).collect()
+    }
+
+    fn evidence(&self, start: Start, is_stopped: bool, mirrors: &[&Log]) -> Evidence {
         let mut evidence = Evidence {
             replica: self
                 .replica
@@ -177,49 +267,38 @@ impl World {
                 }),
             mirrors: Vec::from_iter(mirrors.iter().map(|log| Mirror {
                 history: log.history(),
-                is_current: log.founded == TRIAL || !self.is_mirror_dropped,
+                is_current: log.founded == COPY || !self.is_mirror_dropped,
             })),
-            has_originals_disks: self.replica.as_ref().is_some_and(|log| log.founded == TRIAL)
-                && !self.is_mirror_dropped
-                && mirrors.iter().any(|log| log.founded != TRIAL),
             witnesses: self.disk_witnesses(start, self.replica.is_some()),
-            has_other_leader: self.peers.is_some() && start.peers == 2,
-            restore: start.restore,
+            has_other_leader: self.peers.is_some() && start.peers == 2 && !self.is_superseded(),
+            restore: start.requested(self.replica.as_ref()),
             waited: start.waited,
         };
         match &self.peers {
-            Some(peers) => evidence
-                .witnesses
-                .extend(reachable(peers.witness(Source::Peer), start.peers)),
+            Some(peers) => {
+                let witnesses = &mut evidence.witnesses;
+                witnesses.extend(reachable(peers.witness(Source::Peer), start.peers));
+                if start.peers > 0 && self.is_superseded() {
+                    witnesses.push(Witness {
+                        source: Source::Peer,
+                        report: Report::Stamp(History::unread(peers.history().incarnation).stamp()),
+                    });
+                }
+            }
             // The views on the other disks name the mirror even if its disk is absent.
             None => evidence.mirrors.push(Mirror {
                 history: self.disks[0].stamp.history(),
                 is_current: false,
             }),
         }
-        let group = || self.peers.clone().map_or(Outcome::Stops, Outcome::Serves);
-        match (verdict(&evidence, start), &self.replica) {
-            (Verdict::Serve, Some(log)) if log.is_sole() => {
-                // A replica catches up with its own mirror when it opens it.
-                let longer = mirrors.iter().find(|mirror| mirror.contains(log));
-                Outcome::Serves(longer.copied().unwrap_or(log).clone())
-            }
-            (Verdict::Serve, Some(_)) if start.peers > 0 => group(),
-            (Verdict::Join, _) => group(),
-            (Verdict::Serve | Verdict::Wait, _) => Outcome::Waits,
-            (Verdict::Rebuild(index), _) => mirrors
-                .get(index)
-                .map_or(Outcome::Stops, |log| Outcome::Serves((*log).clone())),
-            (Verdict::Restore, _) => Outcome::Restores,
-            (Verdict::Stop(_), _) => Outcome::Stops,
-        }
+        evidence
     }
 
     /// A node that has lost `--data` has no list of its disks.
     fn disk_witnesses(&self, start: Start, has_list: bool) -> Vec<Witness> {
         let witness = |(disk, is_attached): (&Disk, bool)| match is_attached {
             false => absent(Source::Disk),
-            true if has_list && disk.stamp.founded == TRIAL => disk.stamp.witness(Source::Outsider),
+            true if has_list && disk.stamp.founded == COPY => disk.stamp.witness(Source::Outsider),
             true => disk.stamp.witness(Source::Disk),
         };
         self.disks.iter().zip(start.disks).map(witness).collect()
