@@ -61,6 +61,7 @@ fn sessions_and_vendor_access_of_a_preview() {
     };
     check("preview", &preview);
     let access = PreviewAccess {
+        metad: vec!["m:9310".to_owned()],
         cluster: ClusterId(26),
         issuer: PublicKey([7; 32]),
         cluster_time: ClusterTime(300),
