@@ -23,8 +23,8 @@ use crate::store::{Budget, DataDirectory, Databases, RECOVERED};
 use futures::future::{BoxFuture, FutureExt as _};
 use member::Ports;
 use prometheus::Registry;
-use start::Outcome;
 use rand::Rng;
+use start::Outcome;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -102,9 +102,15 @@ pub fn run<'a>(
                     Some(Outcome::Replaced) => (rebuilds, failure) = (rebuilds + 1, None),
                     Some(Outcome::Preview(mut start, verdict)) => {
                         failure = None;
-                        preview::run(file, environment, Box::pin(start.until_changed(verdict)), &stop).await?;
+                        preview::run(file, environment, Box::pin(start.until_changed(verdict)), &stop)
+                            .await?;
                         // The other services of the process have run in a read-only mode.
-                        if let Some(restart) = next.surroundings.restart.as_ref().filter(|_| !stop.is_cancelled()) {
+                        if let Some(restart) = next
+                            .surroundings
+                            .restart
+                            .as_ref()
+                            .filter(|_| !stop.is_cancelled())
+                        {
                             restart.cancel();
                             stop.cancelled().await;
                         }
@@ -136,7 +142,6 @@ pub fn gateway_claim(
     surroundings.replica.gateway_claim()
 }
 
-
 async fn run_replica(
     file: &MetadFile,
     mut environment: Environment,
@@ -147,7 +152,9 @@ async fn run_replica(
     let startup = environment.surroundings.startup.clone();
     let restores = file.data.join(RECOVERED).exists();
     startup.set(if restores { Step::Restoring } else { Step::Opening });
-    let mut node = Node::start(file, environment).await.inspect_err(|_| startup.end())?;
+    let mut node = Node::start(file, environment)
+        .await
+        .inspect_err(|_| startup.end())?;
     startup.set(Step::Opening);
     let metad = Arc::clone(node.metad());
     let watched = Arc::clone(&metad);

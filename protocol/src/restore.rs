@@ -15,7 +15,10 @@ pub const PREVIEW_REASON: &str = "this is the read-only preview of a restore, wh
 pub enum RestoreRequest {
     Status,
     /// Starts to accept the preview with this ID. It is `Refused` if the preview has changed or needs more consent. Repeating it is harmless.
-    Accept { id: String, consent: Consent },
+    Accept {
+        id: String,
+        consent: Consent,
+    },
 }
 
 /// What the operator gives up by accepting a preview.
@@ -32,7 +35,9 @@ pub struct Consent {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RestoreStatus {
     /// The store is no preview. `accepted` is the ID of the one that it was last restored from.
-    None { accepted: Option<String> },
+    None {
+        accepted: Option<String>,
+    },
     /// A sentence that says what the node is doing or waiting for.
     Loading(String),
     Preview(Box<PreviewReport>),
@@ -87,7 +92,10 @@ impl Consent {
             (self.without_absent && !given.without_absent, "--without-absent"),
             (self.widen_access && !given.widen_access, "--widen-access"),
         ];
-        flags.into_iter().filter_map(|(is_missing, flag)| is_missing.then_some(flag)).collect()
+        flags
+            .into_iter()
+            .filter_map(|(is_missing, flag)| is_missing.then_some(flag))
+            .collect()
     }
 
     /// Returns why a preview that needs `self` cannot be accepted with `given`, if it cannot.

@@ -135,6 +135,8 @@ pub enum BackupOrder {
     },
     /// Returns [`BackupOutcome::Deleted`], also if the file does not exist.
     Delete { name: BackupName },
+    /// Requests the vendor's copies of these chunks. Only a preview sends it, to a vendor that serves its reads.
+    FindCopies(Vec<ullage_model::fat::query::UnderReplicatedChunk>),
 }
 
 impl BackupOrder {
@@ -155,6 +157,7 @@ pub enum BackupOutcome {
     Data(Bytes),
     Digest(Digest),
     Deleted,
+    Found(Vec<ullage_model::fat::adopt::OfferedCopy>),
 }
 
 /// One page of a vendor's files.

@@ -25,11 +25,11 @@ pub struct RestoredState {
     pub recovery_file: Option<PathBuf>,
 }
 
-
 impl Core {
     /// Bootstraps a group of which this node is the only member, from the restored state if there is one, and otherwise empty.
     pub(super) async fn found_alone(&self) -> Result<(), Error> {
-        self.adopt(self.me.cluster().unwrap_or(self.data.fresh_cluster())).await?;
+        self.adopt(self.me.cluster().unwrap_or(self.data.fresh_cluster()))
+            .await?;
         let members = BTreeMap::from([(self.me.node, BasicNode::new(&self.config.address))]);
         let restored = self.restored().take();
         let Some(RestoredState {
@@ -64,10 +64,9 @@ impl Core {
             })
             .await??;
         }
-            // Raft would first wait for the lease of the leader that `vote` names.
+        // Raft would first wait for the lease of the leader that `vote` names.
         self.raft.trigger().elect(false).await.map_err(stopped)
     }
-
 
     /// The restored state, until the group is bootstrapped.
     pub(super) fn restored(&self) -> parking_lot::MutexGuard<'_, Option<RestoredState>> {

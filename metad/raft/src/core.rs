@@ -128,10 +128,8 @@ impl Core {
             return Ok(false);
         }
         // Avoid `Raft::is_initialized`, which logs an error if the caller has been cancelled.
-        self.inspect(move |state| {
-            state.log_ids.last().is_some() || state.vote_ref().leader_id.term != 0
-        })
-        .await
+        self.inspect(move |state| state.log_ids.last().is_some() || state.vote_ref().leader_id.term != 0)
+            .await
     }
 
     /// Durably records that this node belongs to `cluster`.

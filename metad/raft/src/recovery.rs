@@ -22,8 +22,6 @@ pub trait Recovery: Debug + Send + Sync {
 
     /// Decides from which state the group starts. It is called once, before Raft starts.
     fn first_state<'a>(&'a self, opened: OpenedReplica<'a>) -> BoxFuture<'a, Result<FirstState, Error>>;
-
-
 }
 
 /// Copies of the log that are written together with it.
@@ -56,7 +54,6 @@ pub enum FirstState {
     /// The replica is the preview of a restore. It waits for [`crate::Group::found_preview`], and other nodes take it for empty.
     Preview,
 }
-
 
 /// What a background task may know of the running replica.
 #[derive(Clone)]

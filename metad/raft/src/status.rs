@@ -62,10 +62,7 @@ impl Core {
             snapshot_index: metrics.snapshot.map(|log_id| log_id.index),
             purged_index: metrics.purged.map(|log_id| log_id.index),
             members: members.map(|(id, node)| (*id, node.addr.clone())).collect(),
-            failure: self
-                .health
-                .reason()
-                .or(stopped),
+            failure: self.health.reason().or(stopped),
         }
     }
 

@@ -52,11 +52,7 @@ pub fn superseded_by(successor: &str) -> String {
 }
 
 /// Returns the address of a node from a later incarnation of this cluster, if one responds.
-async fn find_successor(
-    core: &Core,
-    link: &Link,
-    first: &[String],
-) -> Option<String> {
+async fn find_successor(core: &Core, link: &Link, first: &[String]) -> Option<String> {
     let (cluster, founded) = core.origin()?;
     let own_address = &core.config.address;
     let mut addresses: BTreeSet<String> = first.iter().cloned().collect();
@@ -73,4 +69,3 @@ async fn find_successor(
     let mut peers = others.into_iter().zip(responses);
     peers.find_map(|(address, peer)| peer.is_ok_and(|peer| later(&peer)).then_some(address))
 }
-

@@ -22,7 +22,11 @@ pub const OLD_DATA_DIRECTORY: &str = "before-recovery";
 ///
 /// # Errors
 /// Fails if the directory cannot be read, is in use or superseded, or belongs to no cluster.
-pub async fn with_survivor<T>(data: &Path, site: &MirrorSite, read: impl FnOnce(&Survivor) -> T) -> Result<T, Error> {
+pub async fn with_survivor<T>(
+    data: &Path,
+    site: &MirrorSite,
+    read: impl FnOnce(&Survivor) -> T,
+) -> Result<T, Error> {
     let mirror = Mirrored::load(data, site)?;
     let salvage = open(data, mirror.as_ref())?;
     let survivor = read_survivor(data, &salvage, mirror.as_ref(), site).await?;
@@ -61,7 +65,11 @@ pub async fn recover_alone(
         }
         let survivor = read_survivor(data, &salvage, mirror.as_ref(), site).await?;
         let rows = survivor.state.snapshot();
-        restore::save(&backup_header(&rows, ca.map(|ca| ca.fingerprint().0))?, &rows, &recovered)?;
+        restore::save(
+            &backup_header(&rows, ca.map(|ca| ca.fingerprint().0))?,
+            &rows,
+            &recovered,
+        )?;
         drop(rows);
         summary = Some(survivor.summary);
     }
@@ -153,4 +161,3 @@ fn rejected(path: &Path, reason: &str) -> Error {
         reason: reason.to_owned(),
     }
 }
-

@@ -91,6 +91,4 @@ impl recovery::Recovery for Recovery {
             false => Box::pin(restore::first_state(&self.config.local_marks, opened)),
         }
     }
-
-
 }

@@ -20,12 +20,8 @@ pub(super) async fn serve(
     request: VendorCertificates,
 ) -> Result<VendorCertificates, MetadError> {
     let rejected = |reason: &str| MetadError::Refused(Rejection::Invalid(reason.to_owned()));
-    let issuing = state
-        .metad
-        .issuing()
-        .filter(|_| state.metad.is_preview());
-    let issuing =
-        issuing.ok_or_else(|| rejected("certificates are extended only during a restore"))?;
+    let issuing = state.metad.issuing().filter(|_| state.metad.is_preview());
+    let issuing = issuing.ok_or_else(|| rejected("certificates are extended only during a restore"))?;
     // The same vendors keep trying to enrol, which may use up the tokens for enrolments.
     if !state.admission.may_join(state.metad.clock().now()) {
         return Err(MetadError::Overloaded);

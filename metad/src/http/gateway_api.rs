@@ -22,9 +22,13 @@ fn sessions(handlers: Handlers) -> Handlers {
     handlers
         .add(calls::SESSION_OPEN, |metad, context, request| async move {
             if metad.is_preview() && context.format_level < ullage_model::levels::PREVIEW_LEVEL {
-                return Err(unavailable("this gateway's release cannot serve the preview of a restore; upgrade it"));
+                return Err(unavailable(
+                    "this gateway's release cannot serve the preview of a restore; upgrade it",
+                ));
             }
-            let reply = metad.open_session_for_instance(request, context.gateway()?).await?;
+            let reply = metad
+                .open_session_for_instance(request, context.gateway()?)
+                .await?;
             if reply.is_preview {
                 metad.preview.lock().gateways.insert(context.gateway()?);
             }
@@ -114,7 +118,9 @@ fn operations(handlers: Handlers) -> Handlers {
         .add(calls::OFF_SITE_CHECK, |metad, _, request| async move {
             metad.check_off_site(request).await
         })
-        .add(calls::RESTORE, |metad, _, request| async move { metad.restore(request).await })
+        .add(calls::RESTORE, |metad, _, request| async move {
+            metad.restore(request).await
+        })
         .add(calls::SCRUB, |metad, _, request| async move {
             metad.request_scrub(request).await
         })

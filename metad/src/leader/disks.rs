@@ -11,7 +11,7 @@ use ullage_metad_health::describe_indexing;
 pub(crate) use ullage_metad_health::{facts::Disk, noun};
 use ullage_model::fat::query::{self, VendorWithSpace};
 use ullage_model::fat::rows::{DeviceState, DiskLocation, VendorRow, VendorState};
-use ullage_model::fat::{departure, written_off, replacement};
+use ullage_model::fat::{departure, replacement, written_off};
 use ullage_model::ids::VendorId;
 use ullage_model::store::{Read, StoreError};
 use ullage_protocol::machine::{DiskState, DiskStatus, Indexing, MachineReport, PathReport, PathState};

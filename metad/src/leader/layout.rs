@@ -10,7 +10,7 @@ use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::cluster::STANDARD;
 use ullage_model::fat::layout::{self, Disk, Layout};
 use ullage_model::fat::rows::{ClassRow, DeviceState, VendorRow, VendorState};
-use ullage_model::fat::{written_off, placement, query};
+use ullage_model::fat::{placement, query, written_off};
 use ullage_model::ids::VendorId;
 use ullage_model::store::{Read, StoreError};
 use ullage_protocol::machine::{MachineReport, PathReport, PathState};

@@ -1,9 +1,9 @@
 //! What the calls of a preview share with the task that builds it. See `server/preview.rs`.
 
 use super::Metad;
+use std::collections::{BTreeMap, BTreeSet};
 use ullage_model::fat::rows::{VendorRow, VendorState};
 use ullage_model::ids::VendorId;
-use std::collections::{BTreeMap, BTreeSet};
 use ullage_protocol::calls;
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::restore::{Consent, PREVIEW_REASON, PreviewReport};
@@ -52,7 +52,9 @@ impl Preview {
     pub(crate) fn update(&self, row: &mut VendorRow) {
         match self.readers.get(&row.vendor) {
             _ if row.state == VendorState::Revoked => {}
-            Some(address) => (row.state, row.characteristics.address) = (VendorState::Healthy, address.clone()),
+            Some(address) => {
+                (row.state, row.characteristics.address) = (VendorState::Healthy, address.clone())
+            }
             None => row.state = VendorState::Dead,
         }
     }
@@ -79,9 +81,10 @@ impl Metad {
     /// Returns what a preview without a report is doing.
     pub(crate) fn describe_loading(&self) -> String {
         match self.config().surroundings.startup.step() {
-            Some(step) => format!("the node {step}. {}", step.advice().unwrap_or_default()).trim_end().to_owned(),
+            Some(step) => format!("the node {step}. {}", step.advice().unwrap_or_default())
+                .trim_end()
+                .to_owned(),
             None => "another metadata node runs the preview of a restore".to_owned(),
         }
     }
-
 }

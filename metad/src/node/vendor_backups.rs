@@ -6,8 +6,8 @@ use crate::backup::vendors::{
     BackupKeys, Catalog, Exchange, INVENTORY_TIMEOUT, Inventories, Inventory, LocalMarks, secret_keys,
 };
 use crate::config::MetadConfig;
-use crate::recovery::restore::vendor_replay;
 use crate::recovery::restore::Replayed;
+use crate::recovery::restore::vendor_replay;
 use crate::store::Seed;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
@@ -56,7 +56,6 @@ impl VendorBackups {
             keys: keys(config, issuing, None),
         }
     }
-
 }
 
 impl Metad {
@@ -78,7 +77,6 @@ impl Metad {
     pub(crate) fn has_backup_keys(&self) -> bool {
         self.issuing().is_some() || self.is_kek_accepted.load(Ordering::Relaxed)
     }
-
 
     /// Replays the backup on `holders` up to `until` into a temporary database, whose directory is named after `purpose`.
     /// Without a time, it replays the off-site point. Vendors respond only to the leader.

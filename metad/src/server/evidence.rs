@@ -107,16 +107,11 @@ impl<'a> Collector<'a> {
         }
     }
 
-
     pub(super) fn has_peers(&self) -> bool {
         rebuild::other_peers(self.file).next().is_some()
     }
 
-    pub(super) async fn collect(
-        &self,
-        state: &DataState,
-        waited: Waited,
-    ) -> Result<Collected, Error> {
+    pub(super) async fn collect(&self, state: &DataState, waited: Waited) -> Result<Collected, Error> {
         let stored = state.stored();
         let survey = self
             .survey(stored.map(|stored| stored.history.incarnation))
@@ -126,8 +121,7 @@ impl<'a> Collector<'a> {
         let restore = self.backup.as_ref().map(|source| requested(&**source, stored));
         // A mirror under another machine's name has come with a disk of a peer or of a restored copy. Only a single server without metadata, or
         // one that is to be restored, takes it for its own.
-        let accepts_moved =
-            !self.has_peers() && (matches!(state, DataState::Empty) || restore.is_some());
+        let accepts_moved = !self.has_peers() && (matches!(state, DataState::Empty) || restore.is_some());
         mirrors
             .retain(|found| self.uses_mirrors && !found.is_retired() && (accepts_moved || !found.is_moved));
         let disks = survey.witnesses.into_iter();
@@ -140,10 +134,12 @@ impl<'a> Collector<'a> {
         let mut has_other_leader = false;
         if needs_peers && self.has_peers() {
             let probe = match (state, mirrors.first()) {
-                (DataState::Intact(identity, stored), _) if is_sole_voter || restore.is_some() => Some(PeerProbe {
-                    ignored: stored.removed.clone(),
-                    ..self.probe(*identity, stored.history.incarnation)?
-                }),
+                (DataState::Intact(identity, stored), _) if is_sole_voter || restore.is_some() => {
+                    Some(PeerProbe {
+                        ignored: stored.removed.clone(),
+                        ..self.probe(*identity, stored.history.incarnation)?
+                    })
+                }
                 (DataState::Empty | DataState::Damaged(_), Some(found)) => {
                     Some(self.probe(found.identity(), found.incarnation())?)
                 }
@@ -152,11 +148,16 @@ impl<'a> Collector<'a> {
             if let Some(mut probe) = probe {
                 probe.includes_disks = true;
                 let peers = self.peers(&probe).await.into_iter();
-                witnesses.extend(peers.filter(|(_, peer)| is_sole_voter || stored.is_none() || peer.report != Report::Absent));
+                witnesses.extend(
+                    peers.filter(|(_, peer)| {
+                        is_sole_voter || stored.is_none() || peer.report != Report::Absent
+                    }),
+                );
             }
             // A damaged replica cannot recognise the group that a restore has founded.
             let is_any_group = stored.is_none() && restore.is_some();
-            has_other_leader = rebuild::has_leader(self.file, &self.client()?, self.caller, is_any_group).await;
+            has_other_leader =
+                rebuild::has_leader(self.file, &self.client()?, self.caller, is_any_group).await;
         }
         let (names, witnesses): (_, Vec<_>) = witnesses.into_iter().unzip();
         let describe = |found: &FoundMirrors| Mirror {
@@ -177,7 +178,6 @@ impl<'a> Collector<'a> {
             mirrors: mirrors.into_iter().map(Arc::new).collect(),
         })
     }
-
 
     async fn survey(&self, replica: Option<Incarnation>) -> Result<DiskSurvey, Error> {
         let data = self.file.data.clone();

@@ -204,7 +204,9 @@ fn health_of(metad: &Arc<Metad>, ready: &Arc<AtomicBool>, registry: Registry) ->
             metad.is_ready() && !metad.lacks_quorum.load(Ordering::Relaxed) && !metad.group.is_sync_stalled()
         };
         // The operator must be able to reach a preview, also through a node that does not run it.
-        for_readiness.upgrade().is_some_and(|metad| metad.is_preview() || (ready.load(Ordering::Acquire) && can_serve(metad)))
+        for_readiness
+            .upgrade()
+            .is_some_and(|metad| metad.is_preview() || (ready.load(Ordering::Acquire) && can_serve(metad)))
     };
     let to_result = |ok: bool, otherwise| if ok { Ok(()) } else { Err(otherwise) };
     Health::new(registry, move || {

@@ -4,6 +4,7 @@
 //! vendors only serve reads. To its peers it looks empty. It needs a majority of them to be empty or to wait for a preview too, so that
 //! it cannot serve an old state beside a running cluster. The first peer that was started for a preview runs it, and the others wait.
 
+mod objects;
 mod report;
 
 use super::{Environment, Node, rebuild};
@@ -17,16 +18,14 @@ use crate::recovery::restore::{self, Previewed, Restore, RestoreCa};
 use crate::store::{RECOVERED, preview};
 use futures::future::{BoxFuture, join_all};
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use ullage_model::address;
 use ullage_model::fat::restore::{AcceptedRow, record_acceptance};
-use ullage_model::fat::{written_off, query};
+use ullage_model::fat::{query, written_off};
 use ullage_model::ids::VendorId;
-use ullage_model::preview::count_objects;
 use ullage_model::store::Overlay;
 use ullage_transport::startup::Step;
 
@@ -49,10 +48,16 @@ pub(super) async fn run(
     };
     loop {
         let mut environment = environment()?;
-        let Some(source) = environment.backup.clone() else { return Ok(()) };
+        let Some(source) = environment.backup.clone() else {
+            return Ok(());
+        };
         let site = environment.surroundings.mirror_site();
         let startup = environment.surroundings.startup.clone();
-        (environment.data, environment.surroundings.high_water, environment.surroundings.cluster_data) = (None, None, None);
+        (
+            environment.data,
+            environment.surroundings.high_water,
+            environment.surroundings.cluster_data,
+        ) = (None, None, None);
         let mut node = Node::start(&throwaway, environment).await?;
         let metad = Arc::clone(node.metad());
         let restore = prepare(file, &metad, source, site);
@@ -83,7 +88,12 @@ enum End {
     Replaced,
 }
 
-fn prepare(file: &MetadFile, metad: &Metad, source: Arc<dyn BackupSource>, site: crate::recovery::MirrorSite) -> Restore {
+fn prepare(
+    file: &MetadFile,
+    metad: &Metad,
+    source: Arc<dyn BackupSource>,
+    site: crate::recovery::MirrorSite,
+) -> Restore {
     let cas = metad.issuing().map(|issuing| &issuing.ca);
     Restore {
         source,
@@ -96,7 +106,11 @@ fn prepare(file: &MetadFile, metad: &Metad, source: Arc<dyn BackupSource>, site:
         },
         exchange: Arc::clone(metad.backup_exchange()),
         keys: metad.backup_keys(),
-        key_ids: cas.iter().flat_map(|cas| secret_keys(cas)).map(|(ca, key)| (ca, key.id())).collect(),
+        key_ids: cas
+            .iter()
+            .flat_map(|cas| secret_keys(cas))
+            .map(|(ca, key)| (ca, key.id()))
+            .collect(),
         wait: cas.map(|_| Duration::from_millis(metad.config().dead_ms).max(WAIT_MIN)),
         has_peers: rebuild::other_peers(file).next().is_some(),
         startup: metad.config().surroundings.startup.clone(),
@@ -137,21 +151,34 @@ async fn build_and_serve(file: &MetadFile, node: &mut Node, restore: &Restore) -
             Ok(End::Replaced)
         }
         accepted = until_accepted(file, &metad, restore, &previewed) => accepted.map(|()| End::Final),
-        failed = keep_counted(&metad) => match failed? {},
+        failed = objects::keep_counted(&metad, &previewed.vendors) => match failed? {},
     }
 }
 
 /// Returns each of `addresses`, and what it is if it responds.
-async fn identify_all<'a>(metad: &Metad, addresses: impl Iterator<Item = &'a String>) -> Vec<(&'a String, Option<PeerInfo>)> {
-    let Some(client) = metad.client() else { return Vec::new() };
-    let calls: Vec<_> = addresses.map(|address| async move { (address, identify(client, FIRST_GROUP, address).await.ok()) }).collect();
+async fn identify_all<'a>(
+    metad: &Metad,
+    addresses: impl Iterator<Item = &'a String>,
+) -> Vec<(&'a String, Option<PeerInfo>)> {
+    let Some(client) = metad.client() else {
+        return Vec::new();
+    };
+    let calls: Vec<_> = addresses
+        .map(|address| async move { (address, identify(client, FIRST_GROUP, address).await.ok()) })
+        .collect();
     join_all(calls).await
 }
 
 async fn has_earlier_peer(file: &MetadFile, metad: &Metad) -> bool {
-    let earlier = Vec::from_iter(file.peers.iter().take_while(|peer| !address::is_same(peer, file.advertised())));
+    let earlier = Vec::from_iter(
+        file.peers
+            .iter()
+            .take_while(|peer| !address::is_same(peer, file.advertised())),
+    );
     let peers = identify_all(metad, earlier.into_iter()).await;
-    peers.iter().any(|(_, peer)| peer.as_ref().is_some_and(PeerInfo::is_preview))
+    peers
+        .iter()
+        .any(|(_, peer)| peer.as_ref().is_some_and(PeerInfo::is_preview))
 }
 
 async fn until_earlier_peer(file: &MetadFile, metad: &Metad) {
@@ -164,7 +191,9 @@ async fn until_earlier_peer(file: &MetadFile, metad: &Metad) {
 async fn is_own_turn(file: &MetadFile, metad: &Metad) -> bool {
     let startup = &metad.config().surroundings.startup;
     let peers = identify_all(metad, Vec::from_iter(rebuild::other_peers(file)).into_iter()).await;
-    let others = peers.iter().filter(|(_, peer)| peer.as_ref().is_none_or(|peer| peer.initialised));
+    let others = peers
+        .iter()
+        .filter(|(_, peer)| peer.as_ref().is_none_or(|peer| peer.initialised));
     let others = Vec::from_iter(others.map(|(address, _)| address.as_str()));
     if 2 * others.len() > peers.len() {
         let cause = format!("it is waiting for the metadata nodes {}", others.join(", "));
@@ -179,35 +208,34 @@ async fn is_own_turn(file: &MetadFile, metad: &Metad) -> bool {
     !has_earlier_peer(file, metad).await
 }
 
-/// Counts the objects again whenever other vendors serve reads.
-async fn keep_counted(metad: &Metad) -> Result<Infallible, Error> {
-    let readers = || BTreeSet::from_iter(metad.preview.lock().readers.keys().copied());
-    loop {
-        if metad.preview.lock().report.as_ref().is_some_and(|report| report.objects.is_none()) {
-            let (state, present) = (metad.stale(), readers());
-            let counted = present.clone();
-            let counts = metad.run_blocking(move || count_objects(&state.snapshot(), &counted)).await??;
-            if present == readers() && let Some(report) = &mut metad.preview.lock().report {
-                report.objects = Some(counts);
-            }
-        }
-        sleep(POLL_INTERVAL / 5).await;
-    }
-}
-
 /// Keeps the report current, and returns once an acceptance is durable.
-async fn until_accepted(file: &MetadFile, metad: &Metad, restore: &Restore, previewed: &Previewed) -> Result<(), Error> {
+async fn until_accepted(
+    file: &MetadFile,
+    metad: &Metad,
+    restore: &Restore,
+    previewed: &Previewed,
+) -> Result<(), Error> {
     loop {
         let consent = metad.preview.lock().consent;
         let known = BTreeSet::from_iter(file.peers.iter().chain(&previewed.members));
-        let others = Vec::from_iter(known.into_iter().filter(|it| !address::is_same(it, file.advertised())));
+        let others = Vec::from_iter(
+            known
+                .into_iter()
+                .filter(|it| !address::is_same(it, file.advertised())),
+        );
         let nodes = identify_all(metad, others.into_iter()).await;
         let polling = restore.exchange.polling().into_iter();
-        let readers = polling.filter_map(|(vendor, address)| Some((vendor, address?))).collect();
+        let readers = polling
+            .filter_map(|(vendor, address)| Some((vendor, address?)))
+            .collect();
         let present = restore.present(previewed);
         let mut report = report::build(file, metad, restore, previewed, &nodes, (&present, &readers))?;
         if let Some(consent) = consent {
             report.failure = match report.needs.refusal(consent) {
+                // A vendor that has just arrived already counts as present.
+                _ if !restore.is_current(previewed).await => {
+                    Some("a vendor has brought another backup".to_owned())
+                }
                 Some(refusal) => Some(refusal),
                 None => match accept(file, metad, restore, previewed, &report.id, present).await {
                     Ok(()) => return Ok(()),
@@ -221,11 +249,12 @@ async fn until_accepted(file: &MetadFile, metad: &Metad, restore: &Restore, prev
             if let Some(last) = preview.report.take() {
                 report.objects = last.objects.filter(|_| preview.readers.keys().eq(readers.keys()));
                 report.failure = report.failure.or(last.failure);
+            } else {
+                restore.startup.set(Step::Opening);
             }
             preview.consent = preview.consent.filter(|_| consent.is_none());
             (preview.report, preview.readers) = (Some(report), readers);
         }
-        restore.startup.end();
         sleep(POLL_INTERVAL).await;
     }
 }
@@ -238,7 +267,10 @@ async fn accept(
     id: &str,
     present: BTreeSet<VendorId>,
 ) -> Result<(), Error> {
-    let absent = previewed.vendors.iter().filter(|row| !present.contains(&row.vendor));
+    let absent = previewed
+        .vendors
+        .iter()
+        .filter(|row| !present.contains(&row.vendor));
     let unasked = absent.filter(|row| !restore.is_off_site() || row.characteristics.is_off_site());
     let row = AcceptedRow {
         id: id.to_owned(),

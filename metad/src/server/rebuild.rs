@@ -125,7 +125,7 @@ async fn try_replace(
 }
 
 /// Whether one of the other peers leads the Raft group that the replica belongs to. `node` is the ID in the client's certificate.
-pub(super) async fn has_leader(file: &MetadFile, client: &Client, node: u64, is_any_group: bool) -> bool {
+pub async fn has_leader(file: &MetadFile, client: &Client, node: u64, is_any_group: bool) -> bool {
     let own = DataDirectory::identity_of(&file.data).map_or(NO_CLUSTER, |identity| identity.cluster);
     let probes: Vec<_> = other_peers(file)
         .map(|address| cluster_led_at(client, FIRST_GROUP, node, address))

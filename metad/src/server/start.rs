@@ -8,8 +8,7 @@ use crate::backup::LOG_TARGET;
 use crate::config::MetadFile;
 use crate::error::Error;
 use crate::history::{
-    self, History, Obstacle, Relation, Report, Restore, Source, Verdict, Waited, Witness,
-    evaluate,
+    self, History, Obstacle, Relation, Report, Restore, Source, Verdict, Waited, Witness, evaluate,
 };
 use crate::raft::{MEMBERS, superseded_by};
 use crate::recovery::StoredReplica;
@@ -59,7 +58,9 @@ pub(super) async fn run<'a>(
             None,
         ),
     }
-    let Some(state) = state else { return Ok(Outcome::Kept) };
+    let Some(state) = state else {
+        return Ok(Outcome::Kept);
+    };
     let collector = Collector::new(file, environment);
     let data = file.data.clone();
     let peer_stamps = run_blocking(environment.databases.blocks(), move || PeerStamps::load(data)).await?;
@@ -89,7 +90,6 @@ pub(super) async fn run<'a>(
     tokio::join!(serving, deciding).1
 }
 
-
 /// What became of a mirror that was loaded.
 enum Loaded {
     Installed,
@@ -111,10 +111,16 @@ impl<'a> Start<'a> {
     pub(super) async fn until_changed(&mut self, verdict: Verdict) {
         loop {
             sleep(2 * POLL_INTERVAL).await;
-            match self.collect(Waited::Timeout).await.map(|found| evaluate(&found.evidence)) {
+            match self
+                .collect(Waited::Timeout)
+                .await
+                .map(|found| evaluate(&found.evidence))
+            {
                 Ok(now) if now == verdict => {}
                 Ok(_) => return,
-                Err(error) => tracing::warn!(%error, "cannot check whether the preview is still needed; retrying"),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot check whether the preview is still needed; retrying")
+                }
             }
         }
     }
@@ -122,7 +128,8 @@ impl<'a> Start<'a> {
     async fn collect(&mut self, waited: Waited) -> Result<Collected, Error> {
         let mut found = self.collector.collect(&self.state, waited).await?;
         self.peer_stamps.complete(&mut found);
-        self.rejected_mirror.take_if(|(disks, _)| *disks != disks_of(&found));
+        self.rejected_mirror
+            .take_if(|(disks, _)| *disks != disks_of(&found));
         for mirror in &mut found.evidence.mirrors {
             mirror.is_current &= self.rejected_mirror.is_none();
         }
@@ -163,17 +170,22 @@ impl<'a> Start<'a> {
                     absent(&found)
                 ),
                 Verdict::Wait => {}
-                Verdict::Rebuild(index) | Verdict::PreviewOverMirror(index) => match self.rebuild(found, index).await? {
-                    Loaded::Installed => {
-                        self.peer_stamps.delete(self.collector.databases.blocks()).await?;
-                        return Ok(Outcome::Replaced);
+                Verdict::Rebuild(index) | Verdict::PreviewOverMirror(index) => {
+                    match self.rebuild(found, index).await? {
+                        Loaded::Installed => {
+                            self.peer_stamps.delete(self.collector.databases.blocks()).await?;
+                            return Ok(Outcome::Replaced);
+                        }
+                        Loaded::Spared => return Ok(self.preview(verdict)),
+                        Loaded::Unusable => {}
                     }
-                    Loaded::Spared => return Ok(self.preview(verdict)),
-                    Loaded::Unusable => {}
-                },
+                }
                 Verdict::Preview => {
                     if !found.mirrors.is_empty() && !matches!(self.state, DataState::Intact(..)) {
-                        tracing::warn!(obstacle = self.obstacle(&found), "previewing the backup, because no metadata mirror is current and intact");
+                        tracing::warn!(
+                            obstacle = self.obstacle(&found),
+                            "previewing the backup, because no metadata mirror is current and intact"
+                        );
                     }
                     return Ok(self.preview(verdict));
                 }
@@ -245,7 +257,6 @@ impl<'a> Start<'a> {
         }
         Outcome::Kept
     }
-
 
     /// Moves the replica into a subdirectory, so that the node joins the others as an empty one does.
     async fn discard_replica(&self, found: &Collected) -> Result<Outcome<'a>, Error> {
@@ -332,7 +343,6 @@ impl<'a> Start<'a> {
         }
     }
 
-
     fn refusal(&self, found: &Collected) -> Error {
         let mut obstacle = self.obstacle(found);
         if !found.absent_paths.is_empty() {
@@ -406,6 +416,3 @@ fn absent(found: &Collected) -> String {
         .collect::<Vec<_>>()
         .join(", ")
 }
-
-
-

@@ -25,7 +25,6 @@ pub(super) async fn until_refuted(metad: &Metad, collector: &Collector<'_>) {
     }
 }
 
-
 async fn is_refuted(metad: &Metad, collector: &Collector<'_>) -> Result<bool, Error> {
     let known = metad.history()?;
     let replica = &collector.surroundings.replica;

@@ -42,8 +42,7 @@ impl Metad {
     fn may_lack_metadata(&self) -> Result<bool, MetadError> {
         let is_empty = self.group.leader().is_none() && query::cluster(&**self.stale())?.is_none();
         let rollback = self.rollback()?;
-        Ok(is_empty
-            || rollback.is_some_and(|row| row.replaced_cluster.is_some()))
+        Ok(is_empty || rollback.is_some_and(|row| row.replaced_cluster.is_some()))
     }
 
     /// Requests the vendor's marks, and logs once that they show a backup.

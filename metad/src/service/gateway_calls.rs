@@ -191,7 +191,10 @@ impl Metad {
         };
         let mut reply = reply.map_err(unavailable)?;
         if self.is_preview() {
-            reply.vendors.iter_mut().for_each(|info| self.preview.lock().update(&mut info.row));
+            reply
+                .vendors
+                .iter_mut()
+                .for_each(|info| self.preview.lock().update(&mut info.row));
         }
         Ok(reply)
     }

@@ -18,9 +18,9 @@ impl Metad {
         if !self.is_preview() {
             let accepted = restore::accepted(&**self.reads.linearizable().await?)?.map(|row| row.id);
             return match request {
-                RestoreRequest::Accept { id, .. } if accepted.as_ref() != Some(&id) => {
-                    Err(invalid("no restore is waiting to be accepted, because the store serves its own metadata"))
-                }
+                RestoreRequest::Accept { id, .. } if accepted.as_ref() != Some(&id) => Err(invalid(
+                    "no restore is waiting to be accepted, because the store serves its own metadata",
+                )),
                 _ => Ok(RestoreStatus::None { accepted }),
             };
         }
@@ -54,15 +54,19 @@ impl Metad {
         let (vendor, can_serve) = (poll.vendor, poll.address.is_some());
         let polled = timeout(POLL_HOLD, self.backup_exchange().poll(poll, None)).await;
         let reply = polled.unwrap_or(BackupPollReply::Idle);
-        let leadership = self.active_leadership().filter(|_| can_serve && self.admitted_vendor(vendor).is_ok());
+        let leadership = self
+            .active_leadership()
+            .filter(|_| can_serve && self.admitted_vendor(vendor).is_ok());
         Ok(match leadership {
-            Some(leadership) if !matches!(reply, BackupPollReply::Order { .. }) => BackupPollReply::Preview(PreviewAccess {
-                cluster: self.cluster(),
-                issuer: self.token_signer().issuer(),
-                cluster_time: query::cluster_time(&**self.stale())?,
-                metad: vec![self.config().advertise.clone()],
-                gateways: leadership.soft.reachability.gateway_ports(self.clock().now()),
-            }),
+            Some(leadership) if !matches!(reply, BackupPollReply::Order { .. }) => {
+                BackupPollReply::Preview(PreviewAccess {
+                    cluster: self.cluster(),
+                    issuer: self.token_signer().issuer(),
+                    cluster_time: query::cluster_time(&**self.stale())?,
+                    metad: vec![self.config().advertise.clone()],
+                    gateways: leadership.soft.reachability.gateway_ports(self.clock().now()),
+                })
+            }
             _ => reply,
         })
     }

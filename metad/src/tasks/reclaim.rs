@@ -19,7 +19,7 @@ use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::command::Command;
 use ullage_model::fat::retained::{self, RetainedCommand, accounts, erasing};
 use ullage_model::fat::rows::{DeviceState, SpaceRow, VendorPlan, VendorRow, VendorState};
-use ullage_model::fat::{written_off, query, replacement};
+use ullage_model::fat::{query, replacement, written_off};
 use ullage_model::ids::{AccountId, VendorId};
 use ullage_model::store::Read;
 
@@ -244,7 +244,8 @@ fn candidates(
 fn is_being_emptied(rows: &impl Read, vendor: VendorId, plan: &VendorPlan) -> Result<bool, Error> {
     let is_replaced = plan.declared_lost && replacement::is_marked(rows, vendor)?;
     // A disk that a restore has written off may return, and keeps its deleted data until the operator completes the restore.
-    let is_spared = is_replaced && query::is_quarantining(rows)? && written_off::disks(rows)?.contains(&vendor);
+    let is_spared =
+        is_replaced && query::is_quarantining(rows)? && written_off::disks(rows)?.contains(&vendor);
     Ok(plan.drain.is_some() || is_replaced && !is_spared)
 }
 

@@ -9,7 +9,7 @@ use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::command::Command;
 use ullage_model::fat::departure::DepartureChange;
 use ullage_model::fat::replacement::{self, Stage};
-use ullage_model::fat::{written_off, query};
+use ullage_model::fat::{query, written_off};
 use ullage_protocol::machine::DiskState;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -27,7 +27,6 @@ pub struct Seed {
 }
 
 impl States {
-
     /// Creates an empty database that shares the memory of the node's own. `purpose` appears in its directory's name.
     pub fn scratch(&self, purpose: &str) -> Result<Seed, Error> {
         Seed::open(self.scratch_path(purpose), &self.backend)

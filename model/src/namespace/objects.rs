@@ -2,10 +2,10 @@
 //! unreadable chunks.
 
 use crate::fat;
-use crate::fat::written_off::OfflineHolders;
 use crate::fat::offline::Offline;
 use crate::fat::query::scan_rows;
 use crate::fat::rows::{ChunkLocation, Health, StoredChunk};
+use crate::fat::written_off::OfflineHolders;
 use crate::ids::{UserId, VersionId};
 use crate::limits::LIST_SCAN_ROWS_MAX;
 use crate::namespace::keys::{self, VersionKey};

@@ -81,7 +81,10 @@ impl BackupSource for Source {
     }
 
     fn newest(&self) -> Arc<dyn BackupSource> {
-        Arc::new(Self { until: None, ..self.clone() })
+        Arc::new(Self {
+            until: None,
+            ..self.clone()
+        })
     }
 
     fn open(&self) -> Result<Option<Chain>, String> {

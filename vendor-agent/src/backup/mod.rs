@@ -166,6 +166,12 @@ impl Backups {
                     return Err(BackupRejection::TrafficLimit);
                 }
             }
+            BackupOrder::FindCopies(lacking) => {
+                let found = self.storage.find_copies(lacking).await;
+                return found
+                    .map(BackupOutcome::Found)
+                    .map_err(|error| BackupRejection::Device(error.to_string()));
+            }
             // A restore is as urgent as the last copy of a chunk.
             BackupOrder::Read { .. } if self.traffic.check_upload(sender.is_none()).is_err() => {
                 return Err(BackupRejection::TrafficLimit);

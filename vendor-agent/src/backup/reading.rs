@@ -50,7 +50,9 @@ pub fn read(files: &dyn BackupFiles, order: &BackupOrder) -> BackupResult {
             digest(files, name, offset..offset.saturating_add(bytes), hasher)
         }
         BackupOrder::Read { .. } | BackupOrder::Digest { .. } => Err(BackupRejection::TooLarge),
-        BackupOrder::Append { .. } | BackupOrder::Delete { .. } => Err(BackupRejection::NotLeader),
+        BackupOrder::Append { .. } | BackupOrder::Delete { .. } | BackupOrder::FindCopies(_) => {
+            Err(BackupRejection::NotLeader)
+        }
     }
 }
 

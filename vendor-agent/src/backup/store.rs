@@ -155,6 +155,7 @@ impl BackupStore {
         }
         let result = match order {
             BackupOrder::List { after } => Ok(self.page(after)),
+            BackupOrder::FindCopies(_) => Err(BackupRejection::NotFound),
             BackupOrder::Read { name, .. } | BackupOrder::Digest { name, .. } => {
                 let (device, _) = self.copies(name).pop().ok_or(BackupRejection::NotFound)?;
                 self.call(device, move |files| reading::read(files, &order)).await

@@ -7,9 +7,8 @@ use super::compare::Comparer;
 use crate::error::AgentError;
 use std::collections::BTreeSet;
 use ullage_model::fat::adopt::OfferedCopy;
-use ullage_model::fat::query::{UnderReplicatedChunk, UnderReplicatedCursor};
-use ullage_model::fat::salvage;
-use ullage_model::ids::{ChunkId, CopyId, LeaseId};
+use ullage_model::fat::query::UnderReplicatedCursor;
+use ullage_model::ids::CopyId;
 use ullage_model::limits::COPIES_PER_BATCH;
 use ullage_protocol::repair::{OfferReply, OfferRequest};
 
@@ -27,7 +26,7 @@ impl Comparer {
         let (mut offered, mut after, mut total) = (Vec::new(), None, 0);
         loop {
             let reply = self.send_offers(offered, after).await?;
-            offered = self.matching_copies(quarantined, &reply.lacking).await?;
+            offered = self.storage.matching_copies(quarantined, &reply.lacking).await?;
             total += offered.len();
             while offered.len() > COPIES_PER_BATCH {
                 self.send_offers(offered.split_off(offered.len() - COPIES_PER_BATCH), None)
@@ -69,50 +68,4 @@ impl Comparer {
             ))
         }
     }
-
-    /// Returns one complete copy from `quarantined` for each chunk or shard that `lacking` matches.
-    async fn matching_copies(
-        &self,
-        quarantined: &BTreeSet<CopyId>,
-        lacking: &[UnderReplicatedChunk],
-    ) -> Result<Vec<OfferedCopy>, AgentError> {
-        let mut found = Vec::new();
-        for UnderReplicatedChunk { place, chunk } in lacking {
-            let mut offered = BTreeSet::new();
-            for copy in quarantined.range(copies_of(*chunk)).rev() {
-                let known = self.storage.find(*copy).await?;
-                let Some(entry) = known.filter(|entry| entry.is_complete()) else {
-                    continue;
-                };
-                let Some((_, piece)) = entry.pieces.first() else {
-                    continue;
-                };
-                if let Some(device_class) = self.storage.devices.class_of(piece.device)
-                    && offered.insert(salvage::contents_key(copy.chunk))
-                {
-                    found.push(OfferedCopy {
-                        place: *place,
-                        copy: *copy,
-                        digest: piece.digest,
-                        device_class,
-                        pieces: u32::from(piece.pieces),
-                    });
-                }
-            }
-        }
-        Ok(found)
-    }
-}
-
-fn copies_of(chunk: ChunkId) -> std::ops::RangeInclusive<CopyId> {
-    let copy = |counter, lease| CopyId {
-        chunk: ChunkId { counter, ..chunk },
-        lease: LeaseId(lease),
-    };
-    let last = if salvage::is_wildcard(chunk) {
-        u32::MAX
-    } else {
-        chunk.counter
-    };
-    copy(chunk.counter, 0)..=copy(last, u64::MAX)
 }

@@ -16,6 +16,7 @@ pub(crate) mod disk_opening;
 pub(crate) mod idleness;
 pub(crate) mod listing;
 pub mod local_fat;
+mod matching;
 mod move_reader;
 pub(crate) mod move_writer;
 pub(crate) mod opening;

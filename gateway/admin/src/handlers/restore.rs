@@ -91,11 +91,16 @@ async fn accept_as(
     line.during(accepting, |error: &AdminError| error.code).await
 }
 
-/// The state is `none` only once this gateway has left the preview, so that the caller can write at once.
+/// The state is `loading` until this gateway has caught up, so that the caller can read or write at once.
 async fn send(shared: &ApiContext, request: RestoreRequest) -> std::result::Result<Restore, Error> {
     let status = shared.metad.call(calls::RESTORE, request).await?;
-    let serves_store = shared.store().is_some_and(|store| !store.is_preview());
-    if matches!(status, RestoreStatus::None { .. }) && !serves_store {
+    let serves_preview = shared.store().map(|store| store.is_preview());
+    let is_behind = match status {
+        RestoreStatus::None { .. } => serves_preview != Some(false),
+        RestoreStatus::Preview(_) => serves_preview != Some(true),
+        RestoreStatus::Loading(_) | RestoreStatus::Accepting => false,
+    };
+    if is_behind {
         let message = "The gateway is connecting to the metadata service.";
         return Ok(RestoreStatus::Loading(message.to_owned()).into());
     }

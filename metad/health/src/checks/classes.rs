@@ -26,7 +26,10 @@ pub fn is_impaired(class: &ClassRow, outlook: &Outlook) -> bool {
 pub(super) fn writes(facts: &Facts<'_>) -> Findings {
     let findings = facts.leader.impaired.iter().map(|(class, outlook)| {
         let mut absent = Absent::default();
-        let expected = outlook.absent.iter().filter(|it| !facts.written_off.contains(*it));
+        let expected = outlook
+            .absent
+            .iter()
+            .filter(|it| !facts.written_off.contains(*it));
         for vendor in expected.filter_map(|it| facts.vendors.get(it)) {
             let is_draining = vendor.is_online() && vendor.plan.drain.is_some();
             match vendor.plan.in_maintenance(facts.now) {

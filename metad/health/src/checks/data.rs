@@ -3,10 +3,10 @@
 use super::{Findings, history};
 use crate::facts::{Facts, Vendor};
 use crate::text::data::{self as text, Progress, Wording};
-use ullage_model::fat::written_off::OfflineHolders;
 use ullage_model::fat::offline::Weakened;
 use ullage_model::fat::rows::{Health, VendorRow};
 use ullage_model::fat::tolerance::may_have_shards;
+use ullage_model::fat::written_off::OfflineHolders;
 use ullage_model::fat::{chunks, conversion, move_controls, query, retained};
 use ullage_model::health::Finding;
 use ullage_model::limits::CONVERSION_CLAIM_MS;

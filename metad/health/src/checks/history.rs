@@ -127,7 +127,10 @@ fn rolled_back(facts: &Facts<'_>, rollback: &RollbackRow) -> Result<Finding, Sto
 
 fn in_progress(facts: &Facts<'_>, restore: &Restore) -> Result<Finding, StoreError> {
     let counts = query::chunk_counts(facts.rows)?;
-    let old_disks = facts.written_off.iter().filter_map(|disk| facts.vendors.get(disk));
+    let old_disks = facts
+        .written_off
+        .iter()
+        .filter_map(|disk| facts.vendors.get(disk));
     let bytes: u64 = old_disks
         .flat_map(|disk| disk.spaces)
         .map(|(_, space)| space.used)

@@ -81,7 +81,6 @@ impl Group {
         self.core.found_alone().await
     }
 
-
     /// Returns the state databases, in which scratch states are created.
     #[must_use]
     pub fn states(&self) -> &Arc<ullage_metad_store::States> {

@@ -45,7 +45,8 @@ impl Selection {
             incarnation,
             position: None,
         };
-        self.incarnation.is_some_and(|own| History::unread(own).relation(&stamp) == Relation::Foreign)
+        self.incarnation
+            .is_some_and(|own| History::unread(own).relation(&stamp) == Relation::Foreign)
     }
 }
 
@@ -116,10 +117,12 @@ impl LocalReplica {
             .is_some_and(|selection| selection.has_awaited_disks)
     }
 
-
     /// Whether the node runs for the preview of a restore, during which its vendors may only read.
     pub fn is_preview(&self) -> bool {
-        self.selection.borrow().as_ref().is_some_and(|selection| selection.is_preview)
+        self.selection
+            .borrow()
+            .as_ref()
+            .is_some_and(|selection| selection.is_preview)
     }
 
     /// Waits until the history is selected, and returns [`Self::is_preview`].
@@ -127,7 +130,6 @@ impl LocalReplica {
         drop(self.selection.subscribe().wait_for(Option::is_some).await);
         self.is_preview()
     }
-
 
     pub fn select(&self, history: &History, has_awaited_disks: bool) {
         let new = Some(Selection {
@@ -146,7 +148,10 @@ impl LocalReplica {
 
     /// Lets the disks of a node start that has no metadata, or does not use it.
     pub fn select_none(&self, is_preview: bool) {
-        self.selection.send_replace(Some(Selection { is_preview, ..Selection::default() }));
+        self.selection.send_replace(Some(Selection {
+            is_preview,
+            ..Selection::default()
+        }));
     }
 
     /// Follows a running replica, which may join, be restored or get a new leader. One that is being recovered alone has no

@@ -57,7 +57,6 @@ impl History {
     }
 }
 
-
 impl From<&SignedPosition> for Stamp {
     fn from(signed: &SignedPosition) -> Self {
         Self {

@@ -198,7 +198,10 @@ impl<'a> Rule<'a> {
         // The leader of a group decides for its members, unless a mirror shows that the group has ended.
         let is_member = history.last_index.is_none();
         // The operator has started this node for a restore, and has accepted it on another one.
-        if evidence.restore.is_some() && successor(history, self.witnesses).is_some() && self.has(Clause::JoinSuccessor) {
+        if evidence.restore.is_some()
+            && successor(history, self.witnesses).is_some()
+            && self.has(Clause::JoinSuccessor)
+        {
             return Verdict::Join;
         }
         if let Some(witness) = self.refutation(history) {
@@ -244,7 +247,11 @@ impl<'a> Rule<'a> {
         }
         let has_no_evidence = evidence.mirrors.is_empty() && obstacle == Obstacle::NoCurrentMirror;
         let is_any_absent = self.is_absent(Source::Disk) || self.is_absent(Source::Peer);
-        if is_any_absent && !has_no_evidence && evidence.waited != Waited::Timeout && self.has(Clause::AwaitAllBeforeLoss) {
+        if is_any_absent
+            && !has_no_evidence
+            && evidence.waited != Waited::Timeout
+            && self.has(Clause::AwaitAllBeforeLoss)
+        {
             Verdict::Wait
         } else if evidence.restore.is_some() {
             Verdict::Preview
@@ -289,9 +296,6 @@ impl<'a> Rule<'a> {
             && (self.refutation(&mirror.history).is_none() || !self.has(Clause::MirrorIsUnrefuted))
             && (has_most_disks || !self.has(Clause::MirrorNeedsMostDisks))
     }
-
-
-
 
     fn must_wait(&self, history: &History, awaits_mirror: bool, waited: Waited) -> bool {
         let votes = self.votes(history);

@@ -16,7 +16,6 @@ pub struct Incarnation {
     pub founded: u64,
 }
 
-
 /// The newest committed position that a disk, vendor or peer has seen. Mirrors store it, so its layout is fixed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stamp {

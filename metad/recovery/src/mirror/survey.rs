@@ -132,7 +132,6 @@ impl DiskSurvey {
         survey
     }
 
-
     pub fn absent_paths(&self) -> Vec<String> {
         let absent = self
             .witnesses
@@ -140,7 +139,6 @@ impl DiskSurvey {
             .filter(|(_, witness)| witness.report == Report::Absent);
         absent.map(|(path, _)| path.clone()).collect()
     }
-
 
     /// Returns the mirrors of the incarnation that most of the node's own disks record, for a recovery.
     pub fn into_most_supported(mut self) -> Option<FoundMirrors> {

@@ -51,7 +51,13 @@ pub(super) async fn take(exchange: &Exchange, keys: &BackupKeys, responses: &Mut
                 Some(taken) = running.next() => taken,
                 () = &mut tick => break,
             };
-            retry_at.insert(vendor, inventory.failure.as_ref().map(|_| Instant::now() + RETRY_INTERVAL));
+            retry_at.insert(
+                vendor,
+                inventory
+                    .failure
+                    .as_ref()
+                    .map(|_| Instant::now() + RETRY_INTERVAL),
+            );
             responses.lock().record(exchange, vendor, inventory);
         }
     }
@@ -64,7 +70,10 @@ impl Responses {
 
     /// Whether all backups of `source` are known.
     pub(super) fn is_complete(&self, source: VendorId) -> bool {
-        let inventory = self.inventories.get(&source).filter(|_| !self.pending.contains(&source));
+        let inventory = self
+            .inventories
+            .get(&source)
+            .filter(|_| !self.pending.contains(&source));
         inventory.is_some_and(|it| it.failure.is_none())
     }
 
@@ -73,7 +82,9 @@ impl Responses {
         if self.pending.remove(&source) {
             let vendor = exchange.describe(source);
             match &inventory.failure {
-                Some(reason) => tracing::warn!(target: LOG_TARGET, vendor, reason, "cannot list all backup files of a vendor"),
+                Some(reason) => {
+                    tracing::warn!(target: LOG_TARGET, vendor, reason, "cannot list all backup files of a vendor")
+                }
                 None if files > 0 => tracing::info!(target: LOG_TARGET, vendor, files, "found backup files"),
                 None => {}
             }

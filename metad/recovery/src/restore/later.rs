@@ -17,13 +17,26 @@ type Position = (WallTime, u64);
 
 impl Restore {
     /// Also returns where the later state was read, if there is one.
-    pub(super) async fn compare_with_later(&self, candidate: &Candidate) -> Result<(Option<&'static str>, Comparison), Error> {
-        let Candidate { cluster, seed, header, .. } = candidate;
+    pub(super) async fn compare_with_later(
+        &self,
+        candidate: &Candidate,
+    ) -> Result<(Option<&'static str>, Comparison), Error> {
+        let Candidate {
+            cluster,
+            seed,
+            header,
+            ..
+        } = candidate;
         let (reached, blocks) = ((header.founded_ms, header.log_index), self.states.blocks());
         let mut found = None;
         // A simulated disk cannot be salvaged.
         if blocks {
-            let (data, site, seed, runtime) = (self.data.clone(), self.site.clone(), Arc::clone(seed), Handle::current());
+            let (data, site, seed, runtime) = (
+                self.data.clone(),
+                self.site.clone(),
+                Arc::clone(seed),
+                Handle::current(),
+            );
             let read = move || {
                 runtime.block_on(recover::with_survivor(&data, &site, |survivor| {
                     // One that was rolled back belongs to another history.
@@ -34,7 +47,9 @@ impl Restore {
                 }))
             };
             found = run_blocking(blocks, read).await?.unwrap_or_else(|error| {
-                tracing::info!(target: LOG_TARGET, %error, "this node has no metadata to compare the backup with");
+                if recover::has_replica(&self.data) {
+                    tracing::warn!(target: LOG_TARGET, %error, "cannot compare the backup with this node's own metadata");
+                }
                 Ok(None)
             })?
             .map(|(position, comparison)| ("this node's own metadata or its mirror", position, comparison));
@@ -42,8 +57,14 @@ impl Restore {
         let known = found.as_ref().map_or(reached, |(_, position, _)| *position);
         let vendors = query::vendor_rows(seed.rows(), query::Kinds::All)?;
         let source: Option<Arc<dyn BackupSource>> = match self.later_backup(*cluster, header, &vendors) {
-            Some((end, true)) if end.position > known && !self.is_off_site() => Some(Arc::new(FromVendors::default())),
-            _ => self.source.until().filter(|_| found.is_none()).map(|_| self.source.newest()),
+            Some((end, true)) if end.position > known && !self.is_off_site() => {
+                Some(Arc::new(FromVendors::default()))
+            }
+            _ => self
+                .source
+                .until()
+                .filter(|_| found.is_none())
+                .map(|_| self.source.newest()),
         };
         let newest = match &source {
             Some(source) => Box::pin(self.replay(source)).await.unwrap_or_else(|error| {
@@ -55,7 +76,8 @@ impl Restore {
         let seed = Arc::clone(seed);
         run_blocking(blocks, move || {
             if let Some(newest) = newest.filter(|it| (it.header.founded_ms, it.header.log_index) > known)
-                && let Some((_, comparison)) = compare(&seed, reached, newest.seed.rows(), newest.header.log_index)?
+                && let Some((_, comparison)) =
+                    compare(&seed, reached, newest.seed.rows(), newest.header.log_index)?
             {
                 return Ok((Some("the newest backup"), comparison));
             }
@@ -69,7 +91,12 @@ impl Restore {
 }
 
 /// Returns `None` unless `other`, which is at `index`, is a later state of the same store.
-fn compare(seed: &Seed, reached: Position, other: &dyn Read, index: u64) -> Result<Option<(Position, Comparison)>, Error> {
+fn compare(
+    seed: &Seed,
+    reached: Position,
+    other: &dyn Read,
+    index: u64,
+) -> Result<Option<(Position, Comparison)>, Error> {
     let position = (WallTime(query::incarnation(other)?.founded), index);
     let cluster = |rows: &dyn Read| Ok::<_, Error>(query::cluster(rows)?.map(|row| row.cluster));
     if position <= reached || cluster(other)? != cluster(seed.rows())? {
@@ -77,5 +104,8 @@ fn compare(seed: &Seed, reached: Position, other: &dyn Read, index: u64) -> Resu
     }
     let origin = restore::last(other)?.map(|row| (row.origin.founded, row.origin.index));
     let is_descendant = position.0 == reached.0 || origin >= Some(reached);
-    Ok(Some((position, preview::compare(seed.rows(), reached.1, Some(other), is_descendant)?)))
+    Ok(Some((
+        position,
+        preview::compare(seed.rows(), reached.1, Some(other), is_descendant)?,
+    )))
 }

@@ -37,10 +37,6 @@ use ullage_protocol::vendor_backup::BackupMark;
 /// How often a long restore logs its progress.
 pub(crate) const PROGRESS_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-
-
-
-
 /// Returns the log position and digest of `state`.
 ///
 /// # Errors
@@ -90,11 +86,16 @@ pub fn save(header: &Header, rows: &impl Read, path: &Path) -> Result<(), Error>
     let staged = file.stage(&mut |output| {
         backup::write(header, rows, &mut |block| output.write_all(&block)).map_err(std::io::Error::other)
     });
-    staged.and_then(|()| file.commit()).map_err(Error::io("write", path))
+    staged
+        .and_then(|()| file.commit())
+        .map_err(Error::io("write", path))
 }
 
 /// Loads the file that a recovery or an accepted preview has left in the data directory, if there is one.
-pub(crate) async fn first_state(local_marks: &LocalMarks, opened: OpenedReplica<'_>) -> Result<FirstState, Error> {
+pub(crate) async fn first_state(
+    local_marks: &LocalMarks,
+    opened: OpenedReplica<'_>,
+) -> Result<FirstState, Error> {
     let path = opened.data.join(RECOVERED);
     if !path.exists() {
         return Ok(FirstState::Own);
@@ -106,27 +107,43 @@ pub(crate) async fn first_state(local_marks: &LocalMarks, opened: OpenedReplica<
     }
     let (marks, states) = (Box::pin(local_marks.read()).await, Arc::clone(opened.states));
     let load = move || {
-        let state = load_saved(&path, &marks, &states).map_err(|error| backup_error(path.display(), error))?;
-        Ok::<_, Error>(RestoredState { recovery_file: Some(path), ..state })
+        let state =
+            load_saved(&path, &marks, &states).map_err(|error| backup_error(path.display(), error))?;
+        Ok::<_, Error>(RestoredState {
+            recovery_file: Some(path),
+            ..state
+        })
     };
     let state = run_blocking(opened.states.blocks(), load).await??;
     Ok(FirstState::Restored(Box::new(state)))
 }
 
-fn load_saved(path: &Path, marks: &[BackupMark], states: &States) -> Result<RestoredState, Box<dyn std::error::Error>> {
+fn load_saved(
+    path: &Path,
+    marks: &[BackupMark],
+    states: &States,
+) -> Result<RestoredState, Box<dyn std::error::Error>> {
     let chain = Chain::open(RECOVERED.to_owned(), Box::new(File::open(path)?))?;
     let seed = states.scratch("restore")?;
     let header = replay::replay(chain, &seed, &mut log_progress())?.header;
     let accepted = restore::accepted(seed.rows())?.filter(|row| row.preview_founded == header.founded_ms.0);
     // The other nodes may accept another preview while this one is down, and that must then supersede this state.
     let now = accepted.as_ref().map_or_else(wall_time, |_| header.time_ms);
-    let recovery = RestoreOrigin { is_recovery: true, ..origin_at(&header) };
-    let marks = marks.iter().filter(|mark| mark.cluster.to_string() == header.cluster);
+    let recovery = RestoreOrigin {
+        is_recovery: true,
+        ..origin_at(&header)
+    };
+    let marks = marks
+        .iter()
+        .filter(|mark| mark.cluster.to_string() == header.cluster);
     let newest_founded = marks.map(|mark| WallTime(mark.founded)).max().unwrap_or_default();
     // Vendors follow the incarnation that was founded last, even if this machine's clock is behind.
     let state = begin_epoch(seed, &header, now.max(newest_founded.plus(1)))?;
     let rows = state.seed.rows();
-    replay::write(rows, restore::record(rows, accepted.map_or(recovery, |row| row.origin))?)?;
+    replay::write(
+        rows,
+        restore::record(rows, accepted.map_or(recovery, |row| row.origin))?,
+    )?;
     tracing::info!(target: LOG_TARGET, cluster = header.cluster, epoch = query::incarnation(rows)?.epoch.0, "founding a new incarnation of the store");
     Ok(state)
 }
@@ -139,10 +156,6 @@ fn origin_at(header: &Header) -> RestoreOrigin {
         ..RestoreOrigin::default()
     }
 }
-
-
-
-
 
 fn log_progress() -> impl FnMut(&Replayed) + Send {
     let mut last_logged = Instant::now();
@@ -163,8 +176,15 @@ fn begin_epoch(seed: Seed, header: &Header, founded: WallTime) -> Result<Restore
     replay::write(rows, import::pause_all(rows, header.log_index)?)?;
     let new_epoch = epoch::begin(rows, header.log_index, founded)?;
     replay::write(rows, new_epoch.changes)?;
-    let position = position(header, new_epoch.index).map_err(|reason| Error::Corrupt { database: "state", reason })?;
-    Ok(RestoredState { seed, position, recovery_file: None })
+    let position = position(header, new_epoch.index).map_err(|reason| Error::Corrupt {
+        database: "state",
+        reason,
+    })?;
+    Ok(RestoredState {
+        seed,
+        position,
+        recovery_file: None,
+    })
 }
 
 fn backup_error(place: impl ToString, reason: impl ToString) -> Error {
@@ -173,7 +193,6 @@ fn backup_error(place: impl ToString, reason: impl ToString) -> Error {
         reason: reason.to_string(),
     }
 }
-
 
 fn position(header: &Header, index: u64) -> Result<Position, String> {
     let leader = u64::from_str_radix(&header.leader, 16).map_err(|error| error.to_string())?;

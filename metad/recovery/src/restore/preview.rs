@@ -8,7 +8,9 @@ use super::inventories::{self, POLL_INTERVAL, Responses};
 use super::replay::{self, Replayed};
 use super::{backup_error, begin_epoch, log_progress, origin_at, vendor_replay};
 use crate::MirrorSite;
-use crate::backup::vendors::{BackupKeys, Catalog, Exchange, FromVendors, INVENTORY_TIMEOUT, LaterBackup, VendorPlan};
+use crate::backup::vendors::{
+    BackupKeys, Catalog, Exchange, FromVendors, INVENTORY_TIMEOUT, LaterBackup, VendorPlan,
+};
 use crate::backup::{BackupSource, Header, LOG_TARGET, RestoreError, format_time, wall_time};
 use crate::history::History;
 use futures::future::BoxFuture;
@@ -108,26 +110,50 @@ impl Restore {
     /// Fails if waiting does not help.
     pub fn load(&self) -> BoxFuture<'_, Result<(RestoredState, Previewed), Error>> {
         Box::pin(async move {
-            if let Some(until) = self.source.until().filter(|until| *until > wall_time().plus(1000)) {
-                return Err(self.error(format!("{} is in the future; a time without a zone is in UTC", format_time(until))));
+            if let Some(until) = self
+                .source
+                .until()
+                .filter(|until| *until > wall_time().plus(1000))
+            {
+                return Err(self.error(format!(
+                    "{} is in the future; a time without a zone is in UTC",
+                    format_time(until)
+                )));
             }
             tracing::info!(target: LOG_TARGET, backup = %self.source, "restoring the metadata for a preview");
             let candidate = Box::pin(self.replay_when_possible()).await?;
             let ca = self.choose_ca(&candidate)?;
             let (later_state, comparison) = Box::pin(self.compare_with_later(&candidate)).await?;
-            let Candidate { cluster, seed, header, plan, newest_founded } = candidate;
+            let Candidate {
+                cluster,
+                seed,
+                header,
+                plan,
+                newest_founded,
+            } = candidate;
             let mut vendors = query::vendor_rows(seed.rows(), query::Kinds::All)?;
             vendors.retain(|row| row.state != VendorState::Revoked);
-            let members = query::members(seed.rows())?.into_iter().filter(|row| row.left.is_none());
+            let members = query::members(seed.rows())?
+                .into_iter()
+                .filter(|row| row.left.is_none());
             let mut previewed = Previewed {
                 source: match &plan {
-                    Some(plan) if self.is_off_site() => format!("the off-site copy at {}", plan.describe_holders()),
+                    Some(plan) if self.is_off_site() => {
+                        format!("the off-site copy at {}", plan.describe_holders())
+                    }
                     Some(plan) => format!("the backup on {}", plan.describe_holders()),
                     None => format!("the backup in {}", self.source),
                 },
-                members: members.map(|row| row.address).filter(|address| !address.is_empty()).collect(),
+                members: members
+                    .map(|row| row.address)
+                    .filter(|address| !address.is_empty())
+                    .collect(),
                 header: header.clone(),
-                cluster, vendors, later_state, comparison, plan,
+                cluster,
+                vendors,
+                later_state,
+                comparison,
+                plan,
             };
             let newest = self.catalog().end(cluster, |_| true).map(|end| end.position.0);
             let founded = wall_time().max(newest_founded.max(newest.unwrap_or_default()).plus(1));
@@ -138,7 +164,10 @@ impl Restore {
                 replay::write(seed.rows(), revocations)?;
                 let state = begin_epoch(seed, &header, founded)?;
                 let changes = ca.changes(state.seed.rows(), &header, state.position.log_id.index);
-                replay::write(state.seed.rows(), changes.map_err(|reason| backup_error(place, reason))?)?;
+                replay::write(
+                    state.seed.rows(),
+                    changes.map_err(|reason| backup_error(place, reason))?,
+                )?;
                 tracing::info!(target: LOG_TARGET, time_ms = header.time_ms.0, reached = format_time(header.time_ms), cluster = header.cluster, "metadata restored");
                 Ok::<_, Error>(state)
             };
@@ -152,9 +181,7 @@ impl Restore {
             let mut compared = None;
             loop {
                 let revision = Some(self.responses.0.lock().revision);
-                // A new preview reports the error.
-                if std::mem::replace(&mut compared, revision) != revision
-                    && !Box::pin(self.is_confirmed(previewed)).await.unwrap_or(false)
+                if std::mem::replace(&mut compared, revision) != revision && !self.is_current(previewed).await
                 {
                     return;
                 }
@@ -163,24 +190,41 @@ impl Restore {
         })
     }
 
+    /// Whether the vendors' backups still lead to `previewed`. If they lead to an error, the next preview reports that.
+    pub fn is_current<'a>(&'a self, previewed: &'a Previewed) -> BoxFuture<'a, bool> {
+        Box::pin(async move { self.is_confirmed(previewed).await.unwrap_or(false) })
+    }
+
     /// Returns the vendors of `previewed` whose backups are known, and that are still there.
     pub fn present(&self, previewed: &Previewed) -> BTreeSet<VendorId> {
         let mut sources = BTreeSet::from_iter(self.exchange.polling().into_keys());
         sources.retain(|source| self.responses.0.lock().is_complete(*source));
-        let local = previewed.vendors.iter().filter(|row| self.exchange.has_read_locally(&row.name));
-        let polling = sources.into_iter().map(|source| self.listed_id(source, &previewed.vendors));
+        let local = previewed
+            .vendors
+            .iter()
+            .filter(|row| self.exchange.has_read_locally(&row.name));
+        let polling = sources
+            .into_iter()
+            .map(|source| self.listed_id(source, &previewed.vendors));
         polling.chain(local.map(|row| row.vendor)).collect()
     }
 
     /// Returns the end of the vendors' backup if that is later than `reached`, and whether a restore could get it. Friends also know
     /// of changes that had not reached the off-site copy.
-    pub fn later_backup(&self, cluster: ClusterId, reached: &Header, vendors: &[VendorRow]) -> Option<(LaterBackup, bool)> {
+    pub fn later_backup(
+        &self,
+        cluster: ClusterId,
+        reached: &Header,
+        vendors: &[VendorRow],
+    ) -> Option<(LaterBackup, bool)> {
         let catalog = self.catalog();
         let is_later = |end: &LaterBackup| end.position > (reached.founded_ms, reached.log_index);
         let end = catalog.end(cluster, |_| true).filter(is_later)?;
         let is_friend = |source| {
             let id = self.listed_id(source, vendors);
-            vendors.iter().any(|row| row.vendor == id && row.characteristics.is_off_site())
+            vendors
+                .iter()
+                .any(|row| row.vendor == id && row.characteristics.is_off_site())
         };
         match catalog.end(cluster, |source| !is_friend(source)).filter(is_later) {
             Some(own) => Some((own, true)),
@@ -201,7 +245,10 @@ impl Restore {
         let is_deliberate = |plan: &VendorPlan| plan.steps.is_cut && !self.is_off_site();
         RestoreOrigin {
             unasked,
-            newest_seen: previewed.plan.as_ref().map(|plan| (founded, if is_deliberate(plan) { u64::MAX } else { index })),
+            newest_seen: previewed
+                .plan
+                .as_ref()
+                .map(|plan| (founded, if is_deliberate(plan) { u64::MAX } else { index })),
             ..origin_at(&previewed.header)
         }
     }
@@ -222,9 +269,17 @@ impl Restore {
             let (cause, advice) = match Box::pin(self.replay(&self.source)).await {
                 Ok(Some(candidate)) => return Ok(candidate),
                 Ok(None) if !self.has_peers => return Err(self.error(MISSING)),
-                Ok(None) => (format!("{} does not exist", self.source), "Put the backup on the first node in --peers."),
-                Err(error) if is_external || (is_last && !self.is_off_site()) => return Err(self.error(error)),
-                Err(error) => (format!("the vendors that have responded so far are not enough: {error}"), VENDOR_ADVICE),
+                Ok(None) => (
+                    format!("{} does not exist", self.source),
+                    "Put the backup on the first node in --peers.",
+                ),
+                Err(error) if is_external || (is_last && !self.is_off_site()) => {
+                    return Err(self.error(error));
+                }
+                Err(error) => (
+                    format!("the vendors that have responded so far are not enough: {error}"),
+                    VENDOR_ADVICE,
+                ),
             };
             self.report_blocked(cause, advice);
             let retry = Instant::now() + REPLAY_RETRY_INTERVAL;
@@ -258,7 +313,10 @@ impl Restore {
     }
 
     /// Returns `None` if an external backup does not exist.
-    pub(super) async fn replay(&self, source: &Arc<dyn BackupSource>) -> Result<Option<Candidate>, RestoreError> {
+    pub(super) async fn replay(
+        &self,
+        source: &Arc<dyn BackupSource>,
+    ) -> Result<Option<Candidate>, RestoreError> {
         let Some(from) = source.vendors() else {
             let (source, states, ca) = (Arc::clone(source), Arc::clone(&self.states), self.ca.clone());
             let replay = move || {
@@ -274,7 +332,8 @@ impl Restore {
         };
         let catalog = self.catalog();
         let plan = plan(&catalog, from).await?.1;
-        let (seed, replayed) = vendor_replay::replay(&plan, &self.states, "restore", u64::MAX, &mut log_progress()).await?;
+        let (seed, replayed) =
+            vendor_replay::replay(&plan, &self.states, "restore", u64::MAX, &mut log_progress()).await?;
         // A requested time already selects one side of a fork.
         if from.until.is_none() && !from.is_off_site {
             check_one_history(&plan, &seed, &replayed.header).await?;
@@ -286,16 +345,19 @@ impl Restore {
     }
 
     async fn is_confirmed(&self, previewed: &Previewed) -> Result<bool, RestoreError> {
-        let (Some(from), Some(used), reached) = (self.source.vendors(), &previewed.plan, &previewed.header) else {
+        let (Some(from), Some(used), reached) = (self.source.vendors(), &previewed.plan, &previewed.header)
+        else {
             return Ok(true);
         };
         let catalog = self.catalog();
         let (founded, plan) = plan(&catalog, from).await?;
-        Ok((catalog.cluster()?, founded) == (previewed.cluster, reached.founded_ms)
-            && match from.is_off_site {
-                true => plan.steps.last_index() == reached.log_index,
-                false => used.steps.is_cut || !plan.differs_from(used, reached),
-            })
+        Ok(
+            (catalog.cluster()?, founded) == (previewed.cluster, reached.founded_ms)
+                && match from.is_off_site {
+                    true => plan.steps.last_index() == reached.log_index,
+                    false => used.steps.is_cut || !plan.differs_from(used, reached),
+                },
+        )
     }
 
     fn catalog(&self) -> Catalog {
@@ -305,7 +367,9 @@ impl Restore {
     /// Returns the ID that `rows` have for `source`. A friend whom an earlier restore did not know has rejoined with a higher one.
     fn listed_id(&self, source: VendorId, rows: &[VendorRow]) -> VendorId {
         let has_rejoined = rows.last().is_some_and(|row| row.vendor < source);
-        let mut friends = rows.iter().filter(|row| has_rejoined && row.characteristics.is_off_site());
+        let mut friends = rows
+            .iter()
+            .filter(|row| has_rejoined && row.characteristics.is_off_site());
         let same = friends.find(|row| self.exchange.has_key(source, &row.public_key));
         same.map_or(source, |row| row.vendor)
     }
@@ -325,7 +389,10 @@ impl Restore {
             }
             configured.retain(|ca| !row.retired.contains(ca));
         }
-        let ca = RestoreCa { configured, after_rotation: true };
+        let ca = RestoreCa {
+            configured,
+            after_rotation: true,
+        };
         ca.check(&candidate.header).map_err(|reason| self.error(reason))?;
         Ok(ca)
     }
@@ -336,9 +403,22 @@ impl Restore {
 }
 
 impl Candidate {
-    fn new(seed: Seed, replayed: Replayed, plan: Option<VendorPlan>, newest_founded: WallTime) -> Result<Self, RestoreError> {
-        let cluster = query::cluster(seed.rows())?.ok_or(RestoreError::NoBackup)?.cluster;
-        Ok(Self { cluster, seed: Arc::new(seed), header: replayed.header, plan, newest_founded })
+    fn new(
+        seed: Seed,
+        replayed: Replayed,
+        plan: Option<VendorPlan>,
+        newest_founded: WallTime,
+    ) -> Result<Self, RestoreError> {
+        let cluster = query::cluster(seed.rows())?
+            .ok_or(RestoreError::NoBackup)?
+            .cluster;
+        Ok(Self {
+            cluster,
+            seed: Arc::new(seed),
+            header: replayed.header,
+            plan,
+            newest_founded,
+        })
     }
 }
 
@@ -354,12 +434,16 @@ async fn plan(catalog: &Catalog, from: FromVendors) -> Result<(WallTime, VendorP
 }
 
 async fn check_one_history(plan: &VendorPlan, seed: &Seed, reached: &Header) -> Result<(), RestoreError> {
-    let members = query::members(seed.rows())?.into_iter().filter(|row| row.left.is_none());
+    let members = query::members(seed.rows())?
+        .into_iter()
+        .filter(|row| row.left.is_none());
     let Some(restored) = History::of(seed.rows(), reached.log_index, members.count() <= 1)? else {
         return Ok(());
     };
     plan.check_one_history(&restored, reached).await.map_err(|error| {
         let other = format_time(reached.time_ms);
-        RestoreError::Source(format!("{error}. To keep the other history, which has the newest full backup, use the time {other}"))
+        RestoreError::Source(format!(
+            "{error}. To keep the other history, which has the newest full backup, use the time {other}"
+        ))
     })
 }

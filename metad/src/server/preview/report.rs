@@ -24,8 +24,20 @@ pub(super) fn build(
     nodes: &[(&String, Option<PeerInfo>)],
     (present, readers): (&BTreeSet<VendorId>, &BTreeMap<VendorId, String>),
 ) -> Result<PreviewReport, Error> {
-    let Previewed { cluster, header, comparison, vendors, .. } = previewed;
-    let id = format!("{} {cluster} {} {} {}", restore.source.request(), header.founded_ms.0, header.log_index, header.changes);
+    let Previewed {
+        cluster,
+        header,
+        comparison,
+        vendors,
+        ..
+    } = previewed;
+    let id = format!(
+        "{} {cluster} {} {} {}",
+        restore.source.request(),
+        header.founded_ms.0,
+        header.log_index,
+        header.changes
+    );
     let mut report = PreviewReport {
         id: blake3::hash(id.as_bytes()).to_hex()[..8].to_owned(),
         time: header.time_ms,
@@ -33,7 +45,9 @@ pub(super) fn build(
         access: comparison.access.clone(),
         ..PreviewReport::default()
     };
-    let PreviewReport { absent, later, needs, .. } = &mut report;
+    let PreviewReport {
+        absent, later, needs, ..
+    } = &mut report;
     needs.widen_access = comparison.widens_access;
 
     let (mut needed, mut gone, mut mute) = (Vec::new(), Vec::new(), Vec::new());
@@ -51,7 +65,11 @@ pub(super) fn build(
         }
     }
     needs.without_absent = !needed.is_empty();
-    absent.extend(about(&needed, "Absent, and may hold data or know a later state", " Mount or start each one, and give friends this server's address. This report is then updated."));
+    absent.extend(about(
+        &needed,
+        "Absent, and may hold data or know a later state",
+        " Mount or start each one, and give friends this server's address. This report is then updated.",
+    ));
     absent.extend(about(&gone, "Taken as destroyed", ""));
     absent.extend(about(&mute, "Present, but not serving objects yet", " A disk may still be starting. An agent of release 0.4.0 serves objects only once the restore is accepted."));
 
@@ -59,7 +77,9 @@ pub(super) fn build(
         match node {
             None if file.peers.contains(address) => {
                 needs.without_absent = true;
-                absent.push(format!("The metadata node {address} is absent, and may have a later state."));
+                absent.push(format!(
+                    "The metadata node {address} is absent, and may have a later state."
+                ));
             }
             Some(node) if node.initialised && node.origin == cluster.0 => {
                 needs.discard_later = true;

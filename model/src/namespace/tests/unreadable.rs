@@ -8,7 +8,7 @@ use crate::fat::departure::DepartureChange;
 use crate::fat::offline::{Offline, Position};
 use crate::fat::rows::{DeviceState, DiskLocation, VendorState};
 use crate::fat::vendor::RegisterRequest;
-use crate::fat::{written_off, query};
+use crate::fat::{query, written_off};
 use crate::ids::VendorId;
 use crate::namespace::{class_usage, objects};
 use crate::reply::Reply;

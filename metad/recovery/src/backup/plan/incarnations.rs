@@ -92,7 +92,12 @@ impl Incarnations {
                 }
                 Ok(copy)
             }
-            [] => Ok(self.0.keys().copied().rfind(|it| self.start(*it) <= until).unwrap_or_default()),
+            [] => Ok(self
+                .0
+                .keys()
+                .copied()
+                .rfind(|it| self.start(*it) <= until)
+                .unwrap_or_default()),
         }
     }
 

@@ -139,12 +139,11 @@ impl Catalog {
         }
     }
 
-
-
     /// Returns how far the backup of `cluster` had come, according to the vendors that `counts` selects.
     pub fn end(&self, cluster: ClusterId, counts: impl Fn(VendorId) -> bool) -> Option<LaterBackup> {
         let evidence = self.usable(cluster, WallTime::MAX).into_iter();
-        let held = evidence.filter_map(|it| Some((it.item, it.holders.into_iter().find(|vendor| counts(*vendor))?)));
+        let held =
+            evidence.filter_map(|it| Some((it.item, it.holders.into_iter().find(|vendor| counts(*vendor))?)));
         let (item, holder) = held.max_by_key(|(item, _)| (item.founded, item.stored, item.date))?;
         Some(LaterBackup {
             position: (item.founded, item.stored),
@@ -154,11 +153,7 @@ impl Catalog {
     }
 
     /// Returns the incarnations, and the disks and vendors that hold them.
-    pub fn witnesses(
-        &self,
-        cluster: ClusterId,
-        until: WallTime,
-    ) -> (Incarnations, Vec<Witness>) {
+    pub fn witnesses(&self, cluster: ClusterId, until: WallTime) -> (Incarnations, Vec<Witness>) {
         let evidence = self.usable(cluster, until);
         let mut held: BTreeMap<VendorId, BTreeSet<WallTime>> = BTreeMap::new();
         for it in &evidence {

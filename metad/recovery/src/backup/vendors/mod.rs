@@ -38,7 +38,6 @@ pub struct FromVendors {
     pub is_off_site: bool,
 }
 
-
 impl FromVendors {
     /// The value of `restore_from`.
     pub const NAME: &str = "vendors";

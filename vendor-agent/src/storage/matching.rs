@@ -1,0 +1,77 @@
+//! Finds the copies of chunks that restored metadata does not list.
+
+use super::Storage;
+use crate::error::AgentError;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use ullage_model::fat::adopt::OfferedCopy;
+use ullage_model::fat::query::UnderReplicatedChunk;
+use ullage_model::fat::salvage;
+use ullage_model::ids::{ChunkId, CopyId, LeaseId};
+use ullage_model::limits::COPIES_PER_BATCH;
+
+/// A chunk has several copies on one vendor only if their transfer was repeated.
+const COPIES_PER_CHUNK_MAX: usize = 4;
+
+impl Storage {
+    /// Like [`Self::matching_copies`], for a preview, during which no copy is quarantined.
+    pub(crate) async fn find_copies(
+        self: &Arc<Self>,
+        lacking: &[UnderReplicatedChunk],
+    ) -> Result<Vec<OfferedCopy>, AgentError> {
+        let mut candidates = BTreeSet::new();
+        for it in lacking.iter().take(COPIES_PER_BATCH) {
+            let entries = self
+                .list(Some(*copies_of(it.chunk).start()), COPIES_PER_CHUNK_MAX)
+                .await?;
+            candidates.extend(entries.iter().map(|entry| entry.copy));
+        }
+        self.matching_copies(&candidates, lacking).await
+    }
+
+    /// Returns one complete copy from `quarantined` for each chunk or shard that `lacking` matches.
+    pub(crate) async fn matching_copies(
+        self: &Arc<Self>,
+        quarantined: &BTreeSet<CopyId>,
+        lacking: &[UnderReplicatedChunk],
+    ) -> Result<Vec<OfferedCopy>, AgentError> {
+        let mut found = Vec::new();
+        for UnderReplicatedChunk { place, chunk } in lacking {
+            let mut offered = BTreeSet::new();
+            for copy in quarantined.range(copies_of(*chunk)).rev() {
+                let known = self.find(*copy).await?;
+                let Some(entry) = known.filter(|entry| entry.is_complete()) else {
+                    continue;
+                };
+                let Some((_, piece)) = entry.pieces.first() else {
+                    continue;
+                };
+                if let Some(device_class) = self.devices.class_of(piece.device)
+                    && offered.insert(salvage::contents_key(copy.chunk))
+                {
+                    found.push(OfferedCopy {
+                        place: *place,
+                        copy: *copy,
+                        digest: piece.digest,
+                        device_class,
+                        pieces: u32::from(piece.pieces),
+                    });
+                }
+            }
+        }
+        Ok(found)
+    }
+}
+
+fn copies_of(chunk: ChunkId) -> std::ops::RangeInclusive<CopyId> {
+    let copy = |counter, lease| CopyId {
+        chunk: ChunkId { counter, ..chunk },
+        lease: LeaseId(lease),
+    };
+    let last = if salvage::is_wildcard(chunk) {
+        u32::MAX
+    } else {
+        chunk.counter
+    };
+    copy(chunk.counter, 0)..=copy(last, u64::MAX)
+}
