@@ -561,6 +561,7 @@ async fn restore_rejects_incomplete_damaged_or_foreign_backup() -> anyhow::Resul
     let mut plain_altered = plain.clone();
     plain_altered[plain.len() / 2] ^= 1;
     let mut other = Cluster::prepare(small())?;
+    let own_secret = fs::read(other.cluster_secret())?;
     let cases = [
         ("other cluster's", bytes.as_slice(), "neither was found"),
         ("other cluster's unencrypted", &plain, "another cluster secret"),
@@ -590,6 +591,7 @@ async fn restore_rejects_incomplete_damaged_or_foreign_backup() -> anyhow::Resul
     }
     // The failed restores left no state behind: without the restore setting, the node bootstraps a new
     // cluster.
+    fs::write(other.cluster_secret(), own_secret)?;
     other.metads[0].environment.clear();
     other.metads[0].restart().await
 }

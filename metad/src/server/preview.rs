@@ -20,7 +20,7 @@ use futures::future::{BoxFuture, join_all};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use ullage_model::address;
 use ullage_model::fat::restore::{AcceptedRow, record_acceptance};
@@ -32,6 +32,8 @@ use ullage_transport::startup::Step;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Every vendor that can serve reads has polled, and so got its access, within this time.
 const ACCESS_TIME: Duration = Duration::from_millis(1500);
+/// How long the peer that has run the preview may be down before the next one takes over.
+const RESTART_TIME: Duration = Duration::from_secs(60);
 /// The least time that more vendors get if the backup is not enough, whatever `vendors.dead_ms` is.
 const WAIT_MIN: Duration = Duration::from_secs(10);
 
@@ -120,9 +122,7 @@ fn prepare(
 
 async fn build_and_serve(file: &MetadFile, node: &mut Node, restore: &Restore) -> Result<End, Error> {
     let metad = Arc::clone(node.metad());
-    while !is_own_turn(file, &metad).await {
-        sleep(POLL_INTERVAL).await;
-    }
+    until_own_turn(file, &metad).await;
     metad.preview.lock().is_running = true;
     let previewed = tokio::select! {
         biased;
@@ -169,43 +169,60 @@ async fn identify_all<'a>(
     join_all(calls).await
 }
 
-async fn has_earlier_peer(file: &MetadFile, metad: &Metad) -> bool {
-    let earlier = Vec::from_iter(
-        file.peers
-            .iter()
-            .take_while(|peer| !address::is_same(peer, file.advertised())),
-    );
-    let peers = identify_all(metad, earlier.into_iter()).await;
-    peers
+/// Returns the peers before this one that respond.
+async fn earlier_peers(file: &MetadFile, metad: &Metad) -> Vec<PeerInfo> {
+    let earlier = file
+        .peers
         .iter()
-        .any(|(_, peer)| peer.as_ref().is_some_and(PeerInfo::is_preview))
+        .take_while(|peer| !address::is_same(peer, file.advertised()));
+    let peers = identify_all(metad, Vec::from_iter(earlier).into_iter()).await;
+    peers.into_iter().filter_map(|(_, peer)| peer).collect()
 }
 
 async fn until_earlier_peer(file: &MetadFile, metad: &Metad) {
-    while !has_earlier_peer(file, metad).await {
+    while !earlier_peers(file, metad).await.iter().any(PeerInfo::is_preview) {
         sleep(2 * POLL_INTERVAL).await;
     }
 }
 
-/// Whether this node is to run the preview. If too few peers agree, `status` says so.
-async fn is_own_turn(file: &MetadFile, metad: &Metad) -> bool {
+/// Waits until this node is to run the preview.
+async fn until_own_turn(file: &MetadFile, metad: &Metad) {
+    // When the peer that runs the preview last responded. It restarts when that is accepted, and is no preview afterwards.
+    let mut seen: Option<Instant> = None;
+    loop {
+        let earlier = earlier_peers(file, metad).await;
+        if earlier
+            .iter()
+            .any(|peer| peer.is_preview() || (seen.is_some() && peer.initialised))
+        {
+            seen = Some(Instant::now());
+        }
+        if has_majority(file, metad).await && seen.is_none_or(|seen| seen.elapsed() > RESTART_TIME) {
+            return;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Whether most peers are empty or wait for a preview. If not, `status` says so.
+async fn has_majority(file: &MetadFile, metad: &Metad) -> bool {
     let startup = &metad.config().surroundings.startup;
     let peers = identify_all(metad, Vec::from_iter(rebuild::other_peers(file)).into_iter()).await;
     let others = peers
         .iter()
         .filter(|(_, peer)| peer.as_ref().is_none_or(|peer| peer.initialised));
     let others = Vec::from_iter(others.map(|(address, _)| address.as_str()));
-    if 2 * others.len() > peers.len() {
-        let cause = format!("it is waiting for the metadata nodes {}", others.join(", "));
-        if !matches!(startup.step(), Some(Step::RestoreBlocked { cause: known, .. }) if known == cause) {
-            tracing::warn!(target: LOG_TARGET, "cannot restore the metadata yet, because {cause}");
-        }
-        let advice = "Start most of the metadata nodes with the same restore flags. Remove those from --peers that are lost for good.";
-        startup.set(Step::RestoreBlocked { cause, advice });
-        return false;
+    if 2 * others.len() <= peers.len() {
+        startup.set(Step::Restoring);
+        return true;
     }
-    startup.set(Step::Restoring);
-    !has_earlier_peer(file, metad).await
+    let cause = format!("it is waiting for the metadata nodes {}", others.join(", "));
+    if !matches!(startup.step(), Some(Step::RestoreBlocked { cause: known, .. }) if known == cause) {
+        tracing::warn!(target: LOG_TARGET, "cannot restore the metadata yet, because {cause}");
+    }
+    let advice = "Start most of the metadata nodes with the same restore flags. Remove those from --peers that are lost for good.";
+    startup.set(Step::RestoreBlocked { cause, advice });
+    false
 }
 
 /// Keeps the report current, and returns once an acceptance is durable.

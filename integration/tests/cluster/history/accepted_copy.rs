@@ -141,7 +141,8 @@ async fn recovered_server_rebuilds_from_its_own_mirror_beside_that_of_a_copy() -
     let disks = [0, 1].map(|disk| store.path(0, disk));
     let backup = back_up_and_write(&store, &mut ledger, &disks).await?;
     store.kill(0)?;
-    add_disk_of_a_copy(&mut store, &backup).await?;
+    let stray = add_disk_of_a_copy(&mut store, &backup).await?;
+    let before = files(&stray);
     recover_and_check(&mut store, 1, &mut ledger).await?;
     store.wait_for_mirror().await?;
     write_until_stamped(&store, &mut ledger, &disks).await?;
@@ -149,7 +150,9 @@ async fn recovered_server_rebuilds_from_its_own_mirror_beside_that_of_a_copy() -
     // The copy's mirror was never revoked, and the list of the server's own disks is lost with the data directory.
     store.lose_data(0)?;
     store.machine(0).spawn()?;
-    check_original(&store, &mut ledger).await
+    check_original(&store, &mut ledger).await?;
+    assert_eq!(files(&stray), before);
+    Ok(())
 }
 
 /// Takes an external backup and returns its path. The later writes reach the stamps of the `disks`, and the backup on the vendors.

@@ -6,6 +6,7 @@ use http::HeaderValue;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use tokio::sync::watch;
 use ullage_model::fat::lineage::HistoryPosition;
@@ -32,6 +33,8 @@ pub struct DiskHistory {
 struct Selection {
     /// `None` while the node has no metadata.
     incarnation: Option<Incarnation>,
+    /// As in [`History`].
+    unrelated: Range<u64>,
     has_awaited_disks: bool,
     is_preview: bool,
 }
@@ -47,6 +50,9 @@ impl Selection {
         };
         self.incarnation
             .is_some_and(|own| History::unread(own).relation(&stamp) == Relation::Foreign)
+            || disk
+                .vendor
+                .is_some_and(|vendor| incarnation.is_copy_with(vendor, &self.unrelated))
     }
 }
 
@@ -134,6 +140,7 @@ impl LocalReplica {
     pub fn select(&self, history: &History, has_awaited_disks: bool) {
         let new = Some(Selection {
             incarnation: Some(history.incarnation),
+            unrelated: history.unrelated.clone(),
             has_awaited_disks,
             ..Selection::default()
         });

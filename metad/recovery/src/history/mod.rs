@@ -17,8 +17,9 @@ pub use rule::{
 };
 pub use stamp::{History, Incarnation, Relation, Stamp, leadership_id};
 
+use std::ops::Range;
 use std::time::Duration;
-use ullage_model::fat::{lineage, query};
+use ullage_model::fat::{lineage, query, restore};
 use ullage_model::store::{Read, StoreError};
 use ullage_protocol::witness::SignedPosition;
 
@@ -50,11 +51,25 @@ impl History {
                 cluster: row.cluster,
                 founded: query::incarnation(rows)?.founded,
             },
+            unrelated: unrelated_incarnations(rows)?,
             lineage: lineage::get(rows)?,
             last_index: Some(last_index),
             is_sole_voter,
         }))
     }
+}
+
+/// Returns [`History::unrelated`] for a state.
+pub fn unrelated_incarnations(rows: &dyn Read) -> Result<Range<u64>, StoreError> {
+    // An external backup does not show whether the store was restored after it was taken.
+    let unrelated = restore::last(rows)?.and_then(|restored| {
+        let predecessor = match restored.origin.is_recovery {
+            true => restored.origin.founded,
+            false => restored.origin.newest_seen?.0,
+        };
+        Some(predecessor.plus(1).0..restored.founded)
+    });
+    Ok(unrelated.unwrap_or_default())
 }
 
 impl From<&SignedPosition> for Stamp {

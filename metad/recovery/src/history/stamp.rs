@@ -1,8 +1,11 @@
 //! Compares one stamp with one history.
 
 use serde::{Deserialize, Serialize};
+use std::ops::Range;
+use ullage_model::cluster_time::WallTime;
+use ullage_model::fat::epoch;
 use ullage_model::fat::lineage::{HistoryPosition, LineageRow};
-use ullage_model::ids::ClusterId;
+use ullage_model::ids::{ClusterId, VendorId};
 
 /// The top bits of the ID of a leadership that began without other voters. The ID is signed, so stamps need no further field.
 const SOLE_VOTER_PREFIX: u64 = 0x50_1e_00;
@@ -14,6 +17,14 @@ pub struct Incarnation {
     pub cluster: ClusterId,
     /// A fencing number, which is 0 until the first restore. A higher one does not prove that its history is the current one.
     pub founded: u64,
+}
+
+impl Incarnation {
+    /// Whether it is one of the [`History::unrelated`] incarnations, and `vendor` has joined it. One of the store's own disks may
+    /// have followed an abandoned restore, and is still needed.
+    pub fn is_copy_with(self, vendor: VendorId, unrelated: &Range<u64>) -> bool {
+        unrelated.contains(&self.founded) && epoch::is_allocated_since(vendor.0, WallTime(self.founded))
+    }
 }
 
 /// The newest committed position that a disk, vendor or peer has seen. Mirrors store it, so its layout is fixed.
@@ -28,6 +39,8 @@ pub struct Stamp {
 #[derive(Clone, Debug)]
 pub struct History {
     pub incarnation: Incarnation,
+    /// The earlier incarnations from which it is known not to descend, such as restored copies of the store.
+    pub unrelated: Range<u64>,
     pub lineage: LineageRow,
     /// `None` if positions cannot be compared: a follower may lag behind its disks, and a mirror has to be loaded first.
     pub last_index: Option<u64>,
@@ -61,6 +74,7 @@ impl History {
     pub fn unread(incarnation: Incarnation) -> Self {
         Self {
             incarnation,
+            unrelated: 0..0,
             lineage: LineageRow::default(),
             last_index: None,
             is_sole_voter: false,

@@ -8,7 +8,7 @@ use super::format::Mirror;
 use super::state::State;
 use super::view::{DiskView, Origin};
 use super::writer::{Fault, Writer};
-use crate::history::{History, Stamp};
+use crate::history::{History, Stamp, unrelated_incarnations};
 use crate::restore::applied_position;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -95,6 +95,8 @@ impl Tasks {
         }
         let identity = self.replica.identity();
         let stamp = confirmed_stamp(&rows.snapshot())?;
+        let unrelated = unrelated_incarnations(&**rows)?;
+        let is_of_copy = |it: &DiskView| it.view.origin.incarnation().is_copy_with(it.vendor, &unrelated);
         self.mirrors.update(|state| {
             if let Some(stamp) = stamp {
                 state.writers.values_mut().for_each(|writer| writer.stamp(stamp));
@@ -112,6 +114,7 @@ impl Tasks {
             for (vendor, known) in &mut state.disks {
                 known.spare_bytes = spare.get(vendor).copied().flatten();
             }
+            state.foreign.retain(|(_, found)| !is_of_copy(found));
             state.observe(&report, &draining, losses as usize);
             if state.view() == state.views.current {
                 Ok(())

@@ -239,6 +239,8 @@ impl Restore {
     pub fn origin(&self, previewed: &Previewed, unasked: Vec<String>) -> RestoreOrigin {
         let reached = (previewed.header.founded_ms, previewed.header.log_index);
         let end = self.catalog().end(previewed.cluster, |_| true);
+        // A later history that was outvoted belongs to a copy of the store, and the new incarnation does not descend from it.
+        let end = end.filter(|end| end.position.0 == reached.0 || self.source.until().is_some());
         let (founded, index) = end.map_or(reached, |end| end.position.max(reached));
         // The highest index records that everything later was left out on purpose. A removed friend may have been taken for the only
         // one, so an off-site restore must still notice a vendor that knows more.

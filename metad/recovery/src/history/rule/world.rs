@@ -72,6 +72,7 @@ impl Log {
                 cluster: ClusterId(1),
                 founded: self.founded.into(),
             },
+            unrelated: 0..0,
             lineage,
             last_index: Some(self.entries.len() as u64),
             is_sole_voter: self.is_sole(),
