@@ -45,6 +45,7 @@ class Store:
         command = (
             f"ullage node --name nas --data /tmp/{self.name} --secret-file /tmp/secret {self.flag} {self.path}"
             f" --address {self.host} --peers {self.host} --listen {self.host}:9000 --admin-listen {self.host}:9001"
+            f" --create-store-at {time.strftime('%FT%TZ', time.gmtime())}"
             " --initial-deletion-delay-ms 0"  # `reclaim_space` waits for the segments to shrink.
         )
         with self.log.open("a") as log:

@@ -71,3 +71,15 @@ mod vendor;
 mod vendor_names;
 mod vendor_returns;
 mod volumes;
+
+/// Returns the flag that lets a node whose clock is `skew_s` ahead create a store with an old or used secret.
+fn create_store_in(skew_s: i64) -> anyhow::Result<String> {
+    let now_s = std::time::UNIX_EPOCH
+        .elapsed()?
+        .as_secs()
+        .saturating_add_signed(skew_s);
+    Ok(format!(
+        "--create-store-at={}",
+        ullage_s3_protocol::time::UnixMs::from_seconds(now_s).iso8601()
+    ))
+}

@@ -47,7 +47,7 @@ impl Task for RestoredLayout {
             return Ok(TaskAction::Idle);
         }
         let class = adaptation.class;
-        tracing::info!(class = class.name, layout = %Layout::of(&class), "the restored layout does not fit the disks; changing it");
+        tracing::warn!(class = class.name, layout = %Layout::of(&class), "the restored layout does not fit the disks; changing it");
         self.class = Some(class);
         Ok(TaskAction::Propose(Command::OpenSession {
             gateway: "metadata leader".to_owned(),

@@ -6,11 +6,13 @@ use super::{CREATED, Comparer, DELETED, all_rows};
 use crate::levels::{FEATURES_LEVEL, FIRST_FORMAT_LEVEL};
 use crate::namespace::grants::{self, AccountBlockRow};
 use crate::namespace::rows::{BucketRow, PublicAccessBlock};
-use crate::namespace::{bucket, identity, keys, lock};
+use crate::namespace::{bucket, identity, keys, lifecycle, lock};
 use crate::step::ReadRows;
 use crate::store::{Column, StoreError};
 
 const BLOCK: &str = "public access block";
+const LIFECYCLE_RULES: &str = "Lifecycle rules that were changed or removed since return on {count}: {names}. They may delete objects \
+    as soon as the restore is accepted.";
 const LOCK_CONFIGURATIONS: &str = "Accepting discards the object lock configuration set since on {count}: {names}. If it was \
     intended, set it again with `aws s3api put-object-lock-configuration`.";
 
@@ -65,6 +67,10 @@ impl Comparer<'_> {
         let later_lock = lock::of_bucket(self.later, row.bucket)?;
         if later_lock.is_some() && later_lock != lock::of_bucket(self.restored, row.bucket)? {
             self.discarded.add(LOCK_CONFIGURATIONS, &subject);
+        }
+        let rules = lifecycle::of_bucket(self.restored, row.bucket)?.map(|it| it.rules);
+        if rules.is_some() && rules != lifecycle::of_bucket(self.later, row.bucket)?.map(|it| it.rules) {
+            self.discarded.add(LIFECYCLE_RULES, &subject);
         }
         if let Some(block) = tightened(row.access.block, now.access.block) {
             row.access.block = Some(block);

@@ -19,7 +19,8 @@ const UNKNOWN: &str =
     "No later state is readable, so Ullage cannot know which keys and permissions were revoked since.";
 const WORKING_KEYS: &str =
     "Besides the root keys, {count} will work: {names}. Check with `ullage admin key list`.";
-const ONLY_ROOT_KEYS: &str = "Only the root keys will work.";
+const ONLY_ROOT_KEYS: &str =
+    "There are no access keys except the root keys. Roles and public buckets work as they did then.";
 const DELETED_USERS: &str = "Accepting brings back {count} deleted since, with data and permissions but without any access key: \
     {names}.";
 const REPLACED_SECRETS: &str = "Accepting deactivates {count} whose secret was replaced since: {names}. The earlier secret may have \

@@ -56,6 +56,7 @@ async fn backups_that_were_taken_with_the_clock_ahead_stay_usable_and_are_renewe
     let ahead = clock_skew_environment(&library, &(30 * DAY_S).to_string());
     let mut command = store.machine(0).command()?;
     command.envs(ahead.clone());
+    command.arg(crate::create_store_in(30 * DAY_S)?);
     store.machine(0).daemon.spawn(command)?;
     store.machine(0).daemon.wait_ready(ready_deadline()).await?;
     let place = store.nodes.directory().join("place");
@@ -175,6 +176,7 @@ async fn advice_corrects_a_date_that_was_confirmed_with_the_clock_ahead() -> any
     let ahead = clock_skew_environment(&library, &(30 * DAY_S).to_string());
     let mut command = store.machine(0).command()?;
     command.envs(ahead.clone()).env("ULLAGE_LOG", "info");
+    command.arg(format!("--create-store-at={later}"));
     store.machine(0).daemon.spawn(command)?;
     store.machine(0).daemon.wait_ready(ready_deadline()).await?;
     wait_for_lines(&store, 0, "disk is in use", DISKS).await?;

@@ -35,6 +35,9 @@ async fn vendors_renew_certificates_that_are_due_or_have_expired() -> anyhow::Re
     let setting = format!("join_key_file = {join_key:?}");
     let mut cluster = Cluster::prepare(plan(vec![AgentPlan::default(); 2], &setting))?;
 
+    cluster.metads[0]
+        .arguments
+        .push(crate::create_store_in(-i64::from(AGES_S[0]))?);
     for (agent, age_s) in cluster.agents.iter_mut().zip(AGES_S) {
         let token = format!("join_token_file = {:?}", agent.directory.join("join-token"));
         agent.edit_settings(&token, &setting)?;

@@ -231,6 +231,7 @@ async fn cluster_that_empty_metadata_nodes_have_founded_serves_and_deletes_nothi
     store.cluster.metads[0].kill()?;
     let original = Snapshot::of(&store.cluster.metads[0].data())?;
     fs::remove_dir_all(store.cluster.metads[0].data())?;
+    store.cluster.metads[0].arguments.push(crate::create_store_in(0)?);
     store.cluster.metads[0].spawn()?;
 
     store.s3.get(BUCKET, &store.keys[0]).await?.expect(503)?;

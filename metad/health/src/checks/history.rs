@@ -51,7 +51,11 @@ pub(super) fn restore(facts: &Facts<'_>) -> Findings {
                 .then(|| in_progress(facts, &restore))
                 .transpose()?,
         );
-        findings.extend(restore.is_checking.then(|| checking(facts)));
+        // A vendor that returns after the check may still have the lost chunks.
+        let may_find_more = restore.is_open
+            && !facts.leader.uncompared.is_empty()
+            && query::chunk_counts(facts.rows)?.lost > 0;
+        findings.extend((restore.is_checking || may_find_more).then(|| checking(facts)));
         findings.extend(restore.is_open.then(|| review(facts, &restore)).transpose()?);
     }
     Ok(findings)

@@ -68,7 +68,7 @@ pub(super) fn build(
     absent.extend(about(
         &needed,
         "Absent, and may hold data or know a later state",
-        " Mount or start each one, and give friends this server's address. This report is then updated.",
+        " Mount or start each one, and give friends this server's address. This report is then updated. If you accept without them, the layout is changed to fit the remaining disks.",
     ));
     absent.extend(about(&gone, "Taken as destroyed", ""));
     absent.extend(about(&mute, "Present, but not serving objects yet", " A disk may still be starting. An agent of release 0.4.0 serves objects only once the restore is accepted."));

@@ -586,7 +586,7 @@ fn state_of_another_restore_revokes_nothing() {
 fn without_a_later_state_lists_the_keys_that_work() {
     let mut world = World::upgraded();
     let access = |world: &World| compare(&world.rows, 1, None, true).unwrap().access;
-    assert_mentions(&access(&world), "Only the root keys");
+    assert_mentions(&access(&world), "except the root keys");
     create_user(&mut world, "alice");
     let bob = create_user(&mut world, "bob");
     change(&mut world, bob, Change::SetKeyActive("AK-bob".to_owned(), false));

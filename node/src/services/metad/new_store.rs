@@ -35,7 +35,7 @@ pub(crate) fn check(settings: &MetadFile) -> Result<Option<PathBuf>, BadConfigur
     if is_alone && !has_files(&settings.data) {
         return Err(objection);
     }
-    tracing::info!("this node has no metadata, and joins its peers. If they have none either: {objection}");
+    tracing::warn!("this node has no metadata, and joins its peers. If they have none either: {objection}");
     Ok(Some(settings.cluster_secret_file.clone()))
 }
 
