@@ -90,7 +90,7 @@ pub(super) struct Collector<'a> {
     /// The node ID for calls to the peers.
     caller: u64,
     pub(super) backup: Option<Arc<dyn BackupSource>>,
-    uses_mirrors: bool,
+    pub(super) uses_mirrors: bool,
 }
 
 impl<'a> Collector<'a> {

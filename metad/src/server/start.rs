@@ -10,7 +10,7 @@ use crate::error::Error;
 use crate::history::{
     self, History, Obstacle, Relation, Report, Restore, Source, Verdict, Waited, Witness, evaluate,
 };
-use crate::raft::{MEMBERS, superseded_by};
+use crate::raft::{MEMBERS, is_recoverable, superseded_by};
 use crate::recovery::StoredReplica;
 use crate::store::{DataDirectory, Pace, RECOVERED, preview, quarantine, run_blocking};
 use prometheus::Registry;
@@ -61,7 +61,9 @@ pub(super) async fn run<'a>(
     let Some(state) = state else {
         return Ok(Outcome::Kept);
     };
-    let collector = Collector::new(file, environment);
+    let mut collector = Collector::new(file, environment);
+    // The mirror of a superseded replica is as stale as the replica.
+    collector.uses_mirrors &= !matches!(&state, DataState::Damaged(reason) if !is_recoverable(reason));
     let data = file.data.clone();
     let peer_stamps = run_blocking(environment.databases.blocks(), move || PeerStamps::load(data)).await?;
     let start = Start {
@@ -203,6 +205,13 @@ impl<'a> Start<'a> {
                     tracing::error!(error = %self.refusal(&found), "waiting for the other metadata nodes");
                     return Ok(self.keep_replica(&found));
                 }
+                // Otherwise the next power cut would start a preview on all nodes.
+                Verdict::Serve if found.evidence.restore == Some(Restore::Earlier) => {
+                    return Err(Error::Setting {
+                        key: "restore_until",
+                        reason: "the other metadata nodes are still running; stop all of them first, or remove this setting".to_owned(),
+                    });
+                }
                 Verdict::Serve => return Ok(self.keep_replica(&found)),
                 Verdict::Join => return self.discard_replica(&found).await,
             }
@@ -267,12 +276,11 @@ impl<'a> Start<'a> {
             DataState::Damaged(_) | DataState::Intact(..) => {}
         }
         let data = self.collector.file.data.clone();
-        let superseded = self.superseded(found);
-        let reason = superseded.clone().unwrap_or_else(|| self.reason(found));
+        let reason = self.superseded(found).unwrap_or_else(|| self.reason(found));
         let recorded = reason.clone();
-        let move_aside = move || match superseded {
-            Some(_) => preview::move_aside(&data),
-            None => quarantine::move_aside(&data, &recorded),
+        let move_aside = move || match is_recoverable(&recorded) {
+            false => preview::move_aside(&data),
+            true => quarantine::move_aside(&data, &recorded),
         };
         let kept = run_blocking(self.collector.databases.blocks(), move_aside).await??;
         tracing::warn!(reason, kept = %kept.display(), "rebuilding this metadata replica from the other nodes");

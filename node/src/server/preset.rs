@@ -150,7 +150,6 @@ fn parts(
             layout,
             listeners,
             memory,
-            started_ms: ullage_s3_client::signing::system_time().0,
         }),
     })
 }
@@ -162,8 +161,6 @@ pub(super) struct Store {
     layout: Layout,
     listeners: Listeners,
     memory: IndexMemory,
-    /// On the wall clock.
-    started_ms: u64,
 }
 
 impl Store {
@@ -200,7 +197,7 @@ impl Store {
         let (settings, layout) = (&*self.settings, &mut self.layout);
         let metad = agents.store.calls.until_running().await;
         if !metad.is_preview() {
-            vendors::follow_restore(layout, &metad, self.started_ms)?;
+            vendors::follow_restore(layout, &metad)?;
         }
         if !is_new_store(&**metad.rows())? {
             let class = query::class(&**metad.rows(), DEFAULT_CLASS)?;

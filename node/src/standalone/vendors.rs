@@ -25,11 +25,8 @@ use ullage_vendor_agent::{Agent, AgentError, DataDir};
 
 pub(super) const STRANGER: &str = "it contains only a new vendor that never joined the store";
 
-/// Updates `layout` if the metadata was restored. This start began at `started_ms` on the wall clock. The flags do not show a restore,
-/// because the first start after its acceptance founds the incarnation, with or without them.
-pub(crate) fn follow_restore(layout: &mut Layout, metad: &Metad, started_ms: u64) -> anyhow::Result<()> {
-    // An earlier attempt leaves an empty replica behind, so the files do not show whether this start has restored.
-    layout.resumes_metadata &= query::incarnation(&**metad.rows())?.founded < started_ms;
+/// Updates `layout`, in case the metadata was restored.
+pub(crate) fn follow_restore(layout: &mut Layout, metad: &Metad) -> anyhow::Result<()> {
     // A recreated `store.toml` lacks the last vendors if their directories are missing.
     let rows = registered(metad)?;
     let numbers = rows.iter().filter_map(number_of);

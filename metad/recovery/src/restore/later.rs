@@ -46,20 +46,26 @@ impl Restore {
                     }
                 }))
             };
-            found = run_blocking(blocks, read).await?.unwrap_or_else(|error| {
-                if recover::has_replica(&self.data) {
-                    tracing::warn!(target: LOG_TARGET, %error, "cannot compare the backup with this node's own metadata");
-                }
-                Ok(None)
-            })?
+            found = match run_blocking(blocks, read).await? {
+                Ok(compared) => compared?,
+                // There is none, or nothing of it is usable.
+                Err(
+                    Error::Recovery { .. }
+                    | Error::Database {
+                        action: "recover", ..
+                    },
+                ) => None,
+                Err(error) => Some((
+                    reached,
+                    incomparable(format!("It cannot be compared with the backup: {error}")),
+                )),
+            }
             .map(|(position, comparison)| ("this node's own metadata or its mirror", position, comparison));
         }
         let known = found.as_ref().map_or(reached, |(_, position, _)| *position);
         let vendors = query::vendor_rows(seed.rows(), query::Kinds::All)?;
         let source: Option<Arc<dyn BackupSource>> = match self.later_backup(*cluster, header, &vendors) {
-            Some((end, true)) if end.position > known && !self.is_off_site() => {
-                Some(Arc::new(FromVendors::default()))
-            }
+            Some((end, true)) if end.position > known => Some(Arc::new(FromVendors::default())),
             _ => self
                 .source
                 .until()
@@ -90,22 +96,38 @@ impl Restore {
     }
 }
 
-/// Returns `None` unless `other`, which is at `index`, is a later state of the same store.
+/// Returns `None` if the restored state includes `other`, which is at `index`.
 fn compare(
     seed: &Seed,
     reached: Position,
     other: &dyn Read,
     index: u64,
 ) -> Result<Option<(Position, Comparison)>, Error> {
-    let position = (WallTime(query::incarnation(other)?.founded), index);
     let cluster = |rows: &dyn Read| Ok::<_, Error>(query::cluster(rows)?.map(|row| row.cluster));
-    if position <= reached || cluster(other)? != cluster(seed.rows())? {
+    if cluster(other)? != cluster(seed.rows())? {
+        return Ok(Some((
+            reached,
+            incomparable("It belongs to another store, all of which would be replaced.".to_owned()),
+        )));
+    }
+    let descends = |rows: &dyn Read, at: Position, from: Position| {
+        let origin = restore::last(rows)?.map(|row| (row.origin.founded, row.origin.index));
+        Ok::<_, Error>(at >= from && (at.0 == from.0 || origin >= Some(from)))
+    };
+    let position = (WallTime(query::incarnation(other)?.founded), index);
+    if descends(seed.rows(), reached, position)? {
         return Ok(None);
     }
-    let origin = restore::last(other)?.map(|row| (row.origin.founded, row.origin.index));
-    let is_descendant = position.0 == reached.0 || origin >= Some(reached);
-    Ok(Some((
-        position,
-        preview::compare(seed.rows(), reached.1, Some(other), is_descendant)?,
-    )))
+    let is_descendant = descends(other, position, reached)?;
+    let comparison = preview::compare(seed.rows(), reached.1, Some(other), is_descendant)?;
+    Ok(Some((position.max(reached), comparison)))
+}
+
+fn incomparable(sentence: String) -> Comparison {
+    Comparison {
+        later: vec![sentence],
+        access: vec!["Ullage cannot know which keys and permissions were revoked since.".to_owned()],
+        widens_access: true,
+        changes: Vec::new(),
+    }
 }

@@ -33,8 +33,8 @@ use ullage_model::preview::Comparison;
 use ullage_transport::startup::{Startup, Step};
 
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
-/// Every running vendor with files polls within this time, so the first one to respond rarely decides alone.
-const DISCOVERY_TIME: Duration = Duration::from_secs(3);
+/// Every running vendor polls within this time, so the first one to respond rarely decides alone.
+const DISCOVERY_TIME: Duration = Duration::from_secs(5);
 /// How soon a failed replay is repeated without new evidence. A link may have dropped during it.
 const REPLAY_RETRY_INTERVAL: Duration = Duration::from_secs(20);
 
@@ -91,6 +91,8 @@ pub struct Previewed {
     /// Where a later state was read, as a phrase.
     pub later_state: Option<&'static str>,
     pub comparison: Comparison,
+    /// The end of the vendors' backup when that comparison was made.
+    compared: Option<(WallTime, u64)>,
     plan: Option<VendorPlan>,
 }
 
@@ -123,6 +125,10 @@ impl Restore {
             tracing::info!(target: LOG_TARGET, backup = %self.source, "restoring the metadata for a preview");
             let candidate = Box::pin(self.replay_when_possible()).await?;
             let ca = self.choose_ca(&candidate)?;
+            let compared = self
+                .catalog()
+                .end(candidate.cluster, |_| true)
+                .map(|end| end.position);
             let (later_state, comparison) = Box::pin(self.compare_with_later(&candidate)).await?;
             let Candidate {
                 cluster,
@@ -152,10 +158,11 @@ impl Restore {
                 cluster,
                 vendors,
                 later_state,
+                compared,
                 comparison,
                 plan,
             };
-            let newest = self.catalog().end(cluster, |_| true).map(|end| end.position.0);
+            let newest = compared.map(|(founded, _)| founded);
             let founded = wall_time().max(newest_founded.max(newest.unwrap_or_default()).plus(1));
             let revocations = std::mem::take(&mut previewed.comparison.changes);
             let seed = Arc::into_inner(seed).ok_or_else(|| self.error("its database is still in use"))?;
@@ -235,6 +242,14 @@ impl Restore {
         }
     }
 
+    /// Names the disks and vendors that hold an earlier incarnation, and have never followed the restored one. That may be a copy's.
+    pub fn earlier_history(&self, previewed: &Previewed) -> Vec<String> {
+        let (incarnations, witnesses) = self.catalog().witnesses(previewed.cluster, WallTime::MAX);
+        let mut votes = incarnations.votes(&witnesses, WallTime::MAX);
+        votes.split_off(&previewed.header.founded_ms);
+        votes.into_values().flatten().collect()
+    }
+
     /// Returns the record of a restore that is accepted now, without the vendors `unasked`.
     pub fn origin(&self, previewed: &Previewed, unasked: Vec<String>) -> RestoreOrigin {
         let reached = (previewed.header.founded_ms, previewed.header.log_index);
@@ -257,8 +272,12 @@ impl Restore {
 
     async fn replay_when_possible(&self) -> Result<Candidate, Error> {
         let is_external = self.source.vendors().is_none();
-        if !is_external && self.wait.is_some() {
-            self.discover().await;
+        if self.wait.is_some() {
+            if !is_external {
+                self.discover().await;
+            }
+            self.startup.set(Step::Restoring);
+            sleep(DISCOVERY_TIME).await;
         }
         let deadline = Instant::now() + self.wait.unwrap_or_default();
         loop {
@@ -305,8 +324,6 @@ impl Restore {
             }
             sleep(POLL_INTERVAL).await;
         }
-        self.startup.set(Step::Restoring);
-        sleep(DISCOVERY_TIME).await;
     }
 
     fn report_blocked(&self, cause: String, advice: &'static str) {
@@ -347,6 +364,12 @@ impl Restore {
     }
 
     async fn is_confirmed(&self, previewed: &Previewed) -> Result<bool, RestoreError> {
+        // A later backup shows which access has been revoked since.
+        if let Some((end, true)) = self.later_backup(previewed.cluster, &previewed.header, &previewed.vendors)
+            && Some(end.position) > previewed.compared
+        {
+            return Ok(false);
+        }
         let (Some(from), Some(used), reached) = (self.source.vendors(), &previewed.plan, &previewed.header)
         else {
             return Ok(true);

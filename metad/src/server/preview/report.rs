@@ -99,9 +99,16 @@ pub(super) fn build(
             false => format!("The store was still running at {time}. Changes that had not reached the off-site copy are lost."),
         });
     }
+    if let Some(holder) = restore.earlier_history(previewed).first() {
+        needs.discard_later = true;
+        later.push(format!(
+            "This state comes from an earlier restore, which {holder} has never followed. If that restore only made a copy of the store, \
+             start again without the disks and vendors that are named as the source."
+        ));
+    }
     if let Some(place) = previewed.later_state {
         needs.discard_later = true;
-        later.push(format!("There is a later state in {place}."));
+        later.push(format!("There is a later or different state in {place}."));
     }
     later.extend(comparison.later.iter().cloned());
     Ok(report)
