@@ -1840,6 +1840,54 @@ export interface ReservedSpace {
   vendor: Id;
 }
 
+/** The state of a restore. */
+export interface Restore {
+  /** Sentences about the disks, vendors and metadata nodes that are absent. */
+  absent: string[];
+  /** Sentences about access after accepting. */
+  access: string[];
+  /** The ID of the preview. In the state `none`, it is that of the last accepted one. */
+  id: string | null;
+  /** Sentences about what accepting would discard. */
+  later: string[];
+  /** In the state `loading`, what the node is waiting for. In `preview`, why the last acceptance failed. */
+  message: string | null;
+  /** The consent that accepting needs. */
+  needs: RestoreNeeds;
+  /** The number of object versions. Null while they are being counted. */
+  objects: number | null;
+  /** Where the previewed metadata came from. */
+  source: string | null;
+  /** `none`, `loading`, `preview` or `accepting`. */
+  state: string;
+  /** The Unix time of the previewed metadata, in milliseconds. */
+  time_ms: number | null;
+  /** How many of them cannot be read from the disks and vendors that are present. Null while they are being counted. */
+  unreadable_objects: number | null;
+}
+
+/** The operator's decision to accept a preview. */
+export interface RestoreAcceptance {
+  /** Accepts it although a later state exists. */
+  discard_later?: boolean;
+  /** The ID of the preview. */
+  id: string;
+  /** Accepts it although access may become wider than in the later state. */
+  widen_access?: boolean;
+  /** Accepts it although a disk, vendor or metadata node is absent. */
+  without_absent?: boolean;
+}
+
+/** The fields that must be true in a request to accept the preview. */
+export interface RestoreNeeds {
+  /** A later state exists. */
+  discard_later: boolean;
+  /** Access may become wider than in the later state. */
+  widen_access: boolean;
+  /** A disk, vendor or metadata node is absent. */
+  without_absent: boolean;
+}
+
 /** The progress of a resync. */
 export interface Resync {
   /** Whether it sends every version again. */
@@ -2979,6 +3027,15 @@ export interface Routes {
   "PUT /v1/reservations/{reservation}": {
     body: Extension;
     response: Reservation;
+  };
+  /** Describes the preview of a restore, and what accepting it would discard */
+  "GET /v1/restore": {
+    response: Restore;
+  };
+  /** Starts to make the preview of a restore the store */
+  "POST /v1/restore/accept": {
+    body: RestoreAcceptance;
+    response: Restore;
   };
   /** Returns the cluster's CA and the progress of a rotation of the cluster secret */
   "GET /v1/secret": {

@@ -7,6 +7,7 @@ pub mod backup;
 pub mod history;
 pub mod mirror;
 pub mod peer_stamps;
+pub mod preview;
 pub mod recover;
 mod replica;
 pub mod restore;

@@ -32,6 +32,20 @@ fn row_and_commands() {
         is_checked: true,
     };
     check("sample", &row);
+    let accepted = ullage_model::fat::restore::AcceptedRow {
+        id: "0123abcd".to_owned(),
+        request: "on the vendors until 8000".to_owned(),
+        preview_founded: 8500,
+        origin: row.origin,
+    };
+    check("sample", &accepted);
+    let written_off = ullage_model::fat::written_off::WrittenOffRow {
+        at: ullage_model::cluster_time::ClusterTime(7000),
+        disks: [ullage_model::ids::VendorId(3)].into(),
+        machines: 2,
+        class_version: 5,
+    };
+    check("sample", &written_off);
     let delete = SessionCommand::Admin(Box::new(AdminCommand::DeleteLost(LostVersion {
         bucket: "photos".to_owned(),
         key: "cat".to_owned(),

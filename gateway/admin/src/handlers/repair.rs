@@ -136,6 +136,10 @@ async fn change_plan(
                     check_safe_to_remove(call, vendor).await?;
                 }
                 store.forget_disk(vendor).await?;
+                if options.forced {
+                    // This records that objects which only this disk holds may be deleted.
+                    store.drain_vendor(vendor, true, true).await?;
+                }
             }
             PlanChange::Remove => {
                 if !options.forced {

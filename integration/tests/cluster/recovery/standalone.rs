@@ -94,7 +94,7 @@ async fn cluster_restores_the_backups_of_the_standalone_store_that_it_grew_from(
             .push(format!("--restore-from={place}"));
         nodes.spawn()?;
         let report = preview::accept(&nodes.admin(0)).await?;
-        ensure!(report.absent.is_empty(), "{report:?}");
+        ensure!(!report.needs.without_absent, "{report:?}");
         nodes.start_until_joined(4).await?;
         check(&mut ledger, &nodes.s3(0))
             .await

@@ -1,19 +1,13 @@
 //! Loads the state of a lost group, from which a new one starts.
 //!
-//! A restore first loads a backup into a preview ([`Restore`]), which changes nothing. Accepting the preview saves its state as a
+//! A restore first loads a backup into a preview ([`crate::preview`]), which changes nothing. Accepting the preview saves its state as a
 //! file, and so does a recovery from a surviving node. Before Raft starts, [`first_state`] loads that file into a separate seed
 //! database, pauses imports and raises the cluster's epoch. The log continues at an index that is derived from the new epoch, and so
 //! is greater than any that the lost group used. `ullage_model::fat::epoch` describes how ids and vendors are affected.
 
-mod ca;
-mod inventories;
-mod later;
-mod preview;
 pub(crate) mod replay;
 pub mod vendor_replay;
 
-pub use ca::RestoreCa;
-pub use preview::{Previewed, Restore};
 pub use replay::{Replay, Replayed, verify_chain};
 
 use crate::backup::vendors::LocalMarks;
@@ -148,7 +142,7 @@ fn load_saved(
     Ok(state)
 }
 
-fn origin_at(header: &Header) -> RestoreOrigin {
+pub(crate) fn origin_at(header: &Header) -> RestoreOrigin {
     RestoreOrigin {
         founded: header.founded_ms,
         index: header.log_index,
@@ -157,7 +151,7 @@ fn origin_at(header: &Header) -> RestoreOrigin {
     }
 }
 
-fn log_progress() -> impl FnMut(&Replayed) + Send {
+pub(crate) fn log_progress() -> impl FnMut(&Replayed) + Send {
     let mut last_logged = Instant::now();
     move |done: &Replayed| {
         if last_logged.elapsed() > PROGRESS_LOG_INTERVAL {
@@ -171,7 +165,7 @@ fn log_progress() -> impl FnMut(&Replayed) + Send {
 }
 
 /// Turns a replayed state into the first one of an incarnation that is dated `founded`. Blocks.
-fn begin_epoch(seed: Seed, header: &Header, founded: WallTime) -> Result<RestoredState, Error> {
+pub(crate) fn begin_epoch(seed: Seed, header: &Header, founded: WallTime) -> Result<RestoredState, Error> {
     let rows = seed.rows();
     replay::write(rows, import::pause_all(rows, header.log_index)?)?;
     let new_epoch = epoch::begin(rows, header.log_index, founded)?;
@@ -187,7 +181,7 @@ fn begin_epoch(seed: Seed, header: &Header, founded: WallTime) -> Result<Restore
     })
 }
 
-fn backup_error(place: impl ToString, reason: impl ToString) -> Error {
+pub(crate) fn backup_error(place: impl ToString, reason: impl ToString) -> Error {
     Error::Backup {
         path: place.to_string().into(),
         reason: reason.to_string(),

@@ -5,7 +5,7 @@ use crate::config::MetadFile;
 use crate::error::Error;
 use crate::node::Metad;
 use crate::raft::peers::PeerInfo;
-use crate::recovery::restore::{Previewed, Restore};
+use crate::recovery::preview::{Previewed, Restore};
 use std::collections::{BTreeMap, BTreeSet};
 use ullage_model::fat::query;
 use ullage_model::fat::rows::VendorRow;

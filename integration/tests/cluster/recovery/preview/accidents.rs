@@ -15,7 +15,8 @@ use ullage_integration::vendor_backup::wait_for_backup;
 use ullage_integration::{preview, settle};
 
 /// A friend whose files stay the same for this long has finished the work that the stopped server gave it.
-const IDLE_TIME: Duration = Duration::from_secs(3);
+/// It saves its marks every ten seconds.
+const IDLE_TIME: Duration = Duration::from_secs(12);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn backup_that_is_tested_with_some_of_the_stopped_servers_disks_changes_nothing() -> anyhow::Result<()>

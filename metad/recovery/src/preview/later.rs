@@ -1,6 +1,6 @@
 //! Finds the latest readable state that a restore would discard: the node's own replica or mirror, or the end of a backup.
 
-use super::preview::{Candidate, Restore};
+use super::{Candidate, Restore};
 use crate::backup::vendors::FromVendors;
 use crate::backup::{BackupSource, LOG_TARGET};
 use crate::recover;

@@ -3,10 +3,15 @@
 //! A preview changes nothing, so it does not wait for absent vendors. It is built from those that have responded, and is outdated once
 //! another one brings a newer backup.
 
-use super::ca::RestoreCa;
-use super::inventories::{self, POLL_INTERVAL, Responses};
-use super::replay::{self, Replayed};
-use super::{backup_error, begin_epoch, log_progress, origin_at, vendor_replay};
+mod ca;
+mod inventories;
+mod later;
+
+pub use ca::RestoreCa;
+
+use inventories::{POLL_INTERVAL, Responses};
+use crate::restore::replay::{self, Replayed};
+use crate::restore::{backup_error, begin_epoch, log_progress, origin_at, vendor_replay};
 use crate::MirrorSite;
 use crate::backup::vendors::{
     BackupKeys, Catalog, Exchange, FromVendors, INVENTORY_TIMEOUT, LaterBackup, VendorPlan,
@@ -69,10 +74,10 @@ pub struct Restore {
 pub struct Shared(Mutex<Responses>);
 
 /// A replayed backup.
-pub(super) struct Candidate {
-    pub(super) cluster: ClusterId,
-    pub(super) seed: Arc<Seed>,
-    pub(super) header: Header,
+struct Candidate {
+    cluster: ClusterId,
+    seed: Arc<Seed>,
+    header: Header,
     /// `None` for an external backup.
     plan: Option<VendorPlan>,
     newest_founded: WallTime,
@@ -332,7 +337,7 @@ impl Restore {
     }
 
     /// Returns `None` if an external backup does not exist.
-    pub(super) async fn replay(
+    async fn replay(
         &self,
         source: &Arc<dyn BackupSource>,
     ) -> Result<Option<Candidate>, RestoreError> {
