@@ -232,7 +232,11 @@ async fn restore_routes_work_for_the_root_keys_without_a_session() {
     assert_eq!(loading["message"], format!("This node {}.", Step::Restoring));
 
     metad.set_faults(with_status(preview()));
-    assert_eq!(status().await.expect(200).json()["id"], "a1b2");
+    let connecting = status().await.expect(200).json();
+    assert_eq!(
+        connecting["message"],
+        "The gateway is connecting to the metadata service."
+    );
     for (access_key, secret_key, expected) in [
         (ACCESS_KEY, "wrong", 503),
         ("other", SECRET_KEY, 503),

@@ -18,16 +18,20 @@ pub use reading::{read, read_device, stored_bytes};
 use crate::config::Config;
 use crate::data_path::traffic::Traffic;
 use crate::environment::{Environment, MetadClient, PeerSender};
+use crate::error::AgentError;
 use crate::membership::Membership;
 use crate::metrics::Metrics;
 use crate::storage::Storage;
 use futures::future::BoxFuture;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 use store::BackupStore;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
-use ullage_model::ids::{ClusterIncarnation, VendorId};
+use ullage_model::fat::adopt::OfferedCopy;
+use ullage_model::fat::query::UnderReplicatedChunk;
+use ullage_model::ids::{ClusterIncarnation, CopyId, VendorId};
 use ullage_protocol::agent::HeartbeatReply;
 use ullage_protocol::vendor_backup::{
     BackupLeader, BackupOrder, BackupOutcome, BackupRejection, BackupReport, BackupResult,
@@ -46,6 +50,8 @@ pub(crate) struct Backups {
     store: BackupStore,
     /// Receivers are notified only when the leader or its request to poll changes.
     following: watch::Sender<Following>,
+    /// The copies that a preview searches. They do not change until a leader responds.
+    searched: parking_lot::Mutex<Option<Arc<BTreeSet<CopyId>>>>,
     metad: Arc<dyn MetadClient>,
     peers: Arc<dyn PeerSender>,
     storage: Arc<Storage>,
@@ -91,6 +97,7 @@ impl Backups {
                 u64::try_from(started.as_micros()).unwrap_or(0),
             ),
             following: watch::Sender::new(Following::default()),
+            searched: parking_lot::Mutex::default(),
             metad: Arc::clone(&environment.metad),
             peers: Arc::clone(&environment.peers),
             storage: Arc::clone(storage),
@@ -124,8 +131,19 @@ impl Backups {
         }
     }
 
+    async fn find_copies(&self, lacking: &[UnderReplicatedChunk]) -> Result<Vec<OfferedCopy>, AgentError> {
+        let known = self.searched.lock().clone();
+        let copies = match known {
+            Some(copies) => copies,
+            None => Arc::new(self.storage.newest_copies().await?),
+        };
+        *self.searched.lock() = Some(Arc::clone(&copies));
+        self.storage.matching_copies(&copies, lacking).await
+    }
+
     /// Applies a heartbeat response from the newest known leader.
     pub(crate) fn follow(&self, reply: &HeartbeatReply) {
+        self.searched.lock().take();
         let Ok((cluster, _)) = self.membership.identity() else {
             return;
         };
@@ -167,7 +185,7 @@ impl Backups {
                 }
             }
             BackupOrder::FindCopies(lacking) => {
-                let found = self.storage.find_copies(lacking).await;
+                let found = self.find_copies(lacking).await;
                 return found
                     .map(BackupOutcome::Found)
                     .map_err(|error| BackupRejection::Device(error.to_string()));

@@ -2,7 +2,7 @@
 
 use super::Storage;
 use crate::error::AgentError;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use ullage_model::fat::adopt::OfferedCopy;
 use ullage_model::fat::query::UnderReplicatedChunk;
@@ -10,23 +10,21 @@ use ullage_model::fat::salvage;
 use ullage_model::ids::{ChunkId, CopyId, LeaseId};
 use ullage_model::limits::COPIES_PER_BATCH;
 
-/// A chunk has several copies on one vendor only if their transfer was repeated.
-const COPIES_PER_CHUNK_MAX: usize = 4;
+/// The most copies that are searched for a preview. Each takes 24 bytes.
+const NEWEST_COPIES_MAX: usize = 2 << 20;
 
 impl Storage {
-    /// Like [`Self::matching_copies`], for a preview, during which no copy is quarantined.
-    pub(crate) async fn find_copies(
-        self: &Arc<Self>,
-        lacking: &[UnderReplicatedChunk],
-    ) -> Result<Vec<OfferedCopy>, AgentError> {
-        let mut candidates = BTreeSet::new();
-        for it in lacking.iter().take(COPIES_PER_BATCH) {
-            let entries = self
-                .list(Some(*copies_of(it.chunk).start()), COPIES_PER_CHUNK_MAX)
-                .await?;
-            candidates.extend(entries.iter().map(|entry| entry.copy));
+    /// Returns the copies from the newest leases. The index is ordered by lease, so it cannot be searched for a chunk.
+    pub(crate) async fn newest_copies(self: &Arc<Self>) -> Result<BTreeSet<CopyId>, AgentError> {
+        let mut newest = VecDeque::new();
+        loop {
+            let page = self.list(newest.back().copied(), COPIES_PER_BATCH).await?;
+            if page.is_empty() {
+                return Ok(newest.into_iter().collect());
+            }
+            newest.drain(..(newest.len() + page.len()).saturating_sub(NEWEST_COPIES_MAX));
+            newest.extend(page.iter().map(|entry| entry.copy));
         }
-        self.matching_copies(&candidates, lacking).await
     }
 
     /// Returns one complete copy from `quarantined` for each chunk or shard that `lacking` matches.

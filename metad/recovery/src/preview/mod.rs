@@ -9,16 +9,16 @@ mod later;
 
 pub use ca::RestoreCa;
 
-use inventories::{POLL_INTERVAL, Responses};
-use crate::restore::replay::{self, Replayed};
-use crate::restore::{backup_error, begin_epoch, log_progress, origin_at, vendor_replay};
 use crate::MirrorSite;
 use crate::backup::vendors::{
     BackupKeys, Catalog, Exchange, FromVendors, INVENTORY_TIMEOUT, LaterBackup, VendorPlan,
 };
 use crate::backup::{BackupSource, Header, LOG_TARGET, RestoreError, format_time, wall_time};
 use crate::history::History;
+use crate::restore::replay::{self, Replayed};
+use crate::restore::{backup_error, begin_epoch, log_progress, origin_at, vendor_replay};
 use futures::future::BoxFuture;
+use inventories::{POLL_INTERVAL, Responses};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -337,10 +337,7 @@ impl Restore {
     }
 
     /// Returns `None` if an external backup does not exist.
-    async fn replay(
-        &self,
-        source: &Arc<dyn BackupSource>,
-    ) -> Result<Option<Candidate>, RestoreError> {
+    async fn replay(&self, source: &Arc<dyn BackupSource>) -> Result<Option<Candidate>, RestoreError> {
         let Some(from) = source.vendors() else {
             let (source, states, ca) = (Arc::clone(source), Arc::clone(&self.states), self.ca.clone());
             let replay = move || {
