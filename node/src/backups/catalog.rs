@@ -207,10 +207,11 @@ impl Catalog {
         );
         let files = Vec::from_iter(self.files().copied());
         let items = Vec::from_iter(files.iter().map(|file| self.item(file)));
-        let founded = match Incarnations::new(&items).choose(&[], until) {
-            Err(RestoreError::TwoWriters { original, copy }) => bail!(explain_two_writers(original, copy)),
-            chosen => chosen?,
-        };
+        let incarnations = Incarnations::new(&items);
+        let founded = incarnations.choose(&[], until)?;
+        if let Some(original) = incarnations.running_beside(founded) {
+            bail!(explain_two_writers(original, founded));
+        }
         let mut planner = Planner::new(&items, founded, until);
         while let Some(id) = planner.next_to_date() {
             match contents.dates(files[id]) {

@@ -76,6 +76,7 @@ async fn serves_only_the_reads_of_a_preview_until_the_original_returns() {
     put_ok(agent, copy(1, 1), PLAINTEXT, 1).await;
     // The preview's tokens are from an earlier epoch, and have expired on the original's clock.
     metad.with(|state| {
+        state.referenced.insert(copy(1, 1));
         state.epoch = 3;
         state.time = 3_000_000;
     });

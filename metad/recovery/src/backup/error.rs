@@ -31,11 +31,6 @@ pub enum RestoreError {
     )]
     OutlivedMajority(String, String),
     #[error(
-        "the original cluster kept running after a copy of it was restored at {}, and both have written backups. Stop the vendors \
-         of the one that you are not restoring. The names of the copy's backup files contain -{}-", format_time(*.copy), .copy.0
-    )]
-    TwoWriters { original: WallTime, copy: WallTime },
-    #[error(
         "the requested time occurs more than once in the backup, because the clock was set back. For the first occurrence, set \
          restore_until to {}. For the last, set restore_until to {}", format_time(*.first), format_time(*.last)
     )]

@@ -153,6 +153,13 @@ fn object_is_lost_only_while_the_operator_has_written_off_its_holders() {
         change: DepartureChange::Forget,
     };
     assert_eq!(world.run(&forget), Reply::Done);
+    assert_unreadable(&world, 0, &["at-1-2"]);
+    let force = Command::DrainVendor {
+        vendor: first,
+        drain: true,
+        forced: true,
+    };
+    assert_eq!(world.run(&force), Reply::Done);
     assert_unreadable(&world, 0, &["at-1-2!"]);
 }
 

@@ -432,7 +432,7 @@ impl State {
             .iter()
             .any(|stamp| stamp.founded < log.founded && stamp.writes() & !kept_or_discarded != 0)
         {
-            return Err("a restore has lost a write that the operator has not given up");
+            return Err("a restore has lost a write that the operator has not agreed to lose");
         }
         let later = stamps
             .iter()
