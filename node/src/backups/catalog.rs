@@ -8,9 +8,7 @@ use anyhow::{Context as _, bail, ensure};
 use std::collections::BTreeSet;
 use std::fmt;
 use ullage_metad::backup::plan::{Incarnations, Item, Kind, Plan, Planner};
-use ullage_metad::backup::{
-    BackupError, CLOCK_SKEW_MS, Dated, FILE_EXTENSION, Header, LogSegment, RestoreError,
-};
+use ullage_metad::backup::{BackupError, CLOCK_SKEW_MS, Dated, FILE_EXTENSION, Header, LogSegment};
 use ullage_model::cluster_time::WallTime;
 use ullage_s3_protocol::time::UnixMs;
 
