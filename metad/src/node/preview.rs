@@ -81,7 +81,7 @@ impl Metad {
     /// Returns what a preview without a report is doing.
     pub(crate) fn describe_loading(&self) -> String {
         match self.config().surroundings.startup.step() {
-            Some(step) => format!("the node {step}. {}", step.advice().unwrap_or_default())
+            Some(step) => format!("The node {step}. {}", step.advice().unwrap_or_default())
                 .trim_end()
                 .to_owned(),
             None => "another metadata node runs the preview of a restore".to_owned(),

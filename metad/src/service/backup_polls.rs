@@ -40,7 +40,9 @@ impl Metad {
 
     /// Whether this node is empty, or has founded a cluster in place of the one that the vendors belong to.
     fn may_lack_metadata(&self) -> Result<bool, MetadError> {
-        let is_empty = self.group.leader().is_none() && query::cluster(&**self.stale())?.is_none();
+        let is_empty = self.group.leader().is_none()
+            && query::cluster(&**self.stale())?.is_none()
+            && !self.data().join(crate::store::RECOVERED).exists();
         let rollback = self.rollback()?;
         Ok(is_empty || rollback.is_some_and(|row| row.replaced_cluster.is_some()))
     }
