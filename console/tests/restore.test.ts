@@ -26,7 +26,8 @@ before(async () => {
   mkdirSync(backups);
   const keys = [`--access-key=${node.accessKey}`, `--secret-key=${node.secretKey}`];
   execFileSync(BINARY, ["admin", `--endpoint=${node.adminUrl}`, ...keys, "backup", backups], { env: {} });
-  const until = new Date().toISOString();
+  // The time of a single backup is rounded up to a whole second.
+  const until = new Date(Date.now() + 1000).toISOString();
   await s3(node, "PUT", "/cellar/later", { body: "later" });
   await node.restartNode({ "restore-from": backups, "restore-until": until });
 });

@@ -93,6 +93,9 @@ async fn running_metadata_node_and_gateway_renew_their_certificates() -> anyhow:
         gateways: 2,
         ..plan(Vec::new(), "")
     })?;
+    cluster.metads[0]
+        .arguments
+        .push(crate::create_store_in(-14 * i64::from(DAY_S))?);
     for node in [&mut cluster.metads[0], &mut cluster.gateways[0]] {
         node.environment.clone_from(&environment);
         node.restart().await?;
