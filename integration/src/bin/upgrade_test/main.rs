@@ -316,6 +316,8 @@ impl Upgrade {
 fn files(directory: &Path) -> anyhow::Result<BTreeMap<PathBuf, Vec<u8>>> {
     let mut paths = Vec::new();
     visit_files(directory, &mut |path| paths.push(path.to_owned()));
+    // An agent leaves its listing socket behind.
+    paths.retain(|path| path.is_file());
     let read = |path: PathBuf| {
         let bytes = std::fs::read(&path).with_context(|| format!("read {}", path.display()))?;
         Ok((path, Sha256::digest(bytes).to_vec()))
