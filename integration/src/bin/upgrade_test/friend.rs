@@ -48,7 +48,11 @@ pub(crate) async fn check(released: &Path) -> anyhow::Result<()> {
     friend.daemon.stop().await?;
     let after = relied_on(&friend)?;
     let paths = before.keys().chain(after.keys());
-    let changed = BTreeSet::from_iter(paths.filter(|path| before.get(*path) != after.get(*path)));
+    let changed = BTreeSet::from_iter(paths.filter(|path| match (before.get(*path), after.get(*path)) {
+        // Every start of the agent appends a summary to its last segment. New records would go into a new segment.
+        (Some(before), Some(after)) if path.extension() == Some("seg".as_ref()) => !after.starts_with(before),
+        (before, after) => before != after,
+    }));
     ensure!(changed.is_empty(), "the preview has changed {changed:?}");
 
     friend.run(&[])?;
@@ -154,7 +158,7 @@ fn init_disk(path: &Path) -> anyhow::Result<()> {
     faults::run(ullage(&[])?.args(["admin", "disk", "init", "--yes"]).arg(path))
 }
 
-/// Returns the digest of each file at or below the paths in [`RELIED_ON`].
+/// Returns the contents of each file at or below the paths in [`RELIED_ON`].
 fn relied_on(friend: &Friend) -> anyhow::Result<BTreeMap<PathBuf, Vec<u8>>> {
     let roots = RELIED_ON.map(|name| friend.disk.join(name));
     ensure!(

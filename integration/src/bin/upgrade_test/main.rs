@@ -19,7 +19,6 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use clients::{BUCKET, Clients};
 use rand::seq::SliceRandom as _;
-use sha2::{Digest as _, Sha256};
 use ullage_admin_api::upgrade::Upgrade as Levels;
 use ullage_integration::cluster::{Cluster, Node, Plan, Service};
 use ullage_integration::daemon::{binary, ready_deadline, with_logs_on_failure};
@@ -312,7 +311,7 @@ impl Upgrade {
     }
 }
 
-/// Returns the content digest of every file under a directory.
+/// Returns the contents of every file under a directory.
 fn files(directory: &Path) -> anyhow::Result<BTreeMap<PathBuf, Vec<u8>>> {
     let mut paths = Vec::new();
     visit_files(directory, &mut |path| paths.push(path.to_owned()));
@@ -320,7 +319,7 @@ fn files(directory: &Path) -> anyhow::Result<BTreeMap<PathBuf, Vec<u8>>> {
     paths.retain(|path| path.is_file());
     let read = |path: PathBuf| {
         let bytes = std::fs::read(&path).with_context(|| format!("read {}", path.display()))?;
-        Ok((path, Sha256::digest(bytes).to_vec()))
+        Ok((path, bytes))
     };
     paths.into_iter().map(read).collect()
 }
