@@ -12,7 +12,7 @@ use crate::codec::versioned;
 use crate::fat::rows::{DeviceState, LeaseState, VendorRow, VendorState};
 use crate::fat::{keys, plan, query, replacement, vendor};
 use crate::ids::VendorId;
-use crate::levels::{DEPARTURE_LEVEL, HISTORY_LEVEL};
+use crate::levels::{DEPARTURE_LEVEL, FORGET_DATE_LEVEL, HISTORY_LEVEL};
 use crate::rejection::check_level;
 use crate::reply::Reply;
 use crate::step::{ReadRows as _, Step, TransitionError};
@@ -145,6 +145,11 @@ pub fn change(step: &mut Step<'_>, id: VendorId, change: DepartureChange) -> Res
             plan::set_drain(step, &row, true, false)?;
             self::change(step, id, DepartureChange::Request)?;
             plan::declare_lost_now(step, id)?;
+            if step.level >= FORGET_DATE_LEVEL {
+                // A drain that began before the disk went offline gets the current date.
+                plan::set_drain(step, &row, false, false)?;
+                plan::set_drain(step, &row, true, false)?;
+            }
         }
         (DepartureChange::Cancel, Some(departure)) => {
             step.delete(Column::Vendors, key(id));

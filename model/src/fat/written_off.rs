@@ -35,7 +35,7 @@ pub struct WrittenOffRow {
 
 versioned!(WrittenOffRow);
 
-/// Returns the changes that declare every vendor lost that is not `present`, and give up the disks among them. `index` is the restored
+/// Returns the changes that declare every vendor lost that is not `present`, and write off the disks among them. `index` is the restored
 /// log position.
 pub fn declare_absent_lost(
     rows: &dyn Read,
@@ -120,10 +120,9 @@ impl OfflineHolders {
                 continue;
             }
             let plan = query::vendor_plan(rows, row.vendor)?;
-            // A disk that times out during an ordinary drain departs too, but its drain is not forced.
-            let is_forgotten = plan.forced
-                && row.characteristics.disk().is_some()
-                && departure::get(rows, row.vendor)?.is_some();
+            // A disk that times out during a drain departs too, but its drain is older than its outage.
+            let is_forgotten =
+                plan.forced && plan.drain >= plan.silent && departure::is_forgotten(rows, &row)?;
             let is_unchecked = is_quarantining && plan.declared_lost;
             if row.state == VendorState::Revoked || is_forgotten {
                 holders.gone.insert(row.vendor);

@@ -161,6 +161,18 @@ fn object_is_lost_only_while_the_operator_has_written_off_its_holders() {
     };
     assert_eq!(world.run(&force), Reply::Done);
     assert_unreadable(&world, 0, &["at-1-2!"]);
+
+    // The disk returns, so its forced drain resumes. The next timeout does not give it up.
+    set_state(&mut world, first.0, VendorState::Healthy);
+    scan(&mut world, first);
+    world.run(&Command::Tick {
+        to: ClusterTime(2000),
+    });
+    time_out(&mut world, first);
+    assert_unreadable(&world, 0, &["at-1-2"]);
+    assert_eq!(world.run(&forget), Reply::Done);
+    assert_eq!(world.run(&force), Reply::Done);
+    assert_unreadable(&world, 0, &["at-1-2!"]);
 }
 
 #[test]
