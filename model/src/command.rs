@@ -27,12 +27,6 @@ use crate::fat::rows::{
 use crate::fat::vendor::RegisterRequest;
 use crate::fat::vendor_backup::VendorBackupChange;
 use crate::ids::{ClusterId, CopyId, Digest, Epoch, KekId, LeaseId, ReservationId, SessionId, VendorId};
-use crate::levels::{
-    ADMIN_LEVEL, AUDITS_LEVEL, BACKUP_LEVEL, BACKUP_PROGRESS_LEVEL, BOUNDS_LEVEL, CA_LEVEL, CHECKOUT_LEVEL,
-    DEPARTURE_LEVEL, DISKS_LEVEL, ERASURE_LEVEL, FEATURES_LEVEL, LEDGER_LEVEL, LINEAGE_LEVEL,
-    LOST_AFTER_LEVEL, MEMBERS_LEVEL, MOVE_CONTROLS_LEVEL, NAMES_LEVEL, NOTES_LEVEL, PLACEMENT_HISTORY_LEVEL,
-    REPAIR_LEVEL, RESERVATION_LEVEL,
-};
 use crate::namespace::lifecycle::LifecycleStep;
 use crate::signature::PublicKey;
 use bytes::Bytes;
@@ -336,64 +330,6 @@ pub enum Command {
 }
 
 impl Command {
-    /// Returns the lowest format level at which this command may be proposed. A replica that supports only
-    /// lower levels could not decode it, and would stop.
-    #[must_use]
-    pub fn level(&self) -> u32 {
-        match self {
-            Self::InSession { command, .. } => command.level(),
-            Self::SetMemberRow(_) => MEMBERS_LEVEL,
-            Self::AddCopy(add) | Self::AddSelectedCopy(add, _) if add.copy.level() > 1 => add.copy.level(),
-            Self::AddRebuiltShard { add, .. } => add.copy.level().max(ERASURE_LEVEL),
-            Self::OffSite(command) => command.level(),
-            Self::SetClassRow(_)
-            | Self::DrainVendor { .. }
-            | Self::MaintainVendor { .. }
-            | Self::DeclareVendorLost { .. }
-            | Self::ScanVendor { .. }
-            | Self::ScanPlacement
-            | Self::AddCopy(_)
-            | Self::DropCopy { .. }
-            | Self::RemoveSurplusCopies(_) => REPAIR_LEVEL,
-            Self::SetVendorRelease { .. } => NAMES_LEVEL,
-            Self::NoteBackup { .. }
-            | Self::RaiseEpoch { .. }
-            | Self::EndQuarantine { .. }
-            | Self::AdoptCopies { .. } => BACKUP_LEVEL,
-            Self::NoteAudit { .. } => AUDITS_LEVEL,
-            Self::SetClassBounds(_) => BOUNDS_LEVEL,
-            Self::AddSelectedCopy(..) => NOTES_LEVEL,
-            Self::CloseLedgerPeriods { .. } => LEDGER_LEVEL,
-            Self::AcknowledgeSigned { .. } | Self::ForgetCheckouts => CHECKOUT_LEVEL,
-            Self::ExpireHistory => PLACEMENT_HISTORY_LEVEL,
-            Self::PlaceReserved { .. } => RESERVATION_LEVEL,
-            Self::SetBackupProgress(_) => BACKUP_PROGRESS_LEVEL,
-            Self::SetPlaceProgress(..) => crate::levels::PLACE_PROGRESS_LEVEL,
-            Self::ChangeLineage(_) => LINEAGE_LEVEL,
-            Self::DatedTick { .. } => crate::levels::DATED_TICK_LEVEL,
-            Self::Retained(RetainedCommand::Erase { .. }) => crate::levels::RETAINED_ACCOUNTS_LEVEL,
-            Self::Retained(_) => crate::levels::DELETION_DELAY_LEVEL,
-            Self::SetFirstLayout(_) => DISKS_LEVEL,
-            Self::FinishRestoreCheck => crate::levels::RESTORE_CHECK_LEVEL,
-            Self::ChangeVendorBackup(_) => crate::levels::VENDOR_BACKUP_LEVEL,
-            Self::Lifecycle(_) => FEATURES_LEVEL,
-            Self::ChangeDeparture {
-                change: DepartureChange::Replace,
-                ..
-            } => crate::levels::DISKS_LEVEL,
-            Self::ChangeDeparture {
-                change: DepartureChange::Forget,
-                ..
-            } => crate::levels::HISTORY_LEVEL,
-            Self::ChangeDeparture { .. } => DEPARTURE_LEVEL,
-            Self::ReadmitVendor(_) => ADMIN_LEVEL,
-            Self::ChangeCa(_) => CA_LEVEL,
-            Self::ControlMoves { .. } => MOVE_CONTROLS_LEVEL,
-            Self::SetLostAfter { .. } => LOST_AFTER_LEVEL,
-            _ => 1,
-        }
-    }
-
     /// Whether this is one of the operator's commands, the only ones that a gateway may submit outside a
     /// session. All others belong to a session or are proposed by the metadata service itself.
     #[must_use]
@@ -420,56 +356,7 @@ impl Command {
             | Self::SetLostAfter { .. } => true,
             Self::Retained(command) => matches!(command, RetainedCommand::SetDelay { .. }),
             Self::OffSite(command) => !command.is_progress(),
-            Self::Initialise { .. }
-            | Self::Tick { .. }
-            | Self::DatedTick { .. }
-            | Self::CheckKek { .. }
-            | Self::RegisterVendor(_)
-            | Self::UpdateDevices { .. }
-            | Self::SetVendorState { .. }
-            | Self::OpenSession { .. }
-            | Self::RenewSession { .. }
-            | Self::EndSession { .. }
-            | Self::AbandonStep { .. }
-            | Self::RecallLease { .. }
-            | Self::ExpireLease { .. }
-            | Self::ConfirmClose { .. }
-            | Self::CollectGarbage { .. }
-            | Self::AcknowledgeDeleted { .. }
-            | Self::ReportDamaged { .. }
-            | Self::InSession { .. }
-            | Self::Resolve { .. }
-            | Self::SetMember { .. }
-            | Self::RemoveMember { .. }
-            | Self::Invite { .. }
-            | Self::EnrolVendor { .. }
-            | Self::ReportFound { .. }
-            | Self::SetMemberRow(_)
-            | Self::DeclareVendorLost { .. }
-            | Self::ScanVendor { .. }
-            | Self::ScanPlacement
-            | Self::AddCopy(_)
-            | Self::DropCopy { .. }
-            | Self::RemoveSurplusCopies(_)
-            | Self::SetVendorRelease { .. }
-            | Self::RaiseEpoch { .. }
-            | Self::AdoptCopies { .. }
-            | Self::AddSelectedCopy(..)
-            | Self::AcknowledgeSigned { .. }
-            | Self::ForgetCheckouts
-            | Self::CloseLedgerPeriods { .. }
-            | Self::PlaceReserved { .. }
-            | Self::NoteAudit { .. }
-            | Self::ExpireHistory
-            | Self::Lifecycle(_)
-            | Self::ReadmitVendor(_)
-            | Self::ChangeCa(_)
-            | Self::ChangeLineage(_)
-            | Self::SetFirstLayout(_)
-            | Self::FinishRestoreCheck
-            | Self::ChangeVendorBackup(_)
-            | Self::AddRebuiltShard { .. }
-            | Self::ChangeDeparture { .. } => false,
+            _ => false,
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::cluster_time::ClusterTime;
 use crate::command::{Command, SessionCommand};
 use crate::fat::rows::{ClassRow, MemberRow};
 use crate::ids::SessionId;
-use crate::levels::{ERASURE_LEVEL, FEATURES_LEVEL, RUNNING_AGE_LEVEL};
+use crate::levels::{ERASURE_LEVEL, RUNNING_AGE_LEVEL};
 use crate::limits::{RETAINED_ROWS_PER_COMMAND, ROWS_PER_COMMAND};
 use crate::namespace::lock::Removal;
 use crate::namespace::refcount::Namespace;
@@ -281,11 +281,7 @@ fn session_transition(
     session: SessionId,
     command: &SessionCommand,
 ) -> Result<Reply, TransitionError> {
-    // Commands from earlier levels have their own rejection messages, which are replicated and must not
-    // change.
-    if command.level() >= FEATURES_LEVEL {
-        crate::rejection::check_level(step.level, command.level())?;
-    }
+    crate::rejection::check_level(step.level, command.level())?;
     match command {
         SessionCommand::Allocate {
             class,

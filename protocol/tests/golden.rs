@@ -539,7 +539,6 @@ fn repair_commands() {
     ];
     for (sample, command) in samples {
         check(sample, &command);
-        assert_eq!(command.level(), 3, "{sample}");
     }
 }
 
@@ -551,7 +550,6 @@ fn vendor_software_releases() {
         release: release.clone(),
     };
     check("set-vendor-release", &command);
-    assert_eq!(command.level(), 4);
     check("sample", &VendorReleaseRow { release });
 }
 
@@ -588,7 +586,6 @@ fn backups_and_restores() {
     ];
     for (sample, command) in samples {
         check(sample, &command);
-        assert_eq!(command.level(), 4, "{sample}");
     }
     let time = WallTime(1_797_897_600_000);
     check("sample", &BackupRow { time });

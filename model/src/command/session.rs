@@ -2,7 +2,7 @@
 //! session's leased space.
 
 use crate::admin::AdminCommand;
-use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind};
+use crate::checksum::{ChecksumAlgorithm, ChecksumKind};
 use crate::cluster_time::WallTime;
 use crate::codec::versioned;
 use crate::fat::conversion::ConversionCommand;
@@ -11,8 +11,8 @@ use crate::fat::reservation::NewReservation;
 use crate::fat::rows::ChunkNote;
 use crate::ids::{BlobId, BucketId, LeaseId, ReservationId, UploadRef, UserId, VendorId, VersionName};
 use crate::levels::{
-    ADMIN_LEVEL, CHECKOUT_LEVEL, ERASURE_LEVEL, FEATURES_LEVEL, LEDGER_LEVEL, LIMITS_LEVEL, NOTES_LEVEL,
-    OPERATORS_LEVEL, RECOVERY_LEVEL, RESERVATION_LEVEL, SIGN_OUTS_LEVEL,
+    ADMIN_LEVEL, ATOMIC_UPDATE_LEVEL, ERASURE_LEVEL, FEATURES_LEVEL, LIMITS_LEVEL, OPERATORS_LEVEL,
+    RECOVERY_LEVEL, RESTORE_CHECK_LEVEL, RUNNING_AGE_LEVEL, SIGN_OUTS_LEVEL,
 };
 use crate::namespace::edit::EditCommand;
 use crate::namespace::encryption::EncryptionCommand;
@@ -253,15 +253,15 @@ pub enum SessionCommand {
 }
 
 impl SessionCommand {
-    /// See [`super::Command::level`].
+    /// Returns the format level below which `decide` rejects this command. The features before [`FEATURES_LEVEL`] count as level 1,
+    /// because their transitions check the level themselves, with rejections that are replicated and must not change.
     #[must_use]
     pub fn level(&self) -> u32 {
-        let checksum_level =
-            |checksum: &Option<Checksum>| checksum.as_ref().map_or(1, |it| it.algorithm.level());
         match self {
             Self::Conversion(_) => ERASURE_LEVEL,
             Self::Slice(slice) | Self::NotedSlice { slice, .. } if has_shards(&slice.chunks) => ERASURE_LEVEL,
-            Self::FinalizeObject(finalize) if finalize.body.level() >= ERASURE_LEVEL => ERASURE_LEVEL,
+            Self::FinalizeObject(finalize) if finalize.body.has_shards() => ERASURE_LEVEL,
+            Self::FinalizePart(finalize) if finalize.body.has_shards() => ERASURE_LEVEL,
             Self::FinalizeObject(FinalizeObject { metadata, .. })
             | Self::CopyObject(CopyObject { metadata, .. })
             | Self::CreateUpload { metadata, .. }
@@ -288,38 +288,15 @@ impl SessionCommand {
             Self::RecordSignOuts(..) => SIGN_OUTS_LEVEL,
             Self::Limits(command) => command.level(),
             Self::Import(command) => command.level(),
-            Self::Admin(command) if matches!(**command, AdminCommand::DeleteLost(_)) => {
-                crate::levels::RESTORE_CHECK_LEVEL
-            }
             Self::CreateDatedUser { .. } => OPERATORS_LEVEL,
-            Self::Admin(command) if matches!(**command, AdminCommand::SetAdminRights(_)) => OPERATORS_LEVEL,
-            Self::Admin(command) if matches!(**command, AdminCommand::UpdateEntity(_)) => {
-                crate::levels::ATOMIC_UPDATE_LEVEL
-            }
-            Self::Admin(command) if matches!(**command, AdminCommand::ConfirmDate(_)) => {
-                crate::levels::RUNNING_AGE_LEVEL
-            }
-            Self::Admin(_) => ADMIN_LEVEL,
+            Self::Admin(command) => match **command {
+                AdminCommand::DeleteLost(_) => RESTORE_CHECK_LEVEL,
+                AdminCommand::SetAdminRights(_) => OPERATORS_LEVEL,
+                AdminCommand::UpdateEntity(_) => ATOMIC_UPDATE_LEVEL,
+                AdminCommand::ConfirmDate(_) => RUNNING_AGE_LEVEL,
+                _ => ADMIN_LEVEL,
+            },
             Self::SetBucketDocument { kind, .. } => kind.level(),
-            Self::FinalizeObject(finalize) => checksum_level(&finalize.checksum)
-                .max(finalize.conditions.level())
-                .max(finalize.body.level()),
-            Self::FinalizePart(finalize) => checksum_level(&finalize.checksum).max(finalize.body.level()),
-            Self::NotedSlice { .. } => NOTES_LEVEL,
-            Self::Reserve { .. }
-            | Self::ExtendReservation { .. }
-            | Self::ReturnReservation { .. }
-            | Self::AllocateReserved { .. }
-            | Self::CreateReservedUpload { .. } => RESERVATION_LEVEL,
-            Self::CheckOut(_) => CHECKOUT_LEVEL,
-            Self::NoteTransfers(_) => LEDGER_LEVEL,
-            Self::CreateUpload { checksum, .. } => checksum.map_or(1, |(algorithm, _)| algorithm.level()),
-            Self::CompleteUpload(complete) => {
-                checksum_level(&complete.checksum).max(complete.conditions.level())
-            }
-            Self::CopyObject(copy) => checksum_level(&copy.checksum).max(copy.conditions.level()),
-            Self::DeleteObject(delete) => delete.conditions.level(),
-            Self::CopyPart(copy) => checksum_level(&copy.checksum),
             _ => 1,
         }
     }

@@ -4,7 +4,7 @@ use crate::checksum::{Checksum, Etag};
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::fat::rows::{CheckoutId, ChunkNote, ChunkRow};
 use crate::ids::{BlobId, BucketId, ManifestId, UploadRef, UserId, VersionId, VersionName};
-use crate::levels::{DELETE_CONDITIONS_LEVEL, ERASURE_LEVEL, NOTES_LEVEL};
+use crate::levels::{DELETE_CONDITIONS_LEVEL, ERASURE_LEVEL};
 use crate::namespace::rows::{Metadata, ROOT_USER, WrappedKey};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -66,7 +66,7 @@ pub struct Conditions {
 }
 
 impl Conditions {
-    /// See [`crate::command::Command::level`].
+    /// Returns the lowest format level that supports these conditions.
     #[must_use]
     pub fn level(&self) -> u32 {
         match [&self.if_match, &self.if_none_match] {
@@ -121,16 +121,8 @@ pub enum Body {
 }
 
 impl Body {
-    /// See [`crate::command::Command::level`].
-    #[must_use]
-    pub fn level(&self) -> u32 {
-        match self {
-            Self::Chunks { chunks, .. } | Self::NotedChunks { chunks, .. } if has_shards(chunks) => {
-                ERASURE_LEVEL
-            }
-            Self::NotedChunks { .. } => NOTES_LEVEL,
-            Self::Empty | Self::Inline { .. } | Self::Chunks { .. } => 1,
-        }
+    pub(crate) fn has_shards(&self) -> bool {
+        matches!(self, Self::Chunks { chunks, .. } | Self::NotedChunks { chunks, .. } if has_shards(chunks))
     }
 }
 

@@ -70,16 +70,16 @@ fn commands() {
         ("delete-class", AdminCommand::DeleteClass("COLD".into())),
         ("delete-user", AdminCommand::DeleteUser(UserId(3))),
     ] {
+        let command = SessionCommand::Admin(Box::new(command));
+        assert_eq!(command.level(), 7, "{name}");
         let command = Command::InSession {
             session: SESSION,
             sequence: 300,
-            command: SessionCommand::Admin(Box::new(command)),
+            command,
         };
-        assert_eq!(command.level(), 7, "{name}");
         check(name, &command);
     }
     let readmit = Command::ReadmitVendor(registration("oak", "a", vec![device(0, HDD, 1 << 30)]));
-    assert_eq!(readmit.level(), 7);
     check("readmit-vendor", &readmit);
 }
 

@@ -34,7 +34,6 @@ pub fn selection() -> Selection {
 }
 
 fn in_session(command: SessionCommand) -> Command {
-    assert_eq!(command.level(), 5);
     Command::InSession {
         session: SESSION,
         sequence: 7,

@@ -208,7 +208,6 @@ fn object_commands() {
         },
         ..delete
     });
-    assert_eq!(delete.level(), 3);
     check_session([("delete-object-like", delete)]);
 }
 
@@ -293,7 +292,6 @@ fn upload_commands() {
     ]);
 }
 
-/// A command that names a newer checksum algorithm requires a higher format level.
 #[test]
 fn commands_with_newer_checksum_algorithms() {
     let create = |algorithm| SessionCommand::CreateUpload {
@@ -323,19 +321,6 @@ fn commands_with_newer_checksum_algorithms() {
         ("create-upload-later-checksum", create(ChecksumAlgorithm::Sha512)),
         ("finalize-part-later-checksum", part(ChecksumAlgorithm::XxHash128)),
     ]);
-    for (command, level) in [
-        (create(ChecksumAlgorithm::Sha256), 1),
-        (create(ChecksumAlgorithm::Md5), 3),
-        (part(ChecksumAlgorithm::Crc64Nvme), 1),
-        (part(ChecksumAlgorithm::XxHash3), 3),
-    ] {
-        let command = Command::InSession {
-            session: SESSION,
-            sequence: 1,
-            command,
-        };
-        assert_eq!(command.level(), level, "{command:?}");
-    }
 }
 
 #[test]

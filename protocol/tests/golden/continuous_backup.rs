@@ -18,10 +18,9 @@ fn row_command_and_request() {
     };
     check("sample", &row);
     let command = Command::SetBackupProgress(Some(row));
-    assert_eq!(command.level(), 7);
     check("set-backup-progress", &command);
     let command = Command::SetPlaceProgress("/a".to_owned(), row);
-    assert_eq!((command.level(), command.requires_operator()), (8, true));
+    assert!(command.requires_operator());
     check("set-place-progress", &command);
     check("sample", &BackupLogRequest { after: Some(300) });
 }
@@ -32,7 +31,6 @@ fn dated_tick() {
         to: ClusterTime(86_400_000),
         date: WallTime(1_797_897_600_000),
     };
-    assert_eq!(command.level(), 8);
     check("dated-tick", &command);
 }
 
@@ -76,10 +74,7 @@ fn catalog_of_the_backup_on_vendors() {
         ),
     ] {
         let command = Command::ChangeVendorBackup(change);
-        assert_eq!(
-            (command.level(), command.requires_operator()),
-            (8, name.ends_with("enable"))
-        );
+        assert_eq!(command.requires_operator(), name.ends_with("enable"));
         check(name, &command);
     }
 }

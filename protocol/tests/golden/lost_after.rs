@@ -11,6 +11,5 @@ fn row_and_command() {
     check("sample", &LostAfterRow { offline_ms });
     let vendor = VendorId(3);
     let command = Command::SetLostAfter { vendor, offline_ms };
-    assert_eq!(command.level(), 7);
     check("set-lost-after", &command);
 }

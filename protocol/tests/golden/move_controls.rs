@@ -39,7 +39,6 @@ fn row_commands_and_messages() {
         ("limit-repair", MoveKind::Repair, ControlChange::Limit(LIMIT)),
     ] {
         let command = Command::ControlMoves { kind, change };
-        assert_eq!(command.level(), 7);
         check(name, &command);
     }
     check("move-controls", &Query::MoveControls);

@@ -35,10 +35,6 @@ fn departures() {
             vendor: VENDOR,
             change,
         };
-        assert_eq!(
-            command.level(),
-            if change == DepartureChange::Forget { 9 } else { 7 }
-        );
         check(name, &command);
     }
 }

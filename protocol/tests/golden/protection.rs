@@ -32,6 +32,5 @@ fn rows_command_and_report() {
 
     let layout = Layout { data: 4, parity: 2 };
     let command = Command::SetFirstLayout(layout.applied_to(&class(2, 1)));
-    assert_eq!(command.level(), 8);
     check("first-layout", &command);
 }

@@ -52,7 +52,7 @@ fn row_and_commands() {
         version: VersionId { order: 7, random: 8 },
         now: WallTime(9500),
     })));
-    assert_eq!([delete.level(), Command::FinishRestoreCheck.level()], [8, 8]);
+    assert_eq!(delete.level(), 8);
     check("delete-lost", &delete);
     check("finish-restore-check", &Command::FinishRestoreCheck);
 }

@@ -142,7 +142,9 @@ fn commands() {
         ),
         ("recode", conversion(ConversionCommand::Recode(recode))),
     ] {
-        assert_eq!(command.level(), 7, "{name}");
+        if let Command::InSession { command, .. } = &command {
+            assert_eq!(command.level(), 7, "{name}");
+        }
         check(name, &command);
     }
 }

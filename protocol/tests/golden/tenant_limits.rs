@@ -95,12 +95,12 @@ fn commands_and_rejections() {
             SessionCommand::RecordKeyUses(vec![("AKIA".into(), key_use())]),
         ),
     ] {
+        assert_eq!(command.level(), 7, "{name}");
         let command = Command::InSession {
             session: SESSION,
             sequence: 300,
             command,
         };
-        assert_eq!(command.level(), 7, "{name}");
         check(name, &command);
     }
     for (name, problem) in [
@@ -190,12 +190,13 @@ fn rate_limits() {
         bytes_per_second: NonZeroU64::new(1 << 30),
     };
     check("sample", &row);
+    let command = SessionCommand::Limits(Box::new(LimitsCommand::SetRateLimit(row)));
+    assert_eq!(command.level(), 8);
     let command = Command::InSession {
         session: SESSION,
         sequence: 300,
-        command: SessionCommand::Limits(Box::new(LimitsCommand::SetRateLimit(row))),
+        command,
     };
-    assert_eq!(command.level(), 8);
     check("set-rate-limit", &command);
     let query = Query::Limits(LimitsQuery::RateLimits);
     check("rate-limits", &query);

@@ -73,12 +73,13 @@ fn commands() {
             trust(TrustCommand::SetProbation(VENDOR, Some(300))),
         ),
     ] {
+        let command = SessionCommand::Admin(Box::new(command));
+        assert_eq!(command.level(), 7, "{name}");
         let command = Command::InSession {
             session: SESSION,
             sequence: 300,
-            command: SessionCommand::Admin(Box::new(command)),
+            command,
         };
-        assert_eq!(command.level(), 7, "{name}");
         check(name, &command);
     }
 }

@@ -29,7 +29,6 @@ fn rows_commands_and_report() {
         leadership: 1 << 60,
         witnessed_term: 5,
     });
-    assert_eq!(lead.level(), 8);
     check("lead", &lead);
     check(
         "record-rollback",
