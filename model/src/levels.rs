@@ -46,8 +46,6 @@ pub const FEATURES_LEVEL: u32 = 6;
 
 /// The operator's commands in `admin`, and their rows.
 pub const ADMIN_LEVEL: u32 = 7;
-/// The progress of the continuous backup is recorded.
-pub const BACKUP_PROGRESS_LEVEL: u32 = 7;
 /// The classes in `fat::class::BUILT_IN` exist without a definition.
 pub const BUILT_IN_LEVEL: u32 = 7;
 /// The cluster's CA is recorded and can be rotated.
@@ -75,8 +73,6 @@ pub const TRUST_LEVEL: u32 = 7;
 pub const ATOMIC_UPDATE_LEVEL: u32 = 8;
 /// An import's final pass can apply confirmed deletions.
 pub const CONFIRMED_DELETIONS_LEVEL: u32 = 8;
-/// Ticks carry the wall-clock time.
-pub const DATED_TICK_LEVEL: u32 = 8;
 /// Deleted data can be retained before it is erased.
 pub const DELETION_DELAY_LEVEL: u32 = 8;
 /// A vendor can be one disk of a machine, and nodes report their disks.
@@ -91,8 +87,6 @@ pub const LINEAGE_LEVEL: u32 = 8;
 pub const OPERATORS_LEVEL: u32 = 8;
 /// Bucket and trust policies grant nothing to later holders of the names in them.
 pub const NAME_STAMPS_LEVEL: u32 = 8;
-/// The progress of continuous backups is recorded for each place.
-pub const PLACE_PROGRESS_LEVEL: u32 = 8;
 /// Accounts can have limits on their requests and bytes per second.
 pub const RATE_LIMITS_LEVEL: u32 = 8;
 /// The objects that a bucket had at an earlier time can be recovered.
