@@ -143,6 +143,33 @@ pub trait ReadRows: Read {
             .transpose()
     }
 
+    /// Visits the undecoded rows of `range` in key order, until `visit` breaks or fails.
+    fn try_scan(
+        &self,
+        column: Column,
+        range: &KeyRange,
+        mut visit: impl FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, StoreError>,
+    ) -> Result<(), StoreError> {
+        let mut failed = None;
+        self.scan(column, range, Direction::Forward, &mut |key, value| {
+            visit(key, value).unwrap_or_else(|error| {
+                failed = Some(error);
+                ControlFlow::Break(())
+            })
+        })?;
+        failed.map_or(Ok(()), Err)
+    }
+
+    /// Returns all rows whose key starts with `prefix`, in key order.
+    fn all_rows<T: Versioned>(&self, column: Column, prefix: &[u8]) -> Result<Vec<T>, StoreError> {
+        let mut found = Vec::new();
+        self.try_scan(column, &KeyRange::prefix(prefix), |_, value| {
+            found.push(decode_row(column, value)?);
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(found)
+    }
+
     /// Returns up to `limit` rows of `range` in key order, as (key, row).
     fn rows<T: Versioned>(
         &self,
@@ -151,18 +178,14 @@ pub trait ReadRows: Read {
         limit: usize,
     ) -> Result<Vec<(Bytes, T)>, StoreError> {
         let mut found = Vec::new();
-        let mut failed = None;
         if limit == 0 {
             return Ok(found);
         }
-        self.scan(column, range, Direction::Forward, &mut |key, value| {
-            match decode_row(column, value) {
-                Ok(row) => found.push((Bytes::copy_from_slice(key), row)),
-                Err(error) => failed = Some(error),
-            }
-            stop_if(failed.is_some() || found.len() == limit)
+        self.try_scan(column, range, |key, value| {
+            found.push((Bytes::copy_from_slice(key), decode_row(column, value)?));
+            Ok(stop_if(found.len() == limit))
         })?;
-        failed.map_or(Ok(found), Err)
+        Ok(found)
     }
 
     /// Returns the last row of `range`, as (key, row).

@@ -13,10 +13,9 @@ use crate::codec::versioned;
 use crate::fat::{keys, ledger, plan, query, vendor};
 use crate::ids::VendorId;
 use crate::levels::{ADMIN_LEVEL, FIRST_FORMAT_LEVEL};
-use crate::limits::VENDORS_MAX;
 use crate::rejection::AdminProblem;
 use crate::step::{ReadRows, Step, TransitionError};
-use crate::store::{Column, KeyRange, Read, StoreError};
+use crate::store::{Column, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -96,9 +95,7 @@ fn key(vendor: VendorId) -> Bytes {
 
 /// Every increase that is recorded, by vendor.
 pub fn all(rows: &dyn Read) -> Result<Vec<PriceIncreaseRow>, StoreError> {
-    let limit = usize::try_from(VENDORS_MAX).unwrap_or(usize::MAX);
-    let found = rows.rows::<PriceIncreaseRow>(Column::Vendors, &KeyRange::prefix(INCREASES), limit)?;
-    Ok(found.into_iter().map(|(_, row)| row).collect())
+    rows.all_rows(Column::Vendors, INCREASES)
 }
 
 fn is_approval_required(rows: &dyn Read) -> Result<bool, StoreError> {

@@ -10,7 +10,7 @@ use crate::levels::{CLOCK_CORRECTION_LEVEL, VENDOR_BACKUP_LEVEL};
 use crate::rejection::{VendorReason, check_level};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
-use crate::store::{Column, KeyRange, Read, StoreError};
+use crate::store::{Column, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -103,8 +103,7 @@ pub fn is_holder(rows: &dyn Read, vendor: VendorId) -> Result<bool, StoreError> 
 
 /// Returns all recorded files. The leader bounds their number.
 pub fn files(rows: &dyn Read) -> Result<Vec<BackupFileRow>, StoreError> {
-    let found = rows.rows::<BackupFileRow>(Column::System, &KeyRange::prefix(FILES), usize::MAX)?;
-    Ok(found.into_iter().map(|(_, file)| file).collect())
+    rows.all_rows(Column::System, FILES)
 }
 
 /// Returns the age of a full backup. Only one from before format level 9 depends on the wall clock `now`.

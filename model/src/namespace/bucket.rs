@@ -11,7 +11,7 @@ use crate::namespace::{document, features, grants, keys, lock, revalidate};
 use crate::rejection::{ObjectReason, Rejection};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
-use crate::store::{Column, Direction, KeyRange, Read, StoreError};
+use crate::store::{Column, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use std::ops::{Bound, ControlFlow};
 
@@ -243,20 +243,14 @@ pub(crate) fn limited_account(level: u32, user: UserId) -> Option<AccountId> {
 pub(crate) fn count_in_account(rows: &dyn Read, account: AccountId) -> Result<u64, StoreError> {
     let sample = keys::bucket_count(account.root());
     let prefix = &sample[..sample.len() - size_of::<u64>()];
-    let mut counts = Vec::new();
-    rows.scan(
-        Column::Buckets,
-        &KeyRange::prefix(prefix),
-        Direction::Forward,
-        &mut |key, value| {
-            match number(&key[prefix.len()..]) {
-                Ok(creator) if AccountId::of(UserId(creator)) != account => {}
-                creator => counts.push(creator.and_then(|_| number(value))),
-            }
-            ControlFlow::Continue(())
-        },
-    )?;
-    counts.into_iter().sum()
+    let mut count = 0;
+    rows.try_scan(Column::Buckets, &KeyRange::prefix(prefix), |key, value| {
+        if AccountId::of(UserId(number(&key[prefix.len()..])?)) == account {
+            count += number(value)?;
+        }
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(count)
 }
 
 fn set_count(step: &mut Step<'_>, user: UserId, created_count: u64) {

@@ -121,8 +121,7 @@ pub fn usage(rows: &dyn Read, buckets: &[BucketId]) -> Result<Vec<BucketUsageRow
 }
 
 pub(crate) fn users(rows: &dyn Read) -> Result<Vec<UserRow>, StoreError> {
-    let found = rows.rows(Column::Users, &KeyRange::prefix(b"i"), usize::MAX)?;
-    Ok(found.into_iter().map(|(_, row)| row).collect())
+    rows.all_rows(Column::Users, keys::USERS)
 }
 
 pub(crate) fn access_keys(rows: &dyn Read) -> Result<Vec<(String, UserId)>, StoreError> {

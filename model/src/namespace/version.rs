@@ -15,7 +15,7 @@ use crate::namespace::rows::{BucketRow, LiveRow, NullRow, VersionEntry, VersionR
 use crate::rejection::{self, Rejection};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError, decode_row};
-use crate::store::{Column, Direction, KeyRange, Read, StoreError};
+use crate::store::{Column, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use std::ops::{Bound, ControlFlow};
 
@@ -238,16 +238,10 @@ pub fn scan(
     range: &KeyRange,
     mut visit: impl FnMut(VersionKey, VersionEntry) -> Result<ControlFlow<()>, StoreError>,
 ) -> Result<(), StoreError> {
-    let mut failed = None;
-    rows.scan(Column::Versions, range, Direction::Forward, &mut |key, value| {
-        let visited = decode(key, value)
-            .and_then(|found| found.map_or(Ok(ControlFlow::Continue(())), |(key, entry)| visit(key, entry)));
-        visited.unwrap_or_else(|error| {
-            failed = Some(error);
-            ControlFlow::Break(())
-        })
-    })?;
-    failed.map_or(Ok(()), Err)
+    rows.try_scan(Column::Versions, range, |key, value| match decode(key, value)? {
+        Some((key, entry)) => visit(key, entry),
+        None => Ok(ControlFlow::Continue(())),
+    })
 }
 
 /// Decodes a row of `Column::Versions`. Returns `None` if it only points to a `null` version.

@@ -1,7 +1,7 @@
 //! Cluster-wide queries: identity, members, keys, classes and status counts.
 
 use super::garbage::garbage_range;
-use super::{live_sessions, select};
+use super::live_sessions;
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::fat::class::{BUILT_IN, built_in};
 use crate::fat::cluster::STANDARD;
@@ -99,13 +99,7 @@ pub fn keks(rows: &dyn Read) -> Result<Vec<KekId>, StoreError> {
 
 /// Returns the registered metadata nodes, including those that left recently.
 pub fn members(rows: &dyn Read) -> Result<Vec<MemberRow>, StoreError> {
-    select(
-        rows,
-        Column::System,
-        &KeyRange::prefix(keys::MEMBERS),
-        usize::MAX,
-        |_: &MemberRow| true,
-    )
+    rows.all_rows(Column::System, keys::MEMBERS)
 }
 
 pub fn member(rows: &dyn Read, node: u64) -> Result<Option<MemberRow>, StoreError> {
@@ -154,13 +148,7 @@ pub fn defined_class(rows: &dyn Read, name: &str) -> Result<Option<ClassRow>, St
 /// Returns all defined classes, sorted by name. They include `STANDARD`, whose rule applies to every other
 /// class.
 pub fn classes(rows: &dyn Read) -> Result<Vec<ClassRow>, StoreError> {
-    select(
-        rows,
-        Column::Classes,
-        &KeyRange::all(),
-        usize::MAX,
-        |_: &ClassRow| true,
-    )
+    rows.all_rows(Column::Classes, b"")
 }
 
 /// Returns the addresses of the current metadata nodes.

@@ -45,7 +45,7 @@ use crate::codec::Versioned;
 use crate::fat::keys;
 use crate::ids::VendorId;
 use crate::step::{ReadRows, decode_row};
-use crate::store::{Column, Direction, KeyRange, Read, StoreError, stop_if};
+use crate::store::{Column, KeyRange, Read, StoreError, stop_if};
 use std::ops::ControlFlow;
 
 /// Returns up to `limit` rows of `range` that satisfy `keep`.
@@ -76,20 +76,7 @@ pub fn scan_rows<T: Versioned>(
     range: &KeyRange,
     mut visit: impl FnMut(&[u8], T) -> Result<ControlFlow<()>, StoreError>,
 ) -> Result<(), StoreError> {
-    let mut failed = None;
-    rows.scan(
-        column,
-        range,
-        Direction::Forward,
-        &mut |key, value| match decode_row(column, value).and_then(|row| visit(key, row)) {
-            Ok(flow) => flow,
-            Err(error) => {
-                failed = Some(error);
-                ControlFlow::Break(())
-            }
-        },
-    )?;
-    failed.map_or(Ok(()), Err)
+    rows.try_scan(column, range, |key, value| visit(key, decode_row(column, value)?))
 }
 
 /// Returns all rows under `prefix`, each with the vendor whose ID ends its key.

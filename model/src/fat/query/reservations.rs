@@ -1,11 +1,10 @@
 //! Queries about reservations, and about the leases that take their space from them.
 
-use super::select;
 use crate::fat::keys;
 use crate::fat::rows::{LeaseOriginRow, ReservationRow};
 use crate::ids::{LeaseId, ReservationId};
 use crate::step::ReadRows;
-use crate::store::{Column, KeyRange, Read, StoreError};
+use crate::store::{Column, Read, StoreError};
 
 pub fn reservation(
     rows: &dyn Read,
@@ -16,10 +15,7 @@ pub fn reservation(
 
 /// Returns all reservations, including those that ended recently.
 pub fn reservations(rows: &dyn Read) -> Result<Vec<ReservationRow>, StoreError> {
-    let range = KeyRange::prefix(keys::RESERVATIONS);
-    select(rows, Column::Leases, &range, usize::MAX, |_: &ReservationRow| {
-        true
-    })
+    rows.all_rows(Column::Leases, keys::RESERVATIONS)
 }
 
 /// Returns the reservation that a lease takes its space from, if any.

@@ -1,6 +1,5 @@
 //! Queries about gateway sessions.
 
-use super::select;
 use crate::fat::rows::{SessionRow, SessionState};
 use crate::ids::SessionId;
 use crate::limits::MOVER_INSTANCE;
@@ -13,13 +12,7 @@ pub fn session(rows: &dyn Read, session: SessionId) -> Result<Option<SessionRow>
 
 /// Returns all stored sessions, live and ended.
 pub fn sessions(rows: &dyn Read) -> Result<Vec<SessionRow>, StoreError> {
-    select(
-        rows,
-        Column::Sessions,
-        &KeyRange::all(),
-        usize::MAX,
-        |_: &SessionRow| true,
-    )
+    rows.all_rows(Column::Sessions, b"")
 }
 
 /// Returns whether there are at least `number` sessions, live and ended.

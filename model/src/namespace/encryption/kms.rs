@@ -8,7 +8,7 @@ use crate::namespace::bounds;
 use crate::namespace::rows::WrappedKey;
 use crate::rejection::{EncryptionProblem, FeatureReason, Field};
 use crate::step::{ReadRows, Step, TransitionError};
-use crate::store::{Column, KeyRange, Read, StoreError};
+use crate::store::{Column, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -118,8 +118,7 @@ pub(super) fn find(
 }
 
 pub(crate) fn all(rows: &dyn Read) -> Result<Vec<KmsKey>, StoreError> {
-    let found = rows.rows::<KmsKey>(Column::System, &KeyRange::prefix(KEYS), usize::MAX)?;
-    Ok(found.into_iter().map(|(_, key)| key).collect())
+    rows.all_rows(Column::System, KEYS)
 }
 
 fn existing(rows: &dyn Read, id: KmsKeyId) -> Result<KmsKey, TransitionError> {

@@ -22,7 +22,7 @@ use crate::namespace::rows::{
 use crate::namespace::{bounds, keys};
 use crate::rejection::{EncryptionProblem, FeatureReason};
 use crate::step::{ReadRows, Step, TransitionError, decode_row};
-use crate::store::{Change, Column, Direction, KeyRange, Read, StoreError};
+use crate::store::{Change, Column, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::ops::ControlFlow;
@@ -168,34 +168,29 @@ pub(super) fn page(rows: &dyn Read, kek: KekId, from: &Cursor) -> Result<RewrapP
         scanned: 0,
         next: next.map(|table| Cursor { table, after: None }),
     };
-    let (mut keys, mut failed) = (0, None);
-    rows.scan(column, &range, Direction::Forward, &mut |key, value| {
-        let mut found = Vec::new();
-        match decode(from.table, key, value) {
-            Ok(mut row) => {
-                let earlier = row
-                    .wrapped_keys(key)
-                    .into_iter()
-                    .filter(|(_, wrapped)| wrapped.kek != kek);
-                found.extend(earlier.map(|(subject, wrapped)| (subject, wrapped.clone())));
-            }
-            Err(error) => failed = Some(error),
-        }
+    let mut keys = 0;
+    rows.try_scan(column, &range, |key, value| {
+        let mut row = decode(from.table, key, value)?;
+        let earlier = row
+            .wrapped_keys(key)
+            .into_iter()
+            .filter(|(_, wrapped)| wrapped.kek != kek);
+        let found = Vec::from_iter(earlier.map(|(subject, wrapped)| (subject, wrapped.clone())));
         page.scanned += 1;
         keys += found.len();
         if !found.is_empty() {
             page.rows.push((Bytes::copy_from_slice(key), found));
         }
-        if failed.is_none() && page.scanned < PAGE_ROWS && keys < PAGE_KEYS {
-            return ControlFlow::Continue(());
+        if page.scanned < PAGE_ROWS && keys < PAGE_KEYS {
+            return Ok(ControlFlow::Continue(()));
         }
         page.next = Some(Cursor {
             table: from.table,
             after: Some(Bytes::copy_from_slice(key)),
         });
-        ControlFlow::Break(())
+        Ok(ControlFlow::Break(()))
     })?;
-    failed.map_or(Ok(page), Err)
+    Ok(page)
 }
 
 pub(super) fn apply(step: &mut Step<'_>, page: &RewrappedPage) -> Result<(), TransitionError> {

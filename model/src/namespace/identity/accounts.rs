@@ -9,7 +9,7 @@ use crate::namespace::{bounds, bucket, user};
 use crate::rejection::{Dependency, Entity, Field, IdentityReason, Quota, Reason};
 use crate::reply::IdentityReply;
 use crate::step::{ReadRows, Step, TransitionError};
-use crate::store::{Column, KeyRange, Read, StoreError};
+use crate::store::{Column, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -58,14 +58,8 @@ pub(in crate::namespace) fn require_account(rows: &dyn Read, id: AccountId) -> R
 
 /// Returns all accounts, ordered by ID.
 pub(crate) fn all(rows: &dyn Read) -> Result<Vec<AccountRow>, StoreError> {
-    let later = rows.rows::<AccountRow>(
-        Column::Users,
-        &KeyRange::prefix(keys::ACCOUNTS),
-        quota::ACCOUNTS_MAX,
-    )?;
-    Ok(std::iter::once(AccountRow::first())
-        .chain(later.into_iter().map(|(_, row)| row))
-        .collect())
+    let later = rows.all_rows::<AccountRow>(Column::Users, keys::ACCOUNTS)?;
+    Ok(std::iter::once(AccountRow::first()).chain(later).collect())
 }
 
 pub(super) fn create(

@@ -12,7 +12,7 @@ use crate::namespace::rows::{BucketAccess, BucketUsageRow, ROOT_USER};
 use crate::namespace::{self, lifecycle};
 use crate::rejection::{ImportProblem, Rejection};
 use crate::step::{ReadRows, Step, TransitionError};
-use crate::store::{Column, KeyRange, Read, StoreError};
+use crate::store::{Column, Read, StoreError};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -134,12 +134,8 @@ pub(super) fn active(rows: &dyn Read, bucket: BucketId) -> Result<Option<Importe
 
 /// The root user's bucket limit bounds the number of these rows.
 pub(super) fn of_import(rows: &dyn Read, import: ImportId) -> Result<Vec<ImportedBucket>, StoreError> {
-    let all = rows.rows::<ImportedBucket>(Column::Buckets, &KeyRange::prefix(keys::BUCKETS), usize::MAX)?;
-    Ok(all
-        .into_iter()
-        .map(|(_, row)| row)
-        .filter(|row| row.import == import)
-        .collect())
+    let all = rows.all_rows::<ImportedBucket>(Column::Buckets, keys::BUCKETS)?;
+    Ok(all.into_iter().filter(|row| row.import == import).collect())
 }
 
 pub(crate) fn forget_bucket(step: &mut Step<'_>, bucket: BucketId) -> Result<(), StoreError> {

@@ -4,18 +4,18 @@
 use super::{Event, Work, failures, keys, queue, require, target};
 use crate::cluster_time::WallTime;
 use crate::codec::{encode, versioned};
+use crate::fat::query::scan_rows;
 use crate::ids::{BucketId, TargetId};
 use crate::namespace::request::{Actor, BucketRef};
 use crate::namespace::rows::{BucketRow, Versioning};
 use crate::namespace::{self, bucket, revalidate};
 use crate::rejection::{FeatureReason, OutboxProblem};
-use crate::step::{ReadRows, Step, TransitionError, decode_row};
-use crate::store::{Column, Direction, KeyRange, Read, StoreError};
+use crate::step::{ReadRows, Step, TransitionError};
+use crate::store::{Column, KeyRange, Read, StoreError, stop_if};
 use ConfigurationKind::{Notification, Replication};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 
 /// The maximum number of notification rules per bucket, as in Amazon S3.
 pub const NOTIFICATIONS_MAX: usize = 100;
@@ -197,19 +197,14 @@ pub(super) fn bucket_row(rows: &dyn Read, bucket: BucketId) -> Result<Option<Buc
 /// Returns the name of a bucket whose rules refer to the target. Reads only in-memory rows.
 pub(super) fn bucket_using_target(rows: &dyn Read, target: TargetId) -> Result<Option<String>, StoreError> {
     let mut found = None;
-    rows.scan(
-        Column::Buckets,
-        &KeyRange::prefix(keys::RULES),
-        Direction::Forward,
-        &mut |key, value| {
-            found = match decode_row::<Rules>(Column::Buckets, value) {
-                Ok(rules) if !rules.targets().contains(&target) => return ControlFlow::Continue(()),
-                decoded => Some(decoded.and_then(|_| keys::number(key))),
-            };
-            ControlFlow::Break(())
-        },
-    )?;
-    match found.transpose()? {
+    let range = KeyRange::prefix(keys::RULES);
+    scan_rows(rows, Column::Buckets, &range, |key, rules: Rules| {
+        if rules.targets().contains(&target) {
+            found = Some(keys::number(key)?);
+        }
+        Ok(stop_if(found.is_some()))
+    })?;
+    match found {
         Some(bucket) => Ok(bucket_row(rows, BucketId(bucket))?.map(|row| row.name)),
         None => Ok(None),
     }

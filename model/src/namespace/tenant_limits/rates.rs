@@ -5,7 +5,7 @@ use crate::codec::versioned;
 use crate::ids::AccountId;
 use crate::namespace::{identity, keys};
 use crate::step::{ReadRows, Step, TransitionError};
-use crate::store::{Column, KeyRange, Read, StoreError};
+use crate::store::{Column, Read, StoreError};
 use serde::{Deserialize, Serialize};
 use std::num::NonZeroU64;
 
@@ -32,7 +32,5 @@ pub(super) fn set(step: &mut Step<'_>, row: &RateLimitRow) -> Result<(), Transit
 }
 
 pub fn all(rows: &dyn Read) -> Result<Vec<RateLimitRow>, StoreError> {
-    let range = KeyRange::prefix(keys::ACCOUNT_RATE_LIMITS);
-    let found = rows.rows(Column::Buckets, &range, usize::MAX)?;
-    Ok(found.into_iter().map(|(_, row)| row).collect())
+    rows.all_rows(Column::Buckets, keys::ACCOUNT_RATE_LIMITS)
 }

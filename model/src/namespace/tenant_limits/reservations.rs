@@ -20,7 +20,7 @@ use crate::namespace::keys;
 use crate::namespace::rows::{LimitScope, ROOT_USER};
 use crate::rejection::{LimitProblem, Rejection, ReservationProblem};
 use crate::step::{ReadRows, Step, TransitionError};
-use crate::store::{Column, KeyRange, Read, StoreError};
+use crate::store::{Column, Read, StoreError};
 use crate::units::{PARTS, format_bytes, parse_bytes, parse_share, percent};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -88,12 +88,8 @@ fn put(step: &mut Step<'_>, scope: LimitScope, limit: ReservationLimit) {
 }
 
 pub fn all(rows: &dyn Read) -> Result<Vec<(LimitScope, ReservationLimit)>, StoreError> {
-    let found = rows.rows::<ReservationLimitRow>(
-        Column::Users,
-        &KeyRange::prefix(keys::RESERVATION_LIMITS),
-        usize::MAX,
-    )?;
-    Ok(found.into_iter().map(|(_, row)| (row.scope, row.limit)).collect())
+    let found = rows.all_rows::<ReservationLimitRow>(Column::Users, keys::RESERVATION_LIMITS)?;
+    Ok(found.into_iter().map(|row| (row.scope, row.limit)).collect())
 }
 
 pub(super) fn set(

@@ -12,7 +12,7 @@ use crate::namespace::rows::{BucketRow, BucketUsageRow};
 use crate::namespace::{identity, keys};
 use crate::rejection::LimitProblem;
 use crate::step::{ReadRows, Step, TransitionError};
-use crate::store::{Column, KeyRange, Read, StoreError};
+use crate::store::{Column, Read, StoreError};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -46,12 +46,7 @@ pub(super) fn quota(rows: &dyn Read, account: AccountId) -> Result<Option<Accoun
 }
 
 pub fn quotas(rows: &dyn Read) -> Result<Vec<AccountQuotaRow>, StoreError> {
-    let found = rows.rows(
-        Column::Buckets,
-        &KeyRange::prefix(keys::ACCOUNT_QUOTAS),
-        usize::MAX,
-    )?;
-    Ok(found.into_iter().map(|(_, row)| row).collect())
+    rows.all_rows(Column::Buckets, keys::ACCOUNT_QUOTAS)
 }
 
 /// Counts the accounts that have used at least 90% of their quota. Writes usually start to fail before a
@@ -64,9 +59,7 @@ pub fn accounts_near_quota(rows: &dyn Read) -> Result<u64, StoreError> {
 /// Sums the bucket usage of each account.
 pub fn totals(rows: &dyn Read) -> Result<BTreeMap<AccountId, u128>, StoreError> {
     let mut totals = BTreeMap::new();
-    for (_, bucket) in
-        rows.rows::<BucketRow>(Column::Buckets, &KeyRange::prefix(keys::BUCKETS), usize::MAX)?
-    {
+    for bucket in rows.all_rows::<BucketRow>(Column::Buckets, keys::BUCKETS)? {
         let usage: Option<BucketUsageRow> = rows.row(Column::Buckets, &keys::bucket_usage(bucket.bucket))?;
         *totals.entry(bucket.account()).or_default() += u128::from(usage.unwrap_or_default().total_bytes());
     }
