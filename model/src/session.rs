@@ -25,7 +25,7 @@ use crate::namespace;
 use crate::rejection::{ClusterReason, Rejection};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
-use crate::store::{Column, Direction, KeyRange, Read, StoreError};
+use crate::store::{Column, Direction, KeyRange, Read, StoreError, number_at_end};
 use serde::{Deserialize, Serialize};
 use std::ops::Bound;
 
@@ -208,13 +208,8 @@ fn delete_outcomes(step: &mut Step<'_>, range: &KeyRange, limit: usize) -> Resul
     for key in found {
         step.delete(Column::Outcomes, key);
     }
-    let invalid_key = || StoreError::Inconsistent("an outcome's key is malformed".to_owned());
-    last.map(|key| {
-        keys::tail::<8>(&key)
-            .map(u64::from_be_bytes)
-            .ok_or_else(invalid_key)
-    })
-    .transpose()
+    last.map(|key| number_at_end(&key, "an outcome's key"))
+        .transpose()
 }
 
 /// Checks that the session can accept a new outcome for `sequence`.

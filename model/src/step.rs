@@ -99,6 +99,25 @@ impl<'a> Step<'a> {
         });
     }
 
+    /// Writes `row`, or deletes the row at `key` if it is `None`.
+    pub(crate) fn put_or_delete<T: Versioned>(&mut self, column: Column, key: Bytes, row: Option<&T>) {
+        let value = row.map(|row| encode_at(row, self.level));
+        self.rows.change(Change { column, key, value });
+    }
+
+    /// Writes an 8-byte big-endian number.
+    pub(crate) fn put_number(&mut self, column: Column, key: Bytes, number: u64) {
+        self.put_bytes(column, key, Bytes::copy_from_slice(&number.to_be_bytes()));
+    }
+
+    /// Unlike [`Step::delete`], this changes no row if there is none at `key`.
+    pub(crate) fn delete_if_present(&mut self, column: Column, key: Bytes) -> Result<(), StoreError> {
+        if self.get(column, &key)?.is_some() {
+            self.delete(column, key);
+        }
+        Ok(())
+    }
+
     pub fn delete(&mut self, column: Column, key: Bytes) {
         self.rows.change(Change {
             column,

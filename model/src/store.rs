@@ -215,6 +215,20 @@ pub fn after_prefix(prefix: &[u8]) -> Option<Bytes> {
     Some(Bytes::from(key))
 }
 
+/// Decodes an 8-byte big-endian number. `what` names the bytes in the error.
+pub(crate) fn parse_number(bytes: &[u8], what: &str) -> Result<u64, StoreError> {
+    let length = bytes.len();
+    let invalid = |_| StoreError::Inconsistent(format!("{what} has an invalid length of {length} bytes"));
+    <[u8; 8]>::try_from(bytes)
+        .map(u64::from_be_bytes)
+        .map_err(invalid)
+}
+
+/// Like [`parse_number`], for the number with which `bytes` end.
+pub(crate) fn number_at_end(bytes: &[u8], what: &str) -> Result<u64, StoreError> {
+    parse_number(&bytes[bytes.len().saturating_sub(8)..], what)
+}
+
 /// Ends a scan if `is_done` is true, and otherwise continues with the next row.
 pub(crate) fn stop_if(is_done: bool) -> ControlFlow<()> {
     if is_done {

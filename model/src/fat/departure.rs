@@ -10,13 +10,13 @@
 
 use crate::codec::versioned;
 use crate::fat::rows::{DeviceState, LeaseState, VendorRow, VendorState};
-use crate::fat::{keys, plan, query, replacement, vendor};
+use crate::fat::{plan, query, replacement, vendor};
 use crate::ids::VendorId;
 use crate::levels::{DEPARTURE_LEVEL, FORGET_DATE_LEVEL, HISTORY_LEVEL};
 use crate::rejection::check_level;
 use crate::reply::Reply;
 use crate::step::{ReadRows as _, Step, TransitionError};
-use crate::store::{Column, KeyRange, Read, StoreError};
+use crate::store::{Column, KeyRange, Read, StoreError, number_at_end};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -65,8 +65,7 @@ pub fn pending(rows: &dyn Read) -> Result<Vec<VendorRow>, StoreError> {
     let found = rows.rows::<DepartureRow>(Column::Vendors, &KeyRange::prefix(DEPARTURES), usize::MAX)?;
     let mut pending = Vec::new();
     for (key, _) in found.into_iter().filter(|(_, row)| !row.completed) {
-        let id = keys::tail(&key).map(u64::from_be_bytes);
-        let id = id.ok_or_else(|| StoreError::Inconsistent("a departure has no vendor id".to_owned()))?;
+        let id = number_at_end(&key, "a departure's key")?;
         let row = query::vendor(rows, VendorId(id))?;
         pending.extend(row.filter(|row| row.state != VendorState::Revoked));
     }

@@ -326,7 +326,7 @@ pub(super) fn on_blob_deleted(
     referrers.on_blob_deleted(step, blob)?;
     checkout::on_blob_deleted(step, blob)?;
     retained::forget(step, blob)?;
-    retained::accounts::forget(step, retained::keys::blob_account(blob))?;
+    step.delete_if_present(Column::Blobs, retained::keys::blob_account(blob))?;
     Ok(())
 }
 

@@ -24,7 +24,7 @@ use crate::limits::{
 use crate::rejection;
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
-use crate::store::{Column, KeyRange, Read, StoreError};
+use crate::store::{Column, KeyRange, Read, StoreError, parse_number};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::ops::Bound;
@@ -187,20 +187,17 @@ pub(crate) fn record_vendor_change(
     let last = last_of_vendor(step, vendor)?;
     let changes = vec![PlacementChange::Counts { was, is }];
     if let Some(index) = write(step, HistorySubject::Vendor(vendor), last, changes)? {
-        let index = Bytes::copy_from_slice(&index.to_be_bytes());
-        step.put_bytes(Column::Vendors, keys::vendor_event(vendor), index);
+        step.put_number(Column::Vendors, keys::vendor_event(vendor), index);
     }
     Ok(())
 }
 
 /// Returns the log index of a vendor's newest event.
 pub fn last_of_vendor(rows: &dyn Read, vendor: VendorId) -> Result<Option<u64>, StoreError> {
-    let Some(index) = rows.get(Column::Vendors, &keys::vendor_event(vendor))? else {
-        return Ok(None);
-    };
-    let index = <[u8; 8]>::try_from(index.as_ref()).map(u64::from_be_bytes);
-    let inconsistent = |_| StoreError::Inconsistent(format!("the last event of {vendor} is not a log index"));
-    index.map(Some).map_err(inconsistent)
+    let index = |bytes: Bytes| parse_number(&bytes, &format!("the last event of {vendor}"));
+    rows.get(Column::Vendors, &keys::vendor_event(vendor))?
+        .map(index)
+        .transpose()
 }
 
 /// Writes an event that follows the one at `last`, and returns the log index of the newest event.

@@ -161,10 +161,7 @@ pub(crate) fn on_write(
     if entry == before && !cancels_round {
         return Ok(());
     }
-    match entry {
-        Some(entry) => step.put(Column::Blobs, key, &entry),
-        None => step.delete(Column::Blobs, key),
-    }
+    step.put_or_delete(Column::Blobs, key, entry.as_ref());
     let (bytes, now) = (chunk.row.plaintext_bytes, step.at.cluster_time);
     update(step, |state| {
         count(state, before, bytes, u64::saturating_sub);

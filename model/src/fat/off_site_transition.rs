@@ -117,11 +117,7 @@ fn oldest(rows: &dyn Read, limit: usize) -> Result<Vec<(Bytes, TransitionEntry)>
 }
 
 fn put_cursor(step: &mut Step<'_>, index: u64) {
-    step.put_bytes(
-        Column::System,
-        Bytes::from_static(keys::TRANSITIONS_CURSOR),
-        stamp(index),
-    );
+    step.put_number(Column::System, keys::TRANSITIONS_CURSOR.into(), index);
 }
 
 fn stamp(index: u64) -> Bytes {

@@ -352,10 +352,6 @@ pub(crate) fn scan_step(
 }
 
 fn put(step: &mut Step<'_>, vendor: VendorId, plan: &VendorPlan) {
-    let key = keys::vendor_plan(vendor);
-    if *plan == VendorPlan::default() {
-        step.delete(Column::Vendors, key);
-    } else {
-        step.put(Column::Vendors, key, plan);
-    }
+    let row = (*plan != VendorPlan::default()).then_some(plan);
+    step.put_or_delete(Column::Vendors, keys::vendor_plan(vendor), row);
 }

@@ -12,7 +12,7 @@ use crate::rejection::{ClusterReason, Field, Rejection, VendorReason, check_leve
 use crate::reply::Reply;
 use crate::signature::PublicKey;
 use crate::step::{Step, TransitionError};
-use crate::store::{Column, Read, StoreError};
+use crate::store::{Column, Read, StoreError, parse_number};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -286,15 +286,8 @@ pub fn capacities(devices: &[DeviceReport]) -> BTreeMap<&str, u64> {
 }
 
 fn id_at(rows: &dyn Read, key: &[u8]) -> Result<Option<VendorId>, StoreError> {
-    let Some(bytes) = rows.get(Column::Vendors, key)? else {
-        return Ok(None);
-    };
-    match <[u8; 8]>::try_from(bytes.as_ref()) {
-        Ok(id) => Ok(Some(VendorId(u64::from_be_bytes(id)))),
-        Err(_) => Err(StoreError::Inconsistent(
-            "a vendor index row does not contain an id".to_owned(),
-        )),
-    }
+    let id = |bytes: Bytes| parse_number(&bytes, "a vendor index row").map(VendorId);
+    rows.get(Column::Vendors, key)?.map(id).transpose()
 }
 
 fn check_request(request: &RegisterRequest, level: u32) -> Result<(), Rejection> {

@@ -131,16 +131,13 @@ pub(crate) fn change(step: &mut Step<'_>, change: &VendorBackupChange) -> Result
         VendorBackupChange::RecordFile(file) => {
             step.put(Column::System, file_key(file.id), file);
             if file.is_full && step.level >= CLOCK_CORRECTION_LEVEL {
-                let now = Bytes::copy_from_slice(&step.at.cluster_time.0.to_be_bytes());
-                step.put_bytes(Column::System, recorded_key(file.id), now);
+                step.put_number(Column::System, recorded_key(file.id), step.at.cluster_time.0);
             }
         }
         VendorBackupChange::ForgetFiles(ids) => {
             for id in ids {
                 step.delete(Column::System, file_key(*id));
-                if step.get(Column::System, &recorded_key(*id))?.is_some() {
-                    step.delete(Column::System, recorded_key(*id));
-                }
+                step.delete_if_present(Column::System, recorded_key(*id))?;
             }
         }
         VendorBackupChange::RecordIdle(idle) => update(step, |row| row.idle = *idle)?,

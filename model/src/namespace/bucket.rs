@@ -11,8 +11,7 @@ use crate::namespace::{document, features, grants, keys, lock, revalidate};
 use crate::rejection::{ObjectReason, Rejection};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
-use crate::store::{Column, KeyRange, Read, StoreError};
-use bytes::Bytes;
+use crate::store::{Column, KeyRange, Read, StoreError, parse_number};
 use std::ops::{Bound, ControlFlow};
 
 #[derive(Clone, Copy, Debug)]
@@ -78,11 +77,11 @@ pub(super) fn insert(
         settings_version: cluster::next_settings_version(step, 0)?,
     };
     step.put(Column::Buckets, keys::bucket(bucket), &row);
-    let id = Bytes::copy_from_slice(&bucket.0.to_be_bytes());
+
     if let Some(key) = grants::index_key(step.level, &row) {
-        step.put_bytes(Column::Buckets, key, id.clone());
+        step.put_number(Column::Buckets, key, bucket.0);
     }
-    step.put_bytes(Column::Buckets, keys::bucket_by_name(name), id);
+    step.put_number(Column::Buckets, keys::bucket_by_name(name), bucket.0);
     step.put(
         Column::Buckets,
         keys::bucket_usage(bucket),
@@ -258,20 +257,10 @@ fn set_count(step: &mut Step<'_>, user: UserId, created_count: u64) {
     if created_count == 0 {
         step.delete(Column::Buckets, key);
     } else {
-        step.put_bytes(
-            Column::Buckets,
-            key,
-            Bytes::copy_from_slice(&created_count.to_be_bytes()),
-        );
+        step.put_number(Column::Buckets, key, created_count);
     }
 }
 
 fn number(bytes: &[u8]) -> Result<u64, StoreError> {
-    let bytes = bytes.try_into().map_err(|_| {
-        StoreError::Inconsistent(format!(
-            "a number in the buckets column has an invalid length of {} bytes",
-            bytes.len()
-        ))
-    })?;
-    Ok(u64::from_be_bytes(bytes))
+    parse_number(bytes, "a number in the buckets column")
 }

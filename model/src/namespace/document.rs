@@ -43,13 +43,8 @@ pub fn set(
         return Ok(Reply::Done);
     }
     let key = keys::bucket_document(row.bucket, kind);
-    match document {
-        Some(text) => {
-            let text = text.to_owned();
-            step.put(Column::Buckets, key, &BucketDocumentRow { text });
-        }
-        None => step.delete(Column::Buckets, key),
-    }
+    let stored = document.map(str::to_owned).map(|text| BucketDocumentRow { text });
+    step.put_or_delete(Column::Buckets, key, stored.as_ref());
     super::bucket::settings_changed(step, row)?;
     Ok(Reply::Done)
 }
@@ -84,10 +79,7 @@ pub fn for_request_evaluation(
 pub(super) fn delete_all(step: &mut Step<'_>, bucket: BucketId) -> Result<(), StoreError> {
     name_stamps::set_of_policy(step, PolicyOwner::Bucket(bucket), 0)?;
     for kind in BucketDocumentKind::ALL {
-        let key = keys::bucket_document(bucket, kind);
-        if step.get(Column::Buckets, &key)?.is_some() {
-            step.delete(Column::Buckets, key);
-        }
+        step.delete_if_present(Column::Buckets, keys::bucket_document(bucket, kind))?;
     }
     Ok(())
 }

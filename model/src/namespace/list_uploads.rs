@@ -9,7 +9,7 @@ use crate::namespace::list::{common_prefix, seek_past};
 use crate::namespace::lookup::{UploadsReply, UploadsRequest};
 use crate::namespace::rows::UploadRow;
 use crate::step::ReadRows;
-use crate::store::{Column, Direction, KeyRange, Read, StoreError};
+use crate::store::{Column, Direction, KeyRange, Read, StoreError, number_at_end};
 use bytes::Bytes;
 use std::ops::Bound;
 
@@ -78,8 +78,7 @@ fn first(rows: &dyn Read, range: KeyRange) -> Result<Option<UploadRow>, StoreErr
     let dangling =
         || StoreError::Inconsistent("an upload index row refers to an upload that does not exist".to_owned());
     let Some(key) = found else { return Ok(None) };
-    let id = crate::fat::keys::tail::<8>(&key);
-    let upload = UploadId(u64::from_be_bytes(id.ok_or_else(dangling)?));
+    let upload = UploadId(number_at_end(&key, "an upload index key")?);
     let row: Option<UploadRow> = rows.row(Column::Uploads, &keys::upload(upload))?;
     row.ok_or_else(dangling).map(Some)
 }

@@ -9,7 +9,7 @@ use crate::namespace::lookup::{ByteRange, LocateSource, LocatedPart, LocatedSpan
 use crate::namespace::rows::{BlobStorage, Content, Extent, ManifestPage, VersionRow};
 use crate::namespace::{keys, parts};
 use crate::step::ReadRows;
-use crate::store::{Column, KeyRange, Read, StoreError};
+use crate::store::{Column, KeyRange, Read, StoreError, number_at_end};
 use std::ops::{Bound, ControlFlow, Range};
 
 /// Returns the first page of locations for `range` of a live version, and the part if `range` names one that
@@ -266,9 +266,7 @@ fn page_containing(
     let Some((key, page)) = rows.last_row(Column::Manifests, &range)? else {
         return Ok(None);
     };
-    let start = fat::keys::tail::<8>(&key)
-        .ok_or_else(|| StoreError::Inconsistent("a manifest page's key is too short".to_owned()))?;
-    Ok(Some((u64::from_be_bytes(start), page)))
+    Ok(Some((number_at_end(&key, "a manifest page's key")?, page)))
 }
 
 /// Returns the key range of the chunk rows that contain bytes `first..stop` of the extent's blob.

@@ -306,8 +306,5 @@ pub(crate) fn of_bucket(rows: &dyn Read, bucket: BucketId) -> Result<Option<Buck
 }
 
 pub(crate) fn forget_bucket(step: &mut Step<'_>, bucket: BucketId) -> Result<(), StoreError> {
-    if of_bucket(step, bucket)?.is_some() {
-        step.delete(Column::Buckets, keys::bucket_lock(bucket));
-    }
-    Ok(())
+    step.delete_if_present(Column::Buckets, keys::bucket_lock(bucket))
 }

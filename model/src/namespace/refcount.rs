@@ -17,7 +17,7 @@ use crate::namespace::rows::{
 };
 use crate::rejection::{BlobReason, Rejection};
 use crate::step::{ReadRows, Step, TransitionError};
-use crate::store::{Column, Direction, KeyRange, Read, StoreError};
+use crate::store::{Column, Direction, KeyRange, Read, StoreError, number_at_end};
 use crate::{fat, namespace};
 use bytes::Bytes;
 use std::ops::Bound;
@@ -237,7 +237,7 @@ pub(super) fn collect_manifest_page(
     }
     if !more {
         step.delete(Column::Manifests, keys::manifest(manifest));
-        accounts::forget(step, retained::keys::manifest_account(manifest))?;
+        step.delete_if_present(Column::Blobs, retained::keys::manifest_account(manifest))?;
         fat::checkout::on_manifest_deleted(step, manifest)?;
     }
     Ok(more)
@@ -265,7 +265,7 @@ pub(super) fn collect_upload_page(step: &mut Step<'_>, upload: UploadId) -> Resu
         step.delete(Column::Uploads, key);
     }
     if !more {
-        accounts::forget(step, retained::keys::upload_account(upload))?;
+        step.delete_if_present(Column::Blobs, retained::keys::upload_account(upload))?;
         let key = keys::upload(upload);
         let row: Option<UploadRow> = step.row(Column::Uploads, &key)?;
         if row.is_some_and(|row| !matches!(row.state, UploadState::Completed { .. })) {
@@ -304,9 +304,7 @@ pub fn expire_completed_uploads(step: &mut Step<'_>, now: ClusterTime) -> Result
     };
     let due = step.row_keys(Column::Uploads, &range, Direction::Forward, ROWS_PER_TICK / 2)?;
     for key in due {
-        let upload = fat::keys::tail::<8>(&key)
-            .map(|id| UploadId(u64::from_be_bytes(id)))
-            .ok_or_else(|| StoreError::Inconsistent("an upload's key is too short".to_owned()))?;
+        let upload = UploadId(number_at_end(&key, "an upload's key")?);
         step.delete(Column::Uploads, keys::upload(upload));
         step.delete(Column::Uploads, key);
     }

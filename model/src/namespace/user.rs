@@ -10,7 +10,6 @@ use crate::rejection::{Field, IdentityReason, Rejection};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
-use bytes::Bytes;
 
 /// Creates a user with its first access key.
 ///
@@ -45,8 +44,7 @@ pub fn create(
         sealed_secret: sealed_secret.clone(),
     };
     step.put(Column::Users, keys::user(user), &row);
-    let id = Bytes::copy_from_slice(&user.0.to_be_bytes());
-    step.put_bytes(Column::Users, keys::user_by_name(name), id);
+    step.put_number(Column::Users, keys::user_by_name(name), user.0);
     step.put(Column::Users, keys::access_key(access_key), &key_row);
     identity::name_stamps::stamp_name(step, user)?;
     Ok(Reply::User(user))

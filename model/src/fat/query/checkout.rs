@@ -8,7 +8,7 @@ use crate::ids::{CopyId, VendorId};
 use crate::limits::CHECKOUT_RECEIPTS_PER_PAGE;
 use crate::signature::PublicKey;
 use crate::step::ReadRows;
-use crate::store::{Column, KeyRange, Read, StoreError};
+use crate::store::{Column, KeyRange, Read, StoreError, number_at_end};
 use serde::{Deserialize, Serialize};
 
 /// A checkout record with one page of its receipts.
@@ -49,8 +49,7 @@ pub fn checkout(
     let more = found.len() > CHECKOUT_RECEIPTS_PER_PAGE;
     let (mut receipts, mut last) = (Vec::new(), None);
     for (key, link) in found.into_iter().take(CHECKOUT_RECEIPTS_PER_PAGE) {
-        let index = keys::tail::<8>(&key).map(u64::from_be_bytes);
-        let index = index.ok_or_else(|| StoreError::Inconsistent("a receipt has no index".to_owned()))?;
+        let index = number_at_end(&key, "a receipt's key")?;
         last = Some(index);
         // The oldest receipts are pruned early when there are too many.
         if let Some(kept) = rows.row::<DeletionReceiptRow>(Column::Blobs, &keys::deletion_receipt(index))? {

@@ -42,10 +42,9 @@ pub use vendors::{
 };
 
 use crate::codec::Versioned;
-use crate::fat::keys;
 use crate::ids::VendorId;
 use crate::step::{ReadRows, decode_row};
-use crate::store::{Column, KeyRange, Read, StoreError, stop_if};
+use crate::store::{Column, KeyRange, Read, StoreError, number_at_end, stop_if};
 use std::ops::ControlFlow;
 
 /// Returns up to `limit` rows of `range` that satisfy `keep`.
@@ -88,11 +87,6 @@ fn by_vendor<T: Versioned>(
     let found = rows.rows::<T>(column, &KeyRange::prefix(prefix), usize::MAX)?;
     found
         .into_iter()
-        .map(|(key, row)| Ok((VendorId(id_at_end(&key)?), row)))
+        .map(|(key, row)| Ok((VendorId(number_at_end(&key, "a vendor's key")?), row)))
         .collect()
-}
-
-fn id_at_end(key: &[u8]) -> Result<u64, StoreError> {
-    let not_a_key = || StoreError::Inconsistent("a key does not end in an id".to_owned());
-    keys::tail::<8>(key).map(u64::from_be_bytes).ok_or_else(not_a_key)
 }

@@ -1,13 +1,13 @@
 //! Queries about vendors, their space by device class, and the copies that they store.
 
-use super::{by_vendor, id_at_end, scan_rows, select};
+use super::{by_vendor, scan_rows, select};
 use crate::fat::keys;
 use crate::fat::rows::{ChunkLocation, DeviceState, SpaceRow, VendorReleaseRow, VendorRow, VendorState};
 use crate::ids::{CopyId, VendorId};
 use crate::limits::LIST_SCAN_ROWS_MAX;
 use crate::signature::PublicKey;
 use crate::step::ReadRows;
-use crate::store::{Column, KeyRange, Read, StoreError};
+use crate::store::{Column, KeyRange, Read, StoreError, parse_number};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, ControlFlow};
@@ -83,7 +83,7 @@ pub fn vendor_by_key(rows: &dyn Read, key: &PublicKey) -> Result<Option<VendorRo
     let Some(id) = rows.get(Column::Vendors, &keys::vendor_by_key(key))? else {
         return Ok(None);
     };
-    vendor(rows, VendorId(id_at_end(&id)?))
+    vendor(rows, VendorId(parse_number(&id, "a vendor index row")?))
 }
 
 /// Returns the part of a vendor's capacity that live copies do not occupy. It is `None` unless the vendor and all its devices

@@ -6,13 +6,12 @@
 //! it is revived, because its copies must leave the index and the total in which they were entered.
 
 use super::{Deletion, keys, state};
-use crate::fat::keys::tail;
 use crate::fat::query;
 use crate::fat::rows::CopyRow;
 use crate::ids::{AccountId, BlobId, VendorId};
 use crate::levels::RETAINED_ACCOUNTS_LEVEL;
 use crate::step::{ReadRows, Step};
-use crate::store::{Column, Direction, KeyRange, Read, StoreError};
+use crate::store::{Column, Direction, KeyRange, Read, StoreError, number_at_end};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
@@ -52,13 +51,6 @@ pub(crate) fn recorded(rows: &dyn Read, key: &[u8]) -> Result<AccountId, StoreEr
     value.map_or(Ok(AccountId::FIRST), |value| last_number(&value).map(AccountId))
 }
 
-pub(crate) fn forget(step: &mut Step<'_>, key: Bytes) -> Result<(), StoreError> {
-    if step.get(Column::Blobs, &key)?.is_some() {
-        step.delete(Column::Blobs, key);
-    }
-    Ok(())
-}
-
 /// Returns the account that is charged with the chunks of `blob` that `deletion` has marked.
 pub fn of_mark(rows: &dyn Read, blob: BlobId, deletion: &Deletion) -> Result<AccountId, StoreError> {
     match rows.get(Column::Blobs, &keys::blob_account(blob))? {
@@ -96,7 +88,5 @@ pub(super) fn change_total(
 }
 
 fn last_number(bytes: &[u8]) -> Result<u64, StoreError> {
-    tail::<8>(bytes).map(u64::from_be_bytes).ok_or_else(|| {
-        StoreError::Inconsistent("a row about an account's retained data is too short".to_owned())
-    })
+    number_at_end(bytes, "a row about an account's retained data")
 }

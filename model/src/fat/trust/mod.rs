@@ -142,12 +142,8 @@ fn set_probation(
 }
 
 fn put(step: &mut Step<'_>, vendor: VendorId, row: TrustRow) {
-    let key = keys::vendor_trust(vendor);
-    if row == TrustRow::default() {
-        step.delete(Column::Vendors, key);
-    } else {
-        step.put(Column::Vendors, key, &row);
-    }
+    let row = (row != TrustRow::default()).then_some(&row);
+    step.put_or_delete(Column::Vendors, keys::vendor_trust(vendor), row);
 }
 
 fn check_owner(owner: &str) -> Result<(), Rejection> {

@@ -77,14 +77,8 @@ pub(super) fn announce(
             step.delete(Column::System, key);
         }
     }
-    match next {
-        Some(kek) => step.put(
-            Column::System,
-            announcement(session),
-            &KekAnnouncement { session, kek },
-        ),
-        None => step.delete(Column::System, announcement(session)),
-    }
+    let row = next.map(|kek| KekAnnouncement { session, kek });
+    step.put_or_delete(Column::System, announcement(session), row.as_ref());
     Ok(())
 }
 

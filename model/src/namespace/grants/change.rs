@@ -1,8 +1,6 @@
 //! Commands that change access to buckets and objects.
 
-use super::{
-    AccountBlockRow, BucketGrantsRow, GRANTS_MAX, block_key, bucket_key, bucket_row, forget_account,
-};
+use super::{AccountBlockRow, BucketGrantsRow, GRANTS_MAX, block_key, bucket_key, bucket_row};
 use crate::cluster_time::WallTime;
 use crate::ids::{AccountId, SessionId, VersionName};
 use crate::namespace::lock::{self, BucketLock};
@@ -131,10 +129,8 @@ pub(crate) fn decide(
             block,
         } => {
             revalidate::check_actor(step, *actor)?;
-            match *block {
-                Some(block) => step.put(Column::Buckets, block_key(*account), &AccountBlockRow { block }),
-                None => forget_account(step, *account),
-            }
+            let row = block.map(|block| AccountBlockRow { block });
+            step.put_or_delete(Column::Buckets, block_key(*account), row.as_ref());
         }
     }
     Ok(Reply::Done)
@@ -206,11 +202,8 @@ fn set_bucket(
     if row.access == access && bucket_row(step, row.bucket)? == *grants {
         return Ok(());
     }
-    if *grants == BucketGrantsRow::default() {
-        step.delete(Column::Buckets, bucket_key(row.bucket));
-    } else {
-        step.put(Column::Buckets, bucket_key(row.bucket), grants);
-    }
+    let stored = (*grants != BucketGrantsRow::default()).then_some(grants);
+    step.put_or_delete(Column::Buckets, bucket_key(row.bucket), stored);
     bucket::settings_changed(step, BucketRow { access, ..row })
 }
 

@@ -73,10 +73,7 @@ pub(crate) fn of_bucket(rows: &dyn Read, bucket: BucketId) -> Result<Option<Buck
 
 /// Deletes the grants row of a bucket that is being deleted.
 pub(crate) fn forget_bucket(step: &mut Step<'_>, bucket: BucketId) -> Result<(), TransitionError> {
-    if step.get(Column::Buckets, &bucket_key(bucket))?.is_some() {
-        step.delete(Column::Buckets, bucket_key(bucket));
-    }
-    Ok(())
+    Ok(step.delete_if_present(Column::Buckets, bucket_key(bucket))?)
 }
 
 /// Deletes an account's public access block, either on request or because the account is being deleted.

@@ -3,7 +3,7 @@
 
 use super::{EntityRow, Kind, Link, PolicyName, PolicyOwner};
 use crate::ids::{AccountId, UserId};
-use crate::store::StoreError;
+use crate::store::{StoreError, parse_number};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 
@@ -149,11 +149,5 @@ pub(super) fn value(id: UserId) -> Bytes {
 
 /// The inverse of [`value`].
 pub(super) fn id(value: &[u8]) -> Result<UserId, StoreError> {
-    let bytes = value.try_into().map_err(|_| {
-        StoreError::Inconsistent(format!(
-            "an id in the users column has an invalid length of {} bytes",
-            value.len()
-        ))
-    })?;
-    Ok(UserId(u64::from_be_bytes(bytes)))
+    parse_number(value, "an id in the users column").map(UserId)
 }

@@ -12,7 +12,6 @@ use crate::namespace::user;
 use crate::rejection::{Quota, Reason};
 use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
-use bytes::Bytes;
 
 /// Caps the skip, so that a restore under a clock that is far ahead still leaves an eighth of the numbers. A
 /// correct clock reaches the cap in 2079.
@@ -28,11 +27,7 @@ fn skipped(rows: &dyn Read) -> Result<u64, StoreError> {
 pub(super) fn skip_lost_accounts(step: &mut Step<'_>) -> Result<(), StoreError> {
     let last = entities::indexed(step, keys::LAST_ACCOUNT)?.unwrap_or_default();
     let last = AccountId::of(last).max(AccountId(skipped(step)?));
-    step.put_bytes(
-        Column::Users,
-        Bytes::from_static(keys::LAST_ACCOUNT),
-        keys::value(last.root()),
-    );
+    step.put_number(Column::Users, keys::LAST_ACCOUNT.into(), last.root().0);
     Ok(())
 }
 
@@ -47,10 +42,6 @@ pub(super) fn mint(step: &mut Step<'_>, account: AccountId) -> Result<UserId, Tr
         return Err(Reason::Quota(Quota::EntityIds, last).into());
     }
     let serial = last + 1;
-    step.put_bytes(
-        Column::Users,
-        Bytes::from_static(keys::LAST_SERIAL),
-        keys::value(UserId(serial)),
-    );
+    step.put_number(Column::Users, keys::LAST_SERIAL.into(), serial);
     Ok(UserId(account.root().0 | serial))
 }

@@ -64,11 +64,8 @@ pub(crate) fn set(step: &mut Step<'_>, command: &SetAdminRights) -> Result<(), T
     {
         return Err(Rejection::StaleSettings.into());
     }
-    let key = keys::admin_rights(row.user);
-    match command.rights {
-        AdminRights::None => step.delete(Column::Users, key),
-        rights => step.put(Column::Users, key, &rights),
-    }
+    let stored = (command.rights != AdminRights::None).then_some(&command.rights);
+    step.put_or_delete(Column::Users, keys::admin_rights(row.user), stored);
     Ok(())
 }
 

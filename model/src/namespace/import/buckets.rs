@@ -139,8 +139,5 @@ pub(super) fn of_import(rows: &dyn Read, import: ImportId) -> Result<Vec<Importe
 }
 
 pub(crate) fn forget_bucket(step: &mut Step<'_>, bucket: BucketId) -> Result<(), StoreError> {
-    if step.get(Column::Buckets, &keys::bucket(bucket))?.is_some() {
-        step.delete(Column::Buckets, keys::bucket(bucket));
-    }
-    Ok(())
+    step.delete_if_present(Column::Buckets, keys::bucket(bucket))
 }

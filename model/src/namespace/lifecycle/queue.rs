@@ -14,11 +14,10 @@ use super::bucket_key;
 use super::clock::Clock;
 use crate::cluster_time::WallTime;
 use crate::codec::versioned;
-use crate::fat;
 use crate::ids::{BlobId, BucketId, Digest, ManifestId, UploadId, VersionId};
 use crate::namespace::rows::{BlobStorage, Content};
 use crate::step::{ReadRows, Step};
-use crate::store::{Column, KeyRange, Read, StoreError};
+use crate::store::{Column, KeyRange, Read, StoreError, number_at_end};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::ops::Bound;
@@ -183,11 +182,7 @@ pub(super) fn set(
         None => {}
     }
     step.put(Column::Uploads, due_key(due, &name), task);
-    step.put_bytes(
-        Column::Uploads,
-        name_key(&name),
-        Bytes::copy_from_slice(&due.0.to_be_bytes()),
-    );
+    step.put_number(Column::Uploads, name_key(&name), due.0);
     Ok(())
 }
 
@@ -201,7 +196,5 @@ pub(super) fn remove(step: &mut Step<'_>, name: &[u8]) -> Result<(), StoreError>
 
 /// Decodes the last 8 bytes as a number.
 pub fn last_number(bytes: &[u8]) -> Result<u64, StoreError> {
-    fat::keys::tail::<8>(bytes)
-        .map(u64::from_be_bytes)
-        .ok_or_else(|| StoreError::Inconsistent("a row of lifecycle rules is too short".to_owned()))
+    number_at_end(bytes, "a row of lifecycle rules")
 }

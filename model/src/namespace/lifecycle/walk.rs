@@ -133,10 +133,8 @@ pub(super) fn resume(step: &mut Step<'_>, bucket: BucketId) -> Result<(), StoreE
             return Ok(());
         }
     }
-    match evaluator.and(walk.next_phase()) {
-        Some(next) => step.put(Column::Buckets, bucket_key(WALKS, bucket), &next),
-        None => step.delete(Column::Buckets, bucket_key(WALKS, bucket)),
-    }
+    let next = evaluator.and(walk.next_phase());
+    step.put_or_delete(Column::Buckets, bucket_key(WALKS, bucket), next.as_ref());
     Ok(())
 }
 

@@ -38,10 +38,7 @@ pub(super) fn finish_resync(step: &mut Step<'_>, bucket: BucketId) -> Result<(),
 
 pub(super) fn forget(step: &mut Step<'_>, bucket: BucketId) -> Result<(), StoreError> {
     // Deleting an absent row would change the replicas' digest at released levels.
-    if mark(step, bucket)?.is_some() {
-        step.delete(Column::Buckets, keys::failure(bucket));
-    }
-    Ok(())
+    step.delete_if_present(Column::Buckets, keys::failure(bucket))
 }
 
 fn mark(rows: &dyn Read, bucket: BucketId) -> Result<Option<Bytes>, StoreError> {

@@ -2,7 +2,7 @@
 
 use super::ConfigurationKind;
 use crate::ids::{BucketId, TargetId};
-use crate::store::StoreError;
+use crate::store::{StoreError, number_at_end};
 use bytes::Bytes;
 
 /// The key prefix of targets in `Column::System`. The target id follows.
@@ -20,9 +20,7 @@ fn numbered(prefix: &[u8], number: u64) -> Bytes {
 
 /// Returns the number at the end of a key.
 pub(super) fn number(key: &[u8]) -> Result<u64, StoreError> {
-    key.last_chunk()
-        .map(|bytes| u64::from_be_bytes(*bytes))
-        .ok_or_else(|| StoreError::Inconsistent("an outbox key is malformed".to_owned()))
+    number_at_end(key, "an outbox key")
 }
 
 pub(super) fn target(target: TargetId) -> Bytes {

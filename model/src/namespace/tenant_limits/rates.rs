@@ -23,11 +23,8 @@ versioned!(RateLimitRow);
 pub(super) fn set(step: &mut Step<'_>, row: &RateLimitRow) -> Result<(), TransitionError> {
     identity::require_account(step, row.account)?;
     let key = keys::account_rate_limit(row.account);
-    if row.requests_per_second.is_some() || row.bytes_per_second.is_some() {
-        step.put(Column::Buckets, key, row);
-    } else {
-        step.delete(Column::Buckets, key);
-    }
+    let is_limited = row.requests_per_second.is_some() || row.bytes_per_second.is_some();
+    step.put_or_delete(Column::Buckets, key, is_limited.then_some(row));
     Ok(())
 }
 

@@ -79,12 +79,9 @@ fn get(rows: &dyn Read, scope: LimitScope) -> Result<Option<ReservationLimit>, S
     Ok(row.map(|row| row.limit))
 }
 
-fn put(step: &mut Step<'_>, scope: LimitScope, limit: ReservationLimit) {
-    step.put(
-        Column::Users,
-        keys::reservation_limit(scope),
-        &ReservationLimitRow { scope, limit },
-    );
+fn put(step: &mut Step<'_>, scope: LimitScope, limit: Option<ReservationLimit>) {
+    let row = limit.map(|limit| ReservationLimitRow { scope, limit });
+    step.put_or_delete(Column::Users, keys::reservation_limit(scope), row.as_ref());
 }
 
 pub fn all(rows: &dyn Read) -> Result<Vec<(LimitScope, ReservationLimit)>, StoreError> {
@@ -105,10 +102,7 @@ pub(super) fn set(
                 .ok_or(Rejection::NoSuchUser)?;
         }
     }
-    match limit {
-        Some(limit) => put(step, scope, limit),
-        None => step.delete(Column::Users, keys::reservation_limit(scope)),
-    }
+    put(step, scope, limit);
     Ok(())
 }
 
@@ -116,7 +110,7 @@ pub(super) fn set(
 /// every new store. A store whose users could already reserve space stays unlimited.
 pub(crate) fn set_first_default(step: &mut Step<'_>, from: u32, to: u32) {
     if from < RESERVATION_LEVEL && to >= LIMITS_LEVEL {
-        put(step, LimitScope::Default, NEW_STORE_DEFAULT);
+        put(step, LimitScope::Default, Some(NEW_STORE_DEFAULT));
     }
 }
 
