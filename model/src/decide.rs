@@ -443,10 +443,10 @@ fn session_transition(
         SessionCommand::NoteTransfers(transfers) => fat::ledger::record_transfers(step, transfers),
         SessionCommand::Lock(command) => namespace::lock::decide(step, command),
         SessionCommand::Edit(command) => namespace::edit::decide(step, session, command),
-        SessionCommand::Identity(command) => namespace::identity::decide(step, session, command),
-        SessionCommand::Grants(command) => namespace::grants::decide(step, session, command),
+        SessionCommand::Identity(command) => namespace::identity::decide(step, command),
+        SessionCommand::Grants(command) => namespace::grants::decide(step, command),
         SessionCommand::Encryption(command) => namespace::encryption::decide(step, session, command),
-        SessionCommand::Lifecycle(command) => namespace::lifecycle::decide(step, session, command),
+        SessionCommand::Lifecycle(command) => namespace::lifecycle::decide(step, command),
         SessionCommand::Outbox(command) => {
             namespace::outbox::decide(step, session, command, |step, requested| {
                 step.origin = Some(requested.origin);

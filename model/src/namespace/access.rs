@@ -17,8 +17,7 @@ pub fn set_bucket(
     bucket: BucketRef,
     access: BucketAccess,
 ) -> Result<Reply, TransitionError> {
-    let row = revalidate::check_bucket(step, bucket)?;
-    revalidate::check_actor(step, actor)?;
+    let row = revalidate::check_write(step, actor, bucket)?;
     if row.access != access {
         super::bucket::settings_changed(step, BucketRow { access, ..row })?;
     }
@@ -34,8 +33,7 @@ pub fn set_object(
     acl: CannedAcl,
 ) -> Result<Reply, TransitionError> {
     bounds::check_key(key)?;
-    let bucket = revalidate::check_bucket(step, bucket)?;
-    revalidate::check_actor(step, actor)?;
+    let bucket = revalidate::check_write(step, actor, bucket)?;
     let mut row = version::for_update(step, bucket.bucket, key, version, seen)?;
     row.metadata.set_grants(row.metadata.stored_for(), acl.grants());
     version::save_change(step, &bucket, key, row)

@@ -77,7 +77,6 @@ pub(super) fn insert(
         settings_version: cluster::next_settings_version(step, 0)?,
     };
     step.put(Column::Buckets, keys::bucket(bucket), &row);
-
     if let Some(key) = grants::index_key(step.level, &row) {
         step.put_number(Column::Buckets, key, bucket.0);
     }
@@ -98,8 +97,7 @@ pub fn set_versioning(
     bucket: BucketRef,
     versioning: Versioning,
 ) -> Result<Reply, TransitionError> {
-    let mut row = revalidate::check_bucket(step, bucket)?;
-    revalidate::check_actor(step, actor)?;
+    let mut row = revalidate::check_write(step, actor, bucket)?;
     if versioning == Versioning::Off {
         return Err(ObjectReason::VersioningOff.into());
     }
@@ -173,8 +171,7 @@ pub fn totals(rows: &dyn Read) -> Result<Totals, StoreError> {
 
 /// Deletes a bucket. Rejects with `BucketNotEmpty` if it has versions, delete markers or open uploads.
 pub fn delete(step: &mut Step<'_>, actor: Actor, bucket: BucketRef) -> Result<Reply, TransitionError> {
-    let row = revalidate::check_bucket(step, bucket)?;
-    revalidate::check_actor(step, actor)?;
+    let row = revalidate::check_write(step, actor, bucket)?;
     let versions = KeyRange::prefix(&row.bucket.0.to_be_bytes());
     let uploads = KeyRange::prefix(&keys::uploads_in_bucket(row.bucket));
     if step.has_rows(Column::Versions, &versions)? || step.has_rows(Column::Uploads, &uploads)? {

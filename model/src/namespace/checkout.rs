@@ -31,8 +31,7 @@ pub fn release(step: &mut Step<'_>, command: &CheckOut) -> Result<Reply, Transit
     if step.at.cluster_time > command.expires {
         return Err(ObjectReason::OfferExpired.into());
     }
-    let bucket = revalidate::check_bucket(step, command.bucket)?;
-    revalidate::check_actor(step, command.actor)?;
+    let bucket = revalidate::check_write(step, command.actor, command.bucket)?;
     let found = version::of_id(step, bucket.bucket, &command.key, command.version)?;
     let Some(VersionEntry::Object(object)) = found else {
         return Err(Rejection::NoSuchVersion.into());

@@ -36,8 +36,7 @@ use bytes::Bytes;
 /// Rejects with `PartsChanged` if the completion must start over, and with `InvalidPart`, `InvalidPartOrder`
 /// or `PartTooSmall` for an invalid part list.
 pub fn slice(step: &mut Step<'_>, slice: &CompleteSlice) -> Result<Reply, TransitionError> {
-    revalidate::check_bucket(step, slice.bucket)?;
-    revalidate::check_actor(step, slice.actor)?;
+    revalidate::check_write(step, slice.actor, slice.bucket)?;
     let mut upload =
         upload::named(step, slice.bucket.bucket, &slice.key, slice.upload)?.ok_or(Rejection::NoSuchUpload)?;
     if let UploadState::Completed {
@@ -248,8 +247,7 @@ pub fn complete(step: &mut Step<'_>, complete: &CompleteUpload) -> Result<Reply,
     let bucket = complete.bucket.bucket;
     let key = complete.key.as_str();
     bounds::check_checksum(step.level, complete.checksum.as_ref())?;
-    let bucket_row = revalidate::check_bucket(step, complete.bucket)?;
-    revalidate::check_actor(step, complete.actor)?;
+    let bucket_row = revalidate::check_write(step, complete.actor, complete.bucket)?;
     let mut upload = upload::named(step, bucket, key, complete.upload)?.ok_or(Rejection::NoSuchUpload)?;
     if let UploadState::Completed {
         version,

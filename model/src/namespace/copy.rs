@@ -25,8 +25,7 @@ pub fn object(step: &mut Step<'_>, copy: &CopyObject) -> Result<Reply, Transitio
     bounds::check_metadata(&copy.metadata)?;
     bounds::check_checksum(step.level, copy.checksum.as_ref())?;
     revalidate::check_source_bucket(step, copy.source)?;
-    let bucket = revalidate::check_bucket(step, copy.target)?;
-    revalidate::check_actor(step, copy.actor)?;
+    let bucket = revalidate::check_write(step, copy.actor, copy.target)?;
     date_version(step, bucket.bucket, copy.now)?;
     let target = Target::find(step, &bucket, &copy.key)?;
     version::check_conditions(step.level, target.live(), &copy.conditions)?;

@@ -27,8 +27,7 @@ pub fn copy(step: &mut Step<'_>, command: &CopyPart) -> Result<Reply, Transition
     bounds::check_key(&command.source_key)?;
     bounds::check_checksum(step.level, command.checksum.as_ref())?;
     revalidate::check_source_bucket(step, command.source)?;
-    let target = revalidate::check_bucket(step, command.target)?;
-    revalidate::check_actor(step, command.actor)?;
+    let target = revalidate::check_write(step, command.actor, command.target)?;
     let upload = upload::open(step, command.target, &command.key, command.upload)?;
     let bucket = command.source.bucket;
     let source = copy::source(step, bucket, &command.source_key, &command.version)?;

@@ -23,8 +23,7 @@ pub fn object(
     removal: Removal,
 ) -> Result<Reply, TransitionError> {
     bounds::check_key(&delete.key)?;
-    let bucket = revalidate::check_bucket(step, delete.bucket)?;
-    revalidate::check_actor(step, delete.actor)?;
+    let bucket = revalidate::check_write(step, delete.actor, delete.bucket)?;
     let target = Target::find(step, &bucket, &delete.key)?;
     version::check_conditions(step.level, target.live(), &delete.conditions)?;
     match delete.version {

@@ -27,8 +27,7 @@ pub fn set(
     {
         return Err(ObjectReason::DocumentLength { bytes: text.len() }.into());
     }
-    let row = revalidate::check_bucket(step, bucket)?;
-    revalidate::check_actor(step, actor)?;
+    let row = revalidate::check_write(step, actor, bucket)?;
     if let (BucketDocumentKind::StorageClass, Some(class)) = (kind, document) {
         query::class(step, class)?.ok_or_else(|| Rejection::NoSuchClass(class.to_owned()))?;
     }

@@ -28,8 +28,7 @@ pub fn object(
     bounds::check_key(&finalize.key)?;
     bounds::check_metadata(&finalize.metadata)?;
     bounds::check_checksum(step.level, finalize.checksum.as_ref())?;
-    let bucket = revalidate::check_bucket(step, finalize.bucket)?;
-    revalidate::check_actor(step, finalize.actor)?;
+    let bucket = revalidate::check_write(step, finalize.actor, finalize.bucket)?;
     revalidate::check_class(step, &finalize.class)?;
     date_version(step, bucket.bucket, finalize.now)?;
     let target = Target::find(step, &bucket, &finalize.key)?;

@@ -167,8 +167,7 @@ pub enum LockChange {
 pub(crate) fn decide(step: &mut Step<'_>, command: &LockCommand) -> Result<Reply, TransitionError> {
     match command {
         LockCommand::Configure { actor, bucket, lock } => {
-            let row = revalidate::check_bucket(step, *bucket)?;
-            revalidate::check_actor(step, *actor)?;
+            let row = revalidate::check_write(step, *actor, *bucket)?;
             configure(step, row, *lock).map(|()| Reply::Done)
         }
         LockCommand::Change(request) => change(step, request),
@@ -198,8 +197,7 @@ pub(crate) fn configure(
 
 fn change(step: &mut Step<'_>, request: &ChangeLock) -> Result<Reply, TransitionError> {
     bounds::check_key(&request.key)?;
-    let bucket = revalidate::check_bucket(step, request.bucket)?;
-    revalidate::check_actor(step, request.actor)?;
+    let bucket = revalidate::check_write(step, request.actor, request.bucket)?;
     of_bucket(step, bucket.bucket)?.ok_or(LockProblem::NotEnabled)?;
     let mut row = version::for_update(
         step,

@@ -11,6 +11,13 @@ use crate::rejection::Rejection;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Read};
 
+/// Applies [`check_bucket`] and then [`check_actor`], and returns the bucket.
+pub fn check_write(step: &Step<'_>, actor: Actor, bucket: BucketRef) -> Result<BucketRow, TransitionError> {
+    let row = check_bucket(step, bucket)?;
+    check_actor(step, actor)?;
+    Ok(row)
+}
+
 /// Like [`check_source_bucket`], for a bucket that the command changes. The buckets of an import are read-only.
 pub fn check_bucket(step: &Step<'_>, expected: BucketRef) -> Result<BucketRow, TransitionError> {
     import::admit(step, check_source_bucket(step, expected)?)

@@ -13,8 +13,7 @@ use crate::step::{Step, TransitionError};
 pub fn set(step: &mut Step<'_>, set: &SetObjectTags) -> Result<Reply, TransitionError> {
     bounds::check_key(&set.key)?;
     bounds::check_tags(&set.tags)?;
-    let bucket = revalidate::check_bucket(step, set.bucket)?;
-    revalidate::check_actor(step, set.actor)?;
+    let bucket = revalidate::check_write(step, set.actor, set.bucket)?;
     let mut row = version::for_update(step, bucket.bucket, &set.key, set.version, set.seen.as_ref())?;
     row.metadata.tags.clone_from(&set.tags);
     version::save_change(step, &bucket, &set.key, row)

@@ -99,8 +99,7 @@ pub fn finalize_part(
         return Err(UploadReason::InlinePart.into());
     }
     bounds::check_checksum(step.level, finalize.checksum.as_ref())?;
-    let bucket = revalidate::check_bucket(step, finalize.bucket)?;
-    revalidate::check_actor(step, finalize.actor)?;
+    let bucket = revalidate::check_write(step, finalize.actor, finalize.bucket)?;
     let upload = open(step, finalize.bucket, &finalize.key, finalize.upload)?;
     let content = finalize::store_body(step, session, &upload.class, &finalize.body)?;
     let extent = content.extent();
@@ -184,8 +183,7 @@ pub fn abort(
     key: &str,
     upload: UploadRef,
 ) -> Result<Reply, TransitionError> {
-    revalidate::check_bucket(step, bucket)?;
-    revalidate::check_actor(step, actor)?;
+    revalidate::check_write(step, actor, bucket)?;
     let row = open(step, bucket, key, upload)?;
     discard(step, &row)?;
     Ok(Reply::Done)

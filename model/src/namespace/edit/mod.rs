@@ -39,8 +39,7 @@ pub(crate) fn decide(
 }
 
 fn unversioned(step: &Step<'_>, actor: Actor, bucket: BucketRef) -> Result<BucketRow, TransitionError> {
-    let row = revalidate::check_bucket(step, bucket)?;
-    revalidate::check_actor(step, actor)?;
+    let row = revalidate::check_write(step, actor, bucket)?;
     if row.versioning != Versioning::Off {
         return Err(EditProblem::Versioned.into());
     }

@@ -123,8 +123,7 @@ fn update_object(step: &mut Step<'_>, update: &UpdateEncryption) -> Result<Reply
     let to = ObjectEncryption::Kms(update.to.clone());
     to.check_bounds()?;
     bounds::check_key(&update.key)?;
-    let bucket = revalidate::check_bucket(step, update.bucket)?;
-    revalidate::check_actor(step, update.actor)?;
+    let bucket = revalidate::check_write(step, update.actor, update.bucket)?;
     let mut row = version::for_update(
         step,
         bucket.bucket,

@@ -2,7 +2,7 @@
 
 use super::{AccountBlockRow, BucketGrantsRow, GRANTS_MAX, block_key, bucket_key, bucket_row};
 use crate::cluster_time::WallTime;
-use crate::ids::{AccountId, SessionId, VersionName};
+use crate::ids::{AccountId, VersionName};
 use crate::namespace::lock::{self, BucketLock};
 use crate::namespace::request::{Actor, BucketRef, ObservedVersion};
 use crate::namespace::rows::{
@@ -88,11 +88,7 @@ pub struct SetObjectGrants {
     pub grants: Vec<Grant>,
 }
 
-pub(crate) fn decide(
-    step: &mut Step<'_>,
-    _session: SessionId,
-    command: &GrantsCommand,
-) -> Result<Reply, TransitionError> {
+pub(crate) fn decide(step: &mut Step<'_>, command: &GrantsCommand) -> Result<Reply, TransitionError> {
     match command {
         GrantsCommand::CreateBucket(new) => return create(step, new),
         GrantsCommand::SetObject(request) => return set_object(step, request),
@@ -102,8 +98,7 @@ pub(crate) fn decide(
             access,
             grants,
         } => {
-            let row = revalidate::check_bucket(step, *bucket)?;
-            revalidate::check_actor(step, *actor)?;
+            let row = revalidate::check_write(step, *actor, *bucket)?;
             set_bucket(step, row, *access, grants)?;
         }
         GrantsCommand::SetPolicy {
@@ -211,8 +206,7 @@ fn set_object(step: &mut Step<'_>, request: &SetObjectGrants) -> Result<Reply, T
     let key = request.key.as_str();
     bounds::check_key(key)?;
     check_grants(&request.grants)?;
-    let bucket = revalidate::check_bucket(step, request.bucket)?;
-    revalidate::check_actor(step, request.actor)?;
+    let bucket = revalidate::check_write(step, request.actor, request.bucket)?;
     let seen = request.seen.as_ref();
     let mut row = version::for_update(
         step,

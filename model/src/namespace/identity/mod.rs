@@ -46,7 +46,7 @@ pub use summary::AccountSummary;
 pub use update::EntityUpdate;
 
 use crate::cluster_time::WallTime;
-use crate::ids::{AccountId, SessionId, UserId};
+use crate::ids::{AccountId, UserId};
 use crate::namespace::request::Actor;
 use crate::namespace::revalidate;
 use crate::namespace::rows::{UserPolicy, WrappedKey};
@@ -115,11 +115,7 @@ impl IdentityCommand {
     }
 }
 
-pub(crate) fn decide(
-    step: &mut Step<'_>,
-    _session: SessionId,
-    command: &IdentityCommand,
-) -> Result<Reply, TransitionError> {
+pub(crate) fn decide(step: &mut Step<'_>, command: &IdentityCommand) -> Result<Reply, TransitionError> {
     let reply = match command {
         IdentityCommand::CreateAccount { name, email, key } => {
             numbers::skip_lost_accounts(step)?;

@@ -28,7 +28,7 @@ mod transition;
 pub mod walk;
 
 use crate::cluster_time::WallTime;
-use crate::ids::{BucketId, SessionId};
+use crate::ids::BucketId;
 use crate::levels::{CLOCK_CORRECTION_LEVEL, FEATURES_LEVEL, RUNNING_AGE_LEVEL};
 use crate::namespace::request::{Actor, BucketRef};
 use crate::namespace::{bucket, revalidate};
@@ -93,19 +93,14 @@ pub enum LifecycleStep {
     },
 }
 
-pub(crate) fn decide(
-    step: &mut Step<'_>,
-    _session: SessionId,
-    command: &LifecycleCommand,
-) -> Result<Reply, TransitionError> {
+pub(crate) fn decide(step: &mut Step<'_>, command: &LifecycleCommand) -> Result<Reply, TransitionError> {
     let LifecycleCommand::Configure {
         actor,
         bucket,
         rules,
         now,
     } = command;
-    let row = revalidate::check_bucket(step, *bucket)?;
-    revalidate::check_actor(step, *actor)?;
+    let row = revalidate::check_write(step, *actor, *bucket)?;
     if let Some(rules) = rules {
         rules.check(step)?;
         if step.level >= RUNNING_AGE_LEVEL {

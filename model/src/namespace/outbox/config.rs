@@ -100,8 +100,7 @@ pub(super) fn set(
     Configuration { rules, document }: &Configuration,
     test: Option<WallTime>,
 ) -> Result<(), TransitionError> {
-    let row = revalidate::check_bucket(step, bucket_ref)?;
-    revalidate::check_actor(step, actor)?;
+    let row = revalidate::check_write(step, actor, bucket_ref)?;
     let (kind, max_targets) = match rules {
         Rules::Notification(_) => (Notification, NOTIFICATIONS_MAX),
         Rules::Replication(_) => (Replication, DESTINATIONS_MAX),

@@ -79,8 +79,7 @@ pub(super) fn set(step: &mut Step<'_>, set: &SetConfiguration) -> Result<Reply, 
     if set.frequency.is_some() && set.kind != ConfigurationKind::Inventory {
         return Err(FeatureReason::ScheduleWithoutInventory.into());
     }
-    let bucket = revalidate::check_bucket(step, set.bucket)?.bucket;
-    revalidate::check_actor(step, set.actor)?;
+    let bucket = revalidate::check_write(step, set.actor, set.bucket)?.bucket;
     let key = key(bucket, set.kind, &set.id);
     let before: Option<ConfigurationRow> = step.row(Column::Uploads, &key)?;
     let Some(document) = &set.document else {
