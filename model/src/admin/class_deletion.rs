@@ -17,7 +17,7 @@ use crate::levels::{ADMIN_LEVEL, DEFAULT_CLASS_LEVEL};
 use crate::namespace;
 use crate::namespace::lifecycle::{self, BucketLifecycle};
 use crate::namespace::rows::{
-    BucketDocumentKind, BucketDocumentRow, BucketRow, NullRow, UploadRow, UploadState, VersionEntry,
+    BucketDocumentKind, BucketDocumentRow, BucketRow, UploadRow, UploadState, VersionEntry,
 };
 use crate::rejection::{AdminProblem, ClassUse, Rejection};
 use crate::reply::Reply;
@@ -88,12 +88,12 @@ impl Table {
         let (column, _) = self.column_and_prefix();
         let class = match self {
             Self::LifecycleRules => {
-                let mut classes = Vec::new();
-                for rule in decode_row::<BucketLifecycle>(column, value)?.rules {
-                    classes.extend(rule.transitions.into_iter().map(|(_, class)| class));
-                    classes.extend(rule.noncurrent_transitions.into_iter().map(|(_, class)| class));
-                }
-                return Ok(classes);
+                let rules = decode_row::<BucketLifecycle>(column, value)?.rules;
+                return Ok(rules
+                    .iter()
+                    .flat_map(lifecycle::Rule::destinations)
+                    .cloned()
+                    .collect());
             }
             Self::Reservations => {
                 let row: ReservationRow = decode_row(column, value)?;
@@ -103,15 +103,9 @@ impl Table {
                 let row: UploadRow = decode_row(column, value)?;
                 (!matches!(row.state, UploadState::Completed { .. })).then_some(row.class)
             }
-            Self::Versions if namespace::keys::parse_version(key).is_some_and(|it| it.version.is_none()) => {
-                match decode_row(column, value)? {
-                    NullRow::Here(row) => Some(row.class),
-                    NullRow::At(_) => None,
-                }
-            }
-            Self::Versions => match decode_row(column, value)? {
-                VersionEntry::Object(row) => Some(row.class),
-                VersionEntry::DeleteMarker(_) => None,
+            Self::Versions => match namespace::version::decode(key, value)? {
+                Some((_, VersionEntry::Object(row))) => Some(row.class),
+                _ => None,
             },
             Self::Chunks => {
                 let chunk: StoredChunk = decode_row(column, value)?;

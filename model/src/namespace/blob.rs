@@ -106,15 +106,6 @@ pub fn blob_of(key: &[u8]) -> Result<BlobId, StoreError> {
     })
 }
 
-/// The last chunks of a blob, with the expected size and the key of the whole blob.
-#[derive(Debug)]
-pub(crate) struct LastChunks<'a> {
-    pub batch: ChunkBatch<'a>,
-    /// Plaintext bytes of the whole blob.
-    pub plaintext_bytes: u64,
-    pub key: &'a WrappedKey,
-}
-
 /// Chunks that follow those already committed.
 #[derive(Debug)]
 pub(crate) struct ChunkBatch<'a> {
@@ -131,27 +122,24 @@ pub(crate) struct ChunkBatch<'a> {
 }
 
 /// Commits the last chunks of a blob and returns the extent that covers all of it. Deletes the building row
-/// if there were slices. The caller takes ownership of the blob.
+/// if there were slices. The caller takes ownership of the blob. `declared` is the plaintext size of the whole blob.
 pub(crate) fn finish(
     step: &mut Step<'_>,
     session: SessionId,
-    last: &LastChunks<'_>,
+    last: &ChunkBatch<'_>,
+    declared: u64,
+    key: &WrappedKey,
 ) -> Result<Extent, TransitionError> {
-    bounds::check_wrapped_key(last.key)?;
-    let blob = last.batch.blob;
-    if last.batch.chunks.is_empty() && last.batch.first == 0 {
+    bounds::check_wrapped_key(key)?;
+    let blob = last.blob;
+    if last.chunks.is_empty() && last.first == 0 {
         return Err(UploadReason::NoChunks.into());
     }
-    let (chunks, bytes) = commit(step, session, &last.batch)?;
-    if bytes != last.plaintext_bytes {
-        return Err(BlobReason::Length {
-            bytes,
-            declared: last.plaintext_bytes,
-        }
-        .of(blob)
-        .into());
+    let (chunks, bytes) = commit(step, session, last)?;
+    if bytes != declared {
+        return Err(BlobReason::Length { bytes, declared }.of(blob).into());
     }
-    if last.batch.first > 0 {
+    if last.first > 0 {
         step.delete(Column::Blobs, keys::building_blob(blob));
     }
     Ok(Extent {
@@ -159,9 +147,9 @@ pub(crate) fn finish(
         offset: 0,
         bytes,
         blob_bytes: bytes,
-        chunk_bytes: last.batch.chunk_bytes,
+        chunk_bytes: last.chunk_bytes,
         storage: BlobStorage::Chunks(chunks),
-        key: last.key.clone(),
+        key: key.clone(),
     })
 }
 

@@ -7,7 +7,7 @@
 use crate::fat::query::scan_rows;
 use crate::fat::rows::{Health, StoredChunk};
 use crate::namespace::keys;
-use crate::namespace::lifecycle::{BucketLifecycle, RULES};
+use crate::namespace::lifecycle::{BucketLifecycle, RULES, Rule};
 use crate::namespace::rows::{BucketDocumentKind, BucketDocumentRow};
 use crate::step::ReadRows;
 use crate::store::{Column, KeyRange, Read, StoreError};
@@ -51,10 +51,7 @@ fn is_live(chunk: &StoredChunk) -> bool {
 
 fn destinations(lifecycle: &BucketLifecycle) -> impl Iterator<Item = &String> {
     let enabled = lifecycle.rules.iter().filter(|rule| rule.enabled);
-    enabled.flat_map(|rule| {
-        let current = rule.transitions.iter().map(|(_, class)| class);
-        current.chain(rule.noncurrent_transitions.iter().map(|(_, class)| class))
-    })
+    enabled.flat_map(Rule::destinations)
 }
 
 /// Reads about `limit` rows and rules after `after`, and adds the classes that they use to `found`. Returns

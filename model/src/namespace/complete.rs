@@ -299,22 +299,17 @@ pub fn complete(step: &mut Step<'_>, complete: &CompleteUpload) -> Result<Reply,
         .change_extras(|extras| extras.encryption.clone_from(&new.metadata.extras().encryption));
     let name = bucket_row.versioning.visible_name(new.name());
     let (version, etag, checksum) = (new.version, new.etag, new.checksum.clone());
-    cleared.put(step, new)?;
+    let reply = cleared.put(step, new)?;
     let at = step.at.cluster_time;
     upload.state = UploadState::Completed {
         version,
         name,
         etag,
-        checksum: checksum.clone(),
+        checksum,
         at,
     };
     finish(step, &upload, at)?;
-    Ok(Reply::Stored {
-        version,
-        name,
-        etag,
-        checksum,
-    })
+    Ok(reply)
 }
 
 /// Transfers the manifest to the new version. A manifest without extents is deleted instead.

@@ -32,11 +32,8 @@ pub fn object(step: &mut Step<'_>, copy: &CopyObject) -> Result<Reply, Transitio
     let source = source(step, copy.source.bucket, &copy.source_key, &copy.version)?;
     let to_itself = copy.source.bucket == bucket.bucket && copy.source_key == copy.key;
     let (content, cleared) = if to_itself && source.label.is_null() && target.successor_is_null() {
-        let without_content = VersionEntry::Object(Box::new(VersionRow {
-            content: Content::Empty,
-            ..source.clone()
-        }));
-        (source.content, target.clear(step, Some(&without_content))?)
+        let cleared = target.clear_keeping_content(step, &source)?;
+        (source.content, cleared)
     } else {
         let content = share(step, copy.source.bucket, &copy.source_key, &source)?;
         (content, target.clear_all(step)?)
@@ -57,14 +54,7 @@ pub fn object(step: &mut Step<'_>, copy: &CopyObject) -> Result<Reply, Transitio
         checksum: copy.checksum.clone().or(source.checksum),
         content,
     };
-    let reply = Reply::Stored {
-        version: row.version,
-        name: bucket.versioning.visible_name(row.name()),
-        etag: row.etag,
-        checksum: row.checksum.clone(),
-    };
-    cleared.put(step, row)?;
-    Ok(reply)
+    cleared.put(step, row)
 }
 
 /// Returns the version to copy, or `SourceChanged` if it is not what the gateway read.

@@ -2,7 +2,7 @@
 
 use crate::fat::rows::ChunkNote;
 use crate::ids::{SessionId, VersionId};
-use crate::namespace::blob::{self, ChunkBatch, LastChunks};
+use crate::namespace::blob::{self, ChunkBatch};
 use crate::namespace::lifecycle::date_version;
 use crate::namespace::request::{Body, FinalizeObject};
 use crate::namespace::rows::{Content, VersionLabel, VersionRow};
@@ -50,14 +50,7 @@ pub fn object(
         checksum: finalize.checksum.clone(),
         content,
     };
-    let reply = Reply::Stored {
-        version: row.version,
-        name: bucket.versioning.visible_name(row.name()),
-        etag: row.etag,
-        checksum: row.checksum.clone(),
-    };
-    cleared.put(step, row)?;
-    Ok(reply)
+    cleared.put(step, row)
 }
 
 /// Stores a body in `class`, and returns the content for the version or part that owns it.
@@ -98,6 +91,10 @@ pub(crate) fn store_body(
             key,
             class: placed,
         } => {
+            if placed.0 != class {
+                let (placed, requested) = (placed.0.clone(), class.to_owned());
+                return Err(ObjectReason::ClassMismatch { placed, requested }.into());
+            }
             let batch = ChunkBatch {
                 blob: *blob,
                 first: *first,
@@ -106,34 +103,7 @@ pub(crate) fn store_body(
                 notes,
                 class: placed,
             };
-            finish(
-                step,
-                session,
-                class,
-                &LastChunks {
-                    batch,
-                    plaintext_bytes: *plaintext_bytes,
-                    key,
-                },
-            )
+            blob::finish(step, session, &batch, *plaintext_bytes, key).map(Content::Single)
         }
     }
-}
-
-/// Finishes a body that is stored on vendors, after checking that it was placed under the requested `class`.
-fn finish(
-    step: &mut Step<'_>,
-    session: SessionId,
-    class: &str,
-    last: &LastChunks<'_>,
-) -> Result<Content, TransitionError> {
-    let placed = &last.batch.class.0;
-    if placed != class {
-        return Err(ObjectReason::ClassMismatch {
-            placed: placed.to_owned(),
-            requested: class.to_owned(),
-        }
-        .into());
-    }
-    blob::finish(step, session, last).map(Content::Single)
 }

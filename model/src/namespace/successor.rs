@@ -15,11 +15,12 @@
 use crate::ids::{AccountId, BucketId};
 use crate::namespace::lifecycle::schedule;
 use crate::namespace::rows::{
-    BucketRow, BucketUsageRow, DeleteMarkerRow, LiveRow, NullRow, UploadRow, VersionEntry, VersionRow,
-    Versioning,
+    BucketRow, BucketUsageRow, Content, DeleteMarkerRow, LiveRow, NullRow, UploadRow, VersionEntry,
+    VersionRow, Versioning,
 };
 use crate::namespace::usage::Quotas;
 use crate::namespace::{import, keys, lock, refcount, usage, version};
+use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 
@@ -113,6 +114,19 @@ impl<'a> Target<'a> {
         Ok(ClearedKey { target: self, freed })
     }
 
+    /// Like [`Target::clear`], but keeps the reference to the content of `row`, which another version takes over.
+    pub fn clear_keeping_content(
+        self,
+        step: &mut Step<'_>,
+        row: &VersionRow,
+    ) -> Result<ClearedKey<'a>, StoreError> {
+        let without_content = VersionRow {
+            content: Content::Empty,
+            ..row.clone()
+        };
+        self.clear(step, Some(&VersionEntry::Object(Box::new(without_content))))
+    }
+
     /// Calls [`Target::clear`] for the whole replaced entry.
     pub fn clear_all(mut self, step: &mut Step<'_>) -> Result<ClearedKey<'a>, StoreError> {
         let replaced = self.replaced(step)?;
@@ -141,7 +155,14 @@ impl ClearedKey<'_> {
     /// # Errors
     /// Returns `QuotaExceeded` or `Limit` if a quota is exceeded. Also fails if the store fails or the usage
     /// counters are inconsistent.
-    pub fn put(self, step: &mut Step<'_>, mut row: VersionRow) -> Result<(), TransitionError> {
+    /// Returns the reply to the write, which names the version as it was passed in.
+    pub fn put(self, step: &mut Step<'_>, mut row: VersionRow) -> Result<Reply, TransitionError> {
+        let reply = Reply::Stored {
+            version: row.version,
+            name: self.target.versioning.visible_name(row.name()),
+            etag: row.etag,
+            checksum: row.checksum.clone(),
+        };
         lock::lock_new_version(step, self.target.bucket, &mut row)?;
         let version = (self.target.bucket, self.target.key, row.version);
         import::apply_source_version(step, version, &mut row.label, &mut row.modified)?;
@@ -170,7 +191,8 @@ impl ClearedKey<'_> {
             usage.bytes = usage.bytes.checked_add(bytes)?;
             Some(())
         })?;
-        quotas.check(step, &before, &after)
+        quotas.check(step, &before, &after)?;
+        Ok(reply)
     }
 
     /// Makes `row` the key's newest entry, which leaves the key without a current version.

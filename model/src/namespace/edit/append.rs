@@ -4,7 +4,7 @@
 //! in progress are unaffected. A shared manifest is copied first. Manifests cannot contain inline data, so
 //! for an inline object the gateway sends the whole object again, followed by the new bytes.
 
-use super::{clear_keeping_content, unversioned};
+use super::unversioned;
 use crate::checksum::Checksum;
 use crate::fat::cluster;
 use crate::ids::{AccountId, ManifestId, SessionId, VersionId};
@@ -70,7 +70,7 @@ pub(super) fn append(
     let cleared = if Append::rewrites(&old) {
         target.clear_all(step)?
     } else {
-        clear_keeping_content(step, target, &old)?
+        target.clear_keeping_content(step, &old)?
     };
     let body = finalize::store_body(step, session, &new.class, &new.body)?;
     let (bytes, content) = if Append::rewrites(&old) {

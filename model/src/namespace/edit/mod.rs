@@ -10,12 +10,10 @@ pub use rename::{RENAMES_MAX, Rename, RenameEntry, fingerprint};
 use crate::ids::SessionId;
 use crate::namespace::request::{Actor, BucketRef};
 use crate::namespace::revalidate;
-use crate::namespace::rows::{BucketRow, Content, VersionEntry, VersionRow, Versioning};
-use crate::namespace::successor::{ClearedKey, Target};
+use crate::namespace::rows::{BucketRow, Versioning};
 use crate::rejection::EditProblem;
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
-use crate::store::StoreError;
 use serde::{Deserialize, Serialize};
 
 /// Commands that modify existing objects.
@@ -44,17 +42,4 @@ fn unversioned(step: &Step<'_>, actor: Actor, bucket: BucketRef) -> Result<Bucke
         return Err(EditProblem::Versioned.into());
     }
     Ok(row)
-}
-
-/// Removes the key's version without dropping the reference to its content, which another version takes over.
-fn clear_keeping_content<'a>(
-    step: &mut Step<'_>,
-    target: Target<'a>,
-    row: &VersionRow,
-) -> Result<ClearedKey<'a>, StoreError> {
-    let without_content = VersionRow {
-        content: Content::Empty,
-        ..row.clone()
-    };
-    target.clear(step, Some(&VersionEntry::Object(Box::new(without_content))))
 }

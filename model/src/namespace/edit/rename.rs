@@ -1,6 +1,6 @@
 //! Atomically renames one object, or all objects under a prefix, in a single command. No data is moved.
 
-use super::{clear_keeping_content, unversioned};
+use super::unversioned;
 use crate::cluster_time::WallTime;
 use crate::codec::encode_at;
 use crate::ids::VersionId;
@@ -99,7 +99,7 @@ fn rename_one(
         .filter(|row| fingerprint(row) == object.seen)
         .ok_or(Rejection::SourceChanged)?;
     let source = Target::find(step, bucket, &object.from)?;
-    clear_keeping_content(step, source, &row)?.leave_empty(step)?;
+    source.clear_keeping_content(step, &row)?.leave_empty(step)?;
 
     let target = Target::find(step, bucket, &object.to)?.without_quotas();
     if target.live().map(|live| live.version) != object.replaces {

@@ -166,6 +166,12 @@ impl Rule {
         self.filter.prefix.as_deref().unwrap_or_default()
     }
 
+    /// Returns the classes to which the rule moves current or noncurrent versions.
+    pub(crate) fn destinations(&self) -> impl Iterator<Item = &String> {
+        let current = self.transitions.iter().map(|(_, class)| class);
+        current.chain(self.noncurrent_transitions.iter().map(|(_, class)| class))
+    }
+
     pub(super) fn noncurrent(&self) -> impl Iterator<Item = Noncurrent> {
         let transitions = self.noncurrent_transitions.iter().map(|(when, _)| *when);
         transitions.chain(self.noncurrent_expiration)
@@ -234,12 +240,9 @@ impl BucketLifecycle {
         if !self.is_bounded() {
             return Err(LifecycleProblem::OutOfBounds.into());
         }
-        for rule in &self.rules {
-            let current = rule.transitions.iter().map(|(_, class)| class);
-            for class in current.chain(rule.noncurrent_transitions.iter().map(|(_, class)| class)) {
-                if fat::query::class(rows, class)?.is_none() {
-                    return Err(LifecycleProblem::NoSuchClass(class.clone()).into());
-                }
+        for class in self.rules.iter().flat_map(Rule::destinations) {
+            if fat::query::class(rows, class)?.is_none() {
+                return Err(LifecycleProblem::NoSuchClass(class.clone()).into());
             }
         }
         Ok(())

@@ -10,11 +10,11 @@ use super::{
 use crate::codec::versioned;
 use crate::ids::{BucketId, TargetId};
 use crate::limits::ROWS_PER_COMMAND;
-use crate::namespace::keys::{parse_version, versions_with_prefix};
-use crate::namespace::rows::{BucketRow, NullRow, Replica, ReplicaState, VersionEntry};
+use crate::namespace::keys::versions_with_prefix;
+use crate::namespace::rows::{BucketRow, Replica, ReplicaState, VersionEntry};
 use crate::namespace::version;
 use crate::rejection::{FeatureReason, OutboxProblem, Rejection};
-use crate::step::{ReadRows, Step, TransitionError, decode_row};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -99,14 +99,8 @@ pub(super) fn resume(step: &mut Step<'_>, id: BucketId) -> Result<(), Transition
     let page = step.raw_rows(Column::Versions, &range, Direction::Backward, limit)?;
     for (row_key, value) in &page {
         resync.cursor = Some(row_key.clone());
-        let parsed = parse_version(row_key)
-            .ok_or_else(|| StoreError::Inconsistent("a version's row key is malformed".to_owned()))?;
-        let entry = match parsed.version {
-            Some(_) => decode_row(Column::Versions, value)?,
-            None => match decode_row(Column::Versions, value)? {
-                NullRow::Here(row) => VersionEntry::Object(row),
-                NullRow::At(_) => continue,
-            },
+        let Some((parsed, entry)) = version::decode(row_key, value)? else {
+            continue;
         };
         if parsed.key != resync.key {
             (resync.key, resync.sent_to) = (parsed.key, BTreeSet::new());
