@@ -24,25 +24,10 @@ pub fn list(rows: &dyn Read, request: &VersionsRequest) -> Result<VersionsReply,
     let mut next = page.start(rows)?;
     while let Some(start) = next.take() {
         version::scan(rows, &prefix_range.clone().from(start), |key, entry| {
-            match page.add(&key.key, entry) {
-                ScanAction::NextRow => Ok(ControlFlow::Continue(())),
-                ScanAction::Seek(bound) => {
-                    next = bound;
-                    Ok(ControlFlow::Break(()))
-                }
-                ScanAction::End => Ok(ControlFlow::Break(())),
-            }
+            Ok(page.add(&key.key, entry).map_break(|bound| next = bound))
         })?;
     }
     Ok(page.reply)
-}
-
-/// How the scan continues after a row.
-enum ScanAction {
-    NextRow,
-    /// Skip past a common prefix and continue from this bound. `None` if no key can follow.
-    Seek(Option<Bound<Bytes>>),
-    End,
 }
 
 struct Page<'a> {
@@ -128,15 +113,16 @@ impl<'a> Page<'a> {
         common_prefix(&self.request.prefix, &self.request.delimiter, key)
     }
 
-    fn add(&mut self, key: &str, entry: VersionEntry) -> ScanAction {
+    /// Breaks with the bound from which the scan continues, or with `None` if the page is complete.
+    fn add(&mut self, key: &str, entry: VersionEntry) -> ControlFlow<Option<Bound<Bytes>>> {
         if self.reply.versions.len() + self.reply.common_prefixes.len() == self.limit {
             self.reply.next = self.last.take();
-            return ScanAction::End;
+            return ControlFlow::Break(None);
         }
         if let Some(common) = self.common_prefix(key) {
             self.last = Some((common.to_owned(), None));
             self.reply.common_prefixes.push(common.to_owned());
-            return ScanAction::Seek(seek_past(&keys::versions_with_prefix(
+            return ControlFlow::Break(seek_past(&keys::versions_with_prefix(
                 self.request.bucket,
                 common,
             )));
@@ -153,6 +139,6 @@ impl<'a> Page<'a> {
         };
         self.last = Some((key.to_owned(), Some(name)));
         self.reply.versions.push((key.to_owned(), is_latest, listed));
-        ScanAction::NextRow
+        ControlFlow::Continue(())
     }
 }

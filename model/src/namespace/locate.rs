@@ -2,14 +2,14 @@
 //! its chunk and that chunk's copies.
 
 use crate::fat;
-use crate::fat::rows::{ChunkRow, StoredChunk};
+use crate::fat::rows::StoredChunk;
 use crate::ids::ManifestId;
 use crate::limits::{CHUNK_BYTES_MAX, LOCATE_PAGE_CHUNKS, PART_BYTES_MAX};
 use crate::namespace::lookup::{ByteRange, LocateSource, LocatedPart, LocatedSpan, PageSize, SpanLocation};
 use crate::namespace::rows::{BlobStorage, Content, Extent, ManifestPage, VersionRow};
 use crate::namespace::{keys, parts};
 use crate::step::ReadRows;
-use crate::store::{Column, KeyRange, Read, StoreError, number_at_end};
+use crate::store::{Column, KeyRange, Read, StoreError, number_at_end, stop_if};
 use std::ops::{Bound, ControlFlow, Range};
 
 /// Returns the first page of locations for `range` of a live version, and the part if `range` names one that
@@ -64,7 +64,7 @@ fn first_page(
     match &version.content {
         Content::Empty | Content::Held(..) => {}
         Content::Single(extent) | Content::Shared(extent) => {
-            spans.extent(rows, 0, extent)?;
+            let _ = spans.extent(rows, 0, extent)?;
         }
         Content::Manifest(manifest) => spans.manifest(rows, *manifest)?,
     }
@@ -88,7 +88,7 @@ pub fn source(
     let mut spans = Spans::new(offset..offset.saturating_add(bytes), LOCATE_PAGE_CHUNKS);
     match source {
         LocateSource::Extent(extent) if is_well_formed(extent) => {
-            spans.extent(rows, 0, extent)?;
+            let _ = spans.extent(rows, 0, extent)?;
         }
         LocateSource::Extent(_) => {}
         LocateSource::Manifest(manifest) => spans.manifest(rows, *manifest)?,
@@ -123,13 +123,6 @@ struct Spans {
     found: Vec<LocatedSpan>,
 }
 
-/// Whether to continue after an extent.
-#[derive(PartialEq)]
-enum ExtentFlow {
-    Continue,
-    Stop,
-}
-
 impl Spans {
     fn new(remaining: Range<u64>, chunks_left: usize) -> Self {
         Self {
@@ -149,25 +142,27 @@ impl Spans {
             return Ok(());
         }
         manifest_extents(rows, manifest, self.remaining.start, |start, extent| {
-            Ok(match self.extent(rows, start, extent)? {
-                ExtentFlow::Continue => ControlFlow::Continue(()),
-                ExtentFlow::Stop => ControlFlow::Break(()),
-            })
+            self.extent(rows, start, extent)
         })
     }
 
     /// Adds the spans for the requested bytes of an extent that begins at offset `start` of the source.
-    fn extent(&mut self, rows: &dyn Read, start: u64, extent: &Extent) -> Result<ExtentFlow, StoreError> {
+    fn extent(
+        &mut self,
+        rows: &dyn Read,
+        start: u64,
+        extent: &Extent,
+    ) -> Result<ControlFlow<()>, StoreError> {
         if self.is_done() {
-            return Ok(ExtentFlow::Stop);
+            return Ok(ControlFlow::Break(()));
         }
         let end = start + extent.bytes;
         if self.remaining.start >= end {
-            return Ok(ExtentFlow::Continue);
+            return Ok(ControlFlow::Continue(()));
         }
         if self.remaining.start < start {
             // An earlier page has been deleted: the source is being garbage-collected.
-            return Ok(ExtentFlow::Stop);
+            return Ok(ControlFlow::Break(()));
         }
         match extent.storage {
             BlobStorage::Inline => self.inline(rows, end, extent),
@@ -175,30 +170,36 @@ impl Spans {
         }
     }
 
-    fn inline(&mut self, rows: &dyn Read, end: u64, extent: &Extent) -> Result<ExtentFlow, StoreError> {
+    fn inline(&mut self, rows: &dyn Read, end: u64, extent: &Extent) -> Result<ControlFlow<()>, StoreError> {
         let Some(sealed) = rows.get(Column::Inline, &fat::keys::blob(extent.blob))? else {
-            return Ok(ExtentFlow::Stop);
+            return Ok(ControlFlow::Break(()));
         };
         let bytes = self.remaining.end.min(end) - self.remaining.start;
         self.push(bytes, extent, SpanLocation::Inline(sealed));
-        Ok(ExtentFlow::Continue)
+        Ok(ControlFlow::Continue(()))
     }
 
-    fn chunks(&mut self, rows: &dyn Read, start: u64, extent: &Extent) -> Result<ExtentFlow, StoreError> {
+    fn chunks(
+        &mut self,
+        rows: &dyn Read,
+        start: u64,
+        extent: &Extent,
+    ) -> Result<ControlFlow<()>, StoreError> {
         let end = start + extent.bytes;
         // These offsets are relative to the blob.
         let first = self.remaining.start - start + extent.offset;
         let stop = self.remaining.end.min(end) - start + extent.offset;
-        let mut found = Vec::new();
         let range = chunk_range(extent, first, stop)?;
-        scan_chunks(rows, &range, self.chunks_left, &mut found)?;
-        for (index, row) in found {
+        for (key, StoredChunk { row, .. }) in
+            rows.rows::<StoredChunk>(Column::Chunks, &range, self.chunks_left)?
+        {
+            let index = fat::placement_scan::parse_chunk_key(&key)?.index;
             let chunk_start = u64::from(index) * extent.chunk_bytes;
             let at = self.remaining.start - start + extent.offset;
             let chunk_end = chunk_start + row.plaintext_bytes;
             if at < chunk_start || at >= chunk_end {
                 // An earlier chunk row has been deleted: the blob is being garbage-collected.
-                return Ok(ExtentFlow::Stop);
+                return Ok(ControlFlow::Break(()));
             }
             let place = SpanLocation::Chunk {
                 index,
@@ -207,11 +208,7 @@ impl Spans {
             };
             self.push(stop.min(chunk_end) - at, extent, place);
         }
-        if self.remaining.start == end {
-            Ok(ExtentFlow::Continue)
-        } else {
-            Ok(ExtentFlow::Stop)
-        }
+        Ok(stop_if(self.remaining.start != end))
     }
 
     /// Adds a span of `bytes` bytes at the start of the remaining range.
@@ -282,19 +279,4 @@ fn chunk_range(extent: &Extent, first: u64, stop: u64) -> Result<KeyRange, Store
         start: Bound::Included(fat::keys::chunk(extent.blob, index(first)?)),
         end: Bound::Included(fat::keys::chunk(extent.blob, index(stop - 1)?)),
     })
-}
-
-/// Appends up to `limit` chunk rows of `range` to `found`, with their indexes.
-fn scan_chunks(
-    rows: &dyn Read,
-    range: &KeyRange,
-    limit: usize,
-    found: &mut Vec<(u32, ChunkRow)>,
-) -> Result<(), StoreError> {
-    for (key, chunk) in rows.rows::<StoredChunk>(Column::Chunks, range, limit)? {
-        let index = fat::keys::tail::<4>(&key)
-            .ok_or_else(|| StoreError::Inconsistent("a chunk's key is too short".to_owned()))?;
-        found.push((u32::from_be_bytes(index), chunk.row));
-    }
-    Ok(())
 }

@@ -4,7 +4,7 @@
 use crate::fat;
 use crate::fat::offline::Offline;
 use crate::fat::query::scan_rows;
-use crate::fat::rows::{ChunkLocation, Health, StoredChunk};
+use crate::fat::rows::{Health, StoredChunk};
 use crate::fat::written_off::OfflineHolders;
 use crate::ids::{UserId, VersionId};
 use crate::limits::LIST_SCAN_ROWS_MAX;
@@ -128,25 +128,10 @@ pub(crate) fn any_chunk(
     left: &mut usize,
     test: impl Fn(&StoredChunk) -> bool,
 ) -> Result<bool, StoreError> {
-    for extent in extents {
-        let BlobStorage::Chunks(chunks) = extent.storage else {
-            continue;
-        };
-        let size = extent.chunk_bytes.max(1);
-        let index = |number: u64| u32::try_from(number).map_or(chunks, |number| number.min(chunks));
-        let end = extent.offset.saturating_add(extent.bytes);
-        for index in index(extent.offset / size)..index(end.div_ceil(size)) {
-            *left = left.saturating_sub(1);
-            let chunk = fat::chunks::get(
-                rows,
-                ChunkLocation {
-                    blob: extent.blob,
-                    index,
-                },
-            )?;
-            if chunk.as_ref().is_some_and(&test) {
-                return Ok(true);
-            }
+    for place in extents.iter().flat_map(Extent::chunks) {
+        *left = left.saturating_sub(1);
+        if fat::chunks::get(rows, place)?.as_ref().is_some_and(&test) {
+            return Ok(true);
         }
     }
     Ok(false)

@@ -7,7 +7,7 @@ use crate::fat::rows::{ChunkLocation, ChunkRow};
 use crate::fat::{chunks, off_site};
 use crate::ids::Digest;
 use crate::namespace::keys::{self, VersionKey};
-use crate::namespace::rows::{BlobStorage, BucketRow, Content, Extent, VersionEntry, WrappedKey};
+use crate::namespace::rows::{BucketRow, Content, Extent, VersionEntry, WrappedKey};
 use crate::namespace::{locate, version};
 use crate::step::ReadRows;
 use crate::store::{Column, KeyRange, Read, StoreError};
@@ -65,7 +65,7 @@ pub fn run(
     let (mut totals, mut samples) = (Totals::default(), BTreeMap::new());
     let mut check_extent = |name: &VersionKey, class: &str, extent: &Extent| {
         let mut verdict = Verdict::Restorable;
-        for place in places(extent) {
+        for place in extent.chunks() {
             let chunk = chunks::require(restored, place)?;
             if !settings.covers_chunk(restored, place, &chunk.class)? {
                 // The lifecycle transition of a large object takes several commands.
@@ -145,21 +145,6 @@ pub fn run(
         Ok(ControlFlow::Continue(()))
     })?;
     Ok((totals, samples.into_values().collect()))
-}
-
-/// Returns the chunks that `extent` overlaps.
-fn places(extent: &Extent) -> impl Iterator<Item = ChunkLocation> {
-    let (blob, size) = (extent.blob, extent.chunk_bytes.max(1));
-    let indexes = match extent.storage {
-        BlobStorage::Inline => 0..0,
-        BlobStorage::Chunks(_) => extent.offset / size..(extent.offset + extent.bytes).div_ceil(size),
-    };
-    indexes.filter_map(move |index| {
-        Some(ChunkLocation {
-            blob,
-            index: index.try_into().ok()?,
-        })
-    })
 }
 
 /// Returns `BUCKET/KEY`.

@@ -11,6 +11,7 @@ mod replication;
 use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind, Etag};
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::codec::versioned;
+use crate::fat::rows::ChunkLocation;
 use crate::ids::{
     AccountId, BlobId, BucketId, KekId, ManifestId, ReservationId, SessionId, UploadId, UserId, VersionId,
     VersionName,
@@ -68,6 +69,20 @@ pub struct Extent {
     pub storage: BlobStorage,
     /// The blob's data key.
     pub key: WrappedKey,
+}
+
+impl Extent {
+    /// Returns the chunks of its blob that the extent covers. An inline blob has none.
+    pub(crate) fn chunks(&self) -> impl ExactSizeIterator<Item = ChunkLocation> {
+        let chunks = match self.storage {
+            BlobStorage::Inline => 0,
+            BlobStorage::Chunks(chunks) => chunks,
+        };
+        let (blob, size) = (self.blob, self.chunk_bytes.max(1));
+        let index = |number: u64| u32::try_from(number).map_or(chunks, |number| number.min(chunks));
+        let end = self.offset.saturating_add(self.bytes);
+        (index(self.offset / size)..index(end.div_ceil(size))).map(move |index| ChunkLocation { blob, index })
+    }
 }
 
 /// The content of a version.

@@ -5,7 +5,7 @@
 //! a rename and a recovery, both make it shared.
 
 use super::{Batch, Item};
-use crate::fat::rows::{ChunkLocation, InlineRow};
+use crate::fat::rows::InlineRow;
 use crate::fat::{self, chunks, retained};
 use crate::ids::BlobId;
 use crate::namespace::rows::{BlobRow, BlobStorage, Content, Extent, VersionEntry, VersionRow};
@@ -15,7 +15,6 @@ use crate::rejection::InlineReason;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 use bytes::Bytes;
-use std::ops::Range;
 
 /// Why a version was not written. All changes for it are discarded.
 pub(super) enum Failure {
@@ -94,23 +93,13 @@ pub(super) fn find_loss(
     if !exists {
         return Ok(Some(Skip::Erased));
     }
-    for index in chunk_indexes(extent) {
-        let chunk = chunks::get(live, ChunkLocation { blob, index })?.map(|chunk| chunk.row);
+    for place in extent.chunks() {
+        let chunk = chunks::get(live, place)?.map(|chunk| chunk.row);
         if chunk.is_none_or(|row| !chunks::is_readable(&row)) {
             return Ok(Some(Skip::Lost));
         }
     }
     Ok(None)
-}
-
-/// Returns the chunks of its blob that an extent covers.
-pub(super) fn chunk_indexes(extent: &Extent) -> Range<u32> {
-    let BlobStorage::Chunks(chunks) = extent.storage else {
-        return 0..0;
-    };
-    let first = extent.offset / extent.chunk_bytes;
-    let end = (extent.offset + extent.bytes).div_ceil(extent.chunk_bytes);
-    u32::try_from(first).unwrap_or(chunks)..u32::try_from(end).unwrap_or(chunks)
 }
 
 fn is_shared(rows: &dyn Read, blob: BlobId) -> Result<bool, StoreError> {

@@ -4,7 +4,6 @@
 use super::{Batch, Item, ManifestSlice, RecoveredBucket, content, destination, placement, staging, write};
 use crate::cluster_time::WallTime;
 use crate::codec::{encode, versioned};
-use crate::fat::rows::ChunkLocation;
 use crate::fat::{self, chunks};
 use crate::ids::{ManifestId, VersionName};
 use crate::limits::{COMMAND_BYTES_MAX, EXTENTS_PER_PAGE};
@@ -315,7 +314,7 @@ impl Planner<'_> {
         }
         let extents = item.extents_mut().to_vec();
         for extent in &extents {
-            self.chunks += content::chunk_indexes(extent).len();
+            self.chunks += extent.chunks().len();
             if let Some(skip) = content::find_loss(self.live, &self.page.batch, &item, extent)? {
                 return Ok(self.report(&item, Outcome::Skipped(skip)));
             }
@@ -371,9 +370,8 @@ impl Planner<'_> {
 
     /// Returns the class of the extent's data, if a transition has changed it since.
     fn changed_class(&self, extent: &Extent) -> Result<Option<String>, StoreError> {
-        let place = ChunkLocation {
-            blob: extent.blob,
-            index: content::chunk_indexes(extent).start,
+        let Some(place) = extent.chunks().next() else {
+            return Ok(None);
         };
         let old = chunks::get(self.past, place)?.map(|chunk| chunk.class);
         let new = chunks::get(self.live, place)?.map(|chunk| chunk.class);
@@ -393,7 +391,7 @@ impl Planner<'_> {
         locate::manifest_extents(self.past, manifest, offset, |start, extent| {
             if start >= offset {
                 end = start + extent.bytes;
-                chunks += content::chunk_indexes(extent).len();
+                chunks += extent.chunks().len();
                 extents.push(extent.clone());
             }
             let is_full = extents.len() == EXTENTS_PER_PAGE || chunks >= PAGE_CHUNKS;
