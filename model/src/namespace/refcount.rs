@@ -26,20 +26,94 @@ use std::ops::Bound;
 pub(crate) struct Namespace;
 
 impl Referrers for Namespace {
+    /// Performs one bounded step of garbage-collecting a manifest, and returns whether there is more to do. The
+    /// extent pages are deleted first, one per step, and each extent's blob loses a reference. The part rows
+    /// follow, and finally the manifest's own row.
     fn collect_manifest_page(
         &self,
         step: &mut Step<'_>,
         manifest: ManifestId,
     ) -> Result<bool, TransitionError> {
-        collect_manifest_page(step, manifest)
+        let range = KeyRange::prefix(&keys::manifest_pages(manifest));
+        let pages: Vec<(Bytes, ManifestPage)> = step.rows(Column::Manifests, &range, 2)?;
+        let more = pages.len() > 1;
+        let checkout = fat::checkout::of_manifest(step, manifest)?;
+        let account = accounts::recorded(step, &retained::keys::manifest_account(manifest))?;
+        if let Some((key, page)) = pages.into_iter().next() {
+            for extent in &page.extents {
+                drop_blob_reference(step, extent.blob, account)?;
+                if let Some(id) = checkout {
+                    namespace::checkout::extent_dereferenced(step, id, extent)?;
+                }
+            }
+            step.delete(Column::Manifests, key);
+        }
+        if more {
+            return Ok(true);
+        }
+        let range = KeyRange::prefix(&keys::manifest_all_parts(manifest));
+        let mut parts: Vec<(Bytes, ManifestParts)> =
+            step.rows(Column::Manifests, &range, PARTS_ROWS_PER_GC_STEP + 1)?;
+        let more = parts.len() > PARTS_ROWS_PER_GC_STEP;
+        parts.truncate(PARTS_ROWS_PER_GC_STEP);
+        for (key, _) in parts {
+            step.delete(Column::Manifests, key);
+        }
+        if !more {
+            step.delete(Column::Manifests, keys::manifest(manifest));
+            step.delete_if_present(Column::Blobs, retained::keys::manifest_account(manifest))?;
+            fat::checkout::on_manifest_deleted(step, manifest)?;
+        }
+        Ok(more)
     }
 
+    /// Performs one bounded step of garbage-collecting a completed or aborted upload, and returns whether there
+    /// is more to do. Deletes some of its parts, whose blobs each lose a reference. The row of a completed upload
+    /// remains until [`expire_completed_uploads`] deletes it.
     fn collect_upload_page(&self, step: &mut Step<'_>, upload: UploadId) -> Result<bool, TransitionError> {
-        collect_upload_page(step, upload)
+        let range = KeyRange::prefix(&keys::parts(upload));
+        let mut parts: Vec<(Bytes, PartRow)> = step.rows(Column::Uploads, &range, EXTENTS_PER_PAGE + 1)?;
+        let mut more = parts.len() > EXTENTS_PER_PAGE;
+        parts.truncate(EXTENTS_PER_PAGE);
+        let account = accounts::recorded(step, &retained::keys::upload_account(upload))?;
+        let mut dropped = 0;
+        for (key, part) in parts {
+            if dropped >= EXTENTS_PER_PAGE {
+                more = true;
+                break;
+            }
+            for extent in &part.extents {
+                drop_blob_reference(step, extent.blob, account)?;
+            }
+            dropped += part.extents.len();
+            step.delete(Column::Uploads, key);
+        }
+        if !more {
+            step.delete_if_present(Column::Blobs, retained::keys::upload_account(upload))?;
+            let key = keys::upload(upload);
+            let row: Option<UploadRow> = step.row(Column::Uploads, &key)?;
+            if row.is_some_and(|row| !matches!(row.state, UploadState::Completed { .. })) {
+                step.delete(Column::Uploads, key);
+            }
+        }
+        Ok(more)
     }
 
+    /// Deletes the row of a garbage-collected blob, if it has one, after its last chunk row was deleted.
+    ///
+    /// # Errors
+    /// Fails if the store fails or the blob is still referenced.
     fn on_blob_deleted(&self, step: &mut Step<'_>, blob: BlobId) -> Result<(), TransitionError> {
-        delete_blob_row(step, blob)
+        let key = keys::shared_blob(blob);
+        if let Some(row) = step.row::<BlobRow>(Column::Blobs, &key)? {
+            if row.references > 0 {
+                return Err(
+                    StoreError::Inconsistent(format!("{blob} is referenced, but was deleted")).into(),
+                );
+            }
+            step.delete(Column::Blobs, key);
+        }
+        Ok(())
     }
 }
 
@@ -200,93 +274,6 @@ pub(super) fn free_inline_space(step: &mut Step<'_>, plaintext_bytes: u64) -> Re
         StoreError::Inconsistent("more bytes are stored inline than are counted".to_owned())
     })?;
     step.put(Column::System, Bytes::from_static(fat::keys::INLINE), &settings);
-    Ok(())
-}
-
-/// Performs one bounded step of garbage-collecting a manifest, and returns whether there is more to do. The
-/// extent pages are deleted first, one per step, and each extent's blob loses a reference. The part rows
-/// follow, and finally the manifest's own row.
-pub(super) fn collect_manifest_page(
-    step: &mut Step<'_>,
-    manifest: ManifestId,
-) -> Result<bool, TransitionError> {
-    let range = KeyRange::prefix(&keys::manifest_pages(manifest));
-    let pages: Vec<(Bytes, ManifestPage)> = step.rows(Column::Manifests, &range, 2)?;
-    let more = pages.len() > 1;
-    let checkout = fat::checkout::of_manifest(step, manifest)?;
-    let account = accounts::recorded(step, &retained::keys::manifest_account(manifest))?;
-    if let Some((key, page)) = pages.into_iter().next() {
-        for extent in &page.extents {
-            drop_blob_reference(step, extent.blob, account)?;
-            if let Some(id) = checkout {
-                namespace::checkout::extent_dereferenced(step, id, extent)?;
-            }
-        }
-        step.delete(Column::Manifests, key);
-    }
-    if more {
-        return Ok(true);
-    }
-    let range = KeyRange::prefix(&keys::manifest_all_parts(manifest));
-    let mut parts: Vec<(Bytes, ManifestParts)> =
-        step.rows(Column::Manifests, &range, PARTS_ROWS_PER_GC_STEP + 1)?;
-    let more = parts.len() > PARTS_ROWS_PER_GC_STEP;
-    parts.truncate(PARTS_ROWS_PER_GC_STEP);
-    for (key, _) in parts {
-        step.delete(Column::Manifests, key);
-    }
-    if !more {
-        step.delete(Column::Manifests, keys::manifest(manifest));
-        step.delete_if_present(Column::Blobs, retained::keys::manifest_account(manifest))?;
-        fat::checkout::on_manifest_deleted(step, manifest)?;
-    }
-    Ok(more)
-}
-
-/// Performs one bounded step of garbage-collecting a completed or aborted upload, and returns whether there
-/// is more to do. Deletes some of its parts, whose blobs each lose a reference. The row of a completed upload
-/// remains until [`expire_completed_uploads`] deletes it.
-pub(super) fn collect_upload_page(step: &mut Step<'_>, upload: UploadId) -> Result<bool, TransitionError> {
-    let range = KeyRange::prefix(&keys::parts(upload));
-    let mut parts: Vec<(Bytes, PartRow)> = step.rows(Column::Uploads, &range, EXTENTS_PER_PAGE + 1)?;
-    let mut more = parts.len() > EXTENTS_PER_PAGE;
-    parts.truncate(EXTENTS_PER_PAGE);
-    let account = accounts::recorded(step, &retained::keys::upload_account(upload))?;
-    let mut dropped = 0;
-    for (key, part) in parts {
-        if dropped >= EXTENTS_PER_PAGE {
-            more = true;
-            break;
-        }
-        for extent in &part.extents {
-            drop_blob_reference(step, extent.blob, account)?;
-        }
-        dropped += part.extents.len();
-        step.delete(Column::Uploads, key);
-    }
-    if !more {
-        step.delete_if_present(Column::Blobs, retained::keys::upload_account(upload))?;
-        let key = keys::upload(upload);
-        let row: Option<UploadRow> = step.row(Column::Uploads, &key)?;
-        if row.is_some_and(|row| !matches!(row.state, UploadState::Completed { .. })) {
-            step.delete(Column::Uploads, key);
-        }
-    }
-    Ok(more)
-}
-
-/// Deletes the row of a garbage-collected blob, if it has one, after its last chunk row was deleted.
-///
-/// # Errors
-/// Fails if the store fails or the blob is still referenced.
-pub(super) fn delete_blob_row(step: &mut Step<'_>, blob: BlobId) -> Result<(), TransitionError> {
-    let key = keys::shared_blob(blob);
-    if let Some(row) = step.row::<BlobRow>(Column::Blobs, &key)? {
-        if row.references > 0 {
-            return Err(StoreError::Inconsistent(format!("{blob} is referenced, but was deleted")).into());
-        }
-        step.delete(Column::Blobs, key);
-    }
     Ok(())
 }
 

@@ -4,6 +4,7 @@ use super::world::{CHUNK, World};
 use crate::cluster_time::ClusterTime;
 use crate::codec::FORMAT_LEVEL;
 use crate::command::{Command, SessionCommand};
+use crate::fat::garbage::Referrers as _;
 use crate::fat::query::{self, DeletionPermit};
 use crate::limits::PART_BYTES_MIN;
 use crate::namespace::refcount;
@@ -116,7 +117,7 @@ fn deleting_row_of_referenced_blob_is_an_inconsistency() {
     let blob =
         crate::namespace::blob::blob_of(&world.keys(Column::Blobs)[0]).expect("the key should be a blob key");
     let mut step = Step::new(&world.rows, world.at, FORMAT_LEVEL);
-    let gone = refcount::delete_blob_row(&mut step, blob);
+    let gone = refcount::Namespace.on_blob_deleted(&mut step, blob);
     assert!(matches!(
         gone,
         Err(TransitionError::Store(StoreError::Inconsistent(_)))
@@ -127,8 +128,12 @@ fn deleting_row_of_referenced_blob_is_an_inconsistency() {
 fn collecting_missing_manifest_or_upload_is_a_no_op() {
     let world = World::new();
     let mut step = Step::new(&world.rows, world.at, FORMAT_LEVEL);
-    let more = refcount::collect_manifest_page(&mut step, crate::ids::ManifestId(5)).expect("drained");
+    let more = refcount::Namespace
+        .collect_manifest_page(&mut step, crate::ids::ManifestId(5))
+        .expect("drained");
     assert!(!more);
-    let more = refcount::collect_upload_page(&mut step, crate::ids::UploadId(5)).expect("drained");
+    let more = refcount::Namespace
+        .collect_upload_page(&mut step, crate::ids::UploadId(5))
+        .expect("drained");
     assert!(!more);
 }
