@@ -10,7 +10,7 @@
 use crate::cluster_time::ClusterTime;
 use crate::codec::{encode_at, versioned};
 use crate::fat::cluster::STANDARD;
-use crate::fat::rows::{CopyState, LeaseRow, LeaseState, ReservationRow, StoredChunk};
+use crate::fat::rows::{LeaseRow, LeaseState, ReservationRow, StoredChunk};
 use crate::fat::{keys, machines, query};
 use crate::ids::{BucketId, ReservationId};
 use crate::levels::{ADMIN_LEVEL, DEFAULT_CLASS_LEVEL};
@@ -109,11 +109,7 @@ impl Table {
             },
             Self::Chunks => {
                 let chunk: StoredChunk = decode_row(column, value)?;
-                let is_live = chunk
-                    .row
-                    .copies
-                    .iter()
-                    .any(|copy| copy.state != CopyState::Deleting);
+                let is_live = chunk.row.live_copies().next().is_some();
                 (is_live && chunk.retained.is_none()).then_some(chunk.class)
             }
             Self::Leases => {

@@ -89,14 +89,7 @@ pub fn adopt(
             kind,
         };
         // The copy is already on disk, so its space is charged even if none is free.
-        let space_key = (vendor, offer.device_class.as_str());
-        spaces.shift(
-            step,
-            space_key,
-            chunk.row.copy_space(&copy),
-            Holder::Free,
-            Holder::Used,
-        )?;
+        spaces.shift_copy(step, &chunk.row, &copy, Holder::Free, Holder::Used)?;
         step.put(Column::Copies, keys::copy(vendor, offer.copy), &offer.place);
         chunk.row.copies.push(copy);
         chunks::trim_surplus(step, &mut spaces, offer.place, chunk, None)?;
@@ -168,9 +161,7 @@ fn remove_conflicting_copy(
         return Ok(false);
     }
     let other = chunk.row.copies.remove(at);
-    let space_key = (vendor, other.device_class.as_str());
-    let bytes = chunk.row.copy_space(&other);
-    spaces.shift(step, space_key, bytes, Holder::Used, Holder::Free)?;
+    spaces.shift_copy(step, &chunk.row, &other, Holder::Used, Holder::Free)?;
     step.delete(Column::Copies, keys::copy(vendor, chunk.row.copy_id(&other)));
     Ok(true)
 }

@@ -413,16 +413,15 @@ pub(crate) fn retire(
     }
     let name = chunk.copy_id(&copy);
     let bytes = chunk.copy_space(&copy);
-    let space_key = (vendor, copy.device_class.as_str());
     let is_revoked = step.level >= REPAIR_LEVEL
         && query::vendor(step, vendor)?.is_some_and(|row| row.state == VendorState::Revoked);
     if is_revoked {
-        spaces.shift(step, space_key, bytes, Holder::Used, Holder::Free)?;
+        spaces.shift_copy(step, chunk, &copy, Holder::Used, Holder::Free)?;
         step.delete(Column::Copies, keys::copy(vendor, name));
         chunk.copies.remove(at);
         return Ok(());
     }
-    spaces.shift(step, space_key, bytes, Holder::Used, Holder::Erasing)?;
+    spaces.shift_copy(step, chunk, &copy, Holder::Used, Holder::Erasing)?;
     chunk.copies[at].state = CopyState::Deleting;
     let order = DeletionOrderRow {
         space: bytes,

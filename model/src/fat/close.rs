@@ -72,15 +72,7 @@ pub fn confirm(step: &mut Step<'_>, lease: LeaseId, vendor: VendorId) -> Result<
     if leased.confirmed {
         return Ok(Reply::Done);
     }
-    leased.confirmed = true;
-    free(
-        step,
-        (lease, vendor),
-        &leased.device_class,
-        uncommitted(&leased)?,
-        leased.settled,
-    )?;
-    step.put(Column::Leases, key, &leased);
+    confirm_row(step, lease, vendor, &mut leased)?;
     let mut rows = query::lease_rows(step, lease)?;
     if step.level >= REPAIR_LEVEL {
         // A revoked vendor will never confirm.
@@ -88,15 +80,7 @@ pub fn confirm(step: &mut Step<'_>, lease: LeaseId, vendor: VendorId) -> Result<
             let is_revoked =
                 query::vendor(step, *vendor)?.is_none_or(|row| row.state == VendorState::Revoked);
             if is_revoked {
-                row.confirmed = true;
-                free(
-                    step,
-                    (lease, *vendor),
-                    &row.device_class,
-                    uncommitted(row)?,
-                    row.settled,
-                )?;
-                step.put(Column::Leases, keys::lease_vendor(lease, *vendor), row);
+                confirm_row(step, lease, *vendor, row)?;
             }
         }
     }
@@ -108,6 +92,21 @@ pub fn confirm(step: &mut Step<'_>, lease: LeaseId, vendor: VendorId) -> Result<
         reservation::draw::unlink_lease(step, lease)?;
     }
     Ok(Reply::Done)
+}
+
+/// Marks one vendor's part of a lease as confirmed, and frees its uncommitted space.
+fn confirm_row(
+    step: &mut Step<'_>,
+    lease: LeaseId,
+    vendor: VendorId,
+    row: &mut LeaseVendorRow,
+) -> Result<(), StoreError> {
+    let contradiction = || StoreError::Inconsistent("a lease committed more space than it locked".to_owned());
+    let uncommitted = row.locked.checked_sub(row.settled).ok_or_else(contradiction)?;
+    row.confirmed = true;
+    free(step, (lease, vendor), &row.device_class, uncommitted, row.settled)?;
+    step.put(Column::Leases, keys::lease_vendor(lease, vendor), &*row);
+    Ok(())
 }
 
 /// Immediately frees space that the session has not assigned to any copy.
@@ -206,9 +205,4 @@ fn free(
     spaces.shift(step, space_key, bytes, Holder::Leased, to)?;
     spaces.write(step);
     Ok(())
-}
-
-fn uncommitted(row: &LeaseVendorRow) -> Result<u64, StoreError> {
-    let contradiction = || StoreError::Inconsistent("a lease committed more space than it locked".to_owned());
-    row.locked.checked_sub(row.settled).ok_or_else(contradiction)
 }

@@ -53,14 +53,7 @@ pub fn initialise(
     };
     step.put(Column::System, Bytes::from_static(keys::COUNTERS), &counters);
     put_time(step, ClusterTime::default());
-    check_inline(inline)?;
-    put_inline(
-        step,
-        &InlineRow {
-            used_bytes: 0,
-            ..inline.clone()
-        },
-    );
+    put_inline(step, inline, 0)?;
     for class in classes {
         class::set(step, &ClassRow::from(class.clone()))?;
     }
@@ -100,15 +93,8 @@ pub fn check_kek(step: &mut Step<'_>, kek: KekId, value: &Bytes) -> Result<Reply
 /// Rejected if the cap is above its limit, or before the cluster is initialised.
 pub fn set_inline(step: &mut Step<'_>, settings: &InlineRow) -> Result<Reply, TransitionError> {
     epoch(step)?;
-    check_inline(settings)?;
     let used_bytes = query::inline(step)?.used_bytes;
-    put_inline(
-        step,
-        &InlineRow {
-            used_bytes,
-            ..settings.clone()
-        },
-    );
+    put_inline(step, settings, used_bytes)?;
     Ok(Reply::Done)
 }
 
@@ -165,18 +151,17 @@ pub fn check_name(field: Field, text: &str) -> Result<(), Rejection> {
     check_text(field, text)
 }
 
-fn check_inline(settings: &InlineRow) -> Result<(), Rejection> {
-    if settings.cap_bytes > INLINE_BYTES_MAX {
-        return Err(ClusterReason::InlineCap {
-            bytes: settings.cap_bytes,
-        }
-        .into());
+fn put_inline(step: &mut Step<'_>, settings: &InlineRow, used_bytes: u64) -> Result<(), Rejection> {
+    let bytes = settings.cap_bytes;
+    if bytes > INLINE_BYTES_MAX {
+        return Err(ClusterReason::InlineCap { bytes }.into());
     }
+    let row = InlineRow {
+        used_bytes,
+        ..settings.clone()
+    };
+    step.put(Column::System, Bytes::from_static(keys::INLINE), &row);
     Ok(())
-}
-
-fn put_inline(step: &mut Step<'_>, row: &InlineRow) {
-    step.put(Column::System, Bytes::from_static(keys::INLINE), row);
 }
 
 fn put_time(step: &mut Step<'_>, time: ClusterTime) {

@@ -262,12 +262,10 @@ pub fn drop_copy(
 /// Returns the chunk of `copy` at `place`, if it is still referenced.
 fn live_chunk(step: &Step<'_>, place: ChunkLocation, copy: CopyId) -> Result<StoredChunk, TransitionError> {
     let is_live = |chunk: &StoredChunk| {
-        let copies = &chunk.row.copies;
-        let has_live_copy = copies.iter().any(|copy| copy.state != CopyState::Deleting);
+        let has_live_copy = !chunks::is_released(&chunk.row);
         chunk.row.has_id(copy.chunk) && (has_live_copy || is_planted(Defect::AddedToGarbage))
     };
-    let found: Result<_, StoreError> = chunks::get(step, place);
-    found?
+    chunks::get(step, place)?
         .filter(is_live)
         .ok_or_else(|| ChunkReason::Deleted { chunk: copy.chunk }.into())
 }

@@ -12,9 +12,7 @@
 //! copies are removed at once. Manifests and uploads belong to the namespace, which this module reaches
 //! through [`Referrers`].
 
-use crate::fat::rows::{
-    ChunkLocation, CopyState, DeletionOrderRow, DeletionReceipt, GarbageEntry, StoredChunk,
-};
+use crate::fat::rows::{ChunkLocation, DeletionOrderRow, DeletionReceipt, GarbageEntry, StoredChunk};
 use crate::fat::space::{Holder, SpaceBatch};
 use crate::fat::{checkout, chunks, keys, query, retained, vendor};
 use crate::ids::{BlobId, CopyId, ManifestId, UploadId, VendorId};
@@ -221,12 +219,7 @@ pub(super) fn order_deletion(
     mut chunk: StoredChunk,
     ordered: Option<&mut checkout::OrderedDeletions>,
 ) -> Result<bool, TransitionError> {
-    let live = chunk
-        .row
-        .copies
-        .iter()
-        .filter(|copy| copy.state != CopyState::Deleting);
-    let vendors: Vec<VendorId> = live.map(|copy| copy.vendor).collect();
+    let vendors: Vec<VendorId> = chunk.row.live_copies().map(|copy| copy.vendor).collect();
     for &vendor in &vendors {
         chunks::retire(step, spaces, released, place, &mut chunk, vendor)?;
     }

@@ -148,6 +148,11 @@ impl Vendors {
         let at = self.all.binary_search_by_key(&vendor, |view| view.row.vendor);
         at.ok().map(|at| &self.all[at])
     }
+
+    fn is_healthy(&self, vendor: VendorId) -> bool {
+        self.get(vendor)
+            .is_some_and(|view| view.row.state == VendorState::Healthy)
+    }
 }
 
 /// Readable copies with their vendors, best first.
@@ -339,10 +344,10 @@ pub fn plan_offload(
     from: VendorId,
 ) -> Result<Option<(Sources, Vec<VendorId>)>, StoreError> {
     // If any holder is unresponsive, its copy would be deleted as the surplus one instead.
-    let all_healthy = chunk.row.local_copies().all(|copy| {
-        let view = vendors.get(copy.vendor);
-        view.is_some_and(|view| view.row.state == VendorState::Healthy)
-    });
+    let all_healthy = chunk
+        .row
+        .local_copies()
+        .all(|copy| vendors.is_healthy(copy.vendor));
     let has_it = |copy: &CopyRow| copy.vendor == from && copy.state == CopyState::Good;
     let Some(copy) = chunk.row.local_copies().find(|copy| all_healthy && has_it(copy)) else {
         return Ok(None);
@@ -385,11 +390,7 @@ pub fn sole_copies(
         let is_usable = |row: &CopyRow| row.state.is_readable() || row.state == CopyState::Offline;
         let mut online = sources(&vendors, &chunk);
         // A repair may try a stale vendor, but a removal is permanent, and that vendor may never return.
-        online.retain(|(_, holder)| {
-            vendors
-                .get(*holder)
-                .is_some_and(|view| view.row.state == VendorState::Healthy)
-        });
+        online.retain(|(_, holder)| vendors.is_healthy(*holder));
         let is_other =
             |row: &CopyRow| row.vendor != vendor && online.contains(&(chunk.row.copy_id(row), row.vendor));
         let others = chunk.row.count_distinct(is_other) >= chunk.row.needed();
@@ -558,14 +559,9 @@ fn within_limits<'a>(
 /// Finds a copy that may be dropped even though the chunk needs more: a damaged copy on a vendor that could
 /// take a good one instead, or the copy on a vendor under a forced drain.
 fn droppable_copy(vendors: &Vendors, class: &ClassRow, chunk: &StoredChunk) -> Option<(CopyId, VendorId)> {
-    let is_healthy = |vendor: VendorId| {
-        vendors
-            .get(vendor)
-            .is_some_and(|view| view.row.state == VendorState::Healthy)
-    };
     let good = chunk
         .row
-        .count_distinct(|copy| copy.state == CopyState::Good && is_healthy(copy.vendor));
+        .count_distinct(|copy| copy.state == CopyState::Good && vendors.is_healthy(copy.vendor));
     // An offline vendor that may return soon could take the copy that a forced drain would drop.
     let may_return = |view: &VendorView| match view.row.state {
         VendorState::Stale | VendorState::Dead => {

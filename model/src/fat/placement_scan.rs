@@ -10,7 +10,7 @@
 use crate::fat::chunks;
 use crate::fat::cluster::STANDARD;
 use crate::fat::copies::check_level;
-use crate::fat::rows::{ChunkLocation, ChunkRow, ClassRow, CopyState, PlacementScanRow, StoredChunk};
+use crate::fat::rows::{ChunkLocation, ChunkRow, ClassRow, PlacementScanRow, StoredChunk};
 use crate::fat::space::SpaceBatch;
 use crate::fat::{keys, placement, query};
 use crate::ids::{BlobId, SessionId};
@@ -86,10 +86,7 @@ pub(crate) fn is_due(before: u32, to: u32) -> bool {
 /// chosen, so that no guarantee is weakened. If none matches, because the chunk's class has changed, the
 /// class that removes the fewest copies is chosen.
 fn infer_class(rows: &dyn Read, classes: &[ClassRow], chunk: &ChunkRow) -> Result<String, StoreError> {
-    let copies = || {
-        let copies = chunk.copies.iter();
-        copies.filter(|copy| copy.state != CopyState::Deleting)
-    };
+    let copies = || chunk.live_copies();
     let mut vendors = Vec::new();
     for copy in copies() {
         vendors.extend(query::vendor(rows, copy.vendor)?);

@@ -5,6 +5,7 @@
 use super::keys;
 use super::ledger;
 use super::rows::{SpaceRow, WallRow};
+use crate::fat::rows::{ChunkRow, CopyRow};
 use crate::ids::VendorId;
 use crate::step::{ReadRows, Step};
 use crate::store::{Column, Read, StoreError};
@@ -114,6 +115,19 @@ impl SpaceBatch {
                 .ok_or_else(|| inconsistent("the destination overflows"))?;
         }
         Ok(())
+    }
+
+    /// Like [`SpaceBatch::shift`], for the space that one `copy` of `chunk` takes.
+    pub(crate) fn shift_copy(
+        &mut self,
+        rows: &dyn Read,
+        chunk: &ChunkRow,
+        copy: &CopyRow,
+        from: Holder,
+        to: Holder,
+    ) -> Result<(), StoreError> {
+        let space_key = (copy.vendor, copy.device_class.as_str());
+        self.shift(rows, space_key, chunk.copy_space(copy), from, to)
     }
 
     /// Writes all rows to `step`.

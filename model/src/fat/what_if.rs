@@ -333,14 +333,12 @@ impl SampleTotals {
 }
 
 fn has_copy(chunk: &StoredChunk, vendor: VendorId) -> bool {
-    let mut copies = chunk.row.copies.iter();
-    copies.any(|copy| copy.vendor == vendor && copy.state != CopyState::Deleting)
+    chunk.row.live_copies().any(|copy| copy.vendor == vendor)
 }
 
 /// Returns the space that the copy of `chunk` on `vendor` uses.
 fn space_used_on(chunk: &StoredChunk, vendor: VendorId) -> u64 {
-    let mut copies = chunk.row.copies.iter();
-    let copy = copies.find(|copy| copy.vendor == vendor && copy.state != CopyState::Deleting);
+    let copy = chunk.row.live_copies().find(|copy| copy.vendor == vendor);
     copy.map_or(0, |copy| chunk.row.copy_space(copy))
 }
 

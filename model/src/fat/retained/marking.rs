@@ -4,7 +4,7 @@
 use super::{Deletion, ExpiryEntry, accounts, keys};
 use crate::fat::cluster::STANDARD;
 use crate::fat::keys::REVIVED_CURSOR;
-use crate::fat::rows::{ChunkLocation, ChunkRow, CopyRow, CopyState, GarbageEntry};
+use crate::fat::rows::{ChunkLocation, ChunkRow, CopyRow, GarbageEntry};
 use crate::fat::space::{Holder, SpaceBatch};
 use crate::fat::{chunks, query};
 use crate::limits::CHUNKS_PER_GC_STEP;
@@ -84,12 +84,7 @@ fn set_mark(
     if chunk.retained == mark {
         return Ok(());
     }
-    for copy in chunk
-        .row
-        .copies
-        .iter()
-        .filter(|copy| copy.state != CopyState::Deleting)
-    {
+    for copy in chunk.row.live_copies() {
         if let Some(before) = &chunk.retained {
             unmark_copy(step, spaces, before, place, &chunk.row, copy)?;
         }
@@ -119,14 +114,7 @@ pub(crate) fn mark_copy(
         total.checked_add(chunk.copy_space(copy))
     })?;
     step.put(Column::Blobs, keys::copy(copy, account, deletion, place), &place);
-    let space_key = (copy.vendor, copy.device_class.as_str());
-    spaces.shift(
-        step,
-        space_key,
-        chunk.copy_space(copy),
-        Holder::Used,
-        Holder::Retained,
-    )
+    spaces.shift_copy(step, chunk, copy, Holder::Used, Holder::Retained)
 }
 
 /// The inverse of [`mark_copy`].
@@ -143,12 +131,5 @@ pub(crate) fn unmark_copy(
         total.checked_sub(chunk.copy_space(copy))
     })?;
     step.delete(Column::Blobs, keys::copy(copy, account, deletion, place));
-    let space_key = (copy.vendor, copy.device_class.as_str());
-    spaces.shift(
-        step,
-        space_key,
-        chunk.copy_space(copy),
-        Holder::Retained,
-        Holder::Used,
-    )
+    spaces.shift_copy(step, chunk, copy, Holder::Retained, Holder::Used)
 }

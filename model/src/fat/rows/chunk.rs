@@ -155,6 +155,13 @@ impl ChunkRow {
         self.copies.iter().filter(|copy| !copy.is_off_site())
     }
 
+    /// Returns the copies whose deletion has not been ordered.
+    pub(crate) fn live_copies(&self) -> impl Iterator<Item = &CopyRow> {
+        self.copies
+            .iter()
+            .filter(|copy| copy.state != CopyState::Deleting)
+    }
+
     pub fn off_site_copies(&self) -> impl Iterator<Item = &CopyRow> {
         self.copies.iter().filter(|copy| copy.is_off_site())
     }
