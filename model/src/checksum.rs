@@ -69,18 +69,7 @@ impl ChecksumAlgorithm {
 
     /// Returns the value for `x-amz-checksum-algorithm`.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Crc32 => "CRC32",
-            Self::Crc32c => "CRC32C",
-            Self::Crc64Nvme => "CRC64NVME",
-            Self::Sha1 => "SHA1",
-            Self::Sha256 => "SHA256",
-            Self::Md5 => "MD5",
-            Self::Sha512 => "SHA512",
-            Self::XxHash64 => "XXHASH64",
-            Self::XxHash3 => "XXHASH3",
-            Self::XxHash128 => "XXHASH128",
-        }
+        self.element().trim_start_matches("Checksum")
     }
 
     /// Returns the name of the header (or trailer) that carries the checksum.

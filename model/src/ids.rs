@@ -115,6 +115,16 @@ impl BlobId {
         bytes[8..].copy_from_slice(&self.counter.to_be_bytes());
         bytes
     }
+
+    /// The inverse of [`BlobId::to_bytes`].
+    #[must_use]
+    pub fn from_bytes(bytes: &[u8; 16]) -> Self {
+        let (words, _) = bytes.as_chunks::<8>();
+        Self {
+            session: SessionId(u64::from_be_bytes(words[0])),
+            counter: u64::from_be_bytes(words[1]),
+        }
+    }
 }
 
 impl fmt::Display for BlobId {

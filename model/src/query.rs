@@ -224,40 +224,25 @@ impl Query {
     /// Whether evaluating the query may read more than a few rows. Such a query is never batched.
     #[must_use]
     pub fn reads_many_rows(&self) -> bool {
-        matches!(
-            self,
-            Self::List(_)
-                | Self::UserObjects { .. }
-                | Self::UnreadableObjects { .. }
-                | Self::Buckets { .. }
-                | Self::Parts { .. }
-                | Self::ObjectParts { .. }
-                | Self::Uploads(_)
-                | Self::Versions(_)
-                | Self::Copies { .. }
-                | Self::Checkout { .. }
-                | Self::SoleCopies { .. }
-                | Self::Settled { .. }
-                | Self::PlacementHistory(_)
-                | Self::Leases
-                | Self::Reservations { .. }
-                | Self::Space
-                | Self::Prices
-                | Self::Import(_)
-                | Self::Conversions { .. }
-                | Self::Trust(_)
-                | Self::Users
-                | Self::AccessKeys
-                | Self::Grants(_)
-                | Self::Lifecycle(_)
-                | Self::Outbox(_)
-                | Self::Reports(_)
-                | Self::Limits(
-                    LimitsQuery::AccountUsage | LimitsQuery::ReservationLimits | LimitsQuery::RateLimits
-                )
-        ) || matches!(self, Self::Usage(buckets) if buckets.len() > 1)
-            || matches!(self, Self::Identity(request) if request.reads_many_rows())
-            || matches!(self, Self::Encryption(request) if request.reads_many_rows())
+        match self {
+            Self::AccessKey(_)
+            | Self::Bucket(_)
+            | Self::Object { .. }
+            | Self::Locate { .. }
+            | Self::Classes
+            | Self::BucketDocument { .. }
+            | Self::WholeUpload { .. }
+            | Self::Standings
+            | Self::Limits(LimitsQuery::AccountQuota(_))
+            | Self::MoveControls
+            | Self::DeletionDelay
+            | Self::OffSite
+            | Self::BytesAtHome => false,
+            Self::Usage(buckets) => buckets.len() > 1,
+            Self::Identity(request) => request.reads_many_rows(),
+            Self::Encryption(request) => request.reads_many_rows(),
+            _ => true,
+        }
     }
 }
 

@@ -127,15 +127,13 @@ impl JoinToken {
     /// Formats the token as `ullage-join-`, followed by its encoding and a checksum in hexadecimal.
     #[must_use]
     pub fn to_text(&self) -> String {
-        use std::fmt::Write;
         let body = ullage_model::codec::encode(self);
         let check = blake3::hash(&body);
-        let mut text = TEXT_PREFIX.to_owned();
-        for byte in body.iter().chain(&check.as_bytes()[..4]) {
-            // Writing to a `String` cannot fail.
-            let _ = write!(text, "{byte:02x}");
-        }
-        text
+        format!(
+            "{TEXT_PREFIX}{}{}",
+            hex::encode(&body),
+            hex::encode(&check.as_bytes()[..4])
+        )
     }
 
     /// The inverse of [`JoinToken::to_text`]. Surrounding white space is ignored.
@@ -144,13 +142,10 @@ impl JoinToken {
     /// Fails if the text is not a token or is incomplete.
     pub fn from_text(text: &str) -> Result<Self, InvalidJoinToken> {
         let digits = text.trim().strip_prefix(TEXT_PREFIX).ok_or(InvalidJoinToken)?;
-        if !digits.len().is_multiple_of(2) || !digits.is_ascii() || digits.len() > 8192 {
+        if digits.len() > 8192 {
             return Err(InvalidJoinToken);
         }
-        let bytes = (0..digits.len())
-            .step_by(2)
-            .map(|at| u8::from_str_radix(&digits[at..at + 2], 16).map_err(|_| InvalidJoinToken))
-            .collect::<Result<Vec<u8>, InvalidJoinToken>>()?;
+        let bytes = hex::decode(digits).map_err(|_| InvalidJoinToken)?;
         let (body, check) = bytes.split_last_chunk::<4>().ok_or(InvalidJoinToken)?;
         if blake3::hash(body).as_bytes()[..4] != check[..] {
             return Err(InvalidJoinToken);

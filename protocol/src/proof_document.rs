@@ -9,7 +9,7 @@
 use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
 use serde::{Deserialize, Serialize};
 use ullage_model::fat::rows::{self, ErasureCode, StripeShape};
-use ullage_model::ids::{BlobId, Digest, SessionId};
+use ullage_model::ids::{BlobId, Digest};
 use ullage_model::limits::CHUNK_BYTES_MAX;
 use ullage_model::signature::PublicKey;
 use ullage_model::units::frames;
@@ -219,16 +219,7 @@ pub fn key_digest(blob: BlobId, key: &[u8; 32]) -> String {
 #[must_use]
 pub fn parse_blob_id(text: &str) -> Option<BlobId> {
     let bytes: [u8; 16] = hex::decode(text).ok()?.try_into().ok()?;
-    let number = u128::from_be_bytes(bytes);
-    #[allow(
-        clippy::cast_possible_truncation,
-        reason = "splits the number into its two halves"
-    )]
-    let (session, counter) = ((number >> 64) as u64, number as u64);
-    Some(BlobId {
-        session: SessionId(session),
-        counter,
-    })
+    Some(BlobId::from_bytes(&bytes))
 }
 
 /// Whether `signature` is a valid signature by `key` over `signed`.

@@ -13,7 +13,7 @@ use crate::fat::copies::check_level;
 use crate::fat::rows::{ChunkLocation, ChunkRow, ClassRow, PlacementScanRow, StoredChunk};
 use crate::fat::space::SpaceBatch;
 use crate::fat::{keys, placement, query};
-use crate::ids::{BlobId, SessionId};
+use crate::ids::BlobId;
 use crate::levels::REPAIR_LEVEL;
 use crate::limits::CHUNKS_PER_SCAN_STEP;
 use crate::reply::Reply;
@@ -115,14 +115,10 @@ fn infer_class(rows: &dyn Read, classes: &[ClassRow], chunk: &ChunkRow) -> Resul
 
 /// Parses a key of `Column::Chunks`.
 pub fn parse_chunk_key(key: &[u8]) -> Result<ChunkLocation, StoreError> {
-    let number = |range: std::ops::Range<usize>| key.get(range).and_then(|bytes| bytes.try_into().ok());
-    match (number(0..8), number(8..16), keys::tail::<4>(key)) {
-        (Some(session), Some(counter), Some(index)) if key.len() == 20 => Ok(ChunkLocation {
-            blob: BlobId {
-                session: SessionId(u64::from_be_bytes(session)),
-                counter: u64::from_be_bytes(counter),
-            },
-            index: u32::from_be_bytes(index),
+    match key.split_first_chunk::<16>() {
+        Some((blob, &[a, b, c, d])) => Ok(ChunkLocation {
+            blob: BlobId::from_bytes(blob),
+            index: u32::from_be_bytes([a, b, c, d]),
         }),
         _ => Err(StoreError::Inconsistent("a chunk's key is malformed".to_owned())),
     }

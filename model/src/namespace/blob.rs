@@ -91,19 +91,9 @@ pub fn building_of_session(
 
 /// Parses the blob ID from a key of `Column::Blobs`.
 pub fn blob_of(key: &[u8]) -> Result<BlobId, StoreError> {
-    let (Some(session), Some(counter)) = (
-        key.get(1..9).and_then(|bytes| bytes.try_into().ok()),
-        key.get(9..17).and_then(|bytes| bytes.try_into().ok()),
-    ) else {
-        return Err(StoreError::Inconsistent(format!(
-            "a blob's key is too short: {} bytes",
-            key.len()
-        )));
-    };
-    Ok(BlobId {
-        session: SessionId(u64::from_be_bytes(session)),
-        counter: u64::from_be_bytes(counter),
-    })
+    let too_short = || StoreError::Inconsistent(format!("a blob's key is too short: {} bytes", key.len()));
+    let id = key.get(1..).and_then(|rest| rest.first_chunk::<16>());
+    id.map(BlobId::from_bytes).ok_or_else(too_short)
 }
 
 /// Chunks that follow those already committed.

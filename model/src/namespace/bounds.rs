@@ -3,7 +3,7 @@
 //! Gateways check these limits first and return S3 errors. Checking them again here keeps rows and log
 //! entries small even if a gateway misbehaves.
 
-use crate::checksum::{Checksum, ChecksumAlgorithm};
+use crate::checksum::Checksum;
 use crate::limits::{
     KEY_BYTES_MAX, NAME_BYTES_MAX, SYSTEM_HEADERS_BYTES_MAX, TAG_KEY_CHARACTERS_MAX,
     TAG_VALUE_CHARACTERS_MAX, TAGS_PER_OBJECT, USER_METADATA_BYTES_MAX, WRAPPED_KEY_BYTES_MAX,
@@ -98,15 +98,7 @@ pub fn check_tags(tags: &[(String, String)]) -> Result<(), Rejection> {
 pub fn check_checksum(level: u32, checksum: Option<&Checksum>) -> Result<(), Rejection> {
     let Some(checksum) = checksum else { return Ok(()) };
     check_level(level, checksum.algorithm.level())?;
-    let bytes = match checksum.algorithm {
-        ChecksumAlgorithm::Crc32 | ChecksumAlgorithm::Crc32c => 4,
-        ChecksumAlgorithm::Crc64Nvme | ChecksumAlgorithm::XxHash64 | ChecksumAlgorithm::XxHash3 => 8,
-        ChecksumAlgorithm::Md5 | ChecksumAlgorithm::XxHash128 => 16,
-        ChecksumAlgorithm::Sha1 => 20,
-        ChecksumAlgorithm::Sha256 => 32,
-        ChecksumAlgorithm::Sha512 => 64,
-    };
-    if checksum.value.len() == bytes {
+    if checksum.value.len() == checksum.algorithm.digest_bytes() {
         Ok(())
     } else {
         Err(ObjectReason::ChecksumLength {
