@@ -19,7 +19,7 @@ pub struct Condition {
     pub clones: Option<String>,
     /// Why its file of known clones cannot be read.
     pub known_clones_error: Option<String>,
-    /// The time to which this node would restore if it lost its data.
+    /// Always `None`. Release 0.4.0 expects the field.
     pub restore_until: Option<WallTime>,
     /// The replica has stopped or is about to.
     pub is_leaving: bool,

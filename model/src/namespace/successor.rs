@@ -150,12 +150,11 @@ impl ClearedKey<'_> {
         self
     }
 
-    /// Makes `row` the key's current version.
+    /// Makes `row` the key's current version. Returns the reply to the write, which names `row` as it was passed in.
     ///
     /// # Errors
     /// Returns `QuotaExceeded` or `Limit` if a quota is exceeded. Also fails if the store fails or the usage
     /// counters are inconsistent.
-    /// Returns the reply to the write, which names the version as it was passed in.
     pub fn put(self, step: &mut Step<'_>, mut row: VersionRow) -> Result<Reply, TransitionError> {
         let reply = Reply::Stored {
             version: row.version,

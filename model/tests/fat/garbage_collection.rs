@@ -181,7 +181,7 @@ fn deletion_orders_wait_for_readers_or_for_an_hour() {
             below_index,
             released_before: ClusterTime(before),
         };
-        query::deletion_orders(&world.rows, a, &permit, 9).unwrap()
+        query::deletion_orders_from(&world.rows, a, None, &permit, 9).unwrap()
     };
     let name = |counter| CopyId {
         chunk: chunk(lease, counter, 1, &[]).chunk,
@@ -192,7 +192,7 @@ fn deletion_orders_wait_for_readers_or_for_an_hour() {
     assert_eq!(orders(garbage_index + 1, 0), all);
     assert_eq!(orders(0, 1), all);
     assert_eq!(
-        query::deletion_orders(&world.rows, a, &DeletionPermit::ALL, 1).unwrap(),
+        query::deletion_orders_from(&world.rows, a, None, &DeletionPermit::ALL, 1).unwrap(),
         all[..1]
     );
 }
@@ -240,7 +240,7 @@ fn acknowledgements_without_a_matching_order_change_nothing() {
     assert_eq!(world.space(a).used, disk_space(CHUNK_BYTES_MIN, 1));
     abandon(&mut world, session);
     world.collect_garbage();
-    let orders = query::deletion_orders(&world.rows, a, &DeletionPermit::ALL, 9).unwrap();
+    let orders = query::deletion_orders_from(&world.rows, a, None, &DeletionPermit::ALL, 9).unwrap();
     let twice = [orders.clone(), orders.clone()].concat();
     let command = Command::AcknowledgeDeleted {
         vendor: a,

@@ -64,7 +64,7 @@ impl Agent {
             below_index: u64::MAX,
             released_before: ClusterTime(0),
         };
-        let orders = query::deletion_orders(&world.rows, self.vendor, &permit, deletions).unwrap();
+        let orders = query::deletion_orders_from(&world.rows, self.vendor, None, &permit, deletions).unwrap();
         let busy = !leases.is_empty() || !orders.is_empty();
         for (_, copy) in &orders {
             self.copies.remove(copy);

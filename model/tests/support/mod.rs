@@ -313,7 +313,7 @@ impl World {
             released_before: ClusterTime::default(),
         };
         loop {
-            let copies = query::deletion_orders(&self.rows, vendor, &permit, 512).unwrap();
+            let copies = query::deletion_orders_from(&self.rows, vendor, None, &permit, 512).unwrap();
             if copies.is_empty() {
                 return;
             }

@@ -37,18 +37,8 @@ impl DeletionPermit {
 }
 
 /// Returns up to `limit` of a vendor's deletion orders that `permit` allows, oldest first, as (garbage index,
-/// copy).
-pub fn deletion_orders(
-    rows: &dyn Read,
-    vendor: VendorId,
-    permit: &DeletionPermit,
-    limit: usize,
-) -> Result<Vec<(u64, CopyId)>, StoreError> {
-    deletion_orders_from(rows, vendor, None, permit, limit)
-}
-
-/// Like [`deletion_orders`], but starts at the order `first`. A caller that knows that no earlier order
-/// remains avoids scanning the tombstones of acknowledged orders.
+/// copy). A caller that knows that no order before `first` remains avoids scanning the tombstones of
+/// acknowledged orders.
 pub fn deletion_orders_from(
     rows: &dyn Read,
     vendor: VendorId,

@@ -20,8 +20,8 @@ pub use cluster::{
     keks, member, member_addresses, members, quarantine_ends,
 };
 pub use garbage::{
-    DeletionPermit, collected_index, deletion_orders, deletion_orders_from, garbage_entries, garbage_index,
-    may_collect, parse_deletion_order_key, revived_entries,
+    DeletionPermit, collected_index, deletion_orders_from, garbage_entries, garbage_index, may_collect,
+    parse_deletion_order_key, revived_entries,
 };
 pub use leases::{
     ClosedLeases, CopyVerdict, CopyVerdictReply, CopyVerdictRequest, LeaseWithRows, closed_leases,

@@ -60,8 +60,8 @@ fn delete_copies(world: &mut World, vendor: u64) {
     let vendor = VendorId(vendor);
     loop {
         let limit = CHECKOUT_COPIES_PER_BATCH;
-        let orders =
-            query::deletion_orders(&world.rows, vendor, &DeletionPermit::ALL, limit).expect("readable");
+        let orders = query::deletion_orders_from(&world.rows, vendor, None, &DeletionPermit::ALL, limit)
+            .expect("readable");
         if orders.is_empty() {
             return;
         }

@@ -210,7 +210,7 @@ fn reclaiming_erases_one_vendors_oldest_copies_without_waiting_for_later_reads()
                 places,
             },
         );
-        let orders = query::deletion_orders(&world.rows, vendor, &permit, 10).unwrap();
+        let orders = query::deletion_orders_from(&world.rows, vendor, None, &permit, 10).unwrap();
         assert_eq!(orders.len(), 2);
         assert!(orders.iter().all(|(index, _)| *index >= cursor));
     }

@@ -74,7 +74,8 @@ pub fn old_copies_are_deleted_under_their_old_ids() {
     let old = cluster.copy(place, 0);
     convert(&mut cluster, place, &SIX);
     let (vendor, row) = (cluster.vendors[0], cluster.chunk(place).row);
-    let orders = query::deletion_orders(&cluster.world.rows, vendor, &DeletionPermit::ALL, 10).unwrap();
+    let orders =
+        query::deletion_orders_from(&cluster.world.rows, vendor, None, &DeletionPermit::ALL, 10).unwrap();
     assert_eq!(Vec::from_iter(orders.iter().map(|(_, copy)| *copy)), [old]);
     assert!(row.find(vendor, old).unwrap().is_superseded());
     assert_eq!(cluster.used_and_deleting().1, 3 * disk_space(BYTES, 1));
