@@ -176,18 +176,14 @@ impl CopyId {
     /// The inverse of [`CopyId::to_bytes`].
     #[must_use]
     pub fn from_bytes(bytes: &[u8; Self::BYTES]) -> Self {
-        let mut lease = [0; 8];
-        let mut chunk_lease = [0; 8];
-        let mut counter = [0; 4];
-        lease.copy_from_slice(&bytes[..8]);
-        chunk_lease.copy_from_slice(&bytes[8..16]);
-        counter.copy_from_slice(&bytes[16..]);
+        let (words, _) = bytes.as_chunks::<8>();
+        let [.., a, b, c, d] = *bytes;
         Self {
             chunk: ChunkId {
-                lease: LeaseId(u64::from_be_bytes(chunk_lease)),
-                counter: u32::from_be_bytes(counter),
+                lease: LeaseId(u64::from_be_bytes(words[1])),
+                counter: u32::from_be_bytes([a, b, c, d]),
             },
-            lease: LeaseId(u64::from_be_bytes(lease)),
+            lease: LeaseId(u64::from_be_bytes(words[0])),
         }
     }
 }
