@@ -10,14 +10,14 @@
 use crate::cluster_time::ClusterTime;
 use crate::codec::{encode_at, versioned};
 use crate::fat::cluster::STANDARD;
-use crate::fat::rows::{CopyState, LeaseRow, LeaseState, ReservationRow, StoredChunk};
+use crate::fat::rows::{LeaseRow, LeaseState, ReservationRow, StoredChunk};
 use crate::fat::{keys, machines, query};
 use crate::ids::{BucketId, ReservationId};
 use crate::levels::{ADMIN_LEVEL, DEFAULT_CLASS_LEVEL};
 use crate::namespace;
 use crate::namespace::lifecycle::{self, BucketLifecycle};
 use crate::namespace::rows::{
-    BucketDocumentKind, BucketDocumentRow, BucketRow, NullRow, UploadRow, UploadState, VersionEntry,
+    BucketDocumentKind, BucketDocumentRow, BucketRow, UploadRow, UploadState, VersionEntry,
 };
 use crate::rejection::{AdminProblem, ClassUse, Rejection};
 use crate::reply::Reply;
@@ -88,12 +88,12 @@ impl Table {
         let (column, _) = self.column_and_prefix();
         let class = match self {
             Self::LifecycleRules => {
-                let mut classes = Vec::new();
-                for rule in decode_row::<BucketLifecycle>(column, value)?.rules {
-                    classes.extend(rule.transitions.into_iter().map(|(_, class)| class));
-                    classes.extend(rule.noncurrent_transitions.into_iter().map(|(_, class)| class));
-                }
-                return Ok(classes);
+                let rules = decode_row::<BucketLifecycle>(column, value)?.rules;
+                return Ok(rules
+                    .iter()
+                    .flat_map(lifecycle::Rule::destinations)
+                    .cloned()
+                    .collect());
             }
             Self::Reservations => {
                 let row: ReservationRow = decode_row(column, value)?;
@@ -103,23 +103,13 @@ impl Table {
                 let row: UploadRow = decode_row(column, value)?;
                 (!matches!(row.state, UploadState::Completed { .. })).then_some(row.class)
             }
-            Self::Versions if namespace::keys::parse_version(key).is_some_and(|it| it.version.is_none()) => {
-                match decode_row(column, value)? {
-                    NullRow::Here(row) => Some(row.class),
-                    NullRow::At(_) => None,
-                }
-            }
-            Self::Versions => match decode_row(column, value)? {
-                VersionEntry::Object(row) => Some(row.class),
-                VersionEntry::DeleteMarker(_) => None,
+            Self::Versions => match namespace::version::decode(key, value)? {
+                Some((_, VersionEntry::Object(row))) => Some(row.class),
+                _ => None,
             },
             Self::Chunks => {
                 let chunk: StoredChunk = decode_row(column, value)?;
-                let is_live = chunk
-                    .row
-                    .copies
-                    .iter()
-                    .any(|copy| copy.state != CopyState::Deleting);
+                let is_live = chunk.row.live_copies().next().is_some();
                 (is_live && chunk.retained.is_none()).then_some(chunk.class)
             }
             Self::Leases => {

@@ -11,8 +11,7 @@ use crate::namespace::{document, features, grants, keys, lock, revalidate};
 use crate::rejection::{ObjectReason, Rejection};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
-use crate::store::{Column, Direction, KeyRange, Read, StoreError};
-use bytes::Bytes;
+use crate::store::{Column, KeyRange, Read, StoreError, parse_number};
 use std::ops::{Bound, ControlFlow};
 
 #[derive(Clone, Copy, Debug)]
@@ -78,11 +77,10 @@ pub(super) fn insert(
         settings_version: cluster::next_settings_version(step, 0)?,
     };
     step.put(Column::Buckets, keys::bucket(bucket), &row);
-    let id = Bytes::copy_from_slice(&bucket.0.to_be_bytes());
     if let Some(key) = grants::index_key(step.level, &row) {
-        step.put_bytes(Column::Buckets, key, id.clone());
+        step.put_number(Column::Buckets, key, bucket.0);
     }
-    step.put_bytes(Column::Buckets, keys::bucket_by_name(name), id);
+    step.put_number(Column::Buckets, keys::bucket_by_name(name), bucket.0);
     step.put(
         Column::Buckets,
         keys::bucket_usage(bucket),
@@ -99,8 +97,7 @@ pub fn set_versioning(
     bucket: BucketRef,
     versioning: Versioning,
 ) -> Result<Reply, TransitionError> {
-    let mut row = revalidate::check_bucket(step, bucket)?;
-    revalidate::check_actor(step, actor)?;
+    let mut row = revalidate::check_write(step, actor, bucket)?;
     if versioning == Versioning::Off {
         return Err(ObjectReason::VersioningOff.into());
     }
@@ -174,8 +171,7 @@ pub fn totals(rows: &dyn Read) -> Result<Totals, StoreError> {
 
 /// Deletes a bucket. Rejects with `BucketNotEmpty` if it has versions, delete markers or open uploads.
 pub fn delete(step: &mut Step<'_>, actor: Actor, bucket: BucketRef) -> Result<Reply, TransitionError> {
-    let row = revalidate::check_bucket(step, bucket)?;
-    revalidate::check_actor(step, actor)?;
+    let row = revalidate::check_write(step, actor, bucket)?;
     let versions = KeyRange::prefix(&row.bucket.0.to_be_bytes());
     let uploads = KeyRange::prefix(&keys::uploads_in_bucket(row.bucket));
     if step.has_rows(Column::Versions, &versions)? || step.has_rows(Column::Uploads, &uploads)? {
@@ -243,20 +239,14 @@ pub(crate) fn limited_account(level: u32, user: UserId) -> Option<AccountId> {
 pub(crate) fn count_in_account(rows: &dyn Read, account: AccountId) -> Result<u64, StoreError> {
     let sample = keys::bucket_count(account.root());
     let prefix = &sample[..sample.len() - size_of::<u64>()];
-    let mut counts = Vec::new();
-    rows.scan(
-        Column::Buckets,
-        &KeyRange::prefix(prefix),
-        Direction::Forward,
-        &mut |key, value| {
-            match number(&key[prefix.len()..]) {
-                Ok(creator) if AccountId::of(UserId(creator)) != account => {}
-                creator => counts.push(creator.and_then(|_| number(value))),
-            }
-            ControlFlow::Continue(())
-        },
-    )?;
-    counts.into_iter().sum()
+    let mut count = 0;
+    rows.try_scan(Column::Buckets, &KeyRange::prefix(prefix), |key, value| {
+        if AccountId::of(UserId(number(&key[prefix.len()..])?)) == account {
+            count += number(value)?;
+        }
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(count)
 }
 
 fn set_count(step: &mut Step<'_>, user: UserId, created_count: u64) {
@@ -264,20 +254,10 @@ fn set_count(step: &mut Step<'_>, user: UserId, created_count: u64) {
     if created_count == 0 {
         step.delete(Column::Buckets, key);
     } else {
-        step.put_bytes(
-            Column::Buckets,
-            key,
-            Bytes::copy_from_slice(&created_count.to_be_bytes()),
-        );
+        step.put_number(Column::Buckets, key, created_count);
     }
 }
 
 fn number(bytes: &[u8]) -> Result<u64, StoreError> {
-    let bytes = bytes.try_into().map_err(|_| {
-        StoreError::Inconsistent(format!(
-            "a number in the buckets column has an invalid length of {} bytes",
-            bytes.len()
-        ))
-    })?;
-    Ok(u64::from_be_bytes(bytes))
+    parse_number(bytes, "a number in the buckets column")
 }

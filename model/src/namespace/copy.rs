@@ -25,19 +25,15 @@ pub fn object(step: &mut Step<'_>, copy: &CopyObject) -> Result<Reply, Transitio
     bounds::check_metadata(&copy.metadata)?;
     bounds::check_checksum(step.level, copy.checksum.as_ref())?;
     revalidate::check_source_bucket(step, copy.source)?;
-    let bucket = revalidate::check_bucket(step, copy.target)?;
-    revalidate::check_actor(step, copy.actor)?;
+    let bucket = revalidate::check_write(step, copy.actor, copy.target)?;
     date_version(step, bucket.bucket, copy.now)?;
     let target = Target::find(step, &bucket, &copy.key)?;
     version::check_conditions(step.level, target.live(), &copy.conditions)?;
     let source = source(step, copy.source.bucket, &copy.source_key, &copy.version)?;
     let to_itself = copy.source.bucket == bucket.bucket && copy.source_key == copy.key;
     let (content, cleared) = if to_itself && source.label.is_null() && target.successor_is_null() {
-        let without_content = VersionEntry::Object(Box::new(VersionRow {
-            content: Content::Empty,
-            ..source.clone()
-        }));
-        (source.content, target.clear(step, Some(&without_content))?)
+        let cleared = target.clear_keeping_content(step, &source)?;
+        (source.content, cleared)
     } else {
         let content = share(step, copy.source.bucket, &copy.source_key, &source)?;
         (content, target.clear_all(step)?)
@@ -58,14 +54,7 @@ pub fn object(step: &mut Step<'_>, copy: &CopyObject) -> Result<Reply, Transitio
         checksum: copy.checksum.clone().or(source.checksum),
         content,
     };
-    let reply = Reply::Stored {
-        version: row.version,
-        name: bucket.versioning.visible_name(row.name()),
-        etag: row.etag,
-        checksum: row.checksum.clone(),
-    };
-    cleared.put(step, row)?;
-    Ok(reply)
+    cleared.put(step, row)
 }
 
 /// Returns the version to copy, or `SourceChanged` if it is not what the gateway read.

@@ -167,8 +167,7 @@ pub enum LockChange {
 pub(crate) fn decide(step: &mut Step<'_>, command: &LockCommand) -> Result<Reply, TransitionError> {
     match command {
         LockCommand::Configure { actor, bucket, lock } => {
-            let row = revalidate::check_bucket(step, *bucket)?;
-            revalidate::check_actor(step, *actor)?;
+            let row = revalidate::check_write(step, *actor, *bucket)?;
             configure(step, row, *lock).map(|()| Reply::Done)
         }
         LockCommand::Change(request) => change(step, request),
@@ -198,8 +197,7 @@ pub(crate) fn configure(
 
 fn change(step: &mut Step<'_>, request: &ChangeLock) -> Result<Reply, TransitionError> {
     bounds::check_key(&request.key)?;
-    let bucket = revalidate::check_bucket(step, request.bucket)?;
-    revalidate::check_actor(step, request.actor)?;
+    let bucket = revalidate::check_write(step, request.actor, request.bucket)?;
     of_bucket(step, bucket.bucket)?.ok_or(LockProblem::NotEnabled)?;
     let mut row = version::for_update(
         step,
@@ -306,8 +304,5 @@ pub(crate) fn of_bucket(rows: &dyn Read, bucket: BucketId) -> Result<Option<Buck
 }
 
 pub(crate) fn forget_bucket(step: &mut Step<'_>, bucket: BucketId) -> Result<(), StoreError> {
-    if of_bucket(step, bucket)?.is_some() {
-        step.delete(Column::Buckets, keys::bucket_lock(bucket));
-    }
-    Ok(())
+    step.delete_if_present(Column::Buckets, keys::bucket_lock(bucket))
 }

@@ -20,8 +20,8 @@ pub use cluster::{
     keks, member, member_addresses, members, quarantine_ends,
 };
 pub use garbage::{
-    DeletionPermit, collected_index, deletion_orders, deletion_orders_from, garbage_entries, garbage_index,
-    may_collect, parse_deletion_order_key, revived_entries,
+    DeletionPermit, collected_index, deletion_orders_from, garbage_entries, garbage_index, may_collect,
+    parse_deletion_order_key, revived_entries,
 };
 pub use leases::{
     ClosedLeases, CopyVerdict, CopyVerdictReply, CopyVerdictRequest, LeaseWithRows, closed_leases,
@@ -42,10 +42,9 @@ pub use vendors::{
 };
 
 use crate::codec::Versioned;
-use crate::fat::keys;
 use crate::ids::VendorId;
 use crate::step::{ReadRows, decode_row};
-use crate::store::{Column, Direction, KeyRange, Read, StoreError, stop_if};
+use crate::store::{Column, KeyRange, Read, StoreError, number_at_end, stop_if};
 use std::ops::ControlFlow;
 
 /// Returns up to `limit` rows of `range` that satisfy `keep`.
@@ -76,20 +75,7 @@ pub fn scan_rows<T: Versioned>(
     range: &KeyRange,
     mut visit: impl FnMut(&[u8], T) -> Result<ControlFlow<()>, StoreError>,
 ) -> Result<(), StoreError> {
-    let mut failed = None;
-    rows.scan(
-        column,
-        range,
-        Direction::Forward,
-        &mut |key, value| match decode_row(column, value).and_then(|row| visit(key, row)) {
-            Ok(flow) => flow,
-            Err(error) => {
-                failed = Some(error);
-                ControlFlow::Break(())
-            }
-        },
-    )?;
-    failed.map_or(Ok(()), Err)
+    rows.try_scan(column, range, |key, value| visit(key, decode_row(column, value)?))
 }
 
 /// Returns all rows under `prefix`, each with the vendor whose ID ends its key.
@@ -101,11 +87,6 @@ fn by_vendor<T: Versioned>(
     let found = rows.rows::<T>(column, &KeyRange::prefix(prefix), usize::MAX)?;
     found
         .into_iter()
-        .map(|(key, row)| Ok((VendorId(id_at_end(&key)?), row)))
+        .map(|(key, row)| Ok((VendorId(number_at_end(&key, "a vendor's key")?), row)))
         .collect()
-}
-
-fn id_at_end(key: &[u8]) -> Result<u64, StoreError> {
-    let not_a_key = || StoreError::Inconsistent("a key does not end in an id".to_owned());
-    keys::tail::<8>(key).map(u64::from_be_bytes).ok_or_else(not_a_key)
 }

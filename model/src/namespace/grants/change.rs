@@ -1,10 +1,8 @@
 //! Commands that change access to buckets and objects.
 
-use super::{
-    AccountBlockRow, BucketGrantsRow, GRANTS_MAX, block_key, bucket_key, bucket_row, forget_account,
-};
+use super::{AccountBlockRow, BucketGrantsRow, GRANTS_MAX, block_key, bucket_key, bucket_row};
 use crate::cluster_time::WallTime;
-use crate::ids::{AccountId, SessionId, VersionName};
+use crate::ids::{AccountId, VersionName};
 use crate::namespace::lock::{self, BucketLock};
 use crate::namespace::request::{Actor, BucketRef, ObservedVersion};
 use crate::namespace::rows::{
@@ -90,11 +88,7 @@ pub struct SetObjectGrants {
     pub grants: Vec<Grant>,
 }
 
-pub(crate) fn decide(
-    step: &mut Step<'_>,
-    _session: SessionId,
-    command: &GrantsCommand,
-) -> Result<Reply, TransitionError> {
+pub(crate) fn decide(step: &mut Step<'_>, command: &GrantsCommand) -> Result<Reply, TransitionError> {
     match command {
         GrantsCommand::CreateBucket(new) => return create(step, new),
         GrantsCommand::SetObject(request) => return set_object(step, request),
@@ -104,8 +98,7 @@ pub(crate) fn decide(
             access,
             grants,
         } => {
-            let row = revalidate::check_bucket(step, *bucket)?;
-            revalidate::check_actor(step, *actor)?;
+            let row = revalidate::check_write(step, *actor, *bucket)?;
             set_bucket(step, row, *access, grants)?;
         }
         GrantsCommand::SetPolicy {
@@ -131,10 +124,8 @@ pub(crate) fn decide(
             block,
         } => {
             revalidate::check_actor(step, *actor)?;
-            match *block {
-                Some(block) => step.put(Column::Buckets, block_key(*account), &AccountBlockRow { block }),
-                None => forget_account(step, *account),
-            }
+            let row = block.map(|block| AccountBlockRow { block });
+            step.put_or_delete(Column::Buckets, block_key(*account), row.as_ref());
         }
     }
     Ok(Reply::Done)
@@ -206,11 +197,8 @@ fn set_bucket(
     if row.access == access && bucket_row(step, row.bucket)? == *grants {
         return Ok(());
     }
-    if *grants == BucketGrantsRow::default() {
-        step.delete(Column::Buckets, bucket_key(row.bucket));
-    } else {
-        step.put(Column::Buckets, bucket_key(row.bucket), grants);
-    }
+    let stored = (*grants != BucketGrantsRow::default()).then_some(grants);
+    step.put_or_delete(Column::Buckets, bucket_key(row.bucket), stored);
     bucket::settings_changed(step, BucketRow { access, ..row })
 }
 
@@ -218,8 +206,7 @@ fn set_object(step: &mut Step<'_>, request: &SetObjectGrants) -> Result<Reply, T
     let key = request.key.as_str();
     bounds::check_key(key)?;
     check_grants(&request.grants)?;
-    let bucket = revalidate::check_bucket(step, request.bucket)?;
-    revalidate::check_actor(step, request.actor)?;
+    let bucket = revalidate::check_write(step, request.actor, request.bucket)?;
     let seen = request.seen.as_ref();
     let mut row = version::for_update(
         step,

@@ -5,7 +5,7 @@ use crate::codec::versioned;
 use crate::ids::AccountId;
 use crate::namespace::{identity, keys};
 use crate::step::{ReadRows, Step, TransitionError};
-use crate::store::{Column, KeyRange, Read, StoreError};
+use crate::store::{Column, Read, StoreError};
 use serde::{Deserialize, Serialize};
 use std::num::NonZeroU64;
 
@@ -23,16 +23,11 @@ versioned!(RateLimitRow);
 pub(super) fn set(step: &mut Step<'_>, row: &RateLimitRow) -> Result<(), TransitionError> {
     identity::require_account(step, row.account)?;
     let key = keys::account_rate_limit(row.account);
-    if row.requests_per_second.is_some() || row.bytes_per_second.is_some() {
-        step.put(Column::Buckets, key, row);
-    } else {
-        step.delete(Column::Buckets, key);
-    }
+    let is_limited = row.requests_per_second.is_some() || row.bytes_per_second.is_some();
+    step.put_or_delete(Column::Buckets, key, is_limited.then_some(row));
     Ok(())
 }
 
 pub fn all(rows: &dyn Read) -> Result<Vec<RateLimitRow>, StoreError> {
-    let range = KeyRange::prefix(keys::ACCOUNT_RATE_LIMITS);
-    let found = rows.rows(Column::Buckets, &range, usize::MAX)?;
-    Ok(found.into_iter().map(|(_, row)| row).collect())
+    rows.all_rows(Column::Buckets, keys::ACCOUNT_RATE_LIMITS)
 }

@@ -20,7 +20,7 @@ use crate::namespace::keys;
 use crate::namespace::rows::{LimitScope, ROOT_USER};
 use crate::rejection::{LimitProblem, Rejection, ReservationProblem};
 use crate::step::{ReadRows, Step, TransitionError};
-use crate::store::{Column, KeyRange, Read, StoreError};
+use crate::store::{Column, Read, StoreError};
 use crate::units::{PARTS, format_bytes, parse_bytes, parse_share, percent};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -79,21 +79,14 @@ fn get(rows: &dyn Read, scope: LimitScope) -> Result<Option<ReservationLimit>, S
     Ok(row.map(|row| row.limit))
 }
 
-fn put(step: &mut Step<'_>, scope: LimitScope, limit: ReservationLimit) {
-    step.put(
-        Column::Users,
-        keys::reservation_limit(scope),
-        &ReservationLimitRow { scope, limit },
-    );
+fn put(step: &mut Step<'_>, scope: LimitScope, limit: Option<ReservationLimit>) {
+    let row = limit.map(|limit| ReservationLimitRow { scope, limit });
+    step.put_or_delete(Column::Users, keys::reservation_limit(scope), row.as_ref());
 }
 
 pub fn all(rows: &dyn Read) -> Result<Vec<(LimitScope, ReservationLimit)>, StoreError> {
-    let found = rows.rows::<ReservationLimitRow>(
-        Column::Users,
-        &KeyRange::prefix(keys::RESERVATION_LIMITS),
-        usize::MAX,
-    )?;
-    Ok(found.into_iter().map(|(_, row)| (row.scope, row.limit)).collect())
+    let found = rows.all_rows::<ReservationLimitRow>(Column::Users, keys::RESERVATION_LIMITS)?;
+    Ok(found.into_iter().map(|row| (row.scope, row.limit)).collect())
 }
 
 pub(super) fn set(
@@ -109,10 +102,7 @@ pub(super) fn set(
                 .ok_or(Rejection::NoSuchUser)?;
         }
     }
-    match limit {
-        Some(limit) => put(step, scope, limit),
-        None => step.delete(Column::Users, keys::reservation_limit(scope)),
-    }
+    put(step, scope, limit);
     Ok(())
 }
 
@@ -120,7 +110,7 @@ pub(super) fn set(
 /// every new store. A store whose users could already reserve space stays unlimited.
 pub(crate) fn set_first_default(step: &mut Step<'_>, from: u32, to: u32) {
     if from < RESERVATION_LEVEL && to >= LIMITS_LEVEL {
-        put(step, LimitScope::Default, NEW_STORE_DEFAULT);
+        put(step, LimitScope::Default, Some(NEW_STORE_DEFAULT));
     }
 }
 
