@@ -5,7 +5,7 @@ use crate::support::metad::{MetadFaults, holders};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use ullage_gateway_core::error::{Error, ReadFault};
-use ullage_model::namespace::rows::ROOT_USER;
+use ullage_model::namespace::rows::{ROOT_USER, UserPolicy};
 use ullage_protocol::restore::PREVIEW_REASON;
 
 const OBJECT_BYTES: u64 = 100_000;
@@ -65,4 +65,30 @@ async fn read_fails_at_once_without_contacting_absent_vendors_and_succeeds_when_
 
     harness.metad.set_faults(MetadFaults::default());
     assert_eq!(harness.get("key").await.unwrap().unwrap(), body);
+}
+
+#[tokio::test(start_paused = true)]
+async fn user_lookup_that_began_before_the_preview_is_not_answered_from_it() {
+    let harness = Harness::new(Setup::default()).await;
+    let store = &harness.store;
+    store
+        .create_user("ann", UserPolicy::ReadWrite, "AKIA1", "secret")
+        .await
+        .unwrap();
+    harness.metad.set_faults(MetadFaults {
+        slow: Duration::from_secs(5),
+        ..MetadFaults::default()
+    });
+    // Only the lookup is slow, because it is polled first.
+    let (lookup, ()) = futures::future::join(store.user("AKIA1"), async {
+        harness.metad.set_faults(MetadFaults::default());
+        harness.metad.set_preview(true).await;
+        store.refresh().await.unwrap();
+    })
+    .await;
+    assert_eq!(lookup.unwrap_err(), Error::Unavailable(PREVIEW_REASON.to_owned()));
+
+    harness.metad.set_preview(false).await;
+    store.refresh().await.unwrap();
+    assert_eq!(store.user("AKIA1").await.unwrap().row.name, "ann");
 }

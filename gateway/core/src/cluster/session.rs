@@ -189,6 +189,8 @@ pub struct GatewayContext {
     /// Recent uses of access keys.
     pub key_uses: KeyUses,
     pub metrics: Metrics,
+    /// The metadata service opened its latest session for this gateway in a preview. It is set before the keeper uses that session.
+    pub(crate) has_reached_preview: AtomicBool,
     /// Only for detached tasks. A task that it owned would keep this context alive, and never be aborted.
     pub(crate) supervisor: Supervisor,
 }
@@ -334,12 +336,16 @@ impl Session {
     /// Queries the replicated state, retrying transient failures.
     ///
     /// # Errors
-    /// If the metadata service does not respond.
+    /// If the metadata service does not respond, or has become a preview since this session was opened.
     pub async fn query(&self, query: Query) -> Result<QueryReply, Error> {
         let _wait = crate::request_times::wait_for_metadata();
         let mut backoff = RetryBackoff::new(&*self.context.clock, SUBMIT_TIMEOUT);
         loop {
             match self.context.metad.query(query.clone()).await {
+                // The request was admitted under the original store's session, so its caller may be any user.
+                Ok(_) if !self.is_preview && self.context.has_reached_preview.load(Ordering::Acquire) => {
+                    return Err(Error::Unavailable(PREVIEW_REASON.to_owned()));
+                }
                 Ok(reply) => {
                     self.readers.observe(reply.index);
                     return Ok(reply);

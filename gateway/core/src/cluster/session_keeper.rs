@@ -583,6 +583,9 @@ async fn open_session(
     cluster: Option<ClusterId>,
 ) -> Result<Arc<Session>, Error> {
     let (opened, kek) = kek_rotation::open_session(context, gateway).await?;
+    context
+        .has_reached_preview
+        .store(opened.is_preview, Ordering::Release);
     // Another cluster lacks the objects. It also reuses session IDs, which the original one would accept on its return.
     if let Some(cluster) = cluster.filter(|cluster| *cluster != opened.cluster) {
         context.metad.end_session(opened.session).await?;

@@ -141,6 +141,7 @@ impl Store {
                 transfers: TransferCounters::default(),
                 key_uses: KeyUses::default(),
                 metrics: parts.metrics,
+                has_reached_preview: false.into(),
                 supervisor: Supervisor::default(),
             });
             let keeper = SessionKeeper::open(Arc::clone(&context), parts.name).await?;
