@@ -3,7 +3,7 @@
 
 use super::bucket_documents::fresh_bucket;
 use super::operation::Support::Yes;
-use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
+use super::operation::{Handler, OnBucket, Operation, Work, document, respond, respond_without_body};
 use super::read::lookup_version;
 use super::requested_acl::{self, Owners};
 use super::versioning::update_error;
@@ -30,11 +30,9 @@ use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error, owners};
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         support: Yes(""),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::GetBucketAcl, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, get_bucket_acl(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::GetBucketAcl, |call, body, it| {
+            respond_without_body(body, get_bucket_acl(call, it))
+        })),
         ..Operation::new("GetBucketAcl", Get.bucket(&["acl"]))
     },
     Operation {
@@ -90,30 +88,24 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         support: Yes(""),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::GetBucketOwnershipControls, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, get_ownership(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::GetBucketOwnershipControls, |call, body, it| {
+            respond_without_body(body, get_ownership(call, it))
+        })),
         ..Operation::new("GetBucketOwnershipControls", Get.bucket(&["ownershipControls"]))
     },
     Operation {
         support: Yes("all three Object Ownership settings"),
         body: document(ACL_BODY_MAX),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::PutBucketOwnershipControls, &it.bucket),
-            perform: |call, body, it| respond(put_ownership(call, body, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::PutBucketOwnershipControls, |call, body, it| {
+            respond(put_ownership(call, body, it))
+        })),
         ..Operation::new("PutBucketOwnershipControls", Put.bucket(&["ownershipControls"]))
     },
     Operation {
         support: Yes("re-enables ACLs"),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::PutBucketOwnershipControls, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, delete_ownership(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::PutBucketOwnershipControls, |call, body, it| {
+            respond_without_body(body, delete_ownership(call, it))
+        })),
         ..Operation::new(
             "DeleteBucketOwnershipControls",
             Delete.bucket(&["ownershipControls"]),

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use ullage_gateway_core::data::settings::{Bucket, bucket_ref};
 use ullage_model::namespace::rows::BucketDocumentKind;
 use ullage_s3_protocol::requests::BucketRequest;
+use ullage_s3_protocol::responses::deleted;
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
 
 /// Responds with the stored document, or with the error `absent` if there is none.
@@ -52,25 +53,23 @@ pub(super) async fn set(
     kind: BucketDocumentKind,
     document: Option<String>,
 ) -> Result<()> {
-    set_checked(call, request, kind, document, |_| Ok(())).await
-}
-
-/// Like [`set`], but only if `check` passes against the bucket's current settings.
-pub(super) async fn set_checked(
-    call: &Call<'_>,
-    request: &BucketRequest,
-    kind: BucketDocumentKind,
-    document: Option<String>,
-    check: impl Fn(&Bucket) -> Result<()> + Send + Sync,
-) -> Result<()> {
     let name = &request.bucket;
-    let (document, check) = (&document, &check);
+    let document = &document;
     let result = call.run_authorized(name, |actor, bucket| async move {
-        check(&bucket)?;
         let set = call
             .store
             .set_bucket_document(actor, bucket_ref(&bucket), kind, document.clone());
         Ok(set.await?)
     });
     audited(call, name, result.map_err(operation_error).boxed()).await
+}
+
+/// Deletes the document, if there is one.
+pub(super) async fn delete(
+    call: &Call<'_>,
+    request: &BucketRequest,
+    kind: BucketDocumentKind,
+) -> Result<Reply> {
+    set(call, request, kind, None).await?;
+    Ok(deleted())
 }

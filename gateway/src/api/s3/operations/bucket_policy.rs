@@ -1,7 +1,7 @@
 //! Operations on bucket policies. Policies are evaluated in [`crate::api::s3::call::authorize`].
 
 use super::operation::Support::Yes;
-use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
+use super::operation::{OnBucket, Operation, Work, document, respond, respond_without_body};
 use super::{bucket_documents, public_access};
 use crate::api::s3::call::errors::operation_error;
 use crate::api::s3::call::{Body, Call, audited};
@@ -21,18 +21,15 @@ use ullage_model::namespace::rows::BucketDocumentKind;
 use ullage_s3_policy::{Action, Member, Policy, PolicyKind};
 use ullage_s3_protocol::limits::BUCKET_POLICY_BYTES_MAX;
 use ullage_s3_protocol::requests::BucketRequest;
-use ullage_s3_protocol::requests::needs::RequiredPermissions;
-use ullage_s3_protocol::responses::{bucket_policy, deleted, policy_status};
+use ullage_s3_protocol::responses::{bucket_policy, policy_status};
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         support: Yes("returns NoSuchBucketPolicy if none is set"),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::GetBucketPolicy, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, get_policy(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::GetBucketPolicy, |call, body, it| {
+            respond_without_body(body, get_policy(call, it))
+        })),
         ..Operation::new("GetBucketPolicy", Get.bucket(&["policy"]))
     },
     Operation {
@@ -40,29 +37,23 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "up to 20 KiB; see [access.md](../using-s3/access.md) for the supported policy elements",
         ),
         body: document(BUCKET_POLICY_BYTES_MAX),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::PutBucketPolicy, &it.bucket),
-            perform: |call, body, it| respond(put_policy(call, body, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::PutBucketPolicy, |call, body, it| {
+            respond(put_policy(call, body, it))
+        })),
         ..Operation::new("PutBucketPolicy", Put.bucket(&["policy"]))
     },
     Operation {
         support: Yes(""),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::DeleteBucketPolicy, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, delete_policy(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::DeleteBucketPolicy, |call, body, it| {
+            respond_without_body(body, delete_policy(call, it))
+        })),
         ..Operation::new("DeleteBucketPolicy", Delete.bucket(&["policy"]))
     },
     Operation {
         support: Yes(""),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::GetBucketPolicyStatus, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, get_policy_status(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::GetBucketPolicyStatus, |call, body, it| {
+            respond_without_body(body, get_policy_status(call, it))
+        })),
         ..Operation::new("GetBucketPolicyStatus", Get.bucket(&["policyStatus"]))
     },
 ];
@@ -147,9 +138,7 @@ impl BucketPolicy {
 
 async fn delete_policy(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
     require_bucket_account(call, request).await?;
-    let kind = BucketDocumentKind::Policy;
-    bucket_documents::set(call, request, kind, None).await?;
-    Ok(deleted())
+    bucket_documents::delete(call, request, BucketDocumentKind::Policy).await
 }
 
 fn malformed(reason: impl ToString) -> S3Error {

@@ -3,7 +3,9 @@
 use super::acl::check_ownership;
 use super::listing::{reserve_listing_memory, with_permit};
 use super::operation::Support::{Partly, Yes};
-use super::operation::{Discovery, Handler, Operation, Work, document, respond, respond_without_body};
+use super::operation::{
+    Discovery, Handler, OnBucket, Operation, Work, document, respond, respond_without_body,
+};
 use super::requested_acl::{self, Owners};
 use super::{headers, public_access};
 use crate::api::limits::{CONCURRENT_BUCKET_CHECKS, LISTED_BYTES};
@@ -78,11 +80,9 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         support: Yes("returns [`x-amz-bucket-region`](#regions), even when access is denied"),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::ListBucket, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, head(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::ListBucket, |call, body, it| {
+            respond_without_body(body, head(call, it))
+        })),
         discovery: Discovery::RegionHeader,
         ..Operation::new("HeadBucket", Verb::Head.bucket(&[]))
     },
@@ -90,20 +90,16 @@ pub(super) const OPERATIONS: &[Operation] = &[
         support: Yes(
             "returns BucketNotEmpty if the bucket contains versions or delete markers; incomplete multipart uploads are deleted with the bucket",
         ),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::DeleteBucket, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, delete(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::DeleteBucket, |call, body, it| {
+            respond_without_body(body, delete(call, it))
+        })),
         ..Operation::new("DeleteBucket", Delete.bucket(&[]))
     },
     Operation {
         support: Yes(""),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::GetBucketLocation, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, location(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::GetBucketLocation, |call, body, it| {
+            respond_without_body(body, location(call, it))
+        })),
         discovery: Discovery::Global,
         ..Operation::new("GetBucketLocation", Get.bucket(&["location"]))
     },

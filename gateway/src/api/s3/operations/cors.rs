@@ -2,7 +2,7 @@
 
 use super::bucket_documents;
 use super::operation::Support::Yes;
-use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
+use super::operation::{OnBucket, Operation, Work, document, respond, respond_without_body};
 use crate::api::s3::call::{Body, Call};
 use crate::api::s3::route::Verb::{Delete, Get, Options, Put};
 use crate::s3_errors::s3_error;
@@ -20,18 +20,14 @@ use ullage_s3_protocol::cors::{BucketCors, CorsRules, CrossOrigin, Preflight};
 use ullage_s3_protocol::limits::CORS_BODY_MAX;
 use ullage_s3_protocol::names::check_bucket_name;
 use ullage_s3_protocol::requests::BucketRequest;
-use ullage_s3_protocol::requests::needs::RequiredPermissions;
-use ullage_s3_protocol::responses::deleted;
 use ullage_s3_protocol::{Endpoint, ErrorCode, Head, Reply, Result};
 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         support: Yes("returns NoSuchCORSConfiguration if none is set"),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::GetBucketCORS, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, get_cors(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::GetBucketCORS, |call, body, it| {
+            respond_without_body(body, get_cors(call, it))
+        })),
         ..Operation::new("GetBucketCors", Get.bucket(&["cors"]))
     },
     Operation {
@@ -40,20 +36,16 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ),
         body: document(CORS_BODY_MAX),
         digest_required: true,
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::PutBucketCORS, &it.bucket),
-            perform: |call, body, it| respond(put_cors(call, body, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::PutBucketCORS, |call, body, it| {
+            respond(put_cors(call, body, it))
+        })),
         ..Operation::new("PutBucketCors", Put.bucket(&["cors"]))
     },
     Operation {
         support: Yes(""),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::PutBucketCORS, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, delete_cors(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::PutBucketCORS, |call, body, it| {
+            respond_without_body(body, bucket_documents::delete(call, it, KIND))
+        })),
         ..Operation::new("DeleteBucketCors", Delete.bucket(&["cors"]))
     },
     Operation {
@@ -72,22 +64,17 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
 ];
 
+const KIND: BucketDocumentKind = BucketDocumentKind::Cors;
+
 async fn get_cors(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
     let absent = ErrorCode::NoSuchCORSConfiguration;
-    bucket_documents::get(call, request, BucketDocumentKind::Cors, absent).await
+    bucket_documents::get(call, request, KIND, absent).await
 }
 
 async fn put_cors(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result<Reply> {
     let rules = CorsRules::parse(&body.document().await?)?.to_xml();
-    let kind = BucketDocumentKind::Cors;
-    bucket_documents::set(call, request, kind, Some(rules)).await?;
+    bucket_documents::set(call, request, KIND, Some(rules)).await?;
     Ok(Reply::empty(StatusCode::OK))
-}
-
-async fn delete_cors(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
-    let kind = BucketDocumentKind::Cors;
-    bucket_documents::set(call, request, kind, None).await?;
-    Ok(deleted())
 }
 
 /// Handles PreflightBucket and PreflightObject, which are unauthenticated and change nothing.

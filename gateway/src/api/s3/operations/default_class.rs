@@ -3,7 +3,7 @@
 
 use super::bucket_documents;
 use super::operation::Support::Yes;
-use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
+use super::operation::{OnBucket, Operation, Work, document, respond, respond_without_body};
 use crate::api::s3::call::{Body, Call};
 use crate::api::s3::route::Verb::{Get, Put};
 use crate::s3_errors::s3_error;
@@ -14,7 +14,6 @@ use ullage_model::namespace::rows::BucketDocumentKind;
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::convert::DEFAULT_CLASS;
 use ullage_s3_protocol::requests::BucketRequest;
-use ullage_s3_protocol::requests::needs::RequiredPermissions;
 use ullage_s3_protocol::xml::{Element, XmlWriter};
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
 
@@ -22,20 +21,18 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         support: Yes("accepts [any class](#storage-classes); `STANDARD` removes the setting"),
         body: document(BODY_BYTES_MAX),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::PutBucketDefaultStorageClass, &it.bucket),
-            perform: |call, body, it| respond(put(call, body, it)),
-        }),
+        work: Work::Handler(&OnBucket(
+            Action::PutBucketDefaultStorageClass,
+            |call, body, it| respond(put(call, body, it)),
+        )),
         ..Operation::new("PutBucketDefaultStorageClass", Put.bucket(&[SUBRESOURCE]))
     },
     Operation {
         support: Yes("returns `STANDARD` if none is set"),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::GetBucketDefaultStorageClass, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, get(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(
+            Action::GetBucketDefaultStorageClass,
+            |call, body, it| respond_without_body(body, get(call, it)),
+        )),
         ..Operation::new("GetBucketDefaultStorageClass", Get.bucket(&[SUBRESOURCE]))
     },
 ];

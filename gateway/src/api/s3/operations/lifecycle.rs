@@ -3,7 +3,7 @@
 
 use super::bucket_documents;
 use super::operation::Support::{Partly, Yes};
-use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
+use super::operation::{Handler, OnBucket, Operation, Work, document, respond, respond_without_body};
 use super::read::lookup_version;
 use crate::api::s3::call::errors::operation_error;
 use crate::api::s3::call::{Body, Call, audited};
@@ -33,31 +33,23 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "see [lifecycle.md](../using-s3/lifecycle.md); the legacy PutBucketLifecycle format is also accepted",
         ),
         body: document(RULES_DOCUMENT_BYTES_MAX),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::PutLifecycleConfiguration, &it.bucket),
-            perform: |call, body, it| respond(put(call, body, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::PutLifecycleConfiguration, |call, body, it| {
+            respond(put(call, body, it))
+        })),
         ..Operation::new("PutBucketLifecycleConfiguration", Put.bucket(&["lifecycle"]))
     },
     Operation {
         support: Yes("returns each rule in the format in which it was set"),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::GetLifecycleConfiguration, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, get(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::GetLifecycleConfiguration, |call, body, it| {
+            respond_without_body(body, get(call, it))
+        })),
         ..Operation::new("GetBucketLifecycleConfiguration", Get.bucket(&["lifecycle"]))
     },
     Operation {
         support: Yes("no object expires after the response is sent"),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::PutLifecycleConfiguration, &it.bucket),
-            perform: |call, body, it| {
-                respond_without_body(body, configure(call, it, None).map_ok(|()| deleted()))
-            },
-        }),
+        work: Work::Handler(&OnBucket(Action::PutLifecycleConfiguration, |call, body, it| {
+            respond_without_body(body, configure(call, it, None).map_ok(|()| deleted()))
+        })),
         ..Operation::new("DeleteBucketLifecycle", Delete.bucket(&["lifecycle"]))
     },
     Operation {

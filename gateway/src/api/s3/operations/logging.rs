@@ -1,7 +1,7 @@
 //! A bucket's access logging configuration. The records are written in [`crate::workers::access_log`].
 
 use super::operation::Support::Yes;
-use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
+use super::operation::{OnBucket, Operation, Work, document, respond, respond_without_body};
 use super::{bucket_documents, delivery};
 use crate::api::s3::call::{Body, Call};
 use crate::api::s3::route::Verb::{Get, Put};
@@ -14,7 +14,6 @@ use ullage_model::rejection::Rejection;
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::logging::{Logging, ROOT};
 use ullage_s3_protocol::requests::BucketRequest;
-use ullage_s3_protocol::requests::needs::RequiredPermissions;
 use ullage_s3_protocol::xml::XmlWriter;
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
 
@@ -24,20 +23,16 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "[access logs](../using-s3/reports.md#access-logs) in both key formats, with target grants; the caller needs write access to the target bucket",
         ),
         body: document(BODY_BYTES_MAX),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::PutBucketLogging, &it.bucket),
-            perform: |call, body, it| respond(put(call, body, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::PutBucketLogging, |call, body, it| {
+            respond(put(call, body, it))
+        })),
         ..Operation::new("PutBucketLogging", Put.bucket(&["logging"]))
     },
     Operation {
         support: Yes(""),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::GetBucketLogging, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, get(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::GetBucketLogging, |call, body, it| {
+            respond_without_body(body, get(call, it))
+        })),
         ..Operation::new("GetBucketLogging", Get.bucket(&["logging"]))
     },
 ];

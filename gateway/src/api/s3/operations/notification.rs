@@ -2,7 +2,7 @@
 //! that the operator has created, so a configuration can never choose an address for a gateway to connect to.
 
 use super::operation::Support::{Partly, Yes};
-use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
+use super::operation::{OnBucket, Operation, Work, document, respond, respond_without_body};
 use crate::api::s3::call::errors::operation_error;
 use crate::api::s3::call::{Body, Call, audited};
 use crate::api::s3::route::Verb::{Get, Put};
@@ -17,7 +17,6 @@ use ullage_model::namespace::outbox::{
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::notification::{ROOT, Targets, notification_rules, parse_notifications};
 use ullage_s3_protocol::requests::BucketRequest;
-use ullage_s3_protocol::requests::needs::RequiredPermissions;
 use ullage_s3_protocol::xml::XmlWriter;
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
 
@@ -27,11 +26,9 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "see [notifications.md](../using-s3/notifications.md); sends to webhooks and NATS subjects that the operator has configured; EventBridge is not supported",
         ),
         body: document(BODY_BYTES_MAX),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::PutBucketNotification, &it.bucket),
-            perform: |call, body, it| respond(put(call, body, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::PutBucketNotification, |call, body, it| {
+            respond(put(call, body, it))
+        })),
         ..Operation::new(
             "PutBucketNotificationConfiguration",
             Put.bucket(&["notification"]),
@@ -39,11 +36,9 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         support: Yes("returns an empty configuration if none is set"),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::GetBucketNotification, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, get(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::GetBucketNotification, |call, body, it| {
+            respond_without_body(body, get(call, it))
+        })),
         ..Operation::new(
             "GetBucketNotificationConfiguration",
             Get.bucket(&["notification"]),

@@ -4,7 +4,7 @@
 
 use super::bucket_documents;
 use super::operation::Support::Yes;
-use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
+use super::operation::{Handler, OnBucket, Operation, Work, document, respond, respond_without_body};
 use super::read::lookup_version;
 use super::versioning::update_error;
 use crate::api::s3::call::errors::operation_error;
@@ -35,11 +35,10 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         support: Yes("returns ObjectLockConfigurationNotFoundError if object lock is not enabled"),
 
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::GetBucketObjectLockConfiguration, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, get_configuration(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(
+            Action::GetBucketObjectLockConfiguration,
+            |call, body, it| respond_without_body(body, get_configuration(call, it)),
+        )),
         ..Operation::new("GetObjectLockConfiguration", Get.bucket(&["object-lock"]))
     },
     Operation {
@@ -47,11 +46,10 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "see [object-lock.md](../using-s3/object-lock.md); can also be enabled on an existing bucket that has versioning enabled",
         ),
         body: document(BODY_BYTES_MAX),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::PutBucketObjectLockConfiguration, &it.bucket),
-            perform: |call, body, it| respond(put_configuration(call, body, it)),
-        }),
+        work: Work::Handler(&OnBucket(
+            Action::PutBucketObjectLockConfiguration,
+            |call, body, it| respond(put_configuration(call, body, it)),
+        )),
         ..Operation::new("PutObjectLockConfiguration", Put.bucket(&["object-lock"]))
     },
     Operation {

@@ -8,6 +8,8 @@ use crate::api::s3::route::Route;
 use futures::future::BoxFuture;
 use std::fmt;
 use std::future::Future;
+use ullage_s3_policy::Action;
+use ullage_s3_protocol::requests::BucketRequest;
 use ullage_s3_protocol::requests::needs::RequiredPermissions;
 use ullage_s3_protocol::{BodyUse, Head, Result};
 
@@ -75,9 +77,14 @@ pub(crate) struct Handler<R: 'static> {
     pub(crate) read: fn(&Head<'_>) -> Result<R>,
     /// Returns the permissions that the caller needs.
     pub(crate) needs: fn(&R) -> RequiredPermissions,
-    /// Executes the request by calling [`respond`] or [`respond_without_body`].
-    pub(crate) perform: for<'a> fn(&'a Call<'a>, Body<'a>, &'a R) -> ResponseFuture<'a>,
+    pub(crate) perform: Perform<R>,
 }
+
+/// The handler of an operation whose requests name only a bucket, and need this action on it.
+pub(super) struct OnBucket(pub(super) Action, pub(super) Perform<BucketRequest>);
+
+/// Executes a request by calling [`respond`] or [`respond_without_body`].
+type Perform<R> = for<'a> fn(&'a Call<'a>, Body<'a>, &'a R) -> ResponseFuture<'a>;
 
 /// Boxed, because a future that contained the states of all operations would be too large for every request
 /// to carry.
@@ -127,27 +134,43 @@ pub(crate) trait TypedRequest: fmt::Debug + Send + Sync {
     fn as_any(&self) -> &dyn std::any::Any;
 }
 
-struct ParsedRequest<R: 'static> {
-    handler: &'static Handler<R>,
+struct ParsedRequest<R, Needs> {
     request: R,
+    needs: Needs,
+    perform: Perform<R>,
 }
 
 impl<R: fmt::Debug + Send + Sync> AnyHandler for Handler<R> {
     fn read(&'static self, head: &Head<'_>) -> Result<Box<dyn TypedRequest>> {
         Ok(Box::new(ParsedRequest {
-            handler: self,
             request: (self.read)(head)?,
+            needs: self.needs,
+            perform: self.perform,
         }))
     }
 }
 
-impl<R: fmt::Debug + Send + Sync> TypedRequest for ParsedRequest<R> {
+impl AnyHandler for OnBucket {
+    fn read(&'static self, head: &Head<'_>) -> Result<Box<dyn TypedRequest>> {
+        Ok(Box::new(ParsedRequest {
+            request: BucketRequest::read(head)?,
+            needs: move |it: &BucketRequest| RequiredPermissions::of_bucket(self.0, &it.bucket),
+            perform: self.1,
+        }))
+    }
+}
+
+impl<R, Needs> TypedRequest for ParsedRequest<R, Needs>
+where
+    R: fmt::Debug + Send + Sync + 'static,
+    Needs: Fn(&R) -> RequiredPermissions + Send + Sync,
+{
     fn needs(&self) -> RequiredPermissions {
-        (self.handler.needs)(&self.request)
+        (self.needs)(&self.request)
     }
 
     fn perform<'a>(&'a self, call: &'a Call<'a>, body: Body<'a>) -> ResponseFuture<'a> {
-        (self.handler.perform)(call, body, &self.request)
+        (self.perform)(call, body, &self.request)
     }
 
     #[cfg(test)]
@@ -156,7 +179,7 @@ impl<R: fmt::Debug + Send + Sync> TypedRequest for ParsedRequest<R> {
     }
 }
 
-impl<R: fmt::Debug> fmt::Debug for ParsedRequest<R> {
+impl<R: fmt::Debug, Needs> fmt::Debug for ParsedRequest<R, Needs> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.request.fmt(f)
     }

@@ -4,7 +4,7 @@
 use super::acl::set_access;
 use super::bucket_documents::fresh_bucket;
 use super::operation::Support::Yes;
-use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
+use super::operation::{Handler, OnBucket, Operation, Work, document, respond, respond_without_body};
 use crate::api::s3::accepted::ACCOUNT;
 use crate::api::s3::call::errors::operation_error;
 use crate::api::s3::call::{Body, Call, audited};
@@ -27,11 +27,9 @@ use ullage_s3_protocol::{ErrorCode, Head, Reply, Result, S3Error};
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         support: Yes("returns NoSuchPublicAccessBlockConfiguration if none is set"),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::GetBucketPublicAccessBlock, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, get(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::GetBucketPublicAccessBlock, |call, body, it| {
+            respond_without_body(body, get(call, it))
+        })),
         ..Operation::new("GetPublicAccessBlock", Get.bucket(&["publicAccessBlock"]))
     },
     Operation {
@@ -39,20 +37,16 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "all four settings, enforced as described in [access.md](../using-s3/access.md); omitted settings are off",
         ),
         body: document(ACL_BODY_MAX),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::PutBucketPublicAccessBlock, &it.bucket),
-            perform: |call, body, it| respond(put(call, body, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::PutBucketPublicAccessBlock, |call, body, it| {
+            respond(put(call, body, it))
+        })),
         ..Operation::new("PutPublicAccessBlock", Put.bucket(&["publicAccessBlock"]))
     },
     Operation {
         support: Yes(""),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::PutBucketPublicAccessBlock, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, delete(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::PutBucketPublicAccessBlock, |call, body, it| {
+            respond_without_body(body, delete(call, it))
+        })),
         ..Operation::new("DeletePublicAccessBlock", Delete.bucket(&["publicAccessBlock"]))
     },
     Operation {

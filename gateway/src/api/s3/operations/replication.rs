@@ -3,7 +3,7 @@
 
 use super::notification::{BODY_BYTES_MAX, configure, load_document, targets};
 use super::operation::Support::{Partly, Yes};
-use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
+use super::operation::{OnBucket, Operation, Work, document, respond, respond_without_body};
 use crate::api::s3::call::{Body, Call};
 use crate::api::s3::route::Verb::{Delete, Get, Put};
 use http::StatusCode;
@@ -12,7 +12,7 @@ use ullage_model::namespace::outbox::{Configuration, ConfigurationKind, Rules};
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::replication::{REPLICA, STATUS, parse_replication, replication_rules};
 use ullage_s3_protocol::requests::BucketRequest;
-use ullage_s3_protocol::requests::needs::{RequiredPermission, RequiredPermissions};
+use ullage_s3_protocol::requests::needs::RequiredPermission;
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
 
 pub(super) const OPERATIONS: &[Operation] = &[
@@ -23,29 +23,26 @@ pub(super) const OPERATIONS: &[Operation] = &[
              supported",
         ),
         body: document(BODY_BYTES_MAX),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::PutReplicationConfiguration, &it.bucket),
-            perform: |call, body, it| respond(put(call, body, it)),
-        }),
+        work: Work::Handler(&OnBucket(
+            Action::PutReplicationConfiguration,
+            |call, body, it| respond(put(call, body, it)),
+        )),
         ..Operation::new("PutBucketReplication", Put.bucket(&["replication"]))
     },
     Operation {
         support: Yes("returns ReplicationConfigurationNotFoundError if none is set"),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::GetReplicationConfiguration, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, get(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(
+            Action::GetReplicationConfiguration,
+            |call, body, it| respond_without_body(body, get(call, it)),
+        )),
         ..Operation::new("GetBucketReplication", Get.bucket(&["replication"]))
     },
     Operation {
         support: Yes("pending changes are still replicated"),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::PutReplicationConfiguration, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, delete(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(
+            Action::PutReplicationConfiguration,
+            |call, body, it| respond_without_body(body, delete(call, it)),
+        )),
         ..Operation::new("DeleteBucketReplication", Delete.bucket(&["replication"]))
     },
 ];

@@ -3,14 +3,13 @@
 
 use super::bucket_documents;
 use super::operation::Support::{Partly, Yes};
-use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
+use super::operation::{OnBucket, Operation, Work, document, respond, respond_without_body};
 use crate::api::s3::call::{Body, Call};
 use crate::api::s3::route::Verb::{Get, Put};
 use http::StatusCode;
 use ullage_model::namespace::rows::BucketDocumentKind;
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::requests::BucketRequest;
-use ullage_s3_protocol::requests::needs::RequiredPermissions;
 use ullage_s3_protocol::xml::{Element, XmlWriter};
 use ullage_s3_protocol::{Reply, Result};
 
@@ -21,20 +20,16 @@ pub(super) const OPERATIONS: &[Operation] = &[
              `x-amz-request-charged`, and anonymous callers are rejected; no actual billing takes place",
         ),
         body: document(BODY_BYTES_MAX),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::PutBucketRequestPayment, &it.bucket),
-            perform: |call, body, it| respond(put(call, body, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::PutBucketRequestPayment, |call, body, it| {
+            respond(put(call, body, it))
+        })),
         ..Operation::new("PutBucketRequestPayment", Put.bucket(&["requestPayment"]))
     },
     Operation {
         support: Yes(""),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::GetBucketRequestPayment, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, get(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::GetBucketRequestPayment, |call, body, it| {
+            respond_without_body(body, get(call, it))
+        })),
         ..Operation::new("GetBucketRequestPayment", Get.bucket(&["requestPayment"]))
     },
 ];

@@ -4,7 +4,7 @@
 
 use super::configurations::{self, BODY_BYTES_MAX, Family, by_id};
 use super::operation::Support::{Partly, Yes};
-use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
+use super::operation::{Handler, OnBucket, Operation, Work, document, respond, respond_without_body};
 use crate::api::s3::call::{Body, Call};
 use crate::api::s3::route::Verb::{Get, Put};
 use http::StatusCode;
@@ -52,20 +52,16 @@ pub(super) const ACCELERATE_OPERATIONS: &[Operation] = &[
     Operation {
         support: Partly("stored, but has no effect: there is no accelerated endpoint"),
         body: document(BODY_BYTES_MAX),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::PutAccelerateConfiguration, &it.bucket),
-            perform: |call, body, it| respond(put_accelerate(call, body, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::PutAccelerateConfiguration, |call, body, it| {
+            respond(put_accelerate(call, body, it))
+        })),
         ..Operation::new("PutBucketAccelerateConfiguration", Put.bucket(&["accelerate"]))
     },
     Operation {
         support: Yes(""),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::GetAccelerateConfiguration, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, get_accelerate(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::GetAccelerateConfiguration, |call, body, it| {
+            respond_without_body(body, get_accelerate(call, it))
+        })),
         ..Operation::new("GetBucketAccelerateConfiguration", Get.bucket(&["accelerate"]))
     },
 ];

@@ -2,7 +2,7 @@
 
 use super::bucket_documents;
 use super::operation::Support::Yes;
-use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
+use super::operation::{Handler, OnBucket, Operation, Work, document, respond, respond_without_body};
 use super::read::lookup_version;
 use super::versioning::update_error;
 use crate::api::s3::call::{Body, Call};
@@ -58,17 +58,10 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         support: Yes("returns NoSuchTagSet if none is set"),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::GetBucketTagging, &it.bucket),
-            perform: |call, body, it| {
-                let absent = ErrorCode::NoSuchTagSet;
-                respond_without_body(
-                    body,
-                    bucket_documents::get(call, it, BucketDocumentKind::Tagging, absent),
-                )
-            },
-        }),
+        work: Work::Handler(&OnBucket(Action::GetBucketTagging, |call, body, it| {
+            let absent = ErrorCode::NoSuchTagSet;
+            respond_without_body(body, bucket_documents::get(call, it, KIND, absent))
+        })),
         ..Operation::new("GetBucketTagging", Get.bucket(&["tagging"]))
     },
     Operation {
@@ -77,23 +70,21 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ),
         body: document(TAGGING_BODY_MAX),
         digest_required: true,
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::PutBucketTagging, &it.bucket),
-            perform: |call, body, it| respond(put_bucket_tags(call, body, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::PutBucketTagging, |call, body, it| {
+            respond(put_bucket_tags(call, body, it))
+        })),
         ..Operation::new("PutBucketTagging", Put.bucket(&["tagging"]))
     },
     Operation {
         support: Yes(""),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::PutBucketTagging, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, delete_bucket_tags(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::PutBucketTagging, |call, body, it| {
+            respond_without_body(body, bucket_documents::delete(call, it, KIND))
+        })),
         ..Operation::new("DeleteBucketTagging", Delete.bucket(&["tagging"]))
     },
 ];
+
+const KIND: BucketDocumentKind = BucketDocumentKind::Tagging;
 
 const GET: VersionActions = VersionActions {
     current: Action::GetObjectTagging,
@@ -162,11 +153,6 @@ async fn set(
 async fn put_bucket_tags(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result<Reply> {
     let tags = Tags::parse_document(&body.document().await?, BUCKET_TAGS_MAX)?;
     let document = (!tags.0.is_empty()).then(|| tagging_document(&tags));
-    bucket_documents::set(call, request, BucketDocumentKind::Tagging, document).await?;
+    bucket_documents::set(call, request, KIND, document).await?;
     Ok(Reply::empty(StatusCode::NO_CONTENT))
-}
-
-async fn delete_bucket_tags(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
-    bucket_documents::set(call, request, BucketDocumentKind::Tagging, None).await?;
-    Ok(deleted())
 }

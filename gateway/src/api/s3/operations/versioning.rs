@@ -3,7 +3,7 @@
 
 use super::listing::{reserve_listing_memory, with_permit};
 use super::operation::Support::Yes;
-use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
+use super::operation::{Handler, OnBucket, Operation, Work, document, respond, respond_without_body};
 use crate::api::limits::LISTED_BYTES;
 use crate::api::s3::call::errors::operation_error;
 use crate::api::s3::call::owners::OtherWriters;
@@ -35,11 +35,9 @@ use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         support: Yes("omits `Status` if versioning was never configured"),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::GetBucketVersioning, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, get(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::GetBucketVersioning, |call, body, it| {
+            respond_without_body(body, get(call, it))
+        })),
         ..Operation::new("GetBucketVersioning", Get.bucket(&["versioning"]))
     },
     Operation {
@@ -49,11 +47,9 @@ pub(super) const OPERATIONS: &[Operation] = &[
              has at most one such version",
         ),
         body: document(VERSIONING_BODY_MAX),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::PutBucketVersioning, &it.bucket),
-            perform: |call, body, it| respond(put(call, body, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::PutBucketVersioning, |call, body, it| {
+            respond(put(call, body, it))
+        })),
         ..Operation::new("PutBucketVersioning", Put.bucket(&["versioning"]))
     },
     Operation {

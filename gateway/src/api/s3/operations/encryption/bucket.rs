@@ -4,7 +4,7 @@ use crate::api::s3::call::{Body, Call};
 use crate::api::s3::operations::bucket_documents;
 use crate::api::s3::operations::operation::Support::{Partly, Yes};
 use crate::api::s3::operations::operation::{
-    Handler, Operation, Work, document, respond, respond_without_body,
+    OnBucket, Operation, Work, document, respond, respond_without_body,
 };
 use crate::api::s3::route::Verb::{Delete, Get, Put};
 use http::StatusCode;
@@ -12,18 +12,14 @@ use ullage_gateway_core::data::settings::Bucket;
 use ullage_model::namespace::rows::BucketDocumentKind::Encryption;
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::requests::BucketRequest;
-use ullage_s3_protocol::requests::needs::RequiredPermissions;
-use ullage_s3_protocol::responses::deleted;
 use ullage_s3_protocol::sse::documents::{DEFAULT_RULE, Rule, read_rule, rule_document};
 use ullage_s3_protocol::{ErrorCode, Reply, Result};
 
 pub(super) const GET: Operation = Operation {
     support: Yes("returns `AES256` if none is set"),
-    work: Work::Handler(&Handler {
-        read: BucketRequest::read,
-        needs: |it| RequiredPermissions::of_bucket(Action::GetEncryptionConfiguration, &it.bucket),
-        perform: |call, body, it| respond_without_body(body, get(call, it)),
-    }),
+    work: Work::Handler(&OnBucket(Action::GetEncryptionConfiguration, |call, body, it| {
+        respond_without_body(body, get(call, it))
+    })),
     ..Operation::new("GetBucketEncryption", Get.bucket(&["encryption"]))
 };
 
@@ -32,21 +28,17 @@ pub(super) const PUT: Operation = Operation {
         "[encryption.md](../using-s3/encryption.md#bucket-defaults): `AES256`, `aws:kms`, `BucketKeyEnabled`, `BlockedEncryptionTypes`; `aws:kms:dsse` is 501",
     ),
     body: document(BODY_BYTES_MAX),
-    work: Work::Handler(&Handler {
-        read: BucketRequest::read,
-        needs: |it| RequiredPermissions::of_bucket(Action::PutEncryptionConfiguration, &it.bucket),
-        perform: |call, body, it| respond(put(call, body, it)),
-    }),
+    work: Work::Handler(&OnBucket(Action::PutEncryptionConfiguration, |call, body, it| {
+        respond(put(call, body, it))
+    })),
     ..Operation::new("PutBucketEncryption", Put.bucket(&["encryption"]))
 };
 
 pub(super) const DELETE: Operation = Operation {
     support: Yes("resets the default to `AES256`"),
-    work: Work::Handler(&Handler {
-        read: BucketRequest::read,
-        needs: |it| RequiredPermissions::of_bucket(Action::PutEncryptionConfiguration, &it.bucket),
-        perform: |call, body, it| respond_without_body(body, delete(call, it)),
-    }),
+    work: Work::Handler(&OnBucket(Action::PutEncryptionConfiguration, |call, body, it| {
+        respond_without_body(body, bucket_documents::delete(call, it, Encryption))
+    })),
     ..Operation::new("DeleteBucketEncryption", Delete.bucket(&["encryption"]))
 };
 
@@ -79,9 +71,4 @@ async fn put(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result
     let (_, document) = read_rule(&body.document().await?)?;
     bucket_documents::set(call, request, Encryption, Some(document)).await?;
     Ok(Reply::empty(StatusCode::OK))
-}
-
-async fn delete(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
-    bucket_documents::set(call, request, Encryption, None).await?;
-    Ok(deleted())
 }
