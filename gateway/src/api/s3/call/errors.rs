@@ -7,6 +7,9 @@ use ullage_model::rejection::Rejection;
 use ullage_s3_protocol::S3Error;
 use ullage_s3_protocol::conditions::WriteCondition;
 
+/// The result of one try at an operation. The S3 API may reject it, or it may fail in the data path.
+pub(crate) type Attempt<T> = Result<T, PutError<S3Error>>;
+
 /// Like [`s3_error`], for conditional writes. The error names the header whose condition failed.
 fn conditional_error(error: Error, condition: &WriteCondition) -> S3Error {
     match error {

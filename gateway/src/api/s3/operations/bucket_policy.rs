@@ -3,14 +3,13 @@
 use super::operation::Support::Yes;
 use super::operation::{OnBucket, Operation, Work, document, respond, respond_without_body};
 use super::{bucket_documents, public_access};
-use crate::api::s3::call::errors::operation_error;
+use crate::api::s3::call::errors::{Attempt, operation_error};
 use crate::api::s3::call::{Body, Call, audited};
 use crate::api::s3::route::Verb::{Delete, Get, Put};
 use crate::s3_errors::s3_error;
 use futures::{FutureExt as _, TryFutureExt as _};
 use http::StatusCode;
 use std::collections::BTreeSet;
-use ullage_gateway_core::data::put::PutError;
 use ullage_gateway_core::data::settings::Bucket;
 use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::error::Error;
@@ -123,12 +122,7 @@ impl BucketPolicy {
     }
 
     /// Stores the policy on the bucket. A public policy fails with AccessDenied if BlockPublicPolicy is set.
-    pub async fn set(
-        &self,
-        store: &Store,
-        actor: Actor,
-        bucket: &Bucket,
-    ) -> std::result::Result<(), PutError<S3Error>> {
+    pub async fn set(&self, store: &Store, actor: Actor, bucket: &Bucket) -> Attempt<()> {
         public_access::check_policy(bucket, &self.policy)?;
         Ok(store
             .set_bucket_policy(actor, bucket, self.text.clone(), self.accounts.clone())

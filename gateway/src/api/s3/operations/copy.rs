@@ -8,6 +8,7 @@ use super::write::DEFAULT_CHECKSUM;
 use super::{default_class, encryption, headers, object_options};
 use crate::api::reservations::RESERVATION_HEADER;
 use crate::api::s3::call::authorize::Caller;
+use crate::api::s3::call::errors::Attempt;
 use crate::api::s3::call::{Call, quota};
 use crate::api::s3::route::Verb::Put;
 use bytes::Bytes;
@@ -113,9 +114,7 @@ struct ObjectCopyAttempt<'a> {
 impl ObjectCopyAttempt<'_> {
     /// Returns the copy, the source version to report, and the encryption and expiration headers of the
     /// response.
-    async fn copy(
-        mut self,
-    ) -> std::result::Result<(StoredObject, Option<VersionName>, Headers), PutError<S3Error>> {
+    async fn copy(mut self) -> Attempt<(StoredObject, Option<VersionName>, Headers)> {
         // A configured default encryption or class counts as a change, because copying an object onto itself is
         // how users apply it to existing objects.
         let has_default = self.target.document(BucketDocumentKind::Encryption).is_some()
@@ -239,10 +238,7 @@ impl ObjectCopyAttempt<'_> {
 
     /// Computes the requested checksum by reading the source. Returns `None` if none was requested or the
     /// source already has it.
-    async fn new_checksum(
-        &self,
-        source: &Source<'_>,
-    ) -> std::result::Result<Option<Checksum>, PutError<S3Error>> {
+    async fn new_checksum(&self, source: &Source<'_>) -> Attempt<Option<Checksum>> {
         let version = &source.version;
         let Some(requested) = self.request.checksum else {
             return Ok(None);
@@ -272,7 +268,7 @@ impl ObjectCopyAttempt<'_> {
         quota::check(self.call, &self.target, &self.request.key, Some(bytes)).await
     }
 
-    async fn by_reference(self, source: Source<'_>) -> std::result::Result<StoredObject, PutError<S3Error>> {
+    async fn by_reference(self, source: Source<'_>) -> Attempt<StoredObject> {
         let checksum = self.new_checksum(&source).await?;
         let (store, version) = (self.call.store, source.reference());
         let metadata = self.metadata(source.version.metadata).await?;
@@ -300,10 +296,7 @@ impl ObjectCopyAttempt<'_> {
         })
     }
 
-    async fn by_streaming(
-        self,
-        source: Source<'_>,
-    ) -> std::result::Result<(StoredObject, Headers), PutError<S3Error>> {
+    async fn by_streaming(self, source: Source<'_>) -> Attempt<(StoredObject, Headers)> {
         let version = &source.version;
         let source_algorithm = version.checksum.as_ref().map(|known| known.algorithm);
         let wanted = self

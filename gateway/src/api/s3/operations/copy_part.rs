@@ -11,6 +11,7 @@ use super::operation::{Handler, Operation, Work, respond_without_body};
 use super::write::DEFAULT_CHECKSUM;
 use crate::api::reservations::RESERVATION_HEADER;
 use crate::api::s3::call::authorize::Caller;
+use crate::api::s3::call::errors::Attempt;
 use crate::api::s3::call::{Call, quota};
 use crate::api::s3::route::Verb::Put;
 use bytes::Bytes;
@@ -91,7 +92,7 @@ struct PartCopyAttempt<'a> {
 impl PartCopyAttempt<'_> {
     /// Returns the part and the source version to report. The part has a checksum only if the upload
     /// requested checksums.
-    async fn copy(mut self) -> std::result::Result<(StoredPart, Option<VersionName>), PutError<S3Error>> {
+    async fn copy(mut self) -> Attempt<(StoredPart, Option<VersionName>)> {
         let (upload, row) = open_upload(self.call, &self.target, &self.request.upload).await?;
         let upload_algorithm = row.checksum.map(|(algorithm, _)| algorithm);
         let source = Source::find(self.call, &self.caller, &self.request.source).await?;
@@ -128,7 +129,7 @@ impl PartCopyAttempt<'_> {
         upload_algorithm: Option<ChecksumAlgorithm>,
         source: &Source<'_>,
         range: ByteRange,
-    ) -> std::result::Result<StoredPart, PutError<S3Error>> {
+    ) -> Attempt<StoredPart> {
         let known = known_digests(&source.version, range);
         let (etag, checksum) = match (upload_algorithm, known) {
             // Keep only the default checksum, which is what a part uploaded without a checksum gets.
@@ -180,11 +181,7 @@ impl PartCopyAttempt<'_> {
         })
     }
 
-    async fn check_quota(
-        &self,
-        upload: UploadRef,
-        range: ByteRange,
-    ) -> std::result::Result<(), PutError<S3Error>> {
+    async fn check_quota(&self, upload: UploadRef, range: ByteRange) -> Attempt<()> {
         let part = (upload, self.request.part_number);
         let fits = quota::check_part(self.call, &self.target, part, Some(range.length));
         fits.await.map_err(PutError::Rejected)
@@ -197,7 +194,7 @@ impl PartCopyAttempt<'_> {
         upload_algorithm: Option<ChecksumAlgorithm>,
         source: &Source<'_>,
         range: ByteRange,
-    ) -> std::result::Result<StoredPart, PutError<S3Error>> {
+    ) -> Attempt<StoredPart> {
         self.check_quota(upload, range).await?;
         let algorithm = upload_algorithm.unwrap_or(DEFAULT_CHECKSUM);
         let reserved = self.call.reservation_for_part(row).await;

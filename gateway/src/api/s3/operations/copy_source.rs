@@ -6,7 +6,7 @@ use super::read::object_name;
 use super::versioning::found;
 use crate::api::s3::call::Call;
 use crate::api::s3::call::authorize::{Caller, ObjectPermission};
-use crate::api::s3::call::errors::write_error;
+use crate::api::s3::call::errors::{Attempt, write_error};
 use crate::s3_errors::s3_error;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -38,15 +38,12 @@ use ullage_s3_protocol::{ErrorCode, Result, S3Error};
 ///
 /// # Errors
 /// The last error of `attempt`; OperationAborted if the retries are exhausted.
-pub(super) async fn retry_on_change<T, F>(
+pub(super) async fn retry_on_change<T, F: Future<Output = Attempt<T>>>(
     call: &Call<'_>,
     target: &str,
     condition: &WriteCondition,
     attempt: impl Fn(Caller, Arc<Bucket>) -> F,
-) -> Result<T>
-where
-    F: Future<Output = std::result::Result<T, PutError<S3Error>>>,
-{
+) -> Result<T> {
     let mut tries = 0;
     loop {
         match call.run_authorized_as(target, &attempt).await {
@@ -61,10 +58,7 @@ where
 }
 
 /// Marks a storage error as final. The data path has already retried with the data that it had buffered.
-pub(super) fn final_result<T>(
-    final_result: std::result::Result<T, PutError<S3Error>>,
-    condition: &WriteCondition,
-) -> std::result::Result<T, PutError<S3Error>> {
+pub(super) fn final_result<T>(final_result: Attempt<T>, condition: &WriteCondition) -> Attempt<T> {
     final_result.map_err(|error| PutError::Rejected(write_error(error, condition)))
 }
 
@@ -120,11 +114,7 @@ impl<'a> Source<'a> {
     ///
     /// # Errors
     /// NoSuchBucket, NoSuchKey, NoSuchVersion, AccessDenied, PreconditionFailed, or the error of the lookup.
-    pub(super) async fn find(
-        call: &Call<'a>,
-        caller: &Caller,
-        source: &CopySource,
-    ) -> std::result::Result<Self, PutError<S3Error>> {
+    pub(super) async fn find(call: &Call<'a>, caller: &Caller, source: &CopySource) -> Attempt<Self> {
         let bucket = call.source(&source.bucket, source.expected_owner.as_deref(), caller);
         let (bucket, permission) = bucket.await?;
         let requested_version = version_name(source.version_id.as_deref())?;
@@ -190,7 +180,7 @@ impl<'a> Source<'a> {
         call: &Call<'_>,
         (first, bytes): (u64, u64),
         algorithm: ChecksumAlgorithm,
-    ) -> std::result::Result<CopiedBytes, PutError<S3Error>> {
+    ) -> Attempt<CopiedBytes> {
         let range = ByteRange::From { first, bytes };
         let object = call.store.open(&self.bucket, self.name.clone(), range).await?;
         let mut object = object

@@ -5,7 +5,7 @@ use super::object_lock;
 use super::operation::Support::Partly;
 use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
 use crate::api::limits::DELETES_IN_FLIGHT;
-use crate::api::s3::call::errors::write_error;
+use crate::api::s3::call::errors::{Attempt, write_error};
 use crate::api::s3::call::{Body, Call, access_records};
 use crate::api::s3::route::Verb::{Delete, Post};
 use crate::api::trace;
@@ -109,7 +109,7 @@ async fn conditions_on_version(
     bucket: &Bucket,
     object: &ObjectToDelete,
     version: VersionName,
-) -> std::result::Result<Conditions, PutError<S3Error>> {
+) -> Attempt<Conditions> {
     let head = async |version| {
         let name = ObjectName {
             bucket: bucket.bucket,

@@ -10,6 +10,7 @@ use super::requested_acl::is_owner_only;
 use crate::api::limits::DELETES_IN_FLIGHT;
 use crate::api::s3::call::Call;
 use crate::api::s3::call::authorize::Caller;
+use crate::api::s3::call::errors::Attempt;
 use crate::api::s3::route::Verb::Put;
 use futures::{StreamExt as _, TryStreamExt as _};
 use http::StatusCode;
@@ -45,8 +46,6 @@ pub(super) const OPERATIONS: &[Operation] = &[Operation {
     }),
     ..Operation::new("RenameObject", Put.object(&["renameObject"]))
 }];
-
-type Attempt<T> = std::result::Result<T, PutError<S3Error>>;
 
 /// Checks that objects in this bucket can be renamed and appended to.
 pub(super) fn require_editable(bucket: &Bucket) -> Result<()> {

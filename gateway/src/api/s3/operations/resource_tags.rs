@@ -4,7 +4,7 @@
 use super::operation::Support::Yes;
 use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
 use crate::api::s3::accepted::ACCOUNT;
-use crate::api::s3::call::errors::operation_error;
+use crate::api::s3::call::errors::{Attempt, operation_error};
 use crate::api::s3::call::{Body, Call, audited};
 use crate::api::s3::route::Verb::{Delete, Get, Post};
 use futures::{FutureExt as _, TryFutureExt as _};
@@ -132,7 +132,7 @@ async fn change(call: &Call<'_>, resource: &Resource, action: Action, named: &Ta
     Ok(deleted())
 }
 
-async fn load_tags(call: &Call<'_>, bucket: &Bucket) -> std::result::Result<Tags, PutError<S3Error>> {
+async fn load_tags(call: &Call<'_>, bucket: &Bucket) -> Attempt<Tags> {
     match call.store.bucket_document(bucket, Tagging).await? {
         Some(document) => {
             Tags::parse_document(document.as_bytes(), BUCKET_TAGS_MAX).map_err(PutError::Rejected)

@@ -22,6 +22,7 @@ pub(crate) use kms_key::Authorization;
 pub(crate) use object_permission::ObjectPermission;
 
 use super::{Call, no_such_bucket};
+use crate::api::s3::call::errors::Attempt;
 use crate::api::s3::reads_parameter;
 use crate::s3_errors::s3_error;
 use evaluate::{AccessCheck, Verdict};
@@ -393,14 +394,11 @@ impl Call<'_> {
     }
 
     /// Like [`Call::run_authorized`], for creating a bucket: `needs` are evaluated without a bucket.
-    pub(crate) async fn run_authorized_without_bucket<T, F>(
+    pub(crate) async fn run_authorized_without_bucket<T, F: Future<Output = Attempt<T>>>(
         &self,
         needs: &[RequiredPermission],
         act: impl Fn(Actor) -> F,
-    ) -> std::result::Result<T, PutError<S3Error>>
-    where
-        F: Future<Output = std::result::Result<T, PutError<S3Error>>>,
-    {
+    ) -> Attempt<T> {
         let allowed = |caller: &Caller| {
             let verdicts = needs
                 .iter()
@@ -427,29 +425,23 @@ impl Call<'_> {
     ///
     /// # Errors
     /// Any error from the bucket lookup, from authorization or from `act`.
-    pub(crate) async fn run_authorized<T, F>(
+    pub(crate) async fn run_authorized<T, F: Future<Output = Attempt<T>>>(
         &self,
         bucket: &str,
         act: impl Fn(Actor, Arc<Bucket>) -> F,
-    ) -> std::result::Result<T, PutError<S3Error>>
-    where
-        F: Future<Output = std::result::Result<T, PutError<S3Error>>>,
-    {
+    ) -> Attempt<T> {
         let authorize = |caller: &Caller, bucket: &Arc<Bucket>| self.authorize_all(caller, bucket);
         self.with_current_settings(bucket, authorize, |caller, bucket, ()| act(caller.actor, bucket))
             .await
     }
 
     /// Like [`Call::run_authorized`], for permissions that depend on the request body or on stored data.
-    pub(crate) async fn run_authorized_for<T, F>(
+    pub(crate) async fn run_authorized_for<T, F: Future<Output = Attempt<T>>>(
         &self,
         bucket: &str,
         needs: &[RequiredPermission],
         act: impl Fn(Actor, Arc<Bucket>) -> F,
-    ) -> std::result::Result<T, PutError<S3Error>>
-    where
-        F: Future<Output = std::result::Result<T, PutError<S3Error>>>,
-    {
+    ) -> Attempt<T> {
         let authorize = |caller: &Caller, bucket: &Arc<Bucket>| self.authorize(caller, bucket, needs);
         self.with_current_settings(bucket, authorize, |caller, bucket, ()| act(caller.actor, bucket))
             .await
@@ -457,14 +449,11 @@ impl Call<'_> {
 
     /// Like [`Call::run_authorized`], for writes that also read another object, so that `act` needs the
     /// caller.
-    pub(crate) async fn run_authorized_as<T, F>(
+    pub(crate) async fn run_authorized_as<T, F: Future<Output = Attempt<T>>>(
         &self,
         bucket: &str,
         act: impl Fn(Caller, Arc<Bucket>) -> F,
-    ) -> std::result::Result<T, PutError<S3Error>>
-    where
-        F: Future<Output = std::result::Result<T, PutError<S3Error>>>,
-    {
+    ) -> Attempt<T> {
         let writes = self.writes();
         let authorize =
             |caller: &Caller, bucket: &Arc<Bucket>| self.authorize(caller, bucket, writes.iter().copied());
@@ -472,15 +461,12 @@ impl Call<'_> {
             .await
     }
 
-    async fn with_current_settings<T, J, F>(
+    async fn with_current_settings<T, J, F: Future<Output = Attempt<T>>>(
         &self,
         bucket: &str,
         authorize: impl Fn(&Caller, &Arc<Bucket>) -> Result<J>,
         act: impl Fn(Caller, Arc<Bucket>, J) -> F,
-    ) -> std::result::Result<T, PutError<S3Error>>
-    where
-        F: Future<Output = std::result::Result<T, PutError<S3Error>>>,
-    {
+    ) -> Attempt<T> {
         let expected_owner = self.expected_owner.as_deref();
         let mut caller = self.caller.clone();
         let mut tries = 0;

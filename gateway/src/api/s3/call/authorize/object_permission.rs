@@ -4,6 +4,7 @@
 use super::evaluate::{AccessCheck, Verdict};
 use super::{Caller, RequestFacts, acl};
 use crate::api::s3::call::Call;
+use crate::api::s3::call::errors::Attempt;
 use std::future::Future;
 use std::sync::Arc;
 use ullage_gateway_core::data::get::{Lookup, ObjectName};
@@ -14,8 +15,8 @@ use ullage_model::ids::VersionName;
 use ullage_model::namespace::request::{Actor, ObservedVersion};
 use ullage_model::namespace::rows::{Metadata, VersionRow};
 use ullage_model::rejection::Rejection;
+use ullage_s3_protocol::Result;
 use ullage_s3_protocol::requests::needs::RequiredPermission;
-use ullage_s3_protocol::{Result, S3Error};
 
 /// A partial authorization for an existing object. It is complete only after it has been checked against the
 /// object's ACL and tags.
@@ -71,7 +72,7 @@ impl ObjectPermission<'_> {
         &self,
         found: Lookup<T>,
         version: impl Fn(&T) -> &VersionRow,
-    ) -> std::result::Result<Lookup<T>, PutError<S3Error>> {
+    ) -> Attempt<Lookup<T>> {
         if let Lookup::Found(found) = &found {
             self.check(&version(found).metadata)?;
         }
@@ -154,14 +155,11 @@ impl<'a> Call<'a> {
 
     /// Like [`Call::run_authorized`], for reading an object. `act` must check the object against the
     /// [`ObjectPermission`].
-    pub(crate) async fn run_authorized_read<T, F>(
+    pub(crate) async fn run_authorized_read<T, F: Future<Output = Attempt<T>>>(
         &self,
         bucket: &str,
         act: impl Fn(Arc<Bucket>, ObjectPermission<'a>) -> F,
-    ) -> std::result::Result<T, PutError<S3Error>>
-    where
-        F: Future<Output = std::result::Result<T, PutError<S3Error>>>,
-    {
+    ) -> Attempt<T> {
         let authorize = |caller: &Caller, bucket: &Arc<Bucket>| {
             if self.was_admitted(caller, bucket) {
                 return Ok(self.permission_of(caller, bucket, self.needs().to_vec()));
@@ -174,16 +172,13 @@ impl<'a> Call<'a> {
 
     /// Like [`Call::run_authorized_for`], for changing an existing object. If the decision depends on the
     /// object, `act` receives the version and tags that were checked, and must include them in its command.
-    pub(crate) async fn run_authorized_change<T, F>(
+    pub(crate) async fn run_authorized_change<T, F: Future<Output = Attempt<T>>>(
         &self,
         bucket: &str,
         (key, version): (&str, Option<VersionName>),
         needs: &[RequiredPermission],
         act: impl Fn(Actor, Arc<Bucket>, Option<ObservedVersion>) -> F,
-    ) -> std::result::Result<T, PutError<S3Error>>
-    where
-        F: Future<Output = std::result::Result<T, PutError<S3Error>>>,
-    {
+    ) -> Attempt<T> {
         let authorize = |caller: &Caller, bucket: &Arc<Bucket>| self.permission(caller, bucket, needs);
         let act = &act;
         self.with_current_settings(bucket, authorize, |caller, bucket, permission| async move {
@@ -201,15 +196,12 @@ impl<'a> Call<'a> {
 
     /// Like [`Call::run_authorized_change`], for actions that the object's owner controls. `act` also
     /// receives the version.
-    pub(crate) async fn run_authorized_by_owner<T, F>(
+    pub(crate) async fn run_authorized_by_owner<T, F: Future<Output = Attempt<T>>>(
         &self,
         bucket: &str,
         name: (&str, Option<VersionName>),
         act: impl Fn(Actor, Arc<Bucket>, VersionRow, Option<ObservedVersion>) -> F,
-    ) -> std::result::Result<T, PutError<S3Error>>
-    where
-        F: Future<Output = std::result::Result<T, PutError<S3Error>>>,
-    {
+    ) -> Attempt<T> {
         let authorize = |caller: &Caller, bucket: &Arc<Bucket>| self.permission(caller, bucket, self.needs());
         let act = &act;
         self.with_current_settings(bucket, authorize, |caller, bucket, permission| async move {
@@ -239,7 +231,7 @@ impl<'a> Call<'a> {
         &self,
         (key, version): (&str, Option<VersionName>),
         permission: &ObjectPermission<'_>,
-    ) -> std::result::Result<VersionRow, PutError<S3Error>> {
+    ) -> Attempt<VersionRow> {
         let name = ObjectName {
             bucket: permission.bucket.row.bucket,
             key: key.to_owned(),
