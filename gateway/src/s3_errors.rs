@@ -157,9 +157,7 @@ fn from_rejection(rejection: &Rejection) -> S3Error {
             .with("ProposedSize", bytes.to_string())
             .with("MinSizeAllowed", limits::PART_BYTES_MIN.to_string())
             .with("PartNumber", number.to_string()),
-        Rejection::Size(what) => {
-            S3Error::new(ErrorCode::InvalidRequest, format!("Invalid object size: {what}."))
-        }
+        Rejection::Size(what) => S3Error::invalid_request(format!("Invalid object size: {what}.")),
         Rejection::NoSuchClass(class) => {
             S3Error::from(ErrorCode::InvalidStorageClass).with("StorageClassRequested", class)
         }
@@ -193,14 +191,12 @@ fn from_rejection(rejection: &Rejection) -> S3Error {
             )
         }
         // A copy by reference handles this rejection by falling back to reading the data.
-        Rejection::TooManyExtents => S3Error::new(
-            ErrorCode::InvalidRequest,
-            "The copy source consists of too many extents.",
-        ),
-        Rejection::TooManyReferences => S3Error::new(
-            ErrorCode::InvalidRequest,
-            "The source data has been copied too many times. Upload it again.",
-        ),
+        Rejection::TooManyExtents => {
+            S3Error::invalid_request("The copy source consists of too many extents.")
+        }
+        Rejection::TooManyReferences => {
+            S3Error::invalid_request("The source data has been copied too many times. Upload it again.")
+        }
         Rejection::Reservation { reservation, problem } => from_reservation_problem(*reservation, problem),
         Rejection::Identity(problem) => problem.into(),
         Rejection::Encryption(problem) => problem.into(),

@@ -16,7 +16,7 @@ use ullage_gateway_core::error::Error;
 use ullage_model::rejection::Rejection;
 use ullage_s3_protocol::head::Level;
 use ullage_s3_protocol::names::check_bucket_name;
-use ullage_s3_protocol::{ErrorCode, Head, Result, S3Error};
+use ullage_s3_protocol::{Head, Result, S3Error};
 use ullage_transport::public_tls::PublicTls;
 
 const LEARNED_NAMES_MAX: usize = 64;
@@ -127,14 +127,11 @@ impl OwnNames {
 }
 
 fn bucket_in_host(name: &str, bucket: &str, parent: &str) -> S3Error {
-    S3Error::new(
-        ErrorCode::InvalidRequest,
-        format!(
-            "The host name {name} begins with the bucket {bucket}, but virtual-hosted-style requests are not enabled for {parent}. \
+    S3Error::invalid_request(format!(
+        "The host name {name} begins with the bucket {bucket}, but virtual-hosted-style requests are not enabled for {parent}. \
              Configure the client for path-style requests, or start the server with --domain {parent}. If {name} is the \
              server's own name, use --domain {name} instead."
-        ),
-    )
+    ))
 }
 
 /// Returns a host without its port, or `None` for an IP address.

@@ -33,8 +33,7 @@ pub fn explain_to_aws_client(parts: &Parts) -> Option<String> {
         return None;
     }
     let (scope, _) = header_text(parts, header::AUTHORIZATION).split_once("/aws4_request")?;
-    let error = S3Error::new(
-        ErrorCode::InvalidRequest,
+    let error = S3Error::invalid_request(
         "This is the admin port. Set the endpoint URL to the S3 port, which is 9000 by default.",
     );
     let error = error.with_code_name(WRONG_PORT);

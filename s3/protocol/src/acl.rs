@@ -138,8 +138,7 @@ impl RequestAcl {
             None if grants.is_empty() => Ok(None),
             None => Self::listed(None, grants).map(Some),
             Some(name) if grants.is_empty() => Ok(Some(Self::Canned(canned(name)?))),
-            Some(_) => Err(S3Error::new(
-                ErrorCode::InvalidRequest,
+            Some(_) => Err(S3Error::invalid_request(
                 "Specifying both Canned ACLs and Header Grants is not allowed",
             )),
         }

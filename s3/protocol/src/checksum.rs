@@ -1,7 +1,7 @@
 //! Parses and computes S3's ten checksum algorithms, and combines part checksums into an object checksum.
 //! Other modules determine where in a request a checksum is expected.
 
-use crate::error::{ErrorCode, Result, S3Error};
+use crate::error::{Result, S3Error};
 use crate::md5::ScalarMd5;
 use aws_lc_rs::digest;
 use base64::Engine as _;
@@ -18,8 +18,7 @@ pub fn parse_kind(text: &str) -> Result<ChecksumKind> {
     match text {
         "COMPOSITE" => Ok(ChecksumKind::Composite),
         "FULL_OBJECT" => Ok(ChecksumKind::FullObject),
-        _ => Err(S3Error::new(
-            ErrorCode::InvalidRequest,
+        _ => Err(S3Error::invalid_request(
             "Value for x-amz-checksum-type header is invalid.",
         )),
     }
@@ -32,8 +31,7 @@ pub fn parse_algorithm(text: &str) -> Result<ChecksumAlgorithm> {
         .into_iter()
         .find(|known| known.as_str().eq_ignore_ascii_case(text))
         .ok_or_else(|| {
-            S3Error::new(
-                ErrorCode::InvalidRequest,
+            S3Error::invalid_request(
                 "Checksum algorithm provided is unsupported. Please try again with any of the valid types: \
              [CRC32, CRC32C, CRC64NVME, MD5, SHA1, SHA256, SHA512, XXHASH128, XXHASH3, XXHASH64]",
             )
@@ -79,7 +77,7 @@ impl Checksum {
         let mut buffer = [0; DIGEST_BYTES_MAX + 2];
         let invalid = || {
             let message = format!("Value for {} header is invalid.", algorithm.header());
-            S3Error::new(ErrorCode::InvalidRequest, message)
+            S3Error::invalid_request(message)
         };
         let length = BASE64.decode_slice(text, &mut buffer).map_err(|_| invalid())?;
         Self::from_bytes(algorithm, &buffer[..length]).ok_or_else(invalid)
@@ -231,7 +229,7 @@ impl ObjectChecksum {
             Some((value, parts)) => {
                 let parts = parts.parse().map_err(|_| {
                     let message = format!("Value for {} header is invalid.", algorithm.header());
-                    S3Error::new(ErrorCode::InvalidRequest, message)
+                    S3Error::invalid_request(message)
                 })?;
                 Ok(Self {
                     checksum: Checksum::from_base64(algorithm, value)?,

@@ -15,14 +15,11 @@ use ullage_model::namespace::rows::UploadRow;
 pub fn check_type(row: &UploadRow, expected: Option<ChecksumKind>) -> Result<()> {
     let Some(expected) = expected else { return Ok(()) };
     match row.checksum.map(|(_, kind)| kind) {
-        Some(upload_type) if upload_type != expected => Err(S3Error::new(
-            ErrorCode::InvalidRequest,
-            format!(
-                "The upload was created using the {} checksum mode. The complete request must use the same \
+        Some(upload_type) if upload_type != expected => Err(S3Error::invalid_request(format!(
+            "The upload was created using the {} checksum mode. The complete request must use the same \
                  checksum mode.",
-                upload_type.as_str()
-            ),
-        )),
+            upload_type.as_str()
+        ))),
         _ => Ok(()),
     }
 }
@@ -32,14 +29,11 @@ pub fn check_algorithm_declared(row: &UploadRow, claimed: Option<&ObjectChecksum
     let claimed = claimed.map(|claimed| claimed.checksum.algorithm());
     match claimed.filter(|claimed| row.checksum.is_none() && claimed.must_be_declared_at_creation()) {
         None => Ok(()),
-        Some(claimed) => Err(S3Error::new(
-            ErrorCode::InvalidRequest,
-            format!(
-                "The upload was created without a checksum algorithm. To complete it with a {} checksum, create it with \
+        Some(claimed) => Err(S3Error::invalid_request(format!(
+            "The upload was created without a checksum algorithm. To complete it with a {} checksum, create it with \
                  that x-amz-checksum-algorithm.",
-                claimed.as_str()
-            ),
-        )),
+            claimed.as_str()
+        ))),
     }
 }
 
@@ -56,7 +50,7 @@ pub fn check_composite(row: &UploadRow, parts: &[CompletedPart]) -> Result<()> {
              each part. It was missing for part {} in the request.",
             part.part_number
         );
-        return Err(S3Error::new(ErrorCode::InvalidRequest, message));
+        return Err(S3Error::invalid_request(message));
     }
     match (1..).zip(parts).all(|(number, part)| part.part_number == number) {
         true => Ok(()),

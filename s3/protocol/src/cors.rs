@@ -69,7 +69,7 @@ impl CorsRules {
                     "The number of CORS rules should not exceed allowed limit of {} rules.",
                     limits::CORS_RULES_MAX
                 );
-                return Err(S3Error::new(ErrorCode::InvalidRequest, message));
+                return Err(S3Error::invalid_request(message));
             }
             rules.push(CorsRule::read(&mut xml)?);
         }
@@ -202,18 +202,18 @@ fn set(headers: &mut HeaderMap, name: HeaderName, value: &str) {
 fn method(text: &str) -> Result<&'static str> {
     METHODS.into_iter().find(|known| *known == text).ok_or_else(|| {
         let message = format!("Found unsupported HTTP method in CORS config. Unsupported method is {text}");
-        S3Error::new(ErrorCode::InvalidRequest, message)
+        S3Error::invalid_request(message)
     })
 }
 
 fn pattern(element: &str, text: &str) -> Result<Pattern> {
     if text.matches('*').count() > 1 {
         let message = format!("{element} \"{text}\" can not have more than one wildcard.");
-        return Err(S3Error::new(ErrorCode::InvalidRequest, message));
+        return Err(S3Error::invalid_request(message));
     }
     if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_graphic()) {
         let message = format!("{element} \"{text}\" is not valid.");
-        return Err(S3Error::new(ErrorCode::InvalidRequest, message));
+        return Err(S3Error::invalid_request(message));
     }
     Ok(Pattern(text.to_owned()))
 }
@@ -223,14 +223,13 @@ fn exposed(text: String) -> Result<String> {
         let message = format!(
             "ExposeHeader \"{text}\" contains wildcard. We currently do not support wildcard for ExposeHeader."
         );
-        return Err(S3Error::new(ErrorCode::InvalidRequest, message));
+        return Err(S3Error::invalid_request(message));
     }
     match HeaderName::from_bytes(text.as_bytes()) {
         Ok(_) => Ok(text),
-        Err(_) => Err(S3Error::new(
-            ErrorCode::InvalidRequest,
-            format!("ExposeHeader \"{text}\" is not valid."),
-        )),
+        Err(_) => Err(S3Error::invalid_request(format!(
+            "ExposeHeader \"{text}\" is not valid."
+        ))),
     }
 }
 

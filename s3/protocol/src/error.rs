@@ -191,6 +191,11 @@ impl S3Error {
             .with("ArgumentValue", value)
     }
 
+    /// Creates an InvalidRequest error.
+    pub fn invalid_request(message: impl Into<Cow<'static, str>>) -> Self {
+        Self::new(ErrorCode::InvalidRequest, message)
+    }
+
     /// Creates a NotImplemented error for an unsupported S3 operation.
     pub fn unsupported_operation(operation: &str) -> Self {
         Self::new(

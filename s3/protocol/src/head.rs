@@ -342,7 +342,7 @@ fn check_header_limits(headers: &HeaderMap) -> Result<()> {
 /// Returns the request's single host, from the Host header or the target's authority (HTTP/2 and absolute
 /// form). If both are present, they must match.
 fn host(parts: &request::Parts) -> Result<&str> {
-    let bad = |message: &'static str| S3Error::new(ErrorCode::InvalidRequest, message);
+    let bad = S3Error::invalid_request;
     let mut values = parts.headers.get_all(header::HOST).iter();
     let header = values.next();
     if values.next().is_some() {
@@ -372,7 +372,7 @@ fn host(parts: &request::Parts) -> Result<&str> {
 /// Returns Content-Length and whether the transfer is chunked. A request must not have both, and each header
 /// is accepted only in a form that all HTTP parsers interpret identically.
 fn framing(headers: &HeaderMap) -> Result<(Option<u64>, bool)> {
-    let bad = |message: &'static str| S3Error::new(ErrorCode::InvalidRequest, message);
+    let bad = S3Error::invalid_request;
     let mut chunked = false;
     for value in headers.get_all(header::TRANSFER_ENCODING) {
         if chunked || !value.as_bytes().eq_ignore_ascii_case(b"chunked") {
@@ -433,8 +433,7 @@ fn parse_query(raw: &str) -> Result<Vec<(Cow<'_, str>, Cow<'_, str>)>> {
     let mut query = Vec::new();
     for pair in raw.split('&').filter(|pair| !pair.is_empty()) {
         if query.len() == limits::QUERY_PARAMETERS_MAX {
-            return Err(S3Error::new(
-                ErrorCode::InvalidRequest,
+            return Err(S3Error::invalid_request(
                 "The request has too many query parameters",
             ));
         }

@@ -7,7 +7,7 @@ use super::operations::operation::{TypedRequest, Work};
 use std::borrow::Cow;
 use ullage_s3_protocol::head::Level;
 use ullage_s3_protocol::names::check_bucket_name;
-use ullage_s3_protocol::{Authenticated, BodyPlan, ErrorCode, Head, Result, S3Error};
+use ullage_s3_protocol::{Authenticated, BodyPlan, Head, Result, S3Error};
 
 /// A parsed S3 request.
 #[derive(Debug)]
@@ -42,8 +42,7 @@ impl Request {
         }
         let body = BodyPlan::new(head, authenticated, operation.body)?;
         if operation.digest_required && !body.has_integrity_check() {
-            return Err(S3Error::new(
-                ErrorCode::InvalidRequest,
+            return Err(S3Error::invalid_request(
                 "Missing required header for this request: Content-MD5 OR x-amz-checksum-*",
             ));
         }
@@ -52,8 +51,7 @@ impl Request {
             name.starts_with("response-") && operation.reads_parameter(name)
         };
         if authenticated.access_key().is_none() && head.query().iter().any(overrides) {
-            return Err(S3Error::new(
-                ErrorCode::InvalidRequest,
+            return Err(S3Error::invalid_request(
                 "Request specific response headers cannot be used for anonymous GET requests.",
             ));
         }

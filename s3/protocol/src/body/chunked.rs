@@ -297,12 +297,7 @@ impl ChunkedDecoder {
         for part in [name, ":", value, "\n"] {
             self.canonical_trailer.extend_from_slice(part.as_bytes());
         }
-        let invalid = |_| {
-            S3Error::new(
-                ErrorCode::InvalidRequest,
-                format!("Value for {name} trailing header is invalid."),
-            )
-        };
+        let invalid = |_| S3Error::invalid_request(format!("Value for {name} trailing header is invalid."));
         self.trailer = Some(Checksum::from_base64(algorithm, value).map_err(invalid)?);
         Ok(())
     }

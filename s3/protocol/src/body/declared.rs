@@ -60,8 +60,7 @@ pub(super) fn reject_raw_chunks(head: &Head<'_>, payload: &Payload) -> Result<()
             .any(|e| e.trim().eq_ignore_ascii_case("aws-chunked"))
     };
     if *payload == Payload::Unsigned && encodings.as_deref().is_some_and(raw) {
-        return Err(S3Error::new(
-            ErrorCode::InvalidRequest,
+        return Err(S3Error::invalid_request(
             "Content-Encoding aws-chunked requires a streaming x-amz-content-sha256",
         ));
     }
@@ -96,7 +95,7 @@ pub(super) fn declared_checksum(head: &Head<'_>, payload: &Payload) -> Result<De
     for algorithm in ChecksumAlgorithm::ALL {
         if let Some(text) = head.amz(algorithm.header())?.filter(|text| !text.is_empty()) {
             if declared != DeclaredChecksum::None {
-                return Err(invalid(MULTIPLE_CHECKSUMS));
+                return Err(S3Error::invalid_request(MULTIPLE_CHECKSUMS));
             }
             declared = DeclaredChecksum::Value(Checksum::from_base64(algorithm, text)?);
         }
@@ -104,7 +103,9 @@ pub(super) fn declared_checksum(head: &Head<'_>, payload: &Payload) -> Result<De
     if let Some(trailer) = head.amz("x-amz-trailer")? {
         let algorithm = trailer_algorithm(trailer)?;
         if declared != DeclaredChecksum::None {
-            return Err(invalid("Expecting a single x-amz-checksum- header"));
+            return Err(S3Error::invalid_request(
+                "Expecting a single x-amz-checksum- header",
+            ));
         }
         if !payload.has_trailer() {
             return Err(no_trailer());
@@ -114,13 +115,13 @@ pub(super) fn declared_checksum(head: &Head<'_>, payload: &Payload) -> Result<De
     if let Some(text) = head.amz("x-amz-sdk-checksum-algorithm")? {
         match declared.algorithm() {
             None => {
-                return Err(invalid(
+                return Err(S3Error::invalid_request(
                     "x-amz-sdk-checksum-algorithm specified, but no corresponding x-amz-checksum-* or \
                      x-amz-trailer headers were found.",
                 ));
             }
             Some(algorithm) if algorithm != parse_algorithm(text)? => {
-                return Err(invalid(
+                return Err(S3Error::invalid_request(
                     "Value for x-amz-sdk-checksum-algorithm header is invalid.",
                 ));
             }
@@ -138,8 +139,8 @@ fn trailer_algorithm(list: &str) -> Result<ChecksumAlgorithm> {
         .collect();
     match named.as_deref() {
         Some([algorithm]) => Ok(*algorithm),
-        Some(_) => Err(invalid(MULTIPLE_CHECKSUMS)),
-        None => Err(invalid(
+        Some(_) => Err(S3Error::invalid_request(MULTIPLE_CHECKSUMS)),
+        None => Err(S3Error::invalid_request(
             "The value specified in the x-amz-trailer header is not supported",
         )),
     }
@@ -150,8 +151,4 @@ fn no_trailer() -> S3Error {
         "Reason",
         "x-amz-trailer requires an x-amz-content-sha256 that ends with -TRAILER",
     )
-}
-
-fn invalid(message: &'static str) -> S3Error {
-    S3Error::new(ErrorCode::InvalidRequest, message)
 }

@@ -212,7 +212,7 @@ impl BodyPlan {
             name(expected),
             part.map_or_else(|| "null".to_owned(), name)
         );
-        Err(S3Error::new(ErrorCode::InvalidRequest, message))
+        Err(S3Error::invalid_request(message))
     }
 
     /// Returns whether the body has a digest (Content-MD5 or a checksum), which DeleteObjects requires.

@@ -2,7 +2,7 @@
 //! than ignored.
 
 use super::CONFIGURATION;
-use crate::error::{ErrorCode, Result, S3Error};
+use crate::error::{Result, S3Error};
 use crate::time::UnixMs;
 use crate::xml::Element;
 use std::collections::BTreeSet;
@@ -152,7 +152,7 @@ fn tag(element: &Element) -> Result<(String, String)> {
         let message = format!(
             "A tag's Key must have 1 to {TAG_KEY_CHARACTERS_MAX} characters, and its Value at most {TAG_VALUE_CHARACTERS_MAX}."
         );
-        return Err(S3Error::new(ErrorCode::InvalidRequest, message));
+        return Err(S3Error::invalid_request(message));
     }
     Ok((key.to_owned(), value.to_owned()))
 }
@@ -316,5 +316,5 @@ fn invalid(rule: &Rule, what: &str) -> S3Error {
     } else {
         format!(" (rule '{}')", rule.id)
     };
-    S3Error::new(ErrorCode::InvalidRequest, format!("{what}{which}."))
+    S3Error::invalid_request(format!("{what}{which}."))
 }

@@ -5,7 +5,7 @@ use super::object_options::ObjectOptions;
 use super::{UploadRequest, bucket, key, storage_class};
 use crate::checksum::{ChecksumAlgorithm, parse_algorithm};
 use crate::conditions::{ReadConditions, ReadVerdict, WriteCondition, parse_source_conditions};
-use crate::error::{ErrorCode, Result, S3Error};
+use crate::error::{Result, S3Error};
 use crate::etag::ETag;
 use crate::head::Head;
 use crate::limits::{KEY_BYTES_MAX, PUT_BYTES_MAX};
@@ -298,17 +298,15 @@ pub fn check_length(bytes: u64) -> Result<()> {
     if bytes <= PUT_BYTES_MAX {
         return Ok(());
     }
-    Err(S3Error::new(
-        ErrorCode::InvalidRequest,
-        format!(
-            "The specified copy source is larger than the maximum allowable size for a copy source: {PUT_BYTES_MAX}"
-        ),
-    ))
+    Err(S3Error::invalid_request(format!(
+        "The specified copy source is larger than the maximum allowable size for a copy source: {PUT_BYTES_MAX}"
+    )))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::ErrorCode;
     use crate::testing::typed;
 
     fn copy(target: &str, headers: &[(&str, &str)]) -> Result<CopyObject> {

@@ -5,7 +5,7 @@ use super::object_options::ObjectOptions;
 use super::{UploadRequest, bucket, key, storage_class};
 use crate::checksum::{ChecksumAlgorithm, ChecksumKind, ObjectChecksum, parse_algorithm, parse_kind};
 use crate::conditions::WriteCondition;
-use crate::error::{ErrorCode, Result, S3Error};
+use crate::error::{Result, S3Error};
 use crate::head::Head;
 use crate::metadata::ObjectHeaders;
 use crate::sse::{self, CustomerKey};
@@ -57,8 +57,7 @@ fn upload_checksum(head: &Head<'_>) -> Result<Option<(ChecksumAlgorithm, Checksu
     let kind = head.amz("x-amz-checksum-type")?.map(parse_kind).transpose()?;
     match (algorithm, kind) {
         (None, None) => Ok(None),
-        (None, Some(_)) => Err(S3Error::new(
-            ErrorCode::InvalidRequest,
+        (None, Some(_)) => Err(S3Error::invalid_request(
             "The x-amz-checksum-type header can only be used with the x-amz-checksum-algorithm header.",
         )),
         (Some(algorithm), kind) => {
@@ -69,7 +68,7 @@ fn upload_checksum(head: &Head<'_>) -> Result<Option<(ChecksumAlgorithm, Checksu
                     kind.as_str(),
                     algorithm.as_str().to_ascii_lowercase()
                 );
-                return Err(S3Error::new(ErrorCode::InvalidRequest, message));
+                return Err(S3Error::invalid_request(message));
             }
             Ok(Some((algorithm, kind)))
         }
@@ -100,8 +99,7 @@ impl CompleteMultipartUpload {
                     .replace(ObjectChecksum::parse(algorithm, text)?)
                     .is_some()
             {
-                return Err(S3Error::new(
-                    ErrorCode::InvalidRequest,
+                return Err(S3Error::invalid_request(
                     "Expecting a single x-amz-checksum- header. Multiple checksum Types are not allowed.",
                 ));
             }

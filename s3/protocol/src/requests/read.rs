@@ -3,7 +3,7 @@
 use super::needs::{READ, RequiredPermission, RequiredPermissions};
 use super::{bucket, key, release};
 use crate::conditions::ReadConditions;
-use crate::error::{ErrorCode, Result, S3Error};
+use crate::error::{Result, S3Error};
 use crate::head::Head;
 use crate::metadata::ResponseOverrides;
 use crate::names::parse_part_number;
@@ -61,8 +61,7 @@ impl ReadObject {
         let part_number = head.parameter("partNumber")?;
         let range = head.header("range")?;
         if part_number.is_some() && range.is_some() {
-            return Err(S3Error::new(
-                ErrorCode::InvalidRequest,
+            return Err(S3Error::invalid_request(
                 "Cannot specify both Range header and partNumber query parameter",
             ));
         }

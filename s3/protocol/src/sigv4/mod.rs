@@ -115,8 +115,7 @@ impl Authenticated {
             Some(text) => Payload::parse(text)?,
         };
         if payload.has_signed_chunks() {
-            return Err(S3Error::new(
-                ErrorCode::InvalidRequest,
+            return Err(S3Error::invalid_request(
                 "A streaming payload with signed chunks requires a signed request.",
             ));
         }
@@ -347,8 +346,7 @@ fn malformed(scheme: Scheme, message: impl Into<std::borrow::Cow<'static, str>>)
 }
 
 fn version_2_unsupported() -> S3Error {
-    S3Error::new(
-        ErrorCode::InvalidRequest,
+    S3Error::invalid_request(
         "The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256.",
     )
 }

@@ -93,8 +93,7 @@ pub(super) fn of_request<'a>(head: &'a Head<'_>, scheme: Scheme) -> Result<(Payl
         (Some(text), Scheme::Header) => Ok((Payload::parse(text)?, text)),
         (Some(text), _) => Ok((parse_optional(head, text)?, text)),
         (None, Scheme::Presigned | Scheme::Form) => Ok((Payload::Unsigned, UNSIGNED)),
-        (None, Scheme::Header) => Err(S3Error::new(
-            ErrorCode::InvalidRequest,
+        (None, Scheme::Header) => Err(S3Error::invalid_request(
             "Missing required header for this request: x-amz-content-sha256",
         )),
     }

@@ -99,10 +99,9 @@ pub fn rule_document(by_default: Option<&Element>, rule: &Rule, blocked: Option<
 pub fn read_update(document: &[u8]) -> Result<(String, bool)> {
     let root = Element::parse(document, "ObjectEncryption")?;
     let missing = |what: &str| {
-        S3Error::new(
-            ErrorCode::InvalidRequest,
-            format!("Requests that modify an object's encryption require {what}."),
-        )
+        S3Error::invalid_request(format!(
+            "Requests that modify an object's encryption require {what}."
+        ))
     };
     let sse_kms = root
         .child("SSE-KMS")?

@@ -6,7 +6,7 @@ mod routing;
 pub use error_page::{ERROR_CODE, error_headers, error_page, with_failed_document};
 pub use routing::{WebsiteRequest, folder_redirect, redirect};
 
-use crate::error::{ErrorCode, Result, S3Error};
+use crate::error::{Result, S3Error};
 use crate::limits::KEY_BYTES_MAX;
 use crate::responses::Reply;
 use crate::xml::Element;
@@ -104,11 +104,8 @@ fn rules(element: &Element) -> Result<Vec<Rule>> {
     match element.only(&["RoutingRule"])?.children.len() {
         0 => Err(element.malformed("is missing RoutingRule")),
         1..=RULES_MAX => element.children.iter().map(Rule::read).collect(),
-        count => Err(S3Error::new(
-            ErrorCode::InvalidRequest,
-            format!(
-                "{count} routing rules provided, the number of routing rules in a website configuration is limited to {RULES_MAX}."
-            ),
-        )),
+        count => Err(S3Error::invalid_request(format!(
+            "{count} routing rules provided, the number of routing rules in a website configuration is limited to {RULES_MAX}."
+        ))),
     }
 }

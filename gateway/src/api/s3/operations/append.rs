@@ -137,8 +137,7 @@ fn check_request(request: &PutObject, object: &VersionRow, added: u64) -> Result
             .as_ref()
             .is_some_and(|class| *class != object.class);
     if changes {
-        return Err(S3Error::new(
-            ErrorCode::InvalidRequest,
+        return Err(S3Error::invalid_request(
             "An append cannot set metadata, tags, grants, object lock, a redirect or a different storage class. The object keeps its existing values.",
         ));
     }

@@ -33,7 +33,7 @@ use ullage_s3_protocol::requests::needs::{RequestDetails, RequiredPermission, Ve
 use ullage_s3_protocol::responses::CopyResponse;
 use ullage_s3_protocol::tagging::Tags;
 use ullage_s3_protocol::versioning::{format_version_id, format_written_version_id};
-use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error, sse};
+use ullage_s3_protocol::{Reply, Result, S3Error, sse};
 
 pub(super) const OPERATIONS: &[Operation] = &[Operation {
     support: Partly(
@@ -120,8 +120,7 @@ impl ObjectCopyAttempt<'_> {
         let has_default = self.target.document(BucketDocumentKind::Encryption).is_some()
             || self.target.default_class().is_some();
         if self.request.changes_nothing() && !has_default {
-            return Err(PutError::Rejected(S3Error::new(
-                ErrorCode::InvalidRequest,
+            return Err(PutError::Rejected(S3Error::invalid_request(
                 "This copy request is illegal because it is trying to copy an object to itself without changing the \
                  object's metadata, storage class, website redirect location or encryption attributes.",
             )));

@@ -145,8 +145,7 @@ impl<'a> Source<'a> {
     /// Unwraps the lookup result. A delete marker cannot be the source of a copy.
     fn found<T>(lookup: Lookup<T>, source: &CopySource) -> Result<T> {
         match (&lookup, &source.version_id) {
-            (Lookup::DeleteMarker(_), Some(_)) => Err(S3Error::new(
-                ErrorCode::InvalidRequest,
+            (Lookup::DeleteMarker(_), Some(_)) => Err(S3Error::invalid_request(
                 "The source of a copy request may not specifically refer to a delete marker by version id.",
             )),
             (_, version_id) => found(lookup, "PUT", &source.key, version_id.as_deref()),

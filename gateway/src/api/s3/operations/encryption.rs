@@ -131,8 +131,7 @@ pub(super) async fn sealing_of_existing(
             encryption,
         ),
         (None, Some(ObjectEncryption::Customer { .. })) => {
-            return Err(S3Error::new(
-                ErrorCode::InvalidRequest,
+            return Err(S3Error::invalid_request(
                 "The upload was initiated with a customer-provided key. Subsequent requests must include the appropriate \
                  encryption parameters.",
             ));
@@ -149,10 +148,11 @@ pub(super) fn check_completion(upload: &UploadRow, customer: Option<&CustomerKey
         verify_customer_key(&upload.metadata, customer)?,
         &upload.metadata.extras().encryption,
     ) {
-        (None, Some(ObjectEncryption::Customer { .. })) if upload.checksum.is_some() => Err(S3Error::new(
-            ErrorCode::InvalidRequest,
-            "The upload was initiated with a checksum algorithm and a customer-provided key. Complete it with that key.",
-        )),
+        (None, Some(ObjectEncryption::Customer { .. })) if upload.checksum.is_some() => {
+            Err(S3Error::invalid_request(
+                "The upload was initiated with a checksum algorithm and a customer-provided key. Complete it with that key.",
+            ))
+        }
         _ => Ok(()),
     }
 }
@@ -189,8 +189,7 @@ fn verify_customer_key(metadata: &Metadata, customer: Option<&CustomerKey>) -> R
         Some(ObjectEncryption::Kms(_)) | None => None,
     };
     let message = "The provided encryption parameters did not match the ones used originally.";
-    key.map(Some)
-        .ok_or_else(|| S3Error::new(ErrorCode::InvalidRequest, message))
+    key.map(Some).ok_or_else(|| S3Error::invalid_request(message))
 }
 
 /// Checks that a request with this SSE-C key, or with none, may read a version or its metadata. Returns the
@@ -210,7 +209,7 @@ pub(super) fn check_read(
                 "Requests specifying Server Side Encryption with Customer provided keys must provide the correct secret key.",
             )
         }),
-        (_, Some(_)) => Err(S3Error::new(ErrorCode::InvalidRequest, "The encryption parameters are not applicable to this object.")),
+        (_, Some(_)) => Err(S3Error::invalid_request("The encryption parameters are not applicable to this object.")),
     }
 }
 

@@ -105,10 +105,9 @@ async fn put(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result
             .into_iter()
             .find(|it| minimum_size(*it).eq_ignore_ascii_case(text))
             .ok_or_else(|| {
-                S3Error::new(
-                    ErrorCode::InvalidRequest,
-                    format!("Invalid TransitionDefaultMinimumObjectSize found: {text:.64}"),
-                )
+                S3Error::invalid_request(format!(
+                    "Invalid TransitionDefaultMinimumObjectSize found: {text:.64}"
+                ))
             })?,
     };
     let lifecycle = BucketLifecycle {

@@ -204,9 +204,7 @@ fn failure(failure: Error) -> S3Error {
             ErrorCode::InsufficientStorage,
             format!("Insufficient space: {reason}."),
         ),
-        Error::Rejected(Rejection::Invalid(message)) => {
-            S3Error::new(ErrorCode::InvalidRequest, format!("{message}."))
-        }
+        Error::Rejected(Rejection::Invalid(message)) => S3Error::invalid_request(format!("{message}.")),
         failure => s3_error(failure),
     }
 }

@@ -20,7 +20,7 @@ use ullage_s3_protocol::requests::ObjectRequest;
 use ullage_s3_protocol::requests::needs::{READ, RequiredPermission, RequiredPermissions};
 use ullage_s3_protocol::sse::{self, CustomerKey};
 use ullage_s3_protocol::versioning::version_name;
-use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
+use ullage_s3_protocol::{Reply, Result, S3Error};
 use ullage_s3_select::limits::EXPRESSION_BYTES_MAX;
 
 /// The only POST request that changes nothing.
@@ -92,5 +92,5 @@ async fn open(call: &Call<'_>, named: &ObjectRequest) -> Result<Object> {
 /// Converts an error in the statement, its options or the object's content to an S3 error. All of them have
 /// status 400.
 fn select_error(error: ullage_s3_select::Error) -> S3Error {
-    S3Error::new(ErrorCode::InvalidRequest, error.message).with_code_name(error.code.as_str())
+    S3Error::invalid_request(error.message).with_code_name(error.code.as_str())
 }

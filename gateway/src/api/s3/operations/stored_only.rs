@@ -16,7 +16,7 @@ use ullage_s3_protocol::configurations::{
 use ullage_s3_protocol::requests::BucketRequest;
 use ullage_s3_protocol::requests::needs::RequiredPermissions;
 use ullage_s3_protocol::xml::{Element, XmlWriter};
-use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
+use ullage_s3_protocol::{Reply, Result, S3Error};
 
 pub(super) const METRICS_OPERATIONS: &[Operation] = by_id!(
     METRICS,
@@ -118,7 +118,7 @@ async fn put_accelerate(call: &Call<'_>, body: Body<'_>, request: &BucketRequest
         .one_of(&[("Enabled", ()), ("Suspended", ())])?;
     if request.bucket.contains('.') {
         let message = "S3 Transfer Acceleration is not supported for buckets with periods (.) in their names";
-        return Err(S3Error::new(ErrorCode::InvalidRequest, message));
+        return Err(S3Error::invalid_request(message));
     }
     let named = ConfigurationRequest {
         bucket: request.bucket.clone(),

@@ -3,7 +3,6 @@
 use super::*;
 use crate::api::s3::testing::request;
 use ullage_model::namespace::rows::{CannedAcl, ObjectOwnership};
-use ullage_s3_protocol::BodyUse;
 use ullage_s3_protocol::acl::RequestAcl;
 use ullage_s3_protocol::checksum::ChecksumKind;
 use ullage_s3_protocol::conditions::WriteCondition;
@@ -16,6 +15,7 @@ use ullage_s3_protocol::requests::read::ReadObject;
 use ullage_s3_protocol::requests::write::{PutObject, UploadPart};
 use ullage_s3_protocol::requests::{BucketRequest, UploadRequest};
 use ullage_s3_protocol::token::Position;
+use ullage_s3_protocol::{BodyUse, ErrorCode};
 
 fn parse_ok(method: &str, target: &str, headers: &[(&str, &str)]) -> Request {
     match request(method, target, headers) {

@@ -20,7 +20,7 @@ use ullage_s3_protocol::requests::ObjectRequest;
 use ullage_s3_protocol::requests::needs::{RequiredPermission, RequiredPermissions, VersionActions};
 use ullage_s3_protocol::sse::documents::read_update;
 use ullage_s3_protocol::versioning::{format_version_id, version_name};
-use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
+use ullage_s3_protocol::{Reply, Result, S3Error};
 
 pub(super) const UPDATE: Operation = Operation {
     support: Partly(
@@ -61,10 +61,7 @@ async fn update(call: &Call<'_>, body: Body<'_>, request: &ObjectRequest) -> Res
                 Some(ObjectEncryption::Customer { .. }) => {
                     let message =
                         "The encryption of an SSE-C object cannot be updated. Copy it with its key instead.";
-                    return Err(PutError::Rejected(S3Error::new(
-                        ErrorCode::InvalidRequest,
-                        message,
-                    )));
+                    return Err(PutError::Rejected(S3Error::invalid_request(message)));
                 }
             };
             let requested = RequestedKms {
