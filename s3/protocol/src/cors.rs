@@ -82,13 +82,11 @@ impl CorsRules {
 
     /// Serializes the rules, with elements in the order of the API reference.
     pub fn to_xml(&self) -> String {
-        let mut xml = XmlWriter::new();
-        xml.root("CORSConfiguration");
-        for rule in &self.0 {
-            rule.write(&mut xml);
-        }
-        xml.close("CORSConfiguration");
-        xml.finish()
+        XmlWriter::document("CORSConfiguration", |xml| {
+            for rule in &self.0 {
+                rule.write(xml);
+            }
+        })
     }
 
     /// Adds the CORS headers to a response, whether it is a success or an error. As in S3,
@@ -157,9 +155,7 @@ impl CorsRule {
         for exposed in &self.expose_headers {
             xml.text("ExposeHeader", exposed);
         }
-        if let Some(id) = &self.id {
-            xml.text("ID", id);
-        }
+        xml.optional_text("ID", self.id.as_deref());
         if let Some(seconds) = self.max_age_seconds {
             xml.number("MaxAgeSeconds", seconds.into());
         }

@@ -28,13 +28,11 @@ pub fn parse_block(document: &[u8]) -> Result<PublicAccessBlock> {
 }
 
 pub fn block_document(mut block: PublicAccessBlock) -> String {
-    let mut xml = XmlWriter::new();
-    xml.root(ROOT);
-    for (name, setting) in settings(&mut block) {
-        xml.boolean(name, *setting);
-    }
-    xml.close(ROOT);
-    xml.finish()
+    XmlWriter::document(ROOT, |xml| {
+        for (name, setting) in settings(&mut block) {
+            xml.boolean(name, *setting);
+        }
+    })
 }
 
 /// Returns the settings with their element names, in the order of the API reference.

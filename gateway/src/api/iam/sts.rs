@@ -251,9 +251,7 @@ pub(super) async fn assume(
         xml.text("Arn", &session.arn().unwrap_or_default());
         xml.text("AssumedRoleId", &id);
         xml.close("AssumedRoleUser");
-        if let Some(source) = &source {
-            xml.text("SourceIdentity", source);
-        }
+        xml.optional_text("SourceIdentity", source);
         extra_elements(xml);
     })
 }

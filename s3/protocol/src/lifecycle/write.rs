@@ -53,9 +53,7 @@ fn rule(xml: &mut XmlWriter, rule: &Rule) {
 }
 
 fn conditions(xml: &mut XmlWriter, filter: &Filter) {
-    if let Some(prefix) = &filter.prefix {
-        xml.text("Prefix", prefix);
-    }
+    xml.optional_text("Prefix", filter.prefix.as_deref());
     for (key, value) in &filter.tags {
         element(xml, "Tag", |xml| {
             xml.text("Key", key);

@@ -21,51 +21,45 @@ pub enum ResponseGrantee {
 
 /// Builds the GetBucketAcl or GetObjectAcl response.
 pub fn access_control_policy(owner: &Owner, grants: &[(ResponseGrantee, Permission)]) -> Reply {
-    let mut xml = XmlWriter::new();
-    xml.root("AccessControlPolicy");
-    owner.write(&mut xml);
-    xml.open("AccessControlList");
-    for (grantee, permission) in grants {
-        xml.open("Grant");
-        match grantee {
-            ResponseGrantee::User(user) => {
-                xml.open_with("Grantee", &format!("{INSTANCE} xsi:type=\"CanonicalUser\""));
-                xml.text("ID", &user.id);
-                xml.text("DisplayName", &user.display_name);
+    Reply::xml(XmlWriter::document("AccessControlPolicy", |xml| {
+        owner.write(xml);
+        xml.open("AccessControlList");
+        for (grantee, permission) in grants {
+            xml.open("Grant");
+            match grantee {
+                ResponseGrantee::User(user) => {
+                    xml.open_with("Grantee", &format!("{INSTANCE} xsi:type=\"CanonicalUser\""));
+                    xml.text("ID", &user.id);
+                    xml.text("DisplayName", &user.display_name);
+                }
+                ResponseGrantee::Group(uri) => {
+                    xml.open_with("Grantee", &format!("{INSTANCE} xsi:type=\"Group\""));
+                    xml.text("URI", uri);
+                }
             }
-            ResponseGrantee::Group(uri) => {
-                xml.open_with("Grantee", &format!("{INSTANCE} xsi:type=\"Group\""));
-                xml.text("URI", uri);
-            }
+            xml.close("Grantee");
+            xml.text("Permission", name_of(&PERMISSIONS, permission));
+            xml.close("Grant");
         }
-        xml.close("Grantee");
-        xml.text("Permission", name_of(&PERMISSIONS, permission));
-        xml.close("Grant");
-    }
-    xml.close("AccessControlList");
-    xml.close("AccessControlPolicy");
-    Reply::xml(xml.finish())
+        xml.close("AccessControlList");
+    }))
 }
 
 /// Builds the GetBucketOwnershipControls response.
 pub fn ownership_controls(ownership: ObjectOwnership) -> Reply {
-    let mut xml = XmlWriter::new();
-    xml.root("OwnershipControls");
-    xml.open("Rule");
-    xml.text("ObjectOwnership", name_of(&OWNERSHIPS, &ownership));
-    xml.close("Rule");
-    xml.close("OwnershipControls");
-    Reply::xml(xml.finish())
+    Reply::xml(XmlWriter::document("OwnershipControls", |xml| {
+        xml.open("Rule");
+        xml.text("ObjectOwnership", name_of(&OWNERSHIPS, &ownership));
+        xml.close("Rule");
+    }))
 }
 
 /// Builds the GetBucketPolicyStatus response.
 pub fn policy_status(is_public: bool) -> Reply {
-    let mut xml = XmlWriter::new();
-    xml.root("PolicyStatus");
-    // The example in the API reference uses upper case, which the SDKs do not parse as true.
-    xml.boolean("IsPublic", is_public);
-    xml.close("PolicyStatus");
-    Reply::xml(xml.finish())
+    Reply::xml(XmlWriter::document("PolicyStatus", |xml| {
+        // The example in the API reference uses upper case, which the SDKs do not parse as true.
+        xml.boolean("IsPublic", is_public);
+    }))
 }
 
 /// Builds the GetBucketPolicy response, which contains the document exactly as it was set.

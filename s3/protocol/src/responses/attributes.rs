@@ -40,31 +40,29 @@ impl ObjectAttributesResponse {
     /// part count suffix.
     pub fn into_reply(self, request: &GetObjectAttributes) -> Reply {
         let requested = request.requested;
-        let mut xml = XmlWriter::new();
-        xml.root("GetObjectAttributesResponse");
-        if requested.etag {
-            xml.text("ETag", self.etag.as_str());
-        }
-        if let Some(checksum) = self.checksum.filter(|_| requested.checksum) {
-            xml.open("Checksum");
-            xml.text(
-                checksum.checksum.algorithm().element(),
-                &checksum.checksum.to_base64(),
-            );
-            xml.text("ChecksumType", checksum.kind().as_str());
-            xml.close("Checksum");
-        }
-        if let Some(page) = self.parts.filter(|_| requested.parts) {
-            page.write_to(&mut xml, request);
-        }
-        if requested.storage_class {
-            xml.text("StorageClass", &self.storage_class);
-        }
-        if requested.size {
-            xml.number("ObjectSize", self.bytes);
-        }
-        xml.close("GetObjectAttributesResponse");
-        let mut reply = Reply::xml(xml.finish());
+        let mut reply = Reply::xml(XmlWriter::document("GetObjectAttributesResponse", |xml| {
+            if requested.etag {
+                xml.text("ETag", self.etag.as_str());
+            }
+            if let Some(checksum) = self.checksum.filter(|_| requested.checksum) {
+                xml.open("Checksum");
+                xml.text(
+                    checksum.checksum.algorithm().element(),
+                    &checksum.checksum.to_base64(),
+                );
+                xml.text("ChecksumType", checksum.kind().as_str());
+                xml.close("Checksum");
+            }
+            if let Some(page) = self.parts.filter(|_| requested.parts) {
+                page.write_to(xml, request);
+            }
+            if requested.storage_class {
+                xml.text("StorageClass", &self.storage_class);
+            }
+            if requested.size {
+                xml.number("ObjectSize", self.bytes);
+            }
+        }));
         reply.set(header::LAST_MODIFIED, &self.last_modified.http_date());
         reply
     }

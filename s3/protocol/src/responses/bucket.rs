@@ -36,18 +36,12 @@ impl ListBucketsResponse {
             xml.open("Bucket");
             xml.text("Name", &bucket.name);
             xml.text("CreationDate", &bucket.created.iso8601());
-            if let Some(region) = &bucket.region {
-                xml.text("BucketRegion", region);
-            }
+            xml.optional_text("BucketRegion", bucket.region.as_deref());
             xml.close("Bucket");
         }
         xml.close("Buckets");
-        if let Some(token) = &self.next {
-            xml.text("ContinuationToken", token);
-        }
-        if let Some(prefix) = &self.prefix {
-            xml.text("Prefix", prefix);
-        }
+        xml.optional_text("ContinuationToken", self.next.as_deref());
+        xml.optional_text("Prefix", self.prefix.as_deref());
         xml.close("ListAllMyBucketsResult");
         Reply::xml(xml.finish())
     }
@@ -70,13 +64,11 @@ pub fn head_bucket() -> Reply {
 
 /// Builds the GetBucketLocation response. S3 returns an empty element for us-east-1.
 pub fn bucket_location(region: &str) -> Reply {
-    let mut xml = XmlWriter::new();
-    xml.root("LocationConstraint");
-    if region != "us-east-1" {
-        xml.content(region);
-    }
-    xml.close("LocationConstraint");
-    Reply::xml(xml.finish())
+    Reply::xml(XmlWriter::document("LocationConstraint", |xml| {
+        if region != "us-east-1" {
+            xml.content(region);
+        }
+    }))
 }
 
 /// Builds the response to a successful DeleteBucket, DeleteObject or AbortMultipartUpload.

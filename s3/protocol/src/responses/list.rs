@@ -104,10 +104,7 @@ impl KeyWriter {
             self.text(xml, "Key", &entry.key);
             xml.text("LastModified", &entry.last_modified.iso8601());
             xml.text("ETag", &entry.etag.quoted());
-            if let Some((algorithm, kind)) = entry.checksum {
-                xml.text("ChecksumAlgorithm", algorithm.as_str());
-                xml.text("ChecksumType", kind.as_str());
-            }
+            write_checksum_type(xml, entry.checksum);
             xml.number("Size", entry.bytes);
             if let Some(owner) = owner {
                 entry.owner.as_ref().unwrap_or(owner).write(xml);
@@ -118,12 +115,16 @@ impl KeyWriter {
             }
             xml.close("Contents");
         }
+        self.common_prefixes(xml, prefixes);
+        xml.close("ListBucketResult");
+    }
+
+    pub(super) fn common_prefixes(&self, xml: &mut XmlWriter, prefixes: &[String]) {
         for prefix in prefixes {
             xml.open("CommonPrefixes");
             self.text(xml, "Prefix", prefix);
             xml.close("CommonPrefixes");
         }
-        xml.close("ListBucketResult");
     }
 
     /// Writes Delimiter and EncodingType, which are in the same position in both API versions.
@@ -134,6 +135,13 @@ impl KeyWriter {
         if scope.encode_urls {
             xml.text("EncodingType", "url");
         }
+    }
+}
+
+pub(super) fn write_checksum_type(xml: &mut XmlWriter, checksum: Option<(ChecksumAlgorithm, ChecksumKind)>) {
+    if let Some((algorithm, kind)) = checksum {
+        xml.text("ChecksumAlgorithm", algorithm.as_str());
+        xml.text("ChecksumType", kind.as_str());
     }
 }
 
@@ -179,12 +187,8 @@ impl ListObjectsV2Response {
         if let Some(start_after) = &request.start_after {
             keys.text(&mut xml, "StartAfter", start_after);
         }
-        if let Some(token) = &request.continuation_token {
-            xml.text("ContinuationToken", token);
-        }
-        if let Some(token) = &self.next {
-            xml.text("NextContinuationToken", token);
-        }
+        xml.optional_text("ContinuationToken", request.continuation_token.as_deref());
+        xml.optional_text("NextContinuationToken", self.next.as_deref());
         xml.number(
             "KeyCount",
             (self.entries.len() + self.common_prefixes.len()) as u64,

@@ -20,13 +20,11 @@ pub struct CreateUploadResponse {
 
 impl CreateUploadResponse {
     pub fn into_reply(self) -> Reply {
-        let mut xml = XmlWriter::new();
-        xml.root("InitiateMultipartUploadResult");
-        xml.text("Bucket", &self.bucket);
-        xml.text("Key", &self.key);
-        xml.text("UploadId", &self.upload_id);
-        xml.close("InitiateMultipartUploadResult");
-        let mut reply = Reply::xml(xml.finish());
+        let mut reply = Reply::xml(XmlWriter::document("InitiateMultipartUploadResult", |xml| {
+            xml.text("Bucket", &self.bucket);
+            xml.text("Key", &self.key);
+            xml.text("UploadId", &self.upload_id);
+        }));
         reply.headers.insert(ENCRYPTION, AES256);
         if let Some((algorithm, kind)) = self.checksum {
             reply.set(
@@ -68,18 +66,16 @@ impl CompleteUploadResponse {
     }
 
     pub fn into_reply(self) -> Reply {
-        let mut xml = XmlWriter::new();
-        xml.root("CompleteMultipartUploadResult");
-        xml.text("Location", &self.location);
-        xml.text("Bucket", &self.bucket);
-        xml.text("Key", &self.key);
-        xml.text("ETag", &self.etag.quoted());
-        if let Some(checksum) = &self.checksum {
-            xml.text(checksum.checksum.algorithm().element(), &checksum.value());
-            xml.text("ChecksumType", checksum.kind().as_str());
-        }
-        xml.close("CompleteMultipartUploadResult");
-        let mut reply = Reply::xml(xml.finish());
+        let mut reply = Reply::xml(XmlWriter::document("CompleteMultipartUploadResult", |xml| {
+            xml.text("Location", &self.location);
+            xml.text("Bucket", &self.bucket);
+            xml.text("Key", &self.key);
+            xml.text("ETag", &self.etag.quoted());
+            if let Some(checksum) = &self.checksum {
+                xml.text(checksum.checksum.algorithm().element(), &checksum.value());
+                xml.text("ChecksumType", checksum.kind().as_str());
+            }
+        }));
         reply.headers.insert(ENCRYPTION, AES256);
         reply
     }

@@ -243,18 +243,16 @@ impl CopyResponse {
     }
 
     fn reply(self, root: &str, with_type: bool) -> Reply {
-        let mut xml = XmlWriter::new();
-        xml.root(root);
-        xml.text("ETag", &self.etag.quoted());
-        xml.text("LastModified", &self.last_modified.iso8601());
-        if let Some(checksum) = &self.checksum {
-            if with_type {
-                xml.text("ChecksumType", checksum.kind().as_str());
+        let mut reply = Reply::xml(XmlWriter::document(root, |xml| {
+            xml.text("ETag", &self.etag.quoted());
+            xml.text("LastModified", &self.last_modified.iso8601());
+            if let Some(checksum) = &self.checksum {
+                if with_type {
+                    xml.text("ChecksumType", checksum.kind().as_str());
+                }
+                xml.text(checksum.checksum.algorithm().element(), &checksum.value());
             }
-            xml.text(checksum.checksum.algorithm().element(), &checksum.value());
-        }
-        xml.close(root);
-        let mut reply = Reply::xml(xml.finish());
+        }));
         reply.headers.insert(ENCRYPTION, AES256);
         reply
     }
@@ -326,9 +324,7 @@ impl DeleteObjectsResponse {
         for entry in &self.outcomes {
             let write_key = |xml: &mut XmlWriter| {
                 xml.text("Key", &entry.key);
-                if let Some(version) = &entry.version_id {
-                    xml.text("VersionId", version);
-                }
+                xml.optional_text("VersionId", entry.version_id.as_deref());
             };
             match &entry.outcome {
                 Ok(_) if self.quiet => {}
@@ -337,9 +333,7 @@ impl DeleteObjectsResponse {
                     write_key(&mut xml);
                     if deleted.delete_marker {
                         xml.boolean("DeleteMarker", true);
-                        if let Some(version) = &deleted.version_id {
-                            xml.text("DeleteMarkerVersionId", version);
-                        }
+                        xml.optional_text("DeleteMarkerVersionId", deleted.version_id.as_deref());
                     }
                     xml.close("Deleted");
                 }

@@ -87,20 +87,18 @@ fn summary(row: &CheckoutRow) -> String {
 
 /// Builds the ReleaseObject response.
 pub fn released(id: CheckoutId, row: &CheckoutRow) -> Reply {
-    let mut xml = XmlWriter::new();
-    xml.root("ReleaseObjectResult");
-    xml.text("Release", &id.to_string());
-    xml.text("Bucket", &row.bucket);
-    xml.text("Key", &row.key);
-    if let Some(name) = row.name {
-        xml.text("VersionId", &name.to_string());
-    }
-    xml.text("State", state(row));
-    xml.text("Size", &row.bytes.to_string());
-    xml.text("SizeThatStays", &row.shared_bytes.to_string());
-    xml.text("Message", &summary(row));
-    xml.close("ReleaseObjectResult");
-    Reply::xml(xml.finish())
+    Reply::xml(XmlWriter::document("ReleaseObjectResult", |xml| {
+        xml.text("Release", &id.to_string());
+        xml.text("Bucket", &row.bucket);
+        xml.text("Key", &row.key);
+        if let Some(name) = row.name {
+            xml.text("VersionId", &name.to_string());
+        }
+        xml.text("State", state(row));
+        xml.text("Size", &row.bytes.to_string());
+        xml.text("SizeThatStays", &row.shared_bytes.to_string());
+        xml.text("Message", &summary(row));
+    }))
 }
 
 /// Builds the document with the deletion receipts that have been received so far for a checkout.

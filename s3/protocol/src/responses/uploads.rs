@@ -1,7 +1,7 @@
 //! The ListMultipartUploads and ListParts responses.
 
 use super::Reply;
-use super::list::{KeyWriter, Owner};
+use super::list::{KeyWriter, Owner, write_checksum_type};
 use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind};
 use crate::etag::ETag;
 use crate::requests::uploads::{ListMultipartUploads, ListParts};
@@ -61,10 +61,7 @@ impl ListUploadsResponse {
         xml.boolean("IsTruncated", self.next.is_some());
         for upload in &self.uploads {
             xml.open("Upload");
-            if let Some((algorithm, kind)) = upload.checksum {
-                xml.text("ChecksumAlgorithm", algorithm.as_str());
-                xml.text("ChecksumType", kind.as_str());
-            }
+            write_checksum_type(&mut xml, upload.checksum);
             xml.text("Initiated", &upload.initiated.iso8601());
             upload.initiator.write_as(&mut xml, "Initiator");
             keys.text(&mut xml, "Key", &upload.key);
@@ -73,11 +70,7 @@ impl ListUploadsResponse {
             xml.text("UploadId", &upload.upload_id);
             xml.close("Upload");
         }
-        for prefix in &self.common_prefixes {
-            xml.open("CommonPrefixes");
-            keys.text(&mut xml, "Prefix", prefix);
-            xml.close("CommonPrefixes");
-        }
+        keys.common_prefixes(&mut xml, &self.common_prefixes);
         if request.encode_urls {
             xml.text("EncodingType", "url");
         }
@@ -139,10 +132,7 @@ impl ListPartsResponse {
         self.initiator.write_as(&mut xml, "Initiator");
         self.owner.write(&mut xml);
         xml.text("StorageClass", &self.storage_class);
-        if let Some((algorithm, kind)) = self.checksum {
-            xml.text("ChecksumAlgorithm", algorithm.as_str());
-            xml.text("ChecksumType", kind.as_str());
-        }
+        write_checksum_type(&mut xml, self.checksum);
         xml.close("ListPartsResult");
         Reply::xml(xml.finish())
     }

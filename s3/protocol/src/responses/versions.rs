@@ -1,6 +1,6 @@
 //! Responses of the versioning operations, and the headers that identify a version in any response.
 
-use super::list::KeyWriter;
+use super::list::{KeyWriter, write_checksum_type};
 use super::{Owner, Reply};
 use crate::archive::write_restore_status;
 use crate::checksum::{ChecksumAlgorithm, ChecksumKind};
@@ -76,13 +76,11 @@ pub fn delete_marker_not_allowed(
 
 /// Builds the GetBucketVersioning response. It has no status if versioning was never enabled.
 pub fn bucket_versioning(status: Option<VersioningStatus>) -> Reply {
-    let mut xml = XmlWriter::new();
-    xml.root("VersioningConfiguration");
-    if let Some(status) = status {
-        xml.text("Status", status.as_str());
-    }
-    xml.close("VersioningConfiguration");
-    Reply::xml(xml.finish())
+    Reply::xml(XmlWriter::document("VersioningConfiguration", |xml| {
+        if let Some(status) = status {
+            xml.text("Status", status.as_str());
+        }
+    }))
 }
 
 /// One version or delete marker in a listing.
@@ -153,11 +151,7 @@ impl ListVersionsResponse {
         for entry in &self.entries {
             self.write(&mut xml, &keys, entry, scope.restore_status);
         }
-        for prefix in &self.common_prefixes {
-            xml.open("CommonPrefixes");
-            keys.text(&mut xml, "Prefix", prefix);
-            xml.close("CommonPrefixes");
-        }
+        keys.common_prefixes(&mut xml, &self.common_prefixes);
         xml.close("ListVersionsResult");
         Reply::xml(xml.finish())
     }
@@ -174,10 +168,7 @@ impl ListVersionsResponse {
         xml.text("LastModified", &entry.last_modified.iso8601());
         if let Some(object) = &entry.object {
             xml.text("ETag", &object.etag.quoted());
-            if let Some((algorithm, kind)) = object.checksum {
-                xml.text("ChecksumAlgorithm", algorithm.as_str());
-                xml.text("ChecksumType", kind.as_str());
-            }
+            write_checksum_type(xml, object.checksum);
             xml.number("Size", object.bytes);
             xml.text("StorageClass", &object.storage_class);
             if restore_status {

@@ -75,6 +75,13 @@ impl XmlWriter {
         self.close(name);
     }
 
+    /// Writes an element that contains text, unless `text` is `None`.
+    pub fn optional_text(&mut self, name: &str, text: Option<&str>) {
+        if let Some(text) = text {
+            self.text(name, text);
+        }
+    }
+
     /// Writes text into the currently open element.
     pub fn content(&mut self, text: &str) {
         escape_into(&mut self.out, text);

@@ -109,9 +109,7 @@ impl Family {
         let page = page.map(|(_, document)| Element::parse(document.as_bytes(), self.root));
         let page = page.collect::<Result<Vec<_>>>()?;
         Ok(Reply::xml(XmlWriter::document(self.list_root, |xml| {
-            if let Some(token) = &request.token {
-                xml.text("ContinuationToken", token);
-            }
+            xml.optional_text("ContinuationToken", request.token.as_deref());
             for configuration in &page {
                 configuration.write(xml);
             }

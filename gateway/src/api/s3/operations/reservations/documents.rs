@@ -5,11 +5,9 @@ use ullage_s3_protocol::Reply;
 use ullage_s3_protocol::xml::XmlWriter;
 
 pub(crate) fn reservation(reservation: &Reservation) -> Reply {
-    let mut xml = XmlWriter::new();
-    xml.root("Reservation");
-    write(&mut xml, reservation);
-    xml.close("Reservation");
-    Reply::xml(xml.finish())
+    Reply::xml(XmlWriter::document("Reservation", |xml| {
+        write(xml, reservation);
+    }))
 }
 
 pub(crate) fn reservation_list(reservations: &[Reservation]) -> Reply {
