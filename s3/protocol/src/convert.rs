@@ -66,19 +66,8 @@ pub fn checksum(row: &stored::Checksum) -> Option<Checksum> {
 
 /// Converts headers, user metadata and tags to the stored type.
 pub fn row_metadata(headers: ObjectHeaders, tags: Tags) -> rows::Metadata {
-    let system = [
-        ("content-type", headers.content_type),
-        ("cache-control", headers.cache_control),
-        ("content-disposition", headers.content_disposition),
-        ("content-encoding", headers.content_encoding),
-        ("content-language", headers.content_language),
-        ("expires", headers.expires),
-    ];
-    let given = system
-        .into_iter()
-        .filter_map(|(name, value)| value.map(|value| (name.to_owned(), value)));
     rows::Metadata {
-        headers: given.collect(),
+        headers: headers.system,
         user: headers.metadata.into_iter().collect(),
         tags: tags.0,
         acl: rows::CannedAcl::Private,
@@ -86,26 +75,12 @@ pub fn row_metadata(headers: ObjectHeaders, tags: Tags) -> rows::Metadata {
     }
 }
 
-/// Converts stored metadata to response headers. Header names that this release does not recognise are
-/// ignored.
+/// Converts stored metadata to response headers.
 pub fn object_headers(metadata: rows::Metadata) -> ObjectHeaders {
-    let mut headers = ObjectHeaders {
+    ObjectHeaders {
+        system: metadata.headers,
         metadata: metadata.user.into_iter().collect(),
-        ..ObjectHeaders::default()
-    };
-    for (name, value) in metadata.headers {
-        let slot = match name.as_str() {
-            "content-type" => &mut headers.content_type,
-            "cache-control" => &mut headers.cache_control,
-            "content-disposition" => &mut headers.content_disposition,
-            "content-encoding" => &mut headers.content_encoding,
-            "content-language" => &mut headers.content_language,
-            "expires" => &mut headers.expires,
-            _ => continue,
-        };
-        *slot = Some(value);
     }
-    headers
 }
 
 /// Converts a write's precondition, so that it can be evaluated atomically with the write.
@@ -202,10 +177,11 @@ mod tests {
     #[test]
     fn headers_round_trip() {
         let headers = ObjectHeaders {
-            content_type: Some("text/plain".into()),
-            expires: Some("never".into()),
+            system: vec![
+                ("content-type".into(), "text/plain".into()),
+                ("expires".into(), "never".into()),
+            ],
             metadata: [("a".to_owned(), "1".to_owned())].into(),
-            ..ObjectHeaders::default()
         };
         let row = row_metadata(headers.clone(), Tags::default());
         assert_eq!(object_headers(row), headers);

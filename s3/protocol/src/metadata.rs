@@ -6,7 +6,7 @@ use crate::limits;
 use crate::sigv4::Payload;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use http::header::{HeaderMap, HeaderName, HeaderValue};
+use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
@@ -14,19 +14,23 @@ const META: &str = "x-amz-meta-";
 /// The Content-Type that S3 returns for an object that was uploaded without one.
 const DEFAULT_CONTENT_TYPE: &str = "binary/octet-stream";
 
+/// The system headers in their stored order, each with the query parameter that overrides it in a read.
+static SYSTEM_HEADERS: [(HeaderName, &str); 6] = [
+    (header::CONTENT_TYPE, "response-content-type"),
+    (header::CACHE_CONTROL, "response-cache-control"),
+    (header::CONTENT_DISPOSITION, "response-content-disposition"),
+    (header::CONTENT_ENCODING, "response-content-encoding"),
+    (header::CONTENT_LANGUAGE, "response-content-language"),
+    (header::EXPIRES, "response-expires"),
+];
+
 /// The system headers and user metadata of an object, as the `s3/` layer represents them. The caller decides
 /// how they are stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ObjectHeaders {
-    /// `None` is returned to clients as `binary/octet-stream`.
-    pub content_type: Option<String>,
-    pub cache_control: Option<String>,
-    pub content_disposition: Option<String>,
-    /// Excludes `aws-chunked` if that only described the transfer.
-    pub content_encoding: Option<String>,
-    pub content_language: Option<String>,
-    /// Kept as text, because S3 returns the value unchanged.
-    pub expires: Option<String>,
+    /// The system headers that the object has. Names are in lower case. Values are kept as text, because S3
+    /// returns them unchanged, but Content-Encoding excludes `aws-chunked` if that only described the transfer.
+    pub system: Vec<(String, String)>,
     /// User metadata. Names are in lower case, without `x-amz-meta-`.
     pub metadata: BTreeMap<String, String>,
 }
@@ -38,69 +42,39 @@ impl ObjectHeaders {
     /// MetadataTooLarge; InvalidArgument for values that are not UTF-8 or could not be returned in a response
     /// header.
     pub fn parse(head: &Head<'_>) -> Result<Self> {
-        let mut system_bytes = 0;
-        let mut system = |name: &'static str| -> Result<Option<String>> {
+        let mut system = Vec::new();
+        for (name, _) in &SYSTEM_HEADERS {
+            let name = name.as_str();
             let value = match name {
-                "content-type" => head.header_or_parameter(name)?,
-                name => head.header(name)?,
+                "content-type" => head.header_or_parameter(name)?.map(str::to_owned),
+                "content-encoding" => content_encoding(head)?,
+                _ => head.header(name)?.map(str::to_owned),
             };
-            let value = value.filter(|value| !value.is_empty()).map(str::to_owned);
-            system_bytes += value.as_ref().map_or(0, String::len);
-            Ok(value)
-        };
-        let headers = Self {
-            content_type: system("content-type")?,
-            cache_control: system("cache-control")?,
-            content_disposition: system("content-disposition")?,
-            content_language: system("content-language")?,
-            expires: system("expires")?,
-            content_encoding: content_encoding(head)?,
-            metadata: user_metadata(head)?,
-        };
-        system_bytes += headers.content_encoding.as_ref().map_or(0, String::len);
+            if let Some(value) = value.filter(|value| !value.is_empty()) {
+                system.push((name.to_owned(), value));
+            }
+        }
+        let metadata = user_metadata(head)?;
+        let system_bytes: usize = system.iter().map(|(_, value)| value.len()).sum();
         if system_bytes > limits::SYSTEM_HEADER_BYTES_MAX {
             return Err(ErrorCode::RequestHeaderSectionTooLarge.into());
         }
-        Ok(headers)
+        Ok(Self { system, metadata })
     }
 
-    /// Writes the headers to a response, applying the client's `response-…` overrides.
+    /// Writes the headers to a response, applying the client's `response-…` overrides. System headers that
+    /// this release does not recognise are left out.
     pub fn write_to(&self, headers: &mut HeaderMap, overrides: &ResponseOverrides) {
-        let mut put = |name: HeaderName, stored: &Option<String>, replacement: &Option<String>| {
-            if let Some(text) = replacement.as_ref().or(stored.as_ref())
+        for (name, _) in &SYSTEM_HEADERS {
+            let mut candidates = overrides.0.iter().chain(self.system.iter().rev());
+            if let Some((_, text)) = candidates.find(|(candidate, _)| candidate == name.as_str())
                 && let Ok(value) = HeaderValue::from_bytes(text.as_bytes())
             {
                 headers.insert(name, value);
             }
-        };
-        put(
-            http::header::CONTENT_TYPE,
-            &self.content_type,
-            &overrides.content_type,
-        );
-        put(
-            http::header::CACHE_CONTROL,
-            &self.cache_control,
-            &overrides.cache_control,
-        );
-        put(
-            http::header::CONTENT_DISPOSITION,
-            &self.content_disposition,
-            &overrides.content_disposition,
-        );
-        put(
-            http::header::CONTENT_ENCODING,
-            &self.content_encoding,
-            &overrides.content_encoding,
-        );
-        put(
-            http::header::CONTENT_LANGUAGE,
-            &self.content_language,
-            &overrides.content_language,
-        );
-        put(http::header::EXPIRES, &self.expires, &overrides.expires);
+        }
         headers
-            .entry(http::header::CONTENT_TYPE)
+            .entry(header::CONTENT_TYPE)
             .or_insert(HeaderValue::from_static(DEFAULT_CONTENT_TYPE));
         for (name, value) in &self.metadata {
             // The name and value came from request headers, or passed the same validation.
@@ -114,16 +88,9 @@ impl ObjectHeaders {
     }
 }
 
-/// The `response-…` query parameters of a read, each of which overrides a response header.
+/// The `response-…` query parameters of a read, as the names and values of the headers that they override.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ResponseOverrides {
-    pub content_type: Option<String>,
-    pub cache_control: Option<String>,
-    pub content_disposition: Option<String>,
-    pub content_encoding: Option<String>,
-    pub content_language: Option<String>,
-    pub expires: Option<String>,
-}
+pub struct ResponseOverrides(pub Vec<(String, String)>);
 
 impl ResponseOverrides {
     /// Parses the query parameters. Anonymous callers must not use them; the server enforces that.
@@ -131,21 +98,14 @@ impl ResponseOverrides {
     /// # Errors
     /// InvalidArgument for a value that is not a valid header value.
     pub fn parse(head: &Head<'_>) -> Result<Self> {
-        let value = |name: &'static str| -> Result<Option<String>> {
-            let Some(text) = head.parameter(name)? else {
-                return Ok(None);
-            };
-            check_value(name, text)?;
-            Ok(Some(text.to_owned()))
-        };
-        Ok(Self {
-            content_type: value("response-content-type")?,
-            cache_control: value("response-cache-control")?,
-            content_disposition: value("response-content-disposition")?,
-            content_encoding: value("response-content-encoding")?,
-            content_language: value("response-content-language")?,
-            expires: value("response-expires")?,
-        })
+        let mut overrides = Vec::new();
+        for (name, parameter) in &SYSTEM_HEADERS {
+            if let Some(text) = head.parameter(parameter)? {
+                check_value(parameter, text)?;
+                overrides.push((name.to_string(), text.to_owned()));
+            }
+        }
+        Ok(Self(overrides))
     }
 }
 
@@ -362,12 +322,17 @@ mod tests {
         let endpoint = Endpoint::default();
         let head = Head::parse(&parts, &endpoint).unwrap();
         assert!(ResponseOverrides::parse(&head).is_err());
-        let overrides = ResponseOverrides {
-            content_type: Some("text/html".into()),
-            ..ResponseOverrides::default()
-        };
+        let overrides = ResponseOverrides(vec![("content-type".into(), "text/html".into())]);
         let mut headers = HeaderMap::new();
-        ObjectHeaders::default().write_to(&mut headers, &overrides);
+        let stored = ObjectHeaders {
+            system: vec![
+                ("content-type".into(), "text/plain".into()),
+                ("unknown".into(), "1".into()),
+            ],
+            ..ObjectHeaders::default()
+        };
+        stored.write_to(&mut headers, &overrides);
         assert_eq!(headers["content-type"], "text/html");
+        assert_eq!(headers.len(), 1);
     }
 }

@@ -247,7 +247,10 @@ mod tests {
             (put.bucket.as_str(), put.key.as_str()),
             ("cask", "a b/../%2F/f.txt")
         );
-        assert_eq!(put.headers.content_type.as_deref(), Some("text/plain"));
+        assert_eq!(
+            put.headers.system[0],
+            ("content-type".into(), "text/plain".into())
+        );
         assert_eq!(put.headers.metadata["cask"], "ä f.txt");
         assert_eq!(put.tags.0, [("k".to_owned(), "v".to_owned())]);
         assert_eq!((plan.decoded_length(), plan.bytes_max()), (None, 10));

@@ -285,7 +285,7 @@ fn reads_honour_ranges_conditions_and_checksum_mode() {
         etag: ETag::parse("e"),
         last_modified: UnixMs(1_445_412_480_123),
         headers: ObjectHeaders {
-            cache_control: Some("private".into()),
+            system: vec![("cache-control".into(), "private".into())],
             ..ObjectHeaders::default()
         },
         tags: 2,

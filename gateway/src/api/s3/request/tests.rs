@@ -59,7 +59,10 @@ fn put_object_parses_all_fields() {
     .unwrap();
     let put: PutObject = request.typed();
     assert_eq!((put.bucket.as_str(), put.key.as_str()), ("buck", "a b"));
-    assert_eq!(put.headers.content_type.as_deref(), Some("text/plain"));
+    assert_eq!(
+        put.headers.system[0],
+        ("content-type".into(), "text/plain".into())
+    );
     assert_eq!(
         put.headers.metadata.get("colour").map(String::as_str),
         Some("blue")
@@ -314,7 +317,7 @@ fn get_object_parses_all_fields() {
         read.conditions.if_match,
         Some(ETagCondition::OneOf(vec![ETag::parse("e")]))
     );
-    assert_eq!(read.overrides.content_type.as_deref(), Some("text/html"));
+    assert_eq!(read.overrides.0[0], ("content-type".into(), "text/html".into()));
     assert!(read.checksum_mode);
     let read: ReadObject = parse_ok("HEAD", "/buck/k", &[("range", "bytes=1-2,4-5")]).typed();
     assert_eq!((read.range, read.checksum_mode), (None, false));
