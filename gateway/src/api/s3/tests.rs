@@ -15,7 +15,7 @@ use ullage_s3_protocol::percent::{self, Slash};
 use ullage_s3_protocol::request_xml::DeleteObjectsBody;
 use ullage_s3_protocol::requests::read::ReadObject;
 use ullage_s3_protocol::requests::write::PutObject;
-use ullage_s3_protocol::responses::{ObjectInfo, ObjectReadResponse, PutObjectResponse};
+use ullage_s3_protocol::responses::{ObjectInfo, PutObjectResponse};
 use ullage_s3_protocol::{Authenticated, BodyDecoder, Endpoint, ErrorCode, Head, RequiredDigests, Result};
 
 fn receive(request: Request, wire: &[u8]) -> Result<(Vec<u8>, BodyDigests)> {
@@ -59,7 +59,7 @@ fn put_and_get() {
     };
     let get = request("GET", "/buck/k", &[("range", "bytes=1-")]).unwrap();
     let read: ReadObject = get.typed();
-    let Ok(ObjectReadResponse::Bytes(reply, Some(range))) = info.respond(&read) else {
+    let Ok((reply, Some(range))) = info.respond(&read) else {
         panic!("expected a response with a byte range")
     };
     assert_eq!((range.start, range.length, reply.status.as_u16()), (1, 4, 206));

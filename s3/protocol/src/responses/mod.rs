@@ -22,8 +22,8 @@ pub use keepalive::{KEEPALIVE_BODY_PREFIX, KEEPALIVE_WHITESPACE};
 pub use list::{ListEntry, ListObjectsResponse, ListObjectsV2Response, Owner};
 pub use multipart::{CompleteUploadResponse, CreateUploadResponse};
 pub use object::{
-    CopyResponse, DeleteObjectsResponse, DeleteOutcome, DeletedVersion, ObjectInfo, ObjectReadResponse,
-    PartInfo, PutObjectResponse, UploadPartResponse,
+    CopyResponse, DeleteObjectsResponse, DeleteOutcome, DeletedVersion, ObjectInfo, PartInfo,
+    PutObjectResponse, UploadPartResponse,
 };
 pub use post::PostObjectResponse;
 pub use release::{DeletionRecheck, receipts, released};

@@ -69,22 +69,13 @@ pub struct PartInfo {
     pub total_parts: Option<u32>,
 }
 
-/// The response to a read, determined before any data is fetched.
-#[derive(Clone, Debug)]
-pub enum ObjectReadResponse {
-    /// 200 or 206. GetObject streams this range after the headers; HeadObject sends only the headers. The
-    /// range is `None` if the object is empty.
-    Bytes(Reply, Option<ByteRange>),
-    /// A complete 304 response.
-    NotModified(Reply),
-}
-
 impl ObjectInfo {
-    /// Evaluates the request's conditions and range, and builds the response headers.
+    /// Evaluates the request's conditions and range, and builds the response headers. Also returns the range
+    /// that GetObject streams after them, which is `None` for a 304 response and for an empty object.
     ///
     /// # Errors
     /// PreconditionFailed or InvalidRange.
-    pub fn respond(&self, request: &ReadObject) -> Result<ObjectReadResponse> {
+    pub fn respond(&self, request: &ReadObject) -> Result<(Reply, Option<ByteRange>)> {
         match request.conditions.evaluate(&self.etag, self.last_modified) {
             ReadVerdict::PreconditionFailed(condition) => return Err(S3Error::precondition(condition)),
             ReadVerdict::NotModified => {
@@ -99,7 +90,7 @@ impl ObjectInfo {
                         reply.headers.insert(name, value);
                     }
                 }
-                return Ok(ObjectReadResponse::NotModified(reply));
+                return Ok((reply, None));
             }
             ReadVerdict::Proceed => {}
         }
@@ -146,7 +137,7 @@ impl ObjectInfo {
         if request.checksum_mode {
             self.write_checksum_of(selected, &mut reply);
         }
-        Ok(ObjectReadResponse::Bytes(reply, range))
+        Ok((reply, range))
     }
 
     /// Returns the bytes that the request's range or part number selects, if any. A part may be empty.

@@ -294,7 +294,7 @@ fn reads_honour_ranges_conditions_and_checksum_mode() {
         part: None,
     };
     let mode = ("x-amz-checksum-mode", "ENABLED");
-    let Ok(ObjectReadResponse::Bytes(whole, Some(range))) = info.respond(&read(&[mode])) else {
+    let Ok((whole, Some(range))) = info.respond(&read(&[mode])) else {
         panic!("expected a response with data")
     };
     assert_eq!((whole.status.as_u16(), range.start, range.length), (200, 0, 10));
@@ -313,22 +313,18 @@ fn reads_honour_ranges_conditions_and_checksum_mode() {
     ] {
         assert_eq!(whole.headers[name], value, "{name}");
     }
-    let Ok(ObjectReadResponse::Bytes(part, Some(range))) =
-        info.respond(&read(&[mode, ("range", "bytes=8-20")]))
-    else {
+    let Ok((part, Some(range))) = info.respond(&read(&[mode, ("range", "bytes=8-20")])) else {
         panic!("expected a response with data")
     };
     assert_eq!((part.status.as_u16(), range.start, range.length), (206, 8, 2));
     assert_eq!(part.headers["content-range"], "bytes 8-9/10");
     assert!(!part.headers.contains_key("x-amz-checksum-crc32"));
     let stale = [("range", "bytes=8-20"), ("if-range", "\"old\"")];
-    assert!(
-        matches!(info.respond(&read(&stale)), Ok(ObjectReadResponse::Bytes(reply, _)) if reply.status == 200)
-    );
-    let Ok(ObjectReadResponse::NotModified(reply)) = info.respond(&read(&[("if-none-match", "\"e\"")]))
-    else {
+    assert!(matches!(info.respond(&read(&stale)), Ok((reply, _)) if reply.status == 200));
+    let Ok((reply, None)) = info.respond(&read(&[("if-none-match", "\"e\"")])) else {
         panic!("expected a 304 response")
     };
+    assert_eq!(reply.status, 304);
     assert_eq!(
         (
             reply.headers["etag"].to_str().unwrap(),
@@ -344,7 +340,7 @@ fn reads_honour_ranges_conditions_and_checksum_mode() {
         tags: 0,
         ..info
     };
-    let Ok(ObjectReadResponse::Bytes(reply, None)) = empty.respond(&read(&[])) else {
+    let Ok((reply, None)) = empty.respond(&read(&[])) else {
         panic!("expected a response for an empty object")
     };
     assert_eq!(reply.headers["content-length"], "0");

@@ -22,7 +22,7 @@ use ullage_s3_protocol::convert::{checksum, etag, object_checksum, object_header
 use ullage_s3_protocol::range::RangeRequest;
 use ullage_s3_protocol::requests::read::ReadObject;
 use ullage_s3_protocol::requests::release::OFFER;
-use ullage_s3_protocol::responses::{ObjectInfo, ObjectReadResponse, PartInfo};
+use ullage_s3_protocol::responses::{ObjectInfo, PartInfo};
 use ullage_s3_protocol::versioning::{format_version_id, version_name};
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error, sse};
 
@@ -94,13 +94,9 @@ pub(super) async fn get(call: &Call<'_>, request: &ReadObject) -> Result<Operati
     let encryption_headers = encryption::unlock(call, &mut object, request.customer_key.as_ref())?;
     let option_headers = object_options::describe(call, &bucket, &request.key, &object.version);
     let info = object_info(&mut object.version, object.part.as_ref());
-    let response = match info.respond(request) {
+    let (reply, range) = match info.respond(request) {
         Ok(response) => response,
         Err(error) => return Err(with_part_count(call, error, &object.version).await),
-    };
-    let (reply, range) = match response {
-        ObjectReadResponse::NotModified(reply) => (reply, None),
-        ObjectReadResponse::Bytes(reply, range) => (reply, range),
     };
     let mut reply = reply
         .with_version(format_version_id(object.version_name))
@@ -136,7 +132,7 @@ pub(super) async fn head(call: &Call<'_>, request: &ReadObject) -> Result<Reply>
     let encryption_headers = sse::describe(&found.version.metadata, request.customer_key.as_ref());
     let option_headers = object_options::describe(call, &bucket, &request.key, &found.version);
     match object_info(&mut found.version, found.part.as_ref()).respond(request) {
-        Ok(ObjectReadResponse::NotModified(reply) | ObjectReadResponse::Bytes(reply, _)) => {
+        Ok((reply, _)) => {
             let mut reply = reply
                 .with_version(format_version_id(found.name))
                 .with_encryption(encryption_headers)
