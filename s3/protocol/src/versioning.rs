@@ -5,54 +5,36 @@ use crate::head::Head;
 use crate::limits;
 use crate::xml::XmlReader;
 use ullage_model::ids::VersionName;
+use ullage_model::namespace::rows::Versioning;
 
-/// The `Status` element of a bucket's versioning configuration.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum VersioningStatus {
-    /// Old versions are kept.
-    Enabled,
-    /// No further versions are kept, but existing ones remain.
-    Suspended,
-}
-
-impl VersioningStatus {
-    /// Returns the spelling used in XML documents.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Enabled => "Enabled",
-            Self::Suspended => "Suspended",
-        }
-    }
-
-    /// Parses the body of PutBucketVersioning.
-    ///
-    /// # Errors
-    /// MalformedXML; IllegalVersioningConfigurationException if the status is missing; NotImplemented for MFA
-    /// delete.
-    pub fn parse_document(document: &[u8]) -> Result<Self> {
-        let mut xml = XmlReader::open(document, "VersioningConfiguration")?;
-        let (mut status, mut mfa_delete) = (None, None);
-        while let Some(name) = xml.next_child()? {
-            let text = xml.text(limits::XML_TEXT_BYTES_MAX)?;
-            let repeated = match (name.as_str(), text.trim()) {
-                ("Status", "Enabled") => status.replace(Self::Enabled).is_some(),
-                ("Status", "Suspended") => status.replace(Self::Suspended).is_some(),
-                ("MfaDelete", "Enabled") => {
-                    return Err(S3Error::new(
-                        ErrorCode::NotImplemented,
-                        "MFA delete is not implemented. Configure versioning without it.",
-                    ));
-                }
-                ("MfaDelete", "Disabled") => mfa_delete.replace(()).is_some(),
-                _ => return Err(S3Error::malformed_xml()),
-            };
-            if repeated {
-                return Err(S3Error::malformed_xml());
+/// Parses the body of PutBucketVersioning.
+///
+/// # Errors
+/// MalformedXML; IllegalVersioningConfigurationException if the status is missing; NotImplemented for MFA
+/// delete.
+pub fn parse_versioning(document: &[u8]) -> Result<Versioning> {
+    let mut xml = XmlReader::open(document, "VersioningConfiguration")?;
+    let (mut status, mut mfa_delete) = (None, None);
+    while let Some(name) = xml.next_child()? {
+        let text = xml.text(limits::XML_TEXT_BYTES_MAX)?;
+        let repeated = match (name.as_str(), text.trim()) {
+            ("Status", "Enabled") => status.replace(Versioning::Enabled).is_some(),
+            ("Status", "Suspended") => status.replace(Versioning::Suspended).is_some(),
+            ("MfaDelete", "Enabled") => {
+                return Err(S3Error::new(
+                    ErrorCode::NotImplemented,
+                    "MFA delete is not implemented. Configure versioning without it.",
+                ));
             }
+            ("MfaDelete", "Disabled") => mfa_delete.replace(()).is_some(),
+            _ => return Err(S3Error::malformed_xml()),
+        };
+        if repeated {
+            return Err(S3Error::malformed_xml());
         }
-        xml.finish()?;
-        status.ok_or_else(|| ErrorCode::IllegalVersioningConfigurationException.into())
     }
+    xml.finish()?;
+    status.ok_or_else(|| ErrorCode::IllegalVersioningConfigurationException.into())
 }
 
 /// Returns the `versionId` parameter without interpreting it.
@@ -108,8 +90,8 @@ mod tests {
     use crate::requests::read::ReadObject;
     use crate::testing::typed;
 
-    fn status(document: &str) -> std::result::Result<VersioningStatus, ErrorCode> {
-        VersioningStatus::parse_document(document.as_bytes()).map_err(|error| error.code())
+    fn status(document: &str) -> std::result::Result<Versioning, ErrorCode> {
+        parse_versioning(document.as_bytes()).map_err(|error| error.code())
     }
 
     #[test]
@@ -120,10 +102,10 @@ mod tests {
                  </VersioningConfiguration>"
             ))
         };
-        assert_eq!(with("<Status>Enabled</Status>"), Ok(VersioningStatus::Enabled));
+        assert_eq!(with("<Status>Enabled</Status>"), Ok(Versioning::Enabled));
         assert_eq!(
             with("<MfaDelete>Disabled</MfaDelete><Status>Suspended</Status>"),
-            Ok(VersioningStatus::Suspended)
+            Ok(Versioning::Suspended)
         );
         assert_eq!(
             with("<Status>Enabled</Status><MfaDelete>Enabled</MfaDelete>"),

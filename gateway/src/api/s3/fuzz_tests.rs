@@ -12,7 +12,7 @@ use ullage_s3_protocol::cors::CorsRules;
 use ullage_s3_protocol::percent::{Slash, encode};
 use ullage_s3_protocol::request_xml::{CompleteBody, CreateBucketBody, DeleteObjectsBody};
 use ullage_s3_protocol::tagging::Tags;
-use ullage_s3_protocol::versioning::VersioningStatus;
+use ullage_s3_protocol::versioning::parse_versioning;
 use ullage_s3_protocol::{BodyUse, Endpoint, ErrorCode, Result, limits};
 
 /// Query parameters that select an operation or are read by one.
@@ -211,7 +211,7 @@ const DOCUMENTS: [Document; 8] = [
     ),
     (
         "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>",
-        |document| VersioningStatus::parse_document(document).map(|_| 0),
+        |document| parse_versioning(document).map(|_| 0),
     ),
     (
         "<CreateBucketConfiguration><LocationConstraint>eu-west-7</LocationConstraint></CreateBucketConfiguration>",

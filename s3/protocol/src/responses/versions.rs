@@ -8,9 +8,9 @@ use crate::error::{ErrorCode, S3Error};
 use crate::etag::ETag;
 use crate::requests::listing::ListObjectVersions;
 use crate::time::UnixMs;
-use crate::versioning::VersioningStatus;
 use crate::xml::XmlWriter;
 use http::header::HeaderName;
+use ullage_model::namespace::rows::Versioning;
 
 const VERSION_ID: HeaderName = HeaderName::from_static("x-amz-version-id");
 const SOURCE_VERSION_ID: HeaderName = HeaderName::from_static("x-amz-copy-source-version-id");
@@ -75,12 +75,15 @@ pub fn delete_marker_not_allowed(
 }
 
 /// Builds the GetBucketVersioning response. It has no status if versioning was never enabled.
-pub fn bucket_versioning(status: Option<VersioningStatus>) -> Reply {
-    Reply::xml(XmlWriter::document("VersioningConfiguration", |xml| {
-        if let Some(status) = status {
-            xml.text("Status", status.as_str());
-        }
-    }))
+pub fn bucket_versioning(versioning: Versioning) -> Reply {
+    Reply::xml(XmlWriter::document(
+        "VersioningConfiguration",
+        |xml| match versioning {
+            Versioning::Off => {}
+            Versioning::Enabled => xml.text("Status", "Enabled"),
+            Versioning::Suspended => xml.text("Status", "Suspended"),
+        },
+    ))
 }
 
 /// One version or delete marker in a listing.

@@ -17,7 +17,6 @@ use ullage_gateway_core::data::put::PutError;
 use ullage_gateway_core::data::settings::bucket_ref;
 use ullage_gateway_core::error::Error;
 use ullage_model::namespace::lookup::{ListedVersion, VersionsRequest};
-use ullage_model::namespace::rows::Versioning;
 use ullage_model::rejection::Rejection;
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::convert::{etag, time};
@@ -29,7 +28,7 @@ use ullage_s3_protocol::responses::{
     ListVersionsResponse, ListedObject, VersionListEntry, bucket_versioning, delete_marker_not_allowed,
     hidden_by_delete_marker,
 };
-use ullage_s3_protocol::versioning::{VersioningStatus, format_version_id, version_name};
+use ullage_s3_protocol::versioning::{format_version_id, parse_versioning, version_name};
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
 
 pub(super) const OPERATIONS: &[Operation] = &[
@@ -125,18 +124,11 @@ pub(super) fn update_error(
 
 async fn get(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
     let bucket = super::bucket_documents::fresh_bucket(call, &request.bucket).await?;
-    Ok(bucket_versioning(match bucket.versioning {
-        Versioning::Off => None,
-        Versioning::Enabled => Some(VersioningStatus::Enabled),
-        Versioning::Suspended => Some(VersioningStatus::Suspended),
-    }))
+    Ok(bucket_versioning(bucket.versioning))
 }
 
 async fn put(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result<Reply> {
-    let versioning = match VersioningStatus::parse_document(&body.document().await?)? {
-        VersioningStatus::Enabled => Versioning::Enabled,
-        VersioningStatus::Suspended => Versioning::Suspended,
-    };
+    let versioning = parse_versioning(&body.document().await?)?;
     let result = call.run_authorized(&request.bucket, |actor, bucket| async move {
         let set = call.store.set_versioning(actor, bucket_ref(&bucket), versioning);
         Ok(set.await?)
