@@ -17,7 +17,7 @@ const REDIRECT_BYTES_MAX: usize = 2048;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ObjectOptions {
     /// The canned ACL or the grants.
-    pub acl: NewObjectAcl,
+    pub acl: Option<RequestAcl>,
     /// Applied by the code that stores the object's data, because the stored bytes depend on it.
     pub encryption: RequestedEncryption,
     /// The retention and the legal hold.
@@ -29,7 +29,7 @@ pub struct ObjectOptions {
 impl ObjectOptions {
     pub(crate) fn read(head: &Head<'_>) -> Result<Self> {
         Ok(Self {
-            acl: NewObjectAcl::read(head)?,
+            acl: RequestAcl::parse_headers(head)?,
             encryption: RequestedEncryption::read(head)?,
             lock: RequestedLock::read(head)?,
             redirect: parse_redirect(head)?,
@@ -44,7 +44,7 @@ impl ObjectOptions {
             need.details.legal_hold = self.lock.legal_hold;
         }
         let extra_actions = [
-            self.acl.is_given().then_some(Action::PutObjectAcl),
+            self.acl.is_some().then_some(Action::PutObjectAcl),
             self.lock.retention.map(|_| Action::PutObjectRetention),
             (self.lock.legal_hold == Some(true)).then_some(Action::PutObjectLegalHold),
         ];
@@ -55,21 +55,6 @@ impl ObjectOptions {
             });
         }
         needs
-    }
-}
-
-/// The ACL requested for a new object.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NewObjectAcl(pub Option<RequestAcl>);
-
-impl NewObjectAcl {
-    pub(crate) fn read(head: &Head<'_>) -> Result<Self> {
-        RequestAcl::parse_headers(head).map(Self)
-    }
-
-    /// Returns whether the request has a canned ACL or grants.
-    pub fn is_given(&self) -> bool {
-        self.0.is_some()
     }
 }
 

@@ -129,7 +129,7 @@ fn check_request(request: &PutObject, object: &VersionRow, added: u64) -> Result
     let options = &request.options;
     let changes = !request.headers.metadata.is_empty()
         || !request.tags.0.is_empty()
-        || options.acl.is_given()
+        || options.acl.is_some()
         || options.lock.locks()
         || options.redirect.is_some()
         || request

@@ -31,7 +31,7 @@ pub(super) async fn apply(
     bucket: &Bucket,
     metadata: &mut Metadata,
 ) -> Result<()> {
-    requested_acl::apply(&options.acl, call, caller, bucket, metadata).await?;
+    requested_acl::apply(options.acl.as_ref(), call, caller, bucket, metadata).await?;
     object_lock::apply(&options.lock, call, bucket, metadata).await?;
     if options.redirect.is_some() {
         metadata.change_extras(|it| it.redirect.clone_from(&options.redirect));

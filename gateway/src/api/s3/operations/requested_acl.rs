@@ -12,7 +12,6 @@ use ullage_model::namespace::rows::{CannedAcl, Metadata, ObjectOwnership};
 use ullage_model::namespace::rows::{Grant, Grantee, OWNER_GRANT};
 use ullage_s3_protocol::acl::{BUCKET_OWNER_FULL_CONTROL, RequestAcl, RequestGrantee};
 use ullage_s3_protocol::owners::{canonical_user, parse_canonical_id};
-use ullage_s3_protocol::requests::object_options::NewObjectAcl;
 use ullage_s3_protocol::{ErrorCode, Result, S3Error};
 
 /// The users that [`Grantee::Owner`] and [`Grantee::BucketOwner`] refer to in one ACL.
@@ -132,7 +131,7 @@ pub(super) fn to_stored_bucket_acl(grants: Vec<Grant>) -> (CannedAcl, Option<Vec
 /// Sets the object's owner and ACL. Objects written by the cluster's root user, a service or an anonymous
 /// caller belong to the bucket owner.
 pub(super) async fn apply(
-    acl: &NewObjectAcl,
+    acl: Option<&RequestAcl>,
     call: &Call<'_>,
     caller: &Caller,
     bucket: &Bucket,
@@ -140,14 +139,14 @@ pub(super) async fn apply(
 ) -> Result<()> {
     let stays_with_writer = match bucket.access.ownership {
         ObjectOwnership::ObjectWriter => true,
-        ObjectOwnership::BucketOwnerPreferred => acl.0 != Some(RequestAcl::Canned(BUCKET_OWNER_FULL_CONTROL)),
+        ObjectOwnership::BucketOwnerPreferred => acl != Some(&RequestAcl::Canned(BUCKET_OWNER_FULL_CONTROL)),
         ObjectOwnership::BucketOwnerEnforced => false,
     };
     let other_writer = caller
         .account()
         .filter(|account| *account != bucket.account() && !caller.is_root());
     let other_owner = other_writer.filter(|_| stays_with_writer);
-    let Some(requested) = &acl.0 else {
+    let Some(requested) = acl else {
         metadata.set_grants(other_owner, &[OWNER_GRANT]);
         return Ok(());
     };
