@@ -3,7 +3,7 @@
 
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::{limits, percent};
-use http::header::{self, HeaderMap, HeaderName};
+use http::header::{self, HeaderMap};
 use http::{Method, request};
 use std::borrow::Cow;
 
@@ -249,12 +249,11 @@ impl<'a> Head<'a> {
         Ok(value.map(|(_, value)| &**value))
     }
 
-    /// Returns a header's trimmed value.
+    /// Returns a header's trimmed value. `name` must be in lower case.
     ///
     /// # Errors
     /// InvalidArgument if the header is repeated or is not UTF-8.
-    pub fn header(&self, name: impl AsHeader) -> Result<Option<&'a str>> {
-        let name = name.as_header();
+    pub fn header(&self, name: &'static str) -> Result<Option<&'a str>> {
         if self.name_lengths & length_bit(name) == 0 {
             return Ok(None);
         }
@@ -275,8 +274,7 @@ impl<'a> Head<'a> {
     ///
     /// # Errors
     /// InvalidArgument if it is not UTF-8.
-    pub fn list_header(&self, name: impl AsHeader) -> Result<Option<Cow<'a, str>>> {
-        let name = name.as_header();
+    pub fn list_header(&self, name: &'static str) -> Result<Option<Cow<'a, str>>> {
         if self.name_lengths & length_bit(name) == 0 {
             return Ok(None);
         }
@@ -308,18 +306,6 @@ impl<'a> Head<'a> {
             return Err(S3Error::argument(name, "", "The value is given more than once"));
         }
         Ok(header.or_else(|| parameter.map(|(_, value)| value.trim())))
-    }
-}
-
-/// A type that can be used as a header name in lookups.
-pub trait AsHeader: Copy {
-    /// Returns the name in lower case.
-    fn as_header(&self) -> &'static str;
-}
-
-impl AsHeader for &'static str {
-    fn as_header(&self) -> &'static str {
-        self
     }
 }
 
@@ -444,13 +430,6 @@ fn parse_query(raw: &str) -> Result<Vec<(Cow<'_, str>, Cow<'_, str>)>> {
         }
     }
     Ok(query)
-}
-
-/// Allows the standard constants, as in `head.header(header::RANGE)`.
-impl AsHeader for &'static HeaderName {
-    fn as_header(&self) -> &'static str {
-        self.as_str()
-    }
 }
 
 #[cfg(test)]
