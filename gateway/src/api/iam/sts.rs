@@ -251,7 +251,7 @@ pub(super) async fn assume(
         xml.text("Arn", &session.arn().unwrap_or_default());
         xml.text("AssumedRoleId", &id);
         xml.close("AssumedRoleUser");
-        xml.optional_text("SourceIdentity", source);
+        xml.optional_text("SourceIdentity", source.as_deref());
         extra_elements(xml);
     })
 }
