@@ -13,7 +13,7 @@ use ullage_model::codec::{self, Versioned};
 use ullage_protocol::backup::{BackupLogRequest, SEGMENT_BYTES_MAX};
 use ullage_protocol::calls::{self, ByteStream, Call};
 use ullage_protocol::metad::{EmptyMessage, MetadError};
-use ullage_transport::client::{Client, IncomingBody, Target};
+use ullage_transport::client::{Client, Target};
 use ullage_transport::identity::Expect;
 
 /// Tries the nodes at `addresses` in order until one of them starts to send a backup.
@@ -110,7 +110,10 @@ async fn request(
     let response = opened.map_err(|error| unavailable(error.to_string()))?;
     let status = response.status();
     if status == StatusCode::OK {
-        return Ok(body_data(response.into_body()));
+        let body = response
+            .into_body()
+            .map_err(|error| io::Error::other(error.to_string()));
+        return Ok(body.into_data_stream().boxed());
     }
     let body_bytes = Limited::new(response.into_body(), REFUSAL_BYTES_MAX)
         .collect()
@@ -126,20 +129,4 @@ async fn request(
         "the metadata node returned {status}: {}",
         body_bytes.trim()
     )))
-}
-
-fn body_data(body: IncomingBody) -> BackupBytes {
-    let frames = futures::stream::unfold(body, |mut body| async move {
-        loop {
-            match body.frame().await? {
-                Err(error) => return Some((Err(io::Error::other(error.to_string())), body)),
-                Ok(frame) => {
-                    if let Ok(body_data) = frame.into_data() {
-                        return Some((Ok(body_data), body));
-                    }
-                }
-            }
-        }
-    });
-    frames.boxed()
 }
