@@ -21,8 +21,11 @@ use futures::stream::BoxStream;
 use progress::Progress;
 use std::sync::OnceLock;
 use tracing::info;
+use ullage_gateway_core::data::get::ObjectName;
 use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::memory::{Budget, MemoryPermit};
+use ullage_model::ids::VersionName;
+use ullage_model::namespace::rows::BucketRow;
 use ullage_s3_protocol::requests::needs::RequiredPermissions;
 use ullage_s3_protocol::{BodyPlan, ErrorCode, Reply, Result, S3Error};
 
@@ -54,6 +57,23 @@ pub(crate) struct Call<'a> {
     pub(crate) progress: &'a Progress,
     /// The value of `x-amz-expected-bucket-owner`.
     pub(crate) expected_owner: Option<String>,
+}
+
+impl Call<'_> {
+    /// Names an object, or a version of it, in a lookup for this request.
+    pub(crate) fn object_name(
+        &self,
+        bucket: &BucketRow,
+        key: &str,
+        version: Option<VersionName>,
+    ) -> ObjectName {
+        ObjectName {
+            bucket: bucket.bucket,
+            key: key.to_owned(),
+            version,
+            request_id: self.request_id,
+        }
+    }
 }
 
 /// A request body that has not been read yet.

@@ -3,7 +3,6 @@
 
 use super::Call;
 use crate::s3_errors::s3_error;
-use ullage_gateway_core::data::get::ObjectName;
 use ullage_gateway_core::data::settings::Bucket;
 use ullage_model::ids::UploadRef;
 use ullage_model::ids::VersionName;
@@ -61,12 +60,7 @@ pub(crate) async fn check(call: &Call<'_>, bucket: &Bucket, key: &str, bytes: Op
     }
     if bucket.versioning.writes_null() {
         // The write may replace the null version, which frees that version's usage.
-        let name = ObjectName {
-            bucket: bucket.bucket,
-            key: key.to_owned(),
-            version: Some(VersionName::Null),
-            request_id: call.request_id,
-        };
+        let name = call.object_name(bucket, key, Some(VersionName::Null));
         let replaced = call.store.head(bucket, &name).await.map_err(s3_error)?.found();
         if let Some(replaced) = replaced {
             after.bytes = after.bytes.saturating_sub(replaced.version.bytes);

@@ -1,7 +1,7 @@
 //! PutObject with `x-amz-write-offset-bytes`: appends to an object if the offset equals its current size.
 
 use super::encryption;
-use super::read::{WHOLE_OBJECT, object_name};
+use super::read::WHOLE_OBJECT;
 use super::rename::{needs_to_store, require_editable};
 use super::write::{DEFAULT_CHECKSUM, md5_of, put_whole};
 use crate::api::io::request_body::{DecodedBody, RequestBody};
@@ -44,7 +44,7 @@ pub(super) async fn append(
         .plan
         .decoded_length()
         .ok_or(ErrorCode::MissingContentLength)?;
-    let name = object_name(call, &bucket, &request.key, None);
+    let name = call.object_name(&bucket, &request.key, None);
     let found = call
         .store
         .open(&bucket, name, WHOLE_OBJECT)

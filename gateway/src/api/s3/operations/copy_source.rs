@@ -2,7 +2,6 @@
 //! through the gateway.
 
 use super::encryption;
-use super::read::object_name;
 use super::versioning::found;
 use crate::api::s3::call::Call;
 use crate::api::s3::call::authorize::{Caller, ObjectPermission};
@@ -118,7 +117,7 @@ impl<'a> Source<'a> {
         let bucket = call.source(&source.bucket, source.expected_owner.as_deref(), caller);
         let (bucket, permission) = bucket.await?;
         let requested_version = version_name(source.version_id.as_deref())?;
-        let name = object_name(call, &bucket, &source.key, requested_version);
+        let name = call.object_name(&bucket, &source.key, requested_version);
         let lookup = call.store.head(&bucket, &name).await?;
         if matches!(lookup, Lookup::DeleteMarker(_)) {
             // The error for a delete marker would reveal that the key exists.

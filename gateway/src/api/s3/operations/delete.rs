@@ -10,7 +10,7 @@ use crate::api::s3::call::{Body, Call, access_records};
 use crate::api::s3::route::Verb::{Delete, Post};
 use crate::api::trace;
 use futures::StreamExt as _;
-use ullage_gateway_core::data::get::{FoundVersion, Lookup, ObjectName};
+use ullage_gateway_core::data::get::{FoundVersion, Lookup};
 use ullage_gateway_core::data::put::PutError;
 use ullage_gateway_core::data::settings::{Bucket, bucket_ref};
 use ullage_gateway_core::data::store::DeleteRequest;
@@ -111,12 +111,7 @@ async fn conditions_on_version(
     version: VersionName,
 ) -> Attempt<Conditions> {
     let head = async |version| {
-        let name = ObjectName {
-            bucket: bucket.bucket,
-            key: object.key.clone(),
-            version,
-            request_id: call.request_id,
-        };
+        let name = call.object_name(bucket, &object.key, version);
         call.store.head(bucket, &name).await.map(Lookup::found)
     };
     let named = head(Some(version)).await?;

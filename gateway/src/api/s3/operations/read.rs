@@ -13,9 +13,8 @@ use crate::s3_errors::s3_error;
 use futures::StreamExt as _;
 use http::StatusCode;
 use std::sync::Arc;
-use ullage_gateway_core::data::get::{FoundVersion, ObjectName};
+use ullage_gateway_core::data::get::FoundVersion;
 use ullage_gateway_core::data::settings::Bucket;
-use ullage_model::ids::VersionName;
 use ullage_model::namespace::lookup::{ByteRange, LocatedPart};
 use ullage_model::namespace::rows::{BucketRow, Content, VersionRow};
 use ullage_s3_protocol::convert::{checksum, etag, object_checksum, object_headers, time};
@@ -84,7 +83,7 @@ pub(super) async fn get(call: &Call<'_>, request: &ReadObject) -> Result<Operati
     let version_id = request.version_id.as_deref();
     let version = version_name(version_id)?;
     let object = call.run_authorized_read(&request.bucket, |bucket, permission| async move {
-        let name = object_name(call, &bucket, &request.key, version);
+        let name = call.object_name(&bucket, &request.key, version);
         let object = call.store.open(&bucket, name, range_hint).await?;
         Ok((permission.check_found(object, |object| &object.version)?, bucket))
     });
@@ -188,7 +187,7 @@ pub(super) async fn lookup_version(
 ) -> Result<(FoundVersion, Arc<Bucket>)> {
     let version = version_name(version_id)?;
     let result = call.run_authorized_read(bucket, |bucket, permission| async move {
-        let name = object_name(call, &bucket, key, version);
+        let name = call.object_name(&bucket, key, version);
         let head = call.store.head_with_part(&bucket, &name, part).await?;
         Ok((permission.check_found(head, |found| &found.version)?, bucket))
     });
@@ -212,20 +211,6 @@ fn to_byte_range(range: RangeRequest) -> ByteRange {
             bytes: u64::MAX,
         },
         RangeRequest::Last(bytes) => ByteRange::Last(bytes),
-    }
-}
-
-pub(super) fn object_name(
-    call: &Call<'_>,
-    bucket: &BucketRow,
-    key: &str,
-    version: Option<VersionName>,
-) -> ObjectName {
-    ObjectName {
-        bucket: bucket.bucket,
-        key: key.to_owned(),
-        version,
-        request_id: call.request_id,
     }
 }
 

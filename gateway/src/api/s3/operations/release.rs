@@ -5,7 +5,7 @@
 use super::encryption;
 use super::operation::Support::Yes;
 use super::operation::{Handler, Operation, Work, respond_without_body};
-use super::read::{WHOLE_OBJECT, lookup_version, object_name};
+use super::read::{WHOLE_OBJECT, lookup_version};
 use crate::api::audit::{AUDIT, AuditLine};
 use crate::api::s3::call::Call;
 use crate::api::s3::call::errors::operation_error;
@@ -218,7 +218,7 @@ async fn compute_digest(
     offer: Offer,
 ) -> Result<Checksum> {
     call.progress.allow_early_response();
-    let name = object_name(call, bucket, &request.key, Some(offer.name()));
+    let name = call.object_name(bucket, &request.key, Some(offer.name()));
     let object = call
         .store
         .open(bucket, name, WHOLE_OBJECT)

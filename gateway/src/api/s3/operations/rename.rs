@@ -5,7 +5,6 @@
 use super::copy_source::retry_on_change;
 use super::operation::Support::Partly;
 use super::operation::{Handler, Operation, Work, respond_without_body};
-use super::read::object_name;
 use super::requested_acl::is_owner_only;
 use crate::api::limits::DELETES_IN_FLIGHT;
 use crate::api::s3::call::Call;
@@ -137,7 +136,7 @@ impl RenameAttempt<'_> {
     }
 
     async fn head(&self, key: &str) -> Attempt<Option<VersionRow>> {
-        let name = object_name(self.call, &self.bucket, key, None);
+        let name = self.call.object_name(&self.bucket, key, None);
         Ok(self
             .call
             .store

@@ -8,7 +8,7 @@ mod worker;
 use super::encryption;
 use super::operation::Support::Yes;
 use super::operation::{Handler, Operation, Work, document, respond};
-use super::read::{WHOLE_OBJECT, object_name};
+use super::read::WHOLE_OBJECT;
 use super::versioning::found;
 use crate::api::s3::call::errors::operation_error;
 use crate::api::s3::call::{Body, Call, OperationResponse};
@@ -81,7 +81,7 @@ async fn open(call: &Call<'_>, named: &ObjectRequest) -> Result<Object> {
     let version_id = named.version_id.as_deref();
     let version = version_name(version_id)?;
     let object = call.run_authorized_read(&named.bucket, |bucket, permission| async move {
-        let name = object_name(call, &bucket, &named.key, version);
+        let name = call.object_name(&bucket, &named.key, version);
         let object = call.store.open(&bucket, name, WHOLE_OBJECT).await?;
         permission.check_found(object, |object| &object.version)
     });

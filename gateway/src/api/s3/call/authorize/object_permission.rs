@@ -7,7 +7,7 @@ use crate::api::s3::call::Call;
 use crate::api::s3::call::errors::Attempt;
 use std::future::Future;
 use std::sync::Arc;
-use ullage_gateway_core::data::get::{Lookup, ObjectName};
+use ullage_gateway_core::data::get::Lookup;
 use ullage_gateway_core::data::put::PutError;
 use ullage_gateway_core::data::settings::Bucket;
 use ullage_gateway_core::error::Error;
@@ -232,12 +232,7 @@ impl<'a> Call<'a> {
         (key, version): (&str, Option<VersionName>),
         permission: &ObjectPermission<'_>,
     ) -> Attempt<VersionRow> {
-        let name = ObjectName {
-            bucket: permission.bucket.row.bucket,
-            key: key.to_owned(),
-            version,
-            request_id: self.request_id,
-        };
+        let name = self.object_name(&permission.bucket.row, key, version);
         let rejection = match (self.store.head(&permission.bucket, &name).await?, version) {
             (Lookup::Found(found), _) => {
                 let version = found.version;

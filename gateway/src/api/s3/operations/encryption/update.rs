@@ -6,7 +6,6 @@ use super::kms::RequestedKms;
 use crate::api::s3::call::{Body, Call};
 use crate::api::s3::operations::operation::Support::Partly;
 use crate::api::s3::operations::operation::{Handler, Operation, Work, document, respond};
-use crate::api::s3::operations::read::object_name;
 use crate::api::s3::operations::versioning::{found, update_error};
 use crate::api::s3::route::Verb::Put;
 use http::StatusCode;
@@ -52,7 +51,7 @@ async fn update(call: &Call<'_>, body: Body<'_>, request: &ObjectRequest) -> Res
             super::require_signature(call)?;
             let lookup = call
                 .store
-                .head(&bucket, &object_name(call, &bucket, key, version))
+                .head(&bucket, &call.object_name(&bucket, key, version))
                 .await?;
             let row = found(lookup, "PUT", key, version_id)?.version;
             let (object_key, from) = match row.metadata.extras().encryption.clone() {
