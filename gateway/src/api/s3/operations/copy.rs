@@ -29,7 +29,7 @@ use ullage_s3_policy::Action;
 use ullage_s3_protocol::convert::{conditions, etag, object_checksum, row_metadata, time};
 use ullage_s3_protocol::metadata::Headers;
 use ullage_s3_protocol::requests::copy::{CopyObject, check_length};
-use ullage_s3_protocol::requests::needs::{RequestDetails, RequiredPermission, VersionActions};
+use ullage_s3_protocol::requests::needs::{RequestDetails, RequiredPermission};
 use ullage_s3_protocol::responses::CopyResponse;
 use ullage_s3_protocol::tagging::Tags;
 use ullage_s3_protocol::versioning::{format_version_id, format_written_version_id};
@@ -170,12 +170,8 @@ impl ObjectCopyAttempt<'_> {
         let source_metadata = &found.version.metadata;
         if self.copies_tags(source_metadata) {
             let source = &self.request.source;
-            let actions = VersionActions {
-                current: Action::GetObjectTagging,
-                specific: Action::GetObjectVersionTagging,
-            };
             let version = source.version_id.as_deref();
-            let read = RequiredPermission::version(actions, &source.bucket, &source.key, version);
+            let read = RequiredPermission::version(super::tagging::GET, &source.bucket, &source.key, version);
             self.call
                 .require_on_object(&self.caller, &found.bucket, &read, source_metadata)?;
         }

@@ -21,7 +21,7 @@ use ullage_s3_protocol::convert::time;
 use ullage_s3_protocol::lifecycle::{read, write};
 use ullage_s3_protocol::metadata::Headers;
 use ullage_s3_protocol::percent::{self, Slash};
-use ullage_s3_protocol::requests::needs::{RequiredPermission, RequiredPermissions, VersionActions};
+use ullage_s3_protocol::requests::needs::{RequiredPermissions, VersionActions};
 use ullage_s3_protocol::requests::{BucketRequest, ObjectRequest};
 use ullage_s3_protocol::responses::deleted;
 use ullage_s3_protocol::xml::Element;
@@ -62,15 +62,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         body: document(RESTORE_DOCUMENT_BYTES_MAX),
         work: Work::Handler(&Handler {
             read: ObjectRequest::read,
-            needs: |it| {
-                let (bucket, key, version) = it.as_parts();
-                RequiredPermissions::Of(vec![RequiredPermission::version(
-                    VersionActions::same(Action::RestoreObject),
-                    bucket,
-                    key,
-                    version,
-                )])
-            },
+            needs: |it| RequiredPermissions::of_version(VersionActions::same(Action::RestoreObject), it),
             perform: |call, body, it| respond(restore(call, body, it)),
         }),
         ..Operation::new("RestoreObject", Post.object(&["restore"]))

@@ -213,11 +213,7 @@ impl RenameAttempt<'_> {
             metadata,
         )?;
         if !metadata.tags.is_empty() {
-            let actions = VersionActions {
-                current: Action::GetObjectTagging,
-                specific: Action::GetObjectVersionTagging,
-            };
-            let read = RequiredPermission::version(actions, bucket, from, None);
+            let read = RequiredPermission::version(super::tagging::GET, bucket, from, None);
             call.require_on_object(&self.caller, &self.bucket, &read, metadata)?;
         }
         let mut needs = needs_to_store(bucket, to, metadata, Some(format!("{bucket}/{from}")));

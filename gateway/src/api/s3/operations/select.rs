@@ -17,7 +17,7 @@ use crate::s3_errors::s3_error;
 use http::StatusCode;
 use ullage_gateway_core::data::get::Object;
 use ullage_s3_protocol::requests::ObjectRequest;
-use ullage_s3_protocol::requests::needs::{READ, RequiredPermission, RequiredPermissions};
+use ullage_s3_protocol::requests::needs::{READ, RequiredPermissions};
 use ullage_s3_protocol::sse::{self, CustomerKey};
 use ullage_s3_protocol::versioning::version_name;
 use ullage_s3_protocol::{Reply, Result, S3Error};
@@ -35,14 +35,7 @@ pub(super) const OPERATIONS: &[Operation] = &[Operation {
     body: document(BODY_BYTES_MAX),
     work: Work::Handler(&Handler {
         read: |head| Ok((ObjectRequest::read(head)?, sse::customer_key(head)?)),
-        needs: |(it, _)| {
-            RequiredPermissions::Of(vec![RequiredPermission::version(
-                READ,
-                &it.bucket,
-                &it.key,
-                it.version_id.as_deref(),
-            )])
-        },
+        needs: |(it, _)| RequiredPermissions::of_version(READ, it),
         perform: |call, body, (it, key)| respond(perform(call, body, it, key.as_ref())),
     }),
     ..Operation::new(NAME, Post.object(&["select"]))

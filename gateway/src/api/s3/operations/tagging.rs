@@ -86,7 +86,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
 
 const KIND: BucketDocumentKind = BucketDocumentKind::Tagging;
 
-const GET: VersionActions = VersionActions {
+pub(super) const GET: VersionActions = VersionActions {
     current: Action::GetObjectTagging,
     specific: Action::GetObjectVersionTagging,
 };
