@@ -16,7 +16,7 @@ mod tests;
 
 use crate::cluster::paths::Direction;
 use crate::environment::Clock;
-use parking_lot::{Mutex, MutexGuard, RwLock};
+use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -127,7 +127,7 @@ impl Flows {
     pub fn enqueue(&self, vendor: VendorId, direction: Direction, bytes: u64, priority: u64) -> Admission {
         let link = self.link(vendor, direction);
         let now = link.clock.monotonic();
-        let mut state = link.state();
+        let mut state = link.state.lock();
         let (position, admitted) = if state.load(now).has_capacity() {
             state.start(bytes, now);
             (None, None)
@@ -147,7 +147,7 @@ impl Flows {
     pub fn has_backlog(&self, direction: Direction) -> bool {
         let links = self.links.read();
         let index = usize::from(direction == Direction::Read);
-        links.values().any(|both| both[index].state().queued > 0)
+        links.values().any(|both| both[index].state.lock().queued > 0)
     }
 
     /// Admits a transfer of `bytes` if that needs no waiting.
@@ -155,7 +155,7 @@ impl Flows {
     pub fn try_admit(&self, vendor: VendorId, direction: Direction, bytes: u64) -> Option<Permit> {
         let link = self.link(vendor, direction);
         let now = link.clock.monotonic();
-        let mut state = link.state();
+        let mut state = link.state.lock();
         if !state.load(now).has_capacity() {
             return None;
         }
@@ -187,9 +187,9 @@ impl Flows {
     /// value.
     pub fn probed(&self, vendor: VendorId, round_trip: Duration) {
         let links = [Direction::Write, Direction::Read].map(|direction| self.link(vendor, direction));
-        let is_idle = links.iter().all(|link| link.state().transfers == 0);
+        let is_idle = links.iter().all(|link| link.state.lock().transfers == 0);
         for link in links {
-            let mut state = link.state();
+            let mut state = link.state.lock();
             if is_idle || state.round_trip.is_zero() || round_trip < state.round_trip {
                 state.round_trip = round_trip.min(ROUND_TRIP_MAX);
             }
@@ -253,7 +253,7 @@ impl Admission {
         if position.0 == priority {
             return;
         }
-        let mut state = link.state();
+        let mut state = link.state.lock();
         if let Some(waiter) = state.queue.remove(&*position) {
             state.next_ticket += 1;
             *position = (priority, state.next_ticket);
@@ -305,7 +305,7 @@ impl Permit {
         }
         self.remaining -= bytes;
         let now = self.link.clock.monotonic();
-        let mut state = self.link.state();
+        let mut state = self.link.state.lock();
         state.progressed(bytes, self.remaining == 0, now);
         state.admit_queued(now);
     }
@@ -322,7 +322,7 @@ impl Permit {
         if std::mem::take(&mut self.is_paused) {
             self.bytes = self.remaining;
             let now = self.link.clock.monotonic();
-            self.link.state().start(self.bytes, now);
+            self.link.state.lock().start(self.bytes, now);
         }
     }
 
@@ -340,7 +340,7 @@ impl Permit {
 
     fn leave(&self) {
         let now = self.link.clock.monotonic();
-        let mut state = self.link.state();
+        let mut state = self.link.state.lock();
         let was_queued = self.position.and_then(|position| state.queue.remove(&position));
         if was_queued.is_some() {
             state.queued -= self.bytes;
@@ -368,13 +368,9 @@ struct Link {
 }
 
 impl Link {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-
     fn load(&self) -> Load {
         let now = self.clock.monotonic();
-        self.state().load(now)
+        self.state.lock().load(now)
     }
 }
 

@@ -7,7 +7,7 @@
 use crate::cluster::session::Session;
 use crate::error::Error;
 use crate::limits::{KEY_USE_REPORT_INTERVAL, KEY_USE_RESOLUTION, KEY_USE_SHUTDOWN_TIMEOUT};
-use parking_lot::{RwLock, RwLockWriteGuard};
+use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use ullage_model::cluster_time::{MonotonicTime, WallTime};
@@ -57,13 +57,13 @@ impl KeyUses {
             used,
             reported: false,
         };
-        self.write().by_key.insert(access_key.to_owned(), entry);
+        self.0.write().by_key.insert(access_key.to_owned(), entry);
     }
 
     /// Reports the new uses once per [`KEY_USE_REPORT_INTERVAL`], and forgets old ones.
     pub async fn report_if_due(&self, session: &Session, monotonic: MonotonicTime, wall: WallTime) {
         {
-            let mut state = self.write();
+            let mut state = self.0.write();
             if monotonic.since(state.last_report) < KEY_USE_REPORT_INTERVAL {
                 return;
             }
@@ -94,7 +94,7 @@ impl KeyUses {
             session
                 .submit(SessionCommand::RecordKeyUses(batch.to_vec()))
                 .await?;
-            let mut state = self.write();
+            let mut state = self.0.write();
             for (access_key, used) in batch {
                 if let Some(entry) = state.by_key.get_mut(access_key) {
                     entry.reported |= entry.used == *used;
@@ -109,9 +109,5 @@ impl KeyUses {
         let new = state.by_key.iter().filter(|(_, entry)| !entry.reported);
         new.map(|(key, entry)| (key.clone(), entry.used.clone()))
             .collect()
-    }
-
-    fn write(&self) -> RwLockWriteGuard<'_, State> {
-        self.0.write()
     }
 }

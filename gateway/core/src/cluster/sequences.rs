@@ -71,21 +71,21 @@ impl Sequences {
     /// Returns the sequence below which all outcomes are known.
     #[must_use]
     pub fn acknowledged_below(&self) -> u64 {
-        let state = self.lock();
+        let state = self.state.lock();
         state.open.first().copied().unwrap_or(state.next)
     }
 
     /// Records that the metadata service has received the acknowledgement of all outcomes below
     /// `acknowledged_below`.
     pub fn record_acknowledged(&self, acknowledged_below: u64) {
-        self.lock().acknowledged = acknowledged_below;
+        self.state.lock().acknowledged = acknowledged_below;
         self.window_advanced.notify_waiters();
     }
 
     /// Whether so many sequences are unacknowledged that the session should renew early.
     #[must_use]
     pub fn should_renew_early(&self) -> bool {
-        let state = self.lock();
+        let state = self.state.lock();
         let resolved_below = state.open.first().copied().unwrap_or(state.next);
         // Count only what a renewal could acknowledge, so that one old command that holds the window open
         // does not cause endless renewals.
@@ -93,7 +93,7 @@ impl Sequences {
     }
 
     fn try_take(&self) -> (Option<u64>, u64) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let unacknowledged = state.next - state.acknowledged;
         if unacknowledged >= SEQUENCES_UNREPORTED.wait_at {
             return (None, unacknowledged);
@@ -103,15 +103,11 @@ impl Sequences {
         state.open.insert(number);
         (Some(number), unacknowledged)
     }
-
-    fn lock(&self) -> parking_lot::MutexGuard<'_, State> {
-        self.state.lock()
-    }
 }
 
 impl Drop for Sequence {
     fn drop(&mut self) {
-        self.sequences.lock().open.remove(&self.number);
+        self.sequences.state.lock().open.remove(&self.number);
     }
 }
 

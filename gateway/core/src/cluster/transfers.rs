@@ -6,7 +6,7 @@ use crate::cluster::confirmations::Confirmations;
 use crate::cluster::session::Session;
 use crate::error::Error;
 use crate::limits::{TRANSFER_REPORT_INTERVAL, TRANSFER_REPORT_SHUTDOWN_TIMEOUT};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::command::SessionCommand;
@@ -49,7 +49,7 @@ impl TransferCounters {
     }
 
     fn add(&self, vendor: VendorId, device_class: &str, written: u64, read: u64) {
-        let mut unreported = self.lock();
+        let mut unreported = self.unreported.lock();
         let classes = unreported.by_vendor.entry(vendor).or_default();
         let at = classes
             .iter()
@@ -67,7 +67,7 @@ impl TransferCounters {
 
     /// Takes all counts if a report is due.
     fn take_due(&self, now: MonotonicTime) -> Vec<Transfers> {
-        let mut unreported = self.lock();
+        let mut unreported = self.unreported.lock();
         if unreported.by_vendor.is_empty() || now.since(unreported.last_report) < TRANSFER_REPORT_INTERVAL {
             return Vec::new();
         }
@@ -119,10 +119,6 @@ impl TransferCounters {
                 "the final vendor traffic report timed out at shutdown; that traffic is missing from the vendor ledgers"
             );
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, UnreportedTransfers> {
-        self.unreported.lock()
     }
 }
 

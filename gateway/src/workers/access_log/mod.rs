@@ -7,7 +7,7 @@ pub(crate) mod record;
 use super::context::{File, WorkerContext};
 use super::report_metrics::ReportMetrics;
 use futures::StreamExt as _;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,7 +75,7 @@ impl AccessLogs {
             return;
         };
         let key = (source.bucket, at.0 / DAY_MS, Arc::clone(logging));
-        let mut buffer = self.buffer();
+        let mut buffer = self.buffer.lock();
         let has_space = buffer.logs.len() < LOGS_MAX || buffer.logs.contains_key(&key);
         if !has_space || self.metrics.buffered_bytes.get() >= BUFFER_BYTES_MAX {
             self.metrics.records_overflowed.inc();
@@ -94,10 +94,6 @@ impl AccessLogs {
             self.flush_early.notify_one();
         }
     }
-
-    fn buffer(&self) -> MutexGuard<'_, LogBuffer> {
-        self.buffer.lock()
-    }
 }
 
 /// Writes logs periodically until `ended` signals that all requests have finished, and then one last time.
@@ -110,7 +106,7 @@ pub(super) async fn run(shared: &WorkerContext, logs: &AccessLogs, ended: Cancel
                 () = logs.flush_early.notified() => {}
                 () = ended.cancelled() => is_last = true,
             }
-            let buffer = std::mem::take(&mut *logs.buffer());
+            let buffer = std::mem::take(&mut *logs.buffer.lock());
             futures::stream::iter(buffer.logs)
                 .for_each_concurrent(WRITE_CONCURRENCY, |((_, day, logging), log)| {
                     write(shared, &logs.metrics, logging, UnixMs(day * DAY_MS), log)

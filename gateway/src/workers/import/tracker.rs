@@ -2,7 +2,7 @@
 //! before the problems that precede it, so a crash may repeat a problem but cannot lose one.
 
 use super::failure::Result;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -60,20 +60,20 @@ impl Tracker {
                 }
             }
         }
-        self.state().accepted = Some(accepted);
+        self.state.lock().accepted = Some(accepted);
         Ok(())
     }
 
     pub(super) fn pass(&self) -> Pass {
-        self.state().pass.clone()
+        self.state.lock().pass.clone()
     }
 
     pub(super) fn update(&self, change: impl FnOnce(&mut Progress)) {
-        change(&mut self.state().pass.progress);
+        change(&mut self.state.lock().pass.progress);
     }
 
     pub(super) fn set_error(&self, error: Option<String>) {
-        self.state().error = error;
+        self.state.lock().error = error;
     }
 
     /// Records a step that is complete. `change` moves the cursor past it.
@@ -83,7 +83,7 @@ impl Tracker {
         change: impl FnOnce(&mut Progress),
     ) -> Result<()> {
         let uncommitted = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             change(&mut state.pass.progress);
             state.pass.problems += problems.len() as u64;
             let has_new =
@@ -103,7 +103,7 @@ impl Tracker {
     pub(super) async fn checkpoint(&self) -> Result<()> {
         let mut committed = self.committed.lock().await;
         let (mut progress, mut rest, error) = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             (
                 state.pass.progress.clone(),
                 std::mem::take(&mut state.uncommitted),
@@ -127,10 +127,6 @@ impl Tracker {
                 return Ok(());
             }
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
     }
 }
 

@@ -2,7 +2,7 @@
 //! further calls are queued, and they are sent as one message as soon as a response frees a slot. A call that
 //! finds a free slot is sent at once, so batching never delays a lone call.
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,7 +78,7 @@ where
     {
         let (reply_tx, mut reply_rx) = oneshot::channel();
         let (number, slot) = {
-            let mut queue = self.queue();
+            let mut queue = self.queue.lock();
             let is_full = queue.waiting.len() >= QUEUED_CALLS_MAX
                 || (!queue.waiting.is_empty() && queue.waiting_bytes + bytes > QUEUED_BYTES_MAX);
             if is_full {
@@ -125,7 +125,7 @@ where
 
     /// Removes a call from the queue. Returns false if it is already in flight.
     fn withdraw(&self, number: u64) -> bool {
-        let mut queue = self.queue();
+        let mut queue = self.queue.lock();
         let at = queue
             .waiting
             .binary_search_by_key(&number, |waiting| waiting.number);
@@ -138,7 +138,7 @@ where
 
     /// Dequeues the calls for the next batch, skipping those that have been cancelled.
     fn take(&self) -> Vec<QueuedCall<Req, Resp>> {
-        let mut queue = self.queue();
+        let mut queue = self.queue.lock();
         let mut taken = Vec::new();
         let mut bytes = 0;
         while let Some(first) = queue.waiting.front() {
@@ -157,18 +157,10 @@ where
         }
         taken
     }
-
-    fn queue(&self) -> MutexGuard<'_, Queue<Req, Resp>> {
-        self.queue.lock()
-    }
 }
 
 /// Permission to have one batch in flight at a time.
-struct SendSlot<Req, Resp>
-where
-    Req: Send + 'static,
-    Resp: Send + 'static,
-{
+struct SendSlot<Req, Resp> {
     batches: Arc<Batches<Req, Resp>>,
     released: bool,
 }
@@ -208,21 +200,17 @@ where
     /// Releases the slot if the queue is empty. No call is missed, because one that arrives later finds the
     /// slot free.
     fn release_if_idle(&mut self) -> bool {
-        let mut queue = self.batches.queue();
+        let mut queue = self.batches.queue.lock();
         self.released = queue.waiting.is_empty();
         queue.in_flight -= usize::from(self.released);
         self.released
     }
 }
 
-impl<Req, Resp> Drop for SendSlot<Req, Resp>
-where
-    Req: Send + 'static,
-    Resp: Send + 'static,
-{
+impl<Req, Resp> Drop for SendSlot<Req, Resp> {
     fn drop(&mut self) {
         if !self.released {
-            self.batches.queue().in_flight -= 1;
+            self.batches.queue.lock().in_flight -= 1;
         }
     }
 }

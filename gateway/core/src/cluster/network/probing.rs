@@ -5,7 +5,7 @@
 use crate::cluster::agent_client::PathMeasurement;
 use crate::environment::{Clock, Randomness};
 use crate::limits::{PROBES_PER_UDP_RETRY, RPC_PROBE_TIMEOUT, UDP_PROBE_TIMEOUT, UDP_PROBES_LOST_MAX};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
@@ -92,7 +92,7 @@ impl PathProber {
 
     /// Forgets the vendors for which `should_keep` returns false.
     pub(super) fn retain_vendors(&self, should_keep: impl Fn(VendorId) -> bool) {
-        self.paths().retain(|vendor, _| should_keep(*vendor));
+        self.paths.lock().retain(|vendor, _| should_keep(*vendor));
     }
 
     /// Measures the path to `vendor` at `target` once.
@@ -110,7 +110,7 @@ impl PathProber {
         } else {
             self.probe_by_udp(vendor, &target, &mut state).await
         };
-        self.paths().insert(vendor, state);
+        self.paths.lock().insert(vendor, state);
         probed
     }
 
@@ -245,17 +245,13 @@ impl PathProber {
     }
 
     fn state(&self, vendor: VendorId, address: &str) -> ProbeState {
-        let state = self.paths().get(&vendor).cloned();
+        let state = self.paths.lock().get(&vendor).cloned();
         state
             .filter(|state| state.address == address)
             .unwrap_or_else(|| ProbeState {
                 address: address.to_owned(),
                 ..ProbeState::default()
             })
-    }
-
-    fn paths(&self) -> MutexGuard<'_, HashMap<VendorId, ProbeState>> {
-        self.paths.lock()
     }
 }
 

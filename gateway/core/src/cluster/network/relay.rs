@@ -16,7 +16,7 @@ use futures::{StreamExt as _, stream};
 use http::HeaderMap;
 use http_body::Frame;
 use http_body_util::{BodyExt as _, Full, StreamBody};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use prometheus::IntCounter;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -70,7 +70,7 @@ struct Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        let mut running = self.relay.running();
+        let mut running = self.relay.running.lock();
         match running.get_mut(&self.sender) {
             Some(count) if *count > 1 => *count -= 1,
             _ => drop(running.remove(&self.sender)),
@@ -85,10 +85,6 @@ impl Relay {
             running: Mutex::default(),
             relayed_bytes,
         }
-    }
-
-    fn running(&self) -> MutexGuard<'_, BTreeMap<VendorId, usize>> {
-        self.running.lock()
     }
 
     /// Handles `CHUNK_PUT` from a vendor.
@@ -195,7 +191,7 @@ impl Relay {
             Some(true) => return Err(ChunkRejection::AccessToken(format!("{sender} is revoked"))),
             None => return Err(link(&format!("the gateway does not know {sender} yet"))),
         }
-        if !take_slot(&mut self.running(), sender) {
+        if !take_slot(&mut self.running.lock(), sender) {
             return Err(ChunkRejection::Overloaded);
         }
         Ok(Slot {

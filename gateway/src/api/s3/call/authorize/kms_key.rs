@@ -10,7 +10,7 @@ use super::Caller;
 use super::evaluate::{AccessCheck, Denial, Verdict};
 use crate::api::s3::call::Call;
 use crate::s3_errors::s3_error;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use ullage_gateway_core::data::settings::Bucket;
 use ullage_model::ids::UserId;
 use ullage_model::namespace::encryption::kms::KmsKeyName;
@@ -32,20 +32,17 @@ pub(crate) struct Authorization {
 }
 
 impl Authorization {
-    fn deferred(&self) -> MutexGuard<'_, Vec<(Caller, RequiredPermission)>> {
-        self.deferred.lock()
-    }
-
     /// Replaces an earlier record of the same need, whose caller may have outdated policies.
     pub(super) fn defer(&self, caller: &Caller, need: &RequiredPermission) {
-        let mut deferred = self.deferred();
+        let mut deferred = self.deferred.lock();
         deferred.retain(|(_, earlier)| earlier != need);
         deferred.push((caller.clone(), need.clone()));
     }
 
     /// Removes and returns the deferred needs of one object, or of all.
     fn take(&self, object: Option<&str>) -> Vec<(Caller, RequiredPermission)> {
-        self.deferred()
+        self.deferred
+            .lock()
             .extract_if(.., |(_, need)| object.is_none() || need.key.as_deref() == object)
             .collect()
     }
@@ -54,7 +51,7 @@ impl Authorization {
 impl Call<'_> {
     /// Returns whether a decision is waiting for [`Call::check_kms_key`].
     pub(crate) fn awaits_kms_key(&self) -> bool {
-        !self.request.authorization.deferred().is_empty()
+        !self.request.authorization.deferred.lock().is_empty()
     }
 
     /// Completes the decisions that depend on the KMS key, given the encryption that the data is stored with.
