@@ -3,7 +3,7 @@
 
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::{limits, percent};
-use http::header::{self, HeaderMap, HeaderName};
+use http::header::{self, HeaderMap};
 use http::{Method, request};
 use std::borrow::Cow;
 
@@ -249,12 +249,11 @@ impl<'a> Head<'a> {
         Ok(value.map(|(_, value)| &**value))
     }
 
-    /// Returns a header's trimmed value.
+    /// Returns a header's trimmed value. `name` must be in lower case.
     ///
     /// # Errors
     /// InvalidArgument if the header is repeated or is not UTF-8.
-    pub fn header(&self, name: impl AsHeader) -> Result<Option<&'a str>> {
-        let name = name.as_header();
+    pub fn header(&self, name: &'static str) -> Result<Option<&'a str>> {
         if self.name_lengths & length_bit(name) == 0 {
             return Ok(None);
         }
@@ -275,8 +274,7 @@ impl<'a> Head<'a> {
     ///
     /// # Errors
     /// InvalidArgument if it is not UTF-8.
-    pub fn list_header(&self, name: impl AsHeader) -> Result<Option<Cow<'a, str>>> {
-        let name = name.as_header();
+    pub fn list_header(&self, name: &'static str) -> Result<Option<Cow<'a, str>>> {
         if self.name_lengths & length_bit(name) == 0 {
             return Ok(None);
         }
@@ -311,18 +309,6 @@ impl<'a> Head<'a> {
     }
 }
 
-/// A type that can be used as a header name in lookups.
-pub trait AsHeader: Copy {
-    /// Returns the name in lower case.
-    fn as_header(&self) -> &'static str;
-}
-
-impl AsHeader for &'static str {
-    fn as_header(&self) -> &'static str {
-        self
-    }
-}
-
 #[inline]
 fn length_bit(name: &str) -> u64 {
     1 << (name.len() % 64)
@@ -342,7 +328,7 @@ fn check_header_limits(headers: &HeaderMap) -> Result<()> {
 /// Returns the request's single host, from the Host header or the target's authority (HTTP/2 and absolute
 /// form). If both are present, they must match.
 fn host(parts: &request::Parts) -> Result<&str> {
-    let bad = |message: &'static str| S3Error::new(ErrorCode::InvalidRequest, message);
+    let bad = S3Error::invalid_request;
     let mut values = parts.headers.get_all(header::HOST).iter();
     let header = values.next();
     if values.next().is_some() {
@@ -372,7 +358,7 @@ fn host(parts: &request::Parts) -> Result<&str> {
 /// Returns Content-Length and whether the transfer is chunked. A request must not have both, and each header
 /// is accepted only in a form that all HTTP parsers interpret identically.
 fn framing(headers: &HeaderMap) -> Result<(Option<u64>, bool)> {
-    let bad = |message: &'static str| S3Error::new(ErrorCode::InvalidRequest, message);
+    let bad = S3Error::invalid_request;
     let mut chunked = false;
     for value in headers.get_all(header::TRANSFER_ENCODING) {
         if chunked || !value.as_bytes().eq_ignore_ascii_case(b"chunked") {
@@ -433,8 +419,7 @@ fn parse_query(raw: &str) -> Result<Vec<(Cow<'_, str>, Cow<'_, str>)>> {
     let mut query = Vec::new();
     for pair in raw.split('&').filter(|pair| !pair.is_empty()) {
         if query.len() == limits::QUERY_PARAMETERS_MAX {
-            return Err(S3Error::new(
-                ErrorCode::InvalidRequest,
+            return Err(S3Error::invalid_request(
                 "The request has too many query parameters",
             ));
         }
@@ -445,13 +430,6 @@ fn parse_query(raw: &str) -> Result<Vec<(Cow<'_, str>, Cow<'_, str>)>> {
         }
     }
     Ok(query)
-}
-
-/// Allows the standard constants, as in `head.header(header::RANGE)`.
-impl AsHeader for &'static HeaderName {
-    fn as_header(&self) -> &'static str {
-        self.as_str()
-    }
 }
 
 #[cfg(test)]

@@ -69,22 +69,13 @@ pub struct PartInfo {
     pub total_parts: Option<u32>,
 }
 
-/// The response to a read, determined before any data is fetched.
-#[derive(Clone, Debug)]
-pub enum ObjectReadResponse {
-    /// 200 or 206. GetObject streams this range after the headers; HeadObject sends only the headers. The
-    /// range is `None` if the object is empty.
-    Bytes(Reply, Option<ByteRange>),
-    /// A complete 304 response.
-    NotModified(Reply),
-}
-
 impl ObjectInfo {
-    /// Evaluates the request's conditions and range, and builds the response headers.
+    /// Evaluates the request's conditions and range, and builds the response headers. Also returns the range
+    /// that GetObject streams after them, which is `None` for a 304 response and for an empty object.
     ///
     /// # Errors
     /// PreconditionFailed or InvalidRange.
-    pub fn respond(&self, request: &ReadObject) -> Result<ObjectReadResponse> {
+    pub fn respond(&self, request: &ReadObject) -> Result<(Reply, Option<ByteRange>)> {
         match request.conditions.evaluate(&self.etag, self.last_modified) {
             ReadVerdict::PreconditionFailed(condition) => return Err(S3Error::precondition(condition)),
             ReadVerdict::NotModified => {
@@ -99,7 +90,7 @@ impl ObjectInfo {
                         reply.headers.insert(name, value);
                     }
                 }
-                return Ok(ObjectReadResponse::NotModified(reply));
+                return Ok((reply, None));
             }
             ReadVerdict::Proceed => {}
         }
@@ -146,7 +137,7 @@ impl ObjectInfo {
         if request.checksum_mode {
             self.write_checksum_of(selected, &mut reply);
         }
-        Ok(ObjectReadResponse::Bytes(reply, range))
+        Ok((reply, range))
     }
 
     /// Returns the bytes that the request's range or part number selects, if any. A part may be empty.
@@ -243,18 +234,16 @@ impl CopyResponse {
     }
 
     fn reply(self, root: &str, with_type: bool) -> Reply {
-        let mut xml = XmlWriter::new();
-        xml.root(root);
-        xml.text("ETag", &self.etag.quoted());
-        xml.text("LastModified", &self.last_modified.iso8601());
-        if let Some(checksum) = &self.checksum {
-            if with_type {
-                xml.text("ChecksumType", checksum.kind().as_str());
+        let mut reply = Reply::xml(XmlWriter::document(root, |xml| {
+            xml.text("ETag", &self.etag.quoted());
+            xml.text("LastModified", &self.last_modified.iso8601());
+            if let Some(checksum) = &self.checksum {
+                if with_type {
+                    xml.text("ChecksumType", checksum.kind().as_str());
+                }
+                xml.text(checksum.checksum.algorithm().element(), &checksum.value());
             }
-            xml.text(checksum.checksum.algorithm().element(), &checksum.value());
-        }
-        xml.close(root);
-        let mut reply = Reply::xml(xml.finish());
+        }));
         reply.headers.insert(ENCRYPTION, AES256);
         reply
     }
@@ -326,9 +315,7 @@ impl DeleteObjectsResponse {
         for entry in &self.outcomes {
             let write_key = |xml: &mut XmlWriter| {
                 xml.text("Key", &entry.key);
-                if let Some(version) = &entry.version_id {
-                    xml.text("VersionId", version);
-                }
+                xml.optional_text("VersionId", entry.version_id.as_deref());
             };
             match &entry.outcome {
                 Ok(_) if self.quiet => {}
@@ -337,9 +324,7 @@ impl DeleteObjectsResponse {
                     write_key(&mut xml);
                     if deleted.delete_marker {
                         xml.boolean("DeleteMarker", true);
-                        if let Some(version) = &deleted.version_id {
-                            xml.text("DeleteMarkerVersionId", version);
-                        }
+                        xml.optional_text("DeleteMarkerVersionId", deleted.version_id.as_deref());
                     }
                     xml.close("Deleted");
                 }

@@ -1,7 +1,7 @@
 //! PutObject with `x-amz-write-offset-bytes`: appends to an object if the offset equals its current size.
 
 use super::encryption;
-use super::read::{WHOLE_OBJECT, object_name};
+use super::read::WHOLE_OBJECT;
 use super::rename::{needs_to_store, require_editable};
 use super::write::{DEFAULT_CHECKSUM, md5_of, put_whole};
 use crate::api::io::request_body::{DecodedBody, RequestBody};
@@ -44,7 +44,7 @@ pub(super) async fn append(
         .plan
         .decoded_length()
         .ok_or(ErrorCode::MissingContentLength)?;
-    let name = object_name(call, &bucket, &request.key, None);
+    let name = call.object_name(&bucket, &request.key, None);
     let found = call
         .store
         .open(&bucket, name, WHOLE_OBJECT)
@@ -129,7 +129,7 @@ fn check_request(request: &PutObject, object: &VersionRow, added: u64) -> Result
     let options = &request.options;
     let changes = !request.headers.metadata.is_empty()
         || !request.tags.0.is_empty()
-        || options.acl.is_given()
+        || options.acl.is_some()
         || options.lock.locks()
         || options.redirect.is_some()
         || request
@@ -137,8 +137,7 @@ fn check_request(request: &PutObject, object: &VersionRow, added: u64) -> Result
             .as_ref()
             .is_some_and(|class| *class != object.class);
     if changes {
-        return Err(S3Error::new(
-            ErrorCode::InvalidRequest,
+        return Err(S3Error::invalid_request(
             "An append cannot set metadata, tags, grants, object lock, a redirect or a different storage class. The object keeps its existing values.",
         ));
     }

@@ -1,16 +1,15 @@
 //! Operations on bucket policies. Policies are evaluated in [`crate::api::s3::call::authorize`].
 
 use super::operation::Support::Yes;
-use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
+use super::operation::{OnBucket, Operation, Work, document, respond, respond_without_body};
 use super::{bucket_documents, public_access};
-use crate::api::s3::call::errors::operation_error;
+use crate::api::s3::call::errors::{Attempt, operation_error};
 use crate::api::s3::call::{Body, Call, audited};
 use crate::api::s3::route::Verb::{Delete, Get, Put};
 use crate::s3_errors::s3_error;
 use futures::{FutureExt as _, TryFutureExt as _};
 use http::StatusCode;
 use std::collections::BTreeSet;
-use ullage_gateway_core::data::put::PutError;
 use ullage_gateway_core::data::settings::Bucket;
 use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::error::Error;
@@ -21,18 +20,15 @@ use ullage_model::namespace::rows::BucketDocumentKind;
 use ullage_s3_policy::{Action, Member, Policy, PolicyKind};
 use ullage_s3_protocol::limits::BUCKET_POLICY_BYTES_MAX;
 use ullage_s3_protocol::requests::BucketRequest;
-use ullage_s3_protocol::requests::needs::RequiredPermissions;
-use ullage_s3_protocol::responses::{bucket_policy, deleted, policy_status};
+use ullage_s3_protocol::responses::{bucket_policy, policy_status};
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         support: Yes("returns NoSuchBucketPolicy if none is set"),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::GetBucketPolicy, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, get_policy(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::GetBucketPolicy, |call, body, it| {
+            respond_without_body(body, get_policy(call, it))
+        })),
         ..Operation::new("GetBucketPolicy", Get.bucket(&["policy"]))
     },
     Operation {
@@ -40,29 +36,23 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "up to 20 KiB; see [access.md](../using-s3/access.md) for the supported policy elements",
         ),
         body: document(BUCKET_POLICY_BYTES_MAX),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::PutBucketPolicy, &it.bucket),
-            perform: |call, body, it| respond(put_policy(call, body, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::PutBucketPolicy, |call, body, it| {
+            respond(put_policy(call, body, it))
+        })),
         ..Operation::new("PutBucketPolicy", Put.bucket(&["policy"]))
     },
     Operation {
         support: Yes(""),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::DeleteBucketPolicy, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, delete_policy(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::DeleteBucketPolicy, |call, body, it| {
+            respond_without_body(body, delete_policy(call, it))
+        })),
         ..Operation::new("DeleteBucketPolicy", Delete.bucket(&["policy"]))
     },
     Operation {
         support: Yes(""),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::GetBucketPolicyStatus, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, get_policy_status(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::GetBucketPolicyStatus, |call, body, it| {
+            respond_without_body(body, get_policy_status(call, it))
+        })),
         ..Operation::new("GetBucketPolicyStatus", Get.bucket(&["policyStatus"]))
     },
 ];
@@ -132,12 +122,7 @@ impl BucketPolicy {
     }
 
     /// Stores the policy on the bucket. A public policy fails with AccessDenied if BlockPublicPolicy is set.
-    pub async fn set(
-        &self,
-        store: &Store,
-        actor: Actor,
-        bucket: &Bucket,
-    ) -> std::result::Result<(), PutError<S3Error>> {
+    pub async fn set(&self, store: &Store, actor: Actor, bucket: &Bucket) -> Attempt<()> {
         public_access::check_policy(bucket, &self.policy)?;
         Ok(store
             .set_bucket_policy(actor, bucket, self.text.clone(), self.accounts.clone())
@@ -147,9 +132,7 @@ impl BucketPolicy {
 
 async fn delete_policy(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
     require_bucket_account(call, request).await?;
-    let kind = BucketDocumentKind::Policy;
-    bucket_documents::set(call, request, kind, None).await?;
-    Ok(deleted())
+    bucket_documents::delete(call, request, BucketDocumentKind::Policy).await
 }
 
 fn malformed(reason: impl ToString) -> S3Error {

@@ -8,6 +8,7 @@ use super::write::DEFAULT_CHECKSUM;
 use super::{default_class, encryption, headers, object_options};
 use crate::api::reservations::RESERVATION_HEADER;
 use crate::api::s3::call::authorize::Caller;
+use crate::api::s3::call::errors::Attempt;
 use crate::api::s3::call::{Call, quota};
 use crate::api::s3::route::Verb::Put;
 use bytes::Bytes;
@@ -28,11 +29,11 @@ use ullage_s3_policy::Action;
 use ullage_s3_protocol::convert::{conditions, etag, object_checksum, row_metadata, time};
 use ullage_s3_protocol::metadata::Headers;
 use ullage_s3_protocol::requests::copy::{CopyObject, check_length};
-use ullage_s3_protocol::requests::needs::{RequestDetails, RequiredPermission, VersionActions};
+use ullage_s3_protocol::requests::needs::{RequestDetails, RequiredPermission};
 use ullage_s3_protocol::responses::CopyResponse;
 use ullage_s3_protocol::tagging::Tags;
 use ullage_s3_protocol::versioning::{format_version_id, format_written_version_id};
-use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error, sse};
+use ullage_s3_protocol::{Reply, Result, S3Error, sse};
 
 pub(super) const OPERATIONS: &[Operation] = &[Operation {
     support: Partly(
@@ -113,16 +114,13 @@ struct ObjectCopyAttempt<'a> {
 impl ObjectCopyAttempt<'_> {
     /// Returns the copy, the source version to report, and the encryption and expiration headers of the
     /// response.
-    async fn copy(
-        mut self,
-    ) -> std::result::Result<(StoredObject, Option<VersionName>, Headers), PutError<S3Error>> {
+    async fn copy(mut self) -> Attempt<(StoredObject, Option<VersionName>, Headers)> {
         // A configured default encryption or class counts as a change, because copying an object onto itself is
         // how users apply it to existing objects.
         let has_default = self.target.document(BucketDocumentKind::Encryption).is_some()
             || self.target.default_class().is_some();
         if self.request.changes_nothing() && !has_default {
-            return Err(PutError::Rejected(S3Error::new(
-                ErrorCode::InvalidRequest,
+            return Err(PutError::Rejected(S3Error::invalid_request(
                 "This copy request is illegal because it is trying to copy an object to itself without changing the \
                  object's metadata, storage class, website redirect location or encryption attributes.",
             )));
@@ -172,12 +170,8 @@ impl ObjectCopyAttempt<'_> {
         let source_metadata = &found.version.metadata;
         if self.copies_tags(source_metadata) {
             let source = &self.request.source;
-            let actions = VersionActions {
-                current: Action::GetObjectTagging,
-                specific: Action::GetObjectVersionTagging,
-            };
             let version = source.version_id.as_deref();
-            let read = RequiredPermission::version(actions, &source.bucket, &source.key, version);
+            let read = RequiredPermission::version(super::tagging::GET, &source.bucket, &source.key, version);
             self.call
                 .require_on_object(&self.caller, &found.bucket, &read, source_metadata)?;
         }
@@ -239,10 +233,7 @@ impl ObjectCopyAttempt<'_> {
 
     /// Computes the requested checksum by reading the source. Returns `None` if none was requested or the
     /// source already has it.
-    async fn new_checksum(
-        &self,
-        source: &Source<'_>,
-    ) -> std::result::Result<Option<Checksum>, PutError<S3Error>> {
+    async fn new_checksum(&self, source: &Source<'_>) -> Attempt<Option<Checksum>> {
         let version = &source.version;
         let Some(requested) = self.request.checksum else {
             return Ok(None);
@@ -272,7 +263,7 @@ impl ObjectCopyAttempt<'_> {
         quota::check(self.call, &self.target, &self.request.key, Some(bytes)).await
     }
 
-    async fn by_reference(self, source: Source<'_>) -> std::result::Result<StoredObject, PutError<S3Error>> {
+    async fn by_reference(self, source: Source<'_>) -> Attempt<StoredObject> {
         let checksum = self.new_checksum(&source).await?;
         let (store, version) = (self.call.store, source.reference());
         let metadata = self.metadata(source.version.metadata).await?;
@@ -300,10 +291,7 @@ impl ObjectCopyAttempt<'_> {
         })
     }
 
-    async fn by_streaming(
-        self,
-        source: Source<'_>,
-    ) -> std::result::Result<(StoredObject, Headers), PutError<S3Error>> {
+    async fn by_streaming(self, source: Source<'_>) -> Attempt<(StoredObject, Headers)> {
         let version = &source.version;
         let source_algorithm = version.checksum.as_ref().map(|known| known.algorithm);
         let wanted = self

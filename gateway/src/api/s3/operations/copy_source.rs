@@ -2,11 +2,10 @@
 //! through the gateway.
 
 use super::encryption;
-use super::read::object_name;
 use super::versioning::found;
 use crate::api::s3::call::Call;
 use crate::api::s3::call::authorize::{Caller, ObjectPermission};
-use crate::api::s3::call::errors::write_error;
+use crate::api::s3::call::errors::{Attempt, write_error};
 use crate::s3_errors::s3_error;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -38,15 +37,12 @@ use ullage_s3_protocol::{ErrorCode, Result, S3Error};
 ///
 /// # Errors
 /// The last error of `attempt`; OperationAborted if the retries are exhausted.
-pub(super) async fn retry_on_change<T, F>(
+pub(super) async fn retry_on_change<T, F: Future<Output = Attempt<T>>>(
     call: &Call<'_>,
     target: &str,
     condition: &WriteCondition,
     attempt: impl Fn(Caller, Arc<Bucket>) -> F,
-) -> Result<T>
-where
-    F: Future<Output = std::result::Result<T, PutError<S3Error>>>,
-{
+) -> Result<T> {
     let mut tries = 0;
     loop {
         match call.run_authorized_as(target, &attempt).await {
@@ -61,10 +57,7 @@ where
 }
 
 /// Marks a storage error as final. The data path has already retried with the data that it had buffered.
-pub(super) fn final_result<T>(
-    final_result: std::result::Result<T, PutError<S3Error>>,
-    condition: &WriteCondition,
-) -> std::result::Result<T, PutError<S3Error>> {
+pub(super) fn final_result<T>(final_result: Attempt<T>, condition: &WriteCondition) -> Attempt<T> {
     final_result.map_err(|error| PutError::Rejected(write_error(error, condition)))
 }
 
@@ -120,15 +113,11 @@ impl<'a> Source<'a> {
     ///
     /// # Errors
     /// NoSuchBucket, NoSuchKey, NoSuchVersion, AccessDenied, PreconditionFailed, or the error of the lookup.
-    pub(super) async fn find(
-        call: &Call<'a>,
-        caller: &Caller,
-        source: &CopySource,
-    ) -> std::result::Result<Self, PutError<S3Error>> {
+    pub(super) async fn find(call: &Call<'a>, caller: &Caller, source: &CopySource) -> Attempt<Self> {
         let bucket = call.source(&source.bucket, source.expected_owner.as_deref(), caller);
         let (bucket, permission) = bucket.await?;
         let requested_version = version_name(source.version_id.as_deref())?;
-        let name = object_name(call, &bucket, &source.key, requested_version);
+        let name = call.object_name(&bucket, &source.key, requested_version);
         let lookup = call.store.head(&bucket, &name).await?;
         if matches!(lookup, Lookup::DeleteMarker(_)) {
             // The error for a delete marker would reveal that the key exists.
@@ -155,8 +144,7 @@ impl<'a> Source<'a> {
     /// Unwraps the lookup result. A delete marker cannot be the source of a copy.
     fn found<T>(lookup: Lookup<T>, source: &CopySource) -> Result<T> {
         match (&lookup, &source.version_id) {
-            (Lookup::DeleteMarker(_), Some(_)) => Err(S3Error::new(
-                ErrorCode::InvalidRequest,
+            (Lookup::DeleteMarker(_), Some(_)) => Err(S3Error::invalid_request(
                 "The source of a copy request may not specifically refer to a delete marker by version id.",
             )),
             (_, version_id) => found(lookup, "PUT", &source.key, version_id.as_deref()),
@@ -190,7 +178,7 @@ impl<'a> Source<'a> {
         call: &Call<'_>,
         (first, bytes): (u64, u64),
         algorithm: ChecksumAlgorithm,
-    ) -> std::result::Result<CopiedBytes, PutError<S3Error>> {
+    ) -> Attempt<CopiedBytes> {
         let range = ByteRange::From { first, bytes };
         let object = call.store.open(&self.bucket, self.name.clone(), range).await?;
         let mut object = object

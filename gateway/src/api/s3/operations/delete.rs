@@ -5,12 +5,12 @@ use super::object_lock;
 use super::operation::Support::Partly;
 use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
 use crate::api::limits::DELETES_IN_FLIGHT;
-use crate::api::s3::call::errors::write_error;
+use crate::api::s3::call::errors::{Attempt, write_error};
 use crate::api::s3::call::{Body, Call, access_records};
 use crate::api::s3::route::Verb::{Delete, Post};
 use crate::api::trace;
 use futures::StreamExt as _;
-use ullage_gateway_core::data::get::{FoundVersion, Lookup, ObjectName};
+use ullage_gateway_core::data::get::{FoundVersion, Lookup};
 use ullage_gateway_core::data::put::PutError;
 use ullage_gateway_core::data::settings::{Bucket, bucket_ref};
 use ullage_gateway_core::data::store::DeleteRequest;
@@ -109,14 +109,9 @@ async fn conditions_on_version(
     bucket: &Bucket,
     object: &ObjectToDelete,
     version: VersionName,
-) -> std::result::Result<Conditions, PutError<S3Error>> {
+) -> Attempt<Conditions> {
     let head = async |version| {
-        let name = ObjectName {
-            bucket: bucket.bucket,
-            key: object.key.clone(),
-            version,
-            request_id: call.request_id,
-        };
+        let name = call.object_name(bucket, &object.key, version);
         call.store.head(bucket, &name).await.map(Lookup::found)
     };
     let named = head(Some(version)).await?;

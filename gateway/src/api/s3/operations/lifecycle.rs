@@ -3,7 +3,7 @@
 
 use super::bucket_documents;
 use super::operation::Support::{Partly, Yes};
-use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
+use super::operation::{Handler, OnBucket, Operation, Work, document, respond, respond_without_body};
 use super::read::lookup_version;
 use crate::api::s3::call::errors::operation_error;
 use crate::api::s3::call::{Body, Call, audited};
@@ -21,7 +21,7 @@ use ullage_s3_protocol::convert::time;
 use ullage_s3_protocol::lifecycle::{read, write};
 use ullage_s3_protocol::metadata::Headers;
 use ullage_s3_protocol::percent::{self, Slash};
-use ullage_s3_protocol::requests::needs::{RequiredPermission, RequiredPermissions, VersionActions};
+use ullage_s3_protocol::requests::needs::{RequiredPermissions, VersionActions};
 use ullage_s3_protocol::requests::{BucketRequest, ObjectRequest};
 use ullage_s3_protocol::responses::deleted;
 use ullage_s3_protocol::xml::Element;
@@ -33,31 +33,23 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "see [lifecycle.md](../using-s3/lifecycle.md); the legacy PutBucketLifecycle format is also accepted",
         ),
         body: document(RULES_DOCUMENT_BYTES_MAX),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::PutLifecycleConfiguration, &it.bucket),
-            perform: |call, body, it| respond(put(call, body, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::PutLifecycleConfiguration, |call, body, it| {
+            respond(put(call, body, it))
+        })),
         ..Operation::new("PutBucketLifecycleConfiguration", Put.bucket(&["lifecycle"]))
     },
     Operation {
         support: Yes("returns each rule in the format in which it was set"),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::GetLifecycleConfiguration, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, get(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::GetLifecycleConfiguration, |call, body, it| {
+            respond_without_body(body, get(call, it))
+        })),
         ..Operation::new("GetBucketLifecycleConfiguration", Get.bucket(&["lifecycle"]))
     },
     Operation {
         support: Yes("no object expires after the response is sent"),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::PutLifecycleConfiguration, &it.bucket),
-            perform: |call, body, it| {
-                respond_without_body(body, configure(call, it, None).map_ok(|()| deleted()))
-            },
-        }),
+        work: Work::Handler(&OnBucket(Action::PutLifecycleConfiguration, |call, body, it| {
+            respond_without_body(body, configure(call, it, None).map_ok(|()| deleted()))
+        })),
         ..Operation::new("DeleteBucketLifecycle", Delete.bucket(&["lifecycle"]))
     },
     Operation {
@@ -70,15 +62,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         body: document(RESTORE_DOCUMENT_BYTES_MAX),
         work: Work::Handler(&Handler {
             read: ObjectRequest::read,
-            needs: |it| {
-                let (bucket, key, version) = it.as_parts();
-                RequiredPermissions::Of(vec![RequiredPermission::version(
-                    VersionActions::same(Action::RestoreObject),
-                    bucket,
-                    key,
-                    version,
-                )])
-            },
+            needs: |it| RequiredPermissions::of_version(VersionActions::same(Action::RestoreObject), it),
             perform: |call, body, it| respond(restore(call, body, it)),
         }),
         ..Operation::new("RestoreObject", Post.object(&["restore"]))
@@ -113,10 +97,9 @@ async fn put(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result
             .into_iter()
             .find(|it| minimum_size(*it).eq_ignore_ascii_case(text))
             .ok_or_else(|| {
-                S3Error::new(
-                    ErrorCode::InvalidRequest,
-                    format!("Invalid TransitionDefaultMinimumObjectSize found: {text:.64}"),
-                )
+                S3Error::invalid_request(format!(
+                    "Invalid TransitionDefaultMinimumObjectSize found: {text:.64}"
+                ))
             })?,
     };
     let lifecycle = BucketLifecycle {

@@ -13,16 +13,15 @@ use crate::s3_errors::s3_error;
 use futures::StreamExt as _;
 use http::StatusCode;
 use std::sync::Arc;
-use ullage_gateway_core::data::get::{FoundVersion, ObjectName};
+use ullage_gateway_core::data::get::FoundVersion;
 use ullage_gateway_core::data::settings::Bucket;
-use ullage_model::ids::VersionName;
 use ullage_model::namespace::lookup::{ByteRange, LocatedPart};
 use ullage_model::namespace::rows::{BucketRow, Content, VersionRow};
 use ullage_s3_protocol::convert::{checksum, etag, object_checksum, object_headers, time};
 use ullage_s3_protocol::range::RangeRequest;
 use ullage_s3_protocol::requests::read::ReadObject;
 use ullage_s3_protocol::requests::release::OFFER;
-use ullage_s3_protocol::responses::{ObjectInfo, ObjectReadResponse, PartInfo};
+use ullage_s3_protocol::responses::{ObjectInfo, PartInfo};
 use ullage_s3_protocol::versioning::{format_version_id, version_name};
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error, sse};
 
@@ -84,7 +83,7 @@ pub(super) async fn get(call: &Call<'_>, request: &ReadObject) -> Result<Operati
     let version_id = request.version_id.as_deref();
     let version = version_name(version_id)?;
     let object = call.run_authorized_read(&request.bucket, |bucket, permission| async move {
-        let name = object_name(call, &bucket, &request.key, version);
+        let name = call.object_name(&bucket, &request.key, version);
         let object = call.store.open(&bucket, name, range_hint).await?;
         Ok((permission.check_found(object, |object| &object.version)?, bucket))
     });
@@ -94,13 +93,9 @@ pub(super) async fn get(call: &Call<'_>, request: &ReadObject) -> Result<Operati
     let encryption_headers = encryption::unlock(call, &mut object, request.customer_key.as_ref())?;
     let option_headers = object_options::describe(call, &bucket, &request.key, &object.version);
     let info = object_info(&mut object.version, object.part.as_ref());
-    let response = match info.respond(request) {
+    let (reply, range) = match info.respond(request) {
         Ok(response) => response,
         Err(error) => return Err(with_part_count(call, error, &object.version).await),
-    };
-    let (reply, range) = match response {
-        ObjectReadResponse::NotModified(reply) => (reply, None),
-        ObjectReadResponse::Bytes(reply, range) => (reply, range),
     };
     let mut reply = reply
         .with_version(format_version_id(object.version_name))
@@ -136,7 +131,7 @@ pub(super) async fn head(call: &Call<'_>, request: &ReadObject) -> Result<Reply>
     let encryption_headers = sse::describe(&found.version.metadata, request.customer_key.as_ref());
     let option_headers = object_options::describe(call, &bucket, &request.key, &found.version);
     match object_info(&mut found.version, found.part.as_ref()).respond(request) {
-        Ok(ObjectReadResponse::NotModified(reply) | ObjectReadResponse::Bytes(reply, _)) => {
+        Ok((reply, _)) => {
             let mut reply = reply
                 .with_version(format_version_id(found.name))
                 .with_encryption(encryption_headers)
@@ -192,7 +187,7 @@ pub(super) async fn lookup_version(
 ) -> Result<(FoundVersion, Arc<Bucket>)> {
     let version = version_name(version_id)?;
     let result = call.run_authorized_read(bucket, |bucket, permission| async move {
-        let name = object_name(call, &bucket, key, version);
+        let name = call.object_name(&bucket, key, version);
         let head = call.store.head_with_part(&bucket, &name, part).await?;
         Ok((permission.check_found(head, |found| &found.version)?, bucket))
     });
@@ -216,20 +211,6 @@ fn to_byte_range(range: RangeRequest) -> ByteRange {
             bytes: u64::MAX,
         },
         RangeRequest::Last(bytes) => ByteRange::Last(bytes),
-    }
-}
-
-pub(super) fn object_name(
-    call: &Call<'_>,
-    bucket: &BucketRow,
-    key: &str,
-    version: Option<VersionName>,
-) -> ObjectName {
-    ObjectName {
-        bucket: bucket.bucket,
-        key: key.to_owned(),
-        version,
-        request_id: call.request_id,
     }
 }
 

@@ -5,11 +5,11 @@
 use super::copy_source::retry_on_change;
 use super::operation::Support::Partly;
 use super::operation::{Handler, Operation, Work, respond_without_body};
-use super::read::object_name;
 use super::requested_acl::is_owner_only;
 use crate::api::limits::DELETES_IN_FLIGHT;
 use crate::api::s3::call::Call;
 use crate::api::s3::call::authorize::Caller;
+use crate::api::s3::call::errors::Attempt;
 use crate::api::s3::route::Verb::Put;
 use futures::{StreamExt as _, TryStreamExt as _};
 use http::StatusCode;
@@ -45,8 +45,6 @@ pub(super) const OPERATIONS: &[Operation] = &[Operation {
     }),
     ..Operation::new("RenameObject", Put.object(&["renameObject"]))
 }];
-
-type Attempt<T> = std::result::Result<T, PutError<S3Error>>;
 
 /// Checks that objects in this bucket can be renamed and appended to.
 pub(super) fn require_editable(bucket: &Bucket) -> Result<()> {
@@ -138,7 +136,7 @@ impl RenameAttempt<'_> {
     }
 
     async fn head(&self, key: &str) -> Attempt<Option<VersionRow>> {
-        let name = object_name(self.call, &self.bucket, key, None);
+        let name = self.call.object_name(&self.bucket, key, None);
         Ok(self
             .call
             .store
@@ -215,11 +213,7 @@ impl RenameAttempt<'_> {
             metadata,
         )?;
         if !metadata.tags.is_empty() {
-            let actions = VersionActions {
-                current: Action::GetObjectTagging,
-                specific: Action::GetObjectVersionTagging,
-            };
-            let read = RequiredPermission::version(actions, bucket, from, None);
+            let read = RequiredPermission::version(super::tagging::GET, bucket, from, None);
             call.require_on_object(&self.caller, &self.bucket, &read, metadata)?;
         }
         let mut needs = needs_to_store(bucket, to, metadata, Some(format!("{bucket}/{from}")));

@@ -8,7 +8,7 @@ mod worker;
 use super::encryption;
 use super::operation::Support::Yes;
 use super::operation::{Handler, Operation, Work, document, respond};
-use super::read::{WHOLE_OBJECT, object_name};
+use super::read::WHOLE_OBJECT;
 use super::versioning::found;
 use crate::api::s3::call::errors::operation_error;
 use crate::api::s3::call::{Body, Call, OperationResponse};
@@ -17,10 +17,10 @@ use crate::s3_errors::s3_error;
 use http::StatusCode;
 use ullage_gateway_core::data::get::Object;
 use ullage_s3_protocol::requests::ObjectRequest;
-use ullage_s3_protocol::requests::needs::{READ, RequiredPermission, RequiredPermissions};
+use ullage_s3_protocol::requests::needs::{READ, RequiredPermissions};
 use ullage_s3_protocol::sse::{self, CustomerKey};
 use ullage_s3_protocol::versioning::version_name;
-use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
+use ullage_s3_protocol::{Reply, Result, S3Error};
 use ullage_s3_select::limits::EXPRESSION_BYTES_MAX;
 
 /// The only POST request that changes nothing.
@@ -35,14 +35,7 @@ pub(super) const OPERATIONS: &[Operation] = &[Operation {
     body: document(BODY_BYTES_MAX),
     work: Work::Handler(&Handler {
         read: |head| Ok((ObjectRequest::read(head)?, sse::customer_key(head)?)),
-        needs: |(it, _)| {
-            RequiredPermissions::Of(vec![RequiredPermission::version(
-                READ,
-                &it.bucket,
-                &it.key,
-                it.version_id.as_deref(),
-            )])
-        },
+        needs: |(it, _)| RequiredPermissions::of_version(READ, it),
         perform: |call, body, (it, key)| respond(perform(call, body, it, key.as_ref())),
     }),
     ..Operation::new(NAME, Post.object(&["select"]))
@@ -81,7 +74,7 @@ async fn open(call: &Call<'_>, named: &ObjectRequest) -> Result<Object> {
     let version_id = named.version_id.as_deref();
     let version = version_name(version_id)?;
     let object = call.run_authorized_read(&named.bucket, |bucket, permission| async move {
-        let name = object_name(call, &bucket, &named.key, version);
+        let name = call.object_name(&bucket, &named.key, version);
         let object = call.store.open(&bucket, name, WHOLE_OBJECT).await?;
         permission.check_found(object, |object| &object.version)
     });
@@ -92,5 +85,5 @@ async fn open(call: &Call<'_>, named: &ObjectRequest) -> Result<Object> {
 /// Converts an error in the statement, its options or the object's content to an S3 error. All of them have
 /// status 400.
 fn select_error(error: ullage_s3_select::Error) -> S3Error {
-    S3Error::new(ErrorCode::InvalidRequest, error.message).with_code_name(error.code.as_str())
+    S3Error::invalid_request(error.message).with_code_name(error.code.as_str())
 }

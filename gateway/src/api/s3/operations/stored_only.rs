@@ -4,7 +4,7 @@
 
 use super::configurations::{self, BODY_BYTES_MAX, Family, by_id};
 use super::operation::Support::{Partly, Yes};
-use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
+use super::operation::{Handler, OnBucket, Operation, Work, document, respond, respond_without_body};
 use crate::api::s3::call::{Body, Call};
 use crate::api::s3::route::Verb::{Get, Put};
 use http::StatusCode;
@@ -16,7 +16,7 @@ use ullage_s3_protocol::configurations::{
 use ullage_s3_protocol::requests::BucketRequest;
 use ullage_s3_protocol::requests::needs::RequiredPermissions;
 use ullage_s3_protocol::xml::{Element, XmlWriter};
-use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
+use ullage_s3_protocol::{Reply, Result, S3Error};
 
 pub(super) const METRICS_OPERATIONS: &[Operation] = by_id!(
     METRICS,
@@ -52,20 +52,16 @@ pub(super) const ACCELERATE_OPERATIONS: &[Operation] = &[
     Operation {
         support: Partly("stored, but has no effect: there is no accelerated endpoint"),
         body: document(BODY_BYTES_MAX),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::PutAccelerateConfiguration, &it.bucket),
-            perform: |call, body, it| respond(put_accelerate(call, body, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::PutAccelerateConfiguration, |call, body, it| {
+            respond(put_accelerate(call, body, it))
+        })),
         ..Operation::new("PutBucketAccelerateConfiguration", Put.bucket(&["accelerate"]))
     },
     Operation {
         support: Yes(""),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::GetAccelerateConfiguration, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, get_accelerate(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::GetAccelerateConfiguration, |call, body, it| {
+            respond_without_body(body, get_accelerate(call, it))
+        })),
         ..Operation::new("GetBucketAccelerateConfiguration", Get.bucket(&["accelerate"]))
     },
 ];
@@ -122,7 +118,7 @@ async fn put_accelerate(call: &Call<'_>, body: Body<'_>, request: &BucketRequest
         .one_of(&[("Enabled", ()), ("Suspended", ())])?;
     if request.bucket.contains('.') {
         let message = "S3 Transfer Acceleration is not supported for buckets with periods (.) in their names";
-        return Err(S3Error::new(ErrorCode::InvalidRequest, message));
+        return Err(S3Error::invalid_request(message));
     }
     let named = ConfigurationRequest {
         bucket: request.bucket.clone(),

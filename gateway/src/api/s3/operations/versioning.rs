@@ -3,7 +3,7 @@
 
 use super::listing::{reserve_listing_memory, with_permit};
 use super::operation::Support::Yes;
-use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
+use super::operation::{Handler, OnBucket, Operation, Work, document, respond, respond_without_body};
 use crate::api::limits::LISTED_BYTES;
 use crate::api::s3::call::errors::operation_error;
 use crate::api::s3::call::owners::OtherWriters;
@@ -17,7 +17,6 @@ use ullage_gateway_core::data::put::PutError;
 use ullage_gateway_core::data::settings::bucket_ref;
 use ullage_gateway_core::error::Error;
 use ullage_model::namespace::lookup::{ListedVersion, VersionsRequest};
-use ullage_model::namespace::rows::Versioning;
 use ullage_model::rejection::Rejection;
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::convert::{etag, time};
@@ -29,17 +28,15 @@ use ullage_s3_protocol::responses::{
     ListVersionsResponse, ListedObject, VersionListEntry, bucket_versioning, delete_marker_not_allowed,
     hidden_by_delete_marker,
 };
-use ullage_s3_protocol::versioning::{VersioningStatus, format_version_id, version_name};
+use ullage_s3_protocol::versioning::{format_version_id, parse_versioning, version_name};
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         support: Yes("omits `Status` if versioning was never configured"),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::GetBucketVersioning, &it.bucket),
-            perform: |call, body, it| respond_without_body(body, get(call, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::GetBucketVersioning, |call, body, it| {
+            respond_without_body(body, get(call, it))
+        })),
         ..Operation::new("GetBucketVersioning", Get.bucket(&["versioning"]))
     },
     Operation {
@@ -49,11 +46,9 @@ pub(super) const OPERATIONS: &[Operation] = &[
              has at most one such version",
         ),
         body: document(VERSIONING_BODY_MAX),
-        work: Work::Handler(&Handler {
-            read: BucketRequest::read,
-            needs: |it| RequiredPermissions::of_bucket(Action::PutBucketVersioning, &it.bucket),
-            perform: |call, body, it| respond(put(call, body, it)),
-        }),
+        work: Work::Handler(&OnBucket(Action::PutBucketVersioning, |call, body, it| {
+            respond(put(call, body, it))
+        })),
         ..Operation::new("PutBucketVersioning", Put.bucket(&["versioning"]))
     },
     Operation {
@@ -129,18 +124,11 @@ pub(super) fn update_error(
 
 async fn get(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
     let bucket = super::bucket_documents::fresh_bucket(call, &request.bucket).await?;
-    Ok(bucket_versioning(match bucket.versioning {
-        Versioning::Off => None,
-        Versioning::Enabled => Some(VersioningStatus::Enabled),
-        Versioning::Suspended => Some(VersioningStatus::Suspended),
-    }))
+    Ok(bucket_versioning(bucket.versioning))
 }
 
 async fn put(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result<Reply> {
-    let versioning = match VersioningStatus::parse_document(&body.document().await?)? {
-        VersioningStatus::Enabled => Versioning::Enabled,
-        VersioningStatus::Suspended => Versioning::Suspended,
-    };
+    let versioning = parse_versioning(&body.document().await?)?;
     let result = call.run_authorized(&request.bucket, |actor, bucket| async move {
         let set = call.store.set_versioning(actor, bucket_ref(&bucket), versioning);
         Ok(set.await?)

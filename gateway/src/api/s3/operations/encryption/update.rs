@@ -6,7 +6,6 @@ use super::kms::RequestedKms;
 use crate::api::s3::call::{Body, Call};
 use crate::api::s3::operations::operation::Support::Partly;
 use crate::api::s3::operations::operation::{Handler, Operation, Work, document, respond};
-use crate::api::s3::operations::read::object_name;
 use crate::api::s3::operations::versioning::{found, update_error};
 use crate::api::s3::route::Verb::Put;
 use http::StatusCode;
@@ -20,7 +19,7 @@ use ullage_s3_protocol::requests::ObjectRequest;
 use ullage_s3_protocol::requests::needs::{RequiredPermission, RequiredPermissions, VersionActions};
 use ullage_s3_protocol::sse::documents::read_update;
 use ullage_s3_protocol::versioning::{format_version_id, version_name};
-use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
+use ullage_s3_protocol::{Reply, Result, S3Error};
 
 pub(super) const UPDATE: Operation = Operation {
     support: Partly(
@@ -52,7 +51,7 @@ async fn update(call: &Call<'_>, body: Body<'_>, request: &ObjectRequest) -> Res
             super::require_signature(call)?;
             let lookup = call
                 .store
-                .head(&bucket, &object_name(call, &bucket, key, version))
+                .head(&bucket, &call.object_name(&bucket, key, version))
                 .await?;
             let row = found(lookup, "PUT", key, version_id)?.version;
             let (object_key, from) = match row.metadata.extras().encryption.clone() {
@@ -61,10 +60,7 @@ async fn update(call: &Call<'_>, body: Body<'_>, request: &ObjectRequest) -> Res
                 Some(ObjectEncryption::Customer { .. }) => {
                     let message =
                         "The encryption of an SSE-C object cannot be updated. Copy it with its key instead.";
-                    return Err(PutError::Rejected(S3Error::new(
-                        ErrorCode::InvalidRequest,
-                        message,
-                    )));
+                    return Err(PutError::Rejected(S3Error::invalid_request(message)));
                 }
             };
             let requested = RequestedKms {
