@@ -17,6 +17,7 @@ use ullage_protocol::ed25519::verify_strict;
 use ullage_protocol::enrol::{EnrolReply, EnrolRequest, GatewayPort, InviteReply, InviteRequest, JoinToken};
 use ullage_protocol::members::{MembersReply, MembersRequest};
 use ullage_protocol::metad::{EmptyMessage, MetadError};
+use ullage_protocol::restore::PREVIEW_REASON;
 use ullage_protocol::upgrade::OlderServices;
 use ullage_transport::identity::{Identity, Peer};
 
@@ -157,6 +158,9 @@ impl Metad {
     pub async fn members(&self, request: MembersRequest) -> Result<MembersReply, MetadError> {
         let mut reply = if request == MembersRequest::List {
             self.members_with_confirmed_leader().await
+        } else if self.is_preview() {
+            // A new member would durably join a group that is about to be thrown away.
+            return Err(unavailable(PREVIEW_REASON));
         } else {
             self.leading().await?;
             tracing::info!(?request, "membership change requested");

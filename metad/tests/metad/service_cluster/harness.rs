@@ -46,6 +46,8 @@ pub struct Cluster {
     pub nodes: Vec<Option<Node>>,
     /// The join key file for nodes that are started from now on. See [`Cluster::set_join_key`].
     pub join_key: Option<PathBuf>,
+    /// Whether the nodes that are started from now on run for the preview of a restore.
+    pub is_preview: bool,
     /// The handle of each node's process, which outlives its replicas.
     pub direct: Vec<DirectMetad>,
     registries: Vec<Registry>,
@@ -70,6 +72,7 @@ impl Cluster {
             addresses: addresses(count),
             nodes: (0..count).map(|_| None).collect(),
             join_key: None,
+            is_preview: false,
             direct: (0..count).map(|_| DirectMetad::default()).collect(),
             registries: (0..count).map(|_| Registry::new()).collect(),
         };
@@ -146,6 +149,9 @@ impl Cluster {
             data: None,
             registry: self.registries[at].clone(),
         };
+        if self.is_preview {
+            environment.surroundings.replica.select_none(true);
+        }
         let node = Node::start_with_ca(&file, certificate_authority().into(), environment)
             .await
             .unwrap();

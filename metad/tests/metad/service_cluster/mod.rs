@@ -28,6 +28,7 @@ use ullage_protocol::metad::{
     RenewSessionReply, RenewSessionRequest, ReportDamagedRequest, ResolveRequest, StatusReply,
     SubmitManyReply, SubmitManyRequest, SubmitReply, SubmitRequest,
 };
+use ullage_protocol::restore::PREVIEW_REASON;
 use ullage_protocol::routes;
 use ullage_transport::client::CallError;
 use ullage_transport::identity::{Identity, Peer};
@@ -278,6 +279,28 @@ async fn every_node_publishes_its_key_and_address_and_can_list_the_members() {
         .await;
     expect_rejection(rejected);
     cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn preview_lists_its_members_but_rejects_every_change_of_them() {
+    let mut cluster = Cluster::plan(2);
+    cluster.is_preview = true;
+    cluster.start_node(0).await;
+    let metad = cluster.nodes[0].as_ref().unwrap().metad();
+    metad.members(MembersRequest::List).await.unwrap();
+    let add = MembersRequest::Add {
+        address: cluster.addresses[1].clone(),
+        replaces: None,
+    };
+    for change in [
+        add,
+        MembersRequest::Remove { node: 1 },
+        MembersRequest::Transfer { to: None },
+    ] {
+        let error = metad.members(change).await.unwrap_err();
+        assert_eq!(error, MetadError::Unavailable(PREVIEW_REASON.to_owned()));
+    }
+    cluster.kill_node(0).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
