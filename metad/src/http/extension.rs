@@ -3,8 +3,8 @@
 //! rejects a revoked vendor.
 
 use super::State;
+use super::caller::invalid_call;
 use std::time::Duration;
-use ullage_model::rejection::Rejection;
 use ullage_protocol::cluster_ca::CAS_MAX;
 use ullage_protocol::enrol::VendorCertificates;
 use ullage_protocol::metad::MetadError;
@@ -19,9 +19,8 @@ pub(super) async fn serve(
     _: Caller,
     request: VendorCertificates,
 ) -> Result<VendorCertificates, MetadError> {
-    let rejected = |reason: &str| MetadError::Refused(Rejection::Invalid(reason.to_owned()));
     let issuing = state.metad.issuing().filter(|_| state.metad.is_preview());
-    let issuing = issuing.ok_or_else(|| rejected("certificates are extended only during a restore"))?;
+    let issuing = issuing.ok_or_else(|| invalid_call("certificates are extended only during a restore"))?;
     // The same vendors keep trying to enrol, which may use up the tokens for enrolments.
     if !state.admission.may_join(state.metad.clock().now()) {
         return Err(MetadError::Overloaded);
@@ -33,12 +32,14 @@ pub(super) async fn serve(
         if let Some(ca) = issuing.ca.get(old.fingerprint()) {
             let new = ca
                 .extend(&old.leaf, until)
-                .map_err(|error| rejected(&error.to_string()))?;
+                .map_err(|error| invalid_call(error.to_string()))?;
             chains.push((new.leaf, new.ca));
         }
     }
     if chains.is_empty() {
-        return Err(rejected("the certificate was not issued by this cluster's CA"));
+        return Err(invalid_call(
+            "the certificate was not issued by this cluster's CA",
+        ));
     }
     Ok(VendorCertificates { chains })
 }

@@ -1,13 +1,13 @@
 //! Checks a vendor's copies against the FAT. The vendor may delete copies because of a reply, so every check reads a state that a
 //! quorum has confirmed.
 
+use super::gateway_calls::invalid;
 use super::unavailable;
 use crate::node::Metad;
 use ullage_model::fat::query;
 use ullage_model::fat::query::{CompareReply, CompareRequest};
 use ullage_model::fat::query::{CopyVerdict, CopyVerdictReply, CopyVerdictRequest};
 use ullage_model::limits::COPIES_PER_BATCH;
-use ullage_model::rejection::Rejection;
 use ullage_protocol::metad::MetadError;
 
 impl Metad {
@@ -18,10 +18,10 @@ impl Metad {
     /// confirmed, or the store fails.
     pub async fn evaluate_copies(&self, request: CopyVerdictRequest) -> Result<CopyVerdictReply, MetadError> {
         if request.copies.len() > COPIES_PER_BATCH {
-            return Err(MetadError::Refused(Rejection::Invalid(format!(
+            return Err(invalid(&format!(
                 "the request has {} copies, but at most {COPIES_PER_BATCH} can be checked at once",
                 request.copies.len()
-            ))));
+            )));
         }
         let state = self.reads.linearizable().await?;
         self.admitted_vendor(request.vendor)?;

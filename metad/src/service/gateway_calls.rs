@@ -64,9 +64,9 @@ impl Metad {
         } = request;
         let known = self.checked_kek(kek, &kek_value).await?;
         if known != kek_value {
-            return Err(MetadError::Refused(Rejection::Invalid(
-                "the KEK has the same id as the cluster's KEK, but the key is different".to_owned(),
-            )));
+            return Err(invalid(
+                "the KEK has the same id as the cluster's KEK, but the key is different",
+            ));
         }
         self.is_kek_accepted.store(true, Ordering::Relaxed);
         if !self.is_preview() {
@@ -92,12 +92,12 @@ impl Metad {
             return Ok(known);
         }
         if let Some(other) = query::keks(&**state)?.first() {
-            return Err(MetadError::Refused(Rejection::Invalid(format!(
+            return Err(invalid(&format!(
                 "this cluster's data is sealed under KEK {other}, not under {kek}: add that key as a \
                  line to the gateway's kek_file (DIR/kek for a standalone store), or as a line `kek = KEY` to \
                  the node's --secret-file. An old key must stay in the file until `ullage admin kek rotate` has \
                  finished, and is needed again after a restore to a time before that rotation"
-            ))));
+            )));
         }
         drop(state);
         let value = value.clone();

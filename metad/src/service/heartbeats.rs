@@ -10,6 +10,7 @@
 //! rejected, because this metadata is then stale.
 
 use super::directory::directory_for;
+use super::gateway_calls::invalid;
 use crate::leader::heartbeat_state::HeartbeatState;
 use crate::leader::leadership::Leadership;
 use crate::leader::pacing::{self, jittered_ms};
@@ -25,7 +26,6 @@ use ullage_model::limits::{
     COPIES_PER_BATCH, COPIES_PER_OFFLOAD_REQUEST, COPIES_PER_REPORT, DEVICES_PER_VENDOR, OUTCOMES_PER_REPORT,
     SENDS_PER_REPLY,
 };
-use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::traffic::TrafficReport;
 use ullage_protocol::agent::{CommandOutcome, Heartbeat, HeartbeatReply};
@@ -429,7 +429,7 @@ fn check_report(heartbeat: &Heartbeat) -> Result<(), MetadError> {
     for (what, number, limit) in limits {
         if number > limit {
             let message = format!("the heartbeat has {number} {what}, but at most {limit} are allowed");
-            return Err(MetadError::Refused(Rejection::Invalid(message)));
+            return Err(invalid(&message));
         }
     }
     Ok(())

@@ -1,6 +1,7 @@
 //! Handles cluster membership: inviting and enrolling vendors, and listing, changing and publishing metadata
 //! nodes.
 
+use super::gateway_calls::invalid;
 use super::unavailable;
 use crate::error::Error;
 use crate::node::{EnrolmentIssuer, Metad};
@@ -72,9 +73,9 @@ impl Metad {
         if signed.any(|signed| verify_strict(&request.register.public_key, &signed, &request.signature)) {
             return Ok(());
         }
-        Err(MetadError::Refused(Rejection::Invalid(
-            "the enrolment request is not signed by the key that it names".to_owned(),
-        )))
+        Err(invalid(
+            "the enrolment request is not signed by the key that it names",
+        ))
     }
 
     /// Registers a vendor that is invited or already registered, and issues its certificate.
@@ -123,9 +124,7 @@ impl Metad {
         let cas = row.in_use().filter_map(|ca| issuing.ca.get(ca));
         let chains: Result<Vec<_>, _> = cas.map(|ca| ca.issue(identity, &tls_key, now)).collect();
         // The TLS key is invalid. The vendor stays registered and may retry with another key.
-        let mut chains = chains
-            .map_err(|error| MetadError::Refused(Rejection::Invalid(error.to_string())))?
-            .into_iter();
+        let mut chains = chains.map_err(|error| invalid(&error.to_string()))?.into_iter();
         let chain = chains.next().ok_or_else(lacks_secret)?;
         tracing::info!(vendor = %registered.vendor, name, "vendor enrolled");
         Ok(EnrolReply {
@@ -171,9 +170,7 @@ impl Metad {
                 .change_members(request, MEMBERSHIP_CHANGE_TIMEOUT)
                 .await;
             changed.map_err(|error| match error {
-                Error::Members { .. } | Error::Peer { .. } => {
-                    MetadError::Refused(Rejection::Invalid(error.to_string()))
-                }
+                Error::Members { .. } | Error::Peer { .. } => invalid(&error.to_string()),
                 error => error.into(),
             })?
         };
@@ -213,16 +210,15 @@ impl Metad {
         command: Command,
     ) -> Result<EmptyMessage, MetadError> {
         self.leading().await?;
-        let rejected = |message: &str| Err(MetadError::Refused(Rejection::Invalid(message.to_owned())));
         let described = match &command {
             Command::SetMember { node, .. } | Command::SetMemberRow(MemberRow { node, .. }) => Some(*node),
             _ => None,
         };
         if described != Some(node) {
-            return rejected("a metadata node may publish only its own member row");
+            return Err(invalid("a metadata node may publish only its own member row"));
         }
         if !self.group.status().members.contains_key(&node) {
-            return rejected("the calling node is not a member of the cluster");
+            return Err(invalid("the calling node is not a member of the cluster"));
         }
         match self.propose(&command).await? {
             Reply::Done => Ok(EmptyMessage),
@@ -235,8 +231,5 @@ impl Metad {
 }
 
 pub(super) fn enrolment_unsupported() -> MetadError {
-    MetadError::Refused(Rejection::Invalid(
-        "this is a standalone store, whose vendors run in the same process; other vendors cannot join"
-            .to_owned(),
-    ))
+    invalid("this is a standalone store, whose vendors run in the same process; other vendors cannot join")
 }

@@ -1,6 +1,7 @@
 //! Handles vendors' offers of quarantined copies for under-replicated chunks. See `ullage_model::fat::adopt`.
 //! Also keeps the quarantine from ending before it is known whether any chunk needs those copies.
 
+use super::gateway_calls::invalid;
 use crate::leader::leadership::Leadership;
 use crate::node::Metad;
 use ullage_model::command::Command;
@@ -9,7 +10,6 @@ use ullage_model::fat::rows::VendorState;
 use ullage_model::fat::{chunks, query};
 use ullage_model::ids::VendorId;
 use ullage_model::limits::{CHUNKS_PER_SCAN_STEP, COPIES_PER_BATCH};
-use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::store::{Read, StoreError};
 use ullage_protocol::metad::MetadError;
@@ -28,7 +28,7 @@ impl Metad {
                 "{} copies were offered, but at most {COPIES_PER_BATCH} are allowed",
                 offers.len()
             );
-            return Err(MetadError::Refused(Rejection::Invalid(message)));
+            return Err(invalid(&message));
         }
         let leadership = self.leading().await?;
         self.admitted_vendor(vendor)?;
@@ -61,11 +61,11 @@ impl Metad {
     pub(super) fn check_losses_are_known(&self, leadership: &Leadership) -> Result<(), MetadError> {
         match unchecked_vendor(&self.stale().snapshot(), leadership)? {
             None => Ok(()),
-            Some(name) => Err(MetadError::Refused(Rejection::Invalid(format!(
+            Some(name) => Err(invalid(&format!(
                 "it is not known yet whether chunks are lost, because the copies of vendor {name} have not been \
                  checked since the restore. Wait a few minutes if it and all its devices are online. Otherwise \
                  bring them back, or drain or remove the vendor. `--force` deletes the quarantined copies anyway"
-            )))),
+            ))),
         }
     }
 }

@@ -5,6 +5,7 @@
 //! queries for which the disk is slow, and the gateway sends each of them alone.
 
 use super::batch_cache::BatchRowCache;
+use super::gateway_calls::invalid;
 use super::unavailable;
 use super::witnesses::reads_objects;
 use crate::node::Metad;
@@ -16,7 +17,6 @@ use std::time::{Duration, Instant};
 use ullage_model::namespace::outbox::OutboxQuery;
 use ullage_model::namespace::reports::ReportsQuery;
 use ullage_model::query::{Query, QueryResponse, evaluate};
-use ullage_model::rejection::Rejection;
 use ullage_model::store::{Read, StoreError};
 use ullage_protocol::metad::{MetadError, QueryManyReply, QueryManyRequest, QueryReply};
 
@@ -114,9 +114,9 @@ impl Metad {
         let history = self.reject_if_rolled_back();
         let admit = |query: &Query| {
             if query.reads_many_rows() {
-                return Err(MetadError::Refused(Rejection::Invalid(
-                    "this query reads many rows and cannot be part of a batch".to_owned(),
-                )));
+                return Err(invalid(
+                    "this query reads many rows and cannot be part of a batch",
+                ));
             }
             if reads_objects(query) {
                 history.clone()?;

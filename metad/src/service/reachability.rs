@@ -1,6 +1,7 @@
 //! Handles the gateways' reports on which vendors they can connect to, and their effect on heartbeats and
 //! registrations.
 
+use super::gateway_calls::invalid;
 use crate::leader::leadership::Leadership;
 use crate::leader::roster::has_reporting_gateways;
 use crate::node::Metad;
@@ -12,7 +13,6 @@ use ullage_model::fat::prices::IncreaseState;
 use ullage_model::fat::query::{self, VendorWithSpace};
 use ullage_model::fat::rows::{VendorRow, VendorState};
 use ullage_model::ids::VendorId;
-use ullage_model::rejection::Rejection;
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::reachability::ReachabilityReport;
 
@@ -118,10 +118,10 @@ impl Metad {
         if register.characteristics.disk().is_some()
             && !machines::may_be_disk(&**self.stale(), &register.public_key, invite)?
         {
-            return Err(MetadError::Refused(Rejection::Invalid(
+            return Err(invalid(
                 "this vendor cannot register as a disk, because it did not join as the disk of a node. Remove the \
-                 control characters from its `rack`".to_owned(),
-            )));
+                 control characters from its `rack`",
+            ));
         }
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! Handles the services' reports of their CAs, and the operator's requests to rotate the cluster secret.
 
+use super::gateway_calls::invalid;
 use super::member_calls::enrolment_unsupported;
 use super::unavailable;
 use crate::leader::leadership::Leadership;
@@ -8,7 +9,6 @@ use ullage_metad_health::service_names;
 use ullage_model::command::Command;
 use ullage_model::fat::cluster_ca::{self, CaChange, CaRow};
 use ullage_model::fat::query;
-use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_protocol::cluster_ca::{CAS_MAX, CaReply, CaReport, RotationRequest, RotationStatus, ServiceKind};
 use ullage_protocol::metad::MetadError;
@@ -20,7 +20,7 @@ impl Metad {
         let leadership = self.leading().await?;
         let from = from.identity().filter(|_| report.cas.len() <= CAS_MAX);
         let from =
-            from.ok_or_else(|| rejected("a report needs a certificate, and may list at most two CAs"))?;
+            from.ok_or_else(|| invalid("a report needs a certificate, and may list at most two CAs"))?;
         if let Identity::Vendor(vendor) = from {
             self.admitted_vendor(vendor)?;
         }
@@ -58,7 +58,7 @@ impl Metad {
                 .iter()
                 .any(|cas| !cas.contains(&new))
             {
-                return Err(rejected(
+                return Err(invalid(
                     "a metadata mirror has no backup of the metadata under the new cluster secret yet. It is rewritten \
                      automatically: check the node's log for `a metadata mirror has failed`, and run this command again",
                 ));
@@ -80,7 +80,7 @@ impl Metad {
     ) -> Result<Option<CaChange>, MetadError> {
         const ADVICE: &str = "Add the same new secret to the secret file of every metadata node and gateway, and restart them one at a time";
         let Some(new) = self.new_ca(&row)? else {
-            return Err(rejected(format!(
+            return Err(invalid(&format!(
                 "the metadata leader has no new cluster secret. {ADVICE}. A retired secret cannot be used again"
             )));
         };
@@ -97,7 +97,7 @@ impl Metad {
         match service_names(&status, |it| {
             !it.usage.has_newest() && blocks(it.kind, force) && it.kind != ServiceKind::Vendor
         }) {
-            Some(services) => Err(rejected(format!(
+            Some(services) => Err(invalid(&format!(
                 "these services have not reported the new cluster secret: {services}. {ADVICE}. A crashed gateway is listed for \
                  up to a minute, and a lost metadata node until `ullage admin metad remove`"
             ))),
@@ -113,7 +113,7 @@ impl Metad {
     ) -> Result<Option<CaChange>, MetadError> {
         let Some(new) = row.next else {
             if row.retired.is_empty() || self.new_ca(&row)?.is_some() {
-                return Err(rejected(
+                return Err(invalid(
                     "no rotation is in progress; run `ullage admin secret rotate` first",
                 ));
             }
@@ -121,7 +121,7 @@ impl Metad {
         };
         let status = self.rotation_status(leadership, row)?;
         match service_names(&status, |it| !it.usage.has_newest() && blocks(it.kind, force)) {
-            Some(services) => Err(rejected(format!(
+            Some(services) => Err(invalid(&format!(
                 "retiring the old cluster secret would lock out these services, which have not reported the new CA: {services}. \
                  Start or upgrade them, and watch `ullage admin secret status`. With --force, vendors and gateways are not waited \
                  for; a lost metadata node must be removed"
@@ -160,8 +160,4 @@ impl Metad {
 /// Whether a service that is not ready prevents a step. Metadata nodes always do, because the quorum depends on them.
 fn blocks(kind: ServiceKind, force: bool) -> bool {
     !force || kind == ServiceKind::Metad
-}
-
-fn rejected(message: impl Into<String>) -> MetadError {
-    MetadError::Refused(Rejection::Invalid(message.into()))
 }

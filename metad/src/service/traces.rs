@@ -1,10 +1,10 @@
 //! Relays request records from the gateways to operators. See [`ullage_protocol::trace`].
 
+use super::gateway_calls::invalid;
 use crate::node::Metad;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::SessionState;
 use ullage_model::limits::MOVER_INSTANCE;
-use ullage_model::rejection::Rejection;
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::trace::{
     OpenTraces, TRACE_TTL_MS, TRACES_MAX, TraceReport, TraceRequest, TraceResponse,
@@ -39,10 +39,10 @@ impl Metad {
             .lock()
             .read(request, gateways, self.clock().now());
         response.ok_or_else(|| {
-            MetadError::Refused(Rejection::Invalid(format!(
+            invalid(&format!(
                 "{TRACES_MAX} traces are already running. Stop one, and try again after {} s",
                 TRACE_TTL_MS / 1000
-            )))
+            ))
         })
     }
 }

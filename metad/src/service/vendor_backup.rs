@@ -1,5 +1,6 @@
 //! The calls that concern the backup on vendors: its part of heartbeats and of the status, and waiting for it.
 
+use super::gateway_calls::invalid;
 use super::unavailable;
 use crate::backup::format_time;
 use crate::leader::leadership::Leadership;
@@ -16,7 +17,6 @@ use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::fat::{placement, query, retained, vendor_backup};
 use ullage_model::ids::VendorId;
-use ullage_model::rejection::Rejection;
 use ullage_model::store::{Read, StoreError};
 use ullage_protocol::backup::{HolderStatus, VendorBackupStatus};
 use ullage_protocol::calls;
@@ -52,9 +52,9 @@ impl Metad {
         let leadership = self.leading().await?;
         let row = vendor_backup::get(&**self.stale())?;
         if !row.enabled {
-            return Err(MetadError::Refused(Rejection::Invalid(
-                "the metadata is not backed up to the vendors; run `ullage admin backup enable` to keep its history from now on".to_owned(),
-            )));
+            return Err(invalid(
+                "the metadata is not backed up to the vendors; run `ullage admin backup enable` to keep its history from now on",
+            ));
         }
         let mut holders = Vec::from_iter(row.holders.all());
         {
@@ -76,11 +76,11 @@ impl Metad {
             let idle = leadership.backup.lock().log.map_or(row.idle, LogPosition::idle);
             return match Catalog::new(files).gap_around(until, idle) {
                 None => Ok(pin),
-                Some(gap) => Err(MetadError::Refused(Rejection::Invalid(format!(
+                Some(gap) => Err(invalid(&format!(
                     "the backup of the metadata lacks the changes between {} and {}; choose a time outside that gap",
                     format_time(gap.start),
                     format_time(gap.end)
-                )))),
+                ))),
             };
         }
         let index = applied_position(&self.stale().snapshot())?.index;
@@ -174,19 +174,19 @@ impl Metad {
             .targets()
             .any(|target| !target.chain.has_keys(keys))
         {
-            return Err(MetadError::Refused(Rejection::Invalid(
+            return Err(invalid(
                 "the off-site copy cannot be restored with the new cluster secret yet. That changes when the friends have caught up: \
-                 check `ullage admin status`, and run this command again".to_owned(),
-            )));
+                 check `ullage admin status`, and run this command again",
+            ));
         }
         if files.is_empty() || chain.is_some_and(|chain| chain.has_keys(keys)) {
             return Ok(());
         }
-        Err(MetadError::Refused(Rejection::Invalid(
+        Err(invalid(
             "the vendors have no backup of the metadata under the new cluster secret yet. It is taken automatically: \
              check `ullage admin status`, and run this command again. To continue without any backup, run \
-             `ullage admin backup disable --yes`".to_owned(),
-        )))
+             `ullage admin backup disable --yes`",
+        ))
     }
 
     /// Records a vendor's report, and returns its orders.
