@@ -2,13 +2,12 @@
 
 use super::vendor_series::VendorSeries;
 use crate::node::Metad;
-use prometheus::{IntGaugeVec, Registry};
-use std::sync::Arc;
+use prometheus::IntGaugeVec;
 use ullage_metrics::{GaugeSeries as _, metrics};
 use ullage_model::store::StoreError;
 
 metrics! {
-    struct DiskMetrics {
+    pub(super) struct DiskMetrics {
         /// 1 for each disk or --disk path, with its vendor and its state.
         ///
         /// `vendor` is empty for a path without a disk. Only the leader exports it.
@@ -22,12 +21,8 @@ metrics! {
     }
 }
 
-pub(super) fn register(metad: &Arc<Metad>, registry: &Registry) -> prometheus::Result<()> {
-    metad.export_on_scrape(registry, "the disks", DiskMetrics::read)
-}
-
 impl DiskMetrics {
-    fn read(&self, metad: &Metad) -> Result<(), StoreError> {
+    pub(super) fn read(&self, metad: &Metad) -> Result<(), StoreError> {
         let Some(leadership) = metad.active_leadership() else {
             return Ok(());
         };

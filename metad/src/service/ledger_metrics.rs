@@ -3,9 +3,8 @@
 use super::vendor_series::{OTHERS, VendorSeries};
 use crate::node::Metad;
 use crate::store::Throttled;
-use prometheus::{GaugeVec, Registry};
+use prometheus::GaugeVec;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use ullage_metrics::metrics;
 use ullage_model::fat::ledger::amount;
 use ullage_model::fat::query;
@@ -15,7 +14,7 @@ use ullage_model::store::StoreError;
 use ullage_model::units::PARTS;
 
 metrics! {
-    struct LedgerMetrics {
+    pub(super) struct LedgerMetrics {
         /// Byte-seconds of copies stored on a vendor in its current ledger period, which is normally today.
         #[metric("ullage_metad_account_held_byte_seconds", labels("vendor", "device_class"))]
         byte_seconds: GaugeVec,
@@ -36,12 +35,8 @@ metrics! {
     }
 }
 
-pub(super) fn register(metad: &Arc<Metad>, registry: &Registry) -> prometheus::Result<()> {
-    metad.export_on_scrape(registry, "the vendor ledgers", LedgerMetrics::read)
-}
-
 impl LedgerMetrics {
-    fn read(&self, metad: &Metad) -> Result<(), StoreError> {
+    pub(super) fn read(&self, metad: &Metad) -> Result<(), StoreError> {
         let state = metad.stale();
         let rows = Throttled::new(state.snapshot(), metad.scan_pause_budget());
         // The name of a removed vendor may have been reused by another.

@@ -1,14 +1,13 @@
 //! Metrics on the progress of lifecycle rules, read from the state on each scrape.
 
 use crate::node::Metad;
-use prometheus::{IntGauge, IntGaugeVec, Registry};
-use std::sync::Arc;
+use prometheus::{IntGauge, IntGaugeVec};
 use ullage_metrics::{GaugeSeries as _, metrics, to_i64};
 use ullage_model::namespace::lifecycle;
 use ullage_model::store::StoreError;
 
 metrics! {
-    struct LifecycleMetrics {
+    pub(super) struct LifecycleMetrics {
         /// Actions performed by lifecycle rules since the store was created.
         ///
         /// `action` is `expired`, `noncurrent_expired`, `delete_markers_removed`, `uploads_aborted` or `transitioned`.
@@ -25,12 +24,8 @@ metrics! {
     }
 }
 
-pub(super) fn register(metad: &Arc<Metad>, registry: &Registry) -> prometheus::Result<()> {
-    metad.export_on_scrape(registry, "the lifecycle status", LifecycleMetrics::read)
-}
-
 impl LifecycleMetrics {
-    fn read(&self, metad: &Metad) -> Result<(), StoreError> {
+    pub(super) fn read(&self, metad: &Metad) -> Result<(), StoreError> {
         let status = lifecycle::status(&metad.stale().snapshot())?.unwrap_or_default();
         let done = &status.done;
         for (gauge, label, value) in [

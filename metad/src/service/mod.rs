@@ -58,10 +58,17 @@ use crate::config::MetadConfig;
 use crate::error::Error;
 use crate::node::{Metad, MetadParts};
 use crate::{health, tasks};
+use disk_metrics::DiskMetrics;
 use futures::future::BoxFuture;
+use ledger_metrics::LedgerMetrics;
+use lifecycle_metrics::LifecycleMetrics;
+use off_site_metrics::OffSiteMetrics;
+use stalls::StallMetrics;
 use std::sync::Arc;
 use std::time::Duration;
+use traffic_metrics::TrafficMetrics;
 use ullage_protocol::metad::MetadError;
+use vendor_backup_metrics::BackupMetrics;
 
 /// How long a single node may take to become the leader.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
@@ -105,13 +112,13 @@ impl Metad {
             let registry = parts.registry;
             let metad = Self::open(config, parts).await?;
             collector::register(&metad, registry)?;
-            disk_metrics::register(&metad, registry)?;
-            ledger_metrics::register(&metad, registry)?;
-            lifecycle_metrics::register(&metad, registry)?;
-            stalls::register(&metad, registry)?;
-            traffic_metrics::register(&metad, registry)?;
-            vendor_backup_metrics::register(&metad, registry)?;
-            off_site_metrics::register(&metad, registry)?;
+            metad.export_on_scrape(registry, "the disks", DiskMetrics::read)?;
+            metad.export_on_scrape(registry, "the vendor ledgers", LedgerMetrics::read)?;
+            metad.export_on_scrape(registry, "the lifecycle status", LifecycleMetrics::read)?;
+            metad.export_on_scrape(registry, "the write stalls", StallMetrics::read)?;
+            metad.export_on_scrape(registry, "the vendors' traffic", TrafficMetrics::read)?;
+            metad.export_on_scrape(registry, "the backup on vendors", BackupMetrics::read)?;
+            metad.export_on_scrape(registry, "the off-site copy", OffSiteMetrics::read)?;
             health::register_metric(&metad, registry)?;
             metad.spawn_until_stopped("cluster time", tasks::clock::run(Arc::clone(&metad)));
             metad.spawn_until_stopped("health checks", health::run(Arc::clone(&metad)));

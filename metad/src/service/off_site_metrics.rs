@@ -2,14 +2,13 @@
 
 use crate::health;
 use crate::node::Metad;
-use prometheus::{IntCounterVec, IntGaugeVec, Registry};
-use std::sync::Arc;
+use prometheus::{IntCounterVec, IntGaugeVec};
 use ullage_metrics::{GaugeSeries as _, metrics};
 use ullage_model::fat::at_home;
 use ullage_model::store::StoreError;
 
 metrics! {
-    struct OffSiteMetrics {
+    pub(super) struct OffSiteMetrics {
         /// Size of the data that has no off-site copy, because its class has opted out.
         ///
         /// It is absent while the copy is off, or that data is being counted. Only the leader exports it.
@@ -48,12 +47,8 @@ metrics! {
     }
 }
 
-pub(super) fn register(metad: &Arc<Metad>, registry: &Registry) -> prometheus::Result<()> {
-    metad.export_on_scrape(registry, "the off-site copy", OffSiteMetrics::read)
-}
-
 impl OffSiteMetrics {
-    fn read(&self, metad: &Metad) -> Result<(), StoreError> {
+    pub(super) fn read(&self, metad: &Metad) -> Result<(), StoreError> {
         let Some(leadership) = metad.active_leadership() else {
             return Ok(());
         };

@@ -1,13 +1,12 @@
 //! Metrics of the databases' write stalls, read on each scrape.
 
 use crate::node::Metad;
-use prometheus::{IntCounterVec, Registry};
-use std::sync::Arc;
+use prometheus::IntCounterVec;
 use ullage_metrics::metrics;
 use ullage_model::store::StoreError;
 
 metrics! {
-    struct StallMetrics {
+    pub(super) struct StallMetrics {
         /// Write stalls of a database, caused by writes arriving faster than it could store them.
         ///
         /// `database` is `log` or `state`, and `kind` is `slowed` or `stopped`.
@@ -16,13 +15,9 @@ metrics! {
     }
 }
 
-pub(super) fn register(metad: &Arc<Metad>, registry: &Registry) -> prometheus::Result<()> {
-    metad.export_on_scrape(registry, "the write stalls", StallMetrics::read)
-}
-
 impl StallMetrics {
     /// Omits values that cannot be read.
-    fn read(&self, metad: &Metad) -> Result<(), StoreError> {
+    pub(super) fn read(&self, metad: &Metad) -> Result<(), StoreError> {
         for (database, stalls) in [
             ("log", metad.group.log_stalls()),
             ("state", metad.stale().write_stalls()),

@@ -4,8 +4,7 @@
 use super::vendor_series::{OTHERS, VendorSeries};
 use crate::node::Metad;
 use crate::store::Throttled;
-use prometheus::{IntGauge, IntGaugeVec, Registry};
-use std::sync::Arc;
+use prometheus::{IntGauge, IntGaugeVec};
 use ullage_metrics::{GaugeSeries as _, metrics, to_i64};
 use ullage_model::fat::rows::VendorState;
 use ullage_model::fat::{lost_after, query};
@@ -13,7 +12,7 @@ use ullage_model::store::StoreError;
 use ullage_model::traffic::TrafficReport;
 
 metrics! {
-    struct TrafficMetrics {
+    pub(super) struct TrafficMetrics {
         /// Bytes that a vendor has sent and received in this calendar month, and its limit if it has one.
         ///
         /// `kind` is `sent`, `received` or `limit`. Only the leader exports it.
@@ -30,12 +29,8 @@ metrics! {
     }
 }
 
-pub(super) fn register(metad: &Arc<Metad>, registry: &Registry) -> prometheus::Result<()> {
-    metad.export_on_scrape(registry, "the vendors' traffic", TrafficMetrics::read)
-}
-
 impl TrafficMetrics {
-    fn read(&self, metad: &Metad) -> Result<(), StoreError> {
+    pub(super) fn read(&self, metad: &Metad) -> Result<(), StoreError> {
         let state = metad.stale();
         let rows = Throttled::new(state.snapshot(), metad.scan_pause_budget());
         let (timeouts, now) = (metad.config().vendor_timeouts(), query::cluster_time(&rows)?);

@@ -1,13 +1,12 @@
 //! Metrics of the backup on vendors, read on each scrape. Only the leader has them.
 
 use crate::node::Metad;
-use prometheus::{IntCounterVec, IntGaugeVec, Registry};
-use std::sync::Arc;
+use prometheus::{IntCounterVec, IntGaugeVec};
 use ullage_metrics::{GaugeSeries as _, metrics};
 use ullage_model::store::StoreError;
 
 metrics! {
-    struct BackupMetrics {
+    pub(super) struct BackupMetrics {
         /// Age of the newest state that the backup on vendors can restore.
         ///
         /// It is absent without a backup on the vendors. Only the leader exports it.
@@ -41,12 +40,8 @@ metrics! {
     }
 }
 
-pub(super) fn register(metad: &Arc<Metad>, registry: &Registry) -> prometheus::Result<()> {
-    metad.export_on_scrape(registry, "the backup on vendors", BackupMetrics::read)
-}
-
 impl BackupMetrics {
-    fn read(&self, metad: &Metad) -> Result<(), StoreError> {
+    pub(super) fn read(&self, metad: &Metad) -> Result<(), StoreError> {
         let Some(leadership) = metad.active_leadership() else {
             return Ok(());
         };
